@@ -1,8 +1,8 @@
-# What one does often; `just` lists it.
+# List the common tasks.
 default:
     @just --list
 
-# Build the binary as it is released.
+# Build an optimised binary. deploy/release.sh builds the static ones.
 build:
     cargo build --release -p ringfort-cli
 
@@ -20,7 +20,7 @@ check:
     cargo clippy --workspace --all-targets
     cargo deny check
 
-# The deliberate breakages of promises, in the product's own code and in its models: tables of which check sees each.
+# Inject deliberate defects into the product and its models, and show which check catches each.
 mutate:
     python3 tests/mutate.py
     cargo test --workspace --profile checked --no-run
@@ -30,12 +30,12 @@ mutate:
     target/checked/simulate --whole --mutations --seeds 50
     target/checked/simulate_control 20000
 
-# Faults on real processes, as root: what it needs and does is in tests/src/bin/ringfort-chaos.rs.
+# Inject faults into real processes. Needs root; see tests/src/bin/ringfort-chaos.rs.
 chaos *options='--ci':
     cargo test --workspace --profile checked --no-run
     target/checked/ringfort-chaos {{options}}
 
-# Fresh seeds of the real code, of clusters, of the model of S3 and of policies, for as long as one has: `just soak 100000`.
+# Long runs with fresh seeds (real code, clusters, S3 model, policies): `just soak 100000`.
 soak seeds='100000':
     cargo test --workspace --profile checked --no-run
     target/checked/simulate --whole --first now --seeds {{seeds}}

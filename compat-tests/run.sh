@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the foreign clients against a cluster of three nodes and two gateways, started from RINGFORT_BIN.
+# Runs third-party S3 clients against a cluster of three nodes and two gateways, started from RINGFORT_BIN.
 #
 #   compat-tests/run.sh [--suite boto3|aws-cli|sdks|hostile|faults|deploy|all]... [--full] [-- more pytest arguments]
 #   compat-tests/run.sh --prepare        only makes the Python environments

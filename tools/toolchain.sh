@@ -1,4 +1,4 @@
-# For the scripts at the top: what a build needs, installed where it is missing. Rust comes from rustup, in the version that
+# Installs missing build tools for run-server and run-tests. Rust comes from rustup, in the version that
 # rust-toolchain.toml names.
 
 # need_packages PACKAGE...: installs the Debian packages that are missing. Only root can; others are told the command.
@@ -15,7 +15,7 @@ need_packages() {
   apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}"
 }
 
-# unpack_package FOLDER PACKAGE: only puts the files of a Debian package there. Installed, it would start a service.
+# unpack_package FOLDER PACKAGE: unpacks a Debian package without installing it, which would start its service.
 unpack_package() {
   [ -e "$1/$2.unpacked" ] && return 0
   mkdir -p "$1"

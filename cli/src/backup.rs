@@ -54,7 +54,7 @@ pub(crate) struct ShowArgs {
 pub(crate) struct RestoreArgs {
     /// The backup file
     file: PathBuf,
-    /// Restore the buckets, empty, and the access keys; nothing else can be restored
+    /// Restore the buckets (without objects), access keys, users, groups, roles and managed policies
     #[arg(long, required = true)]
     buckets_and_keys: bool,
     #[command(flatten)]

@@ -19,7 +19,7 @@ pub(crate) enum BucketCommand {
     Lifecycle(LifecycleArgs),
     /// Show or set the quota of a bucket
     Quota(QuotaArgs),
-    /// Show or set how many requests and bytes per second a bucket takes
+    /// Show or set a bucket's rate limit: requests and bytes per second
     Limit(RateLimitArgs),
 }
 

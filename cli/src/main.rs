@@ -96,18 +96,18 @@ enum Command {
     Layout(layout::LayoutCommand),
     /// Continue after a majority is lost for good. Acknowledged writes may be lost
     ///
-    /// Ask a storage node that is left: --admin-endpoint is its --admin-listen.
+    /// Set --admin-endpoint to the admin port of a surviving storage node.
     UnsafeRecover(recover::RecoverArgs),
     /// Back up the metadata (not the objects' data), verify a backup, restore buckets and access keys
     #[command(subcommand)]
     Backup(backup::BackupCommand),
-    /// Create, list, disable and delete access keys
+    /// Create, list, limit, disable and delete access keys
     #[command(subcommand)]
     Key(key::KeyCommand),
     /// Create, list and delete roles, which give temporary credentials
     #[command(subcommand)]
     Role(role::RoleCommand),
-    /// Show buckets, their lifecycle rules and quotas, and set quotas
+    /// Show buckets, their usage and lifecycle rules; set quotas and rate limits
     #[command(subcommand)]
     Bucket(bucket::BucketCommand),
     /// Show accounts and their quotas, and set quotas

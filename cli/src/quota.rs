@@ -20,10 +20,10 @@ pub(crate) enum AccountCommand {
 pub(crate) struct QuotaArgs {
     /// Its name
     name: String,
-    /// The largest size: 500GB, 10GiB, or `none` for no limit [default: unchanged]
+    /// The maximum total size: 500GB, 10GiB, or `none` for no limit [default: unchanged]
     #[arg(long, value_name = "SIZE", value_parser = size)]
     bytes: Option<Limit>,
-    /// The largest number of objects, where each version counts, or `none` for no limit [default: unchanged]
+    /// The maximum number of objects, counting each version, or `none` for no limit [default: unchanged]
     #[arg(long, value_name = "COUNT", value_parser = count)]
     objects: Option<Limit>,
     #[command(flatten)]

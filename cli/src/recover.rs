@@ -41,7 +41,7 @@ pub(crate) struct RecoverArgs {
     /// Only show what would happen
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask for confirmation; the cluster's id confirms
+    /// Confirm with the cluster's id instead of answering the prompt
     #[arg(long, value_name = "CLUSTER_ID")]
     confirm: Option<String>,
     /// List earlier recoveries, and do nothing else

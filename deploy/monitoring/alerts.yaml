@@ -8,7 +8,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not answer"
-          description: Clients are served as long as a majority of the replicas is there. Start the process again.
+          description: Clients are served as long as a majority of the replicas is up. Start the process again.
 
       - alert: RingfortUnavailable
         expr: max(ringfort_partitions{job="ringfort", state="without_quorum"}) > 0
@@ -34,7 +34,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} partitions lack replicas"
-          description: Another failure may make objects unavailable. Nodes that stay away are replaced by themselves after a while.
+          description: Another failure may make objects unavailable. If a node stays down, its replicas are rebuilt elsewhere.
 
       - alert: RingfortDiskClosed
         expr: ringfort_disk_writes_closed{job="ringfort"} == 1
@@ -71,15 +71,15 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Damage on disk {{ $labels.disk }} of {{ $labels.instance }} could not be repaired"
-          description: No other replica has what is damaged, or the index waits for a restart. `ringfort status` says which.
+          description: No other replica has the data, or the node must restart to rebuild its index. `ringfort status` says which.
 
       - alert: RingfortGarbageWaits
         expr: max(ringfort_gc_partitions_waiting{job="ringfort"}) > 0
         for: 2d
         labels: {severity: warning}
         annotations:
-          summary: "Deletions of {{ $value }} partitions cannot be forgotten"
-          description: A disk is away or behind, and deleted rows pile up.
+          summary: "Garbage collection is blocked in {{ $value }} partitions"
+          description: A disk is unavailable or behind, and deleted rows pile up.
 
       - alert: RingfortCertificateExpires
         expr: ringfort_tls_certificate_ends_seconds{job="ringfort"} - time() < 7 * 86400

@@ -15,7 +15,7 @@ spec:
     metadata:
       labels: {app: {{ .Release.Name }}-node}
     spec:
-      # Their variables would be taken for settings, for they begin with the name of the release.
+      # In a release named `ringfort`, the variables of Services would be mistaken for settings.
       enableServiceLinks: false
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 60
@@ -52,7 +52,7 @@ spec:
           env:
             - name: RINGFORT_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            # In the volume, which may have a lost+found.
+            # A subfolder, because the volume may contain lost+found.
             - {name: RINGFORT_DATA, value: /data/ringfort}
             - {name: RINGFORT_LISTEN, value: ":9010"}
             - {name: RINGFORT_ADMIN_LISTEN, value: ":9011"}
