@@ -8,12 +8,12 @@ use ringfort_control::file;
 use std::path::Path;
 use std::process::ExitCode;
 
-/// Whose users, groups and policies.
+/// Whose users, groups, roles and policies.
 #[derive(Args)]
 pub(crate) struct AccountArgs {
     /// The account
     #[arg(long, default_value = "root")]
-    account: String,
+    pub(crate) account: String,
     #[command(flatten)]
     pub(crate) admin: AdminArgs,
 }

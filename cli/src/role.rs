@@ -1,12 +1,12 @@
 //! `ringfort role`: roles that users and programs assume for temporary credentials.
 
 use crate::failure::Failure;
+use crate::identity::{AccountArgs, NameArgs, read_document};
 use crate::remote::{AdminArgs, moment, print_json, print_table, printable, span};
 use crate::settings::Span;
 use clap::{Args, Subcommand};
 use ringfort_admin::role::{RoleInfo, RolePolicy};
-use ringfort_control::file;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 /// What to do with roles.
@@ -15,7 +15,7 @@ pub(crate) enum RoleCommand {
     /// Create a role
     Create(CreateArgs),
     /// List the roles of an account
-    List(ListArgs),
+    List(AccountArgs),
     /// Show a role with its policies
     Show(NameArgs),
     /// Delete a role and its policies, and end its sessions
@@ -39,33 +39,8 @@ pub(crate) struct CreateArgs {
     /// A description
     #[arg(long, default_value = "")]
     description: String,
-    /// The account of the role
-    #[arg(long, default_value = "root")]
-    account: String,
     #[command(flatten)]
-    admin: AdminArgs,
-}
-
-/// Whose roles.
-#[derive(Args)]
-pub(crate) struct ListArgs {
-    /// The account
-    #[arg(long, default_value = "root")]
-    account: String,
-    #[command(flatten)]
-    admin: AdminArgs,
-}
-
-/// A role.
-#[derive(Args)]
-pub(crate) struct NameArgs {
-    /// Its name
-    name: String,
-    /// The account of the role
-    #[arg(long, default_value = "root")]
-    account: String,
-    #[command(flatten)]
-    admin: AdminArgs,
+    account: AccountArgs,
 }
 
 /// Runs the command.
@@ -73,15 +48,16 @@ pub(crate) async fn run(command: RoleCommand) -> Result<ExitCode, Failure> {
     match command {
         RoleCommand::Create(args) => create(args).await?,
         RoleCommand::List(args) => list(&args).await?,
-        RoleCommand::Show(args) => {
-            let found = args.admin.client()?.role(&args.account, &args.name).await;
-            show(&args.admin, &found.map_err(Failure::failed)?)?;
+        RoleCommand::Show(NameArgs { name, account }) => {
+            let AccountArgs { account, admin } = account;
+            let found = admin.client()?.role(&account, &name).await;
+            show(&admin, &found.map_err(Failure::failed)?)?;
         }
-        RoleCommand::Delete(args) => {
-            let client = args.admin.client()?;
-            let deleted = client.delete_role(&args.account, &args.name).await;
+        RoleCommand::Delete(NameArgs { name, account }) => {
+            let AccountArgs { account, admin } = account;
+            let deleted = admin.client()?.delete_role(&account, &name).await;
             let deleted = deleted.map_err(Failure::failed)?;
-            if args.admin.json {
+            if admin.json {
                 print_json(&deleted)?;
             } else {
                 anstream::println!("deleted {}", printable(&deleted.deleted));
@@ -92,37 +68,30 @@ pub(crate) async fn run(command: RoleCommand) -> Result<ExitCode, Failure> {
 }
 
 async fn create(args: CreateArgs) -> Result<(), Failure> {
+    let AccountArgs { account, admin } = args.account;
     let policies = args.policies.iter().map(|path| {
         let name = path.file_stem().unwrap_or_default().to_string_lossy();
         Ok(RolePolicy {
             name: name.into_owned(),
-            document: read(path)?,
+            document: read_document(path)?,
         })
     });
     let wanted = RoleInfo {
         arn: String::new(),
-        account: args.account,
+        account,
         name: args.name,
         description: args.description,
         session_max_s: u32::try_from(args.max_session.0.as_secs()).unwrap_or(u32::MAX),
         created_ms: 0,
-        trust: read(&args.trust)?,
+        trust: read_document(&args.trust)?,
         policies: policies.collect::<Result<_, Failure>>()?,
         attached: Vec::new(),
     };
-    let created = args.admin.client()?.create_role(&wanted).await;
-    show(&args.admin, &created.map_err(Failure::failed)?)
+    let created = admin.client()?.create_role(&wanted).await;
+    show(&admin, &created.map_err(Failure::failed)?)
 }
 
-fn read(path: &Path) -> Result<String, Failure> {
-    let bytes = file::read(path).map_err(Failure::start)?;
-    let bytes =
-        bytes.ok_or_else(|| Failure::usage(format!("there is no file {}", path.display())))?;
-    let no_text = |_| Failure::usage(format!("{} is not a text file", path.display()));
-    String::from_utf8(bytes).map_err(no_text)
-}
-
-async fn list(args: &ListArgs) -> Result<(), Failure> {
+async fn list(args: &AccountArgs) -> Result<(), Failure> {
     let list = args.admin.client()?.list_roles(&args.account).await;
     let list = list.map_err(Failure::failed)?;
     if args.admin.json {
