@@ -1,5 +1,5 @@
-//! `ringfort cluster admin-token`: another admin token for a process, by its folder. Who can read the folder may: it holds
-//! the process' keys. So a token that is lost can be replaced, and one that leaked exchanged.
+//! Where the admin token of a folder comes from: the first start, or `ringfort cluster admin-token`. Replacing it needs only access
+//! to the folder, so that a lost token can be replaced, too.
 
 use crate::failure::Failure;
 use crate::settings::whole_folders;
@@ -7,11 +7,12 @@ use crate::{folder, member, node, secrets};
 use clap::Args;
 use ringfort_gateway::admin::hash_token;
 use ringfort_wire::environment::Environment;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 /// Fewer characters could be guessed.
 const CHARS_MIN: usize = 32;
+const VARIABLE: &str = "RINGFORT_ADMIN_TOKEN";
 
 /// Whose token, and which.
 #[derive(Args)]
@@ -24,7 +25,42 @@ pub(crate) struct AdminTokenArgs {
     admin_token_file: Option<PathBuf>,
 }
 
-/// Exchanges it.
+/// The folder's token. A new folder gets the one in the environment, or a generated one.
+pub(crate) fn read_or_create(data: &Path, environment: &Environment) -> Result<String, Failure> {
+    if let Some(token) = chosen_for_new_folder(data)? {
+        folder::write_admin_token(data, &token)?;
+    }
+    let token = folder::admin_token(data, environment)?;
+    match secrets::variable(&secrets::environment, VARIABLE) {
+        Ok(Some(given)) if given != token => tracing::warn!(
+            "ignoring {VARIABLE}, because the data folder has another admin token: replace it with `ringfort cluster admin-token`"
+        ),
+        Ok(_) => {}
+        Err(error) => tracing::warn!(%error, "using the admin token of the data folder"),
+    }
+    Ok(token)
+}
+
+/// Rejects a token in the environment that a start would reject.
+pub(crate) fn check(data: &Path) -> Result<(), Failure> {
+    chosen_for_new_folder(data).map(drop)
+}
+
+fn chosen_for_new_folder(data: &Path) -> Result<Option<String>, Failure> {
+    if folder::admin_token_path(data).exists() {
+        return Ok(None);
+    }
+    match secrets::variable(&secrets::environment, VARIABLE)? {
+        Some(token) if token.len() < CHARS_MIN || !token.bytes().all(|c| c.is_ascii_graphic()) => {
+            Err(Failure::usage(format!(
+                "{VARIABLE} needs at least {CHARS_MIN} printable ASCII characters without spaces; if it is not set, a token is generated"
+            )))
+        }
+        token => Ok(token),
+    }
+}
+
+/// Replaces the token of a folder.
 pub(crate) fn exchange(args: &AdminTokenArgs) -> Result<ExitCode, Failure> {
     // The first folder of a store has the token.
     let data = &node::data_folder(whole_folders(&args.data).first())?;

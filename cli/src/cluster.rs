@@ -167,7 +167,7 @@ fn init(args: &InitArgs) -> Result<ExitCode, Failure> {
     };
     let settings = NodeSettings::new(&node, data, id)?;
     let key = first_access_key(data, &environment)?;
-    let admin_token = folder::admin_token(data, &environment)?;
+    let admin_token = admin_token::read_or_create(data, &environment)?;
     let admin_token_hash = hash_token(&admin_token);
     settings.remember()?;
     let plan = ClusterPlan {

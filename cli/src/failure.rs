@@ -7,7 +7,7 @@ use std::{fmt, io};
 pub(crate) const FAILED: u8 = 1;
 /// The command line, a setting or a folder is not right: nothing was started.
 pub(crate) const USAGE: u8 = 2;
-/// The process was told to end, and did not wait for every request: a second signal, or the drain timeout.
+/// A second signal ended the process before it had finished draining.
 pub(crate) const CUT_SHORT: u8 = 3;
 
 /// A command's bad end.

@@ -158,6 +158,7 @@ pub(crate) async fn run(flags: GatewayArgs) -> Result<ExitCode, Failure> {
     let (args, data) = layers(flags)?;
     let stall_timeout = download_stall_timeout(args.download_stall_timeout)?;
     let lifecycle_day = lifecycle_day(args.lifecycle_day)?;
+    settings::check_region(args.region.as_deref())?;
     settings::check_base_domains(&args.base_domain)?;
     let trusted_proxies = settings::trusted_proxies(&args.trusted_proxy)?;
     let tls = TlsSettings::new(&args.tls_cert, &args.tls_key, args.tls_self_signed)?;
@@ -172,6 +173,17 @@ pub(crate) async fn run(flags: GatewayArgs) -> Result<ExitCode, Failure> {
         args.join_file.as_deref(),
         membership.is_some(),
     )?;
+    let listen_at = args
+        .listen
+        .unwrap_or(SocketAddr::from(([127, 0, 0, 1], 9000)));
+    let admin_at = args
+        .admin_listen
+        .unwrap_or(SocketAddr::from(([127, 0, 0, 1], 9001)));
+    listen::check_distinct(&[
+        ("--listen", Some(listen_at)),
+        ("--admin-listen", Some(admin_at)),
+        ("--website-listen", args.website_listen),
+    ])?;
     if is_check {
         member::check(&data, membership.as_ref(), token.as_ref())?;
         return Ok(settings::are_right());
@@ -181,12 +193,6 @@ pub(crate) async fn run(flags: GatewayArgs) -> Result<ExitCode, Failure> {
     let cluster = member::cluster(&data, membership.as_ref(), token.as_ref())?;
     let lock = folder::open(&data)?;
     let id = member::own_id(&data, &environment)?;
-    let listen_at = args
-        .listen
-        .unwrap_or(SocketAddr::from(([127, 0, 0, 1], 9000)));
-    let admin_at = args
-        .admin_listen
-        .unwrap_or(SocketAddr::from(([127, 0, 0, 1], 9001)));
     let names = tls::names(
         &[&args.base_domain[..], &args.website_domain].concat(),
         &[listen_at, admin_at],

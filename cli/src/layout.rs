@@ -101,7 +101,7 @@ pub(crate) struct ApplyArgs {
     /// Do not ask for confirmation
     #[arg(long, short)]
     yes: bool,
-    /// Return when everything has moved
+    /// Return when everything has moved. Without a change, wait for the current moves
     #[arg(long)]
     wait: bool,
     #[command(flatten)]
@@ -342,6 +342,9 @@ async fn plan(args: &PlanArgs) -> Result<(), Failure> {
 
 async fn apply(args: &ApplyArgs) -> Result<(), Failure> {
     let mut request = args.changes.request(args.rate);
+    if request.changes.is_empty() && args.wait {
+        return until_moved(&args.admin.client()?).await;
+    }
     if request.changes.is_empty() {
         return Err(Failure::usage(
             "no change given: see `ringfort layout apply --help`",

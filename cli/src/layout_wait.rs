@@ -9,6 +9,8 @@ use ringfort_admin::layout::LayoutPlan;
 use std::time::Duration;
 
 const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// After this many looks without progress, the operator gets a warning.
+const STALLED_AFTER: u32 = 15;
 
 /// What is left to move.
 pub(crate) async fn left(client: &AdminClient) -> Result<LayoutPlan, AdminError> {
@@ -25,6 +27,7 @@ pub(crate) async fn until_moved(client: &AdminClient) -> Result<(), Failure> {
     let bar = ProgressBar::new(0);
     let style = ProgressStyle::with_template("{bar:30} {percent:>3}%  {msg}");
     bar.set_style(style.map_err(Failure::failed)?);
+    let (mut replicas_left, mut stalled) = (0, 0);
     loop {
         match left(client).await {
             Ok(plan) if plan.replicas == 0 => {
@@ -32,6 +35,9 @@ pub(crate) async fn until_moved(client: &AdminClient) -> Result<(), Failure> {
                 return Ok(());
             }
             Ok(plan) => {
+                if plan.replicas != replicas_left {
+                    (replicas_left, stalled) = (plan.replicas, 0);
+                }
                 let most = bar.length().unwrap_or(0).max(plan.replicas);
                 bar.set_length(most);
                 bar.set_position(most - plan.replicas);
@@ -39,6 +45,16 @@ pub(crate) async fn until_moved(client: &AdminClient) -> Result<(), Failure> {
             }
             Err(AdminError::Unreachable { .. }) => bar.set_message("no answer; trying again"),
             Err(error) => return Err(Failure::failed(error)),
+        }
+        stalled += 1;
+        if stalled == STALLED_AFTER {
+            bar.suspend(|| {
+                anstream::eprintln!(
+                    "warning: no move has finished for {}; still waiting. `ringfort status` shows whether a node is down or \
+                     balancing is paused",
+                    span((LOOK_EVERY * STALLED_AFTER).as_secs())
+                );
+            });
         }
         tokio::time::sleep(LOOK_EVERY).await;
     }

@@ -41,11 +41,37 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// Binds a listener, saying which flag is wrong if it cannot.
 pub(crate) async fn bind(flag: &str, address: SocketAddr) -> Result<TcpListener, Failure> {
     TcpListener::bind(address).await.map_err(|error| {
-        // An address may come late, and a process may go.
+        let cause = match error.kind() {
+            io::ErrorKind::AddrNotAvailable => "this machine does not have that address.",
+            io::ErrorKind::PermissionDenied => "ports below 1024 need CAP_NET_BIND_SERVICE.",
+            _ => "is another process using it?",
+        };
+        // A retry may succeed: the address may appear, or the other process may end.
         Failure::failed(format!(
-            "cannot listen on {address} ({error}): is another process using it? Choose another {flag}"
+            "cannot listen on {address} ({error}): {cause} Choose another {flag}"
         ))
     })
+}
+
+/// Rejects two flags that need the same port. Unlike a port that another process holds, no retry can fix that.
+pub(crate) fn check_distinct(listeners: &[(&str, Option<SocketAddr>)]) -> Result<(), Failure> {
+    let mut fixed = listeners
+        .iter()
+        .filter_map(|(flag, address)| Some((flag, address.filter(|it| it.port() != 0)?)));
+    while let Some((flag, address)) = fixed.next() {
+        if let Some((other, _)) = fixed.clone().find(|(_, other)| overlap(address, *other)) {
+            return Err(Failure::usage(format!(
+                "{flag} and {other} both use port {}: choose another port for one of them",
+                address.port()
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn overlap(a: SocketAddr, b: SocketAddr) -> bool {
+    let has_wildcard = a.ip().is_unspecified() || b.ip().is_unspecified();
+    a == b || (has_wildcard && a.port() == b.port() && a.is_ipv4() == b.is_ipv4())
 }
 
 /// A listener that is this process' own, and closes every connection until there is somebody to answer it: a client that

@@ -13,6 +13,7 @@ mod spare;
 mod store;
 mod welcome;
 
+use crate::admin_token;
 use crate::drain::{Signals, drain};
 use crate::failure::Failure;
 use crate::first_key;
@@ -25,8 +26,8 @@ use crate::oidc;
 use crate::recover::AtNode;
 use crate::removed;
 use crate::settings::{
-    Span, are_right, check_base_domains, folder as settings_folder, layered, object_ownership,
-    read_file, trusted_proxies, whole_folders,
+    Span, are_right, check_base_domains, check_region, folder as settings_folder, layered,
+    object_ownership, read_file, trusted_proxies, whole_folders,
 };
 use crate::storage::StorageSettings;
 use crate::tls::{self, Tls, TlsSettings};
@@ -70,6 +71,7 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
     storage.check()?;
     let stall_timeout = download_stall_timeout(args.download_stall_timeout)?;
     let lifecycle_day = lifecycle_day(args.lifecycle_day)?;
+    check_region(args.region.as_deref())?;
     check_base_domains(&args.base_domain)?;
     let trusted_proxies = trusted_proxies(&args.trusted_proxy)?;
     let tls = TlsSettings::new(&args.tls_cert, &args.tls_key, args.tls_self_signed)?;
@@ -83,31 +85,38 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
     for folder in &folders {
         settings_folder(folder)?;
     }
-    let data = folders[0].clone();
+    let data = node::data_folder(folders.first())?;
     let bucket = args.bucket.as_deref().map(parse_bucket).transpose()?;
     spare::check_order(&folders)?;
     let oidc_issuers = oidc::issuers(&args.oidc_issuer, &args.oidc_audience)?;
-    if is_check {
-        if made::check(&folders, &args)? {
-            store::check(&folders, &args)?;
-        }
-        keys::check(&data)?;
-        return Ok(are_right());
-    }
-    let signals = Signals::install()?;
-    let environment = Environment::os();
-    let lock = folder::open(&data)?;
     let listen = args
         .listen
         .unwrap_or(SocketAddr::from(([127, 0, 0, 1], 9000)));
     let admin_listen = args
         .admin_listen
         .unwrap_or(SocketAddr::from(([127, 0, 0, 1], 9001)));
+    listen::check_distinct(&[
+        ("--listen", Some(listen)),
+        ("--admin-listen", Some(admin_listen)),
+        ("--node-listen", args.node_listen),
+        ("--website-listen", args.website_listen),
+    ])?;
+    if is_check {
+        if made::check(&folders, &args)? {
+            store::check(&folders, &args)?;
+        }
+        keys::check(&data)?;
+        admin_token::check(&data)?;
+        return Ok(are_right());
+    }
+    let signals = Signals::install()?;
+    let environment = Environment::os();
+    let lock = folder::open(&data)?;
 
     spare::restore(&folders)?;
     let made = made::made(&folders, &args, &environment)?;
     let key = first_access_key(&data, &environment)?;
-    let admin_token = folder::admin_token(&data, &environment)?;
+    let admin_token = admin_token::read_or_create(&data, &environment)?;
     let names = tls::names(
         &[&args.base_domain[..], &args.website_domain].concat(),
         &[listen, admin_listen],

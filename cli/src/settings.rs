@@ -131,6 +131,18 @@ pub(crate) fn folder(path: &Path) -> Result<&Path, Failure> {
     }
 }
 
+/// Rejects a region that no signature can name, because it contains a separator of the `Authorization` header.
+pub(crate) fn check_region(region: Option<&str>) -> Result<(), Failure> {
+    match region {
+        Some(region) if region.is_empty() || region.contains(['/', ',', ' ']) => {
+            Err(Failure::usage(format!(
+                "--region `{region}`: give a name such as us-east-1, without slashes, commas or spaces"
+            )))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Base domains are names: whatever else is written never equals a request's host.
 pub(crate) fn check_base_domains(domains: &[String]) -> Result<(), Failure> {
     check_domains("--base-domain", domains)

@@ -46,6 +46,29 @@ def test_one_folder_has_one_replica_and_takes_little_more_space_than_the_data(tm
         store.process.terminate()
 
 
+@pytest.mark.skipif(os.environ.get("RINGFORT_FULL") != "1", reason="writes 1 GiB: needs --full")
+def test_footprint_of_one_gib(tmp_path):
+    def show(when):
+        memory = store.process.memory()
+        sizes = {"disk": store.used_bytes(), "memory": memory["VmRSS"], "peak memory": memory["VmHWM"]}
+        print(when, ", ".join(f"{name} {size / 2**20:.1f} MiB" for name, size in sizes.items()))
+
+    store = Store(tmp_path).start()
+    try:
+        show("empty:")
+        s3 = store.s3()
+        s3.create_bucket(Bucket="kept")
+        for number in range(1024):
+            s3.put_object(Bucket="kept", Key=str(number), Body=made_bytes(number, 2**20))
+        show("1 GiB:")
+        assert 2**30 < store.used_bytes() < 1.6 * 2**30
+        store.stop()
+        store.start()
+        show("restarted:")
+    finally:
+        store.process.terminate()
+
+
 def replace(store, disk):
     """By docs/FAILURES.md: an empty disk, and a file that says that it is new."""
     shutil.rmtree(disk)
@@ -128,6 +151,32 @@ def recover(store):
     store.ringfort("unsafe-recover", "--confirm", cluster)
 
 
+def test_a_folder_of_minio_is_refused(tmp_path):
+    (tmp_path / "data/.minio.sys").mkdir(parents=True)
+    code, said = check_settings(tmp_path, "--data", "data")
+    assert code == 2 and "MinIO" in said, said
+
+
+def test_the_first_start_takes_the_admin_token_from_a_file(tmp_path, monkeypatch):
+    token = tmp_path / "token"
+    monkeypatch.setenv("RINGFORT_ADMIN_TOKEN_FILE", str(token))
+    token.write_text("short")
+    code, said = check_settings(tmp_path)
+    assert code == 2 and "at least 32" in said, said
+    token.write_text("a" * 32)
+    store = Store(tmp_path).start()
+    try:
+        # The image's health check runs this with the server's variables.
+        assert store.ringfort("status")["is_ready"]
+        store.stop()
+        token.write_text("b" * 32)
+        store.start()
+        assert "ignoring RINGFORT_ADMIN_TOKEN" in store.process.log_tail()
+        assert (store.data / "admin-token").read_text().strip() == "a" * 32
+    finally:
+        store.process.terminate()
+
+
 def check_settings(folder, *words):
     argv = [os.path.abspath(os.environ["RINGFORT_BIN"]), "config", "check", "server", *words]
     done = subprocess.run(argv, cwd=folder, capture_output=True, text=True)
@@ -144,6 +193,15 @@ def check_settings(folder, *words):
         (["--data", "new", "--advertise", "h:1"], 2, "--node-listen"),
         (["--data", "new", "--node-listen", ":1"], 2, "--advertise"),
         (["--data", "new", "--node-listen", "127.0.0.1:1", "--replicas", "3"], 2, "leave out --replicas"),
+        (["--listen", ":9001"], 2, "both use port 9001"),
+        (["--listen", "127.0.0.2:9001"], 0, "valid"),
+        (["--node-listen", "127.0.0.1:9000"], 2, "both use port 9000"),
+        (["--node-listen", ":1", "--advertise", "n1"], 2, "a host and a port"),
+        (["--node-listen", ":1", "--advertise", "http://n1:1"], 2, "a host and a port"),
+        (["--node-listen", ":1", "--advertise", "0.0.0.0:1"], 2, "a host and a port"),
+        (["--node-listen", ":1", "--advertise", "[::1]:1"], 0, "valid"),
+        (["--region", "a/b"], 2, "--region"),
+        (["--data", "wrong.toml"], 2, "is a file"),
         (["--config", "absent.toml"], 2, "does not exist"),
         (["--data", "new", "--config", "wrong.toml"], 2, "lisen"),
     ],

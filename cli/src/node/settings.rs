@@ -2,6 +2,7 @@
 
 use crate::failure::Failure;
 use crate::folder;
+use crate::listen::check_distinct;
 use crate::member;
 use crate::settings::{self, listen_at, read_listen_at};
 use crate::storage::{StorageSettings, with_storage_settings};
@@ -101,6 +102,12 @@ pub(crate) fn remembered_path(data: &Path) -> PathBuf {
 pub(crate) fn data_folder(data: Option<&PathBuf>) -> Result<PathBuf, Failure> {
     let data = data
         .ok_or_else(|| Failure::usage("no data folder: give --data FOLDER (or RINGFORT_DATA)"))?;
+    if data.is_file() {
+        return Err(Failure::usage(format!(
+            "--data {} is a file: give a folder",
+            data.display()
+        )));
+    }
     settings::folder(data).map(Path::to_owned)
 }
 
@@ -113,12 +120,27 @@ pub(crate) fn absolute(path: &Path) -> Result<PathBuf, Failure> {
 /// The address at which others reach a node: the given one, or else `listen`.
 pub(crate) fn advertised(listen: SocketAddr, said: Option<&str>) -> Result<String, Failure> {
     match said {
-        Some(said) => Ok(said.to_owned()),
+        Some(said) if is_host_and_port(said) => Ok(said.to_owned()),
+        Some(said) => Err(Failure::usage(format!(
+            "--advertise {said}: give a host and a port that other machines can reach, such as n1.example.net:9010"
+        ))),
         None if listen.ip().is_unspecified() || listen.port() == 0 => Err(Failure::usage(format!(
             "other processes cannot reach this node at {listen}: give --advertise HOST:PORT"
         ))),
         None => Ok(listen.to_string()),
     }
+}
+
+fn is_host_and_port(text: &str) -> bool {
+    if let Ok(address) = text.parse::<SocketAddr>() {
+        return !address.ip().is_unspecified() && address.port() != 0;
+    }
+    text.split_once(':').is_some_and(|(host, port)| {
+        let is_name = host
+            .chars()
+            .all(|c| c.is_alphanumeric() || "-_.".contains(c));
+        !host.is_empty() && is_name && port.parse::<u16>().is_ok_and(|port| port != 0)
+    })
 }
 
 impl NodeSettings {
@@ -127,6 +149,13 @@ impl NodeSettings {
         let listen = args
             .listen
             .unwrap_or(SocketAddr::from(([127, 0, 0, 1], 9010)));
+        let admin_listen = args
+            .admin_listen
+            .unwrap_or(SocketAddr::from(([127, 0, 0, 1], 9011)));
+        check_distinct(&[
+            ("--listen", Some(listen)),
+            ("--admin-listen", Some(admin_listen)),
+        ])?;
         let advertise = advertised(listen, args.advertise.as_deref())?;
         // A later start may come from another folder.
         let data = absolute(data)?;
@@ -141,9 +170,7 @@ impl NodeSettings {
         Ok(Self {
             data,
             listen,
-            admin_listen: args
-                .admin_listen
-                .unwrap_or(SocketAddr::from(([127, 0, 0, 1], 9011))),
+            admin_listen,
             name: args
                 .name
                 .clone()

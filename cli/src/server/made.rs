@@ -130,6 +130,14 @@ fn read(folders: &[PathBuf], args: &ServerArgs) -> Result<Found, Failure> {
             data.display()
         )));
     }
+    // Whoever swaps the image and keeps the volume would otherwise get an empty store, and think the objects are lost.
+    if let Some(folder) = folders.iter().find(|it| it.join(".minio.sys").exists()) {
+        return Err(Failure::usage(format!(
+            "{} contains MinIO's data, which Ringfort cannot read: choose another --data folder, then copy the objects with an S3 \
+             client such as rclone",
+            folder.display()
+        )));
+    }
     spare::check_new(folders)?;
     Ok(Found::Nothing)
 }
