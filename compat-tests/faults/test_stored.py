@@ -114,7 +114,7 @@ def test_storage_classes_and_tags_wait_for_the_feature_level(release, tmp_path):
         server.process.terminate()
 
 
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", sorted(surface.stem for surface in STORED.glob("*.surface")))
 def test_nothing_that_a_release_offered_to_programs_is_gone(release):
     asked = ["check", os.environ["RINGFORT_BIN"], STORED / f"{release}.surface"]
     done = subprocess.run([sys.executable, STORED / "surface.py", *asked], capture_output=True, text=True)

@@ -19,22 +19,27 @@ import urllib.request
 # What is asked for its JSON.
 ASKED = (
     ("status",), ("doctor",), ("key", "list"), ("key", "create"), ("bucket", "list"), ("bucket", "info", "surface"),
-    ("layout", "show"), ("layout", "plan"), ("repair",),
+    ("layout", "show"), ("layout", "plan"), ("repair",), ("account", "list"), ("bucket", "lifecycle", "surface"),
 )  # fmt: skip
 ROUTES = ("/health/live", "/health/ready", "/metrics")
 # Requests with an empty document, where they take one. A route that is there may refuse it, and changes nothing then.
 ADMIN_ROUTES = (
-    "GET status", "GET keys", "POST keys", "DELETE keys/{key}", "GET buckets", "GET buckets/surface", "GET scrub", "POST scrub",
+    "GET status", "GET keys", "POST keys", "PUT keys/{key}", "PUT keys/{key}/limit", "DELETE keys/{key}", "GET buckets",
+    "GET buckets/surface", "GET scrub", "POST scrub",
     "GET doctor", "GET repair", "POST repair", "GET layout", "POST layout/plan", "POST layout/changes", "POST tokens",
     "POST tokens/revoked", "GET backup/layout", "POST backup/registers", "POST backup/objects/surface", "POST backup/restore",
-    "GET recovery", "POST recovery", "POST recovery/plan",
+    "GET recovery", "POST recovery", "POST recovery/plan", "GET identities/root", "POST identities/root", "GET roles/root",
+    "POST roles/root", "GET roles/root/surface", "DELETE roles/root/surface", "GET buckets/surface/lifecycle",
+    "POST buckets/surface/lifecycle/preview", "PUT buckets/surface/quota", "PUT buckets/surface/limit",
+    "POST buckets/surface/policy/explain", "GET accounts", "PUT accounts/root/quota",
 )  # fmt: skip
 # How commands end. {at}: a running server; {nowhere}: an address at which nobody answers.
 ENDS = (
     "status {at}", "doctor {at}", "layout plan {at}", "layout apply {at}", "layout apply {at} --yes --drain nobody", "key list {at}",
     "key delete nobody {at}", "bucket info surface {at}", "bucket info nobody {at}", "scrub --wait {at}", "status {nowhere}",
     "status --nonsense", "nonsense", "server --nodes 0", "server --config /nowhere", "gateway --data /nowhere/at/all",
-    "node --data /nowhere/at/all", "unsafe-recover {at}", "completions bash",
+    "node --data /nowhere/at/all", "unsafe-recover {at}", "completions bash", "config check server",
+    "config check server --listen nonsense", "role show nobody {at}", "user delete nobody {at}",
 )  # fmt: skip
 # A process that has just started measures itself step by step. This ends what hangs and judges no speed.
 SETTLED_WITHIN_SECONDS = 120
@@ -106,9 +111,13 @@ def admin_routes(binary, data, admin):
     with open(f"{data}/admin-token") as file:
         headers = {"authorization": f"Bearer {file.read().strip()}", "content-type": "application/json"}
     key = json.loads(run(binary, "key", "create", "--json", "--data", data, "--admin-endpoint", admin))["access_key"]
+    trust = f"{data}-trust.json"
+    with open(trust, "w") as file:
+        json.dump({"Statement": {"Effect": "Allow", "Principal": {"AWS": "root"}, "Action": "sts:AssumeRole"}}, file)
+    run(binary, "role", "create", "surface", "--trust", trust, "--data", data, "--admin-endpoint", admin)
     for route in ADMIN_ROUTES:
         method, path = route.format(key=key).split()
-        status, _ = get(f"{admin}/admin/v1/{path}", method, headers, b"{}" if method == "POST" else None)
+        status, _ = get(f"{admin}/admin/v1/{path}", method, headers, b"{}" if method in ("POST", "PUT") else None)
         if status not in (None, 404, 405):
             yield f"admin {route}"
 
