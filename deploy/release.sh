@@ -5,8 +5,8 @@
 #
 # Without --arch it makes both. --binary packs an existing binary instead of building one; it needs one --arch. The output goes
 # to target/release-VERSION, which is emptied first, or to FOLDER, which must be new or empty. The same commit and the same tools
-# give the same bytes. Needs, as Debian packages: dpkg, rpm, python3; to build, also gcc and for arm64 gcc-aarch64-linux-gnu and
-# libc6-dev-arm64-cross.
+# give the same bytes. Needs, as Debian packages: dpkg, rpm, python3, ca-certificates; to build, also gcc and for arm64
+# gcc-aarch64-linux-gnu and libc6-dev-arm64-cross.
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
 usage() { sed -n '4p' "$0" | cut -c5-; exit 2; }
@@ -69,10 +69,10 @@ build() {
     # Cargo would take these instead of the flags below.
     unset RUSTFLAGS CARGO_ENCODED_RUSTFLAGS
     export "CC_$upper=$linker" "CARGO_TARGET_${upper^^}_LINKER=$linker"
-    export "CARGO_TARGET_${upper^^}_RUSTFLAGS=-C target-feature=+crt-static -C relocation-model=static $same"
+    export "CARGO_TARGET_${upper^^}_RUSTFLAGS=-C target-feature=+crt-static $same"
     export "CFLAGS_$upper=-ffile-prefix-map=${CARGO_HOME:-$HOME/.cargo}=/cargo -ffile-prefix-map=$target=/target"
     export CARGO_PROFILE_RELEASE_STRIP=debuginfo
-    cargo build --release --locked --target $triple -p ringfort-cli
+    cargo rustc --release --locked --target $triple -p ringfort-cli --bin ringfort -- -C link-arg=deploy/packages/resolver.c
   )
   built=$target/$triple/release/ringfort
 }

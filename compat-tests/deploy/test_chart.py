@@ -55,13 +55,23 @@ def test_manifests_are_those_of_helm():
         pytest.skip("helm is not installed")
     linted = subprocess.run(["helm", "lint", "--strict", CHART], capture_output=True, text=True)
     assert linted.returncode == 0, linted.stdout
-    for values in ({"secret": "mine"}, {"secret": "mine", "storageClass": "fast", "replicas": 5}):
+    nodes = {"count": 5, "env": [{"name": "RINGFORT_OUT_AFTER", "value": "30m"}], "nodeSelector": {"disks": "ssd"}}
+    for values in ({"secret": "mine"}, {"secret": "mine", "storageClass": "fast", "replicas": 5, "nodes": nodes}):
         assert by_hand("store", values) == by_helm("store", values)
     assert ("Secret", "store-keys") in by_helm("store", {})
 
 
+def test_helm_rejects_wrong_values():
+    if not has_helm():
+        pytest.skip("helm is not installed")
+    for values in ({"replicas": 2}, {"nodes.count": 2}, {"replica": 1}, {"image": "ringfort:0.1.0"}, {"nodes.storage": "100GB"}):
+        with pytest.raises(AssertionError, match="schema"):
+            by_helm("store", values)
+    by_helm("store", {"image": "registry.example.net:5000/ringfort", "replicas": 1, "nodes.count": 1})
+
+
 def test_the_packed_chart_installs(release):
-    """As far as that goes without a cluster: what `helm install` would send. `kubectl` has nobody to ask."""
+    """Renders what `helm install` would send. test_kubernetes.py installs it in a cluster."""
     install, ask = blocks("Kubernetes")[0].splitlines()
     assert install.startswith("helm install ") and ask.startswith("kubectl get secret store-keys ")
     if not has_helm():

@@ -3,11 +3,13 @@
 import hashlib
 import json
 import os
+import re
 import shutil
 import subprocess
 import time
 import tomllib
 
+import pytest
 from harness.packages import ROOT, VERSION, make_release
 
 
@@ -73,6 +75,19 @@ def test_a_folder_with_files_is_left_alone(tmp_path):
     done = run(VERSION, "--arch", "amd64", "--binary", "/bin/true", "--output", tmp_path)
     assert done.returncode == 2 and "is not an empty folder" in done.stderr
     assert (tmp_path / "kept").exists()
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="chroot needs root")
+def test_static_programs_load_no_resolver_modules(tmp_path):
+    """Fedora and Ubuntu name modules in nsswitch.conf. A static program that loads one from another glibc crashes."""
+    (tmp_path / "etc").mkdir()
+    (tmp_path / "etc/hosts").write_text("127.0.0.1 n2\n")
+    (tmp_path / "etc/nsswitch.conf").write_text("hosts: myhostname\n")
+    (tmp_path / "main.c").write_text('#include <netdb.h>\nint main() { struct addrinfo *found; return !!getaddrinfo("n2", 0, 0, &found); }')
+    linked = re.findall(r"link-arg=(\S+)", (ROOT / "deploy/release.sh").read_text())
+    for sources, code in (([], 1), (linked, 0)):
+        subprocess.run(["gcc", "-static", tmp_path / "main.c", *sources, "-o", tmp_path / "main"], cwd=ROOT, check=True, capture_output=True)
+        assert subprocess.run(["chroot", tmp_path, "/main"]).returncode == code
 
 
 def test_an_image_needs_a_static_binary(tmp_path):

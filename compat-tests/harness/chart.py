@@ -41,7 +41,7 @@ FUNCTIONS = {
 
 
 class Template:
-    """Pipelines, variables, and `if` without `else`."""
+    """Pipelines, variables, `range` without nesting, and `if` without `else`."""
 
     def __init__(self, scope):
         self.scope = scope
@@ -72,15 +72,19 @@ class Template:
             return FUNCTIONS[token]
         if token[0] == '"' or token.isdigit():
             return json.loads(token)
-        if token[0] == "$":
+        if token[0] == "$" or token == ".":
             return self.scope[token]
         found = self.scope
         for name in token.removeprefix(".").split("."):
             found = found[name]
         return found
 
+    def repeat(self, loop):
+        return "".join(Template({".": item}).render(loop[2]) for item in self.value(TOKEN.findall(loop[1])))
+
     def render(self, text):
         text = re.sub(r"\s*\{\{-", "{{", text)
+        text = re.sub(r"\{\{ range (.*?) \}\}(.*?)\{\{ end \}\}", self.repeat, text, flags=re.S)
         out, shown = [], [True]
         for plain, code in re.findall(r"(.*?)(?:\{\{\s*(.*?)\s*\}\}|\Z)", text, re.S):
             if all(shown):
@@ -111,7 +115,7 @@ def by_hand(release, values):
     scope = {
         "Release": {"Name": release, "Namespace": "default"},
         "Chart": {"AppVersion": chart["appVersion"]},
-        "Values": {**defaults, **values},
+        "Values": defaults | {key: defaults[key] | value if isinstance(value, dict) else value for key, value in values.items()},
     }
     files = sorted((CHART / "templates").glob("*.yaml"))
     return named(read_yaml("\n---\n".join(Template(dict(scope)).render(file.read_text()) for file in files)))

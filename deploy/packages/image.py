@@ -1,7 +1,7 @@
-"""Writes an OCI image, without a container engine: one layer with the binary and an empty /data of an ordinary user.
+"""Writes an OCI image, without a container engine: one layer with the binary, CA certificates and an empty /data.
 
 The file is an OCI layout and a `docker save` archive in one: `docker load`, `podman load` and `skopeo` read it. Its bytes depend
-on the arguments and SOURCE_DATE_EPOCH alone.
+only on the arguments, SOURCE_DATE_EPOCH and the version of the package ca-certificates.
 """
 
 import argparse
@@ -43,6 +43,14 @@ def is_dynamic(binary):
     return any(struct.unpack_from("<I", binary, headers + size * i) == (3,) for i in range(count))
 
 
+def public_authorities():
+    """Gateways need them to reach OpenID Connect providers. The bundle in /etc may also contain this machine's private ones."""
+    files = sorted(Path("/usr/share/ca-certificates/mozilla").glob("*.crt"))
+    if not files:
+        sys.exit("release: the image needs CA certificates: apt-get install ca-certificates")
+    return b"".join(file.read_bytes() for file in files)
+
+
 def layer(binary):
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w", format=tarfile.GNU_FORMAT) as archive:
@@ -50,6 +58,9 @@ def layer(binary):
         add(archive, "etc", mode=0o755)
         add(archive, "etc/group", GROUP.encode())
         add(archive, "etc/passwd", PASSWD.encode())
+        add(archive, "etc/ssl", mode=0o755)
+        add(archive, "etc/ssl/certs", mode=0o755)
+        add(archive, "etc/ssl/certs/ca-certificates.crt", public_authorities())
         add(archive, "tmp", mode=0o1777)
         add(archive, "usr", mode=0o755)
         add(archive, "usr/bin", mode=0o755)

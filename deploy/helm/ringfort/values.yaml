@@ -1,17 +1,27 @@
-# The tag of the image is the version of the chart's release.
+# The image, without a tag: the tag is the chart's version.
 image: ringfort
 # Where the start script gets its shell from. The image of Ringfort has neither a shell nor libraries, so this /bin/busybox must be
 # static: the plain tag `1.36` is not.
 shellImage: busybox:1.36-musl
+imagePullSecrets: []
 
 nodes:
-  # Fixed at the installation; further nodes join with weight 0 until `ringfort layout apply --use` gives them data.
+  # At least `replicas`. Nodes that you add later get no data until you run `ringfort layout apply --use`.
   count: 3
   storage: 100Gi
   resources: {}
+  nodeSelector: {}
+  tolerations: []
+  # Further settings (`ringfort node --help`), such as {name: RINGFORT_OUT_AFTER, value: 30m}.
+  env: []
 gateways:
   count: 2
+  storage: 100Mi
   resources: {}
+  nodeSelector: {}
+  tolerations: []
+  # Further settings (`ringfort gateway --help`), such as {name: RINGFORT_BASE_DOMAIN, value: s3.example.net}.
+  env: []
 
 # Fixed at the installation: 1, 3 or 5 copies of each object.
 replicas: 3

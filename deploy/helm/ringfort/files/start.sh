@@ -45,10 +45,9 @@ others_are_new() {
 }
 
 create() {
-  busybox cp "$RINGFORT_ADMIN_TOKEN_FILE" "$RINGFORT_DATA/admin-token"
   RINGFORT_ACCESS_KEY_FILE="$KEYS/access-key" RINGFORT_SECRET_KEY_FILE="$KEYS/secret-key" RINGFORT_NODES="$NODES" \
     ringfort cluster init --gateways 0 >/dev/null ||
-    echo "The node says below whether it can start with what is there."
+    echo "Creating the cluster failed. Trying to start from the existing folder."
 }
 
 busybox mkdir -p "$RINGFORT_DATA"

@@ -24,6 +24,9 @@ spec:
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
+      imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
+      nodeSelector: {{ toJson .Values.gateways.nodeSelector }}
+      tolerations: {{ toJson .Values.gateways.tolerations }}
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -61,9 +64,12 @@ spec:
             - {name: RINGFORT_ADMIN_TOKEN_FILE, value: /keys/admin-token}
             - {name: NODE, value: {{ .Release.Name }}-node}
             - {name: NODES, value: "{{ .Values.nodes.count }}"}
-            - {name: RINGFORT_REGION, value: {{ .Values.region }}}
+            - {name: RINGFORT_REGION, value: {{ toJson .Values.region }}}
             # Time for the Service to leave the pod out.
             - {name: RINGFORT_DRAIN_DELAY, value: 5s}
+            {{- range .Values.gateways.env }}
+            - {{ toJson . }}
+            {{- end }}
           ports:
             - {name: s3, containerPort: 9000}
             - {name: admin, containerPort: 9011}
@@ -102,4 +108,4 @@ spec:
         storageClassName: {{ .Values.storageClass }}
         {{- end }}
         resources:
-          requests: {storage: 100Mi}
+          requests: {storage: {{ .Values.gateways.storage }}}

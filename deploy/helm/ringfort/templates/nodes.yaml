@@ -26,6 +26,9 @@ spec:
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
+      imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
+      nodeSelector: {{ toJson .Values.nodes.nodeSelector }}
+      tolerations: {{ toJson .Values.nodes.tolerations }}
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -65,6 +68,9 @@ spec:
             - {name: NODES, value: "{{ .Values.nodes.count }}"}
             - {name: RINGFORT_REPLICAS, value: "{{ .Values.replicas }}"}
             - {name: RINGFORT_PARTITIONS, value: "{{ .Values.partitions }}"}
+            {{- range .Values.nodes.env }}
+            - {{ toJson . }}
+            {{- end }}
           ports:
             - {name: node, containerPort: 9010}
             - {name: admin, containerPort: 9011}
