@@ -4,10 +4,12 @@ data stay."""
 import json
 import shutil
 import sys
+import time
 from pathlib import Path
 
 import pytest
 from harness.machine import PATH
+from harness.packages import NEXT_VERSION, VERSION
 from harness.page import blocks, commands
 
 HARNESS = str(Path(__file__).resolve().parents[1])
@@ -29,10 +31,11 @@ else:
 """
 
 
-def test_every_command_of_the_page_is_run():
+@pytest.mark.parametrize(("page", "call"), [("INSTALL.md", 'blocks("{}")'), ("OPERATIONS.md", 'blocks("{}", "OPERATIONS.md")')])
+def test_every_command_of_the_page_is_run(page, call):
     source = "".join(file.read_text() for file in Path(__file__).parent.glob("test_*.py"))
-    missing = [heading for heading in commands() if f'blocks("{heading}")' not in source]
-    assert commands() and not missing, f"no test runs the commands under {missing}"
+    missing = [heading for heading in commands(page) if call.format(heading) not in source]
+    assert commands(page) and not missing, f"no test runs the commands under {missing}"
 
 
 def client(machine, act, keys, endpoint="http://127.0.0.1:9000", **env):
@@ -40,6 +43,14 @@ def client(machine, act, keys, endpoint="http://127.0.0.1:9000", **env):
     env |= {"HARNESS": HARNESS, "ENDPOINT": endpoint, "ACCESS_KEY": keys["access_key"], "SECRET_KEY": keys["secret_key"]}
     done = machine.beside([sys.executable, "-c", CLIENT, act], **env)
     assert done.returncode == 0, f"{act}: {done.stderr}\n{machine.logs()}"
+
+
+def first_object(machine, began, key_file):
+    """Stores an object, prints the time since the installation began, and returns the keys."""
+    keys = json.loads(machine.run(f"cat {key_file}"))
+    client(machine, "put", keys)
+    print(f"first object after {time.monotonic() - began:.1f} s")
+    return keys
 
 
 def running(machine):
@@ -56,12 +67,12 @@ def needs(*tools):
 def life_of_a_package(machine, install, upgrade, remove):
     """Installed, used, upgraded, brought back, removed, and installed again over its data."""
     assert machine.run("command -v ringfort || true") == "", "the machine is not clean"
+    began = time.monotonic()
     machine.run(install)
     machine.wait_for(STATUS, "the server of the package")
     assert machine.run("ps -o user= -C ringfort").split() == ["ringfort"]
     assert machine.run(f"stat -c '%U %a' {DATA}").split() == ["ringfort", "700"]
-    keys = json.loads(machine.run(f"cat {DATA}/root-key.json"))
-    client(machine, "put", keys)
+    keys = first_object(machine, began, f"{DATA}/root-key.json")
 
     machine.run("sed -i 's/^drain-timeout.*/drain-timeout = \"21s\"/' /etc/ringfort/server.toml")
     for folder in ("next", "."):
@@ -113,21 +124,37 @@ def test_node(machine):
     machine.wait_for(ready, "the node with another admin token")
 
 
-def test_binary_alone(machine):
+def test_binary_alone(machine, next_release):
     (block,) = blocks("The binary alone")
-    machine.run(f"({block}\n) >/run/binary.log 2>&1 &")
-    machine.wait_for("ringfort status --data /srv/ringfort", "the server of the archive")
-    client(machine, "put", json.loads(machine.run("cat /srv/ringfort/root-key.json")))
+    began, keys = time.monotonic(), None
+    for folder in (".", "next"):
+        machine.run(f"work=$(mktemp -d); ln -s $PWD/{folder}/*.tar.gz $work; cd $work; ({block}\n) >/run/binary.log 2>&1 &")
+        machine.wait_for("ringfort status --data /srv/ringfort", "the server of the archive")
+        keys = keys or first_object(machine, began, "/srv/ringfort/root-key.json")
+        client(machine, "get", keys)
+        machine.run(f"kill {' '.join(running(machine))}; flock /srv/ringfort/lock rm /usr/local/bin/ringfort")
 
 
-def test_container(machine):
+def test_container(machine, next_release):
     needs("crun")
     load, run, status, copy = blocks("Containers")[0].splitlines()
+    began = time.monotonic()
     machine.run(f"{load}\n{run}")
     machine.wait_for(status, "the server in the container")
     assert machine.run("ps -o uid= -C ringfort").split() == ["10001"]
     machine.run(f"cd /tmp\n{copy}")
-    client(machine, "put", json.loads(machine.run("cat /tmp/root-key.json")))
+    keys = first_object(machine, began, "/tmp/root-key.json")
+    # With CA certificates, the command gets as far as the connection.
+    asked = machine.run(f"{status} --admin-endpoint https://127.0.0.1:9002", check=False)
+    assert asked.returncode == 1, asked.stderr
+
+    machine.run(f"cd next\n{load}")
+    for version in (NEXT_VERSION, VERSION):
+        machine.run(blocks("Upgrade and go back")[2])
+        assert not running(machine)
+        machine.run(run.replace(f":{VERSION}", f":{version}"))
+        machine.wait_for(status, f"the container of {version}")
+        client(machine, "get", keys)
 
 
 def test_proxy_and_copies_off_site(machine):

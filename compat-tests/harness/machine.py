@@ -87,16 +87,20 @@ class Machine:
         assert not check or done.returncode == 0, f"{script}\n{done.stdout}\n{done.stderr}\n{self.logs()}"
         return done.stdout if check else done
 
+    def in_network(self, argv):
+        """The command line that runs a program of the real machine in this one's network."""
+        return ["nsenter", "--target", self.inside, "--net", *argv]
+
     def beside(self, argv, **env):
         """Runs a program of the real machine in this one's network."""
         return subprocess.run(
-            ["nsenter", "--target", self.inside, "--net", *argv],
+            self.in_network(argv),
             env={**os.environ, **env}, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=120 * PATIENCE,
         )  # fmt: skip
 
-    def wait_for(self, script, what):
+    def wait_for(self, script, what, **env):
         try:
-            wait_until(lambda: self.run(script, check=False).returncode == 0, what, 60, pause_seconds=0.3)
+            wait_until(lambda: self.run(script, check=False, **env).returncode == 0, what, 60, pause_seconds=0.3)
         except AssertionError as error:
             raise AssertionError(f"{error}\n{self.logs()}") from error
 
