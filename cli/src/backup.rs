@@ -5,11 +5,15 @@ use crate::failure::Failure;
 use crate::remote::{AdminArgs, bytes, moment, print_json};
 use clap::{Args, Subcommand};
 use ringfort_admin::backup::{RestoreRequest, SavedRegister};
+use ringfort_gateway::s3::names::VersionId;
+use ringfort_gateway::s3::object_lock::mode_name;
 use ringfort_gateway::s3::versioning::id_text;
 use ringfort_ring::layout::Layout;
 use ringfort_wire::id::ObjectKey;
 use ringfort_wire::manifest::{BodyPlace, KeyState};
+use ringfort_wire::{labels, locks};
 use serde::Serialize;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -44,6 +48,9 @@ pub(crate) struct ShowArgs {
     /// Also list every object: bucket, key, size, ETag, ballot, chunks
     #[arg(long)]
     objects: bool,
+    /// List every version and delete marker with its tags and lock instead, as one line of JSON each
+    #[arg(long, conflicts_with = "objects")]
+    versions: bool,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -178,8 +185,13 @@ fn show(args: &ShowArgs) -> Result<(), Failure> {
     let contents = contents_of(&args.file, |bucket, object| {
         if args.objects {
             print_object(bucket, object);
+        } else if args.versions {
+            print_version(bucket, object);
         }
     })?;
+    if args.versions {
+        return Ok(());
+    }
     if args.json {
         return print_json(&contents);
     }
@@ -205,6 +217,38 @@ fn print_object(bucket: &str, object: &Object) {
         object.ballot,
         chunks.join(",")
     );
+}
+
+fn print_version(bucket: &str, object: &Object) {
+    // `count_object` has already refused a state that cannot be decoded.
+    let state = KeyState::decode(&object.state).unwrap_or_default();
+    let Some((row, version)) = ObjectKey::parse_row(&object.key).zip(state.versions().newest)
+    else {
+        return;
+    };
+    let (key, older) = row.split();
+    let head = state.head.as_deref();
+    let lock = head
+        .map(|head| locks::lock(&head.extensions))
+        .unwrap_or_default();
+    let tags = head
+        .map(|head| labels::tags(&head.extensions))
+        .unwrap_or_default();
+    let line = serde_json::json!({
+        "bucket": bucket,
+        "key": key,
+        "version_id": VersionId::of(version).as_str(),
+        "is_latest": older.is_none(),
+        "is_delete_marker": head.is_none(),
+        "modified_ms": version.made_ms,
+        "size": head.map(|head| head.size),
+        "etag": head.map(|head| &head.etag),
+        "tags": BTreeMap::from_iter(tags),
+        "retention_mode": lock.retention.map(|it| mode_name(it.mode)),
+        "retain_until_ms": lock.retention.map(|it| it.until_ms),
+        "legal_hold": lock.legal_hold == Some(true),
+    });
+    anstream::println!("{line}");
 }
 
 fn chunks_of(body: &BodyPlace) -> impl Iterator<Item = ringfort_wire::id::ChunkId> {

@@ -1,5 +1,6 @@
 """A backup of metadata can be audited, is refused when a bit of it is wrong, and brings buckets and keys back."""
 
+import json
 import subprocess
 
 import pytest
@@ -43,6 +44,10 @@ def test_a_backup_shows_what_there_is_and_brings_buckets_and_keys_back(two_clust
     s3.create_bucket(Bucket="second-bucket")
     for key, body in objects.items():
         s3.put_object(Bucket="first-bucket", Key=key, Body=body)
+    held = dict(Bucket="first-bucket", Key="dir/008")
+    s3.put_object_tagging(**held, Tagging={"TagSet": [{"Key": "case", "Value": "7"}]})
+    s3.put_object_legal_hold(**held, LegalHold={"Status": "ON"})
+    held_ids = [s3.head_object(**held)["VersionId"], s3.delete_object(**held)["VersionId"]]
     tags = [{"Key": "team", "Value": "a"}]
     s3.put_bucket_tagging(Bucket="second-bucket", Tagging={"TagSet": tags})
     policy = '{"Statement": {"Effect": "Deny", "Principal": "*", "Action": "s3:DeleteBucket", "Resource": "*"}}'
@@ -76,6 +81,13 @@ def test_a_backup_shows_what_there_is_and_brings_buckets_and_keys_back(two_clust
     named = command(old, "show", path, "--objects").stdout
     etag = s3.head_object(Bucket="first-bucket", Key="dir/007")["ETag"].strip('"')
     assert f"first-bucket/dir/007\t10\t{etag}\t" in named and "gone" not in named
+    versions = [json.loads(line) for line in command(old, "show", path, "--versions").stdout.splitlines()]
+    fields = ("version_id", "is_latest", "is_delete_marker", "tags", "retention_mode", "legal_hold")
+    assert [[it[field] for field in fields] for it in versions if it["key"] == held["Key"]] == [
+        [held_ids[1], True, True, {}, None, False],
+        [held_ids[0], False, False, {"case": "7"}, "GOVERNANCE", True],
+    ]
+    assert len(versions) == len(objects) + 1
     assert made["secret_key"].encode() in path.read_bytes()
     # It is not written over, and not believed when a bit is another.
     again = command(old, "metadata", "--output", path, "--admin-endpoint", f"http://{old.node_admin[0]}", "--admin-token", old.admin_token)
@@ -99,6 +111,7 @@ def test_a_backup_shows_what_there_is_and_brings_buckets_and_keys_back(two_clust
     assert "Contents" not in there.list_objects_v2(Bucket="first-bucket")
     assert there.get_bucket_tagging(Bucket="second-bucket")["TagSet"] == tags
     assert there.get_object_lock_configuration(Bucket="first-bucket")["ObjectLockConfiguration"] == lock
+    assert there.get_bucket_versioning(Bucket="first-bucket")["Status"] == "Enabled"
     assert there.get_bucket_policy(Bucket="second-bucket")["Policy"] == policy
     assert there.get_public_access_block(Bucket="second-bucket")["PublicAccessBlockConfiguration"] == block
     assert new.admin("bucket", "info", "second-bucket")["rate_limit"] == limits

@@ -77,21 +77,19 @@ impl Coordinator {
         if named != Owned::Nothing || !has_older {
             return Ok(named);
         }
-        let Some(id) = self.version_of(bucket, &owner.key, &owner.owner).await? else {
-            // It may have become the newest since the key was read.
-            let key = RowKey::object(owner.bucket, owner.key.clone());
-            let read = self.read::<KeyState>(bucket, &key, false).await?;
-            return match read.state {
-                Some(state) => self.named_by_value(&state, &owner.owner).await,
-                None => Ok(Owned::Nothing),
-            };
-        };
-        let row = RowKey::object(owner.bucket, owner.key.row_of(id));
-        let read = self.read::<KeyState>(bucket, &row, false).await?;
-        match read.state {
-            Some(state) => self.named_by_value(&state, &owner.owner).await,
-            None => Ok(Owned::Nothing),
+        let found = self.version_of(bucket, &owner.key, &owner.owner).await?;
+        // The key comes first: the version may be the newest by now, and it is in its row before it leaves the key.
+        let row = found.map(|id| owner.key.row_of(id));
+        for holder in std::iter::once(owner.key.clone()).chain(row) {
+            let holder = RowKey::object(owner.bucket, holder);
+            let read = self.read::<KeyState>(bucket, &holder, false).await?;
+            let state = read.state.unwrap_or_default();
+            let named = self.named_by_value(&state, &owner.owner).await?;
+            if named != Owned::Nothing {
+                return Ok(named);
+            }
         }
+        Ok(Owned::Nothing)
     }
 
     async fn named_by_value(

@@ -423,8 +423,9 @@ pub enum ListedVersion {
 pub struct VersionPage {
     /// The entries.
     pub entries: Vec<ListedVersion>,
-    /// Whether there is more.
-    pub is_truncated: bool,
+    /// If there may be more: the key and version, or the common prefix, after which it begins. A page that found only removed
+    /// versions in its time has no entries, and names how far it got.
+    pub next: Option<(String, Option<Ballot>)>,
 }
 
 /// A part of an open upload as a read answers it.

@@ -4,6 +4,7 @@ use super::{
     AfterVersion, BucketRef, Change, Coordinator, InlineBody, ListedVersion, Proposed, ReadError,
     RowWrite, Seen, VersionQuery, WriteError,
 };
+use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::register::versions::{self, Version, Versions};
@@ -41,6 +42,7 @@ pub fn behind_rows<R>(
             newest: Some(newest),
             ..Versions::default()
         });
+        kept.set_predecessor(state.predecessor());
         rows.push(RowWrite {
             row: row(newest.id),
             state: kept.encode(),
@@ -91,6 +93,76 @@ impl Coordinator {
         Ok(!matches!(done, Proposed::Refused(())))
     }
 
+    /// The state and inline body of the version that becomes current if the newest one in `key_state` is removed. The result is
+    /// valid only as long as the key still has that state.
+    ///
+    /// # Errors
+    /// As listing.
+    pub async fn second_newest(
+        &self,
+        bucket: BucketRef,
+        key: &ObjectKey,
+        key_state: &KeyState,
+    ) -> Result<Option<(KeyState, Bytes)>, ReadError> {
+        let versions = key_state.versions();
+        // Starting at the predecessor skips the tombstones of all versions that were removed in between.
+        let start = match key_state.predecessor() {
+            Some(predecessor) => predecessor.id,
+            None => versions.newest.map(|newest| newest.id),
+        };
+        let Some(start) = start else {
+            return Ok(None);
+        };
+        if versions.counts_row(start)
+            && let Some(found) = self.read_version(bucket, key, start).await?
+        {
+            return Ok(Some(found));
+        }
+        match self.version_before(bucket, key, start).await? {
+            Some(id) => self.read_version(bucket, key, id).await,
+            None => Ok(None),
+        }
+    }
+
+    /// The state and inline body in a version's row, unless that is a tombstone.
+    async fn read_version(
+        &self,
+        bucket: BucketRef,
+        key: &ObjectKey,
+        id: Ballot,
+    ) -> Result<Option<(KeyState, Bytes)>, ReadError> {
+        let row = RowKey::object(bucket.id, key.row_of(id));
+        let read = self.read::<KeyState>(bucket, &row, true).await?;
+        let state = read.state.filter(|state| state.versions().newest.is_some());
+        Ok(state.map(|state| (state, read.body)))
+    }
+
+    /// Since when the versions before `version` have been noncurrent. That is when it was made, except for a null version, which
+    /// may have replaced other null versions.
+    ///
+    /// # Errors
+    /// As reading.
+    pub async fn noncurrent_since_ms(
+        &self,
+        bucket: BucketRef,
+        key: &ObjectKey,
+        version: Version,
+    ) -> Result<u64, ReadError> {
+        if version.is_null {
+            for holder in [key.clone(), key.row_of(version.id)] {
+                let row = RowKey::object(bucket.id, holder);
+                let read = self.read::<KeyState>(bucket, &row, false).await?;
+                let state = read.state.unwrap_or_default();
+                if state.versions().newest == Some(version) {
+                    return Ok(state
+                        .predecessor()
+                        .map_or(version.made_ms, |it| it.replaced_ms));
+                }
+            }
+        }
+        Ok(version.made_ms)
+    }
+
     /// The newest version of a key that is older than `id`, if there is one.
     ///
     /// # Errors
@@ -105,7 +177,7 @@ impl Coordinator {
         Ok(page.first().map(|(version, _)| version.id))
     }
 
-    /// The older version of a key whose chunks an owner has, if there is one.
+    /// The version of a key whose chunks an owner has, if there is one.
     ///
     /// # Errors
     /// As listing.
@@ -142,6 +214,7 @@ impl Coordinator {
     }
 
     /// Versions of one key that are older than `id`, the newest first, at most 1,000: only the replicas of the key are asked.
+    /// The current version is among them if it is older than `id`. Runs of removed versions are passed however long that takes.
     ///
     /// # Errors
     /// As listing.
@@ -162,24 +235,29 @@ impl Coordinator {
             partition: Some(place.partition),
             ..bucket
         };
-        let query = VersionQuery {
+        let mut query = VersionQuery {
             prefix: format!("{key}\0"),
             after: AfterVersion::Version(key.clone(), id),
             delimiter: None,
             limit,
         };
-        let page = self.list_versions(of_key, &query).await?;
-        if page.is_truncated && page.entries.len() < limit {
-            let why = "listing the versions of a key took too long";
-            return Err(ReadError::NotEnoughReplicas(why.to_owned()));
+        let mut found = Vec::new();
+        loop {
+            let page = self.list_versions(of_key, &query).await?;
+            found.extend(page.entries.into_iter().filter_map(|entry| match entry {
+                ListedVersion::Version {
+                    version, object, ..
+                } => Some((version, object)),
+                ListedVersion::Prefix(_) => None,
+            }));
+            match page.next {
+                Some((_, Some(id))) if found.len() < limit => {
+                    query.after = AfterVersion::Version(key.clone(), id);
+                    query.limit = limit - found.len();
+                }
+                _ => return Ok(found),
+            }
         }
-        let found = page.entries.into_iter().filter_map(|entry| match entry {
-            ListedVersion::Version {
-                version, object, ..
-            } => Some((version, object)),
-            ListedVersion::Prefix(_) => None,
-        });
-        Ok(found.collect())
     }
 }
 

@@ -17,10 +17,14 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Has all gateways count days of ten minutes.
 fn shorten_days(cluster: &Cluster) {
+    set_day(cluster, DAY);
+}
+
+fn set_day(cluster: &Cluster, day: Duration) {
     for gateway in &cluster.gateways.0 {
         let mut gateway = gateway.lock();
         gateway.crash();
-        gateway.config.lifecycle_day = DAY;
+        gateway.config.lifecycle_day = day;
         gateway.start();
     }
 }
@@ -291,5 +295,87 @@ fn older_versions_delete_markers_and_uploads_go_by_their_rules() {
             .ask(0, Request::new(Method::GET, "/bucket/old/k"))
             .await;
         assert_eq!(gone.answer.unwrap().status(), StatusCode::NOT_FOUND);
+    });
+}
+
+const SHORT_DAY: Duration = Duration::from_secs(10);
+const NONCURRENT_FOR_A_DAY: &str = "<Rule><Filter/><Status>Enabled</Status><NoncurrentVersionExpiration>\
+    <NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration></Rule>";
+
+async fn with_versioned_bucket(cluster: &Cluster) -> Client {
+    set_day(cluster, SHORT_DAY);
+    let clients = cluster.clients(1);
+    let mut client = Client::new(&clients, PATIENCE);
+    create_bucket(&clients, "bucket").await.unwrap();
+    keep_versions(&mut client, "/bucket").await;
+    client
+}
+
+async fn put_version(client: &mut Client, path: &str) -> String {
+    let answer = put(client, path).await;
+    answer.header("x-amz-version-id").unwrap().to_owned()
+}
+
+async fn is_gone(client: &mut Client, path: &str, id: &str) -> bool {
+    let mut request = Request::new(Method::HEAD, path);
+    let query = [("versionId", id)];
+    request.query = &query;
+    client.ask(0, request).await.answer.unwrap().status() == StatusCode::NOT_FOUND
+}
+
+#[test]
+fn overwriting_the_null_version_does_not_restart_the_age_of_older_ones() {
+    on_cluster(5, async |cluster| {
+        let mut client = with_versioned_bucket(&cluster).await;
+        set_rules(&mut client, "/bucket", NONCURRENT_FOR_A_DAY).await;
+        let oldest = put_version(&mut client, "/bucket/k").await;
+        let suspended =
+            "<VersioningConfiguration><Status>Suspended</Status></VersioningConfiguration>";
+        let versioning = [("versioning", "")];
+        send(&mut client, Method::PUT, "/bucket", &versioning, suspended).await;
+        // Its time as the current version does not count.
+        tokio::time::sleep(3 * SHORT_DAY).await;
+        let mut gone = Vec::new();
+        for _ in 0..4 {
+            put(&mut client, "/bucket/k").await;
+            tokio::time::sleep(SHORT_DAY * 9 / 10).await;
+            gone.push(is_gone(&mut client, "/bucket/k", &oldest).await);
+        }
+        assert_eq!((gone[0], gone[3]), (false, true));
+    });
+}
+
+#[test]
+fn rules_get_past_long_runs_of_removed_versions() {
+    on_cluster(6, async |cluster| {
+        let mut client = with_versioned_bucket(&cluster).await;
+        // Tombstones stay while a replica is away.
+        cluster.machines[2].lock().crash(false);
+        cluster.gateways.0[1].lock().crash();
+        let oldest = put_version(&mut client, "/bucket/k").await;
+        // One run of keys without versions, and one within a key.
+        let emptied = (0..25).map(|number| format!("/bucket/a{number}"));
+        for path in emptied.chain(vec!["/bucket/k".to_owned(); 45]) {
+            let id = put_version(&mut client, &path).await;
+            send(
+                &mut client,
+                Method::DELETE,
+                &path,
+                &[("versionId", &id)],
+                "",
+            )
+            .await;
+        }
+        let newest = put_version(&mut client, "/bucket/k").await;
+        cluster.world.network.list_slowly();
+        set_rules(&mut client, "/bucket", NONCURRENT_FOR_A_DAY).await;
+        for _ in 0..60 {
+            tokio::time::sleep(SHORT_DAY).await;
+            if is_gone(&mut client, "/bucket/k", &oldest).await {
+                assert!(!is_gone(&mut client, "/bucket/k", &newest).await);
+                return;
+            }
+        }
+        panic!("it stays");
     });
 }

@@ -13,9 +13,21 @@ use crate::id::ObjectKey;
 use crate::manifest::{DecodeError, KeyState};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::versions::{Version, Versions};
+use serde::{Deserialize, Serialize};
 
 /// Between a key and the id of a version.
 const SEPARATOR: char = '\0';
+/// The tag of the extension that holds a version's id and its [`Predecessor`]. Readers may ignore it.
+const PREDECESSOR: u16 = 1;
+
+/// What a version knows about the versions before it. Ids only grow, so this stays true whatever is written or removed later.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Predecessor {
+    /// No version lies between this id and the version itself; it may have been removed since. `None`: there is no older version.
+    pub id: Option<Ballot>,
+    /// All older versions have been noncurrent since this time at the latest, in milliseconds since 1970.
+    pub replaced_ms: u64,
+}
 
 impl KeyState {
     /// What the state says of the key's versions.
@@ -37,6 +49,49 @@ impl KeyState {
             let bytes = postcard::to_allocvec(&versions)
                 .expect("serialising plain data to a vector does not fail");
             self.extensions.push((tag, bytes));
+        }
+        if versions.newest.is_none() {
+            // Any extension would keep the tombstone from being collected.
+            self.set_predecessor(None);
+        }
+    }
+
+    /// The predecessor of the version that this state holds, if it was recorded.
+    #[must_use]
+    pub fn predecessor(&self) -> Option<Predecessor> {
+        let (_, bytes) = self
+            .extensions
+            .iter()
+            .find(|(tag, _)| *tag == PREDECESSOR)?;
+        let (of, predecessor): (Ballot, Predecessor) = postcard::from_bytes(bytes).ok()?;
+        // A process that does not know the extension copies it to the next version.
+        (self.versions().newest?.id == of).then_some(predecessor)
+    }
+
+    /// Records the predecessor of the version that this state holds. Call it after [`KeyState::set_versions`].
+    pub fn set_predecessor(&mut self, predecessor: Option<Predecessor>) {
+        self.extensions.retain(|(tag, _)| *tag != PREDECESSOR);
+        if let Some((newest, predecessor)) = self.versions().newest.zip(predecessor) {
+            let bytes = postcard::to_allocvec(&(newest.id, predecessor))
+                .expect("serialising plain data to a vector does not fail");
+            self.extensions.push((PREDECESSOR, bytes));
+        }
+    }
+
+    /// The predecessor of a version that is written over this state. A null version inherits it from the one that it replaces.
+    #[must_use]
+    pub fn predecessor_for(&self, next: Version) -> Predecessor {
+        match self.versions().newest {
+            Some(newest) if newest.is_null && next.is_null => {
+                self.predecessor().unwrap_or(Predecessor {
+                    id: Some(newest.id),
+                    replaced_ms: newest.made_ms,
+                })
+            }
+            newest => Predecessor {
+                id: newest.map(|newest| newest.id),
+                replaced_ms: next.made_ms,
+            },
         }
     }
 

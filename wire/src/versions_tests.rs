@@ -151,3 +151,21 @@ fn a_key_with_older_versions_says_so_whatever_is_the_newest() {
     suspended.set_versions(Versions::default());
     assert!(!suspended.has_noted_versions());
 }
+
+#[test]
+fn a_predecessor_belongs_to_one_version_and_goes_with_the_last() {
+    let version = |made_ms| Version {
+        id: Ballot::last_at(ringfort_ring::hlc::Timestamp::from_ms(made_ms)),
+        is_null: false,
+        made_ms,
+    };
+    let mut state = KeyState::default();
+    let first = state.predecessor_for(version(1));
+    state.set_versions(state.versions().put(version(1)).next);
+    state.set_predecessor(Some(first));
+    assert_eq!(state.predecessor(), Some(first));
+    state.set_versions(state.versions().put(version(2)).next);
+    assert_eq!(state.predecessor(), None);
+    state.set_versions(Versions::default());
+    assert!(state.is_collectable(0));
+}

@@ -13,8 +13,7 @@ use super::{Listed, NodePage, agreed, locate};
 use crate::view::ClusterView;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::versions::Versions;
-use ringfort_wire::id::{ObjectKey, RowKey};
-use ringfort_wire::manifest::KeyState;
+use ringfort_wire::id::ObjectKey;
 use ringfort_wire::message::{After, ListWhat, common_prefix};
 use std::sync::Arc;
 use tokio::time::Instant;
@@ -36,7 +35,7 @@ impl Coordinator {
     /// Lists versions: at most `query.limit` behind `query.after`.
     ///
     /// # Errors
-    /// [`ReadError::NotEnoughReplicas`] where one shard has no majority, and where nothing was found in time.
+    /// [`ReadError::NotEnoughReplicas`] where one shard has no majority.
     pub async fn list_versions(
         &self,
         bucket: BucketRef,
@@ -52,14 +51,9 @@ impl Coordinator {
         let mut after = match &query.after {
             AfterVersion::Key(after) => after.clone(),
             AfterVersion::Version(key, id) => {
-                let row = RowKey::object(bucket.id, key.clone());
-                let read = self.read::<KeyState>(bucket, &row, false).await?;
-                let state = read.state.unwrap_or_default();
-                page.key = Some(Key {
-                    key: key.clone(),
-                    versions: state.versions(),
-                });
-                After::Key(key.row_of(*id).as_str().to_owned())
+                let found = self.read_found(bucket, ListWhat::Versions, key.clone());
+                page.resume_within(key, *id, found.await?.unwrap_or_default());
+                page.skip_removed(After::Key(key.row_of(*id).into()))
             }
         };
         loop {
@@ -77,11 +71,7 @@ impl Coordinator {
                 .await?;
             let is_truncated = page.entries.len() >= wanted;
             if is_truncated || (again.is_none() && up_to.is_none()) {
-                page.entries.truncate(query.limit);
-                return Ok(VersionPage {
-                    entries: page.entries,
-                    is_truncated,
-                });
+                return Ok(page.finish(is_truncated));
             }
             after = match (again, up_to) {
                 (Some(again), _) => again,
@@ -94,15 +84,18 @@ impl Coordinator {
                 }
                 (None, None) => After::Start,
             };
-            if Instant::now() >= deadline {
-                if page.entries.is_empty() {
-                    return Err(ReadError::NotEnoughReplicas(
-                        "only deleted versions were found in time".to_owned(),
-                    ));
-                }
+            after = page.skip_removed(after);
+            if Instant::now() < deadline {
+                continue;
+            }
+            if !page.entries.is_empty() {
+                return Ok(page.finish(true));
+            }
+            if let Some(row) = row_at(&after) {
+                let (key, id) = row.split();
                 return Ok(VersionPage {
-                    entries: page.entries,
-                    is_truncated: true,
+                    entries: Vec::new(),
+                    next: Some((key.to_owned(), Some(id.unwrap_or(Ballot::ZERO)))),
                 });
             }
         }
@@ -144,13 +137,25 @@ impl Coordinator {
             if row.split().1.is_some_and(|id| !page.counts(&row, id)) {
                 continue;
             }
-            let found = rows.map_or_else(|rows| agreed(pages, shard, place, rows), Some);
+            let is_key = row.split().1.is_none();
+            let is_shown = |found: &Option<Found>| {
+                found
+                    .as_ref()
+                    .is_some_and(|it| it.versions.newest.is_some())
+            };
+            let found = match rows {
+                Ok(found) => Some(found),
+                Err(rows) => {
+                    // The majority that lacks a row can include a replica that answered before the key had its present value.
+                    let may_be_new = !is_key && rows.iter().any(|(.., found)| is_shown(found));
+                    agreed(pages, shard, place, rows).filter(|it| it.is_some() || !may_be_new)
+                }
+            };
             let is_read = found.is_none();
             let found = match found {
                 Some(found) => found,
                 None => self.read_found(bucket, asked.what, row.clone()).await?,
             };
-            let is_key = row.split().1.is_none();
             page.take(row, found.unwrap_or_default());
             if is_key && is_read {
                 return Ok(Some(After::Key(name)));
@@ -160,7 +165,57 @@ impl Coordinator {
     }
 }
 
+/// The key or row that a position follows.
+fn row_at(after: &After) -> Option<ObjectKey> {
+    match after {
+        After::Key(name) => ObjectKey::parse_row(name),
+        After::Start | After::At(_) | After::Prefix(_) => None,
+    }
+}
+
 impl Page<'_> {
+    /// Begins after a version of a key. If that version and all newer ones have been removed, as by a client that deletes each
+    /// page it gets, the current version is one that has not been listed yet.
+    fn resume_within(&mut self, key: &ObjectKey, after: Ballot, found: Found) {
+        let is_unlisted = found
+            .versions
+            .newest
+            .is_some_and(|newest| newest.id < after);
+        if is_unlisted && key.row_of(after).as_str().starts_with(&self.query.prefix) {
+            self.take(key.clone(), found);
+        } else {
+            self.key = Some(Key {
+                key: key.clone(),
+                versions: found.versions,
+            });
+        }
+    }
+
+    /// Moves a position past the rows that are newer than their key's current version: none of them counts.
+    fn skip_removed(&self, after: After) -> After {
+        let Some((row, at)) = row_at(&after).zip(self.key.as_ref()) else {
+            return after;
+        };
+        let newest = at.versions.newest.map_or(Ballot::ZERO, |newest| newest.id);
+        let (key, id) = row.split();
+        match key == at.key.as_str() && id.is_none_or(|id| id > newest) {
+            true => After::Key(at.key.row_of(newest).into()),
+            false => after,
+        }
+    }
+
+    fn finish(mut self, is_truncated: bool) -> VersionPage {
+        self.entries.truncate(self.query.limit);
+        let last = self.entries.last().filter(|_| is_truncated);
+        VersionPage {
+            next: last.map(|last| match last {
+                ListedVersion::Version { key, version, .. } => (key.clone(), Some(version.id)),
+                ListedVersion::Prefix(prefix) => (prefix.clone(), None),
+            }),
+            entries: self.entries,
+        }
+    }
+
     /// Whether a row is a version that is there, by what its key says.
     fn counts(&self, row: &ObjectKey, id: Ballot) -> bool {
         let key = self.key.as_ref();

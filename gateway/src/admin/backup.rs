@@ -95,24 +95,7 @@ pub(super) async fn objects(
     };
     let (bucket, (keys, next)) = (bucket.reference, listed.map_err(CatalogError::Read)?);
     let read: Vec<Option<SavedObject>> = stream::iter(keys)
-        .map(|key| {
-            async move {
-                let Some(parsed) = ObjectKey::parse_row(&key) else {
-                    return Ok(None);
-                };
-                let row = RowKey::object(bucket.id, parsed);
-                let found = coordinator.read::<KeyState>(bucket, &row, false).await?;
-                // Deleted since it was listed.
-                let is_there = |state: &KeyState| state.versions().newest.is_some();
-                let state = found.state.filter(is_there);
-                Ok::<_, ReadError>(state.map(|state| SavedObject {
-                    key,
-                    ballot: in_text(found.ballot),
-                    state: hex::encode(state.encode()),
-                }))
-            }
-            .boxed()
-        })
+        .map(|name| save_object(coordinator, bucket, name).boxed())
         .buffered(READS_AT_ONCE)
         .try_collect()
         .await
@@ -121,6 +104,33 @@ pub(super) async fn objects(
         objects: read.into_iter().flatten().collect(),
         next,
     }))
+}
+
+/// Reads a listed key or version, unless it has been deleted since. A version is saved under its key while it is the newest, and
+/// under the name of its row otherwise, so an overwrite after the listing does not drop it from the backup.
+async fn save_object(
+    coordinator: &Coordinator,
+    bucket: BucketRef,
+    name: String,
+) -> Result<Option<SavedObject>, ReadError> {
+    let Some(listed) = ObjectKey::parse_row(&name) else {
+        return Ok(None);
+    };
+    let id = listed.split().1;
+    for holder in std::iter::once(listed.without_version()).chain(id.map(|_| listed)) {
+        let row = RowKey::object(bucket.id, holder);
+        let found = coordinator.read::<KeyState>(bucket, &row, false).await?;
+        let state = found.state.unwrap_or_default();
+        let held = state.versions().newest;
+        if held.is_some_and(|held| id.is_none_or(|id| id == held.id)) {
+            return Ok(Some(SavedObject {
+                key: row.key.into(),
+                ballot: in_text(found.ballot),
+                state: hex::encode(state.encode()),
+            }));
+        }
+    }
+    Ok(None)
 }
 
 /// Makes a bucket as it was, but empty; or says what is missing of it.
@@ -325,7 +335,7 @@ async fn keys(
     Ok((keys, next))
 }
 
-/// The same of a bucket with versions: each key, and the row of each older version.
+/// The same of a bucket with versions: the name of each version's row.
 async fn rows(
     coordinator: &Coordinator,
     bucket: BucketRef,
@@ -347,23 +357,15 @@ async fn rows(
         limit: PAGE,
     };
     let page = coordinator.list_versions(bucket, &query).await?;
-    let (mut rows, mut next) = (Vec::new(), None);
-    for entry in page.entries {
-        let ListedVersion::Version {
-            key,
-            version,
-            is_latest,
-            ..
-        } = entry
-        else {
-            continue;
-        };
-        let row = ObjectKey::parse(key.as_str()).map(|key| key.row_of(version.id));
-        let row = row.map(|row| row.as_str().to_owned());
-        rows.extend(if is_latest { Some(key) } else { row.clone() });
-        next = row;
-    }
-    Ok((rows, next.filter(|_| page.is_truncated)))
+    let name = |key: String, id| Some(String::from(ObjectKey::parse(key)?.row_of(id)));
+    let rows = page.entries.into_iter().filter_map(|entry| match entry {
+        ListedVersion::Version { key, version, .. } => name(key, version.id),
+        ListedVersion::Prefix(_) => None,
+    });
+    Ok((
+        rows.collect(),
+        page.next.and_then(|(key, id)| name(key, id?)),
+    ))
 }
 
 pub(super) async fn restore(

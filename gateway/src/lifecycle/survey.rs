@@ -9,7 +9,6 @@ use crate::s3::versioning::Versioning;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_ring::ballot::Ballot;
-use ringfort_ring::hlc::Timestamp;
 use ringfort_wire::id::{ObjectKey, RowKey};
 use ringfort_wire::labels::{self, Tags};
 use ringfort_wire::manifest::KeyState;
@@ -85,6 +84,17 @@ impl Place {
             self.within = None;
         }
         self
+    }
+
+    /// Continues after a run of removed versions that ends at this version of this key.
+    fn after_removed(&self, key: String, id: Ballot) -> Self {
+        let mut next = self.clone();
+        match &mut next.within {
+            Some((within, after, _)) if *within == key => *after = id,
+            // The page passed this key without listing it, so it has no versions.
+            _ => (next.after, next.within) = (After::Prefix(format!("{key}\0")), None),
+        }
+        next
     }
 
     /// In bytes, for whoever continues.
@@ -243,7 +253,8 @@ impl Survey<'_> {
         let mut candidates: Vec<Candidate> = Vec::new();
         let mut behind = within.map(|(_, _, behind)| behind);
         let mut last = None;
-        for entry in page.entries {
+        let mut entries = page.entries.into_iter().peekable();
+        while let Some(entry) = entries.next() {
             let ListedVersion::Version {
                 key,
                 version,
@@ -257,12 +268,23 @@ impl Survey<'_> {
                 continue;
             };
             let at = behind.filter(|_| !is_latest);
+            let since_ms = match entries.peek() {
+                // No older version follows, so the exact time is not worth a read.
+                Some(ListedVersion::Version {
+                    is_latest: true, ..
+                }) => version.made_ms,
+                _ => {
+                    self.coordinator
+                        .noncurrent_since_ms(reference, &key, version)
+                        .await?
+                }
+            };
             let next = match at {
-                Some(at) => at.next(version.made_ms, true),
-                None => Behind::newest(version.made_ms),
+                Some(at) => at.next(since_ms, true),
+                None => Behind::newest(since_ms),
             };
             behind = Some(next);
-            last = Some((key.as_str().to_owned(), version.id, next));
+            last = Some(version.id);
             candidates.push(Candidate {
                 key,
                 id: (!is_latest).then_some(version.id),
@@ -271,16 +293,27 @@ impl Survey<'_> {
                 behind: at,
             });
         }
-        self.drop_covered_markers(&mut candidates).await?;
-        let next = last.filter(|_| page.is_truncated).map(|last| Place {
-            within: Some(last),
+        let next = page.next.and_then(|(key, id)| Some((key, id?)));
+        let Some((last_id, behind)) = last.zip(behind) else {
+            return Ok((
+                Vec::new(),
+                next.map(|(key, id)| place.after_removed(key, id)),
+            ));
+        };
+        self.drop_covered_markers(&mut candidates, last_id).await?;
+        let next = next.map(|(key, id)| Place {
+            within: Some((key, id, behind)),
             ..place.clone()
         });
         Ok((self.judge_all(candidates).await?, next))
     }
 
-    /// A delete marker with older versions below it stays.
-    async fn drop_covered_markers(&self, candidates: &mut Vec<Candidate>) -> Result<(), ReadError> {
+    /// A delete marker with older versions below it stays. `last_id` is the version of the last candidate.
+    async fn drop_covered_markers(
+        &self,
+        candidates: &mut Vec<Candidate>,
+        last_id: Ballot,
+    ) -> Result<(), ReadError> {
         let is_newest_marker = |it: &Candidate| it.id.is_none() && it.size.is_none();
         let mut covered: Vec<bool> = candidates
             .windows(2)
@@ -288,10 +321,9 @@ impl Survey<'_> {
             .collect();
         // What follows the last one, the page does not show.
         if let Some(last) = candidates.last().filter(|last| is_newest_marker(last)) {
-            let newest = Ballot::last_at(Timestamp::MAX);
             let below = self
                 .coordinator
-                .version_before(self.bucket.reference, &last.key, newest);
+                .version_before(self.bucket.reference, &last.key, last_id);
             covered.push(below.await?.is_some());
         }
         let mut covered = covered.into_iter();

@@ -20,6 +20,7 @@ use ringfort_ring::register::lock::{Held, Lock, Mode};
 use ringfort_wire::id::{InvocationDigest, ObjectKey, RowKey};
 use ringfort_wire::locks::lock;
 use ringfort_wire::manifest::{KeyState, ObjectHead};
+use ringfort_wire::versions::Predecessor;
 use std::sync::Arc;
 
 /// What was removed.
@@ -35,6 +36,7 @@ struct Target {
     key_state: KeyState,
     /// The object that goes; `None`: a delete marker.
     head: Option<Box<ObjectHead>>,
+    predecessor: Option<Predecessor>,
     /// The version that takes its place, where it is the newest: its row's value, and its inline body.
     before: Option<(KeyState, Bytes)>,
 }
@@ -143,27 +145,14 @@ async fn find_target(
     let Some(id) = named.find(&versions) else {
         return Ok(Look::Gone);
     };
-    let older = |id: Ballot, wants_body| {
-        let row = RowKey::object(bucket.reference.id, key.row_of(id));
-        async move {
-            let read = coordinator.read::<KeyState>(bucket.reference, &row, wants_body);
-            read.await
-        }
-    };
     if versions.newest.is_some_and(|newest| newest.id == id) {
-        let found = coordinator
-            .version_before(bucket.reference, key, id)
+        let before = coordinator
+            .second_newest(bucket.reference, key, &key_state)
             .await?;
-        let before = match found {
-            None => None,
-            Some(before) => {
-                let read = older(before, true).await?;
-                read.state.map(|state| (state, read.body))
-            }
-        };
         return Ok(Look::There(Box::new(Target {
             id,
             head: key_state.head.clone(),
+            predecessor: key_state.predecessor(),
             key_state,
             before,
         })));
@@ -171,11 +160,14 @@ async fn find_target(
     if !versions.counts_row(id) {
         return Ok(Look::Gone);
     }
-    let state = older(id, false).await?.state.unwrap_or_default();
+    let row = RowKey::object(bucket.reference.id, key.row_of(id));
+    let read = coordinator.read::<KeyState>(bucket.reference, &row, false);
+    let state = read.await?.state.unwrap_or_default();
     Ok(match state.versions().newest {
         Some(_) => Look::There(Box::new(Target {
             id,
             key_state,
+            predecessor: state.predecessor(),
             head: state.head,
             before: None,
         })),
@@ -224,10 +216,19 @@ async fn propose(
             (true, Some((_, body))) if !body.is_empty() => InlineBody::New(body.clone()),
             (true, _) => InlineBody::None,
         };
+        let predecessor = match state.predecessor() {
+            _ if is_newest => before.and_then(|(state, _)| state.predecessor()),
+            Some(own) if own.id == Some(target.id) => Some(Predecessor {
+                id: target.predecessor.unwrap_or(own).id,
+                ..own
+            }),
+            own => own,
+        };
         if is_newest {
             state.head = before.and_then(|(state, _)| state.head.clone());
         }
         state.set_versions(change.next);
+        state.set_predecessor(predecessor);
         state.wait_until(ended_ms);
         uploads::trim_ended(&mut state, now_ms);
         let write = Change::Write {

@@ -160,7 +160,11 @@ impl Expiry<'_> {
         let Some(newest) = state.versions().newest else {
             return Ok(true);
         };
-        let (mut last, mut behind) = (newest.id, Behind::newest(newest.made_ms));
+        let since_ms = |version| {
+            self.coordinator
+                .noncurrent_since_ms(reference, key, version)
+        };
+        let (mut last, mut behind) = (newest.id, Behind::newest(since_ms(newest).await?));
         loop {
             let page = self
                 .coordinator
@@ -168,7 +172,7 @@ impl Expiry<'_> {
                 .await?;
             for (version, object) in &page {
                 let size = object.as_ref().map(|(summary, _)| summary.size);
-                let mut stays = true;
+                let (next_since_ms, mut stays) = (since_ms(*version).await?, true);
                 if judged.is_none_or(|judged| version.id < judged) {
                     let older = self.remove_older(key, &state, version, size, behind);
                     match older.await? {
@@ -183,7 +187,7 @@ impl Expiry<'_> {
                     }
                     *judged = Some(version.id);
                 }
-                (last, behind) = (version.id, behind.next(version.made_ms, stays));
+                (last, behind) = (version.id, behind.next(next_since_ms, stays));
             }
             if page.len() < VERSIONS_A_PAGE {
                 break;

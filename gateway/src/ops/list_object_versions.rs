@@ -1,65 +1,104 @@
-//! ListObjectVersions in a bucket with versions
-//! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListObjectVersions.html>).
+//! ListObjectVersions (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListObjectVersions.html>).
 
 use super::list_objects::listed;
 use super::list_position::after_marker;
 use super::{Call, owner};
 use crate::catalog::Bucket;
-use crate::coordinator::{AfterVersion, ListedVersion, VersionQuery};
+use crate::coordinator::{AfterVersion, ListQuery, Listed, ListedVersion, VersionQuery};
 use crate::exchange::{Answer, Failure, xml};
 use crate::s3::error::S3Error;
 use crate::s3::names::VersionId;
 use crate::s3::paging::{delimiter, encodes_url, max_keys};
-use crate::s3::versioning::{id_text, stored_id};
+use crate::s3::versioning::{Versioning, id_text, stored_id};
 use crate::s3::xml::write_versions::{Shown, ShownVersion, VersionsPage, list_versions};
 use ringfort_wire::id::{ObjectKey, RowKey};
 use ringfort_wire::manifest::KeyState;
-use ringfort_wire::message::After;
+use ringfort_wire::message::{After, ListWhat};
 
 /// Every version of every key.
 pub(super) async fn list_object_versions(call: &Call, bucket: &Bucket) -> Result<Answer, Failure> {
     let query = &call.routed.query;
-    let prefix = query.get("prefix").unwrap_or("").to_owned();
-    let delimiter = delimiter(query).map(str::to_owned);
-    let max_keys = max_keys(query)?;
-    let key_marker = query.get("key-marker").unwrap_or("").to_owned();
     let version_id_marker = query.get("version-id-marker");
     let mut page = VersionsPage {
         bucket: bucket.name.as_str().to_owned(),
-        prefix: prefix.clone(),
+        prefix: query.get("prefix").unwrap_or("").to_owned(),
+        key_marker: query.get("key-marker").unwrap_or("").to_owned(),
         version_id_marker: version_id_marker.unwrap_or("").to_owned(),
-        delimiter: delimiter.clone(),
-        max_keys,
+        delimiter: delimiter(query).map(str::to_owned),
+        max_keys: max_keys(query)?,
         encodes_url: encodes_url(query)?,
         ..VersionsPage::default()
     };
-    let marker = marked_version(&key_marker, version_id_marker)?;
-    if max_keys == 0 {
+    let has_ids = bucket.versioning != Versioning::Unversioned;
+    let marker = marked_version(&page.key_marker, version_id_marker, has_ids)?;
+    let after = after_marker(&page.key_marker, &page.prefix, page.delimiter.as_deref());
+    if page.max_keys == 0 {
         call.confirm(bucket).await?;
-        return Ok(xml(list_versions(&VersionsPage { key_marker, ..page })));
+    } else if has_ids {
+        let after = match marker {
+            Some((key, version)) => behind_version(call, bucket, key, &version).await?,
+            None => behind_key(after),
+        };
+        add_versions(call, bucket, after, &mut page).await?;
+    } else {
+        add_objects(call, bucket, after, &mut page).await?;
     }
-    let after = match marker {
-        Some((key, version)) => behind_version(call, bucket, key, &version).await?,
-        None => behind_key(after_marker(&key_marker, &prefix, delimiter.as_deref())),
-    };
-    page.key_marker = key_marker;
-    let query = VersionQuery {
-        prefix,
+    Ok(xml(list_versions(&page)))
+}
+
+/// Shows each object as its key's only version. Unlike a listing of versions, this works at every feature level.
+async fn add_objects(
+    call: &Call,
+    bucket: &Bucket,
+    after: After,
+    page: &mut VersionsPage,
+) -> Result<(), Failure> {
+    let query = ListQuery {
+        prefix: page.prefix.clone(),
         after,
-        delimiter,
-        limit: usize::try_from(max_keys).unwrap_or(1),
+        delimiter: page.delimiter.clone(),
+        limit: usize::try_from(page.max_keys).unwrap_or(1),
+        what: ListWhat::Objects,
+    };
+    let found = call.coordinator().list(bucket.reference, &query).await?;
+    let null = || VersionId::Null.as_str().to_owned();
+    let last = found.entries.last().filter(|_| found.is_truncated);
+    page.next = last.map(|last| {
+        let is_object = matches!(last, Listed::Object { .. });
+        (last.name().to_owned(), is_object.then(null))
+    });
+    for entry in found.entries {
+        match entry {
+            Listed::Object { key, summary } => page.versions.push(ShownVersion {
+                id: null(),
+                is_latest: true,
+                what: Shown::Object(listed(key, summary, &bucket.owner, true)),
+            }),
+            Listed::Prefix(prefix) => page.common_prefixes.push(prefix),
+            Listed::Uploads { .. } | Listed::Versions(_) => {}
+        }
+    }
+    Ok(())
+}
+
+async fn add_versions(
+    call: &Call,
+    bucket: &Bucket,
+    after: AfterVersion,
+    page: &mut VersionsPage,
+) -> Result<(), Failure> {
+    let query = VersionQuery {
+        prefix: page.prefix.clone(),
+        after,
+        delimiter: page.delimiter.clone(),
+        limit: usize::try_from(page.max_keys).unwrap_or(1),
     };
     let found = call
         .coordinator()
         .list_versions(bucket.reference, &query)
         .await?;
-    if found.is_truncated {
-        // The id as it is stored, of a null version too: that may have moved when the next page is asked for.
-        page.next = found.entries.last().map(|last| match last {
-            ListedVersion::Version { key, version, .. } => (key.clone(), Some(id_text(version.id))),
-            ListedVersion::Prefix(prefix) => (prefix.clone(), None),
-        });
-    }
+    // The id as it is stored, of a null version too: that may have moved when the next page is asked for.
+    page.next = found.next.map(|(key, id)| (key, id.map(id_text)));
     for entry in found.entries {
         match entry {
             ListedVersion::Version {
@@ -82,13 +121,14 @@ pub(super) async fn list_object_versions(call: &Call, bucket: &Bucket) -> Result
             ListedVersion::Prefix(prefix) => page.common_prefixes.push(prefix),
         }
     }
-    Ok(xml(list_versions(&page)))
+    Ok(())
 }
 
-/// The version behind which the page begins, where one is named.
+/// The version behind which the page begins, where one is named. `has_ids`: whether the bucket has versions other than `null`.
 fn marked_version(
     key_marker: &str,
     marker: Option<&str>,
+    has_ids: bool,
 ) -> Result<Option<(ObjectKey, VersionId)>, S3Error> {
     let refuse = |message: &'static str| {
         S3Error::invalid_argument(message, "version-id-marker", marker.unwrap_or(""))
@@ -103,7 +143,7 @@ fn marked_version(
         Some(text) => {
             let version = VersionId::parse(text).ok();
             let is_one = |version: &VersionId| {
-                *version == VersionId::Null || stored_id(version.as_str()).is_some()
+                *version == VersionId::Null || (has_ids && stored_id(version.as_str()).is_some())
             };
             let version = version.filter(is_one);
             let version = version.ok_or_else(|| refuse("Invalid version id specified"))?;
@@ -152,13 +192,14 @@ mod tests {
     #[test]
     fn a_version_marker_is_an_id_and_comes_with_a_key() {
         let id = id_text(Ballot::ZERO);
-        assert!(marked_version("k", Some(&id)).unwrap().is_some());
-        assert!(marked_version("k", Some("null")).unwrap().is_some());
+        assert!(marked_version("k", Some(&id), true).unwrap().is_some());
+        assert!(marked_version("k", Some(&id), false).is_err());
+        assert!(marked_version("k", Some("null"), false).unwrap().is_some());
         for (key, marker) in [("", None), ("k", None), ("", Some(""))] {
-            assert!(marked_version(key, marker).unwrap().is_none());
+            assert!(marked_version(key, marker, true).unwrap().is_none());
         }
         for (key, marker) in [("", "null"), ("k", ""), ("k", "zz"), ("", "zz")] {
-            let error = marked_version(key, Some(marker)).unwrap_err();
+            let error = marked_version(key, Some(marker), true).unwrap_err();
             assert_eq!(error.code, ErrorCode::InvalidArgument, "{key} {marker}");
         }
     }

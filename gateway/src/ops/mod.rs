@@ -71,7 +71,6 @@ use crate::s3::route::Routed;
 use crate::s3::sigv4::Verified;
 use crate::s3::tags::Tagged;
 use crate::s3::unsupported::check_expected_owner;
-use crate::s3::versioning::Versioning;
 use crate::s3::xml::tagging::read_tagging;
 use crate::s3::xml::write::Owner;
 use crate::state::Gateway;
@@ -423,9 +422,6 @@ fn act<'a>(
         }
         Operation::ListObjects => list_objects::list_objects(call, bucket).boxed(),
         Operation::ListObjectsV2 => list_objects::list_objects_v2(call, bucket).boxed(),
-        Operation::ListObjectVersions if bucket.versioning == Versioning::Unversioned => {
-            list_objects::list_object_versions(call, bucket).boxed()
-        }
         Operation::ListObjectVersions => {
             list_object_versions::list_object_versions(call, bucket).boxed()
         }

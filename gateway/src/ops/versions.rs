@@ -1,6 +1,6 @@
 //! The versions of a key: which one a request reads, and what a write does to those before it.
 //!
-//! What a change does to versions, [`Versions`] decides; here is what belongs to it: states, bodies and chunks.
+//! What a change does to versions, [`Versions`](ringfort_ring::register::versions::Versions) decides; here is what belongs to it: states, bodies and chunks.
 
 use super::{ATTEMPTS_MAX, Call, no_such_key, put_header};
 use crate::catalog::Bucket;
@@ -14,7 +14,7 @@ use crate::s3::versioning::{Versioning, id_text};
 use bytes::Bytes;
 use http::header::{ALLOW, HeaderMap, HeaderName, LAST_MODIFIED};
 use ringfort_ring::ballot::Ballot;
-use ringfort_ring::register::versions::{Version, Versions};
+use ringfort_ring::register::versions::Version;
 use ringfort_wire::id::{ObjectKey, RowKey};
 use ringfort_wire::manifest::{KeyState, ObjectHead};
 use std::sync::Arc;
@@ -197,19 +197,20 @@ pub(super) fn put_in_front<R>(
     let change = match bucket.versioning {
         Versioning::Unversioned => None,
         versioning => {
-            let before = seen
-                .state
-                .map_or_else(Versions::default, KeyState::versions);
+            let empty = KeyState::default();
+            let before = seen.state.unwrap_or(&empty);
             let head = state.head.as_ref();
-            let change = before.put(Version {
+            let version = Version {
                 id: seen.ballot,
                 is_null: versioning == Versioning::Suspended,
                 made_ms: head.map_or_else(
                     || seen.written_ms(now_ms, newest_ms(seen)),
                     |head| head.modified_ms,
                 ),
-            });
+            };
+            let change = before.versions().put(version);
             state.set_versions(change.next);
+            state.set_predecessor(Some(before.predecessor_for(version)));
             Some(change)
         }
     };

@@ -1,4 +1,4 @@
-//! The answer of ListObjectVersions in a bucket with versions
+//! The answer of ListObjectVersions
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListObjectVersions.html>).
 
 use super::write::Document;
@@ -89,33 +89,24 @@ pub fn list_versions(page: &VersionsPage) -> String {
 }
 
 fn write_version(document: &mut Document, version: &ShownVersion, encodes_url: bool) {
-    let (element, key, last_modified_ms) = match &version.what {
-        Shown::Object(object) => ("Version", &object.key, object.last_modified_ms),
-        Shown::Marker {
-            key,
-            last_modified_ms,
-            ..
-        } => ("DeleteMarker", key, *last_modified_ms),
+    let (element, key) = match &version.what {
+        Shown::Object(object) => ("Version", &object.key),
+        Shown::Marker { key, .. } => ("DeleteMarker", key),
     };
     document.open(element);
     document.name("Key", key, encodes_url);
     document.text("VersionId", &version.id);
     document.value("IsLatest", version.is_latest);
-    document.time("LastModified", last_modified_ms);
     match &version.what {
-        Shown::Object(object) => {
-            document.etag(&object.etag);
-            for algorithm in &object.checksum_algorithms {
-                document.text("ChecksumAlgorithm", algorithm);
-            }
-            document.optional("ChecksumType", object.checksum_type);
-            document.value("Size", object.size_bytes);
-            if let Some(owner) = &object.owner {
-                document.owner("Owner", owner);
-            }
-            document.storage_class(object.storage_class.as_deref());
+        Shown::Object(object) => object.write_details(document),
+        Shown::Marker {
+            last_modified_ms,
+            owner,
+            ..
+        } => {
+            document.time("LastModified", *last_modified_ms);
+            document.owner("Owner", owner);
         }
-        Shown::Marker { owner, .. } => document.owner("Owner", owner),
     }
     document.close(element);
 }
