@@ -2,8 +2,10 @@
 //!
 //! - [`connection`]: one kept-alive connection, one request at a time, none of them repeated;
 //! - [`sign`]: Signature Version 4;
+//! - [`server_cpu`]: the processor time that servers have used;
 //! - [`encode`]: paths and queries as they are signed and sent.
 
 pub mod connection;
 pub mod encode;
+pub mod server_cpu;
 pub mod sign;

@@ -13,7 +13,6 @@ mod body;
 mod client;
 mod report;
 mod scenario;
-mod server_cpu;
 
 use std::process::ExitCode;
 

@@ -15,7 +15,7 @@ use crate::Options;
 use crate::body::{Bodies, Checker};
 use crate::client::{Call, Connection};
 use crate::report::Report;
-use crate::server_cpu::cpu_ms;
+use ringfort_bench::server_cpu::cpu_ms;
 use ringfort_bench::sign::Signer;
 
 const KIB: usize = 1 << 10;

@@ -2,13 +2,18 @@
 //!
 //! Counts the named processes only, not their children, and not the kernel's work on nobody's account.
 
+#![allow(
+    clippy::disallowed_methods,
+    reason = "it reads what the system says of the server"
+)]
+
 use std::fs;
 
 /// Linux reports ticks of 1/100 s to user space on every architecture (`USER_HZ`).
 const MILLISECONDS_PER_TICK: u64 = 10;
 
 /// Sum over all processes, in milliseconds; the reason when one cannot be read (gone, or no Linux).
-pub(crate) fn cpu_ms(pids: &[u32]) -> Result<u64, String> {
+pub fn cpu_ms(pids: &[u32]) -> Result<u64, String> {
     let mut sum = 0;
     for pid in pids {
         let path = format!("/proc/{pid}/stat");
