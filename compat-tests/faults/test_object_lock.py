@@ -32,6 +32,7 @@ def collecting():
             "RINGFORT_GC_INTERVAL": "1s",
             "RINGFORT_TOMBSTONE_AGE": "5s",
             "RINGFORT_ORPHAN_AGE": "20s",
+            "RINGFORT_LIFECYCLE_DAY": "3s",
         }
     ).start()
     yield made
@@ -144,6 +145,13 @@ def test_a_locked_version_outlives_every_operation_and_every_job(collecting):
     wait_until(collecting.is_whole, "the new disk to be filled", 300, 0.5)
     # Tombstones are dropped, and chunks that nothing names deleted, by passes that began after all this was old enough.
     passes = {node.name: collecting.metric(node, "ringfort_gc_passes_total") for node in collecting.nodes}
+
+    # Meanwhile a lifecycle rule expires everything. It comes to the last key after all the locked ones.
+    s3.put_object(Bucket=bucket, Key="unlocked", Body=b"")
+    rule = {"Status": "Enabled", "Filter": {}, "Expiration": {"Days": 1}, "NoncurrentVersionExpiration": {"NoncurrentDays": 1}}
+    s3.put_bucket_lifecycle_configuration(Bucket=bucket, LifecycleConfiguration={"Rules": [rule]})
+    wait_until(lambda: "Versions" not in s3.list_object_versions(Bucket=bucket, Prefix="unlocked"), "the rule to be applied", 300, 0.5)
+    s3.delete_bucket_lifecycle(Bucket=bucket)
 
     def have_collected():
         now = {node.name: collecting.metric(node, "ringfort_gc_passes_total") for node in collecting.nodes}

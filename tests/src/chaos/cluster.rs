@@ -16,7 +16,8 @@ const ADMIN_PORT: u16 = 9011;
 const S3_PORT: u16 = 9000;
 
 /// Everything that a cluster does by itself, it does within seconds: a test has no minutes.
-const SETTINGS: [(&str, &str); 9] = [
+const SETTINGS: [(&str, &str); 10] = [
+    ("RINGFORT_LIFECYCLE_DAY", "4s"),
     ("RINGFORT_SWEEP_INTERVAL", "1s"),
     ("RINGFORT_GC_INTERVAL", "2s"),
     ("RINGFORT_TOMBSTONE_AGE", "10s"),

@@ -34,3 +34,4 @@ pub mod segments;
 pub mod table;
 pub mod tool;
 pub mod trace;
+mod versions;

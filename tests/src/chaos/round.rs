@@ -5,11 +5,13 @@ use super::archive::Archive;
 use super::cluster::Cluster;
 use super::measure::{Availability, availability};
 use super::nemesis::{Nemesis, Suffers, Victims};
+use super::versions;
 use crate::clients;
 use crate::clients::beside::{self, Beside};
 use crate::clients::client::{Client, Request};
 use crate::clients::reach::OverTcp;
 use crate::clients::register::{Mix, Register, Sizes, Workload};
+use crate::clients::versioned::Versioned;
 use crate::random::Random;
 use crate::recorded::line::Line;
 use crate::recorded::{Report, check};
@@ -78,6 +80,7 @@ pub struct Rounds {
     random: Random,
     number: u64,
     archive: Archive,
+    versions: versions::Recorded,
 }
 
 impl Rounds {
@@ -97,6 +100,7 @@ impl Rounds {
             Environment::os(),
         );
         runtime.block_on(clients::client::create_bucket(&clients, BUCKET))?;
+        runtime.block_on(clients::versioned::prepare(&clients))?;
         Ok(Self {
             cluster,
             clients,
@@ -105,6 +109,7 @@ impl Rounds {
             random: Random::new(seed),
             number: 0,
             archive: Archive::default(),
+            versions: versions::Recorded::default(),
         })
     }
 
@@ -118,6 +123,8 @@ impl Rounds {
             true => self.cluster.wait_equal(PATIENCE)?,
             false => self.cluster.wait_whole(PATIENCE)?,
         }
+        let expired = self.versions.before_round(&self.clients, nemeses);
+        let expired = self.runtime.block_on(expired);
         let mut skipped = None;
         let strikes = self.share_out(nemeses, victims);
         for (nemesis, victims) in &strikes {
@@ -131,6 +138,8 @@ impl Rounds {
         let register = Register::new(&self.clients, workload.clone());
         let (stop, is_stopped) = watch::channel(false);
         let beside = self.beside(&workload, is_stopped.clone());
+        let versions = versions::run(self.clients.clone(), workload.clone(), is_stopped.clone());
+        let versions = self.runtime.spawn(versions);
         let running = Arc::clone(&register);
         let running = self
             .runtime
@@ -189,6 +198,10 @@ impl Rounds {
             Ok(beside) => beside.into_iter().for_each(|(_, it)| report.add(it)),
             Err(why) => broken = broken.or(Some(why)),
         }
+        match expired.and(self.check_versions(nemeses, versions)) {
+            Ok(of_versions) => report.add(of_versions),
+            Err(why) => broken = broken.or(Some(why)),
+        }
         broken = broken.or(read.err()).or_else(|| self.misdeeds(nemeses));
         self.archive.take_in(&lines);
         let is_clean = report.violations.is_empty() && report.undecided.is_empty();
@@ -214,6 +227,10 @@ impl Rounds {
         let gateways: Vec<usize> = (0..self.clients.gateways()).collect();
         let compared = self.archive.compare(&self.clients, &gateways, BUCKET);
         let mut wrong = self.runtime.block_on(compared);
+        wrong.extend(
+            self.runtime
+                .block_on(self.versions.check_all(&self.clients)),
+        );
         wrong.extend(equal.err());
         wrong.extend(scrubbed.err());
         wrong.extend(self.misdeeds(&[]));
@@ -278,6 +295,21 @@ impl Rounds {
         };
         self.runtime
             .spawn(async move { beside::run(&clients, &Beside::ALL, &workload, stop).await })
+    }
+
+    fn check_versions(
+        &mut self,
+        nemeses: &[Nemesis],
+        running: JoinHandle<Versioned>,
+    ) -> Result<Report, String> {
+        let round = self.runtime.block_on(running);
+        let round = round.map_err(|error| format!("the clients: {error}"))?;
+        if nemeses.contains(&Nemesis::LyingDisks) {
+            // The buckets' own settings may be lost, and the checks would wait minutes for them.
+            return Ok(Report::default());
+        }
+        self.runtime
+            .block_on(self.versions.check_round(&self.clients, round))
     }
 
     /// Whom each strikes. Of three replicas one may suffer, and a pair strikes the same node; of five, two may.

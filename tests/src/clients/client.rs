@@ -173,8 +173,8 @@ pub struct Client {
     cluster: Cluster,
     connections: Vec<Connection<Gateway>>,
     patience: Duration,
-    /// Whether its buckets come and go.
-    has_passing_buckets: bool,
+    /// Error codes that its workload can cause, in addition to [`OWED`].
+    expected: &'static [&'static str],
 }
 
 impl Client {
@@ -189,14 +189,20 @@ impl Client {
             cluster: cluster.clone(),
             connections: (0..cluster.gateways()).map(connection).collect(),
             patience,
-            has_passing_buckets: false,
+            expected: &[],
         }
     }
 
     /// The same, of a client whose buckets are made and removed by others too.
     #[must_use]
-    pub fn with_passing_buckets(mut self) -> Self {
-        self.has_passing_buckets = true;
+    pub fn with_passing_buckets(self) -> Self {
+        self.expecting(&["NoSuchBucket", "BucketNotEmpty", "BucketAlreadyOwnedByYou"])
+    }
+
+    /// The same, of a client whose workload can cause these errors.
+    #[must_use]
+    pub fn expecting(mut self, codes: &'static [&'static str]) -> Self {
+        self.expected = codes;
         self
     }
 
@@ -249,13 +255,12 @@ impl Client {
             return true;
         }
         let code = answer.code();
-        let of_buckets = ["NoSuchBucket", "BucketNotEmpty", "BucketAlreadyOwnedByYou"];
         let is_known = match method {
             // It has no body to tell the code.
             &Method::HEAD => status == StatusCode::NOT_FOUND,
             _ => OWED.contains(&code.as_str()),
         };
-        is_known || (self.has_passing_buckets && of_buckets.contains(&code.as_str()))
+        is_known || self.expected.contains(&code.as_str())
     }
 
     /// Asks one gateway after the other until one says 2xx, for up to a minute: for what must be there before a

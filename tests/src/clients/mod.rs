@@ -6,6 +6,7 @@
 //! - [`body`]: bodies that say whose they are, throughout;
 //! - [`register`]: the workload that [`recorded`](crate::recorded) judges; [`rounds`]: the same without end;
 //! - [`listings`], [`buckets`], [`counters`]: workloads that judge themselves, and run [`beside`](mod@beside) the register's;
+//! - [`versioned`]: workloads on versions, delete markers, locks and lifecycle rules;
 //! - [`document`]: XML, as far as answers need it;
 //! - [`options`]: what the programs that drive them are told.
 //!
@@ -24,6 +25,7 @@ pub mod options;
 pub mod reach;
 pub mod register;
 pub mod rounds;
+pub mod versioned;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]

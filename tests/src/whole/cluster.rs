@@ -75,7 +75,11 @@ impl Cluster {
         let machine = |number| Machine::new(&world, number, SimulatedClock::new(start));
         let gateway = |number: u8| {
             let id = id(GATEWAYS_FROM + number);
-            Mutex::new(GatewayMachine::new(&world, id, SimulatedClock::new(start)))
+            let mut machine = GatewayMachine::new(&world, id, SimulatedClock::new(start));
+            if settings.has_versions {
+                machine.config.lifecycle_day = settings::LIFECYCLE_DAY;
+            }
+            Mutex::new(machine)
         };
         Self {
             operator: Operator::new(&world.network, nodes.clone().map(id).collect()),

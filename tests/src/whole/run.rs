@@ -7,7 +7,9 @@ use super::rest::{await_rest, await_scrubbed};
 use super::settings::{Bias, Settings};
 use super::trace::Trace;
 use super::workload::{self, Asked};
+use crate::clients;
 use crate::clients::register::Register;
+use crate::clients::versioned::Versioned;
 use crate::random::mix;
 use crate::recorded;
 use ringfort_ring::id::Epoch;
@@ -160,6 +162,25 @@ async fn await_writes(
     Ok(())
 }
 
+async fn check_versions(
+    clients: &clients::cluster::Cluster,
+    mut versions: Versioned,
+    report: &mut Report,
+) -> Result<(), String> {
+    if !report.faults.contains_key(&Fault::ClocksFar)
+        && let Err(why) = versions.await_expiry(clients).await
+    {
+        let broken = ("expired versions are removed".to_owned(), vec![why]);
+        report.violations.push(broken);
+    }
+    let judged = versions.check(clients).await?;
+    report
+        .asked
+        .insert("versions".to_owned(), count(judged.operations));
+    report.take_in(judged);
+    Ok(())
+}
+
 async fn use_it(
     cluster: &Cluster,
     settings: &Settings,
@@ -179,8 +200,9 @@ async fn use_it(
     };
     let beside = workload::beside(&clients, settings, seed, stops.clone());
     let joining = join_in_pairs(cluster, mix(seed ^ 6), stops.clone());
-    let (happened, (), beside, joins) =
-        tokio::join!(going_wrong, register.run(stops), beside, joining);
+    let versions = Box::pin(workload::versions(&clients, settings, seed, stops.clone()));
+    let (happened, (), beside, joins, versions) =
+        tokio::join!(going_wrong, register.run(stops), beside, joining, versions);
     report.faults = happened?;
     report.asked.insert("join".to_owned(), joins.decided);
     if !joins.broken.is_empty() {
@@ -210,6 +232,10 @@ async fn use_it(
         trace.note("line", &[told.as_bytes()], || told.clone());
     }
     report.take_in(recorded::check(&lines, STEPS_MAX));
+    if let Some(versions) = versions {
+        let checked = check_versions(&clients, versions, report).await;
+        at_rest = at_rest.and(checked);
+    }
     let layout = cluster.layout();
     let disks = layout.iter().flat_map(|layout| &layout.disks);
     let given_up = disks.filter(|disk| disk.given_up > Epoch(0));

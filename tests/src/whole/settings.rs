@@ -24,6 +24,10 @@ pub const DISK_BYTES: u64 = 1 << 30;
 
 /// Sets the draws about replicas apart from the others of a seed.
 const RESIZES: u64 = 0x7265_7369_7a65;
+/// The same for the draw about versions.
+const VERSIONS: u64 = 0x7665_7273;
+/// The length of a day for lifecycle rules, in seeds with versions.
+pub const LIFECYCLE_DAY: Duration = Duration::from_secs(2);
 
 /// What is decided in a seed's place.
 #[derive(Clone, Debug, Default)]
@@ -51,6 +55,8 @@ pub struct Settings {
     pub mix: Mix,
     /// What others do beside them.
     pub beside: Vec<Beside>,
+    /// Whether clients also use versions, locks and lifecycle rules.
+    pub has_versions: bool,
     /// How long they do.
     pub lasts: Duration,
     /// What goes wrong meanwhile, each as often as it is named.
@@ -71,6 +77,7 @@ impl Settings {
             pause_ms: 0,
             mix: Mix::default(),
             beside: Vec::new(),
+            has_versions: false,
             lasts: Duration::ZERO,
             faults: Vec::new(),
             calm_ms: 0,
@@ -89,6 +96,8 @@ impl Settings {
                 self.beside.push(Beside::Buckets);
             }
         }
+        // Lies are there to test the checker of the register's history.
+        self.has_versions &= bias.lie.is_none();
         if matches!(
             bias.lie,
             Some(Mutation::SyncsThatLie | Mutation::DisksThatForget)
@@ -124,6 +133,7 @@ impl Settings {
             pause_ms: random.pick(&[10, 60, 200]),
             mix: draw_mix(&mut random),
             beside: draw_beside(&mut random),
+            has_versions: Random::new(mix(seed ^ VERSIONS)).chance(300),
             lasts: Duration::from_millis(random.between(4_000, 16_000)),
             faults,
             calm_ms: random.between(300, 3_000),

@@ -6,6 +6,7 @@ use crate::clients::beside::{self, Beside};
 use crate::clients::client::create_bucket;
 use crate::clients::cluster::Cluster;
 use crate::clients::register::{Mix, Register, Sizes, Workload};
+use crate::clients::versioned::{self, Versioned};
 use crate::random::{Random, mix};
 use crate::recorded::Report;
 use crate::recorded::line::{Kind, Line};
@@ -65,6 +66,9 @@ pub(super) async fn register(
     seed: u64,
 ) -> Result<Arc<Register>, String> {
     create_bucket(clients, "register").await?;
+    if settings.has_versions {
+        versioned::prepare(clients).await?;
+    }
     Ok(Register::new(clients, workload(settings, seed)))
 }
 
@@ -97,6 +101,23 @@ pub(super) async fn beside(
         ..workload(settings, seed ^ 4)
     };
     beside::run(clients, &settings.beside, &few, stop).await
+}
+
+/// Runs the workloads on versions until they are stopped, if the seed has them.
+pub(super) async fn versions(
+    clients: &Cluster,
+    settings: &Settings,
+    seed: u64,
+    stop: watch::Receiver<bool>,
+) -> Option<Versioned> {
+    if !settings.has_versions {
+        return None;
+    }
+    let workload = Workload {
+        pause: Duration::from_millis(settings.pause_ms.clamp(30, 60)),
+        ..workload(settings, seed ^ 7)
+    };
+    Some(Versioned::run(clients, &workload, stop).await)
 }
 
 /// What a line of a history is, for people.
