@@ -6,6 +6,8 @@ mod authorization;
 pub mod catalog;
 pub mod config;
 mod exchange;
+#[cfg(test)]
+mod fuzz;
 mod iam;
 mod lifecycle;
 pub mod metrics;

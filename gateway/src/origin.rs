@@ -104,7 +104,7 @@ fn told_by_forwarded(
     let mut schemes = Vec::new();
     for hop in values(headers, "forwarded") {
         let parameter = |wanted: &str| {
-            let mut pairs = split(hop, ';').filter_map(|pair| pair.split_once('='));
+            let mut pairs = split(hop.as_bytes(), b';').filter_map(|pair| pair.split_once('='));
             let found = pairs.find(|(name, _)| name.trim().eq_ignore_ascii_case(wanted));
             found.map(|(_, value)| value.trim().trim_matches('"'))
         };
@@ -140,31 +140,29 @@ fn values<'a>(headers: &'a HeaderMap, name: &'static str) -> impl Iterator<Item 
     headers
         .get_all(name)
         .iter()
-        .flat_map(|line| elements(line.as_bytes()))
+        .flat_map(|line| split(line.as_bytes(), b','))
         .map(str::trim)
         .filter(|value| !value.is_empty())
 }
 
-/// The elements of a line. A proxy may have added its own to what the client wrote: a quotation mark that is not closed, or a
-/// byte that is no text, must not swallow it.
-fn elements(line: &[u8]) -> impl Iterator<Item = &str> {
-    let is_open = line.iter().filter(|byte| **byte == b'"').count() % 2 == 1;
-    let mut is_quoted = false;
-    let elements = line.split(move |byte| {
-        is_quoted ^= !is_open && *byte == b'"';
-        *byte == b',' && !is_quoted
-    });
-    // What is no text names nobody, but keeps its place.
-    elements.map(|element| std::str::from_utf8(element).unwrap_or("?"))
-}
-
-/// Splits where the separator is not between quotation marks.
-fn split(text: &str, separator: char) -> impl Iterator<Item = &str> {
-    let mut is_quoted = false;
-    text.split(move |c: char| {
-        is_quoted ^= c == '"';
-        c == separator && !is_quoted
-    })
+/// Splits where the separator is not between quotation marks. Reads from the end, because a proxy appends to what the client
+/// wrote: no quotation mark or invalid byte of the client's can then change the proxy's part.
+fn split(line: &[u8], separator: u8) -> impl Iterator<Item = &str> {
+    let (mut parts, mut end, mut is_quoted) = (Vec::new(), line.len(), false);
+    for (at, byte) in line.iter().enumerate().rev() {
+        if *byte == b'"' {
+            is_quoted = !is_quoted || line[..at].ends_with(b"\\");
+        } else if *byte == separator && !is_quoted {
+            parts.push(&line[at + 1..end]);
+            end = at;
+        }
+    }
+    parts.push(&line[..end]);
+    // A part that is not text names nobody, but keeps its place.
+    parts
+        .into_iter()
+        .rev()
+        .map(|part| std::str::from_utf8(part).unwrap_or("?"))
 }
 
 /// An address as proxies write it: with or without a port, IPv6 with or without brackets.

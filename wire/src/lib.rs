@@ -9,6 +9,8 @@ pub mod environment;
 pub mod error;
 pub mod form;
 pub mod frame;
+#[cfg(test)]
+mod fuzz;
 pub mod glance;
 pub mod hello;
 pub mod id;

@@ -278,3 +278,21 @@ proptest! {
         }
     }
 }
+
+/// What is passed on must not depend on how the network cuts the bytes.
+#[test]
+fn fuzz_http_framing() {
+    let examples = [
+        "PUT /b/k?a=1 HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\nhello\r\nHEAD / HTTP/1.0\r\n\r\n",
+        "PUT http://h/b HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\nx-a: b\r\n\r\n",
+    ];
+    ringfort_fuzz::fuzz("HTTP framing", &examples, |input| {
+        let (passed, result, _) = run(&[input]);
+        let (passed_in_pieces, result_in_pieces, _) = run(&ringfort_fuzz::pieces(input));
+        assert_eq!(
+            (passed, result.is_ok()),
+            (passed_in_pieces, result_in_pieces.is_ok())
+        );
+        result
+    });
+}

@@ -56,7 +56,7 @@ pub(super) struct RoleSource {
     pub(super) limit: Option<String>,
     /// The provider of identities that vouched for it.
     pub(super) provider: Option<String>,
-    /// The access key that asked for it, also through other sessions: its rate limit counts.
+    /// The access key that asked for it, also through other sessions: its rate limit counts, and it must still be valid.
     pub(super) key: Option<String>,
     /// Whether the credentials that asked for it were temporary ones of an access key, had an end or a policy, or came from such.
     pub(super) is_limited: bool,
@@ -163,6 +163,16 @@ mod tests {
         for other in [&b""[..], b"sourc", b"another one"] {
             assert_ne!(opened.secret(b"key", other), secret);
         }
+    }
+
+    #[test]
+    fn fuzz_session_tokens() {
+        let (token, _) = seal(b"key", b"source", &claims()).unwrap();
+        ringfort_fuzz::fuzz_text("session tokens", &[&token], |text| {
+            open(b"key", text)
+                .map(|_| assert_eq!(text, token))
+                .ok_or(())
+        });
     }
 
     #[test]

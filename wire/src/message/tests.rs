@@ -1059,25 +1059,30 @@ proptest! {
         let _ = decode::<crate::hello::Hello>(&body);
         let _ = decode::<crate::hello::Welcome>(&body);
     }
+}
 
-    #[test]
-    fn one_changed_byte_never_makes_a_decoder_panic(filling in filling(), at: u16, to: u8) {
-        let position = |len: usize| usize::from(at) % len.max(1);
-        for request in filling.requests() {
-            let mut body = request.encode();
-            let at = position(body.len());
-            if let Some(byte) = body.get_mut(at) {
-                *byte = to;
-            }
-            let _ = Request::decode(request.kind(), &body);
-        }
-        for response in filling.responses() {
-            let mut body = response.encode();
-            let at = position(body.len());
-            if let Some(byte) = body.get_mut(at) {
-                *byte = to;
-            }
-            let _ = Response::decode(response.kind(), &body);
-        }
-    }
+/// An input is the kind of a message, followed by its body.
+#[test]
+fn fuzz_messages() {
+    let example = |kind: u16, body: Vec<u8>| [kind.to_le_bytes().to_vec(), body].concat();
+    let requests: Vec<_> = plain()
+        .requests()
+        .iter()
+        .map(|it| example(it.kind(), it.encode()))
+        .collect();
+    ringfort_fuzz::fuzz("requests between processes", &requests, |input| {
+        let (kind, body) = input.split_first_chunk().ok_or(None)?;
+        let read = Request::decode(u16::from_le_bytes(*kind), body).map_err(Some);
+        read.map(|it| assert_eq!(Request::decode(it.kind(), &it.encode()), Ok(it)))
+    });
+    let responses: Vec<_> = plain()
+        .responses()
+        .iter()
+        .map(|it| example(it.kind(), it.encode()))
+        .collect();
+    ringfort_fuzz::fuzz("responses between processes", &responses, |input| {
+        let (kind, body) = input.split_first_chunk().ok_or(None)?;
+        let read = Response::decode(u16::from_le_bytes(*kind), body).map_err(Some);
+        read.map(|it| assert_eq!(Response::decode(it.kind(), &it.encode()), Ok(it)))
+    });
 }

@@ -33,7 +33,7 @@ pub(super) fn walk(
     root: &str,
     mut visit: impl FnMut(Step<'_>) -> Result<(), S3Error>,
 ) -> Result<(), S3Error> {
-    if body.len() > bytes_max {
+    if body.len() > bytes_max || body.contains(&0) {
         return Err(malformed());
     }
     let text = std::str::from_utf8(body).map_err(|_| malformed())?;
@@ -264,6 +264,7 @@ mod tests {
             "<R><A/>x</R>",
             "<R>x</R>",
             "<R><A>&#0;</A></R>",
+            "<R><A>\0</A></R>",
             "<R><A>&#xD800;</A></R>",
             "<R><A>&</A></R>",
             "<R><A>&#99999999;</A></R>",

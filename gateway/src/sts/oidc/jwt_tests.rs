@@ -144,3 +144,23 @@ fn policies_can_ask_for_texts_numbers_and_lists() {
     ];
     assert_eq!(found, expected);
 }
+
+#[test]
+fn fuzz_identity_tokens_and_provider_keys() {
+    let signer = signer("k1");
+    let (token, key) = (signer.sign(&claims()), signer.public());
+    ringfort_fuzz::fuzz_text("JWTs", &[&token], |text| {
+        Hint::read(text)?;
+        verify(text, &key).map(|read| assert_eq!(Value::Object(read), claims()))
+    });
+    let issuer = "https://idp.example".parse().unwrap();
+    ringfort_fuzz::fuzz("JWT claims", &[claims().to_string()], |input| {
+        let read = serde_json::from_slice(input).map_err(|_| MALFORMED)?;
+        judge(&read, &issuer, &["store".to_owned()], NOW_S).map(|()| texts(&read))
+    });
+    let document =
+        json!({"keys": [signer.jwk, {"kty": "RSA", "use": "sig", "n": "AQAB", "e": "AQAB"}]});
+    ringfort_fuzz::fuzz("provider keys", &[document.to_string()], |input| {
+        read_keys(input).map(|keys| keys.iter().any(|key| verify(&token, key).is_ok()))
+    });
+}
