@@ -220,3 +220,10 @@ def test_a_list_is_set_as_a_document_and_bad_ones_change_nothing(s3, guest, make
     s3.put_object_acl(Bucket=bucket, Key="k", AccessControlPolicy={**everybody, "Grants": []})
     assert s3.get_object_acl(Bucket=bucket, Key="k")["Grants"] == []
     s3.put_object_acl(Bucket=bucket, Key="k", ACL="private")
+
+
+def test_the_policy_status_shows_a_public_acl(s3, make_shared):
+    bucket = make_shared(ACL="public-read")
+    assert s3.get_bucket_policy_status(Bucket=bucket)["PolicyStatus"]["IsPublic"]
+    s3.put_public_access_block(Bucket=bucket, PublicAccessBlockConfiguration={"IgnorePublicAcls": True})
+    assert not s3.get_bucket_policy_status(Bucket=bucket)["PolicyStatus"]["IsPublic"]

@@ -111,6 +111,19 @@ def test_another_account_may_what_the_owner_allows(s3, guest, make_bucket):
     assert [(entry["Key"], entry["Code"]) for entry in answer["Errors"]] == [("shut/a", "AccessDenied")]
 
 
+def test_another_account_hands_its_uploads_to_the_owner(s3, guest, bucket):
+    named = {"Bucket": bucket, "Key": "k"}
+    put_policy(s3, bucket, statement(bucket, "s3:PutObject"))
+    guest.put_object(**named, ACL="bucket-owner-full-control")
+    guest.put_object(**named, GrantFullControl="id=root")
+    assert error_of(guest.put_object, **named, ACL="public-read") == DENIED
+    assert error_of(guest.put_object_acl, **named, ACL="bucket-owner-full-control") == DENIED
+    put_policy(s3, bucket, statement(bucket, "s3:PutObject*"))
+    assert error_of(guest.put_object, **named, ACL="private") == (400, "AccessControlListNotSupported")
+    put_policy(s3, bucket, statement(bucket, "s3:GetObject"))
+    assert error_of(guest.put_object, **named, ACL="bucket-owner-full-control") == DENIED
+
+
 def test_tags_decide(s3, guest, bucket):
     for key, level in (("a", "public"), ("b", "private")):
         s3.put_object(Bucket=bucket, Key=key, Body=b"x", Tagging=f"level={level}")

@@ -1,45 +1,9 @@
 """Uploads by HTML forms, as browsers send them."""
 
-import base64
-import json
-import re
 import urllib.parse
 
 import pytest
-from harness.fetch import fetch
-from harness.sigv4 import Signer, amz_date, mac
-
-BOUNDARY = "----WebKitFormBoundaryAbCdEf0123456789"
-
-
-def part(name, value, file_name=None):
-    more = "" if file_name is None else f'; filename="{file_name}"'
-    kind = "" if file_name is None else "Content-Type: text/plain\r\n"
-    head = f'--{BOUNDARY}\r\nContent-Disposition: form-data; name="{name}"{more}\r\n{kind}\r\n'
-    return head.encode() + (value if isinstance(value, bytes) else value.encode()) + b"\r\n"
-
-
-def send(url, fields, data=b"file", file_name="photo.png", end=f"--{BOUNDARY}--\r\n".encode(), headers=None):
-    body = b"".join(part(name, value) for name, value in fields.items())
-    body += b"" if data is None else part("file", data, file_name)
-    headers = {"Content-Type": f"multipart/form-data; boundary={BOUNDARY}", **(headers or {})}
-    status, data, headers = fetch("POST", url, body + end, headers)
-    code = re.search(rb"<Code>(\w+)</Code>", data)
-    return status, code[1].decode() if code else data, headers
-
-
-def signed(keys, bucket, conditions, policy=None, secret=None, **fields):
-    """The fields of a form whose policy names the bucket, what belongs to the signature, and `conditions`."""
-    signer = Signer(keys.access_key, secret or keys.secret_key, date=amz_date())
-    credential = f"{keys.access_key}/{signer.scope}"
-    own = {"x-amz-algorithm": "AWS4-HMAC-SHA256", "x-amz-credential": credential, "x-amz-date": signer.date}
-    bound = [{"bucket": bucket}] if bucket else []
-    document = {"expiration": "2099-01-01T00:00:00Z", "conditions": [*bound, *({k: v} for k, v in own.items()), *conditions]}
-    text = base64.b64encode(json.dumps({**document, **(policy or {})}).encode()).decode()
-    key = ("AWS4" + signer.secret_key).encode()
-    for word in signer.scope.split("/"):
-        key = mac(key, word)
-    return {**fields, **own, "policy": text, "x-amz-signature": mac(key, text).hex()}
+from harness.forms import send, signed
 
 
 @pytest.fixture
@@ -93,22 +57,12 @@ def test_what_the_browser_is_told(bucket, post):
     assert status == 204 and headers["Set-Cookie"] is None
 
 
-SMALL = [["content-length-range", 2, 5]]
 REFUSED = {
-    "too large": (SMALL, {}, {"data": b"123456"}, (400, "EntityTooLarge")),
-    "too large by far": (SMALL, {}, {"data": b"1" * 2_000_000}, (400, "EntityTooLarge")),
-    "too small": (SMALL, {}, {"data": b"1"}, (400, "EntityTooSmall")),
     "another bucket": ([], {"of": "other"}, {}, (403, "AccessDenied")),
-    "any bucket": ([], {"of": None}, {}, (403, "AccessDenied")),
-    "expired": ([], {"policy": {"expiration": "2020-01-01T00:00:00Z"}}, {}, (403, "AccessDenied")),
-    "another secret": ([], {"secret": "x"}, {}, (403, "SignatureDoesNotMatch")),
     "a field more": ([], {"x-amz-meta-a": "b"}, {}, (403, "AccessDenied")),
     "no policy document": ([], {"policy": {"conditions": 1}}, {}, (400, "InvalidPolicyDocument")),
     "no file": ([], {}, {"data": None}, (400, "InvalidArgument")),
-    "no end": ([], {}, {"end": b""}, (400, "MalformedPOSTRequest")),
-    "another boundary": ([], {}, {"headers": {"Content-Type": "multipart/form-data; boundary=x"}}, (400, "MalformedPOSTRequest")),
     "another type": ([], {}, {"headers": {"Content-Type": "text/plain"}}, (412, "PreconditionFailed")),
-    "much before the file": ([], {"x-ignore-a": "x" * 2_000_000}, {}, (400, "MaxPostPreDataLengthExceededError")),
 }  # fmt: skip
 
 

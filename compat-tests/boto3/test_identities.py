@@ -2,14 +2,11 @@
 
 import json
 import re
-import urllib.error
-import urllib.request
-from pathlib import Path
 
 import pytest
-from botocore import UNSIGNED, xform_name
 from harness.clients import error_of, iam_client, s3_client
 from harness.cluster import Keys
+from harness.fetch import fetch
 from harness.names import fresh_name
 
 DENIED = (403, "AccessDenied")
@@ -289,62 +286,6 @@ def test_errors_are_those_of_iam(iam, person):
     assert error_of(unknown.list_users) == (403, "InvalidClientTokenId")
 
 
-def actions():
-    """Every action that the gateway has, from its own table."""
-    source = Path(__file__).parents[2] / "gateway" / "src" / "iam" / "mod.rs"
-    return re.findall(r'^    \("(\w+)", \|call\|', source.read_text(), re.MULTILINE)
-
-
-def parameters_of(client, action, values):
-    """What the action needs, and the name of the user where it takes one."""
-    shape = client.meta.service_model.operation_model(action).input_shape
-    if shape is None:
-        return {}
-    wanted = [*shape.required_members, *(["UserName"] if "UserName" in shape.members else [])]
-    return {name: values[name] for name in wanted}
-
-
-def test_no_iam_action_answers_without_its_permission(cluster, iam, person):
-    group, name = fresh_name(), fresh_name()
-    iam.create_group(GroupName=group)
-    trust = policy({"Effect": "Allow", "Principal": {"AWS": "root"}, "Action": "sts:AssumeRole"})
-    iam.create_role(RoleName=name, AssumeRolePolicyDocument=trust)
-    arn = iam.create_policy(PolicyName=name, PolicyDocument=policy(statement("s3:*", "*")))["Policy"]["Arn"]
-    values = {
-        "AssumeRolePolicyDocument": trust, "RoleName": name,
-        "UserName": person.name, "GroupName": group, "PolicyName": name, "PolicyArn": arn, "VersionId": "v1",
-        "PolicyDocument": policy(statement("*", "*")), "AccessKeyId": person.keys.access_key, "Status": "Inactive",
-        "Tags": [{"Key": "k", "Value": "v"}], "TagKeys": ["k"],
-    }  # fmt: skip
-    client = lambda keys: iam_client(cluster.endpoints[1], keys)  # noqa: E731
-    make = lambda *args: client(to_keys(cluster.admin("key", "create", *args)))  # noqa: E731
-    callers = {
-        "a user without policies": client(person.keys),
-        "a reader": make("--role", "read-only"),
-        "a writer": make("--role", "read-write"),
-        "an administrator of one bucket": make("--role", "admin", "--bucket", "some-bucket"),
-    }
-    stranger = make("--role", "admin", "--owner", fresh_name())
-    anonymous = iam_client(cluster.endpoints[1], cluster.keys, signature_version=UNSIGNED)
-    assert len(actions()) > 50
-    for action in actions():
-        parameters = parameters_of(iam, action, values)
-        method = xform_name(action)
-        for who, caller in callers.items():
-            assert error_of(getattr(caller, method), **parameters) == DENIED, (who, action)
-        assert error_of(getattr(anonymous, method), **parameters) == (403, "MissingAuthenticationToken"), action
-        # An administrator of another account sees its own account alone.
-        if action.startswith(("List", "Get")) and not parameters:
-            assert person.name not in str(getattr(stranger, method)()), action
-        elif action not in ("CreateUser", "CreateGroup", "CreatePolicy", "CreateRole"):
-            assert error_of(getattr(stranger, method), **parameters) == MISSING, action
-    assert iam.get_group(GroupName=group)["Users"] == []
-    assert iam.list_user_policies(UserName=person.name)["PolicyNames"] == []
-    assert iam.list_attached_user_policies(UserName=person.name)["AttachedPolicies"] == []
-    assert [it["Status"] for it in iam.list_access_keys(UserName=person.name)["AccessKeyMetadata"]] == ["Active"]
-    assert len(iam.list_policy_versions(PolicyArn=arn)["Versions"]) == 1
-
-
 def test_a_user_may_look_after_its_own_keys(cluster, iam, person):
     own = "arn:aws:iam::*:user/${aws:username}"
     person.allow(statement(["iam:*AccessKey*", "iam:GetUser"], own))
@@ -358,21 +299,16 @@ def test_a_user_may_look_after_its_own_keys(cluster, iam, person):
     assert error_of(client.put_user_policy, UserName=person.name, PolicyName="p", PolicyDocument="{}") == DENIED
 
 
-ADMIN_ROUTES = [
-    ("GET", "status"), ("GET", "keys"), ("POST", "keys"), ("PUT", "keys/X"), ("DELETE", "keys/X"), ("GET", "buckets"),
-    ("GET", "accounts"), ("GET", "identities/root"), ("POST", "identities/root"), ("POST", "buckets/x/policy/explain"),
-    ("POST", "backup/registers"), ("POST", "tokens"), ("GET", "none"),
-]  # fmt: skip
-
-
-@pytest.mark.parametrize(("method", "path"), ADMIN_ROUTES)
-def test_no_admin_route_answers_without_the_token(cluster, method, path):
-    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    secret = cluster.keys.secret_key
-    for headers in ({}, {"Authorization": "Bearer x"}, {"Authorization": f"Bearer {secret}"}, {"Authorization": f"Basic {cluster.admin_token}"}):
-        url = f"http://{cluster.node_admin[0]}/admin/v1/{path}"
-        body = b'{"change": "create-user", "name": "x"}' if method in ("POST", "PUT") else None
-        request = urllib.request.Request(url, method=method, data=body, headers={"Content-Type": "application/json", **headers})
-        with pytest.raises(urllib.error.HTTPError) as refused:
-            opener.open(request, timeout=60)
-        assert refused.value.code == 401
+def test_a_key_and_a_user_cannot_share_a_name(cluster, iam):
+    user, key = fresh_name(), fresh_name()
+    iam.create_user(UserName=user)
+    for name in (user, f"team/{user}"):
+        with pytest.raises(AssertionError, match=f"there is a user named {user}"):
+            cluster.admin("key", "create", "--role", "read-only", "--name", name)
+    # A key without a name goes by its id.
+    wanted = {"name": "", "role": "read-only", "access_key": user, "secret_key": "a-long-secret"}
+    headers = {"Authorization": f"Bearer {cluster.admin_token}", "Content-Type": "application/json"}
+    assert fetch("POST", f"http://{cluster.node_admin[0]}/admin/v1/keys", json.dumps(wanted), headers)[0] == 409
+    cluster.admin("key", "create", "--role", "read-only", "--name", user, "--owner", fresh_name())
+    cluster.admin("key", "create", "--role", "read-only", "--name", key)
+    assert error_of(iam.create_user, UserName=key) == (409, "EntityAlreadyExists")

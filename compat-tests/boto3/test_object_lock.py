@@ -61,6 +61,7 @@ def test_a_bucket_without_object_lock_knows_no_locks(s3):
         assert error_of(call, Bucket=bucket, Key="k", **more) == (400, "InvalidRequest")
     bypass = {"BypassGovernanceRetention": True}
     assert error_of(s3.delete_object, Bucket=bucket, Key="k", **bypass) == (400, "InvalidArgument")
+    assert "Errors" not in s3.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": "other"}]}, **bypass)
     # It can be had later, where there are versions.
     lock = {"ObjectLockConfiguration": {"ObjectLockEnabled": "Enabled"}}
     assert error_of(s3.put_object_lock_configuration, Bucket=bucket, **lock) == (409, "InvalidBucketState")

@@ -341,6 +341,17 @@ def test_sessions_end_with_their_role_and_follow_its_policies(cluster, s3, sts, 
     assert error_of(sessions[0].get_object, Bucket=bucket, Key="a") == gone
 
 
+@pytest.mark.parametrize("deleted", ["key", "user"])
+def test_a_role_session_ends_with_whoever_started_it(cluster, iam, make_role, deleted):
+    user = iam.create_user(UserName=fresh_name())["User"]
+    key = iam.create_access_key(UserName=user["UserName"])["AccessKey"]
+    credentials = assume(client("sts", cluster.endpoints[0], key), make_role(trust({"AWS": user["Arn"]})))["Credentials"]
+    session = client("sts", cluster.endpoints[1], credentials)
+    session.get_caller_identity()
+    cluster.admin(deleted, "delete", key["AccessKeyId" if deleted == "key" else "UserName"])
+    assert error_of(session.get_caller_identity) == (403, "InvalidClientTokenId")
+
+
 def test_roles_are_managed_as_iam_does_it(cluster, iam, make_role):
     role = make_role(trust({"AWS": "root"}), read=READ)
     name = role["RoleName"]

@@ -44,9 +44,10 @@ def http_status(url, timeout_seconds=2):
 
 
 class Keys:
-    def __init__(self, access_key, secret_key):
+    def __init__(self, access_key, secret_key, token=None):
         self.access_key = access_key
         self.secret_key = secret_key
+        self.token = token
 
 
 class ExternalCluster:

@@ -3,6 +3,7 @@
 use crate::context::Context;
 use crate::pattern::{Part, Template, matches};
 use crate::policy::Effect;
+use crate::principal::account_id;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use std::cmp::Ordering;
@@ -197,10 +198,14 @@ impl Condition {
 
     /// Whether a value of the request matches one of the policy's; `None`: none that is known, and one is not.
     fn has_match(&self, given: &str, test: Test, context: &Context) -> Option<bool> {
+        let numbered = with_account_number(&self.key, given);
+        let spellings = || std::iter::once(given).chain(numbered.as_deref());
         let mut is_unknown = false;
         for value in &self.values {
             match value.resolve(context) {
-                Some(wanted) if test.matches(given, &wanted) => return Some(true),
+                Some(wanted) if spellings().any(|given| test.matches(given, &wanted)) => {
+                    return Some(true);
+                }
                 Some(_) => {}
                 None => is_unknown = true,
             }
@@ -246,6 +251,20 @@ impl Order {
             Self::Greater => ordering == Ordering::Greater,
             Self::GreaterOrEqual => ordering != Ordering::Less,
         })
+    }
+}
+
+/// The value of a condition key that names an account, with the account's number in place of its name. Policies can use either.
+fn with_account_number(key: &str, value: &str) -> Option<String> {
+    match key {
+        "aws:principalaccount" | "aws:resourceaccount" | "s3:resourceaccount" => {
+            Some(account_id(value))
+        }
+        "aws:principalarn" => {
+            let (account, user) = value.strip_prefix("arn:aws:iam::")?.split_once(":user/")?;
+            Some(format!("arn:aws:iam::{}:user/{user}", account_id(account)))
+        }
+        _ => None,
     }
 }
 

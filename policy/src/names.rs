@@ -5,7 +5,7 @@
 use crate::pattern::{Part, matches};
 
 /// Permissions for buckets and objects, in lower case, behind `s3:`.
-const ACTIONS: [&str; 102] = [
+const ACTIONS: [&str; 105] = [
     "abortmultipartupload",
     "bypassgovernanceretention",
     "createbucket",
@@ -108,6 +108,9 @@ const ACTIONS: [&str; 102] = [
     "getobjectannotation",
     "putobjectannotation",
     "deleteobjectannotation",
+    "listobjectannotations",
+    "getbucketdefaultstorageclass",
+    "putbucketdefaultstorageclass",
 ];
 
 /// Permissions to assume a role, in lower case.

@@ -38,7 +38,10 @@ pub(super) async fn create(
                 "a key with the role by-policy is a user's: name the user",
             ));
         }
-        (None, _) => catalog.create_key_with(spec, terms).await?,
+        (None, _) => {
+            catalog.check_key_name(&spec).await?;
+            catalog.create_key_with(spec, terms).await?
+        }
         (Some(user), KeyRole::ByPolicy) if spec.buckets.is_none() => {
             let account = spec.owner.clone().unwrap_or_else(|| "root".to_owned());
             let made = catalog.create_user_key(&account, &user, spec, terms);

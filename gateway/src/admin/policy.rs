@@ -10,6 +10,7 @@ use crate::catalog::{AccessKey, Bucket, CatalogError, NamedPolicy};
 use crate::s3::access_list::allows::is_by_object;
 use crate::s3::names::BucketName;
 use crate::s3::query::Query;
+use crate::s3::sigv4::Signing;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
@@ -47,6 +48,7 @@ pub(super) async fn explain(
     })?;
     let facts = Facts {
         requester,
+        signing: Signing::default(),
         is_presigned: false,
         is_form: false,
         keeps_tags: false,

@@ -4,21 +4,26 @@
 use super::identity::{caller, principal_of};
 use super::permission::Permission;
 use crate::catalog::{AccessKey, Bucket};
+use crate::s3::object_lock::{hold_name, mode_name};
 use crate::s3::query::Query;
+use crate::s3::sigv4::Signing;
 use crate::s3::tags;
-use crate::s3::time::{iso8601, parse_amz_date, parse_iso8601};
-use http::HeaderMap;
+use crate::s3::time::iso8601;
+use http::{HeaderMap, HeaderValue};
 use ringfort_policy::{Context, Request};
+use ringfort_ring::register::lock::Lock;
 use ringfort_wire::labels::Tags;
+use std::borrow::Cow;
 use std::net::IpAddr;
 
 /// What is known of a request.
 pub(crate) struct Facts<'a> {
     pub(crate) requester: Option<&'a AccessKey>,
+    pub(crate) signing: Signing,
     pub(crate) is_presigned: bool,
     /// It is an upload by a form.
     pub(crate) is_form: bool,
-    /// It copies an object with its tags, and those of its headers do not count.
+    /// Tags in its headers have no effect, as in a copy that keeps the tags of its source.
     pub(crate) keeps_tags: bool,
     pub(crate) headers: &'a HeaderMap,
     pub(crate) query: &'a Query,
@@ -84,12 +89,6 @@ const HEADERS: [&str; 17] = [
     "x-amz-website-redirect-location",
 ];
 
-const LOCK: [&str; 3] = [
-    "object-lock-mode",
-    "object-lock-legal-hold",
-    "object-lock-retain-until-date",
-];
-
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 impl Facts<'_> {
@@ -144,9 +143,7 @@ impl Facts<'_> {
         for (name, value) in principal.map_or(&[][..], |principal| &principal.tags) {
             context.add(&format!("aws:PrincipalTag/{name}"), value.as_str());
         }
-        let signature = text(self.headers, "authorization").unwrap_or_default();
-        let is_version_2 = signature.starts_with("AWS ") || self.query.has("AWSAccessKeyId");
-        let version = if is_version_2 {
+        let version = if self.signing.is_version_2 {
             "AWS"
         } else {
             "AWS4-HMAC-SHA256"
@@ -158,11 +155,8 @@ impl Facts<'_> {
             (false, false) => "REST-HEADER",
         };
         context.add("s3:authType", kind);
-        let signed = match self.is_presigned {
-            true => self.query.get("X-Amz-Date"),
-            false => text(self.headers, "x-amz-date"),
-        };
-        if let Some(signed_ms) = signed.and_then(parse_amz_date) {
+        if let Some(signed_s) = self.signing.unix_s {
+            let signed_ms = u64::try_from(signed_s).unwrap_or(0).saturating_mul(1000);
             let age_ms = self.now_ms.saturating_sub(signed_ms);
             context.add("s3:signatureAge", age_ms.to_string());
         }
@@ -180,27 +174,17 @@ impl Facts<'_> {
 
     fn add_headers(&self, context: &mut Context) {
         for (key, header) in [("aws:Referer", "referer"), ("aws:UserAgent", "user-agent")] {
-            if let Some(value) = text(self.headers, header) {
-                context.add(key, value);
+            if let Some(value) = self.headers.get(header) {
+                context.add(key, text(value));
             }
         }
         for name in HEADERS {
             // Lines of one name are one value, as whoever acts on them reads them.
             let lines = self.headers.get_all(name).iter();
-            let lines: Vec<&str> = lines.filter_map(|line| line.to_str().ok()).collect();
+            let lines: Vec<_> = lines.map(text).collect();
             if !lines.is_empty() {
                 context.add(&format!("s3:{name}"), lines.join(","));
             }
-        }
-        for name in LOCK {
-            if let Some(value) = text(self.headers, &format!("x-amz-{name}")) {
-                context.add(&format!("s3:{name}"), value);
-            }
-        }
-        let until = text(self.headers, "x-amz-object-lock-retain-until-date");
-        if let Some(until_ms) = until.and_then(parse_iso8601) {
-            let days = until_ms.saturating_sub(self.now_ms).div_ceil(DAY_MS);
-            context.add("s3:object-lock-remaining-retention-days", days.to_string());
         }
         if self.keeps_tags {
             return;
@@ -221,6 +205,23 @@ pub(crate) fn add_tags(context: &mut Context, prefix: &str, tags: &Tags) {
     }
 }
 
-fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
-    headers.get(name).and_then(|value| value.to_str().ok())
+/// Adds the retention and the legal hold that a request sets.
+pub(crate) fn add_lock(context: &mut Context, lock: &Lock, now_ms: u64) {
+    if let Some(retention) = &lock.retention {
+        let days = retention.until_ms.saturating_sub(now_ms).div_ceil(DAY_MS);
+        context.add("s3:object-lock-mode", mode_name(retention.mode));
+        context.add(
+            "s3:object-lock-retain-until-date",
+            iso8601(retention.until_ms),
+        );
+        context.add("s3:object-lock-remaining-retention-days", days.to_string());
+    }
+    if let Some(is_on) = lock.legal_hold {
+        context.add("s3:object-lock-legal-hold", hold_name(is_on));
+    }
+}
+
+/// A header counts whatever its bytes are. Otherwise, one byte outside ASCII would hide it from a `Deny`.
+fn text(value: &HeaderValue) -> Cow<'_, str> {
+    String::from_utf8_lossy(value.as_bytes())
 }

@@ -10,7 +10,7 @@ mod granted;
 pub(crate) mod identity;
 mod permission;
 
-pub(crate) use context::{Facts, add_tags, request_to};
+pub(crate) use context::{Facts, add_lock, add_tags, request_to};
 pub(crate) use decision::{AccessList, Asked, Decision, decide};
 pub(crate) use granted::granted;
 pub(crate) use permission::{Permission, needed};

@@ -7,9 +7,9 @@
 use super::Call;
 use super::invocation::Invocation;
 use super::relabel::relabel;
-use crate::catalog::Bucket;
+use crate::catalog::{AccessKey, Bucket};
 use crate::exchange::{Answer, Failure, empty, xml};
-use crate::s3::access_list::{Asked, CANNED, no_access_list, of_new_object, takes_list};
+use crate::s3::access_list::{Asked, CANNED, Canned, no_access_list, of_new_object, takes_list};
 use crate::s3::condition::WriteCondition;
 use crate::s3::error::{ErrorCode, S3Error};
 use crate::s3::names::VersionId;
@@ -171,13 +171,31 @@ impl Call {
 
     /// Refuses the list that the headers give an object to come, where it grants something to nobody.
     pub(super) async fn check_list(&self, bucket: &Bucket) -> Result<(), Failure> {
-        if !takes_list(self.routed.operation) || !bucket.sharing.has_lists() {
+        if !takes_list(self.routed.operation) {
             return Ok(());
         }
+        let is_guest = |key: &AccessKey| key.owner != bucket.owner && key.buckets.is_none();
         match Asked::from_headers(self.headers())? {
-            Some(asked) => self.check_asked(bucket, &asked).await,
-            None => Ok(()),
+            Some(asked) if bucket.sharing.has_lists() => self.check_asked(bucket, &asked).await,
+            // From another account, `private` asks to keep the bucket's owner out, which needs ACLs.
+            Some(Asked::Canned(Canned::Private)) if self.key.as_deref().is_some_and(is_guest) => {
+                Err(no_access_list(self.routed.operation).into())
+            }
+            Some(_) | None => Ok(()),
         }
+    }
+
+    /// Whether the request creates an object whose ACL only gives the bucket's owner full control.
+    pub(super) fn hands_over(&self, bucket: &Bucket) -> bool {
+        let creates = matches!(
+            self.routed.operation,
+            Operation::PutObject | Operation::CopyObject | Operation::CreateMultipartUpload
+        );
+        creates
+            && match Asked::from_headers(self.headers()) {
+                Ok(Some(Asked::Canned(Canned::Private)) | None) | Err(_) => false,
+                Ok(Some(asked)) => asked.is_owners_alone(&bucket.owner),
+            }
     }
 
     /// Adds whose the object to come is, and who else may use it.

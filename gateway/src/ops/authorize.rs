@@ -4,20 +4,25 @@ use super::Call;
 use super::versions::find_version;
 use crate::authorization::identity::{self, Own};
 use crate::authorization::{
-    AccessList, Asked, Facts, Permission, add_tags, decide, needed, request_to,
+    AccessList, Asked, Facts, Permission, add_lock, add_tags, decide, needed, request_to,
 };
 use crate::catalog::{AccessKey, Bucket, Role};
 use crate::exchange::Failure;
 use crate::s3::error::{ErrorCode, S3Error};
 use crate::s3::host::UnknownHost;
 use crate::s3::names::{BucketName, VersionId};
+use crate::s3::object_lock;
 use crate::s3::operation::Operation;
+use crate::s3::query::Query;
 use crate::s3::sigv4::PayloadMode;
-use crate::s3::tags::are_copied;
+use crate::s3::tags::{Tagged, are_copied};
 use crate::s3::unsupported::check_expected_owner;
+use crate::s3::xml::object_lock::{read_legal_hold, read_retention};
+use crate::s3::xml::tagging::read_tagging;
 use futures_util::FutureExt as _;
 use http::header::HOST;
 use ringfort_policy::{Context, Verdict};
+use ringfort_ring::register::lock::Lock;
 use ringfort_wire::id::ObjectKey;
 use ringfort_wire::labels::tags;
 use ringfort_wire::manifest::ObjectHead;
@@ -262,6 +267,9 @@ impl Call {
         if let Some(tags) = self.new_tags.get() {
             add_tags(&mut context, REQUEST_TAG, tags);
         }
+        if let Some(lock) = self.requested_lock() {
+            add_lock(&mut context, &lock, self.now_ms());
+        }
         if let Some(name) = target.listed {
             // The request's own prefix says nothing of this listing.
             context.remove("s3:prefix");
@@ -295,15 +303,49 @@ impl Call {
         by_own || policy.is_some_and(|policy| policy.rules.asks_for(EXISTING_TAG))
     }
 
+    /// Notes the tags or the lock that the request's document sets. The operation itself rejects a malformed document.
+    pub(super) fn note_document(&self, document: &[u8]) {
+        let mut lock = Lock::default();
+        match self.routed.operation {
+            Operation::PutObjectTagging => {
+                let tags = || read_tagging(document, Tagged::Object).unwrap_or_default();
+                self.new_tags.get_or_init(tags);
+            }
+            Operation::PutObjectRetention => {
+                lock.retention = read_retention(document).unwrap_or_default()
+            }
+            Operation::PutObjectLegalHold => lock.legal_hold = read_legal_hold(document).ok(),
+            _ => {}
+        }
+        self.new_lock.get_or_init(|| lock);
+    }
+
+    fn requested_lock(&self) -> Option<Lock> {
+        match self.routed.operation {
+            Operation::PutObject | Operation::CopyObject | Operation::CreateMultipartUpload => {
+                object_lock::from_headers(self.headers(), self.now_ms()).ok()
+            }
+            _ => self.new_lock.get().copied(),
+        }
+    }
+
+    /// Parameters such as `prefix` count only in listings: a client can add them to any request.
     fn facts(&self) -> Facts<'_> {
         Facts {
+            signing: self.verified.signing(),
             requester: self.key.as_deref(),
             is_presigned: self.verified.is_presigned(),
             is_form: matches!(self.verified.payload(), PayloadMode::File(_)),
             keeps_tags: self.routed.operation == Operation::CopyObject
                 && are_copied(self.headers()).unwrap_or(true),
             headers: self.headers(),
-            query: &self.routed.query,
+            query: match self.routed.operation {
+                Operation::ListObjects
+                | Operation::ListObjectsV2
+                | Operation::ListObjectVersions
+                | Operation::ListMultipartUploads => &self.routed.query,
+                _ => Query::NONE,
+            },
             address: self.origin.address,
             is_encrypted: self.origin.is_secure,
             now_ms: self.now_ms(),

@@ -66,10 +66,14 @@ pub(super) async fn delete_bucket_policy(call: &Call, bucket: &Bucket) -> Result
     Ok(empty(StatusCode::NO_CONTENT))
 }
 
-/// Says whether the bucket's policy makes anything public.
+/// Says whether the bucket's policy or its ACL makes anything public.
 pub(super) fn get_bucket_policy_status(bucket: &Bucket) -> Answer {
     let policy = bucket.policy.as_ref();
-    xml(policy_status(policy.is_some_and(|it| it.rules.is_public())))
+    let ignores_acls = bucket.access_block.is_some_and(|block| block.ignore_acls);
+    let by_acl = !ignores_acls && bucket.sharing.list.is_public();
+    xml(policy_status(
+        by_acl || policy.is_some_and(|it| it.rules.is_public()),
+    ))
 }
 
 /// Shows the public access block.

@@ -40,6 +40,7 @@ struct Selected {
 pub(super) async fn get_object(call: &Call, bucket: &Bucket) -> Result<Answer, Failure> {
     let is_get = call.routed.operation == Operation::GetObject;
     let overrides = ResponseOverrides::from_query(&call.routed.query)?;
+    overrides.refuse_if_anonymous(call.key.is_none())?;
     let part = part_number(&call.routed.query)?;
     if part.is_some() && call.headers().contains_key(RANGE) {
         return Err(S3Error::with_message(

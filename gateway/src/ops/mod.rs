@@ -69,9 +69,7 @@ use crate::s3::operation::Operation;
 use crate::s3::payload::PayloadReader;
 use crate::s3::route::Routed;
 use crate::s3::sigv4::Verified;
-use crate::s3::tags::Tagged;
 use crate::s3::unsupported::check_expected_owner;
-use crate::s3::xml::tagging::read_tagging;
 use crate::s3::xml::write::Owner;
 use crate::state::Gateway;
 use bytes::Bytes;
@@ -80,6 +78,7 @@ use futures_util::future::{BoxFuture, ready};
 use http::header::{CONTENT_LENGTH, HeaderValue};
 use http::request::Parts;
 use http::{HeaderMap, Method};
+use ringfort_ring::register::lock::Lock;
 use ringfort_wire::id::{ObjectKey, RowKey};
 use ringfort_wire::labels::Tags;
 use std::sync::{Arc, OnceLock};
@@ -106,6 +105,8 @@ pub(crate) struct Call {
     pub(crate) origin: Origin,
     /// The tags that the request's document brings, once it is read.
     pub(crate) new_tags: OnceLock<Tags>,
+    /// The same for a retention or a legal hold.
+    pub(crate) new_lock: OnceLock<Lock>,
     pub(crate) request_id: String,
     /// How far it is, for those who wait for it.
     pub(crate) work: Arc<Work>,
@@ -266,12 +267,12 @@ async fn run_inner(
             let document = document(call, incoming).await?;
             return create_bucket::create_bucket(call, &document).boxed().await;
         }
-        Operation::PutObjectTagging => {
-            // A policy may ask for the new tags.
+        Operation::PutObjectTagging
+        | Operation::PutObjectRetention
+        | Operation::PutObjectLegalHold => {
+            // A policy may have conditions on what the document sets.
             let document = document(call, incoming).await?;
-            if let Ok(tags) = read_tagging(&document, Tagged::Object) {
-                call.new_tags.get_or_init(|| tags);
-            }
+            call.note_document(&document);
             let bucket = judged(call, pace).await?;
             return act_on(call, bucket, &document).await;
         }

@@ -15,6 +15,7 @@ use crate::s3::object_lock::{
     BYPASS, begin, check_future, from_headers, hold_name, is_on, refuse_held,
     refuse_unlocked_bucket,
 };
+use crate::s3::operation::Operation;
 use crate::s3::xml::object_lock::{
     read_legal_hold, read_retention, write_legal_hold, write_retention,
 };
@@ -168,7 +169,9 @@ impl Call {
     /// Refuses the header that ends governance early where there is none, whatever it says.
     pub(super) fn check_bypass(&self, bucket: &Bucket) -> Result<(), S3Error> {
         self.bypasses_governance()?;
-        if bucket.lock.is_some() || !self.headers().contains_key(BYPASS) {
+        // Programs that empty buckets, such as ceph/s3-tests, send it with DeleteObjects to every bucket.
+        let is_batch = self.routed.operation == Operation::DeleteObjects;
+        if is_batch || bucket.lock.is_some() || !self.headers().contains_key(BYPASS) {
             return Ok(());
         }
         let refused = S3Error::with_message(

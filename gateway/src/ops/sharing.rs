@@ -104,7 +104,12 @@ impl Call {
         target: &Target<'_>,
         list: &AccessList,
     ) -> Vec<&'static str> {
-        granted(bucket, list, is_of_object(target), self.key.as_deref())
+        let mut names = granted(bucket, list, is_of_object(target), self.key.as_deref());
+        // As on AWS, a bucket policy that demands this ACL does not have to allow it separately.
+        if bucket.policy.is_some() && self.hands_over(bucket) {
+            names.push("PutObjectAcl");
+        }
+        names
     }
 }
 

@@ -41,6 +41,7 @@ fn get(gateway: &Arc<Gateway>, uri: &str) -> Call {
         key: None,
         origin: Default::default(),
         new_tags: OnceLock::new(),
+        new_lock: OnceLock::new(),
         request_id: String::new(),
         work: Arc::default(),
         _permit: Arc::new(permit),

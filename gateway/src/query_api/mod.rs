@@ -17,7 +17,7 @@ use crate::catalog::AccessKey;
 use crate::iam;
 use crate::origin::Origin;
 use crate::s3::query::Query;
-use crate::s3::sigv4::Service;
+use crate::s3::sigv4::{Service, Signing};
 use crate::state::Gateway;
 use crate::sts;
 use http::HeaderMap;
@@ -48,6 +48,7 @@ impl QueryCall {
     ) -> Facts<'a> {
         Facts {
             requester,
+            signing: Signing::default(),
             is_presigned: false,
             is_form: false,
             keeps_tags: false,

@@ -17,6 +17,11 @@ pub struct Query {
 }
 
 impl Query {
+    /// A query without parameters.
+    pub const NONE: &'static Self = &Self {
+        parameters: Vec::new(),
+    };
+
     /// Reads the raw query. In it, `+` is a space, as S3 has it; a plus is sent as `%2B`.
     pub fn parse(raw: &str) -> Result<Self, S3Error> {
         if raw.len() > TARGET_BYTES_MAX {

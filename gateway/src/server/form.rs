@@ -90,6 +90,7 @@ pub(super) async fn post_object(
         key: access_key,
         origin: audit.origin,
         new_tags: OnceLock::new(),
+        new_lock: OnceLock::new(),
         request_id: audit.request_id.clone(),
         work: Arc::default(),
         _permit: permit,

@@ -254,6 +254,7 @@ async fn handle(
         key,
         origin: audit.origin,
         new_tags: OnceLock::new(),
+        new_lock: OnceLock::new(),
         request_id: audit.request_id.clone(),
         work: Arc::default(),
         _permit: permit,

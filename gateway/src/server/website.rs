@@ -190,6 +190,7 @@ impl Visitor<'_> {
             request_id: self.request_id.clone(),
             work: Arc::default(),
             new_tags: OnceLock::new(),
+            new_lock: OnceLock::new(),
             _permit: Arc::clone(&self.permit),
         };
         // Boxed: the futures of all operations are in it.

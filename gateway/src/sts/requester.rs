@@ -141,7 +141,14 @@ async fn of_role(
     let found = catalog.principal_of_session(&source.account, &link, &session, limit);
     let principal = found.await.map_err(|error| refusal(&error.into()))?;
     let (principal, seed) = principal.ok_or_else(|| no_such_key(key_id))?;
-    let rate_limit = rate_limit(catalog, source.key.as_deref()).await?;
+    // The session shares the rate limit of the access key that started it, and ends with that key.
+    let (rate_limit, expires_ms) = match &source.key {
+        Some(id) => {
+            let starter = access_key(catalog, id, key_id).await?;
+            (starter.rate_limit, starter.terms.expires_ms)
+        }
+        None => (RateLimit::default(), None),
+    };
     let key = AccessKey {
         id: String::new(),
         secret: String::new(),
@@ -151,7 +158,10 @@ async fn of_role(
         buckets: None,
         created_ms: 0,
         rate_limit,
-        terms: KeyTerms::default(),
+        terms: KeyTerms {
+            expires_ms,
+            ..KeyTerms::default()
+        },
         principal: Some(Arc::new(principal)),
         session: None,
     };
@@ -162,16 +172,6 @@ async fn of_role(
         is_limited: source.is_limited,
     };
     Ok((key, role, seed))
-}
-
-/// The limit of the access key behind a role's session, also while the key is disabled.
-async fn rate_limit(catalog: &Catalog, key: Option<&str>) -> Result<RateLimit, S3Error> {
-    let Some(id) = key else {
-        return Ok(RateLimit::default());
-    };
-    let stored = catalog.stored_key(id).await;
-    let stored = stored.map_err(|error| refusal(&error.into()))?;
-    Ok(stored.map(|key| key.rate_limit).unwrap_or_default())
 }
 
 /// An access key; `shown`: the id that the request names.

@@ -2,9 +2,36 @@
 
 use super::error::IdentityError;
 use super::record::Kind;
-use crate::catalog::{AccessKey, Catalog};
+use super::rules::{check_name, name_bytes_max};
+use crate::catalog::access_keys::{ROOT_ACCOUNT, check_owner};
+use crate::catalog::{AccessKey, Catalog, NewKey};
 
 impl Catalog {
+    /// Refuses a key without a user if policies would take it for an existing user.
+    ///
+    /// # Errors
+    /// `AlreadyExists`; or if the user could not be read.
+    pub(crate) async fn check_key_name(&self, key: &NewKey) -> Result<(), IdentityError> {
+        let name = match (key.name.as_str(), &key.id) {
+            ("", None) => return Ok(()),
+            ("", Some(id)) => id.as_str(),
+            (name, _) => without_path(name),
+        };
+        let account = key.owner.as_deref().unwrap_or(ROOT_ACCOUNT);
+        check_owner(account)?;
+        if check_name("user", name, name_bytes_max(Kind::User)).is_err() {
+            // No user can have this name.
+            return Ok(());
+        }
+        match self.identity(account, Kind::User, name).await {
+            Ok(_) => Err(IdentityError::AlreadyExists(format!(
+                "there is a user named {name}, and the key would get what policies grant that user: choose another --name, or create a key for the user with --user {name}"
+            ))),
+            Err(IdentityError::NoSuchEntity(_)) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Refuses a name for a user by which policies mean an access key: the user would get what they grant the key.
     ///
     /// # Errors
@@ -20,7 +47,9 @@ impl Catalog {
         }
         let keys = self.list_keys().await?;
         let is_other = |key: &&AccessKey| {
-            key.owner == account && key.terms.user.is_none() && key.user_name() == name
+            key.owner == account
+                && key.terms.user.is_none()
+                && without_path(key.user_name()) == name
         };
         match keys.iter().find(is_other) {
             None => Ok(()),
@@ -30,4 +59,9 @@ impl Catalog {
             ))),
         }
     }
+}
+
+/// A key named `team/ann` has the same ARN as the user `ann` with the path `/team/`.
+fn without_path(name: &str) -> &str {
+    name.rsplit_once('/').map_or(name, |(_, last)| last)
 }

@@ -3,7 +3,7 @@
 use super::policy::verify_policy_signature;
 use super::request_time::RequestTime;
 use super::scope::Credential;
-use super::verify::{Verified, Verifier};
+use super::verify::{Signing, Verified, Verifier};
 use super::{ALGORITHM, version_2};
 use crate::s3::error::{ErrorCode, S3Error};
 
@@ -16,6 +16,7 @@ pub struct FormAuth {
     session_token: Option<String>,
     /// `None`: Signature Version 2.
     scope: Option<Credential>,
+    signing: Signing,
 }
 
 /// How many bytes a file may have. The length of a form's file is known only at its end.
@@ -70,6 +71,7 @@ impl FormAuth {
                 signature: needed("signature")?,
                 session_token,
                 scope: None,
+                signing: Signing::VERSION_2,
             }));
         }
         let refused = |name: &'static str, why| {
@@ -84,18 +86,19 @@ impl FormAuth {
         let scope = Credential::parse(&needed("x-amz-credential")?)
             .map_err(|why| refused("x-amz-credential", why))?;
         let time = RequestTime::parse_basic(&needed("x-amz-date")?);
-        if time.is_none_or(|time| time.day() != scope.day) {
+        let Some(time) = time.filter(|time| time.day() == scope.day) else {
             return Err(refused(
                 "x-amz-date",
                 "X-Amz-Date must be a time of the credential's day",
             ));
-        }
+        };
         Ok(Some(Self {
             access_key_id: scope.access_key_id.clone(),
             policy,
             signature: needed("x-amz-signature")?,
             session_token,
             scope: Some(scope),
+            signing: Signing::version_4(&time),
         }))
     }
 
@@ -156,7 +159,7 @@ impl Verifier {
         }
         Ok(Verified::of_form(
             Some(auth.access_key_id.clone()),
-            FileSize::ANY,
+            auth.signing,
         ))
     }
 }
@@ -164,7 +167,7 @@ impl Verifier {
 /// Lets a form in that nobody has signed, as far as the bucket's owner will.
 #[must_use]
 pub fn admit_anonymous_form() -> Verified {
-    Verified::of_form(None, FileSize::ANY)
+    Verified::of_form(None, Signing::default())
 }
 
 #[cfg(test)]

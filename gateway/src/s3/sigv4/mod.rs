@@ -32,7 +32,7 @@ pub use payload::PayloadMode;
 pub use policy::verify_policy_signature;
 pub use scope::Service;
 pub use session_token::session_token;
-pub use verify::{Verified, Verifier, admit_anonymous};
+pub use verify::{Signing, Verified, Verifier, admit_anonymous};
 
 #[cfg(test)]
 pub(crate) use test_signer::{

@@ -46,8 +46,14 @@ impl RequestTime {
             .get(http::header::DATE)
             .map(HeaderValue::to_str)?
             .ok()?;
+        Self::parse_date(text)
+    }
+
+    /// Reads a `Date` header. s3cmd and botocore write the zone as a number.
+    pub(super) fn parse_date(text: &str) -> Option<Self> {
         Self::parse_basic(text).or_else(|| {
-            let moment = httpdate::parse_http_date(text).ok()?;
+            let text = text.replace("+0000", "GMT").replace("-0000", "GMT");
+            let moment = httpdate::parse_http_date(&text).ok()?;
             Some(Self::from_system_time(moment))
         })
     }
@@ -112,6 +118,14 @@ pub(super) fn extended(unix_s: i64) -> String {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_date_may_have_a_numeric_zone() {
+        for zone in ["GMT", "+0000", "-0000"] {
+            let time = RequestTime::parse_date(&format!("Fri, 24 May 2013 00:00:00 {zone}"));
+            assert_eq!(time.map(|time| time.unix_s()), Some(1_369_353_600));
+        }
+    }
 
     #[test]
     fn the_basic_form_is_read_strictly() {

@@ -30,9 +30,39 @@ pub struct Verified {
     payload: PayloadMode,
     signed_headers: Vec<HeaderName>,
     is_presigned: bool,
+    signing: Signing,
+}
+
+/// What a signature proves about itself.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Signing {
+    /// Whether it is Signature Version 2.
+    pub is_version_2: bool,
+    /// When it was made, in seconds since 1970. Known only for version 4.
+    pub unix_s: Option<i64>,
+}
+
+impl Signing {
+    pub(super) const VERSION_2: Self = Self {
+        is_version_2: true,
+        unix_s: None,
+    };
+
+    pub(super) const fn version_4(time: &RequestTime) -> Self {
+        Self {
+            is_version_2: false,
+            unix_s: Some(time.unix_s()),
+        }
+    }
 }
 
 impl Verified {
+    /// The version and time of the signature.
+    #[must_use]
+    pub const fn signing(&self) -> Signing {
+        self.signing
+    }
+
     /// Whose signature it is; `None`: nobody's, the request is anonymous.
     #[must_use]
     pub fn access_key_id(&self) -> Option<&str> {
@@ -58,10 +88,11 @@ impl Verified {
     }
 
     /// The sender of a form. The signature covers the form's policy, and that every field.
-    pub(super) fn of_form(access_key_id: Option<String>, size: FileSize) -> Self {
+    pub(super) fn of_form(access_key_id: Option<String>, signing: Signing) -> Self {
         Self {
             access_key_id,
-            payload: PayloadMode::File(size),
+            signing,
+            payload: PayloadMode::File(FileSize::ANY),
             signed_headers: Vec::new(),
             is_presigned: false,
         }
@@ -147,6 +178,7 @@ impl Verifier {
     ) -> Result<Verified, S3Error> {
         auth.check(parts, secret, now, self.version_2()?)?;
         Ok(Verified {
+            signing: Signing::VERSION_2,
             access_key_id: Some(auth.access_key_id.clone()),
             is_presigned: auth.is_presigned(),
             // It says no more of a body than nobody's request does.
@@ -192,6 +224,7 @@ impl Verifier {
             ChunkSigner::new(signing_key, claim.credential.scope(), time, &signature)
         };
         Ok(Verified {
+            signing: Signing::version_4(&claim.time),
             access_key_id: Some(claim.credential.access_key_id.clone()),
             payload: match claim.payload.kind {
                 PayloadKind::Hash(hash) => PayloadMode::Hash(hash),
@@ -367,6 +400,7 @@ pub fn admit_anonymous(parts: &Parts) -> Result<Verified, S3Error> {
         }
     };
     Ok(Verified {
+        signing: Signing::default(),
         access_key_id: None,
         payload,
         signed_headers: Vec::new(),

@@ -268,7 +268,7 @@ fn check_expiry(expires: &str, now: &RequestTime) -> Result<(), S3Error> {
 
 fn check_time(headers: &HeaderMap, now: &RequestTime) -> Result<(), S3Error> {
     let value = headers.get("x-amz-date").or_else(|| headers.get(DATE));
-    let time = value.and_then(|value| read_time(value.to_str().ok()?));
+    let time = value.and_then(|value| RequestTime::parse_date(value.to_str().ok()?));
     let time = time.ok_or_else(|| {
         S3Error::with_message(
             ErrorCode::AccessDenied,
@@ -281,14 +281,6 @@ fn check_time(headers: &HeaderMap, now: &RequestTime) -> Result<(), S3Error> {
     Err(S3Error::new(ErrorCode::RequestTimeTooSkewed)
         .with_extra("RequestTime", time.basic())
         .with_extra("ServerTime", extended(now.unix_s())))
-}
-
-/// s3cmd writes the zone as a number.
-fn read_time(text: &str) -> Option<RequestTime> {
-    RequestTime::parse_basic(text).or_else(|| {
-        let moment = httpdate::parse_http_date(&text.replace("+0000", "GMT")).ok()?;
-        Some(RequestTime::from_system_time(moment))
-    })
 }
 
 #[cfg(test)]
