@@ -86,7 +86,7 @@ impl Reply {
     }
 }
 
-/// One line of the report: the median and the 99th percentile.
+/// One line of the report. On a busy machine, the minimum says most about the work that a request takes.
 pub(crate) fn summary(name: &str, mut times: Vec<Duration>) -> String {
     times.sort_unstable();
     let ms = |percent: usize| {
@@ -94,7 +94,8 @@ pub(crate) fn summary(name: &str, mut times: Vec<Duration>) -> String {
         time.map_or(f64::NAN, |time| time.as_secs_f64() * 1e3)
     };
     format!(
-        "  {name:<28} p50 {:>7.2} ms  p99 {:>7.2} ms  {:>6} requests",
+        "  {name:<28} min {:>6.2} ms  p50 {:>7.2} ms  p99 {:>7.2} ms  {:>6} requests",
+        ms(0),
         ms(50),
         ms(99),
         times.len()
