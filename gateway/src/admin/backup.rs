@@ -106,18 +106,31 @@ pub(super) async fn objects(
     }))
 }
 
+/// The name of a key, or of a version's row.
+struct Listed {
+    name: String,
+    is_latest: bool,
+}
+
 /// Reads a listed key or version, unless it has been deleted since. A version is saved under its key while it is the newest, and
 /// under the name of its row otherwise, so an overwrite after the listing does not drop it from the backup.
 async fn save_object(
     coordinator: &Coordinator,
     bucket: BucketRef,
-    name: String,
+    Listed { name, is_latest }: Listed,
 ) -> Result<Option<SavedObject>, ReadError> {
     let Some(listed) = ObjectKey::parse_row(&name) else {
         return Ok(None);
     };
     let id = listed.split().1;
-    for holder in std::iter::once(listed.without_version()).chain(id.map(|_| listed)) {
+    let key = listed.without_version();
+    let places = [
+        id.map(|_| (key.clone(), id)),
+        id.map(|_| (listed, id)),
+        // An overwritten null version has no row: then its successor stands for the key.
+        is_latest.then_some((key, None)),
+    ];
+    for (holder, id) in places.into_iter().flatten() {
         let row = RowKey::object(bucket.id, holder);
         let found = coordinator.read::<KeyState>(bucket, &row, false).await?;
         let state = found.state.unwrap_or_default();
@@ -320,7 +333,7 @@ async fn keys(
     coordinator: &Coordinator,
     bucket: BucketRef,
     after: Option<String>,
-) -> Result<(Vec<String>, Option<String>), ReadError> {
+) -> Result<(Vec<Listed>, Option<String>), ReadError> {
     let query = ListQuery {
         prefix: String::new(),
         after: after.map_or(After::Start, After::Key),
@@ -330,8 +343,16 @@ async fn keys(
     };
     let listed = coordinator.list(bucket, &query).await?;
     let names = listed.entries.iter().map(|entry| entry.name().to_owned());
-    let keys: Vec<String> = names.collect();
-    let next = keys.last().cloned().filter(|_| listed.is_truncated);
+    let keys: Vec<_> = names
+        .map(|name| Listed {
+            name,
+            is_latest: true,
+        })
+        .collect();
+    let next = keys
+        .last()
+        .filter(|_| listed.is_truncated)
+        .map(|last| last.name.clone());
     Ok((keys, next))
 }
 
@@ -340,7 +361,7 @@ async fn rows(
     coordinator: &Coordinator,
     bucket: BucketRef,
     after: Option<String>,
-) -> Result<(Vec<String>, Option<String>), ReadError> {
+) -> Result<(Vec<Listed>, Option<String>), ReadError> {
     let begins = after.and_then(|row| ObjectKey::parse_row(&row));
     let after = match begins
         .as_ref()
@@ -359,7 +380,12 @@ async fn rows(
     let page = coordinator.list_versions(bucket, &query).await?;
     let name = |key: String, id| Some(String::from(ObjectKey::parse(key)?.row_of(id)));
     let rows = page.entries.into_iter().filter_map(|entry| match entry {
-        ListedVersion::Version { key, version, .. } => name(key, version.id),
+        ListedVersion::Version {
+            key,
+            version,
+            is_latest,
+            ..
+        } => name(key, version.id).map(|name| Listed { name, is_latest }),
         ListedVersion::Prefix(_) => None,
     });
     Ok((

@@ -76,9 +76,13 @@ pub(super) async fn delete_version(
     condition: &WriteCondition,
     invocation: Option<InvocationDigest>,
 ) -> Result<Removed, Failure> {
-    let operation = call.coordinator().operation(invocation);
+    let mut operation = call.coordinator().operation(invocation);
     for _ in 0..ATTEMPTS_MAX {
-        let target = match find_target(call, bucket, key, named).await? {
+        let began = tokio::time::Instant::now();
+        let look = find_target(call, bucket, key, named).await?;
+        // A search through many deleted versions must leave the proposal its time.
+        operation.deadline += began.elapsed();
+        let target = match look {
             Look::There(target) => target,
             Look::Changed => continue,
             Look::Gone if *condition == WriteCondition::None && !named.is_foreign() => {
