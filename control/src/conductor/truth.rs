@@ -6,7 +6,7 @@
 //! conductor began to watch, for before that it knows nothing.
 
 use super::reports::Reports;
-use ringfort_ring::id::{DiskId, Epoch, NodeId, PartitionId};
+use ringfort_ring::id::{DiskId, Epoch, Era, NodeId, PartitionId};
 use ringfort_ring::layout::{DiskStanding, Layout, Member, Members, NodeStanding};
 use ringfort_ring::liveness::{Health, Liveness};
 use ringfort_wire::message::{
@@ -24,6 +24,7 @@ const AFTER_MS: u64 = 1_000;
 /// What one conductor remembers from look to look.
 #[derive(Debug, Default)]
 pub(super) struct Truth {
+    census: Option<Census>,
     began_ms: Option<u64>,
     /// What is short without a break.
     short: Option<Short>,
@@ -110,6 +111,49 @@ struct There {
     bytes_a_replica: Vec<Option<u64>>,
 }
 
+/// What a walk over all partitions of one layout has found. A healthy cluster needs no second walk.
+#[derive(Debug)]
+struct Census {
+    of: (Era, u64),
+    /// How many each disk holds.
+    replicas: Vec<u64>,
+    holders: BTreeSet<NodeId>,
+    /// With these disks serving, nothing was short or being copied.
+    whole_with: Option<Vec<bool>>,
+}
+
+impl Census {
+    fn of(layout: &Layout) -> Self {
+        let mut replicas = vec![0_u64; layout.disks.len()];
+        // Who is still copying holds little yet.
+        let settled = layout.rows.iter().flat_map(|row| match &row.members {
+            Members::Stable(members) | Members::Joint { old: members, .. } => members,
+        });
+        for member in settled {
+            if let Some(count) = replicas.get_mut(usize::from(member.disk)) {
+                *count += 1;
+            }
+        }
+        Self {
+            of: (layout.era, layout.version),
+            replicas,
+            holders: holders(layout),
+            whole_with: None,
+        }
+    }
+
+    fn shortage(&mut self, layout: &Layout, reports: &Reports, there: There) -> Shortage {
+        let is_quiet = reports.lost().is_empty() && reports.synced().is_empty();
+        if is_quiet && self.whole_with.as_ref() == Some(&there.serving) {
+            return Shortage::default();
+        }
+        let found = count_short(layout, reports, &there);
+        let is_whole = is_quiet && found.replication.partitions_short == 0 && found.copying == 0;
+        self.whole_with = is_whole.then_some(there.serving);
+        found
+    }
+}
+
 impl Truth {
     /// What follows from one look.
     pub(super) fn look(
@@ -129,8 +173,13 @@ impl Truth {
             .filter(|id| !reports.has(*id) && (is_first || !is_up(liveness, *id)))
             .collect();
         self.note(layout, reports);
-        let there = self.there(layout, reports, &away);
-        let found = count_short(layout, reports, &there);
+        let known = self
+            .census
+            .take()
+            .filter(|census| census.of == (layout.era, layout.version));
+        let mut census = known.unwrap_or_else(|| Census::of(layout));
+        let there = self.there(layout, &census.replicas, reports, &away);
+        let found = census.shortage(layout, reports, there);
         let left_bytes = self.making.left_bytes(now_ms, self.copied_bytes, &found);
         let mut replication = found.replication;
         let is_short = replication.partitions_short > 0;
@@ -140,8 +189,7 @@ impl Truth {
                 is_since_start: is_first,
             })
         });
-        let holders = holders(layout);
-        if is_first || is_short || away.iter().any(|id| holders.contains(id)) {
+        if is_first || is_short || away.iter().any(|id| census.holders.contains(id)) {
             self.disturbed_ms = now_ms;
         }
         replication.bytes_per_s = self.rate(now_ms);
@@ -152,8 +200,9 @@ impl Truth {
             replication.left_s = left_s.map(|left_s| left_s.max(1));
         }
         if layout.replicas > 1 {
-            self.judge_comparisons(&holders, measured, &mut replication);
+            self.judge_comparisons(&census.holders, measured, &mut replication);
         }
+        self.census = Some(census);
         self.note_slow(now_ms, layout, liveness);
         ClusterHealth {
             at_ms: now_ms,
@@ -200,18 +249,14 @@ impl Truth {
         }
     }
 
-    fn there(&self, layout: &Layout, reports: &Reports, away: &BTreeSet<NodeId>) -> There {
+    fn there(
+        &self,
+        layout: &Layout,
+        replicas: &[u64],
+        reports: &Reports,
+        away: &BTreeSet<NodeId>,
+    ) -> There {
         let closed: BTreeSet<DiskId> = reports.closed_disks().into_iter().collect();
-        let mut replicas = vec![0_u64; layout.disks.len()];
-        // Who is still copying holds little yet.
-        let settled = layout.rows.iter().flat_map(|row| match &row.members {
-            Members::Stable(members) | Members::Joint { old: members, .. } => members,
-        });
-        for member in settled {
-            if let Some(count) = replicas.get_mut(usize::from(member.disk)) {
-                *count += 1;
-            }
-        }
         let is_serving = layout.disks.iter().map(|disk| {
             let node = layout.nodes.get(usize::from(disk.node));
             disk.standing == DiskStanding::In
@@ -221,7 +266,7 @@ impl Truth {
         });
         let bytes = layout.disks.iter().zip(replicas).map(|(disk, replicas)| {
             let used = self.used.get(&disk.id)?;
-            used.checked_div(replicas)
+            used.checked_div(*replicas)
         });
         There {
             serving: is_serving.collect(),
