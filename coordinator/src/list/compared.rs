@@ -151,14 +151,14 @@ fn shown_by_all(pages: Vec<(Vec<ListEntry>, UpTo)>, bucket: BucketRef) -> (Vec<R
             .as_deref()
             .is_none_or(|bound| key_of(entry).as_bytes() < bound)
     };
-    let entries = pages.into_iter().flat_map(|(entries, _)| entries);
-    let rows = entries
-        .filter(is_within)
-        .map(|entry| {
+    let mut rows = Vec::with_capacity(pages.iter().map(|(entries, _)| entries.len()).sum());
+    for (mut entries, _) in pages {
+        entries.retain(is_within);
+        rows.extend(entries.into_iter().map(|entry| {
             let shard = placement::shard_of(key_of(&entry).as_bytes(), bucket.shard_count);
             (shard, entry)
-        })
-        .collect();
+        }));
+    }
     (rows, up_to)
 }
 
@@ -172,18 +172,17 @@ fn judged_by_shard(
 ) -> (Merged, Vec<NodePage>) {
     let differing = compared.iter().flat_map(|it| &it.differing);
     let open: BTreeSet<Shard> = differing.copied().collect();
-    let (open_rows, agreed): (Vec<Row>, Vec<Row>) = rows
-        .into_iter()
-        .partition(|(shard, _)| open.contains(shard));
     if open.is_empty() {
         let names = in_order(
-            agreed
-                .into_iter()
+            rows.into_iter()
                 .map(|(_, entry)| agreed_name(entry))
                 .collect(),
         );
         return (Merged { names, up_to }, Vec::new());
     }
+    let (open_rows, agreed): (Vec<Row>, Vec<Row>) = rows
+        .into_iter()
+        .partition(|(shard, _)| open.contains(shard));
     let page_of = |claims: &[ShardClaim], entries, up_to| NodePage {
         replicas: claims.iter().map(|claim| (claim.shard, claim.to)).collect(),
         entries,

@@ -2,7 +2,6 @@
 //!
 //! Pure arithmetic, for years 1970 to 9999; a later instant is written as the last of them.
 
-use std::fmt::Write as _;
 use std::time::{Duration, UNIX_EPOCH};
 
 const MS_PER_DAY: u64 = 86_400_000;
@@ -31,15 +30,12 @@ impl Civil {
     fn of(time_ms: u64) -> Self {
         let time_ms = time_ms.min(LAST_MS);
         let (days, in_day_ms) = (time_ms / MS_PER_DAY, time_ms % MS_PER_DAY);
-        let mut year = 1970;
-        let mut day = days;
-        // Up to 8,030 single years would be slow for a listing of 1,000 keys: centuries and decades go first.
-        for years in [100, 10, 1] {
-            while days_of_years(year, years) <= day {
-                day -= days_of_years(year, years);
-                year += years;
-            }
+        // Leap days make the guess too late, by six years at most.
+        let mut year = 1970 + days / 365;
+        while days_of_years(1970, year - 1970) > days {
+            year -= 1;
         }
+        let mut day = days - days_of_years(1970, year - 1970);
         let mut month = 1;
         while day >= days_of_month(year, month) {
             day -= days_of_month(year, month);
@@ -103,12 +99,24 @@ pub fn years_after(time_ms: u64, years: u64) -> u64 {
 pub fn iso8601(time_ms: u64) -> String {
     let t = Civil::of(time_ms);
     let mut text = String::with_capacity(24);
-    // Writing to a String cannot fail.
-    let _ = write!(
-        text,
-        "{:04}-{:02}-{:02}T{:02}:{:02}:{:02}.{:03}Z",
-        t.year, t.month, t.day, t.hour, t.minute, t.second, t.millisecond
-    );
+    // A listing has a thousand of these, and `write!` takes several times as long.
+    let mut push = |number: u64, places: &[u64], then: char| {
+        for place in places {
+            text.push(char::from(b'0' + (number / place % 10) as u8));
+        }
+        text.push(then);
+    };
+    push(t.year, &[1000, 100, 10, 1], '-');
+    for (number, then) in [
+        (t.month, '-'),
+        (t.day, 'T'),
+        (t.hour, ':'),
+        (t.minute, ':'),
+        (t.second, '.'),
+    ] {
+        push(number, &[10, 1], then);
+    }
+    push(t.millisecond, &[100, 10, 1], 'Z');
     text
 }
 

@@ -399,7 +399,7 @@ impl Store {
                     let changes = changes_in(&state, which.table(), (&from, &to), want);
                     (changes, self.index.snapshot())
                 };
-                let until = match changes.last_key_value() {
+                let until = match changes.last() {
                     Some((last, _)) if changes.len() == want => Bound::Included(last.clone()),
                     _ => to.clone(),
                 };
@@ -417,7 +417,9 @@ impl Store {
                 .flatten();
             // The last key that was looked at, unless it is the last one found.
             let mut passed = None;
-            for (key, row) in laid_over(below, changes) {
+            found.reserve(want.min(below.len() + changes.len()));
+            let below = below.into_iter().map(|(key, row)| (key, Some(row)));
+            for (key, row) in laid_over(below, changes.into_iter()) {
                 if below_end.as_ref().is_some_and(|end| key > *end) || found.len() == limit {
                     break;
                 }
@@ -713,26 +715,25 @@ pub(crate) fn chunk_changes_in(
     changes.into_iter().take(limit).collect()
 }
 
-/// Rows in key order, with changes laid over them.
-fn laid_over(
-    below: Vec<(Vec<u8>, RowEntry)>,
-    changes: BTreeMap<Vec<u8>, Option<RowEntry>>,
-) -> impl Iterator<Item = (Vec<u8>, Option<RowEntry>)> {
-    let mut below = below.into_iter().peekable();
-    let mut changes = changes.into_iter().peekable();
+/// Merges two sequences that are in key order. Where both have a key, the one above counts.
+fn laid_over<K: Ord, V>(
+    below: impl Iterator<Item = (K, V)>,
+    above: impl Iterator<Item = (K, V)>,
+) -> impl Iterator<Item = (K, V)> {
+    let (mut below, mut above) = (below.peekable(), above.peekable());
     std::iter::from_fn(move || {
-        let order = match (below.peek(), changes.peek()) {
+        let order = match (below.peek(), above.peek()) {
             (Some((old, _)), Some((new, _))) => old.cmp(new),
             (Some(_), None) => std::cmp::Ordering::Less,
             (None, _) => std::cmp::Ordering::Greater,
         };
         if order.is_le() {
-            let old = below.next().map(|(key, row)| (key, Some(row)));
+            let old = below.next();
             if order.is_lt() {
                 return old;
             }
         }
-        changes.next()
+        above.next()
     })
 }
 
@@ -742,21 +743,16 @@ pub(crate) fn changes_in(
     table: RowTable,
     (from, to): (&Bound<Vec<u8>>, &Bound<Vec<u8>>),
     limit: usize,
-) -> BTreeMap<Vec<u8>, Option<RowEntry>> {
-    let mut changes = BTreeMap::new();
-    let tables = [state.frozen.as_deref(), Some(&state.active)];
-    for rows in tables.into_iter().flatten() {
-        let range = rows
-            .rows(table)
-            .range::<[u8], _>((as_slice(from), as_slice(to)));
-        changes.extend(
-            range
-                .take(limit)
-                .map(|(key, row)| (key.clone(), row.clone())),
-        );
-    }
-    // Of each table the first `limit` are known, so the smallest `limit` of both together are.
-    changes.into_iter().take(limit).collect()
+) -> Vec<(Vec<u8>, Option<RowEntry>)> {
+    let range = (as_slice(from), as_slice(to));
+    let frozen = state
+        .frozen
+        .iter()
+        .flat_map(|frozen| frozen.rows(table).range::<[u8], _>(range));
+    laid_over(frozen, state.active.rows(table).range::<[u8], _>(range))
+        .take(limit)
+        .map(|(key, row)| (key.clone(), row.clone()))
+        .collect()
 }
 
 pub(crate) fn as_slice(bound: &Bound<Vec<u8>>) -> Bound<&[u8]> {

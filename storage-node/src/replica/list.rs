@@ -22,6 +22,8 @@ use std::ops::Bound;
 
 /// Rows that a cursor fetches at a time.
 const BATCH: usize = 256;
+/// The same after a jump over a common prefix or a key's versions: the next jump may come after one row.
+const BATCH_AFTER_JUMP: usize = 4;
 /// The most entries of one answer, whatever was asked: it must fit a frame.
 pub(super) const ENTRIES_MAX: usize = 5_000;
 /// The most bytes of them: half of what a frame holds.
@@ -151,6 +153,8 @@ struct Cursor {
     engine: Engine,
     shards: HashSet<Shard>,
     batch: VecDeque<ListedRow>,
+    /// How many rows to read next.
+    batch_len: usize,
     next: Option<Bound<Vec<u8>>>,
 }
 
@@ -162,13 +166,14 @@ impl Cursor {
                 return Ok(());
             };
             let range = (from.as_ref().map(Vec::as_slice), up_to);
-            let rows = self.engine.list_objects(bucket, range, BATCH)?;
-            if rows.len() == BATCH
+            let rows = self.engine.list_objects(bucket, range, self.batch_len)?;
+            if rows.len() == self.batch_len
                 && let Some(last) = rows.last()
             {
                 self.next = Some(Bound::Excluded(last.key.as_bytes().to_vec()));
             }
             self.batch = rows.into();
+            self.batch_len = BATCH.min(4 * self.batch_len);
         }
         Ok(())
     }
@@ -184,6 +189,7 @@ impl Cursor {
         }
         if self.batch.is_empty() && self.next.is_some() {
             self.next = Some(Bound::Included(bound.to_vec()));
+            self.batch_len = BATCH_AFTER_JUMP;
         }
     }
 }
@@ -214,6 +220,7 @@ impl Walk {
                 engine,
                 shards,
                 batch: VecDeque::new(),
+                batch_len: BATCH,
                 next: Some(start.clone()),
             })
             .collect();
@@ -329,7 +336,7 @@ fn show(walk: Walk, request: &ListRequest) -> Result<ListReply, EngineError> {
     let limit = usize::try_from(request.limit)
         .unwrap_or(ENTRIES_MAX)
         .min(ENTRIES_MAX);
-    let mut entries: Vec<ListEntry> = Vec::new();
+    let mut entries: Vec<ListEntry> = Vec::with_capacity(limit);
     let examined_to = walk.run(request, (limit, ENTRIES_MAX), |seen| {
         let entry = seen.into_entry(request.what)?;
         let bytes = entry.bytes_at_most();

@@ -203,6 +203,9 @@ impl Progress {
 /// The lists, while something is written.
 pub(super) struct Lists<'t> {
     leaves: Table<'t>,
+    /// Entries to be added to `leaves`. Rows come in key order, which scatters them over all leaves; sorted first,
+    /// they read and write each page once.
+    added: Vec<(Vec<u8>, Vec<u8>)>,
     bare: Table<'t>,
     progress: Progress,
 }
@@ -230,6 +233,7 @@ impl<'t> Lists<'t> {
     fn open_at(transaction: &'t WriteTransaction, progress: Progress) -> Result<Self, redb::Error> {
         Ok(Self {
             leaves: transaction.open_table(LEAVES)?,
+            added: Vec::new(),
             bare: transaction.open_table(BARE)?,
             progress,
         })
@@ -282,21 +286,15 @@ impl<'t> Lists<'t> {
         };
         // Compaction gives a row another place, and nothing else. What is not listed yet will be.
         if !is_as_before(row) {
-            self.add_to_leaf(table, key, row)?;
+            self.add_to_leaf(table, key, row);
         }
         self.add_if_bare(table, key, row, value)
     }
 
-    fn add_to_leaf(
-        &mut self,
-        table: RowTable,
-        key: &[u8],
-        row: &RowEntry,
-    ) -> Result<(), redb::Error> {
+    fn add_to_leaf(&mut self, table: RowTable, key: &[u8], row: &RowEntry) {
         let entry = Leaf::of(table.into(), key, row.partition).key(key);
         let ballot = seal_value(&entry, row.ballot.to_bytes().to_vec());
-        self.leaves.insert(&entry[..], &ballot[..])?;
-        Ok(())
+        self.added.push((entry, ballot));
     }
 
     fn add_if_bare(
@@ -341,6 +339,10 @@ impl<'t> Lists<'t> {
 
     /// Notes the checkpoint that they are written with.
     pub(super) fn close(mut self, checkpoint: &[u8]) -> Result<(), redb::Error> {
+        self.added.sort_unstable();
+        for (entry, value) in &self.added {
+            self.leaves.insert(&entry[..], &value[..])?;
+        }
         self.progress.checkpoint = checkpoint.to_vec();
         self.leaves.insert(PROGRESS, &self.progress.encode()[..])?;
         Ok(())
@@ -397,7 +399,7 @@ impl<'t> Lists<'t> {
             let (key, value) = (key.value(), value.value());
             // One that does not read back is the scrub's.
             if let Ok(row) = RowEntry::decode(key, value) {
-                self.add_to_leaf(table, key, &row)?;
+                self.add_to_leaf(table, key, &row);
                 self.add_if_bare(table, key, &row, value)?;
             }
             count += 1;
