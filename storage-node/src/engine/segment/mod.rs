@@ -6,3 +6,4 @@ pub(crate) mod reader;
 pub(crate) mod record_format;
 pub(crate) mod scan;
 pub(crate) mod writer;
+mod zeros;

@@ -9,6 +9,7 @@ use super::location::{Location, Position};
 use super::record_format::{
     COMMIT_ALIGN, Encoded, Entry, HEAD_LEN, encode, frame_count, record_len,
 };
+use super::zeros::ZerosAhead;
 use crate::disk::{is_full, is_passing, sync_failed};
 use crate::engine::checkpoint::Checkpointer;
 use crate::engine::index::rows::index_key;
@@ -31,7 +32,7 @@ const QUIET_AFTER: Duration = Duration::from_millis(50);
 /// Room that every segment keeps for its seal.
 const SEAL_ROOM: u64 = 2 * COMMIT_ALIGN;
 /// Payloads below this are copied into the commit's front buffer: fewer, larger writes.
-const COPY_BELOW: usize = 16 << 10;
+const COPY_BELOW: usize = 2 << 10;
 
 /// The writer, and where it stands.
 #[derive(Debug)]
@@ -44,6 +45,7 @@ pub(crate) struct Writer {
     offset: u64,
     /// Where the segment's room ends.
     room_end: u64,
+    zeros: ZerosAhead,
     next_sequence: u64,
     /// While recovery appends anew: the lowest sequence of all that it appends.
     lowest_recovered: Option<u64>,
@@ -75,6 +77,7 @@ impl Writer {
             segment: None,
             offset: 0,
             room_end: 0,
+            zeros: ZerosAhead::default(),
             next_sequence,
             lowest_recovered: None,
             free_asked_at: 0,
@@ -345,7 +348,8 @@ impl Writer {
         let end = commit.last().map_or(start, |last| {
             last.location.position.offset + last.location.record_len()
         });
-        if let Err(error) = write_commit(&segment, start, &commit) {
+        let zeros = self.zeros.behind(start, end, self.room_end);
+        if let Err(error) = write_commit(&segment, start, &commit, zeros) {
             let error = self.on_failed_write(&segment, start, &error);
             finish_all(commit, &Err(error));
             return;
@@ -533,6 +537,7 @@ impl Writer {
         self.segment = Some(made);
         self.offset = begin.offset;
         self.room_end = room_end;
+        self.zeros = ZerosAhead::default();
         Ok(())
     }
 
@@ -592,13 +597,18 @@ fn finish_all(commit: Vec<Prepared>, result: &Result<(), EngineError>) {
     }
 }
 
-/// Either a range of the commit's own buffer, or bytes that a submitter handed in.
+/// Either a range of the commit's own buffer, or bytes that lie elsewhere.
 enum Piece<'a> {
     Own(Range<usize>),
     Theirs(&'a [u8]),
 }
 
-fn write_commit(segment: &SegmentFile, start: u64, commit: &[Prepared]) -> io::Result<()> {
+fn write_commit(
+    segment: &SegmentFile,
+    start: u64,
+    commit: &[Prepared],
+    zeros: usize,
+) -> io::Result<()> {
     let mut own: Vec<u8> = Vec::new();
     let mut pieces: Vec<Piece<'_>> = Vec::new();
     let mut own_from = 0;
@@ -619,7 +629,8 @@ fn write_commit(segment: &SegmentFile, start: u64, commit: &[Prepared]) -> io::R
         let padding = prepared.location.record_len() - written;
         own.resize(own.len() + usize::try_from(padding).unwrap_or(0), 0);
     }
-    pieces.push(Piece::Own(own_from..own.len()));
+    let zeros = vec![0; zeros];
+    pieces.extend([Piece::Own(own_from..own.len()), Piece::Theirs(&zeros)]);
     let slices: Vec<IoSlice<'_>> = pieces
         .iter()
         .map(|piece| match piece {

@@ -1,0 +1,55 @@
+//! When to write zeros ahead of the log. Pure.
+//!
+//! A segment's blocks are reserved but unwritten. The first write to each changes the file's metadata, and most file
+//! systems then commit their journal in the fsync. Zeros behind one commit spare the next ones that.
+
+/// Beside a larger commit, the journal costs less than writing every byte twice.
+const SMALL_BYTES: u64 = 32 << 10;
+/// After so many small commits in a row, more are likely to follow.
+const SMALL_IN_A_ROW: u32 = 16;
+const AHEAD_BYTES: usize = 256 << 10;
+
+/// Follows the commits of one segment.
+#[derive(Debug, Default)]
+pub(super) struct ZerosAhead {
+    written_to: u64,
+    small_commits: u32,
+}
+
+impl ZerosAhead {
+    /// How many zeros to write behind the commit from `start` to `end`, in a segment that ends at `room_end`.
+    pub(super) fn behind(&mut self, start: u64, end: u64, room_end: u64) -> usize {
+        self.small_commits = match end - start {
+            ..=SMALL_BYTES => self.small_commits.saturating_add(1),
+            _ => 0,
+        };
+        let to = end + AHEAD_BYTES as u64;
+        if self.small_commits < SMALL_IN_A_ROW || end <= self.written_to || to > room_end {
+            return 0;
+        }
+        self.written_to = to;
+        AHEAD_BYTES
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The numbers of the commits that get zeros.
+    fn with_zeros(sizes: impl IntoIterator<Item = u64>, room_end: u64) -> Vec<usize> {
+        let (mut zeros, mut end) = (ZerosAhead::default(), 0);
+        let commits = sizes.into_iter().enumerate().filter_map(|(number, size)| {
+            end += size;
+            (zeros.behind(end - size, end, room_end) > 0).then_some(number)
+        });
+        commits.collect()
+    }
+
+    #[test]
+    fn only_a_run_of_small_commits_gets_zeros_and_only_within_the_segment() {
+        assert_eq!(with_zeros([4096; 150], u64::MAX), [15, 80, 145]);
+        assert_eq!(with_zeros([4096; 150], 150 * 4096), [15, 80]);
+        assert!(with_zeros([512, 1 << 20].repeat(50), u64::MAX).is_empty());
+    }
+}
