@@ -23,6 +23,7 @@ use ringfort_gateway::Gateway;
 use ringfort_gateway::admin;
 use ringfort_gateway::config::GatewayConfig;
 use ringfort_gateway::coordinator::{Coordinator, CoordinatorOptions};
+use ringfort_wire::client::ClientOptions;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::join::Applicant;
 use ringfort_wire::message::Role;
@@ -76,6 +77,10 @@ pub(crate) struct GatewayArgs {
     #[arg(long, env = "RINGFORT_TRUSTED_PROXY", value_delimiter = ',')]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     trusted_proxy: Vec<String>,
+    /// Exchange the data of large objects with nodes without encryption, to save CPU; only for private networks
+    #[arg(long, env = "RINGFORT_UNENCRYPTED_CHUNKS", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unencrypted_chunks: Option<bool>,
     /// The gateway's name [default: gateway- and 8 digits of its id]
     #[arg(long, env = "RINGFORT_NAME")]
     name: Option<String>,
@@ -255,7 +260,16 @@ pub(crate) async fn run(flags: GatewayArgs) -> Result<ExitCode, Failure> {
 
     let layouts = Arc::new(LayoutStore::open(&data, cluster).map_err(Failure::start)?);
     let identity = member::identity(&data)?;
-    let (remote, _) = member::connect(&identity, &layouts, &environment)?;
+    let options = ClientOptions {
+        has_unencrypted_chunks: args.unencrypted_chunks.unwrap_or(false),
+        ..ClientOptions::default()
+    };
+    if options.has_unencrypted_chunks {
+        tracing::warn!(
+            "--unencrypted-chunks: large objects cross the network to the nodes without encryption"
+        );
+    }
+    let (remote, _) = member::connect(&identity, &layouts, &environment, options)?;
     let (stop_serving, serving_stops) = watch::channel(false);
     tokio::spawn(member::follow_addresses(
         Arc::clone(&remote),

@@ -299,9 +299,9 @@ pub(crate) fn connect(
     identity: &Identity,
     layouts: &LayoutStore,
     environment: &Environment,
+    options: ClientOptions,
 ) -> Result<(Arc<TcpTransport>, Arc<CurrentEra>), Failure> {
     let era = Arc::new(CurrentEra::of(layouts.current().as_deref()));
-    let options = ClientOptions::default();
     let remote = TcpTransport::new(identity, Arc::clone(&era), options, environment.clone());
     Ok((remote.map_err(Failure::usage)?, era))
 }

@@ -39,6 +39,7 @@ use ringfort_storage_node::assembly::{Admitting, Assembly, OpenNode, Options, Ot
 use ringfort_storage_node::node::Node;
 use ringfort_wire::authority::{self, Authority as CertificateAuthority};
 use ringfort_wire::blocking::spawn_blocking;
+use ringfort_wire::client::ClientOptions;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::id::Payload;
 use ringfort_wire::join::Applicant;
@@ -239,7 +240,8 @@ async fn serve_until_told(running: Running) -> Result<ExitCode, Failure> {
     } = running;
     let data = &settings.data;
     let identity = member::identity(data)?;
-    let (remote, era) = member::connect(&identity, &layouts, &environment)?;
+    let (remote, era) =
+        member::connect(&identity, &layouts, &environment, ClientOptions::default())?;
     let met = Arc::clone(&remote);
     let others = Others {
         transport: Arc::clone(&remote) as Arc<dyn Transport>,

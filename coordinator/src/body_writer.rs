@@ -1,9 +1,9 @@
 //! Takes a body in as it arrives: a small one is kept for the Accept, a large one becomes chunks on their
 //! majorities, a few in flight. Memory is bounded whatever the size, and a slow disk slows the sender.
 
-use super::chunks::digest;
 use super::{Coordinator, ReadError, StoredBody, WriteError};
 use bytes::{Bytes, BytesMut};
+use ringfort_wire::blocking::digest;
 use ringfort_wire::id::ChunkId;
 use ringfort_wire::manifest::{BodyList, BodyPlace, ChunkOwner, ChunkRef};
 use std::time::Duration;
@@ -14,6 +14,8 @@ pub struct BodyWriter {
     coordinator: Coordinator,
     owner: ChunkOwner,
     inline_max: usize,
+    /// How many more bytes are likely to come.
+    expected: usize,
     buffer: BytesMut,
     chunks: Vec<ChunkRef>,
     in_flight: JoinSet<Result<(), WriteError>>,
@@ -42,6 +44,7 @@ impl Coordinator {
             coordinator: self.clone(),
             owner,
             inline_max,
+            expected: 0,
             buffer: BytesMut::new(),
             chunks: Vec::new(),
             in_flight: JoinSet::new(),
@@ -95,6 +98,11 @@ impl Coordinator {
 }
 
 impl BodyWriter {
+    /// Says how long the body is likely to be, so that each buffer is allocated once and no larger than needed.
+    pub fn expect(&mut self, bytes: u64) {
+        self.expected = usize::try_from(bytes).unwrap_or(usize::MAX);
+    }
+
     /// Takes bytes in. Waits while enough chunks are in flight. Not to be cancelled and called again: the bytes
     /// given may be half taken.
     ///
@@ -105,10 +113,16 @@ impl BodyWriter {
         while !data.is_empty() {
             let room = chunk_bytes - self.buffer.len();
             let taken = data.split_to(room.min(data.len()));
-            if self.buffer.len() + taken.len() > self.inline_max {
-                // At once, and not by doubling: each step would copy what is there and leave a hole behind.
-                self.buffer.reserve(chunk_bytes - self.buffer.len());
-            }
+            // A client gets a whole chunk's memory only after it has sent more than a small body.
+            let is_large =
+                !self.chunks.is_empty() || self.buffer.len() + taken.len() > self.inline_max;
+            let most = if is_large {
+                room
+            } else {
+                self.inline_max - self.buffer.len()
+            };
+            self.buffer.reserve(most.min(self.expected));
+            self.expected = self.expected.saturating_sub(taken.len());
             self.buffer.extend_from_slice(&taken);
             if self.buffer.len() == chunk_bytes {
                 self.send_chunk().await?;

@@ -7,9 +7,10 @@ use super::{Coordinator, ReadError, WriteError};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use ringfort_ring::id::NodeId;
+use ringfort_ring::placement::read_rank;
 use ringfort_ring::quorum::{Replica, Tally, Verdict};
 use ringfort_ring::register::acceptor::Reason;
-use ringfort_wire::blocking::spawn_blocking;
+use ringfort_wire::blocking::digest;
 use ringfort_wire::error::{CallError, NodeErrorCode};
 use ringfort_wire::manifest::{ChunkOwner, ChunkRef};
 use ringfort_wire::message::{
@@ -202,7 +203,7 @@ impl Coordinator {
     }
 
     /// Reads a range of a chunk: from one replica, from the next where that fails or is slow. A whole chunk is verified
-    /// against its digest here; a range was verified by the node against the disk's checksums, and by TLS on its way. With
+    /// against its digest here; a range was verified by the node against the disk's checksums, and by the transport. With
     /// its owner known, a replica that should have it and has not is told so.
     pub(super) async fn fetch_chunk(
         &self,
@@ -223,10 +224,9 @@ impl Coordinator {
                     ReadError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
                 })?;
             let mut targets = place.targets();
-            let start = usize::try_from(self.environment().random_below(64)).unwrap_or(0);
-            let count = targets.len().max(1);
-            targets.rotate_left(start % count);
-            targets.sort_by_key(|(replica, node)| self.inner.health.is_asked_last(*replica, *node));
+            targets.sort_by_cached_key(|target| {
+                (self.distance(*target), read_rank(chunk.id.0, target.0.disk))
+            });
             let asks = targets
                 .into_iter()
                 .map(|(to, node)| self.fetch_from(&place, (to, node), chunk, &range, &without));
@@ -363,19 +363,4 @@ impl Coordinator {
             });
         }
     }
-}
-
-/// BLAKE3 of a chunk; large ones off the async threads.
-pub(super) async fn digest(data: Bytes) -> [u8; 32] {
-    if data.len() <= 64 * 1024 {
-        return *blake3::hash(&data).as_bytes();
-    }
-    let hashed = spawn_blocking({
-        let data = data.clone();
-        move || *blake3::hash(&data).as_bytes()
-    });
-    // The pool is gone only while the process ends.
-    hashed
-        .await
-        .unwrap_or_else(|_| *blake3::hash(&data).as_bytes())
 }

@@ -2,8 +2,11 @@
 //!
 //! Every call is a task of its own that runs to its end: an answer is enough at a majority, but the rest of the
 //! replicas are not to miss the write because the client has its answer.
+//!
+//! A Read or a Prepare needs no more than a majority. A busy coordinator sends it to the others only if that is not enough.
 
 use super::Coordinator;
+use super::view::Place;
 use bytes::Bytes;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use ringfort_ring::id::NodeId;
@@ -11,9 +14,12 @@ use ringfort_ring::quorum::Replica;
 use ringfort_wire::error::CallError;
 use ringfort_wire::message::Call;
 use ringfort_wire::transport::Lane;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
+use tokio::time::{Instant, timeout_at};
 
 /// A replica's answer, with its payload.
 pub(super) type Answer<R> = (Replica, Result<(R, Bytes), CallError>);
@@ -22,17 +28,59 @@ pub(super) type Answer<R> = (Replica, Result<(R, Bytes), CallError>);
 pub(super) struct Answers<R> {
     receiver: mpsc::UnboundedReceiver<Answer<R>>,
     calls: Vec<AbortHandle>,
+    /// Calls whose answers have not been taken.
+    awaited: usize,
+    reserve: Option<Reserve>,
 }
 
+/// Replicas that have not been asked yet.
+struct Reserve {
+    due: Instant,
+    /// Who of the others has answered.
+    heard: Vec<Replica>,
+    ask: Box<AskReserve>,
+}
+
+type AskReserve = dyn FnOnce(&[Replica]) -> Vec<AbortHandle> + Send + Sync;
+
 impl<R> Answers<R> {
+    fn new(receiver: mpsc::UnboundedReceiver<Answer<R>>, calls: Vec<AbortHandle>) -> Self {
+        Self {
+            receiver,
+            awaited: calls.len(),
+            calls,
+            reserve: None,
+        }
+    }
+
     /// The next answer; `None` when all have answered. Dropping the future loses nothing.
+    ///
+    /// Asks the reserve if the others have all answered, or are late.
     pub(super) async fn next(&mut self) -> Option<Answer<R>> {
-        self.receiver.recv().await
+        if let Some(reserve) = &mut self.reserve
+            && self.awaited > 0
+            && let Ok(answer) = timeout_at(reserve.due, self.receiver.recv()).await
+        {
+            reserve.heard.extend(answer.iter().map(|(from, _)| *from));
+            return answer.inspect(|_| self.awaited -= 1);
+        }
+        if let Some(reserve) = self.reserve.take() {
+            let calls = (reserve.ask)(&reserve.heard);
+            self.awaited += calls.len();
+            self.calls.extend(calls);
+        }
+        self.receiver.recv().await.inspect(|_| self.awaited -= 1)
+    }
+
+    /// Asks nobody else from now on. Returns how many answers are still to come.
+    pub(super) fn drop_reserve(&mut self) -> usize {
+        self.reserve = None;
+        self.awaited
     }
 
     /// An answer that is there already.
     pub(super) fn ready(&mut self) -> Option<Answer<R>> {
-        self.receiver.try_recv().ok()
+        self.receiver.try_recv().ok().inspect(|_| self.awaited -= 1)
     }
 
     /// Ends the calls that are still under way, unheard and unwatched.
@@ -52,14 +100,46 @@ impl<R> Answers<R> {
             let _ = sender.send(answer);
         }
         Self {
-            receiver,
-            calls: Vec::new(),
+            awaited: receiver.len(),
+            ..Self::new(receiver, Vec::new())
         }
     }
 }
 
 /// How long one replica may keep us waiting before the next is asked too.
 pub(super) const HEDGE: Duration = Duration::from_millis(250);
+
+/// How long a majority may take before the reserve is asked too.
+const RESERVE_AFTER: Duration = Duration::from_millis(20);
+/// So many rounds in a row go to the same majority, so that their requests travel together.
+const ROUNDS_PER_TURN: usize = 256;
+
+/// How busy a coordinator is.
+#[derive(Default)]
+pub(super) struct Load {
+    /// Has a clone for each operation under way.
+    operations: Arc<()>,
+    rounds: AtomicUsize,
+}
+
+impl Load {
+    /// Counts an operation for as long as the result lives.
+    pub(super) fn enter(&self) -> Arc<()> {
+        Arc::clone(&self.operations)
+    }
+
+    fn operations(&self) -> usize {
+        Arc::strong_count(&self.operations) - 1
+    }
+}
+
+/// How good a choice a replica is, best first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Distance {
+    InProcess,
+    Remote,
+    SlowOrSilent,
+}
 
 /// Asks one after the other: the next where one has failed, and beside one that is slow. The first good answer wins,
 /// and the other questions are taken back.
@@ -85,6 +165,67 @@ where
 }
 
 impl Coordinator {
+    pub(super) fn distance(&self, (replica, node): (Replica, NodeId)) -> Distance {
+        if self.inner.health.is_asked_last(replica, node) {
+            Distance::SlowOrSilent
+        } else if self.inner.transport.is_local(node) {
+            Distance::InProcess
+        } else {
+            Distance::Remote
+        }
+    }
+
+    /// The replicas of a place, and how many of them to ask at once: all, or a majority if this coordinator is busy.
+    pub(super) fn choose(&self, place: &Place, needs_all: bool) -> (Vec<(Replica, NodeId)>, usize) {
+        let (mut targets, load) = (place.targets(), &self.inner.load);
+        let (round, all) = (load.rounds.fetch_add(1, Ordering::Relaxed), targets.len());
+        let mut count = all;
+        if !needs_all && load.operations() >= self.inner.options.busy_from && !place.rule.is_joint()
+        {
+            count = place.rule.size().min(all);
+            // The same order in every partition.
+            targets.sort_unstable_by_key(|(_, node)| *node);
+            targets.rotate_left(round / ROUNDS_PER_TURN % all.max(1));
+        }
+        targets.sort_by_key(|target| {
+            let distance = self.distance(*target);
+            (
+                distance == Distance::SlowOrSilent,
+                self.inner.health.is_late(target.0.disk),
+                distance,
+            )
+        });
+        (targets, count)
+    }
+
+    /// Sends a request without a payload to the first `count` targets, and keeps the others in reserve.
+    pub(super) fn fan_out_first<C: Call>(
+        &self,
+        (targets, count): (Vec<(Replica, NodeId)>, usize),
+        request: impl Fn(Replica) -> C + Send + Sync + 'static,
+    ) -> Answers<C::Reply> {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        let (coordinator, inner) = (self.clone(), Arc::clone(&self.inner));
+        let ask = move |targets: &[_]| {
+            let request = |to| (request(to), Bytes::new());
+            coordinator.start_calls(Lane::Metadata, targets, request, |_, _| {}, &sender)
+        };
+        let mut answers = Answers::new(receiver, ask(&targets[..count]));
+        answers.reserve = (count < targets.len()).then(|| Reserve {
+            due: Instant::now() + RESERVE_AFTER,
+            heard: Vec::new(),
+            ask: Box::new(move |heard| {
+                // If nobody has answered, this process may be the slow one.
+                let late = targets[..count]
+                    .iter()
+                    .filter(|(replica, _)| !heard.is_empty() && !heard.contains(replica));
+                late.for_each(|(replica, _)| inner.health.note_late(replica.disk));
+                ask(&targets[count..])
+            }),
+        });
+        answers
+    }
+
     /// Sends `request(replica)` to every target.
     pub(super) fn fan_out<C: Call>(
         &self,
@@ -100,10 +241,24 @@ impl Coordinator {
         &self,
         lane: Lane,
         targets: &[(Replica, NodeId)],
-        mut request: impl FnMut(Replica) -> (C, Bytes),
+        request: impl FnMut(Replica) -> (C, Bytes),
         watch: impl Fn(Replica, &Result<(C::Reply, Bytes), CallError>) + Clone + Send + 'static,
     ) -> Answers<C::Reply> {
         let (sender, receiver) = mpsc::unbounded_channel();
+        Answers::new(
+            receiver,
+            self.start_calls(lane, targets, request, watch, &sender),
+        )
+    }
+
+    fn start_calls<C: Call>(
+        &self,
+        lane: Lane,
+        targets: &[(Replica, NodeId)],
+        mut request: impl FnMut(Replica) -> (C, Bytes),
+        watch: impl Fn(Replica, &Result<(C::Reply, Bytes), CallError>) + Clone + Send + 'static,
+        sender: &mpsc::UnboundedSender<Answer<C::Reply>>,
+    ) -> Vec<AbortHandle> {
         let mut calls = Vec::with_capacity(targets.len());
         for (replica, node) in targets {
             let (replica, node) = (*replica, *node);
@@ -117,7 +272,7 @@ impl Coordinator {
             });
             calls.push(call.abort_handle());
         }
-        Answers { receiver, calls }
+        calls
     }
 }
 

@@ -45,6 +45,8 @@ pub(super) struct Health {
     failed: Mutex<HashMap<NodeId, Instant>>,
     /// Disks whose syncs take long, as the control set last said.
     slow: RwLock<HashSet<DiskId>>,
+    /// Disks that kept a round waiting after others had answered, and when.
+    late: RwLock<HashMap<DiskId, Instant>>,
     /// Disks that had no room for a copy, and when.
     full: Mutex<HashMap<DiskId, Instant>>,
     /// Disks that could not list their rows, and when.
@@ -67,6 +69,7 @@ impl Default for Health {
             heard: Mutex::default(),
             failed: Mutex::default(),
             slow: RwLock::default(),
+            late: RwLock::default(),
             full: Mutex::default(),
             unlisted: Mutex::default(),
             readiness: Mutex::default(),
@@ -95,6 +98,19 @@ impl Health {
     /// Whether a replica is asked after the others: its node failed to answer a moment ago, or its disk is slow.
     pub(super) fn is_asked_last(&self, replica: Replica, node: NodeId) -> bool {
         self.is_suspect(node) || self.slow.read().contains(&replica.disk)
+    }
+
+    /// Notes that a disk kept a round waiting after others had answered.
+    pub(super) fn note_late(&self, disk: DiskId) {
+        self.late.write().insert(disk, Instant::now());
+    }
+
+    /// Whether it did so a moment ago.
+    pub(super) fn is_late(&self, disk: DiskId) -> bool {
+        self.late
+            .read()
+            .get(&disk)
+            .is_some_and(|at| at.elapsed() < SUSPECT)
     }
 
     /// Notes that a disk had no room for a copy.

@@ -77,6 +77,8 @@ pub struct CoordinatorOptions {
     pub delete_grace: Duration,
     /// So many repairs found by reads run at once; beyond, they are left to the next reader.
     pub repairs_max: usize,
+    /// With so many operations under way, Reads and Prepares go to a majority first instead of all replicas.
+    pub busy_from: usize,
 }
 
 impl Default for CoordinatorOptions {
@@ -89,6 +91,7 @@ impl Default for CoordinatorOptions {
             call_timeout: Duration::from_secs(5),
             delete_grace: Duration::from_secs(60),
             repairs_max: 32,
+            busy_from: 4,
         }
     }
 }
@@ -110,6 +113,7 @@ struct Inner {
     born_from: Mutex<Timestamp>,
     options: CoordinatorOptions,
     queue: KeyQueue,
+    load: fanout::Load,
     health: Health,
     hints: Hints,
     repairs: Arc<Semaphore>,
@@ -135,6 +139,7 @@ impl Coordinator {
                 view: Mutex::new(None),
                 born_from: Mutex::default(),
                 queue: KeyQueue::default(),
+                load: fanout::Load::default(),
                 health: Health::default(),
                 hints: Hints::default(),
                 repairs: Arc::new(Semaphore::new(options.repairs_max)),

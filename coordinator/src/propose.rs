@@ -72,6 +72,7 @@ impl Coordinator {
         let Ok(_turn) = turn else {
             return Err(WriteError::Conflict);
         };
+        let _busy = self.inner.load.enter();
         let mut round = Round::begin(self, bucket, row, operation)?;
         let mut attempt: u32 = 0;
         let outcome = loop {
@@ -80,6 +81,7 @@ impl Coordinator {
                 Err(setback) => setback,
             };
             attempt += 1;
+            round.is_retry = true;
             if let Some(error) = round.after(setback, attempt).await {
                 break Err(error);
             }
@@ -208,6 +210,7 @@ struct Round<'a, S, R> {
     rows: Vec<RowWrite>,
     /// What the value of the last promises remembers back to.
     since: Ballot,
+    is_retry: bool,
     patience: Patience,
 }
 
@@ -250,6 +253,7 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
             late: None,
             rows: Vec::new(),
             since: Ballot::ZERO,
+            is_retry: false,
             patience: Patience::until(operation.deadline),
         })
     }
@@ -346,23 +350,27 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
     async fn prepare(&mut self, reached: &mut Reached) -> Step {
         let claim = self.claim(self.identity.is_none());
         let (partition, key) = (self.place.partition, self.row.clone());
-        let targets = self.place.targets();
-        let request = |to| PrepareRequest {
+        let request = move |to| PrepareRequest {
             to,
             partition,
             key: key.clone(),
             claim,
         };
         let mut answers = match self.bound {
-            None => self
+            None => {
+                // Whoever settles a row, or tries again, has to learn what every replica holds.
+                let needs_all = self.identity.is_some() || self.is_retry;
+                let chosen = self.coordinator.choose(&self.place, needs_all);
+                self.coordinator.fan_out_first(chosen, request)
+            }
+            Some(bound) => self
                 .coordinator
-                .fan_out(Lane::Metadata, &targets, |to| (request(to), Bytes::new())),
-            Some(bound) => self.coordinator.fan_out(Lane::Repair, &targets, |to| {
-                let prepare = request(to);
-                (PrepareBoundRequest { prepare, bound }, Bytes::new())
-            }),
+                .fan_out(Lane::Repair, &self.place.targets(), |to| {
+                    let prepare = request(to);
+                    (PrepareBoundRequest { prepare, bound }, Bytes::new())
+                }),
         };
-        let deadline = self.attempt_deadline();
+        let mut deadline = self.attempt_deadline();
         loop {
             let Ok(Some((from, reply))) = timeout_at(deadline, answers.next()).await else {
                 return self.proposer.abandon();
@@ -385,7 +393,16 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
                         };
                         self.proposer.on_promise(from, Ok(promise))
                     }
-                    PrepareReply::Refused(refusal) => self.proposer.on_promise(from, Err(refusal)),
+                    PrepareReply::Refused(refusal) => {
+                        // Another writer came between. A higher ballot is quicker than waiting for a silent replica.
+                        if refusal.reason == Reason::Promised
+                            && !self.is_retry
+                            && self.identity.is_none()
+                        {
+                            deadline = deadline.min(Instant::now() + STRAGGLER);
+                        }
+                        self.proposer.on_promise(from, Err(refusal))
+                    }
                 },
                 Err(error) => {
                     reached.note(from, &error);

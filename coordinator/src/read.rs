@@ -48,9 +48,10 @@ impl Coordinator {
         row: &RowKey,
         wants_body: bool,
     ) -> Result<ReadRow<S>, ReadError> {
+        let _busy = self.inner.load.enter();
         let deadline = Instant::now() + self.inner.options.operation_timeout;
         let mut patience = Patience::until(deadline);
-        let mut has_split = false;
+        let (mut has_split, mut is_retry) = (false, false);
         let mut last = "no majority answered in time".to_owned();
         while Instant::now() < deadline {
             let place = self
@@ -59,7 +60,10 @@ impl Coordinator {
                 .ok_or_else(|| {
                     ReadError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
                 })?;
-            let round = self.read_round(bucket, row, &place, wants_body).await;
+            let round = self
+                .read_round(bucket, row, &place, wants_body, is_retry)
+                .await;
+            is_retry = true;
             let is_answered = !matches!(round, Round::Impossible(_));
             match round {
                 Round::Agreed(agreed) => {
@@ -111,30 +115,27 @@ impl Coordinator {
         row: &RowKey,
         place: &Place,
         wants_body: bool,
+        is_retry: bool,
     ) -> Round {
-        let targets = place.targets();
-        // The body comes from one replica: one that is not known to be slow, and not always the same.
-        let start = usize::try_from(self.environment().random_below(64)).unwrap_or(0);
-        let preferred = (0..targets.len())
-            .map(|offset| targets[(start + offset) % targets.len()])
-            .find(|(replica, node)| !self.inner.health.is_asked_last(*replica, *node))
-            .or_else(|| targets.first().copied())
-            .map(|(replica, _)| replica);
-        let mut answers = self.fan_out(Lane::Metadata, &targets, |to| {
-            let request = ReadRequest {
-                to,
-                partition: place.partition,
-                epoch: place.epoch,
-                generation: bucket.generation,
-                key: row.clone(),
-                wants_body: wants_body && Some(to) == preferred,
-            };
-            (request, Bytes::new())
+        let (targets, count) = self.choose(place, is_retry);
+        // The body comes from one replica: the nearest, and among equals not always the same.
+        let start = usize::try_from(self.environment().random_below(count as u64)).unwrap_or(0);
+        let asked = targets[..count].iter().cycle().skip(start).take(count);
+        let preferred = asked
+            .min_by_key(|target| self.distance(**target))
+            .map(|(replica, _)| *replica);
+        let (partition, epoch, key) = (place.partition, place.epoch, row.clone());
+        let mut answers = self.fan_out_first((targets, count), move |to| ReadRequest {
+            to,
+            partition,
+            epoch,
+            generation: bucket.generation,
+            key: key.clone(),
+            wants_body: wants_body && Some(to) == preferred,
         });
         let mut reader = Reader::new(place.rule.clone());
         let mut rows: Vec<(Replica, Ballot, Option<Bytes>, Option<Bytes>)> = Vec::new();
         let mut errors: Vec<String> = Vec::new();
-        let mut failed = 0;
         let mut refused: Option<Refusal> = None;
         let mut deadline = Instant::now() + self.inner.options.call_timeout;
         let mut hedge: Option<Instant> = None;
@@ -152,12 +153,10 @@ impl Coordinator {
                     reader.on_answer(from, accepted)
                 }
                 Ok((ReadReply::Refused(refusal), _)) => {
-                    failed += 1;
                     refused.get_or_insert(refusal);
                     reader.on_unreachable(from)
                 }
                 Err(error) => {
-                    failed += 1;
                     errors.push(error.to_string());
                     reader.on_unreachable(from)
                 }
@@ -201,7 +200,7 @@ impl Coordinator {
         let round = RepairRound {
             agreed: ballot,
             highest: rows.iter().map(|(_, accepted, ..)| *accepted).max(),
-            unanswered: targets.len() - rows.len() - failed,
+            unanswered: answers.drop_reserve(),
             reader,
             answers,
         };
@@ -285,7 +284,7 @@ impl Coordinator {
             .iter()
             .filter_map(|holder| Some((*holder, place.view.node(*holder)?)))
             .collect();
-        holders.sort_by_key(|(replica, node)| self.inner.health.is_asked_last(*replica, *node));
+        holders.sort_by_key(|holder| self.distance(*holder));
         let asks = holders.into_iter().map(|(to, node)| async move {
             let request = ReadRequest {
                 to,

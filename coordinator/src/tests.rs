@@ -1,6 +1,7 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
 //! The coordinator over replicas in memory: what is answered, and what is left behind, where some of them fail.
 
+mod busy;
 mod listings;
 mod locks;
 mod versions;
@@ -374,24 +375,20 @@ async fn a_replica_that_lacks_a_chunk_is_told_so() {
     let rig = Rig::new();
     let chunk = chunk(9, b"body");
     let has = |index: usize| rig.cluster.nodes.lock()[index].noted.contains(&chunk.id);
-    rig.cluster.nodes.lock()[2]
+    let disks = [1, 2, 3].map(|n| DiskId([n; 16]));
+    let mut order = [0, 1, 2];
+    order.sort_by_key(|index| ringfort_ring::placement::read_rank(chunk.id.0, disks[*index]));
+    let [first, second, last] = order;
+    rig.cluster.nodes.lock()[last]
         .chunks
         .insert(chunk.id, Bytes::from_static(b"body"));
-    let all = [1, 2, 3].map(|n| DiskId([n; 16])).into();
-    // Whoever is asked first is a matter of chance.
-    for _ in 0..1_000 {
-        assert_eq!(
-            rig.read_chunk(chunk).await,
-            [Ok(Bytes::from_static(b"body"))]
-        );
-        rig.coordinator.deliver_hints(&all);
-        tokio::task::yield_now().await;
-        if has(0) && has(1) {
-            assert!(!has(2));
-            return;
-        }
-    }
-    panic!("not told");
+    assert_eq!(
+        rig.read_chunk(chunk).await,
+        [Ok(Bytes::from_static(b"body"))]
+    );
+    rig.coordinator.deliver_hints(&disks.into());
+    until(|| has(first) && has(second)).await;
+    assert!(!has(last));
 }
 
 /// A node checks what it reads, and may send something else all the same.
@@ -399,12 +396,13 @@ async fn a_replica_that_lacks_a_chunk_is_told_so() {
 async fn a_chunk_that_is_not_what_its_digest_says_is_read_from_another_replica() {
     let rig = Rig::new();
     let chunk = chunk(9, b"body");
-    let sent = [b"bent", b"body", b"BODY"];
-    for (node, data) in rig.cluster.nodes.lock().iter_mut().zip(sent) {
-        node.chunks.insert(chunk.id, Bytes::from_static(data));
-    }
-    // Whoever is asked first is a matter of chance.
-    for _ in 0..50 {
+    let mut sent = [b"bent", b"body", b"BODY"];
+    // Each is asked first once.
+    for _ in 0..3 {
+        sent.rotate_left(1);
+        for (node, data) in rig.cluster.nodes.lock().iter_mut().zip(sent) {
+            node.chunks.insert(chunk.id, Bytes::from_static(data));
+        }
         assert_eq!(
             rig.read_chunk(chunk).await,
             [Ok(Bytes::from_static(b"body"))]

@@ -4,7 +4,7 @@
 //! LIST asks no more of them. SipHash-2-4 (Aumasson and Bernstein, 2012) with fixed keys: the numbers are part of
 //! the format and can never change; the golden vectors below hold them.
 
-use crate::id::{PartitionId, Shard};
+use crate::id::{DiskId, PartitionId, Shard};
 use core::hash::Hasher;
 use siphasher::sip::SipHasher24;
 
@@ -54,6 +54,13 @@ pub fn partition_of_key(
 #[must_use]
 pub fn partition_of_chunk(chunk: [u8; 16], partition_count: u32) -> PartitionId {
     reduce(hash(CHUNK_DOMAIN, &[&chunk]), partition_count)
+}
+
+/// The order in which a chunk's replicas are asked for it, lowest rank first. If all readers ask the same replica, the
+/// cluster's page caches hold each chunk once. Nothing that is stored depends on it.
+#[must_use]
+pub fn read_rank(chunk: [u8; 16], disk: DiskId) -> u64 {
+    hash(CHUNK_DOMAIN, &[&chunk, &disk.0])
 }
 
 fn reduce(hash: u64, partition_count: u32) -> PartitionId {

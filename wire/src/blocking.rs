@@ -1,5 +1,6 @@
 //! Work that would hold up other tasks: long hashes, and whatever reads or syncs a disk.
 
+use bytes::Bytes;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::JoinHandle;
 
@@ -18,6 +19,18 @@ pub fn spawn_blocking<T: Send + 'static>(
         return tokio::spawn(async move { work() });
     }
     tokio::task::spawn_blocking(work)
+}
+
+/// The BLAKE3 hash of a chunk. One that takes more than a fraction of a millisecond is hashed on another thread.
+pub async fn digest(data: Bytes) -> [u8; 32] {
+    if data.len() > 1 << 20 {
+        let data = data.clone();
+        // The other threads are gone only while the process ends.
+        if let Ok(hash) = spawn_blocking(move || blake3::hash(&data)).await {
+            return hash.into();
+        }
+    }
+    blake3::hash(&data).into()
 }
 
 /// Runs work that may wait for a disk on this very thread. The other tasks of an async one go on elsewhere meanwhile.

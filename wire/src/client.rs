@@ -19,6 +19,7 @@ use crate::identity::{Identity, Name};
 use crate::link::Liveness;
 use crate::message::{Request, Response, Role};
 use crate::metrics;
+use crate::socket::{BATCH_BYTES, ReadAhead};
 use crate::tls::{self, TlsError};
 use crate::transport::{BoxFuture, Lane, Transport};
 use connection::{Connection, ConnectionOptions, node_of};
@@ -52,6 +53,8 @@ pub struct ClientOptions {
     pub chunks: PoolOptions,
     /// The same for repair.
     pub repair: PoolOptions,
+    /// Whether connections for chunks leave TLS once both ends have proved who they are.
+    pub has_unencrypted_chunks: bool,
 }
 
 /// How large a pool is.
@@ -76,6 +79,7 @@ impl Default for ClientOptions {
             metadata: pool(2, 256),
             chunks: pool(2, 16),
             repair: pool(1, 8),
+            has_unencrypted_chunks: false,
         }
     }
 }
@@ -98,6 +102,7 @@ pub struct TcpTransport {
     environment: Environment,
     era: Arc<CurrentEra>,
     book: RwLock<Book>,
+    calls: Arc<metrics::Requests>,
 }
 
 #[derive(Default)]
@@ -136,6 +141,7 @@ impl TcpTransport {
             environment,
             era,
             book: RwLock::default(),
+            calls: Arc::new(metrics::Requests::called()),
         }))
     }
 
@@ -241,6 +247,7 @@ impl TcpTransport {
             tls: Arc::clone(&self.tls),
             options: ConnectionOptions {
                 lane,
+                is_unencrypted: lane == Lane::Chunks && self.options.has_unencrypted_chunks,
                 in_flight_max: self.options.pool(lane).in_flight_max.max(1),
                 liveness: self.options.liveness,
                 era: Arc::clone(&self.era),
@@ -271,51 +278,40 @@ impl Transport for TcpTransport {
     ) -> BoxFuture<Result<(Response, Payload), CallError>> {
         let started = Instant::now();
         let deadline = started + deadline;
-        let pools = self.pools_of(node);
+        let (pools, calls) = (self.pools_of(node), Arc::clone(&self.calls));
         Box::pin(async move {
-            let name = request.name();
+            let asked = (request.kind(), request.name());
             let outcome = match pools {
                 None => Err(CallError::Unreachable(format!(
                     "no address is known for node {node}"
                 ))),
-                Some(pools) => match pools[lane_index(lane)].connection(deadline).await {
+                Some(pools) => match pools[lane as usize].connection(lane, deadline).await {
                     Ok(connection) => connection.call(request, payload, deadline).await,
                     Err(error) => Err(error),
                 },
             };
-            metrics::called(name, lane, started.elapsed(), &outcome);
+            calls.note(
+                asked,
+                lane,
+                started.elapsed(),
+                metrics::outcome_of(&outcome),
+            );
             outcome
         })
     }
 }
 
-fn lane_index(lane: Lane) -> usize {
-    match lane {
-        Lane::Metadata => 0,
-        Lane::Chunks => 1,
-        Lane::Repair => 2,
-    }
-}
-
 impl Pool {
     /// A connection: of those that are open, each in its turn; else that of the first attempt that succeeds.
-    fn connection(
-        &self,
-        deadline: Instant,
-    ) -> impl Future<Output = Result<Connection, CallError>> + Send + 'static {
-        let first = self.next.fetch_add(1, Ordering::Relaxed);
+    async fn connection(&self, lane: Lane, deadline: Instant) -> Result<Connection, CallError> {
+        // Small calls that follow each other on one connection share a TLS record and a system call.
+        let calls_per_turn = if lane == Lane::Metadata { 128 } else { 1 };
+        let first = self.next.fetch_add(1, Ordering::Relaxed) / calls_per_turn;
         let count = self.slots.len();
         let mut turns = (0..count).map(|turn| &self.slots[(first + turn) % count]);
-        let ready = turns.find_map(Slot::ready);
-        let awaited = ready
-            .is_none()
-            .then(|| self.slots[first % count].connection(deadline));
-        async move {
-            match (ready, awaited) {
-                (Some(connection), _) => Ok(connection),
-                (None, Some(awaited)) => awaited.await,
-                (None, None) => Err(broken("no connection")),
-            }
+        match turns.find_map(Slot::ready) {
+            Some(connection) => Ok(connection),
+            None => Box::pin(self.slots[first % count].connection(deadline)).await,
         }
     }
 }
@@ -352,12 +348,15 @@ pub(crate) async fn connect(
     address: &str,
     server_name: ServerName<'static>,
     tls: Arc<ClientConfig>,
-) -> Result<TlsStream<TcpStream>, CallError> {
+) -> Result<TlsStream<ReadAhead>, CallError> {
     let failed = |error: std::io::Error| broken(&format!("{address}: {error}"));
     let socket = TcpStream::connect(address).await.map_err(failed)?;
     socket.set_nodelay(true).map_err(failed)?;
     let connector = TlsConnector::from(tls);
-    connector.connect(server_name, socket).await.map_err(failed)
+    let connecting = connector.connect_with(server_name, ReadAhead::new(socket), |tls| {
+        tls.set_buffer_limit(Some(BATCH_BYTES))
+    });
+    connecting.await.map_err(failed)
 }
 
 #[cfg(test)]

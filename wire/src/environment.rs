@@ -38,7 +38,7 @@ impl WallClock for OsClock {
     }
 }
 
-/// The operating system's random source.
+/// A cryptographic generator that the operating system seeds again and again. It spares each request several system calls.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct OsEntropy;
 
@@ -48,7 +48,7 @@ impl Entropy for OsEntropy {
         reason = "the one place that reads the system's randomness"
     )]
     fn fill(&self, buffer: &mut [u8]) {
-        getrandom::fill(buffer).expect("the system's random source answers");
+        rand::RngCore::fill_bytes(&mut rand::rng(), buffer);
     }
 }
 

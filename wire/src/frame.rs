@@ -310,7 +310,7 @@ impl Header {
 }
 
 /// The kinds whose payload is a chunk, or a part of one: StoreChunk and FetchChunk.
-const OF_CHUNKS: [u16; 2] = [10, 11];
+pub(crate) const OF_CHUNKS: [u16; 2] = [10, 11];
 
 fn data_crc(kind: u16, body: &[u8], payload: &[u8], sums: Sums) -> u32 {
     let of_body = crc32c::crc32c(body);

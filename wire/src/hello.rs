@@ -16,6 +16,9 @@ use std::sync::atomic::{AtomicU8, AtomicU32, Ordering};
 /// The protocols that this release speaks, oldest and newest. Two releases side by side share at least one.
 pub const PROTOCOLS: (u16, u16) = (1, 1);
 
+/// The extension with which a hello asks to leave TLS after the greeting, and with which a welcome agrees.
+pub(crate) const UNENCRYPTED: (u16, Vec<u8>) = (2, Vec::new());
+
 /// The first frame of a connection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
@@ -57,6 +60,8 @@ pub struct Accepted {
     pub lane: Lane,
     /// The sender's release.
     pub release: Release,
+    /// Whether the connection leaves TLS after the greeting. Only a member's connection for chunks can.
+    pub is_unencrypted: bool,
 }
 
 /// Judges a hello by what the sender's certificate says of it (`None`: a stranger, who showed none), in a cluster at this
@@ -113,6 +118,9 @@ pub fn judge(
         protocol,
         lane,
         release,
+        is_unencrypted: certified.is_some()
+            && lane == Lane::Chunks
+            && hello.extensions.contains(&UNENCRYPTED),
     })
 }
 
@@ -215,6 +223,7 @@ mod tests {
                 protocol: 1,
                 lane: Lane::Chunks,
                 release: Release::default(),
+                is_unencrypted: false,
             }
         );
         let too_new = Hello {

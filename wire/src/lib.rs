@@ -25,6 +25,7 @@ pub mod message;
 pub mod metrics;
 pub mod release;
 pub mod server;
+mod socket;
 #[cfg(test)]
 mod testing;
 pub mod tls;

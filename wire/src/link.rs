@@ -7,16 +7,20 @@ use crate::frame::{Frame, FrameError, FrameType, HEADER_BYTES, Header, Label, Su
 use crate::hello::CurrentEra;
 use bytes::{Buf, Bytes, BytesMut};
 use std::io;
+use std::pin::pin;
+use std::task::Poll;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::sync::mpsc;
+use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 
 /// Small frames are gathered into writes of about this size.
 const GATHER_BYTES: usize = 64 * 1024;
 /// A payload longer than this is written from where it lies.
 const COPY_MAX_BYTES: usize = 8 * 1024;
-const READ_BUFFER_BYTES: usize = 32 * 1024;
+/// For many small frames at a time. Longer payloads pass it by.
+const READ_BUFFER_BYTES: usize = 4 * 1024;
 
 /// Why a connection ended.
 #[derive(Debug, thiserror::Error)]
@@ -56,6 +60,15 @@ impl Default for Liveness {
     }
 }
 
+/// A `timeout` for IO that is mostly ready at once, and then needs neither clock nor timer.
+async fn within<F: Future>(limit: Duration, io: F) -> Result<F::Output, Elapsed> {
+    let mut io = pin!(io);
+    match futures_util::poll!(&mut io) {
+        Poll::Ready(done) => Ok(done),
+        Poll::Pending => timeout(limit, io).await,
+    }
+}
+
 /// Reads frames.
 pub(crate) struct FrameReader<R> {
     stream: BufReader<R>,
@@ -72,6 +85,15 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
     }
 
+    /// A reader that takes no byte beyond the frames that it returns, so that another one can follow it.
+    pub(crate) fn unbuffered(stream: R, silence_max: Duration) -> Self {
+        Self {
+            stream: BufReader::with_capacity(1, stream),
+            silence_max,
+            sums: Sums::All,
+        }
+    }
+
     /// From now on the other end sends these checksums.
     pub(crate) fn expect(&mut self, sums: Sums) {
         self.sums = sums;
@@ -82,7 +104,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         let mut bytes = [0; HEADER_BYTES];
         let mut have = 0;
         while have < HEADER_BYTES {
-            let read = timeout(self.silence_max, self.stream.read(&mut bytes[have..]));
+            let read = within(self.silence_max, self.stream.read(&mut bytes[have..]));
             match read.await {
                 Err(_) => return Err(LinkError::Silent(self.silence_max)),
                 Ok(Ok(0)) if have == 0 => return Err(LinkError::Closed),
@@ -110,7 +132,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         while bytes.len() < want {
             let left = u64::from(len).saturating_sub(u64::try_from(bytes.len()).unwrap_or(0));
             let mut rest = (&mut self.stream).take(left);
-            match timeout(self.silence_max, rest.read_buf(&mut bytes)).await {
+            match within(self.silence_max, rest.read_buf(&mut bytes)).await {
                 Err(_) => return Err(LinkError::Silent(self.silence_max)),
                 Ok(Ok(0)) => return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
                 Ok(Ok(_)) => {}
@@ -166,8 +188,8 @@ pub(crate) async fn write_frames<W: AsyncWrite + Unpin, H: Hold>(
                 if payload.len() <= COPY_MAX_BYTES {
                     gathered.extend_from_slice(&payload);
                 } else {
-                    let mut both = gathered.split().freeze().chain(payload);
-                    write_all(stream, &mut both, stall_max).await?;
+                    write_all(stream, &mut Buf::chain(&gathered[..], payload), stall_max).await?;
+                    gathered.clear();
                 }
             }
             if gathered.len() >= GATHER_BYTES {
@@ -175,9 +197,9 @@ pub(crate) async fn write_frames<W: AsyncWrite + Unpin, H: Hold>(
             }
             next = queue.try_recv().ok();
         }
-        write_all(stream, &mut gathered, stall_max).await?;
+        write_all(stream, &mut &gathered[..], stall_max).await?;
         gathered.clear();
-        match timeout(stall_max, stream.flush()).await {
+        match within(stall_max, stream.flush()).await {
             Ok(flushed) => flushed?,
             Err(_) => return Err(LinkError::Stalled(stall_max)),
         }
@@ -192,7 +214,7 @@ pub(crate) async fn write_one<W: AsyncWrite + Unpin>(
     stall_max: Duration,
 ) -> Result<(), LinkError> {
     write_all(stream, &mut frame.head.chain(frame.payload), stall_max).await?;
-    match timeout(stall_max, stream.flush()).await {
+    match within(stall_max, stream.flush()).await {
         Ok(flushed) => Ok(flushed?),
         Err(_) => Err(LinkError::Stalled(stall_max)),
     }
@@ -204,7 +226,7 @@ async fn write_all<W: AsyncWrite + Unpin>(
     stall_max: Duration,
 ) -> Result<(), LinkError> {
     while bytes.has_remaining() {
-        match timeout(stall_max, stream.write_buf(bytes)).await {
+        match within(stall_max, stream.write_buf(bytes)).await {
             Err(_) => return Err(LinkError::Stalled(stall_max)),
             Ok(Ok(0)) => return Err(io::Error::from(io::ErrorKind::WriteZero).into()),
             Ok(Ok(_)) => {}

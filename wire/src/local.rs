@@ -88,12 +88,16 @@ impl Transport for SwitchTransport {
         payload: Payload,
         deadline: Duration,
     ) -> BoxFuture<Result<(Response, Payload), CallError>> {
-        let target: &dyn Transport = if self.local.get(node).is_some() {
+        let target: &dyn Transport = if self.is_local(node) {
             &*self.local
         } else {
             &*self.remote
         };
         target.send(node, lane, request, payload, deadline)
+    }
+
+    fn is_local(&self, node: NodeId) -> bool {
+        self.local.nodes.read().contains_key(&node)
     }
 }
 

@@ -3,8 +3,10 @@
 use crate::error::CallError;
 use crate::transport::Lane;
 use metrics::{
-    Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram,
+    Counter, Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge,
+    histogram,
 };
+use std::sync::OnceLock;
 use std::time::Duration;
 
 /// Calls made to other processes, by request, lane and outcome (`ok`, `refused`, `unreachable`, `timed_out`).
@@ -56,34 +58,91 @@ pub fn describe() {
     describe_counter!(CUT, "Connections closed by this process's listener.");
 }
 
-pub(crate) fn called<T>(
-    request: &'static str,
-    lane: Lane,
-    took: Duration,
-    outcome: &Result<T, CallError>,
-) {
-    let outcome = match outcome {
+/// Kinds of requests below this number keep their series at hand.
+const KINDS: usize = 64;
+
+/// Counts and times requests at one end. Looking a series up costs as much as a small request, so those of successes
+/// are kept.
+pub(crate) struct Requests {
+    count: &'static str,
+    seconds: &'static str,
+    successes: Box<[OnceLock<(Counter, Histogram)>]>,
+}
+
+impl Requests {
+    pub(crate) fn called() -> Self {
+        Self::new(CALLS, CALL_SECONDS)
+    }
+
+    pub(crate) fn served() -> Self {
+        Self::new(SERVED, SERVE_SECONDS)
+    }
+
+    fn new(count: &'static str, seconds: &'static str) -> Self {
+        let successes = vec![OnceLock::new(); KINDS * Lane::ALL.len()].into();
+        Self {
+            count,
+            seconds,
+            successes,
+        }
+    }
+
+    pub(crate) fn note(
+        &self,
+        (kind, request): (u16, &'static str),
+        lane: Lane,
+        took: Duration,
+        outcome: &'static str,
+    ) {
+        let look_up = || {
+            (
+                counter!(self.count, "request" => request, "lane" => lane.name(), "outcome" => outcome),
+                histogram!(self.seconds, "request" => request, "lane" => lane.name()),
+            )
+        };
+        let kept = self
+            .successes
+            .get(usize::from(kind) * Lane::ALL.len() + lane as usize);
+        let (count, seconds) = match kept {
+            Some(kept) if outcome == "ok" => kept.get_or_init(look_up),
+            _ => &look_up(),
+        };
+        count.increment(1);
+        seconds.record(took);
+    }
+}
+
+/// The label of a call's outcome.
+pub(crate) fn outcome_of<T>(call: &Result<T, CallError>) -> &'static str {
+    match call {
         Ok(_) => "ok",
         Err(CallError::Refused(_)) => "refused",
         Err(CallError::Unreachable(_)) => "unreachable",
         Err(CallError::TimedOut) => "timed_out",
-    };
-    counter!(CALLS, "request" => request, "lane" => lane.name(), "outcome" => outcome).increment(1);
-    histogram!(CALL_SECONDS, "request" => request, "lane" => lane.name()).record(took);
+    }
 }
 
-pub(crate) fn served(request: &'static str, lane: Lane, took: Duration, outcome: &'static str) {
-    counter!(SERVED, "request" => request, "lane" => lane.name(), "outcome" => outcome)
-        .increment(1);
-    histogram!(SERVE_SECONDS, "request" => request, "lane" => lane.name()).record(took);
+/// Counts the bytes of one lane.
+pub(crate) struct Traffic {
+    sent: Counter,
+    received: Counter,
 }
 
-pub(crate) fn sent(lane: Lane, bytes: usize) {
-    counter!(SENT_BYTES, "lane" => lane.name()).increment(u64::try_from(bytes).unwrap_or(0));
-}
+impl Traffic {
+    pub(crate) fn of(lane: Lane) -> Self {
+        Self {
+            sent: counter!(SENT_BYTES, "lane" => lane.name()),
+            received: counter!(RECEIVED_BYTES, "lane" => lane.name()),
+        }
+    }
 
-pub(crate) fn received(lane: Lane, bytes: usize) {
-    counter!(RECEIVED_BYTES, "lane" => lane.name()).increment(u64::try_from(bytes).unwrap_or(0));
+    pub(crate) fn sent(&self, bytes: usize) {
+        self.sent.increment(bytes as u64);
+    }
+
+    pub(crate) fn received(&self, bytes: usize) {
+        self.received.increment(bytes as u64);
+    }
 }
 
 pub(crate) fn connect_failed(lane: Lane) {

@@ -72,8 +72,9 @@ impl Release {
     }
 
     /// The checksums in frames between this process and that one: all releases that can do level 1 leave out the same.
-    pub(crate) fn sums(&self) -> Sums {
-        if self.can_do(Level(1)) {
+    /// Without TLS none is left out, because nothing else would protect a part of a chunk.
+    pub(crate) fn sums(&self, is_unencrypted: bool) -> Sums {
+        if self.can_do(Level(1)) && !is_unencrypted {
             Sums::Short
         } else {
             Sums::All

@@ -12,32 +12,30 @@ pub use limits::{LaneLimits, ServerOptions};
 
 use crate::error::{NodeError, NodeErrorCode};
 use crate::frame::{BODY_MAX_BYTES, Frame, FrameError, FrameType, Header, Label};
-use crate::hello::{self, Accepted, CurrentEra, Hello, Welcome};
+use crate::hello::{self, Accepted, CurrentEra, Hello, UNENCRYPTED, Welcome};
 use crate::identity::{Identity, Name};
 use crate::link::{FrameReader, LinkError, write_one};
 use crate::message;
 use crate::metrics;
 use crate::release::Release;
+use crate::socket::{BATCH_BYTES, Encrypted as _, ReadAhead, Stream};
 use crate::tls::{self, TlsError};
 use crate::transport::{Met, Service};
 use bytes::Bytes;
 use limits::Limits;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{ReadHalf, WriteHalf};
+use tokio::io::{AsyncRead, AsyncWrite, ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::server::TlsStream;
 
 /// A hello is not longer than this.
 const HELLO_MAX_BYTES: u32 = 4 * 1024;
 /// When the system gives no socket (too many files are open), the next try comes after so long.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-
-type Stream = TlsStream<TcpStream>;
 
 /// What all connections share.
 struct Shared {
@@ -45,6 +43,7 @@ struct Shared {
     service: Arc<dyn Service>,
     options: ServerOptions,
     limits: Limits,
+    served: metrics::Requests,
     era: Arc<CurrentEra>,
     shutdown: watch::Receiver<bool>,
 }
@@ -69,6 +68,7 @@ pub async fn serve(
         service,
         options,
         limits: Limits::new(&options),
+        served: metrics::Requests::served(),
         era,
         shutdown,
     });
@@ -207,13 +207,15 @@ async fn greet(
 ) -> Result<Greeted, LinkError> {
     socket.set_nodelay(true)?;
     let address = socket.peer_addr()?.ip().to_string();
-    let stream = acceptor.accept(socket).await?;
+    let accepting = acceptor.accept_with(ReadAhead::new(socket), |tls| {
+        tls.set_buffer_limit(Some(BATCH_BYTES))
+    });
+    let mut stream = accepting.await?;
     let certified = tls::peer_name(stream.get_ref().1.peer_certificates())
         .map_err(|error| LinkError::Protocol(error.to_string()))?;
-    let (read, mut write) = tokio::io::split(stream);
     let liveness = shared.options.liveness;
-    let mut reader = FrameReader::new(read, liveness.silence_max);
-    let judged = read_hello(&mut reader).await?.and_then(|hello| {
+    let mut greeting = FrameReader::unbuffered(&mut stream, liveness.silence_max);
+    let judged = read_hello(&mut greeting).await?.and_then(|hello| {
         let (cluster, level) = (shared.name.cluster, shared.era.level());
         hello::judge(&hello, certified.as_ref(), cluster, level)
     });
@@ -222,20 +224,33 @@ async fn greet(
         Err(error) => {
             let what = error.to_string();
             let label = Label::plain(FrameType::Error, shared.era.get());
-            refuse(&mut write, label, &error, liveness.stall_max).await?;
+            refuse(&mut stream, label, &error, liveness.stall_max).await?;
             return Err(LinkError::Protocol(what));
         }
     };
-    let welcome = Welcome {
+    let mut welcome = Welcome {
         protocol: accepted.protocol,
         cluster: shared.name.cluster,
         node: shared.name.id,
         extensions: Release::own().to_extensions(),
     };
+    welcome
+        .extensions
+        .extend(accepted.is_unencrypted.then_some(UNENCRYPTED));
     let label = Label::plain(FrameType::Welcome, shared.era.get());
     let frame = Frame::new(label, &message::encode(&welcome), Bytes::new())?;
-    write_one(&mut write, frame, liveness.stall_max).await?;
-    reader.expect(accepted.release.sums());
+    write_one(&mut stream, frame, liveness.stall_max).await?;
+    let stream: Stream = if accepted.is_unencrypted {
+        let socket = stream.into_plain();
+        // The caller speaks first: until then it may still take what arrives for TLS.
+        socket.peek(&mut [0]).await?;
+        Box::new(socket)
+    } else {
+        Box::new(stream)
+    };
+    let (read, write) = tokio::io::split(stream);
+    let mut reader = FrameReader::new(read, liveness.silence_max);
+    reader.expect(accepted.release.sums(accepted.is_unencrypted));
     let caller = match certified {
         Some(name) => {
             let release = accepted.release.clone();
@@ -256,7 +271,7 @@ async fn greet(
 }
 
 async fn read_hello(
-    reader: &mut FrameReader<ReadHalf<Stream>>,
+    reader: &mut FrameReader<impl AsyncRead + Unpin>,
 ) -> Result<Result<Hello, NodeError>, LinkError> {
     let header = reader.header().await?;
     expect(&header, FrameType::Hello, HELLO_MAX_BYTES)?;
@@ -283,7 +298,7 @@ fn expect(header: &Header, frame_type: FrameType, body_max: u32) -> Result<(), L
 }
 
 async fn refuse(
-    write: &mut WriteHalf<Stream>,
+    write: &mut (impl AsyncWrite + Unpin),
     label: Label,
     error: &NodeError,
     stall_max: Duration,
@@ -293,7 +308,10 @@ async fn refuse(
 }
 
 /// Says that nothing more comes, so that the other end reads what came before.
-async fn finish(write: &mut WriteHalf<Stream>, stall_max: Duration) -> Result<(), LinkError> {
+async fn finish(
+    write: &mut (impl AsyncWrite + Unpin),
+    stall_max: Duration,
+) -> Result<(), LinkError> {
     use tokio::io::AsyncWriteExt as _;
     match timeout(stall_max, write.shutdown()).await {
         Ok(ended) => Ok(ended?),

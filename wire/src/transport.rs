@@ -66,6 +66,11 @@ pub trait Transport: Send + Sync + 'static {
         payload: Payload,
         deadline: Duration,
     ) -> BoxFuture<Result<(Response, Payload), CallError>>;
+
+    /// Whether the node is in this process, so that a body from it crosses no network.
+    fn is_local(&self, _node: NodeId) -> bool {
+        false
+    }
 }
 
 /// Carries out requests.

@@ -13,7 +13,7 @@ use ringfort_gateway::catalog::Catalog;
 use ringfort_ring::id::{ClusterId, NodeId};
 use ringfort_storage_node::assembly::{Admitting, Others};
 use ringfort_wire::authority::Authority;
-use ringfort_wire::client::TcpTransport;
+use ringfort_wire::client::{ClientOptions, TcpTransport};
 use ringfort_wire::environment::Environment;
 use ringfort_wire::hello::CurrentEra;
 use ringfort_wire::identity::Identity;
@@ -69,7 +69,8 @@ impl Network {
             certify(data, node, &authority)?;
         }
         let identity = member::identity(data)?;
-        let (remote, era) = member::connect(&identity, layouts, environment)?;
+        let (remote, era) =
+            member::connect(&identity, layouts, environment, ClientOptions::default())?;
         Ok(Self {
             listener,
             address: advertised.to_owned(),

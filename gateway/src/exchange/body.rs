@@ -297,6 +297,7 @@ pub(crate) async fn pump(
     digester: impl Digester,
     writer: &mut BodyWriter,
 ) -> Result<BodyDigests, Failure> {
+    writer.expect(digester.length());
     if digester.length() <= HASHED_HERE_MAX {
         pump_here(source, digester, writer).await
     } else {

@@ -360,7 +360,7 @@ pub struct Hasher {
 enum HasherState {
     Crc(Box<crc_fast::Digest>),
     Sha1(Box<sha1::Sha1>),
-    Sha256(Box<sha2::Sha256>),
+    Sha256(Box<super::sha256::Sha256>),
     Sha512(Box<sha2::Sha512>),
     Md5(Box<md5::Md5>),
     XxHash64(Box<XxHash64>),

@@ -27,6 +27,7 @@ pub mod query;
 pub mod query_headers;
 pub mod range;
 pub mod route;
+mod sha256;
 pub mod sigv4;
 pub mod silent_headers;
 pub mod storage_class;

@@ -130,6 +130,19 @@ impl DiskFile for SeldomOpen {
         self.file()?.read_at_to_end(offset, len, to)
     }
 
+    fn read_cached_at(&self, offset: u64, into: &mut [u8]) -> bool {
+        // Opening it may wait for the disk, and so may whoever holds the lock.
+        let open = self.slot.try_lock().and_then(|mut slot| {
+            slot.was_read = true;
+            slot.file.clone()
+        });
+        open.is_some_and(|file| file.read_cached_at(offset, into))
+    }
+
+    fn evict(&self, offset: u64, len_bytes: u64) -> io::Result<()> {
+        self.file()?.evict(offset, len_bytes)
+    }
+
     fn write_all_at(&self, _: u64, _: &[IoSlice<'_>]) -> io::Result<()> {
         is_read_only()
     }

@@ -86,6 +86,14 @@ pub trait DiskFile: Send + Sync + Debug {
         false
     }
 
+    /// Tells the system that these bytes, which are synced, need not stay in the page cache.
+    ///
+    /// # Errors
+    /// Whatever the system says. The file is as good as before.
+    fn evict(&self, _offset: u64, _len_bytes: u64) -> io::Result<()> {
+        Ok(())
+    }
+
     /// Writes all parts, one behind the other, from `offset`; the file grows as needed.
     ///
     /// # Errors

@@ -2,7 +2,7 @@
 //!
 //! Promises: one process at a time (an exclusive `flock` on the file `lock`, which the kernel drops with the process);
 //! a created file's room is reserved by `fallocate` where the file system can; `sync` is `fdatasync`, and the folder
-//! itself is fsynced for names. Leaves out: `O_DIRECT`, which was not measured to help here; and folders and hidden files,
+//! itself is fsynced for names. Leaves out: `O_DIRECT`, which is unsafe beside buffered writes; and folders and hidden files,
 //! which are never a disk's own: file systems and desktops put `lost+found` and the like into the root of a mount.
 
 #![allow(
@@ -12,11 +12,14 @@
 
 use crate::disk::{Disk, DiskFile};
 use rustix::buffer::spare_capacity;
-use rustix::fs::{FallocateFlags, FlockOperation, fallocate, fdatasync, flock, fstatvfs, fsync};
+use rustix::fs::{
+    Advice, FallocateFlags, FlockOperation, fadvise, fallocate, fdatasync, flock, fstatvfs, fsync,
+};
 use rustix::io::{Errno, ReadWriteFlags, pread, preadv2};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice, IoSliceMut};
+use std::num::NonZeroU64;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -208,6 +211,15 @@ impl DiskFile for OsFile {
         let len = into.len();
         let mut parts = [IoSliceMut::new(into)];
         preadv2(&self.file, &mut parts, offset, ReadWriteFlags::NOWAIT) == Ok(len)
+    }
+
+    fn evict(&self, offset: u64, len_bytes: u64) -> io::Result<()> {
+        Ok(fadvise(
+            &self.file,
+            offset,
+            NonZeroU64::new(len_bytes),
+            Advice::DontNeed,
+        )?)
     }
 
     fn write_all_at(&self, mut offset: u64, parts: &[IoSlice<'_>]) -> io::Result<()> {

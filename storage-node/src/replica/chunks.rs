@@ -2,7 +2,7 @@
 
 use super::{DiskReplica, check_epoch, node_error};
 use crate::engine::{EngineError, Mutation};
-use ringfort_wire::blocking::spawn_blocking;
+use ringfort_wire::blocking::digest;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::id::{BucketId, Payload};
 use ringfort_wire::manifest::ChunkRef;
@@ -104,12 +104,7 @@ pub(super) async fn verify(chunk: &ChunkRef, data: &Payload) -> Result<(), NodeE
     if !is_len_right || chunk.len == 0 || chunk.len > ChunkRef::MAX_BYTES {
         return Err(mismatch());
     }
-    let data = data.clone();
-    let hash = spawn_blocking(move || blake3::hash(&data));
-    let hash = hash
-        .await
-        .map_err(|error| NodeError::new(NodeErrorCode::Unavailable, error.to_string()))?;
-    if *hash.as_bytes() == chunk.blake3 {
+    if digest(data.clone()).await == chunk.blake3 {
         Ok(())
     } else {
         Err(mismatch())

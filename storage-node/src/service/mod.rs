@@ -7,12 +7,14 @@ mod usage;
 use crate::node::Node;
 use crate::replica::{DiskReplica, compare_list, list};
 use ringfort_ring::id::DiskId;
+use ringfort_ring::placement::read_rank;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::id::Payload;
 use ringfort_wire::message::{
     DeleteChunksReply, DeleteChunksRequest, DigestsReply, GarbageStatusReply, GetLayoutReply,
     LeafSet, NodeStatusReply, NoteChunksReply, PingReply, RaiseReply, RaiseRequest, Request,
-    Response, ScrubStatusReply, SurveyRecoveryReply, SyncStatusReply,
+    Response, ScrubStatusReply, StoreChunkReply, StoreChunkRequest, SurveyRecoveryReply,
+    SyncStatusReply,
 };
 use ringfort_wire::transport::{BoxFuture, Peer, Service};
 use std::sync::Arc;
@@ -33,13 +35,14 @@ impl Service for Node {
                     "only members may ask this",
                 ));
             }
-            answer(&node, request, payload).await
+            answer(&node, &peer, request, payload).await
         })
     }
 }
 
 async fn answer(
     node: &Node,
+    peer: &Peer,
     request: Request,
     payload: Payload,
 ) -> Result<(Response, Payload), NodeError> {
@@ -75,9 +78,12 @@ async fn answer(
         Request::Raise(request) => plain(Response::Raise(raise(node, request).await?)),
         Request::StoreChunk(request) => {
             let disk = node.disk(request.to.disk)?;
-            plain(Response::StoreChunk(
-                disk.store_chunk(request, payload).await?,
-            ))
+            let (id, is_read_here) = (request.chunk.id, is_read_here(node, peer, &request));
+            let reply = disk.store_chunk(request, payload).await?;
+            if reply == StoreChunkReply::Stored && !is_read_here {
+                disk.engine().evict_chunk(id);
+            }
+            plain(Response::StoreChunk(reply))
         }
         Request::FetchChunk(request) => {
             let disk = node.disk(request.to.disk)?;
@@ -184,6 +190,17 @@ async fn answer(
             "the control register is answered in front of the node",
         )),
     }
+}
+
+/// Whether the writer of a chunk would read it from this replica first. One in this process prefers this node's disks.
+fn is_read_here(node: &Node, writer: &Peer, request: &StoreChunkRequest) -> bool {
+    let is_in_process = *writer == Peer::Node(node.id());
+    let rule = node
+        .layout()
+        .and_then(|layout| layout.rule(request.partition));
+    let members = rule.into_iter().flat_map(|rule| rule.members());
+    let nearest = members.filter(|member| !is_in_process || node.disk(member.disk).is_ok());
+    nearest.min_by_key(|member| read_rank(request.chunk.id.0, member.disk)) == Some(request.to)
 }
 
 fn disk_named(node: &Node, disk: Option<DiskId>) -> Result<&DiskReplica, NodeError> {

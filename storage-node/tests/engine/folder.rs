@@ -9,7 +9,8 @@ use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{ClusterId, DiskId};
 use ringfort_storage_node::disk::Disk;
 use ringfort_storage_node::disk::os::OsDisk;
-use ringfort_storage_node::engine::{Engine, EngineOptions};
+use ringfort_storage_node::engine::{Engine, EngineError, EngineOptions};
+use std::io::IoSlice;
 use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Instant;
@@ -25,6 +26,29 @@ fn options() -> EngineOptions {
 
 fn disk(folder: &std::path::Path) -> Arc<dyn Disk> {
     Arc::new(OsDisk::open(folder).unwrap())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_body_from_the_page_cache_is_verified() {
+    let folder = tempfile::tempdir().unwrap();
+    let (id, cluster) = (DiskId([1; 16]), ClusterId([2; 16]));
+    let disk = disk(folder.path());
+    let engine = Engine::create(Arc::clone(&disk), id, cluster, options()).unwrap();
+    let key = object("k");
+    engine.submit(row(&key, 10, 4_000)).await.unwrap();
+    let stored = engine.row(&key).unwrap().unwrap();
+    assert_eq!(engine.body(&stored).await.unwrap(), pattern(11, 4_000));
+
+    // In the middle of the newest segment's first record.
+    let mut names = disk.list().unwrap().into_iter();
+    let segment = disk
+        .open(&names.rfind(|name| name.starts_with("segment-")).unwrap())
+        .unwrap();
+    segment
+        .write_all_at(6_000, &[IoSlice::new(b"rotten")])
+        .unwrap();
+    let body = engine.body(&stored).await;
+    assert!(matches!(body, Err(EngineError::Corrupt { .. })), "{body:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

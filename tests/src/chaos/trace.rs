@@ -52,9 +52,16 @@ impl Trace {
     /// strace is not there, or may not look at other processes.
     pub fn begin(process: u32, trouble: Trouble) -> Result<Self, String> {
         let (calls, how) = trouble.injection();
-        let child = Command::new("strace")
+        let mut strace = Command::new("strace");
+        let mut traced = calls.to_owned();
+        if matches!(trouble, Trouble::ReadErrors | Trouble::SlowReads(_)) {
+            // Nothing is in the page cache, so every read meets the trouble.
+            traced.push_str(",preadv2");
+            strace.args(["-e", "inject=preadv2:error=EAGAIN"]);
+        }
+        let child = strace
             .args(["-f", "-qq", "-o", "/dev/null", "-p", &process.to_string()])
-            .args(["-e", &format!("trace={calls}")])
+            .args(["-e", &format!("trace={traced}")])
             .args(["-e", &format!("inject={calls}:{how}")])
             .stdin(Stdio::null())
             .stderr(Stdio::null())

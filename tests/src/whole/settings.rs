@@ -177,6 +177,8 @@ pub fn coordinator() -> CoordinatorOptions {
     CoordinatorOptions {
         inline_max_bytes: 1_000,
         chunk_bytes: 4_000,
+        // Few clients are enough to ask both ways: all replicas, and a majority first.
+        busy_from: 2,
         delete_grace: Duration::from_secs(5),
         ..CoordinatorOptions::default()
     }

@@ -1,14 +1,15 @@
 //! One connection to a node, shared by many calls at once: answers come in any order and are told apart by id.
 
 use crate::error::{CallError, NodeError, NodeErrorCode};
-use crate::frame::{Frame, FrameError, FrameType, Label};
-use crate::hello::{CurrentEra, Hello, PROTOCOLS, Welcome};
+use crate::frame::{Frame, FrameError, FrameType, Label, Sums};
+use crate::hello::{CurrentEra, Hello, PROTOCOLS, UNENCRYPTED, Welcome};
 use crate::id::Payload;
 use crate::identity::Name;
 use crate::link::{FrameReader, Hold, LinkError, Liveness, Outgoing, write_frames, write_one};
 use crate::message::{self, Request, Response};
 use crate::metrics;
 use crate::release::Release;
+use crate::socket::{Encrypted, Stream};
 use crate::transport::Lane;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -21,13 +22,12 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// Frames in the queue of one connection. What is behind waits in its caller.
-const QUEUE: usize = 32;
-
 /// How one connection is to behave.
 #[derive(Clone)]
 pub(crate) struct ConnectionOptions {
     pub(crate) lane: Lane,
+    /// Whether to ask the node to leave TLS after the greeting.
+    pub(crate) is_unencrypted: bool,
     pub(crate) in_flight_max: usize,
     pub(crate) liveness: Liveness,
     pub(crate) era: Arc<CurrentEra>,
@@ -45,6 +45,8 @@ struct Shared {
     era: Arc<CurrentEra>,
     /// The node's.
     release: Release,
+    sums: Sums,
+    traffic: metrics::Traffic,
     next_id: AtomicU64,
     permits: Semaphore,
     pending: Mutex<Pending>,
@@ -75,18 +77,15 @@ impl Hold for Asked {
 impl Connection {
     /// Says hello on a fresh stream, awaits the welcome, and starts the connection's task.
     /// Cancelling drops the stream: nothing else was done.
-    pub(crate) async fn open<S>(
-        mut stream: S,
+    pub(crate) async fn open(
+        mut stream: impl Encrypted,
         name: Option<&Name>,
         sender: &Name,
         options: ConnectionOptions,
-    ) -> Result<Self, CallError>
-    where
-        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    {
+    ) -> Result<Self, CallError> {
         let liveness = options.liveness;
         let (protocol_min, protocol_max) = PROTOCOLS;
-        let hello = Hello {
+        let mut hello = Hello {
             protocol_min,
             protocol_max,
             cluster: Some(sender.cluster),
@@ -95,21 +94,34 @@ impl Connection {
             lane: options.lane.number(),
             extensions: Release::own().to_extensions(),
         };
+        hello
+            .extensions
+            .extend(options.is_unencrypted.then_some(UNENCRYPTED));
         say_hello(&mut stream, &hello, &options.era, liveness.stall_max).await?;
-        let (read, write) = tokio::io::split(stream);
-        let mut reader = FrameReader::new(read, liveness.silence_max);
-        let welcome = read_welcome(&mut reader).await?;
+        let mut greeting = FrameReader::unbuffered(&mut stream, liveness.silence_max);
+        let welcome = read_welcome(&mut greeting).await?;
         expect_cluster(&welcome, sender.cluster)?;
         if name.is_some_and(|name| name.id != welcome.node) {
             return Err(broken("the node's certificate and its welcome differ"));
         }
         let release = Release::of(&welcome.extensions)?;
-        reader.expect(release.sums());
-        let (queue, queued) = mpsc::channel(QUEUE);
+        let is_unencrypted = options.is_unencrypted && welcome.extensions.contains(&UNENCRYPTED);
+        let stream: Stream = match is_unencrypted {
+            true => Box::new(stream.into_plain()),
+            false => Box::new(stream),
+        };
+        let (read, write) = tokio::io::split(stream);
+        let mut reader = FrameReader::new(read, liveness.silence_max);
+        let sums = release.sums(is_unencrypted);
+        reader.expect(sums);
+        // Room for every call, so that all go out together, and for its cancellation.
+        let (queue, queued) = mpsc::channel(2 * options.in_flight_max);
         let shared = Arc::new(Shared {
             lane: options.lane,
             era: options.era,
             release,
+            sums,
+            traffic: metrics::Traffic::of(options.lane),
             next_id: AtomicU64::new(1),
             permits: Semaphore::new(options.in_flight_max),
             pending: Mutex::default(),
@@ -144,10 +156,13 @@ impl Connection {
         // Whoever cannot read what is stored now has no part in it: as if it were not there.
         let admitted = shared.release.admit("the node", shared.era.level());
         admitted.map_err(|why| broken(&why.message))?;
-        let permit = timeout_at(deadline, shared.permits.acquire())
-            .await
-            .map_err(|_| CallError::TimedOut)?
-            .map_err(|_| broken("the connection was closed"))?;
+        let permit = match shared.permits.try_acquire() {
+            Ok(permit) => permit,
+            Err(_) => timeout_at(deadline, shared.permits.acquire())
+                .await
+                .map_err(|_| CallError::TimedOut)?
+                .map_err(|_| broken("the connection was closed"))?,
+        };
         let id = shared.next_id.fetch_add(1, Ordering::Relaxed);
         let left = deadline.saturating_duration_since(Instant::now());
         let label = Label {
@@ -157,9 +172,9 @@ impl Connection {
             deadline_ms: u32::try_from(left.as_millis()).unwrap_or(u32::MAX).max(1),
             era: shared.era.get(),
         };
-        let sums = shared.release.sums();
-        let frame = Frame::summed(label, &request.encode(), payload, sums).map_err(too_long)?;
-        metrics::sent(shared.lane, frame.head.len() + frame.payload.len());
+        let frame =
+            Frame::summed(label, &request.encode(), payload, shared.sums).map_err(too_long)?;
+        shared.traffic.sent(frame.head.len() + frame.payload.len());
         let (answer, answered) = oneshot::channel();
         let is_dropped = Arc::new(AtomicBool::new(false));
         let call = OpenCall {
@@ -189,7 +204,7 @@ impl Connection {
         drop(call);
         drop(permit);
         let (frame_type, kind, era, body, payload) = outcome.map_err(|_| CallError::TimedOut)??;
-        metrics::received(shared.lane, body.len() + payload.len());
+        shared.traffic.received(body.len() + payload.len());
         let own_era = shared.era.get();
         if era < own_era && !message::may_answer_in_any_era(label.kind) {
             let what = format!("answered in era {}, and this is era {}", era.0, own_era.0);

@@ -89,6 +89,11 @@ impl Slot {
 
     /// The connection, if there is one now. Otherwise sees to it that there will be.
     pub(crate) fn ready(&self) -> Option<Connection> {
+        if let State::Ready(connection) = &*self.shared.state.borrow()
+            && connection.is_open()
+        {
+            return Some(connection.clone());
+        }
         *self.shared.asked_at.lock() = Instant::now();
         let is_idle = self.shared.state.send_if_modified(|state| {
             let is_idle = matches!(state, State::Idle);
@@ -100,10 +105,7 @@ impl Slot {
         if is_idle {
             tokio::spawn(drive(Arc::clone(&self.shared), self.watched.clone()));
         }
-        match &*self.shared.state.borrow() {
-            State::Ready(connection) if connection.is_open() => Some(connection.clone()),
-            _ => None,
-        }
+        None
     }
 
     /// Waits for the connection while the first attempt is under way.
@@ -159,6 +161,8 @@ async fn keep_connected(shared: &Shared) {
                     State::Down(broken("the node closed the connection"))
                 });
                 if lasted {
+                    // Calls over an open connection do not note their time.
+                    *shared.asked_at.lock() = Instant::now();
                     interval = reconnect.interval_min;
                     continue;
                 }

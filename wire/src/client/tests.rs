@@ -1,6 +1,8 @@
 //! Client and server over real loopback sockets and TLS.
 #![allow(clippy::unwrap_used, reason = "test code")]
 
+mod unencrypted;
+
 use super::*;
 use crate::authority::Authority;
 use crate::error::NodeErrorCode;
@@ -389,8 +391,8 @@ fn hello_of(cluster: Option<ClusterId>) -> Hello {
 
 /// A connection by hand, after its welcome.
 struct Greeted {
-    reader: FrameReader<ReadHalf<TlsStream<TcpStream>>>,
-    write: WriteHalf<TlsStream<TcpStream>>,
+    reader: FrameReader<ReadHalf<TlsStream<ReadAhead>>>,
+    write: WriteHalf<TlsStream<ReadAhead>>,
 }
 
 impl Greeted {
@@ -626,6 +628,7 @@ async fn over_memory_in(era: Arc<CurrentEra>) -> (Connection, tokio::io::DuplexS
         .await
         .unwrap();
     let options = ConnectionOptions {
+        is_unencrypted: false,
         lane: Lane::Metadata,
         in_flight_max: 8,
         liveness: Liveness::default(),

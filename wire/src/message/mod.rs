@@ -254,7 +254,9 @@ pub const fn may_answer_in_any_era(kind: u16) -> bool {
 }
 
 pub(crate) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
-    postcard::to_allocvec(value).expect("serialising plain data to a vector does not fail")
+    // Room for most messages: growing from nothing takes six allocations.
+    postcard::to_extend(value, Vec::with_capacity(256))
+        .expect("serialising plain data to a vector does not fail")
 }
 
 pub(crate) fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, NodeError> {

@@ -3,7 +3,7 @@
 use super::limits::{Leave, acquire, semaphore};
 use super::{Shared, Stream, error_frame, expect, finish, stopped, unavailable};
 use crate::error::{NodeError, NodeErrorCode};
-use crate::frame::{Frame, FrameType, Header, Label, Sums};
+use crate::frame::{Frame, FrameType, Header, Label, OF_CHUNKS};
 use crate::hello::Accepted;
 use crate::id::Payload;
 use crate::identity::Name;
@@ -11,21 +11,19 @@ use crate::link::{FrameReader, Hold, LinkError, Outgoing, write_frames};
 use crate::message::{Request, Response, may_ask_in_any_era};
 use crate::metrics;
 use crate::release::Release;
-use crate::transport::{Lane, Peer};
+use crate::transport::Lane;
+use bytes::Bytes;
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
-use std::collections::HashMap;
+use std::collections::hash_map::{Entry, HashMap};
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::io::{ReadHalf, WriteHalf};
 use tokio::sync::{Semaphore, mpsc};
-use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::{Instant, timeout};
-
-/// Answers in the queue of one connection; more wait in their tasks, bounded by the connection's permits.
-const QUEUE: usize = 32;
+use tokio::task::AbortHandle;
+use tokio::time::{Instant, timeout, timeout_at};
 
 type Queue = mpsc::Sender<Outgoing<Option<Leave>>>;
 
@@ -40,9 +38,11 @@ struct Connection {
     name: Name,
     lane: Lane,
     release: Release,
+    is_unencrypted: bool,
+    traffic: metrics::Traffic,
     permits: Arc<Semaphore>,
     queue: Queue,
-    under_way: Arc<Mutex<HashMap<u64, AbortHandle>>>,
+    under_way: Mutex<HashMap<u64, AbortHandle>>,
     is_draining: AtomicBool,
 }
 
@@ -55,19 +55,26 @@ pub(super) async fn serve(
     mut reader: FrameReader<ReadHalf<Stream>>,
     mut write: WriteHalf<Stream>,
 ) -> Result<(), LinkError> {
-    let Accepted { lane, release, .. } = accepted;
+    let Accepted {
+        lane,
+        release,
+        is_unencrypted,
+        ..
+    } = accepted;
     let on_connection_max = shared.options.lane(lane).on_connection_max;
-    let (queue, mut queued) = mpsc::channel(QUEUE);
-    let connection = Connection {
+    let (queue, mut queued) = mpsc::channel(on_connection_max + 1);
+    let connection = Arc::new(Connection {
         shared: Arc::clone(shared),
         name,
         lane,
         release,
+        is_unencrypted,
+        traffic: metrics::Traffic::of(lane),
         permits: semaphore(on_connection_max),
         queue,
-        under_way: Arc::default(),
+        under_way: Mutex::default(),
         is_draining: AtomicBool::new(false),
-    };
+    });
     let liveness = shared.options.liveness;
     // One task for both halves: they share the TLS state, and would wait for each other's lock otherwise.
     let end = tokio::select! {
@@ -83,20 +90,19 @@ pub(super) async fn serve(
 
 impl Connection {
     async fn read_requests(
-        &self,
+        self: &Arc<Self>,
         reader: &mut FrameReader<ReadHalf<Stream>>,
     ) -> Result<(), LinkError> {
-        let mut tasks = JoinSet::new();
+        let _requests = AbortOnDrop(self);
         loop {
-            while tasks.try_join_next().is_some() {}
             let header = reader.header().await?;
             match header.frame_type {
                 FrameType::Request => {
                     let limits = &self.shared.limits;
                     let leave = limits.request(self.lane, &self.permits, &header).await;
                     let (body, payload) = reader.data(&header).await?;
-                    metrics::received(self.lane, body.len() + payload.len());
-                    self.start(&mut tasks, header, &body, payload, leave)?;
+                    self.traffic.received(body.len() + payload.len());
+                    self.start(header, body, payload, leave)?;
                 }
                 FrameType::Cancel => {
                     expect(&header, FrameType::Cancel, 0)?;
@@ -113,68 +119,107 @@ impl Connection {
         }
     }
 
+    /// Starts a task that answers the request.
     fn start(
-        &self,
-        tasks: &mut JoinSet<()>,
+        self: &Arc<Self>,
         header: Header,
-        body: &[u8],
+        body: Bytes,
         payload: Payload,
         leave: Leave,
     ) -> Result<(), LinkError> {
-        let label = Label {
-            frame_type: FrameType::Response,
-            kind: header.kind,
-            id: header.id,
-            deadline_ms: 0,
-            era: self.shared.era.get(),
-        };
-        let judged = Request::decode(header.kind, body)
-            .and_then(|request| self.judge(&header, &request).map(|()| request));
-        let queue = self.queue.clone();
-        let request = match judged {
-            Ok(request) => request,
-            Err(error) => {
-                let frame = error_frame(label, &error);
-                tasks.spawn(answer(queue, frame, leave));
-                return Ok(());
-            }
-        };
         // The lock is held until the task is known, so that its own removal comes after.
         let mut under_way = self.under_way.lock();
-        if under_way.contains_key(&header.id) {
+        let Entry::Vacant(entry) = under_way.entry(header.id) else {
             let what = format!("request {} is under way already", header.id);
             return Err(LinkError::Protocol(what));
-        }
-        let asked = Duration::from_millis(u64::from(header.deadline_ms));
-        let work = Work {
-            shared: Arc::clone(&self.shared),
-            peer: self.name.peer(),
-            lane: self.lane,
-            label,
-            deadline: asked.min(self.shared.options.deadline_max),
-            sums: self.release.sums(),
         };
-        let ended = Ended {
-            under_way: Arc::clone(&self.under_way),
+        let label = Label {
+            kind: header.kind,
             id: header.id,
+            ..Label::plain(FrameType::Response, self.shared.era.get())
         };
-        let task = tasks.spawn(async move {
-            let frame = work.run(request, payload).await;
-            drop(ended);
+        let admitted = self.judge(&header);
+        let connection = Arc::clone(self);
+        let task = tokio::spawn(async move {
+            let frame = match admitted.and_then(|()| Request::decode(header.kind, &body)) {
+                Ok(request) => {
+                    connection
+                        .run(label, header.deadline_ms, request, payload)
+                        .await
+                }
+                Err(error) => Some(error_frame(label, &error)),
+            };
+            connection.under_way.lock().remove(&header.id);
             if let Some(frame) = frame {
-                answer(queue, frame, leave).await;
+                let hold = Some(leave);
+                // Where the queue is gone, so is the peer.
+                let _ = connection.queue.send(Outgoing { frame, hold }).await;
             }
         });
-        under_way.insert(header.id, task);
+        entry.insert(task.abort_handle());
         Ok(())
     }
 
-    fn judge(&self, header: &Header, request: &Request) -> Result<(), NodeError> {
+    /// The answer's frame; `None`: the deadline passed, and nobody waits for an answer.
+    async fn run(
+        &self,
+        label: Label,
+        deadline_ms: u32,
+        request: Request,
+        payload: Payload,
+    ) -> Option<Frame> {
+        let shared = &self.shared;
+        let asked = (label.kind, request.name());
+        let started = Instant::now();
+        let limit = Duration::from_millis(deadline_ms.into()).min(shared.options.deadline_max);
+        // The service's own call is inside, so that its panics are caught too.
+        let handled = async move {
+            shared
+                .service
+                .handle(self.name.peer(), request, payload)
+                .await
+        };
+        let outcome = timeout_at(started + limit, AssertUnwindSafe(handled).catch_unwind()).await;
+        let took = started.elapsed();
+        let (frame, outcome) = match outcome {
+            Err(_) => (None, "expired"),
+            Ok(Err(_)) => {
+                let error = unavailable("the service failed; what it did is not known");
+                (Some(error_frame(label, &error)), "panicked")
+            }
+            Ok(Ok(Err(error))) => (Some(error_frame(label, &error)), "refused"),
+            Ok(Ok(Ok((response, payload)))) => {
+                (Some(self.response(label, &response, payload)), "ok")
+            }
+        };
+        shared.served.note(asked, self.lane, took, outcome);
+        frame
+    }
+
+    fn response(&self, label: Label, response: &Response, payload: Payload) -> Frame {
+        let sums = self.release.sums(self.is_unencrypted);
+        match Frame::summed(label, &response.encode(), payload, sums) {
+            Ok(frame) => {
+                self.traffic.sent(frame.head.len() + frame.payload.len());
+                frame
+            }
+            Err(error) => {
+                let error = NodeError::new(NodeErrorCode::Malformed, error.to_string());
+                error_frame(label, &error)
+            }
+        }
+    }
+
+    fn judge(&self, header: &Header) -> Result<(), NodeError> {
+        if self.is_unencrypted && !OF_CHUNKS.contains(&header.kind) {
+            let what = "an unencrypted connection can only store and fetch chunks";
+            return Err(NodeError::new(NodeErrorCode::Unauthorised, what));
+        }
         if self.is_draining.load(Ordering::Acquire) {
             return Err(unavailable("the node is stopping"));
         }
         let era = self.shared.era.get();
-        if header.era < era && !may_ask_in_any_era(request.kind()) {
+        if header.era < era && !may_ask_in_any_era(header.kind) {
             let what = format!("era {} is over: this is era {}", header.era.0, era.0);
             return Err(NodeError::new(NodeErrorCode::WrongCluster, what));
         }
@@ -208,72 +253,12 @@ impl Connection {
     }
 }
 
-/// Takes a request off the list, also when its task is aborted.
-struct Ended {
-    under_way: Arc<Mutex<HashMap<u64, AbortHandle>>>,
-    id: u64,
-}
+/// Ends all requests of a connection when nobody reads from it any more.
+struct AbortOnDrop<'a>(&'a Connection);
 
-impl Drop for Ended {
+impl Drop for AbortOnDrop<'_> {
     fn drop(&mut self) {
-        self.under_way.lock().remove(&self.id);
-    }
-}
-
-async fn answer(queue: Queue, frame: Frame, leave: Leave) {
-    // Where the queue is gone, so is the peer.
-    let _ = queue
-        .send(Outgoing {
-            frame,
-            hold: Some(leave),
-        })
-        .await;
-}
-
-/// One request on its way through the service.
-struct Work {
-    shared: Arc<Shared>,
-    peer: Peer,
-    lane: Lane,
-    label: Label,
-    deadline: Duration,
-    sums: Sums,
-}
-
-impl Work {
-    /// The answer's frame; `None`: the deadline passed, and nobody waits for an answer.
-    async fn run(self, request: Request, payload: Payload) -> Option<Frame> {
-        let name = request.name();
-        let started = Instant::now();
-        let peer = self.peer.clone();
-        let service = Arc::clone(&self.shared.service);
-        // The service's own call is inside, so that its panics are caught too.
-        let handled = async move { service.handle(peer, request, payload).await };
-        let outcome = timeout(self.deadline, AssertUnwindSafe(handled).catch_unwind()).await;
-        let took = started.elapsed();
-        let (frame, outcome) = match outcome {
-            Err(_) => (None, "expired"),
-            Ok(Err(_)) => {
-                let error = unavailable("the service failed; what it did is not known");
-                (Some(error_frame(self.label, &error)), "panicked")
-            }
-            Ok(Ok(Err(error))) => (Some(error_frame(self.label, &error)), "refused"),
-            Ok(Ok(Ok((response, payload)))) => (Some(self.response(&response, payload)), "ok"),
-        };
-        metrics::served(name, self.lane, took, outcome);
-        frame
-    }
-
-    fn response(&self, response: &Response, payload: Payload) -> Frame {
-        match Frame::summed(self.label, &response.encode(), payload, self.sums) {
-            Ok(frame) => {
-                metrics::sent(self.lane, frame.head.len() + frame.payload.len());
-                frame
-            }
-            Err(error) => {
-                let error = NodeError::new(NodeErrorCode::Malformed, error.to_string());
-                error_frame(self.label, &error)
-            }
-        }
+        let under_way = std::mem::take(&mut *self.0.under_way.lock());
+        under_way.values().for_each(AbortHandle::abort);
     }
 }

@@ -4,9 +4,9 @@ use super::header_line::{ChunkHeader, LINE_BYTES_MAX, malformed};
 use super::trailer::{TrailerSection, Trailers};
 use crate::s3::checksum::ChecksumAlgorithm;
 use crate::s3::error::{ErrorCode, S3Error};
+use crate::s3::sha256::Sha256;
 use crate::s3::sigv4::ChunkSigner;
 use bytes::{Buf, Bytes};
-use sha2::{Digest, Sha256};
 
 /// In what form the chunks come.
 #[derive(Clone, Debug)]
@@ -81,7 +81,7 @@ impl ChunkedDecoder {
             decoded: 0,
             chunks_seen: 0,
             short_chunk: None,
-            hasher: Sha256::new(),
+            hasher: Sha256::default(),
         }
     }
 
@@ -213,7 +213,7 @@ impl ChunkedDecoder {
             return Ok(());
         };
         let signature = signature.ok_or_else(malformed)?;
-        signer.check_chunk(self.hasher.finalize_reset().into(), &signature)
+        signer.check_chunk(std::mem::take(&mut self.hasher).finalize(), &signature)
     }
 
     fn push_trailer(&mut self, byte: u8) -> Result<(), S3Error> {

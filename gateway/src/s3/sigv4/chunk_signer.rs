@@ -3,8 +3,7 @@
 //! <https://docs.aws.amazon.com/AmazonS3/latest/API/sigv4-streaming.html> and `sigv4-streaming-trailers.html`.
 
 use crate::s3::error::{ErrorCode, S3Error};
-use aws_sigv4::sign::v4::calculate_signature;
-use sha2::{Digest, Sha256};
+use crate::s3::sha256::Sha256;
 use std::fmt;
 use subtle::ConstantTimeEq;
 
@@ -82,19 +81,17 @@ impl ChunkSigner {
     }
 
     fn check(&mut self, string_to_sign: &str, signature: &[u8; 32]) -> Result<(), S3Error> {
-        let expected = calculate_signature(self.signing_key, string_to_sign.as_bytes());
-        if !is_signature(&expected, signature) {
+        if !is_signature(&self.signing_key, string_to_sign, signature) {
             return Err(S3Error::new(ErrorCode::SignatureDoesNotMatch));
         }
-        self.previous_signature = expected;
+        self.previous_signature = hex::encode(signature);
         Ok(())
     }
 }
 
-/// Compares in constant time, on raw bytes.
-pub(super) fn is_signature(expected_hex: &str, signature: &[u8; 32]) -> bool {
-    decode_signature(expected_hex.as_bytes())
-        .is_some_and(|expected| expected.ct_eq(signature).into())
+/// Whether the key signs the text so; compared in constant time.
+pub(super) fn is_signature(key: &[u8], text: &str, signature: &[u8; 32]) -> bool {
+    Sha256::hmac(key, text.as_bytes()).ct_eq(signature).into()
 }
 
 /// A signature's 64 hex digits; `None` for anything else.

@@ -4,7 +4,7 @@
 use super::chunk_signer::{decode_signature, is_signature};
 use super::request_time::RequestTime;
 use crate::s3::error::{ErrorCode, S3Error};
-use aws_sigv4::sign::v4::{calculate_signature, generate_signing_key};
+use aws_sigv4::sign::v4::generate_signing_key;
 
 /// Checks a form policy's signature. `day` is `YYYYMMDD`, from the form's credential. Leaves out the policy's
 /// conditions, its expiry, and whether the credential's region is ours.
@@ -22,8 +22,7 @@ pub fn verify_policy_signature(
     let time = RequestTime::parse_basic(&format!("{day}T000000Z")).ok_or_else(refused)?;
     let signature = decode_signature(signature_hex.as_bytes()).ok_or_else(refused)?;
     let key = generate_signing_key(secret, time.to_system_time(), region, "s3");
-    let expected = calculate_signature(key, policy_base64.as_bytes());
-    is_signature(&expected, &signature)
+    is_signature(key.as_ref(), policy_base64, &signature)
         .then_some(())
         .ok_or_else(refused)
 }
@@ -32,6 +31,7 @@ pub fn verify_policy_signature(
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
+    use aws_sigv4::sign::v4::calculate_signature;
 
     #[test]
     fn a_policy_signature_is_bound_to_policy_day_region_and_secret() {

@@ -14,12 +14,12 @@ use super::request_time::{RequestTime, extended};
 use super::scope::Service;
 use super::version_2::Version2Auth;
 use crate::s3::error::{ErrorCode, S3Error};
-use aws_sigv4::sign::v4::{calculate_signature, generate_signing_key};
+use crate::s3::sha256::Sha256;
+use aws_sigv4::sign::v4::generate_signing_key;
 use http::header::{HOST, HeaderName, HeaderValue};
 use http::request::Parts;
 use http::{HeaderMap, Method};
 use quick_cache::sync::Cache;
-use sha2::{Digest, Sha256};
 use std::borrow::Cow;
 use std::time::SystemTime;
 
@@ -295,8 +295,7 @@ impl Verifier {
                 .with_extra("AWSAccessKeyId", claim.credential.access_key_id.clone()));
         };
         let key = self.signing_key(secret, claim);
-        let is_signed =
-            |text: &str| is_signature(&calculate_signature(key, text.as_bytes()), &signature);
+        let is_signed = |text: &str| is_signature(&key, text, &signature);
         let is_signed_with_spaces = || {
             with_spaces_for_tabs(&headers)
                 .and_then(|headers| spell(&headers))
@@ -319,11 +318,11 @@ impl Verifier {
 
     /// The key of a secret, day, region and service; derived once, then remembered under a hash of the four.
     fn signing_key(&self, secret: &str, claim: &Claim) -> [u8; 32] {
-        let mut hasher = Sha256::new();
+        let mut hasher = blake3::Hasher::new();
         let service = claim.credential.service.name();
         for field in [claim.time.day(), &claim.credential.region, service, secret] {
             // A length in front keeps two lists from running into the same bytes.
-            hasher.update(u64::try_from(field.len()).unwrap_or(u64::MAX).to_le_bytes());
+            hasher.update(&u64::try_from(field.len()).unwrap_or(u64::MAX).to_le_bytes());
             hasher.update(field.as_bytes());
         }
         let id: [u8; 32] = hasher.finalize().into();

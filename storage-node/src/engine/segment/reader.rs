@@ -103,14 +103,46 @@ pub(crate) fn read_payload(
             .map_err(fail)?;
         (Bytes::from(front), Bytes::from(payload))
     };
-    let (_, _, sums) =
-        judge_front(salt, location, &front).ok_or_else(|| corrupt(what, location))?;
-    debug_assert_eq!(sums.len(), 4 * to_usize(frame_count(location.payload_len)));
-    let wanted = sums.chunks_exact(4).skip(frames.start);
-    for (frame, sum) in payload.chunks(FRAME_LEN).zip(wanted) {
-        if crc32c::crc32c(frame).to_le_bytes() != sum {
-            return Err(corrupt(what, location));
-        }
+    if !is_intact(salt, location, &front, frames.start, &payload) {
+        return Err(corrupt(what, location));
     }
     Ok(payload.slice(range.start - bytes_from..range.end - bytes_from))
+}
+
+/// The payload of a small record from byte `from` on, verified, if reading it takes no waiting for the disk. Whatever
+/// fails is left to [`read_payload`].
+pub(crate) fn read_cached(
+    file: &dyn DiskFile,
+    salt: &[u8; 16],
+    location: &Location,
+    from: u32,
+) -> Option<Bytes> {
+    let front_len = HEAD_LEN + to_usize(location.meta_len);
+    let len = front_len + to_usize(location.payload_len);
+    let mut record = (len <= ONE_READ_LEN).then(|| vec![0; len])?;
+    let is_read = file.read_cached_at(location.position.offset, &mut record);
+    let (front, payload) = record.split_at(front_len);
+    (is_read && is_intact(salt, location, front, 0, payload))
+        .then(|| Bytes::from(record).slice(front_len + to_usize(from)..))
+}
+
+/// Whether a record's front, and its frames from number `first` on, match their checksums.
+fn is_intact(
+    salt: &[u8; 16],
+    location: &Location,
+    front: &[u8],
+    first: usize,
+    frames: &[u8],
+) -> bool {
+    let Some((_, _, sums)) = judge_front(salt, location, front) else {
+        return false;
+    };
+    debug_assert_eq!(sums.len(), 4 * to_usize(frame_count(location.payload_len)));
+    let wanted = sums.chunks_exact(4).skip(first);
+    for (frame, sum) in frames.chunks(FRAME_LEN).zip(wanted) {
+        if crc32c::crc32c(frame).to_le_bytes() != sum {
+            return false;
+        }
+    }
+    true
 }

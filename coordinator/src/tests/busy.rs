@@ -1,0 +1,146 @@
+//! A busy coordinator asks a majority first, and all readers ask the same replica for a chunk.
+
+use super::*;
+use crate::fake::node_id;
+use ringfort_wire::transport::BoxFuture;
+
+fn busy() -> CoordinatorOptions {
+    CoordinatorOptions {
+        busy_from: 0,
+        ..CoordinatorOptions::default()
+    }
+}
+
+/// From now on, notes which nodes get requests with this name.
+fn watch_for(rig: &Rig, name: &'static str) -> Arc<Mutex<Vec<usize>>> {
+    let asked = Arc::<Mutex<Vec<usize>>>::default();
+    let noted = Arc::clone(&asked);
+    rig.cluster.script(move |node, request| {
+        noted
+            .lock()
+            .extend((request.name() == name).then_some(node));
+        None
+    });
+    asked
+}
+
+async fn body(rig: &Rig) -> Bytes {
+    let read = rig
+        .coordinator
+        .read::<KeyState>(BUCKET, &row("k"), true)
+        .await;
+    read.unwrap().body
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_busy_coordinator_leaves_a_replica_out_and_never_of_an_accept() {
+    for (options, expected) in [(busy(), 2), (CoordinatorOptions::default(), 3)] {
+        let rig = Rig::with(options);
+        let prepared = watch_for(&rig, "Prepare");
+        rig.put_on_all("new").await;
+        let read = watch_for(&rig, "Read");
+        assert_eq!(body(&rig).await, "new");
+        // The paused clock moves only when all else is done.
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert_eq!(
+            (prepared.lock().len(), read.lock().len()),
+            (expected, expected)
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_reserve_is_asked_at_once_if_a_replica_is_gone_or_behind() {
+    for odd in 0..3 {
+        let rig = Rig::with(busy());
+        rig.put_on_all("old").await;
+        let began = Instant::now();
+        rig.cluster.script(move |node, _| (node == odd).then(gone));
+        rig.put("k", "new").await.unwrap();
+        assert_eq!(began.elapsed(), Duration::ZERO);
+
+        // It is back, and no longer suspect.
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        rig.cluster.script(|_, _| None);
+        let began = Instant::now();
+        assert_eq!(body(&rig).await, "new");
+        assert_eq!(began.elapsed(), Duration::ZERO);
+    }
+}
+
+/// A cluster of which one node never answers, or is in this process.
+struct Special {
+    cluster: FakeCluster,
+    silent: Option<NodeId>,
+    local: Option<NodeId>,
+}
+
+impl Transport for Special {
+    fn send(
+        &self,
+        node: NodeId,
+        lane: Lane,
+        request: Request,
+        payload: Bytes,
+        deadline: Duration,
+    ) -> BoxFuture<Reply> {
+        if self.silent == Some(node) {
+            return Box::pin(std::future::pending());
+        }
+        self.cluster.send(node, lane, request, payload, deadline)
+    }
+
+    fn is_local(&self, node: NodeId) -> bool {
+        self.local == Some(node)
+    }
+}
+
+fn special(silent: Option<NodeId>, local: Option<NodeId>) -> Rig {
+    let mut rig = Rig::new();
+    let cluster = rig.cluster.clone();
+    let transport = Arc::new(Special {
+        cluster,
+        silent,
+        local,
+    });
+    rig.coordinator =
+        Coordinator::new(transport, rig.layout.subscribe(), Environment::os(), busy());
+    rig
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_replica_does_not_hold_up_a_busy_coordinator() {
+    for silent in 0..3 {
+        let (rig, began) = (special(Some(node_id(silent)), None), Instant::now());
+        rig.put("k", "new").await.unwrap();
+        assert_eq!(body(&rig).await, "new");
+        assert!(
+            began.elapsed() < Duration::from_millis(100),
+            "by the paused clock"
+        );
+        let began = Instant::now();
+        assert_eq!(body(&rig).await, "new");
+        assert_eq!(began.elapsed(), Duration::ZERO, "it is avoided now");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_chunk_is_always_read_from_the_same_replica_and_from_the_own_one_first() {
+    for (local, expected) in [(None, vec![0, 1, 2]), (Some(node_id(1)), vec![1])] {
+        let rig = special(None, local);
+        let mut used = std::collections::BTreeSet::new();
+        for id in 0..20 {
+            let chunk = chunk(id, b"data");
+            for node in rig.cluster.nodes.lock().iter_mut() {
+                node.chunks.insert(chunk.id, Bytes::from_static(b"data"));
+            }
+            let asked = watch_for(&rig, "FetchChunk");
+            rig.read_chunk(chunk).await;
+            rig.read_chunk(chunk).await;
+            let asked = asked.lock();
+            assert_eq!(*asked, [asked[0]; 2]);
+            used.insert(asked[0]);
+        }
+        assert_eq!(Vec::from_iter(used), expected);
+    }
+}
