@@ -12,8 +12,12 @@
 mod body;
 mod client;
 mod report;
+mod run;
 mod scenario;
+mod usage;
+mod worker;
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
@@ -51,7 +55,7 @@ pub(crate) struct Options {
     /// Seconds of the same load before counting.
     #[arg(long, default_value_t = 2)]
     pub(crate) warmup_seconds: u64,
-    /// Keys that the list scenario prepares and lists.
+    /// Keys that the list and delete scenarios prepare.
     #[arg(long, default_value_t = 10_000)]
     pub(crate) list_keys: u64,
     /// Sign the SHA-256 of every body; without it bodies go as UNSIGNED-PAYLOAD.
@@ -60,6 +64,12 @@ pub(crate) struct Options {
     /// Process ids of the servers, for CPU-milliseconds a request.
     #[arg(long, value_delimiter = ',')]
     pub(crate) pids: Vec<u32>,
+    /// Statistics of the servers' block device, such as /sys/block/sda/stat, for bytes written and flushes (in JSON).
+    #[arg(long)]
+    pub(crate) device_stat: Option<PathBuf>,
+    /// Use the objects that an earlier run with --keep has prepared.
+    #[arg(long)]
+    pub(crate) prepared: bool,
     /// Print JSON, one object a scenario in an array, instead of a table.
     #[arg(long)]
     pub(crate) json: bool,
@@ -91,7 +101,7 @@ fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    match runtime.block_on(scenario::run_all(&options, &scenarios)) {
+    match runtime.block_on(run::run_all(&options, &scenarios)) {
         Ok(reports) => {
             report::print(&reports, options.json);
             // Errors make the figures worth nothing, so a script must notice them.

@@ -20,6 +20,10 @@ pub(crate) struct Report {
     pub(crate) max_ms: f64,
     /// Of the processes named by `--pids`.
     pub(crate) server_cpu_ms_per_request: Option<f64>,
+    /// Of the device named by `--device-stat`.
+    pub(crate) written_bytes_per_request: Option<f64>,
+    /// Of the same device.
+    pub(crate) flushes_per_request: Option<f64>,
 }
 
 pub(crate) fn print(reports: &[Report], is_json: bool) {

@@ -1,0 +1,145 @@
+"""The servers that `compare` measures. Each gets three storage processes on loopback and a temporary folder."""
+
+import json
+import os
+import shutil
+import sys
+import tempfile
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "compat-tests"))
+from harness.cluster import READY_SECONDS, Cluster, Keys, http_status  # noqa: E402
+from harness.ports import free_ports  # noqa: E402
+from harness.process import ManagedProcess, wait_until  # noqa: E402
+
+
+class Server:
+    """`endpoint`, `keys`, all its `processes`, and those of them that store data: `nodes`."""
+
+    is_peer = True
+    processes = nodes = ()
+
+    def __init__(self, name, target):
+        self.name, self.target = name, target
+
+    @property
+    def running(self):
+        return [process for process in self.processes if process.is_alive]
+
+    def memory_mib(self):
+        return sum(process.memory()["VmRSS"] for process in self.running) / (1 << 20)
+
+    def lose_node(self):
+        self.nodes[-1].kill()
+
+
+class Endpoint(Server):
+    """A server that runs already."""
+
+    def start(self):
+        self.endpoint = self.target
+        try:
+            self.keys = Keys(os.environ["AWS_ACCESS_KEY_ID"], os.environ["AWS_SECRET_ACCESS_KEY"])
+        except KeyError as missing:
+            sys.exit(f"set {missing.args[0]} for {self.endpoint}")
+
+    def stop(self):
+        pass
+
+
+class Ringfort(Server):
+    """Three nodes and a gateway."""
+
+    is_peer = False
+    cluster = None
+
+    def start(self):
+        os.environ["RINGFORT_BIN"] = self.target
+        self.cluster = Cluster(gateways=1).start()
+        self.endpoint, self.keys = self.cluster.endpoints[0], self.cluster.keys
+        self.processes, self.nodes = self.cluster.processes, self.cluster.nodes
+
+    def keep_refilling(self):
+        """Gives a node an empty disk, unless the last one is still being filled."""
+        if self.cluster.is_whole():
+            self.lose_node()
+            self.cluster.exchange_disk(self.nodes[-1].name)
+            self.cluster.restart(self.nodes[-1])
+
+    def stop(self):
+        if self.cluster:
+            self.cluster.stop()
+
+
+class Peer(Server):
+    keys = Keys("compare", "compare-secret")
+
+    def start(self):
+        self.folder, self.processes = Path(tempfile.mkdtemp(prefix="ringfort-compare-")), []
+        self.start_processes()
+
+    def spawn(self, name, *args, **variables):
+        (self.folder / name).mkdir()
+        process = ManagedProcess(name, [self.target, *args], self.folder / f"{name}.log", env={**os.environ, **variables})
+        self.processes.append(process)
+        process.start()
+        return process
+
+    def wait_for(self, url, status=200):
+        def answers():
+            for process in self.processes:
+                assert process.is_alive, f"{self.name} has ended: {process.log_tail()}"
+            return http_status(url) == status
+
+        wait_until(answers, f"{self.name} at {url}", READY_SECONDS)
+
+    def stop(self):
+        for process in self.processes:
+            process.kill()
+        shutil.rmtree(self.folder)
+
+
+class Minio(Peer):
+    """Three nodes with one drive each: two data shards and one parity shard."""
+
+    def start_processes(self):
+        addresses = [f"127.0.0.1:{port}" for port in free_ports(3)]
+        drives = [f"http://{address}{self.folder}/n{i}" for i, address in enumerate(addresses)]
+        variables = {
+            "MINIO_ROOT_USER": self.keys.access_key,
+            "MINIO_ROOT_PASSWORD": self.keys.secret_key,
+            "MINIO_BROWSER": "off",
+            "MINIO_UPDATE": "off",
+            "MINIO_CI_CD": "on",  # allows drives on the root file system
+        }
+        self.nodes = [self.spawn(f"n{i}", "server", "--address", at, *drives, **variables) for i, at in enumerate(addresses)]
+        self.endpoint = f"http://{addresses[0]}"
+        for address in addresses:
+            self.wait_for(f"http://{address}/minio/health/cluster")
+
+
+class Seaweed(Peer):
+    """A master, three volume servers with a copy each, and a filer that serves S3. It does not fsync."""
+
+    def start_processes(self):
+        def listener():
+            port, grpc = free_ports(2)
+            return port, grpc, ["-ip=127.0.0.1", "-ip.bind=127.0.0.1", f"-port={port}", f"-port.grpc={grpc}"]
+
+        port, grpc, flags = listener()
+        master = f"127.0.0.1:{port}.{grpc}"
+        self.spawn("master", "master", *flags, f"-mdir={self.folder}/master", "-defaultReplication=002", "-peers=none", "-telemetry=false")
+        self.wait_for(f"http://127.0.0.1:{port}/cluster/healthz")
+        self.nodes = []
+        for name in ("v1", "v2", "v3"):
+            port, _, flags = listener()
+            self.nodes.append(self.spawn(name, "volume", *flags, f"-dir={self.folder}/{name}", f"-master={master}", "-max=64"))
+            self.wait_for(f"http://127.0.0.1:{port}/healthz")
+        credentials = [{"accessKey": self.keys.access_key, "secretKey": self.keys.secret_key}]
+        identities = self.folder / "s3.json"
+        identities.write_text(json.dumps({"identities": [{"name": "compare", "credentials": credentials, "actions": ["Admin"]}]}))
+        port, grpc = free_ports(2)
+        s3 = ["-s3", f"-s3.port={port}", f"-s3.port.grpc={grpc}", "-s3.port.iceberg=0", f"-s3.config={identities}"]
+        self.spawn("filer", "filer", *listener()[2], f"-master={master}", f"-defaultStoreDir={self.folder}/filer", *s3)
+        self.endpoint = f"http://127.0.0.1:{port}"
+        self.wait_for(self.endpoint, 403)

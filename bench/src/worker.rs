@@ -1,0 +1,226 @@
+//! One connection's requests, each with its answer checked.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use http::{Method, StatusCode};
+use md5::{Digest as _, Md5};
+use ringfort_bench::sign::Signer;
+
+use crate::Options;
+use crate::body::{Bodies, Checker};
+use crate::client::{Call, Connection};
+use crate::scenario::{KEYS_PER_DELETE, Kind, Scenario};
+
+const KEYS_PER_PAGE: u64 = 1000;
+
+/// What all workers of a scenario share.
+pub(crate) struct Shared {
+    bucket: String,
+    scenario: Scenario,
+    bodies: Bodies,
+    requests_begun: AtomicU64,
+    /// No key with this number or a higher one has been written.
+    keys_used: AtomicU64,
+}
+
+impl Shared {
+    pub(crate) fn new(bucket: &str, scenario: Scenario) -> Arc<Self> {
+        Arc::new(Self {
+            bucket: format!("/{bucket}"),
+            scenario,
+            bodies: Bodies::new(),
+            requests_begun: AtomicU64::new(0),
+            keys_used: AtomicU64::new(scenario.prepared()),
+        })
+    }
+
+    pub(crate) fn keys_used(&self) -> u64 {
+        self.keys_used.load(Ordering::Relaxed)
+    }
+
+    fn path(&self, number: u64) -> String {
+        format!("{}/{}", self.bucket, self.scenario.key(number))
+    }
+}
+
+/// Sends one request at a time. Each method returns the bytes of body that it moved.
+pub(crate) struct Worker {
+    shared: Arc<Shared>,
+    connection: Connection,
+    /// The number of the first key of its next page.
+    listed: u64,
+    /// What it has written in a mixed scenario, and will delete.
+    written: VecDeque<u64>,
+}
+
+impl Worker {
+    pub(crate) fn new(
+        options: &Options,
+        shared: &Arc<Shared>,
+        index: usize,
+    ) -> Result<Self, String> {
+        let endpoint = &options.endpoint[index % options.endpoint.len()];
+        let signer = Signer::new(&options.access_key, &options.secret_key, &options.region);
+        Ok(Self {
+            shared: Arc::clone(shared),
+            connection: Connection::new(endpoint, signer, options.signed_payload)?,
+            listed: 0,
+            written: VecDeque::new(),
+        })
+    }
+
+    pub(crate) async fn create_bucket(&mut self) -> Result<(), String> {
+        let call = Call::new(Method::PUT, &self.shared.bucket);
+        let (status, body) = self.connection.send(call, None).await?;
+        // 409: ours already.
+        if status.is_success() || status == StatusCode::CONFLICT {
+            return Ok(());
+        }
+        Err(refusal("creating the bucket", status, &body))
+    }
+
+    /// Sends the scenario's next request.
+    pub(crate) async fn request(&mut self) -> Result<usize, String> {
+        let turn = self.shared.requests_begun.fetch_add(1, Ordering::Relaxed);
+        let number = turn % self.shared.scenario.keys.max(1);
+        match self.shared.scenario.kind {
+            Kind::Put => {
+                self.shared
+                    .keys_used
+                    .fetch_max(number + 1, Ordering::Relaxed);
+                self.put(number).await
+            }
+            Kind::Get => self.get(number).await,
+            Kind::Head => self.plain(Method::HEAD, number).await,
+            Kind::List => self.list_page().await,
+            Kind::Delete => self.delete_batch(turn).await,
+            Kind::Mixed => self.mixed(turn, number).await,
+        }
+    }
+
+    async fn mixed(&mut self, turn: u64, number: u64) -> Result<usize, String> {
+        // Steps of 7 visit each of 20 places, and spread the kinds.
+        match turn * 7 % 20 {
+            0..9 => return self.get(number).await,
+            9..15 => return self.plain(Method::HEAD, number).await,
+            15..17 => {
+                if let Some(old) = self.written.pop_front() {
+                    return self.plain(Method::DELETE, old).await;
+                }
+            }
+            _ => {}
+        }
+        let new = self.shared.keys_used.fetch_add(1, Ordering::Relaxed);
+        self.written.push_back(new);
+        self.put(new).await
+    }
+
+    pub(crate) async fn put(&mut self, number: u64) -> Result<usize, String> {
+        let (path, size) = (self.shared.path(number), self.shared.scenario.size_bytes);
+        let call = Call {
+            pieces: self.shared.bodies.pieces(number, size),
+            ..Call::new(Method::PUT, &path)
+        };
+        succeed(&mut self.connection, call, None).await?;
+        Ok(size)
+    }
+
+    async fn get(&mut self, number: u64) -> Result<usize, String> {
+        let (path, size) = (self.shared.path(number), self.shared.scenario.size_bytes);
+        let mut checker = Checker::new(self.shared.bodies.pieces(number, size));
+        let call = Call::new(Method::GET, &path);
+        succeed(&mut self.connection, call, Some(&mut checker)).await?;
+        if !checker.is_complete() {
+            return Err(format!("GET {path}: not the bytes that were put"));
+        }
+        Ok(size)
+    }
+
+    /// A request without a body in either direction.
+    async fn plain(&mut self, method: Method, number: u64) -> Result<usize, String> {
+        let path = self.shared.path(number);
+        succeed(&mut self.connection, Call::new(method, &path), None).await?;
+        Ok(0)
+    }
+
+    /// Deletes the keys of one batch with one request.
+    pub(crate) async fn delete_batch(&mut self, batch: u64) -> Result<usize, String> {
+        let first = batch * KEYS_PER_DELETE;
+        let numbers = first..self.shared.keys_used().min(first + KEYS_PER_DELETE);
+        let keys = numbers.map(|number| self.shared.scenario.key(number));
+        let entries: Vec<_> = keys
+            .map(|key| format!("<Object><Key>{key}</Key></Object>"))
+            .collect();
+        let document = format!("<Delete>{}</Delete>", entries.concat());
+        let digest = STANDARD.encode(Md5::digest(&document));
+        let call = Call {
+            query: "delete=",
+            headers: &[("content-md5", &digest)],
+            pieces: vec![document.into()],
+            ..Call::new(Method::POST, &self.shared.bucket)
+        };
+        let body = succeed(&mut self.connection, call, None).await?;
+        if memchr::memmem::find_iter(&body, "<Deleted>").count() != entries.len() {
+            return Err(refusal("DeleteObjects left keys", StatusCode::OK, &body));
+        }
+        Ok(0)
+    }
+
+    /// One page of the listing; checks that its keys are the prepared ones, in order and without a gap.
+    async fn list_page(&mut self) -> Result<usize, String> {
+        let scenario = self.shared.scenario;
+        let first = std::mem::take(&mut self.listed);
+        let mut query = format!(
+            "list-type=2&max-keys={KEYS_PER_PAGE}&prefix=bench/{}/",
+            scenario.name
+        );
+        if let Some(last) = first.checked_sub(1) {
+            query = format!("{query}&start-after={}", scenario.key(last));
+        }
+        let call = Call {
+            query: &query.replace('/', "%2F"),
+            ..Call::new(Method::GET, &self.shared.bucket)
+        };
+        let body = succeed(&mut self.connection, call, None).await?;
+        let keys = memchr::memmem::find_iter(&body, "<Key>").filter_map(|at| {
+            body[at + "<Key>".len()..]
+                .split(|byte| *byte == b'<')
+                .next()
+        });
+        let end = scenario.keys.min(first + KEYS_PER_PAGE);
+        if !keys.eq((first..end).map(|number| scenario.key(number).into_bytes())) {
+            return Err(format!(
+                "LIST from key {first}: not the keys that were prepared"
+            ));
+        }
+        if end < scenario.keys {
+            self.listed = end;
+        }
+        Ok(body.len())
+    }
+}
+
+/// The body of the answer, if that is a success.
+async fn succeed(
+    connection: &mut Connection,
+    call: Call<'_>,
+    checker: Option<&mut Checker>,
+) -> Result<Bytes, String> {
+    let method = call.method.clone();
+    let (status, body) = connection.send(call, checker).await?;
+    if status.is_success() {
+        Ok(body)
+    } else {
+        Err(refusal(method.as_str(), status, &body))
+    }
+}
+
+fn refusal(what: &str, status: StatusCode, body: &Bytes) -> String {
+    let text: String = String::from_utf8_lossy(body).chars().take(300).collect();
+    format!("{what}: {status} {text}")
+}
