@@ -536,13 +536,16 @@ async fn an_unnamed_chunk_is_copied_too() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_chunk_that_is_there_is_not_acknowledged_in_an_epoch_that_has_passed_meanwhile() {
     let cluster = Cluster::new().await;
-    let (_, request) = store_on_the_first(&cluster).await;
+    let (_, mut request) = store_on_the_first(&cluster).await;
+    // Large enough to be hashed on another thread.
+    let data = Bytes::from(vec![9; 2 << 20]);
+    (request.chunk.len, request.chunk.blake3) = (2 << 20, blake3::hash(&data).into());
     let mut version = 1;
     loop {
         let mut request = request.clone();
         request.epoch = Epoch(version);
-        let data = Bytes::from(vec![9; 5_000]);
-        let stored = cluster.disk(0).store_chunk(request, data);
+        assert!(version < 1_000, "the digest is never awaited");
+        let stored = cluster.disk(0).store_chunk(request, data.clone());
         let mut stored = std::pin::pin!(stored);
         // Its digest is computed on another thread, and mostly is not there yet.
         let begun = futures_util::poll!(&mut stored);
