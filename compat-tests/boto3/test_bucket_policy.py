@@ -4,7 +4,7 @@ import json
 
 import pytest
 from botocore import UNSIGNED
-from harness.clients import error_of, s3_client
+from harness.clients import error_of, iam_client, s3_client
 from harness.cluster import Keys
 
 DENIED = (403, "AccessDenied")
@@ -122,6 +122,18 @@ def test_another_account_hands_its_uploads_to_the_owner(s3, guest, bucket):
     assert error_of(guest.put_object, **named, ACL="private") == (400, "AccessControlListNotSupported")
     put_policy(s3, bucket, statement(bucket, "s3:GetObject"))
     assert error_of(guest.put_object, **named, ACL="bucket-owner-full-control") == DENIED
+
+
+def test_a_user_without_policies_hands_its_uploads_to_the_owner(cluster, s3, bucket):
+    iam = iam_client(cluster.endpoints[0], cluster.keys)
+    iam.create_user(UserName=bucket)
+    key = iam.create_access_key(UserName=bucket)["AccessKey"]
+    user = s3_client(cluster.endpoints[0], Keys(key["AccessKeyId"], key["SecretAccessKey"]))
+    put_policy(s3, bucket, {**statement(bucket, "s3:PutObject"), "Principal": {"AWS": iam.get_user(UserName=bucket)["User"]["Arn"]}})
+    user.put_object(Bucket=bucket, Key="k", ACL="bucket-owner-full-control")
+    assert error_of(user.put_object, Bucket=bucket, Key="k", ACL="public-read") == DENIED
+    iam.delete_access_key(UserName=bucket, AccessKeyId=key["AccessKeyId"])
+    iam.delete_user(UserName=bucket)
 
 
 def test_tags_decide(s3, guest, bucket):

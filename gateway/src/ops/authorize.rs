@@ -203,6 +203,17 @@ impl Call {
                 let asked = asked.with(requester, context);
                 let rules = bucket.policy.as_ref().map(|policy| &policy.rules);
                 policy = rules.map_or(policy, |rules| rules.judge(&asked));
+                // A user whom only the bucket policy lets upload may hand the upload to the owner, too.
+                if permission.name == "PutObjectAcl"
+                    && matches!(policy, Verdict::Silent)
+                    && self.hands_over(bucket)
+                {
+                    let upload = ringfort_policy::Request {
+                        action: "s3:PutObject",
+                        ..asked
+                    };
+                    policy = rules.map_or(policy, |rules| rules.judge(&upload));
+                }
                 own = requester.map_or(own, |key| identity::ask(key, &asked));
             }
             decide(&Asked {
