@@ -198,7 +198,7 @@ def check_settings(folder, *words):
         (["--node-listen", "127.0.0.1:9000"], 2, "both use port 9000"),
         (["--node-listen", ":1", "--advertise", "n1"], 2, "a host and a port"),
         (["--node-listen", ":1", "--advertise", "http://n1:1"], 2, "a host and a port"),
-        (["--node-listen", ":1", "--advertise", "0.0.0.0:1"], 2, "a host and a port"),
+        (["--node-listen", ":1", "--advertise", "127.0.0.1:0"], 2, "a host and a port"),
         (["--node-listen", ":1", "--advertise", "[::1]:1"], 0, "valid"),
         (["--region", "a/b"], 2, "--region"),
         (["--data", "wrong.toml"], 2, "is a file"),

@@ -133,7 +133,8 @@ pub(crate) fn advertised(listen: SocketAddr, said: Option<&str>) -> Result<Strin
 
 fn is_host_and_port(text: &str) -> bool {
     if let Ok(address) = text.parse::<SocketAddr>() {
-        return !address.ip().is_unspecified() && address.port() != 0;
+        // 0.0.0.0 is allowed: it works while all processes share a machine.
+        return address.port() != 0;
     }
     text.split_once(':').is_some_and(|(host, port)| {
         let is_name = host

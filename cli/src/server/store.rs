@@ -167,7 +167,12 @@ fn reached_at(
     };
     let kept_advertise = kept.and_then(|kept| kept.advertise.as_deref());
     let said = args.advertise.as_deref();
-    let said = said.or(kept_advertise.filter(|_| kept_listen == Some(listen)));
+    // An address that the store already runs with is not judged again.
+    if let Some(kept) = kept_advertise
+        .filter(|kept| kept_listen == Some(listen) && said.is_none_or(|said| said == *kept))
+    {
+        return Ok(Some((listen, kept.to_owned())));
+    }
     advertised(listen, said).map(|advertised| Some((listen, advertised)))
 }
 

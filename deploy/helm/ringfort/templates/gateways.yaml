@@ -108,4 +108,4 @@ spec:
         storageClassName: {{ .Values.storageClass }}
         {{- end }}
         resources:
-          requests: {storage: {{ .Values.gateways.storage }}}
+          requests: {storage: {{ .Values.gateways.storage | default "100Mi" }}}
