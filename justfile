@@ -44,6 +44,6 @@ soak seeds='100000':
     RINGFORT_POLICY_CASES=1000000 cargo test --profile checked -p ringfort-tests --test policies
     just fuzz {{seeds}}
 
-# Fuzz every parser of untrusted input, with this many executions each.
+# Fuzz the parsers of untrusted input, with this many executions each.
 fuzz runs='100000' seed=`date +%s`:
     RINGFORT_FUZZ_RUNS={{runs}} RINGFORT_FUZZ_SEED={{seed}} cargo test --profile checked -p ringfort-gateway -p ringfort-wire --lib fuzz_ -- --nocapture

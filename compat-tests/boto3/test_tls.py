@@ -1,5 +1,6 @@
 """TLS in the server itself: which certificate clients get, its exchange under traffic, and who is told of a client's address."""
 
+import contextlib
 import http.client
 import json
 import os
@@ -17,6 +18,7 @@ from botocore.exceptions import SSLError
 from harness.cli import AwsCli
 from harness.clients import s3_client
 from harness.cluster import Keys
+from harness.fuzz import RUNS, dice_for, mutated_bytes
 from harness.made import made_bytes
 from harness.names import fresh_name
 from harness.ports import free_ports
@@ -204,3 +206,21 @@ def test_a_renewed_certificate_replaces_the_old_one_under_traffic(server):
         for worker in workers:
             worker.join()
     assert not failures, failures
+
+
+def test_fuzz_client_hellos(server):
+    sent = ssl.MemoryBIO()
+    with pytest.raises(ssl.SSLWantReadError):
+        ssl.create_default_context().wrap_bio(ssl.MemoryBIO(), sent, server_hostname="other.test").do_handshake()
+    hello, dice = sent.read(), dice_for("TLS")
+    for _ in range(10 * RUNS):
+        with socket.create_connection(("127.0.0.1", dice.choice([server.s3, server.admin])), timeout=60) as plain:
+            # The server may have closed the connection already.
+            with contextlib.suppress(OSError):
+                plain.sendall(mutated_bytes(hello, dice))
+                plain.shutdown(socket.SHUT_WR)
+            with contextlib.suppress(ConnectionResetError):
+                while plain.recv(65536):
+                    pass
+    assert server.shown("other.test") != server.shown()
+    assert "panicked" not in server.process.log_path.read_text()
