@@ -261,7 +261,8 @@ fn with_account_number(key: &str, value: &str) -> Option<String> {
             Some(account_id(value))
         }
         "aws:principalarn" => {
-            let (account, user) = value.strip_prefix("arn:aws:iam::")?.split_once(":user/")?;
+            let (account, resource) = value.strip_prefix("arn:aws:iam::")?.split_once(':')?;
+            let user = resource.strip_prefix("user/")?;
             Some(format!("arn:aws:iam::{}:user/{user}", account_id(account)))
         }
         _ => None,
