@@ -112,7 +112,7 @@ async fn respond(
                 permit = Some(Arc::clone(&acquired));
                 let request_id = audit.request_id.clone();
                 let handled = handle(&gateway, &connection, acquired, parts, incoming, &mut audit);
-                caught(&request_id, handled).await
+                caught(&request_id, Box::pin(handled)).await
             }
             Err(_) => Err(ErrorCode::SlowDown.into()),
         }
