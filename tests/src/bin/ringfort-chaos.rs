@@ -58,7 +58,7 @@ struct Options {
     /// So many power losses of the whole cluster in a row, in one history
     #[arg(long, default_value_t = 0)]
     power_cuts: u32,
-    /// About three minutes: every fault for a short time, and some pairs
+    /// Every fault for a short time, and some pairs
     #[arg(long)]
     ci: bool,
     /// How many lines may be skipped for want of a tool or of the kernel
@@ -155,7 +155,10 @@ fn run(options: &Options) -> Result<ExitCode, String> {
         .and_then(|cluster| Rounds::new(cluster, settings, seed, runtime.handle().clone()))
         .and_then(|mut rounds| {
             let mut rows = run_all(options, &mut rounds, &entries)?;
-            rows.push(look_back(&mut rounds));
+            // The verdict stands already, and a broken cluster would let every further check wait for its deadline.
+            if !rows.iter().any(Row::is_broken) {
+                rows.push(look_back(&mut rounds));
+            }
             Ok(rows)
         });
     let rows = rows.inspect_err(|_| keep_logs(&options.reports))?;

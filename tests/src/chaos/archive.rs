@@ -48,7 +48,8 @@ impl Archive {
         self.left.len()
     }
 
-    /// Reads all of it through these gateways; what is not as it was.
+    /// Reads all of it through these gateways; what is not as it was. Stops at the first key that cannot be read, because each
+    /// such key takes half a minute.
     pub async fn compare(
         &self,
         cluster: &Cluster,
@@ -62,6 +63,9 @@ impl Archive {
             let now = read(&mut client, gateways[number % gateways.len()], &path).await;
             if !now.as_ref().is_ok_and(|now| was.contains(now)) {
                 wrong.push(format!("{key} was {was:?}, and is {now:?}"));
+            }
+            if now.is_err() {
+                break;
             }
         }
         wrong

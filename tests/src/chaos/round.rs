@@ -171,10 +171,10 @@ impl Rounds {
         let mut broken = unserved.or(self.recover(nemeses).err());
         let whole_after = ended.elapsed();
         // Nobody has started anew for it: a clock that was wrong, say, must leave nothing behind that stops writes.
-        let written = self.runtime.block_on(register.write_all(SERVES_WITHIN));
-        broken = broken.or(written
-            .err()
-            .map(|why| format!("after it was mended: {why}")));
+        broken = broken.or_else(|| {
+            let written = self.runtime.block_on(register.write_all(SERVES_WITHIN));
+            Some(format!("after it was mended: {}", written.err()?))
+        });
 
         if nemeses.contains(&Nemesis::ClockAll) {
             // What its disk has recorded is still of the wrong time.
@@ -335,9 +335,14 @@ impl Rounds {
 
     /// Everything is mended, and the cluster has to be whole again.
     fn recover(&mut self, nemeses: &[Nemesis]) -> Result<(), String> {
+        // Lies can leave a hole in a log, and its node then rightly refuses to start.
+        let patience = match nemeses.contains(&Nemesis::LyingDisks) {
+            true => SERVES_WITHIN,
+            false => PATIENCE,
+        };
         self.cluster.mend()?;
-        self.cluster.wait_ready(PATIENCE)?;
-        self.cluster.wait_whole(PATIENCE)?;
+        self.cluster.wait_ready(patience)?;
+        self.cluster.wait_whole(patience)?;
         if nemeses.contains(&Nemesis::BitFlips) {
             self.cluster.begin_scrub()?;
         }
