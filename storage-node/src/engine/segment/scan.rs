@@ -180,7 +180,7 @@ impl<'a> Scanner<'a> {
         while at < to {
             let len = to_usize(to - at).min(WINDOW_LEN);
             let bytes = self.bytes(at, len)?;
-            if let Some(index) = bytes.iter().rposition(|byte| *byte != 0) {
+            if let Some(index) = last_nonzero(bytes) {
                 last = Some(at + index as u64 + 1);
             }
             at += len as u64;
@@ -323,4 +323,12 @@ impl<'a> Scanner<'a> {
             _ => Ok(()),
         }
     }
+}
+
+/// Most of a preallocated segment is zeros, so whole blocks are compared first.
+fn last_nonzero(bytes: &[u8]) -> Option<usize> {
+    static ZEROS: [u8; 4096] = [0; 4096];
+    let mut blocks = bytes.chunks(ZEROS.len()).enumerate();
+    let (number, block) = blocks.rfind(|(_, block)| **block != ZEROS[..block.len()])?;
+    Some(number * ZEROS.len() + block.iter().rposition(|byte| *byte != 0)?)
 }
