@@ -35,11 +35,13 @@ chaos *options='--ci':
     cargo test --workspace --profile checked --no-run
     target/checked/ringfort-chaos {{options}}
 
-# Long runs with fresh seeds (real code, clusters, S3 model, policies, fuzzing): `just soak 100000`.
+# Long runs with fresh seeds (all simulations, S3 model, policies, fuzzing): `just soak 100000`.
 soak seeds='100000':
     cargo test --workspace --profile checked --no-run
     target/checked/simulate --whole --first now --seeds {{seeds}}
+    target/checked/simulate --first now --seeds {{seeds}}
     target/checked/simulate --cluster --first now --seeds {{seeds}}
+    target/checked/simulate --versions --first now --seeds {{seeds}}
     RINGFORT_MODEL_SEQUENCES=3000 cargo test --profile checked -p ringfort-tests --test model
     RINGFORT_POLICY_CASES=1000000 cargo test --profile checked -p ringfort-tests --test policies
     just fuzz {{seeds}}
