@@ -4,6 +4,7 @@
 //! shows them).
 
 use ringfort_ring::change::{Change, Drained, LayoutChange};
+use ringfort_ring::class::{ClassName, ClassRule};
 use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout, NodeStanding};
 use ringfort_ring::level::Level;
@@ -88,6 +89,17 @@ pub enum WantedChange {
         /// To this one.
         to: u8,
     },
+    /// A storage class gets a meaning. Without replicas and zones, it means the same as `STANDARD`.
+    Class {
+        /// S3's name of the class.
+        name: String,
+        /// 1, 3 or 5; `None`: as many as the cluster has.
+        #[serde(default)]
+        replicas: Option<u8>,
+        /// The zones that may hold its data; empty: all.
+        #[serde(default)]
+        zones: Vec<String>,
+    },
     /// Moves that only balance stop.
     Pause,
     /// And go on.
@@ -148,7 +160,7 @@ impl WantedChange {
                     node,
                     standing: NodeStanding::Out,
                 },
-                Named::Disk(disk) => Change::DiskOut { disk: disk.id },
+                Named::Disk(disk) => give_up(layout, disk.id)?,
             },
             Self::Remove { what } => match named(layout, what)? {
                 Named::Node(node) => Change::RemoveNode { node },
@@ -162,12 +174,44 @@ impl WantedChange {
                     .collect::<Result<_, _>>()?,
             },
             Self::Level { to } => Change::SetLevel(Level(*to)),
+            Self::Class {
+                name,
+                replicas,
+                zones,
+            } => Change::SetClass {
+                name: class_named(name)?,
+                rule: ClassRule {
+                    replicas: *replicas,
+                    zones: zones.clone(),
+                },
+            },
             Self::Pause => Change::Pause,
             Self::Resume => Change::Resume,
             Self::Abort => Change::Abort,
         };
         Ok(vec![one])
     }
+}
+
+/// The cluster itself gives up a failed disk with such data, so that the rest is rebuilt. An operator may have the wrong disk.
+fn give_up(layout: &Layout, disk: DiskId) -> Result<One, String> {
+    match layout.single_copies_on(disk) {
+        None => Ok(Change::DiskOut { disk }),
+        Some(class) => Err(format!(
+            "disk {disk} holds the only replicas of objects of the class {class}. Empty it instead (--drain). If it is lost \
+             for good, run `ringfort unsafe-recover --give-up {disk}`"
+        )),
+    }
+}
+
+fn class_named(name: &str) -> Result<ClassName, String> {
+    ClassName::parse(name).ok_or_else(|| {
+        let names: Vec<_> = ClassName::all().map(ClassName::as_str).collect();
+        format!(
+            "{name:?} is not a storage class that can be defined. Choose one of {}. STANDARD follows --replicas",
+            names.join(", ")
+        )
+    })
 }
 
 /// Each disk of a node, or one disk, at its whole size.

@@ -56,6 +56,9 @@ pub struct ReplicationState {
     /// Whether `ringfort layout abort` would take anything back.
     #[serde(default)]
     pub can_abort: bool,
+    /// Whether a storage class has a number of replicas of its own.
+    #[serde(default)]
+    pub has_classes: bool,
 }
 
 /// The feature level: which stored forms may be written, because every process can read them.
@@ -256,6 +259,10 @@ impl ReplicationState {
     /// that is missed waits for, if one is.
     pub fn judge(&mut self, replicas: u8, partitions: u64, lacking: u64, reason: Option<&str>) {
         self.is_whole = false;
+        let or_class = match self.has_classes {
+            true => ", or as many as its storage class asks for",
+            false => "",
+        };
         self.sentence = if self.seen_by.is_none() {
             format!(
                 "No node of the control set reports the state of the replicas. As this process sees it, {lacking} of \
@@ -270,13 +277,13 @@ impl ReplicationState {
             )
         } else if !self.uncompared.is_empty() {
             format!(
-                "Every partition has its {replicas} replicas, but these nodes have not compared their data yet: {} \
+                "Every partition has its {replicas} replicas{or_class}, but these nodes have not compared their data yet: {} \
                  (`ringfort repair` does it now).",
                 self.uncompared.join(", ")
             )
         } else if let Some(what) = self.what_is_open() {
             format!(
-                "Every partition has its {replicas} replicas, but these are not complete yet: {what}."
+                "Every partition has its {replicas} replicas{or_class}, but these are not complete yet: {what}."
             )
         } else {
             self.is_whole = true;
@@ -286,10 +293,10 @@ impl ReplicationState {
             };
             match self.compared_ms {
                 Some(compared_ms) => format!(
-                    "Every object is on {count}. All nodes have compared their data since {}.",
+                    "Every object is on {count}{or_class}. All nodes have compared their data since {}.",
                     moment(compared_ms)
                 ),
-                None => format!("Every object is on {count}."),
+                None => format!("Every object is on {count}{or_class}."),
             }
         };
     }

@@ -40,6 +40,22 @@ pub struct LayoutState {
     pub evenness: Evenness,
     /// The nodes.
     pub nodes: Vec<LayoutNode>,
+    /// The storage classes that have been defined.
+    #[serde(default)]
+    pub classes: Vec<LayoutClass>,
+}
+
+/// A storage class of the layout.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LayoutClass {
+    /// S3's name.
+    pub name: String,
+    /// `None`: as many as the cluster has.
+    pub replicas: Option<u8>,
+    /// The zones that may hold its data; empty: all.
+    pub zones: Vec<String>,
+    /// Its own partitions, beside the cluster's P.
+    pub partitions: u64,
 }
 
 /// A node of the layout.
@@ -191,19 +207,26 @@ impl LayoutState {
                 disks: of_node.map(|(_, disk)| disk.clone()).collect(),
             }
         });
+        let classes = layout.classes.iter().map(|class| LayoutClass {
+            name: class.name.to_string(),
+            replicas: class.rule.replicas,
+            zones: class.rule.zones.clone(),
+            partitions: class.partitions.into(),
+        });
         Self {
             cluster_id: layout.cluster.to_string(),
             era: layout.era.0,
             version: layout.version,
             replicas: layout.replicas,
             level: layout.level.0,
-            partitions: wide(layout.rows.len()),
+            partitions: layout.standard_partitions().into(),
             moving: wide(layout.rows.iter().filter(|row| row.is_joint()).count()),
             is_balancing_paused: layout.is_balancing_paused,
             control: names(&layout.control),
             control_before: names(&layout.control_before),
             evenness: standing(layout).into(),
             nodes: nodes.collect(),
+            classes: classes.collect(),
         }
     }
 }
@@ -299,6 +322,7 @@ impl LayoutPlan {
                 .collect(),
             warnings: level_warning(before, outcome)
                 .into_iter()
+                .chain(class_warnings(before, outcome))
                 .chain(warnings(preview, replica_bytes))
                 .collect(),
         }
@@ -314,6 +338,36 @@ fn level_warning(before: &Layout, outcome: &Layout) -> Option<String> {
              then on, and no longer start on these folders"
         )
     })
+}
+
+/// Says where a change makes a storage class less safe than `STANDARD`, or gives up its only copies.
+fn class_warnings(before: &Layout, outcome: &Layout) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (class, pool) in outcome.classes.iter().zip(outcome.pools().skip(1)) {
+        let (name, rule) = (class.name, &class.rule);
+        let is_changed = before.class(name).is_none_or(|was| was.rule != *rule);
+        if is_changed && pool.replicas == 1 && outcome.replicas > 1 {
+            warnings.push(format!(
+                "objects of the class {name} will have one replica: they cannot be read while its disk is down, and are \
+                 lost with it"
+            ));
+        }
+        let of_pool = standing(&pool);
+        if is_changed && of_pool.nodes < u64::from(pool.replicas) && !rule.zones.is_empty() {
+            warnings.push(format!(
+                "some objects of the class {name} will have all replicas on {} nodes",
+                of_pool.nodes
+            ));
+        }
+        if pool.replicas == 1 && of_pool.incomplete > 0 {
+            warnings.push(format!(
+                "{} partitions of the class {name} have their only replica on a node or disk that is out, and cannot be \
+                 rebuilt elsewhere while it is",
+                of_pool.incomplete
+            ));
+        }
+    }
+    warnings
 }
 
 /// What an operator ought to think about before.
@@ -339,8 +393,8 @@ fn warnings(preview: &Preview, replica_bytes: u64) -> Vec<String> {
     }
     if after.incomplete > 0 {
         warnings.push(format!(
-            "{} partitions would lack some of their {} replicas: there is no disk to take them",
-            after.incomplete, outcome.replicas
+            "{} partitions would lack some of their replicas: there is no disk to take them",
+            after.incomplete
         ));
     }
     for (disk, entry) in preview.disks.iter().zip(&outcome.disks) {

@@ -282,7 +282,7 @@ fn contents_of(
                 })?;
                 contents.nodes = layout.nodes.len() as u64;
                 contents.disks = layout.disks.len() as u64;
-                contents.partitions = layout.rows.len() as u64;
+                contents.partitions = layout.standard_partitions().into();
             }
             Section::Register(register) => {
                 let count = match register.name.split_once('/') {

@@ -72,6 +72,10 @@ struct ChangeArgs {
     /// Raise the feature level: allow stored formats that older releases cannot read. This cannot be undone
     #[arg(long, value_name = "N")]
     level: Option<u8>,
+    /// Define a storage class: REDUCED_REDUNDANCY:replicas=1, ONEZONE_IA:zone=a,zone=b, or GLACIER:standard to undo it
+    /// (repeatable)
+    #[arg(long, value_name = "CLASS:RULE")]
+    class: Vec<Class>,
     /// Remove an empty node or disk from the layout (repeatable)
     #[arg(long, value_name = "NODE|DISK")]
     remove: Vec<String>,
@@ -177,6 +181,36 @@ impl FromStr for Zone {
     }
 }
 
+/// `CLASS:replicas=N,zone=ZONE,…` or `CLASS:standard`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Class(WantedChange);
+
+impl FromStr for Class {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        const USAGE: &str = "give a class, `:` and its rule: REDUCED_REDUNDANCY:replicas=1, \
+                             ONEZONE_IA:replicas=3,zone=a,zone=b or GLACIER:standard";
+        let (name, rule) = text.split_once(':').ok_or(USAGE)?;
+        let (mut replicas, mut zones) = (None, Vec::new());
+        for part in rule.split(',').filter(|_| rule != "standard") {
+            match part.split_once('=') {
+                Some(("replicas", count)) if replicas.is_none() => {
+                    let count = count.parse();
+                    replicas = Some(count.map_err(|_| "the number of replicas must be 1, 3 or 5")?);
+                }
+                Some(("zone", zone)) => zones.push(zone.to_owned()),
+                _ => return Err(USAGE),
+            }
+        }
+        Ok(Self(WantedChange::Class {
+            name: name.to_owned(),
+            replicas,
+            zones,
+        }))
+    }
+}
+
 impl ChangeArgs {
     /// What is asked. Disks are given weights before others are drained, and what leaves does so last.
     fn request(&self, rate: Option<Size>) -> ChangeRequest {
@@ -212,6 +246,7 @@ impl ChangeArgs {
             .chain(self.replicas.map(|count| WantedChange::Replicas { count }))
             .chain(control)
             .chain(self.level.map(|to| WantedChange::Level { to }))
+            .chain(self.class.iter().map(|class| class.0.clone()))
             .chain(what(&self.remove, |what| WantedChange::Remove { what }))
             .collect();
         ChangeRequest {

@@ -234,7 +234,7 @@ fn fan_out(layout: &Layout, paper: &Paper) -> ListFanOut {
     for bucket in 0..BUCKETS {
         let id = (bucket + 1).to_be_bytes();
         let partitions: BTreeSet<_> = (0..shards)
-            .map(|shard| partition_of_shard(id, Shard(shard), layout.partition_count()))
+            .map(|shard| partition_of_shard(id, Shard(shard), layout.standard_partitions()))
             .collect();
         let rows = partitions
             .iter()

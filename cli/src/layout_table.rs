@@ -25,6 +25,18 @@ pub(crate) fn print_layout(layout: &LayoutState) {
             false => "",
         }
     );
+    for class in &layout.classes {
+        anstream::println!(
+            "class       {}: {} more partitions with {} replicas, in {}",
+            class.name,
+            class.partitions,
+            class.replicas.unwrap_or(layout.replicas),
+            match class.zones.is_empty() {
+                true => "all zones".to_owned(),
+                false => class.zones.join(", "),
+            }
+        );
+    }
     let before = match layout.control_before.is_empty() {
         true => String::new(),
         false => format!(", replacing {}", layout.control_before.join(", ")),

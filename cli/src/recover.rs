@@ -28,7 +28,7 @@ use std::time::Duration;
 /// left (--admin-endpoint is its --admin-listen).
 #[derive(Args)]
 pub(crate) struct RecoverArgs {
-    /// A node with its disks, or a disk, that is lost for good (repeatable); none if only the control set is stuck
+    /// A node with its disks, or a disk, that is lost for good (repeatable); none if only the control set or a storage class is stuck
     #[arg(long, value_name = "NODE|DISK")]
     give_up: Vec<String>,
     /// The new control set, if the old one has lost its majority: 1, 3 or 5 nodes, separated by commas [default: as many
@@ -413,8 +413,11 @@ fn plan_of(outlook: &Outlook, wanted: &RecoveryRequest) -> RecoveryPlan {
 
 /// What becomes of the system bucket: without it there are no buckets and no keys.
 fn system_fate(base: &Layout, fates: &[Fate]) -> String {
-    let PartitionId(number) =
-        partition_of_shard([0; 16], ringfort_ring::id::Shard(0), base.partition_count());
+    let PartitionId(number) = partition_of_shard(
+        [0; 16],
+        ringfort_ring::id::Shard(0),
+        base.standard_partitions(),
+    );
     let fate = usize::try_from(number).ok().and_then(|at| fates.get(at));
     match fate {
         Some(Fate::Untouched | Fate::TurnedBack) => "all are kept".to_owned(),

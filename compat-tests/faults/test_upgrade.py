@@ -86,7 +86,7 @@ class Upgrade:
     def raise_level(self, codes=(0,)):
         """What the command says."""
         at = ["--admin-endpoint", f"http://{self.cluster.node_admin[0]}", "--admin-token", self.cluster.admin_token]
-        command = [os.environ["RINGFORT_BIN"], "layout", "apply", "--level", "1", "--yes", *at]
+        command = [os.environ["RINGFORT_BIN"], "layout", "apply", "--level", "2", "--yes", *at]
         done = subprocess.run(command, capture_output=True, text=True)
         assert done.returncode in codes, done.stdout + done.stderr
         return done.stdout + done.stderr
@@ -154,7 +154,7 @@ def last_raised(upgrade, new):
     # How a gateway that was stopped meanwhile remembers the cluster.
     (cluster.folder / "layout-before").write_bytes((cluster.folder / "g2" / "layout").read_bytes())
     upgrade.raise_level()
-    assert cluster.status()["features"]["level"] == 1
+    assert cluster.status()["features"]["level"] == 2
 
 
 def old_ones_are_turned_away(cluster, old):
@@ -168,6 +168,6 @@ def old_ones_are_turned_away(cluster, old):
     (cluster.folder / "g2" / "layout").write_bytes((cluster.folder / "layout-before").read_bytes())
     gateway.restart_argv[0] = old
     gateway.start()
-    told = "the cluster is at feature level 1, but this process is an older release"
+    told = "the cluster is at feature level 2, but this process is an older release"
     wait_until(lambda: told in gateway.log_path.read_text("utf-8", "replace"), "the reason in the gateway's log", 60)
     assert http_status(f"{cluster.endpoints[1]}/health/ready") != 200

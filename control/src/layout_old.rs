@@ -55,6 +55,7 @@ impl From<LayoutV2> for Layout {
             control_epoch: old.control_epoch,
             control: old.control,
             control_before: old.control_before,
+            classes: Vec::new(),
             is_balancing_paused: old.is_balancing_paused,
             nodes: old.nodes,
             disks: old.disks.into_iter().map(disk).collect(),
@@ -103,6 +104,7 @@ impl From<LayoutV1> for Layout {
             control_epoch: old.control_epoch,
             control: old.control,
             control_before: Vec::new(),
+            classes: Vec::new(),
             is_balancing_paused: false,
             nodes: old
                 .nodes

@@ -200,6 +200,7 @@ pub(crate) mod tests {
             control_epoch: Epoch(1),
             control: vec![0],
             control_before: Vec::new(),
+            classes: Vec::new(),
             is_balancing_paused: false,
             nodes: vec![NodeEntry::new(
                 NodeId::from_u128(1),

@@ -133,13 +133,6 @@ impl Recoverer {
         let has_control = loss.leaves_control(&base, &deciders(&standings));
         // Who has taken a recovery has no part in the control register any more.
         let is_by_control = has_control && begun.is_empty();
-        if is_by_control && wanted.nodes.is_empty() && wanted.disks.is_empty() {
-            return Err(
-                "there is nothing to do: the control set can decide, and nothing is to be given up. Name what is lost for \
-                 good with --give-up"
-                    .to_owned(),
-            );
-        }
         let mut obstacles = answering_though_given_up(&base, wanted, &survey);
         if !is_by_control {
             obstacles.extend(silent.iter().map(|node| {
@@ -185,6 +178,17 @@ impl Recoverer {
         let era = resumed.map_or(era, |taken| taken.layout.era);
         let mut recovery =
             recover(&base, era, &loss, control.as_deref()).map_err(|why| why.to_string())?;
+        // A storage class with one replica is left behind by disks that the cluster has replaced or refilled by itself.
+        let mut fates = (0..).zip(&recovery.fates);
+        let mends_class =
+            fates.any(|(at, fate)| at >= base.standard_partitions() && *fate != Fate::Untouched);
+        if is_by_control && wanted.nodes.is_empty() && wanted.disks.is_empty() && !mends_class {
+            return Err(
+                "there is nothing to do: the control set can decide, and nothing is to be given up. Name what is lost for \
+                 good with --give-up"
+                    .to_owned(),
+            );
+        }
         if let Some(taken) = resumed {
             recovery.layout = taken.layout.clone();
         }

@@ -3,17 +3,23 @@
 
 use super::{Coordinator, ReadError, StoredBody, WriteError};
 use bytes::{Bytes, BytesMut};
+use ringfort_ring::class::{self, ClassName};
 use ringfort_wire::blocking::digest;
 use ringfort_wire::id::ChunkId;
 use ringfort_wire::manifest::{BodyList, BodyPlace, ChunkOwner, ChunkRef};
 use std::time::Duration;
 use tokio::task::JoinSet;
 
+/// How many ids are drawn for a chunk of a storage class, in search of one whose replicas serve.
+const DRAWS_MAX: usize = 64;
+
 /// A body on its way in. Dropped before [`BodyWriter::finish`], it deletes what it stored.
 pub struct BodyWriter {
     coordinator: Coordinator,
     owner: ChunkOwner,
     inline_max: usize,
+    /// The storage class whose partitions take the chunks; `None`: the standard ones.
+    class: Option<ClassName>,
     /// How many more bytes are likely to come.
     expected: usize,
     buffer: BytesMut,
@@ -44,6 +50,7 @@ impl Coordinator {
             coordinator: self.clone(),
             owner,
             inline_max,
+            class: None,
             expected: 0,
             buffer: BytesMut::new(),
             chunks: Vec::new(),
@@ -98,6 +105,20 @@ impl Coordinator {
 }
 
 impl BodyWriter {
+    /// Stores the body as S3's storage class of this name. If an operator has defined the class, even a small body goes into a
+    /// chunk in the class's partitions.
+    #[must_use]
+    pub fn in_class(mut self, name: Option<&str>) -> Self {
+        self.class = name.and_then(ClassName::parse).filter(|name| {
+            let layout = self.coordinator.layout();
+            layout.is_some_and(|it| it.class(*name).is_some_and(|it| !it.rule.is_standard()))
+        });
+        if self.class.is_some() {
+            self.inline_max = 0;
+        }
+        self
+    }
+
     /// Says how long the body is likely to be, so that each buffer is allocated once and no larger than needed.
     pub fn expect(&mut self, bytes: u64) {
         self.expected = usize::try_from(bytes).unwrap_or(usize::MAX);
@@ -160,6 +181,23 @@ impl BodyWriter {
         })
     }
 
+    /// The id decides the partition. A class may have a single replica, so its chunks avoid partitions that cannot take them now.
+    fn draw_id(&self) -> ChunkId {
+        let random = || self.coordinator.environment().random_id();
+        let draw = || ChunkId(class::chunk_id(random(), self.class));
+        let Some(view) = self.class.and_then(|_| self.coordinator.view()) else {
+            return draw();
+        };
+        let health = &self.coordinator.inner.health;
+        let mut drawn = std::iter::repeat_with(draw).take(DRAWS_MAX);
+        drawn
+            .find(|id| {
+                view.place_chunk(*id)
+                    .is_some_and(|it| health.has_quorum(&it))
+            })
+            .unwrap_or_else(draw)
+    }
+
     async fn send_chunk(&mut self) -> Result<(), WriteError> {
         while self.in_flight.len() >= self.coordinator.inner.options.chunks_in_flight {
             if let Some(done) = self.in_flight.join_next().await {
@@ -168,7 +206,7 @@ impl BodyWriter {
         }
         let data = std::mem::take(&mut self.buffer).freeze();
         let chunk = ChunkRef {
-            id: ChunkId(self.coordinator.environment().random_id()),
+            id: self.draw_id(),
             len: u32::try_from(data.len()).unwrap_or(u32::MAX),
             blake3: digest(data.clone()).await,
         };

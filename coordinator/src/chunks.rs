@@ -255,6 +255,12 @@ impl Coordinator {
                     }
                 }
             }
+            if place.view.layout.lacks_class_of(chunk.id.0) {
+                // Another gateway wrote it by a newer layout, so these replicas were the wrong ones to ask.
+                is_missing_everywhere = false;
+                without.lock().clear();
+                self.await_newer_layout(&place.view).await;
+            }
             if is_missing_everywhere {
                 break;
             }

@@ -108,6 +108,7 @@ pub(super) fn layout() -> Layout {
         control_epoch: Epoch(1),
         control: vec![0],
         control_before: Vec::new(),
+        classes: Vec::new(),
         is_balancing_paused: false,
         nodes: (0..3)
             .map(|index| {

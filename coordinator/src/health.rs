@@ -4,11 +4,11 @@
 
 use super::Coordinator;
 use crate::metrics::PartitionCounts;
-use crate::view::ClusterView;
+use crate::view::{ClusterView, Place};
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use ringfort_ring::id::{DiskId, NodeId, PartitionId};
-use ringfort_ring::layout::Layout;
+use ringfort_ring::layout::{DiskStanding, Layout};
 use ringfort_ring::quorum::Replica;
 use ringfort_wire::error::CallError;
 use ringfort_wire::message::{ClusterHealthRequest, PingReply, PingRequest};
@@ -33,7 +33,7 @@ const ASK_SLOW_EVERY: u64 = 10;
 /// Whether requests can be served.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Readiness {
-    /// Whether every partition has a majority of replicas that serve.
+    /// Whether every standard partition has a majority of replicas that serve.
     pub is_ready: bool,
     /// A sentence that says why not, or that all is well.
     pub reason: String,
@@ -155,6 +155,22 @@ impl Health {
         counts
     }
 
+    /// Whether a majority of a partition takes part, served at the last round of pings, and has not failed since.
+    pub(super) fn has_quorum(&self, place: &Place) -> bool {
+        let layout = &place.view.layout;
+        let counted = self.counted.lock();
+        place.rule.holds(|replica| {
+            let serves = |known: &Counted| known.serving.contains(&replica.disk);
+            let is_in = layout.disk(replica.disk).is_some_and(|(_, disk)| {
+                disk.standing == DiskStanding::In && replica.joined > disk.given_up
+            });
+            let node = place.view.node(replica);
+            is_in
+                && counted.as_ref().is_none_or(serves)
+                && node.is_some_and(|it| !self.is_suspect(it))
+        })
+    }
+
     /// Whether the node failed to answer a moment ago.
     pub(super) fn is_suspect(&self, node: NodeId) -> bool {
         let failed = self.failed.lock();
@@ -268,11 +284,16 @@ impl Coordinator {
         crate::metrics::hints_waiting(rows, chunks);
         let counts = self.inner.health.count(&view, serving);
         crate::metrics::partitions(counts);
+        // A storage class that is down must not make load balancers take every gateway out.
         let lacking = counts.without_quorum;
-        if lacking == 0 {
+        if lacking == counts.of_classes_without_quorum {
+            let reason = match lacking {
+                0 => "every partition has a quorum".to_owned(),
+                _ => format!("only {lacking} partitions of storage classes lack a quorum"),
+            };
             return Readiness {
                 is_ready: true,
-                reason: "every partition has a quorum".to_owned(),
+                reason,
             };
         }
         let silent: Vec<_> = replies
@@ -309,6 +330,7 @@ fn count_partitions(layout: &Layout, serving: &HashSet<DiskId>) -> PartitionCoun
         counts.moving += u32::from(rule.is_joint());
         if !rule.holds(serves) {
             counts.without_quorum += 1;
+            counts.of_classes_without_quorum += u32::from(number >= layout.standard_partitions());
         } else if rule.members().into_iter().all(serves) {
             counts.whole += 1;
         } else {
@@ -374,6 +396,7 @@ mod tests {
             control_epoch: Epoch(1),
             control: vec![0],
             control_before: Vec::new(),
+            classes: Vec::new(),
             is_balancing_paused: false,
             nodes: vec![NodeEntry::new(
                 NodeId::from_u128(1),
@@ -399,6 +422,7 @@ mod tests {
             whole: 1,
             degraded: 1,
             without_quorum: 2,
+            of_classes_without_quorum: 0,
             moving: 1,
         };
         assert_eq!(count_partitions(&layout, &serving), counted);

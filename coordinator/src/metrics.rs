@@ -36,6 +36,8 @@ pub(crate) struct PartitionCounts {
     pub(crate) whole: u32,
     pub(crate) degraded: u32,
     pub(crate) without_quorum: u32,
+    /// Those among them that belong to storage classes.
+    pub(crate) of_classes_without_quorum: u32,
     pub(crate) moving: u32,
 }
 

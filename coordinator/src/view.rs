@@ -81,16 +81,13 @@ impl ClusterView {
     }
 
     pub(super) fn place_chunk(self: &Arc<Self>, chunk: ChunkId) -> Option<Place> {
-        self.place(placement::partition_of_chunk(
-            chunk.0,
-            self.layout.partition_count(),
-        ))
+        self.place(self.layout.chunk_placement().partition_of(chunk.0))
     }
 }
 
 /// The partition of a bucket's shard.
 fn partition_of_shard(bucket: BucketId, shard: Shard, layout: &Layout) -> PartitionId {
-    placement::partition_of_shard(bucket.0, shard, layout.partition_count())
+    placement::partition_of_shard(bucket.0, shard, layout.standard_partitions())
 }
 
 impl Coordinator {

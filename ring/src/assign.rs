@@ -24,8 +24,8 @@ mod target;
 mod targets;
 
 pub use advance::{Limits, advance};
-pub(crate) use first::control_of;
 pub use first::first_layout;
+pub(crate) use first::{control_of, first_rows};
 pub use remove::{remove_disk, remove_node};
 pub use settle::{abort, is_repair, settle};
 pub(crate) use target::is_out;

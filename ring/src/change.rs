@@ -5,6 +5,7 @@
 //! put in another order or taken out.
 
 use crate::assign::{self, Caps};
+use crate::class::{self, ClassName, ClassRule};
 use crate::id::{DiskId, Epoch, NodeId};
 use crate::layout::{DiskEntry, DiskStanding, Layout, LayoutError, NodeEntry, NodeStanding};
 use crate::level::Level;
@@ -76,6 +77,13 @@ pub enum Change<Inner> {
     Apply(Vec<Inner>),
     /// The feature level. Whether every process can do it is for whoever carries the change out to see.
     SetLevel(Level),
+    /// What a storage class means.
+    SetClass {
+        /// Which class.
+        name: ClassName,
+        /// Its replicas and zones.
+        rule: ClassRule,
+    },
 }
 
 /// What is drained.
@@ -162,21 +170,30 @@ fn changes_weights(before: &Layout, after: &Layout) -> bool {
     })
 }
 
-/// Refuses what leaves fewer than N disks with a weight, if it was not so before.
+/// Refuses what leaves a pool fewer disks with a weight than replicas, if it was not so before.
 fn check_room(before: &Layout, after: &Layout) -> Result<(), LayoutError> {
-    let count = |layout: &Layout| {
-        let disks = layout.disks.iter();
-        disks.filter(|disk| layout.weight_bytes(disk) > 0).count()
-    };
-    let (needed, left) = (usize::from(after.replicas), count(after));
-    if left >= needed || (left >= count(before) && after.replicas <= before.replicas) {
-        return Ok(());
+    let names = core::iter::once(None).chain(after.classes.iter().map(|class| Some(class.name)));
+    let mut pools_before = before.pools();
+    for (name, pool) in names.zip(after.pools()) {
+        let (needed, left) = (usize::from(pool.replicas), pool.weighted_disks());
+        let is_no_worse = pools_before
+            .next()
+            .is_some_and(|was| left >= was.weighted_disks() && pool.replicas <= was.replicas);
+        if left < needed && !is_no_worse {
+            return Err(
+                name.map_or_else(|| no_room(needed, left), |name| class::no_room(name, &pool))
+            );
+        }
     }
-    Err(format!(
+    Ok(())
+}
+
+fn no_room(needed: usize, left: usize) -> LayoutError {
+    format!(
         "{needed} replicas need {needed} disks with a weight, but only {left} would be left: give other disks a weight \
          first, or choose fewer replicas"
     )
-    .into())
+    .into()
 }
 
 /// Whether, after the change, copies of a partition would share a node or a zone that is kept apart before; `None`
@@ -228,6 +245,7 @@ impl<Inner: Step> Step for Change<Inner> {
             Self::Abort => *layout = assign::abort(layout),
             Self::SetControl { nodes } => set_control(layout, nodes)?,
             Self::SetLevel(level) => set_level(layout, *level)?,
+            Self::SetClass { name, rule } => class::define(layout, *name, rule)?,
             Self::Apply(changes) => {
                 // Each sees the version that the first one saw, so that rows and control set of the outcome carry
                 // the one version that it is given.
@@ -250,6 +268,7 @@ impl<Inner: Step> Step for Change<Inner> {
             | Self::RemoveDisk { .. }
             | Self::SetReplicas(_)
             | Self::SetControl { .. }
+            | Self::SetClass { .. }
             | Self::Abort => true,
             Self::SetStanding { .. }
             | Self::DiskOut { .. }

@@ -269,6 +269,10 @@ fn changes_have_their_bytes() {
         LayoutChange::SetControl { nodes: vec![node] },
         LayoutChange::Apply(vec![Change::Pause, Change::Resume]),
         LayoutChange::SetLevel(Level(1)),
+        LayoutChange::SetClass {
+            name: ClassName::parse("SNOW").unwrap(),
+            rule: ClassRule::default(),
+        },
     ];
     for (number, change) in all.iter().enumerate() {
         assert_eq!(usize::from(first_byte(change)), number);

@@ -64,8 +64,8 @@ pub fn check_successor(base: &Layout, next: &Layout) -> Result<(), LayoutError> 
     } else if base.version.checked_add(1) != Some(next.version) {
         return fail("the version of the next layout must be higher by one");
     }
-    if next.rows.len() != base.rows.len() {
-        return fail("the number of partitions cannot change");
+    if !next.keeps_partitions_of(base) {
+        return fail("the number of partitions cannot change, except by a new storage class");
     }
     if next.level < base.level {
         return fail("the feature level cannot be lowered: stored data could not be read any more");

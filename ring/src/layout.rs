@@ -3,6 +3,7 @@
 //! Members are small indexes into the disk table, so that a layout of 65,536 partitions stays small. A row's epoch
 //! is the layout version that last changed *that row*.
 
+use crate::class::StorageClass;
 use crate::id::{BootId, ClusterId, DiskId, Epoch, Era, NodeId, PartitionId};
 use crate::level::Level;
 use crate::quorum::{QuorumRule, Replica};
@@ -24,6 +25,7 @@ mod bytes;
 /// - no row's or member's epoch is above the layout's version, and no member joined after its row's epoch;
 /// - the version is 1 or more, and N is 1, 3 or 5;
 /// - the feature level is one that this release can do;
+/// - storage classes are distinct, and leave at least one standard partition;
 /// - the control set is 1, 3 or 5 distinct nodes of the table.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Layout {
@@ -49,8 +51,10 @@ pub struct Layout {
     pub nodes: Vec<NodeEntry>,
     /// The disks, of all nodes.
     pub disks: Vec<DiskEntry>,
-    /// One row a partition.
+    /// One row a partition: the standard ones, then those of each class.
     pub rows: Vec<Row>,
+    /// The storage classes that an operator has defined, oldest first.
+    pub classes: Vec<StorageClass>,
 }
 
 /// A storage node.
@@ -232,10 +236,10 @@ impl Layout {
     pub const MAX_NODES: usize = 65_535;
     /// The most disks that a layout may have.
     pub const MAX_DISKS: usize = 65_535;
-    /// The most partitions that a layout may have.
+    /// The most standard partitions that a layout may have.
     pub const MAX_PARTITIONS: usize = 65_536;
 
-    /// Number of partitions, P. It is fixed when the cluster is made.
+    /// The number of all partitions, those of storage classes included. Keys are placed by [`Layout::standard_partitions`].
     #[must_use]
     pub fn partition_count(&self) -> u32 {
         u32::try_from(self.rows.len()).unwrap_or(u32::MAX)
@@ -332,7 +336,8 @@ impl Layout {
     }
 
     /// Whether every partition that a disk decides for keeps a majority of its members on others that take part. Where
-    /// not, to give the disk up is to give up data: a matter for people.
+    /// not, to give the disk up is to give up data: a matter for people. Storage classes with one replica do not count: every
+    /// disk holds some of their only copies, so no lost disk could ever be replaced.
     #[must_use]
     pub fn can_lose(&self, disk: DiskId) -> bool {
         self.can_lose_beside(disk, |_, _| false)
@@ -359,8 +364,17 @@ impl Layout {
             let others = deciding.iter().filter(|member| !holds(member));
             let there = others.filter(|member| self.takes_part(member));
             let left = there.filter(|member| has(partition, member)).count();
-            !deciding.iter().any(holds) || left >= crate::quorum::majority(deciding.len())
+            !deciding.iter().any(holds)
+                || self.is_single_copy(PartitionId(partition))
+                || left >= crate::quorum::majority(deciding.len())
         })
+    }
+
+    /// How many disks get partitions.
+    #[must_use]
+    pub fn weighted_disks(&self) -> usize {
+        let disks = self.disks.iter();
+        disks.filter(|disk| self.weight_bytes(disk) > 0).count()
     }
 
     /// The weight by which a disk gets partitions, in bytes: 0 where it, or its node, does not take part.
@@ -409,7 +423,8 @@ impl Layout {
         if self.nodes.is_empty() || self.disks.is_empty() || self.rows.is_empty() {
             return fail("a layout needs a node, a disk and a partition");
         }
-        if self.rows.len() > Self::MAX_PARTITIONS {
+        if usize::try_from(self.standard_partitions()).unwrap_or(usize::MAX) > Self::MAX_PARTITIONS
+        {
             return fail("too many partitions");
         }
         if self.nodes.len() > Self::MAX_NODES || self.disks.len() > Self::MAX_DISKS {
@@ -449,6 +464,7 @@ impl Layout {
             )
             .into());
         }
+        self.check_classes()?;
         if self.control_epoch.0 > self.version {
             return fail("the control set's epoch is above the layout's version");
         }
@@ -509,6 +525,7 @@ mod tests {
             control_epoch: Epoch(1),
             control: vec![0, 1, 2],
             control_before: Vec::new(),
+            classes: Vec::new(),
             is_balancing_paused: false,
             nodes: vec![node(1), node(2), node(3)],
             disks: vec![disk(10, 0), disk(20, 1), disk(30, 2), disk(31, 2)],

@@ -16,7 +16,7 @@ impl Level {
     /// What every release can do.
     pub const FIRST: Self = Self(0);
     /// The highest that this release can do.
-    pub const NEWEST: Self = Self(1);
+    pub const NEWEST: Self = Self(2);
 }
 
 impl fmt::Display for Level {

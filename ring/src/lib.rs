@@ -7,6 +7,7 @@ pub mod assign;
 pub mod ballot;
 pub mod ballots;
 pub mod change;
+pub mod class;
 pub mod control;
 pub mod hlc;
 pub mod id;

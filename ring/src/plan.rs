@@ -103,7 +103,12 @@ fn replicas_to_make(layout: &Layout, is_paused: bool) -> u64 {
 pub fn preview(before: &Layout, after: &Layout, bytes_of: impl Fn(PartitionId) -> u64) -> Preview {
     let mut layout = after.clone();
     layout.is_balancing_paused = false;
-    let (loads, wanted) = (loads(before, &layout), shares(&layout));
+    let (mut loads, wanted) = (loads(before, &layout), shares(&layout));
+    // The partitions of a new storage class begin empty, where they belong.
+    let created = layout.rows.iter().skip(before.rows.len());
+    for member in created.flat_map(Row::wanted) {
+        loads[usize::from(member.disk)] += 1;
+    }
     let mut bytes_in = vec![0_u64; layout.disks.len()];
     let mut made = 0;
     let limits = Limits {
@@ -258,9 +263,17 @@ fn disk_previews(
         .collect()
 }
 
-/// How even a layout is, and how far apart its copies are. Rows on the move count as what they will be.
+/// How even the standard partitions are, and how far apart their copies; `incomplete` counts those of storage classes too.
+/// Rows on the move count as what they will be.
 #[must_use]
 pub fn standing(layout: &Layout) -> Standing {
+    let mut pools = layout.pools().map(|pool| standing_of_pool(&pool));
+    let mut standing = pools.next().unwrap_or_default();
+    standing.incomplete += pools.map(|pool| pool.incomplete).sum::<u64>();
+    standing
+}
+
+fn standing_of_pool(layout: &Layout) -> Standing {
     let weights: Vec<u64> = layout
         .disks
         .iter()

@@ -340,12 +340,19 @@ fn judge(
     }
 }
 
-/// Gives rows without anybody left members that begin empty, as the tables ask for.
+/// Gives rows without anybody left members that begin empty, as the tables ask for. A storage class that has lost all disks
+/// of its zones gets others: it must not keep the rest of the cluster from recovering.
 fn fill(next: &mut Layout, empty: &[usize]) -> Result<(), LayoutError> {
     if empty.is_empty() {
         return Ok(());
     }
-    let wanted = target(next);
+    let mut tables = next.clone();
+    for (class, pool) in tables.classes.iter_mut().zip(next.pools().skip(1)) {
+        if pool.weighted_disks() == 0 {
+            class.rule.zones.clear();
+        }
+    }
+    let wanted = target(&tables);
     for at in empty {
         let mut members: Vec<Member> = wanted[*at]
             .iter()

@@ -53,6 +53,7 @@ fn layout(rows: Vec<Members>) -> Layout {
         control_epoch: Epoch(1),
         control: vec![0, 1, 2],
         control_before: vec![],
+        classes: Vec::new(),
         is_balancing_paused: true,
         nodes: (0..6).map(node).collect(),
         disks: (0..6)

@@ -52,14 +52,7 @@ pub(crate) async fn claim_disk(
             Ok((taken_at, ClaimAnswer::Taken)) => {
                 // Before it votes, its own node knows the layout that says so: whatever layout a recovery may go by knows
                 // this start then.
-                let newer = |layout: &Option<Arc<Layout>>| {
-                    layout
-                        .as_ref()
-                        .is_some_and(|layout| place(layout) >= taken_at)
-                };
-                if layouts.wait_for(newer).await.is_err() {
-                    return std::future::pending().await;
-                }
+                layout_from(&mut layouts, taken_at).await;
                 if finish(disk, taken_at).await {
                     return;
                 }
@@ -71,7 +64,7 @@ pub(crate) async fn claim_disk(
                 tokio::time::sleep(LONG_PAUSE).await;
             }
             Ok((
-                _,
+                judged_at,
                 ClaimAnswer::OldCopy {
                     version, horizon, ..
                 },
@@ -80,6 +73,8 @@ pub(crate) async fn claim_disk(
                 if given_up.is_some() {
                     tokio::time::sleep(PAUSE).await;
                 }
+                // An old copy's own layout may lack the partitions of newer storage classes.
+                let layout = layout_from(&mut layouts, judged_at).await;
                 given_up = begin_anew(disk, &layout, Epoch(version), horizon).await;
                 if given_up.is_none() {
                     tokio::time::sleep(LONG_PAUSE).await;
@@ -95,6 +90,20 @@ pub(crate) async fn claim_disk(
                 tokio::time::sleep(PAUSE).await;
             }
         }
+    }
+}
+
+/// Waits for the layout of this era and version, or a newer one.
+async fn layout_from(
+    layouts: &mut watch::Receiver<Option<Arc<Layout>>>,
+    oldest: (Era, u64),
+) -> Arc<Layout> {
+    let newer = layouts.wait_for(|layout| layout.as_ref().is_some_and(|it| place(it) >= oldest));
+    let newer = newer.await.ok().and_then(|layout| layout.clone());
+    match newer {
+        Some(layout) => layout,
+        // The one who gives layouts has ended; so does the process.
+        None => std::future::pending().await,
     }
 }
 

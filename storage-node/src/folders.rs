@@ -224,7 +224,7 @@ pub fn counted_on(layout: Option<&Layout>, node: NodeId) -> Vec<CountedOn> {
         .filter(|disk| usize::from(disk.node) == index && disk.standing == DiskStanding::In);
     let counted_on = |disk: &DiskEntry| CountedOn {
         id: disk.id,
-        can_be_lost: layout.can_lose(disk.id),
+        can_be_lost: layout.can_lose(disk.id) && layout.single_copies_on(disk.id).is_none(),
     };
     disks.map(counted_on).collect()
 }

@@ -67,7 +67,8 @@ pub(super) fn replicas(layout: &Layout, store: Option<&Store>) -> String {
     let nodes = layout.disks.iter().filter(used).map(|disk| disk.node);
     let nodes = nodes.collect::<BTreeSet<u16>>().len();
     let replicas = layout.replicas;
-    let held = layout.rows.iter().map(|row| match &row.members {
+    let standard = layout.rows.iter().zip(0..layout.standard_partitions());
+    let held = standard.map(|(row, _)| match &row.members {
         Members::Stable(members) | Members::Joint { old: members, .. } => members.len(),
     });
     // The copies take longer than the change of the number.

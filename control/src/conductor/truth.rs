@@ -199,7 +199,7 @@ impl Truth {
             let left_s = left_bytes.and_then(|left| left.checked_div(replication.bytes_per_s));
             replication.left_s = left_s.map(|left_s| left_s.max(1));
         }
-        if layout.replicas > 1 {
+        if layout.replicas_most() > 1 {
             self.judge_comparisons(&census.holders, measured, &mut replication);
         }
         self.census = Some(census);
@@ -411,7 +411,7 @@ fn count_short(layout: &Layout, reports: &Reports, there: &There) -> Shortage {
             }
         }
         copying += under_way;
-        let short = usize::from(layout.replicas).saturating_sub(copies.len());
+        let short = usize::from(layout.replicas_wanted(partition)).saturating_sub(copies.len());
         if short == 0 {
             continue;
         }

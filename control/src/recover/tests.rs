@@ -56,6 +56,7 @@ fn layout(version: u64) -> Layout {
         control_epoch: Epoch(1),
         control: vec![0, 1, 2],
         control_before: vec![],
+        classes: Vec::new(),
         is_balancing_paused: false,
         nodes: nodes
             .clone()

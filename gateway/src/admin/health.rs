@@ -167,6 +167,7 @@ impl Gathered {
             .saturating_sub(status.partitions.whole);
         let reason = self.waits_for(layout);
         let (replicas, total) = (status.replicas, status.partitions.total);
+        replication.has_classes = layout.classes.iter().any(|it| it.rule.replicas.is_some());
         replication.judge(replicas, total, lacking, reason.as_deref());
     }
 
@@ -237,9 +238,7 @@ impl Gathered {
     fn waits_for(&self, layout: &Layout) -> Option<String> {
         let (_, seen) = self.seen.as_ref()?;
         let is_mending = seen.replication.left_s.is_some();
-        let disks = layout.disks.iter();
-        let places = disks.filter(|disk| layout.weight_bytes(disk) > 0).count();
-        let is_room = places >= usize::from(layout.replicas);
+        let is_room = layout.weighted_disks() >= usize::from(layout.replicas);
         let holders = layout.nodes.iter().filter(|node| layout.is_holder(node.id));
         let waits = holders.filter_map(|node| {
             let name = &node.name;

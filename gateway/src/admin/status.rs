@@ -271,6 +271,7 @@ mod tests {
             control_epoch: Epoch(1),
             control: vec![0],
             control_before: Vec::new(),
+            classes: Vec::new(),
             is_balancing_paused: false,
             nodes: (0..4).map(node).collect(),
             disks: (0..4).map(disk).collect(),

@@ -41,6 +41,7 @@ pub(crate) fn layout(level: Level) -> Layout {
         control_epoch: Epoch(1),
         control: vec![0],
         control_before: Vec::new(),
+        classes: Vec::new(),
         is_balancing_paused: false,
         nodes: vec![NodeEntry::new(
             NodeId::from_u128(1),

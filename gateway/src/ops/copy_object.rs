@@ -65,9 +65,7 @@ pub(super) async fn copy_object(call: &Call, bucket: &Arc<Bucket>) -> Result<Ans
     storing.check_room(size).await?;
     call.work.begin();
     let algorithm = algorithm.unwrap_or_else(|| algorithm_of(&source.head.checksums));
-    let mut writer = call
-        .coordinator()
-        .body_writer(storing.chunk_owner()?, call.coordinator().inline_max());
+    let mut writer = storing.body_writer(&labels)?;
     let copied = Copied::new(size, algorithm);
     let copying = pump(source.read(call, 0..size), copied, &mut writer);
     let digests = call.work.while_wanted(copying).await?;

@@ -41,9 +41,7 @@ pub(super) async fn put_object(
     };
     let size = reader.length().saturating_sub(around);
     storing.check_room(size).await?;
-    let mut writer = call
-        .coordinator()
-        .body_writer(storing.chunk_owner()?, call.coordinator().inline_max());
+    let mut writer = storing.body_writer(&labels)?;
     let digests = pump(incoming, reader, &mut writer).await?;
     let body = writer.finish().await?;
     let draft = Draft {

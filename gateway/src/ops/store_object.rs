@@ -6,7 +6,8 @@ use super::versions::{delete_gone, made, newest_ms, put_in_front};
 use super::{Call, uploads};
 use crate::catalog::Bucket;
 use crate::coordinator::{
-    Body, Change, InlineBody, OperationContext, PlacedBody, Proposed, Seen, StoredBody, WriteError,
+    Body, BodyWriter, Change, InlineBody, OperationContext, PlacedBody, Proposed, Seen, StoredBody,
+    WriteError,
 };
 use crate::exchange::Failure;
 use crate::quota::{Growth, growth_of};
@@ -19,6 +20,7 @@ use bytes::Bytes;
 use http::HeaderMap;
 use ringfort_ring::ballot::Ballot;
 use ringfort_wire::id::{ObjectKey, RowKey};
+use ringfort_wire::labels::storage_class;
 use ringfort_wire::manifest::{
     BodyList, BodyOwner, BodyPlace, ChunkOwner, Extensions, KeyState, ObjectHead, StoredChecksum,
 };
@@ -92,6 +94,13 @@ impl<'a> ObjectWrite<'a> {
             operation: call.coordinator().operation(None),
             condition: WriteCondition::parse(call.headers())?,
         })
+    }
+
+    /// A writer for the body, in the storage class that `labels` name.
+    pub(super) fn body_writer(&self, labels: &Extensions) -> Result<BodyWriter, Failure> {
+        let coordinator = self.call.coordinator();
+        let writer = coordinator.body_writer(self.chunk_owner()?, coordinator.inline_max());
+        Ok(writer.in_class(storage_class(labels)))
     }
 
     /// Refuses a body of `size` bytes that exceeds a quota, before it is taken in.

@@ -16,6 +16,7 @@ use crate::s3::paging::part_number;
 use crate::s3::payload::{BodyDigests, PayloadReader};
 use http::StatusCode;
 use ringfort_wire::id::{RowKey, UploadId};
+use ringfort_wire::labels::storage_class;
 use ringfort_wire::manifest::{
     BodyOwner, ChunkOwner, OpenUpload, PartHead, PartState, StoredChecksum,
 };
@@ -38,7 +39,8 @@ pub(super) async fn upload_part(
     check_room(call, &bucket, (upload.id, number), reader.length()).await?;
     let mut writer = call
         .coordinator()
-        .body_writer(chunk_owner(call, &bucket, upload.id)?, 0);
+        .body_writer(chunk_owner(call, &bucket, upload.id)?, 0)
+        .in_class(storage_class(&upload.extensions));
     let digests = pump(incoming, reader, &mut writer).await?;
     let body = writer.finish().await?;
     let part = store_part(call, bucket, upload.id, number, &digests, body).await?;

@@ -10,6 +10,7 @@ use crate::s3::error::ErrorCode;
 use crate::s3::etag::ETag;
 use crate::s3::range::CopyRange;
 use crate::s3::xml::write_object::copy_part;
+use ringfort_wire::labels::storage_class;
 use std::sync::Arc;
 
 /// Stores some bytes of another object as one part.
@@ -35,7 +36,8 @@ pub(super) async fn upload_part_copy(call: &Call, bucket: &Arc<Bucket>) -> Resul
     check_room(call, bucket, (upload.id, number), size).await?;
     let mut writer = call
         .coordinator()
-        .body_writer(chunk_owner(call, bucket, upload.id)?, 0);
+        .body_writer(chunk_owner(call, bucket, upload.id)?, 0)
+        .in_class(storage_class(&upload.extensions));
     call.work.begin();
     let copied = Copied::new(size, algorithm_of(&upload));
     let copying = pump(source.read(call, bytes), copied, &mut writer);

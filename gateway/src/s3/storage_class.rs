@@ -1,29 +1,14 @@
 //! S3's storage classes (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/storage-class-intro.html>). Here they are
-//! names: each class is kept as safe, and read as fast, as `STANDARD`.
+//! names. What a class means is in the layout ([`ringfort_ring::class`]).
 
 use super::error::{ErrorCode, S3Error};
 use http::HeaderMap;
+use ringfort_ring::class::ClassName;
 
 /// The header in which a request chooses a class, and an answer names one.
 pub const STORAGE_CLASS: &str = "x-amz-storage-class";
 /// The class of what names none.
 pub const STANDARD: &str = "STANDARD";
-
-/// All others (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutObject.html#API_PutObject_RequestSyntax>).
-const OTHERS: [&str; 12] = [
-    "DEEP_ARCHIVE",
-    "EXPRESS_ONEZONE",
-    "FSX_ONTAP",
-    "FSX_OPENZFS",
-    "GLACIER",
-    "GLACIER_IR",
-    "INTELLIGENT_TIERING",
-    "ONEZONE_IA",
-    "OUTPOSTS",
-    "REDUCED_REDUNDANCY",
-    "SNOW",
-    "STANDARD_IA",
-];
 
 /// The class of this name; `None`: `STANDARD`.
 ///
@@ -33,7 +18,7 @@ pub fn parse(name: &str) -> Result<Option<&'static str>, S3Error> {
     if name == STANDARD {
         return Ok(None);
     }
-    let found = OTHERS.iter().find(|known| **known == name).copied();
+    let found = ClassName::parse(name).map(ClassName::as_str);
     found.map(Some).ok_or_else(|| {
         S3Error::new(ErrorCode::InvalidStorageClass).with_extra("StorageClassRequested", name)
     })

@@ -61,7 +61,8 @@ pub fn advance(layout: &Layout, limits: &Limits<'_>) -> Option<(Layout, Vec<Move
                 let repaired = stepper.repaired(number, old, new, wanted);
                 // A new member is lost, and there is nobody else to take its place: the row stays as it is for now.
                 let is_stuck = repaired.is_none() && stepper.is_coming_lost(number, old, new);
-                under_way += usize::from(!is_stuck && !stepper.waits(old, new));
+                let waits = stepper.waits(old, new) || stepper.is_class_silent(number, old);
+                under_way += usize::from(!is_stuck && !waits);
                 if let Some(members) = repaired {
                     // It moves already: to send it elsewhere takes no room.
                     let before: Vec<Member> = old.iter().chain(new).copied().collect();
@@ -172,6 +173,14 @@ impl<'a> Stepper<'a> {
             .any(|member| self.is_silent(member) || !self.receives(member))
     }
 
+    /// Whether a row of a storage class has nobody to copy from now. With one replica, a single silent node leaves many such
+    /// rows, and their moves must not take the room that repairs need.
+    fn is_class_silent(&self, row: usize, members: &[Member]) -> bool {
+        let standard = usize::try_from(self.layout.standard_partitions()).unwrap_or(usize::MAX);
+        let answering = members.iter().filter(|member| !self.is_silent(member));
+        row >= standard && answering.count() < majority(members.len())
+    }
+
     fn is_coming_lost(&self, row: usize, old: &[Member], new: &[Member]) -> bool {
         let mut coming = new.iter().filter(|member| !old.contains(member));
         coming.any(|member| self.is_gone(row, member))
@@ -192,7 +201,7 @@ impl<'a> Stepper<'a> {
                 return Some((Class::Repair, members));
             }
         }
-        if !self.may_balance {
+        if !self.may_balance || self.is_class_silent(row, present) {
             return None;
         }
         let new = if wanted.len() == present.len() {
@@ -251,7 +260,8 @@ impl<'a> Stepper<'a> {
         present: &[Member],
         wanted: &[u16],
     ) -> Option<Members> {
-        let replicas = usize::from(self.layout.replicas);
+        let partition = PartitionId(u32::try_from(row).ok()?);
+        let replicas = usize::from(self.layout.replicas_wanted(partition));
         let mut surplus = present.len().saturating_sub(replicas);
         let mut additions = Self::additions(present, wanted);
         let mut new = Vec::with_capacity(present.len());

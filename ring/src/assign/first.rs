@@ -29,12 +29,40 @@ pub fn first_layout(topology: &Topology, partition_count: u32) -> Result<Layout,
         ));
     }
     let (nodes, disks) = tables(topology);
-    let candidates = candidates(&nodes, &disks, |disk| disk.capacity_bytes);
-    let replicas = usize::from(topology.replicas);
+    let epoch = Epoch(1);
+    let mut layout = Layout {
+        cluster: topology.cluster,
+        era: Era(0),
+        version: 1,
+        replicas: topology.replicas,
+        // Nobody of an earlier release is a member yet.
+        level: crate::level::Level::NEWEST,
+        control_epoch: epoch,
+        control: control_of(&topology.control, &nodes),
+        control_before: Vec::new(),
+        classes: Vec::new(),
+        is_balancing_paused: false,
+        rows: Vec::new(),
+        nodes,
+        disks,
+    };
+    layout.rows = first_rows(&layout, partition_count, epoch).ok_or(
+        "there are fewer disks with a weight than replicas: add disks, or choose fewer replicas",
+    )?;
+    layout.check()?;
+    Ok(layout)
+}
+
+/// Rows for `count` new partitions on the disks of `tables`, with members that join at `epoch`; `None` where fewer than N
+/// disks have a weight.
+pub(crate) fn first_rows(tables: &Layout, count: u32, epoch: Epoch) -> Option<Vec<Row>> {
+    let rows = usize::try_from(count).ok()?;
+    let candidates = candidates(&tables.nodes, &tables.disks, |disk| {
+        tables.weight_bytes(disk)
+    });
+    let replicas = usize::from(tables.replicas);
     if candidates.len() < replicas {
-        return Err(LayoutError::from(
-            "there are fewer disks with a weight than replicas: add disks, or choose fewer replicas",
-        ));
+        return None;
     }
     let caps = Caps::of(&candidates, replicas);
     let targets = targets(&candidates, caps, replicas, rows, &[]);
@@ -49,7 +77,6 @@ pub fn first_layout(topology: &Topology, partition_count: u32) -> Result<Layout,
     }
     mix(&mut table, &candidates, caps);
 
-    let epoch = Epoch(1);
     let member = |disk: &usize| Member {
         disk: candidates[*disk].disk,
         joined: epoch,
@@ -58,23 +85,7 @@ pub fn first_layout(topology: &Topology, partition_count: u32) -> Result<Layout,
         epoch,
         members: Members::Stable(row.iter().map(member).collect()),
     });
-    let layout = Layout {
-        cluster: topology.cluster,
-        era: Era(0),
-        version: 1,
-        replicas: topology.replicas,
-        // Nobody of an earlier release is a member yet.
-        level: crate::level::Level::NEWEST,
-        control_epoch: epoch,
-        control: control_of(&topology.control, &nodes),
-        control_before: Vec::new(),
-        is_balancing_paused: false,
-        rows: rows.collect(),
-        nodes,
-        disks,
-    };
-    layout.check()?;
-    Ok(layout)
+    Some(rows.collect())
 }
 
 /// The node and disk tables of a topology, each in the order of its ids.

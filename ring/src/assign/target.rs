@@ -22,10 +22,13 @@ pub fn target(layout: &Layout) -> Vec<Vec<u16>> {
 
 /// [`target`], placing nothing new on disks that are to be avoided.
 pub(super) fn target_avoiding(layout: &Layout, avoids: impl Fn(u16) -> bool) -> Vec<Vec<u16>> {
-    let mut plan = Plan::new(layout, avoids);
-    plan.fill();
-    plan.balance();
-    plan.into_rows(layout)
+    let rows = layout.pools().flat_map(|pool| {
+        let mut plan = Plan::new(&pool, &avoids);
+        plan.fill();
+        plan.balance();
+        plan.into_rows(&pool)
+    });
+    rows.collect()
 }
 
 /// How many partitions each disk of the layout shall hold, by index: its share by weight, as far as the failure
@@ -33,9 +36,11 @@ pub(super) fn target_avoiding(layout: &Layout, avoids: impl Fn(u16) -> bool) -> 
 #[must_use]
 pub fn shares(layout: &Layout) -> Vec<usize> {
     let mut shares = vec![0; layout.disks.len()];
-    let plan = Plan::new(layout, |_| false);
-    for (candidate, target) in plan.candidates.iter().zip(&plan.targets) {
-        shares[usize::from(candidate.disk)] = *target;
+    for pool in layout.pools() {
+        let plan = Plan::new(&pool, |_| false);
+        for (candidate, target) in plan.candidates.iter().zip(&plan.targets) {
+            shares[usize::from(candidate.disk)] += *target;
+        }
     }
     shares
 }

@@ -44,6 +44,7 @@ fn layout(version: u64, control: &[u16], before: &[u16], mark: &str) -> Layout {
         control_epoch: Epoch(1),
         control: control.to_vec(),
         control_before: before.to_vec(),
+        classes: Vec::new(),
         is_balancing_paused: false,
         nodes: (0..7).map(node).collect(),
         disks: vec![DiskEntry::new(DiskId::from_u128(1), 0, 1)],

@@ -1,13 +1,16 @@
 //! The bytes of a layout: its fields in their order, as postcard writes them, but for N and the feature level, which
-//! share a byte.
+//! share a byte. The storage classes are there only from the level that introduced them.
 //!
 //! The first release knows no levels and takes that byte for N, which must be 1, 3 or 5 there: it accepts layouts of level
 //! 0, whose bytes are as they always were, and refuses all others, wherever one comes from.
 
 use super::{DiskEntry, Layout, NodeEntry, Row};
+use crate::class;
 use crate::id::{ClusterId, Epoch, Era};
 use crate::level::Level;
 use alloc::vec::Vec;
+use core::fmt;
+use serde::de::{Error as _, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// The level stands above these bits, N in them.
@@ -51,18 +54,53 @@ impl From<Fields> for Layout {
             nodes: read.nodes,
             disks: read.disks,
             rows: read.rows,
+            classes: Vec::new(),
         }
     }
 }
 
+/// [`Fields`] of a layout, as one element of a tuple.
+struct FieldsOf<'a>(&'a Layout);
+
+impl Serialize for FieldsOf<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Fields::serialize(self.0, serializer)
+    }
+}
+
+#[derive(Deserialize)]
+struct WithoutClasses(#[serde(with = "Fields")] Layout);
+
 impl Serialize for Layout {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        Fields::serialize(self, serializer)
+        match self.level >= class::LEVEL {
+            true => (FieldsOf(self), &self.classes).serialize(serializer),
+            false => FieldsOf(self).serialize(serializer),
+        }
+    }
+}
+
+struct LayoutVisitor;
+
+impl<'de> Visitor<'de> for LayoutVisitor {
+    type Value = Layout;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a layout")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut parts: A) -> Result<Layout, A::Error> {
+        let missing = |at| A::Error::invalid_length(at, &self);
+        let WithoutClasses(mut layout) = parts.next_element()?.ok_or_else(|| missing(0))?;
+        if layout.level >= class::LEVEL {
+            layout.classes = parts.next_element()?.ok_or_else(|| missing(1))?;
+        }
+        Ok(layout)
     }
 }
 
 impl<'de> Deserialize<'de> for Layout {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Fields::deserialize(deserializer)
+        deserializer.deserialize_tuple(2, LayoutVisitor)
     }
 }

@@ -54,7 +54,7 @@ pub(super) struct Brakes<'a> {
     replicas: Vec<u64>,
     is_out: Vec<bool>,
     is_silent: Vec<bool>,
-    /// Whether a node holds partitions.
+    /// Whether a node holds standard partitions. Those of a storage class may have nowhere to go, so they hold nothing up.
     holds: Vec<bool>,
 }
 
@@ -66,15 +66,18 @@ impl<'a> Brakes<'a> {
         proposed: &BTreeSet<NodeId>,
     ) -> Self {
         let mut replicas = vec![0; layout.disks.len()];
-        for member in layout.rows.iter().flat_map(|row| row.holders()) {
-            if let Some(count) = replicas.get_mut(usize::from(member.disk)) {
-                *count += 1;
-            }
-        }
         let mut holds = vec![false; layout.nodes.len()];
-        for (disk, count) in layout.disks.iter().zip(&replicas) {
-            if let Some(flag) = holds.get_mut(usize::from(disk.node)) {
-                *flag |= *count > 0;
+        let standard = layout.standard_partitions();
+        for (number, row) in (0_u32..).zip(&layout.rows) {
+            for member in row.holders() {
+                let at = usize::from(member.disk);
+                let (Some(count), Some(disk)) = (replicas.get_mut(at), layout.disks.get(at)) else {
+                    continue;
+                };
+                *count += 1;
+                if let Some(flag) = holds.get_mut(usize::from(disk.node)) {
+                    *flag |= number < standard;
+                }
             }
         }
         let silent: BTreeSet<_> = silent.iter().collect();

@@ -7,11 +7,13 @@
 
 use crate::engine::{Commit, Engine, EngineError, Mutation, PartitionFacts};
 use parking_lot::{RwLock, RwLockReadGuard};
+use ringfort_ring::class::ChunkPlacement;
 use ringfort_ring::id::{DiskId, Epoch, Era, PartitionId};
 use ringfort_ring::layout::{DiskStanding, Layout, Members as RowMembers};
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::recover::is_recovered;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
+use ringfort_wire::id::ChunkId;
 use ringfort_wire::message::SyncStatusReply;
 use std::collections::HashMap;
 use std::time::Duration;
@@ -20,13 +22,10 @@ use tokio::sync::{Mutex, Notify};
 /// How long a request waits for a newer epoch to be durable: some syncs.
 const OPENS_WITHIN: Duration = Duration::from_secs(2);
 
-/// The epoch at which the members of the first layout joined: they alone begin empty by right.
-const FIRST: Epoch = Epoch(1);
-
 #[derive(Default)]
 pub(super) struct Members {
     seats: RwLock<HashMap<PartitionId, Seat>>,
-    partition_count: RwLock<Option<u32>>,
+    chunk_placement: RwLock<Option<ChunkPlacement>>,
     /// Told when closed seats have opened.
     opened: Notify,
     /// One layout is taken in at a time.
@@ -108,7 +107,7 @@ impl Members {
                 rising.push((partition, row.epoch));
             }
             if let Some(replica) = replica
-                && let Some(standing) = standing(&facts, replica)
+                && let Some(standing) = standing(&facts, replica, layout.created(partition))
             {
                 let seat = Seat {
                     epoch: row.epoch,
@@ -119,7 +118,9 @@ impl Members {
             }
         }
         self.close(&next);
-        for commit in records(engine, &rising, &next) {
+        // Before any seat opens in the partitions of a new storage class.
+        *self.chunk_placement.write() = Some(layout.chunk_placement());
+        for commit in records(engine, layout, &rising, &next) {
             commit.await?;
         }
         for commit in end(engine, &ended) {
@@ -140,7 +141,6 @@ impl Members {
             }
             *seats = next;
         }
-        *self.partition_count.write() = Some(layout.partition_count());
         self.opened.notify_waiters();
         Ok(())
     }
@@ -234,9 +234,10 @@ impl Members {
         Seats(self.seats.read())
     }
 
-    /// P; `None` before a layout is known.
-    pub(super) fn partition_count(&self) -> Option<u32> {
-        *self.partition_count.read()
+    /// The partition of a chunk; `None` before a layout is known.
+    pub(super) fn partition_of_chunk(&self, chunk: ChunkId) -> Option<PartitionId> {
+        let placement = self.chunk_placement.read();
+        Some(placement.as_ref()?.partition_of(chunk.0))
     }
 
     pub(super) fn is_member(&self) -> bool {
@@ -381,11 +382,12 @@ fn identity_in(layout: &Layout, partition: PartitionId, disk: DiskId) -> Option<
     own.max_by_key(|one| one.joined)
 }
 
-/// How a disk with these facts sits as that replica; `None`: not at all, for it was a later one already.
-fn standing(facts: &PartitionFacts, replica: Replica) -> Option<Standing> {
+/// How a disk with these facts sits as that replica; `None`: not at all, for it was a later one already. Only members that
+/// joined when the partition was `created` begin empty by right.
+fn standing(facts: &PartitionFacts, replica: Replica, created: Epoch) -> Option<Standing> {
     match facts.joined.cmp(&replica.joined) {
         std::cmp::Ordering::Equal => Some(Standing::Votes),
-        std::cmp::Ordering::Less if replica.joined == FIRST => Some(Standing::Votes),
+        std::cmp::Ordering::Less if replica.joined == created => Some(Standing::Votes),
         std::cmp::Ordering::Less => Some(Standing::New),
         std::cmp::Ordering::Greater => None,
     }
@@ -409,9 +411,10 @@ fn end(engine: &Engine, ended: &[(PartitionId, Epoch)]) -> Vec<Commit> {
     lost.collect()
 }
 
-/// The records that make rising epochs, and the first layout's identities, durable.
+/// The records that make rising epochs, and the identities of a partition's first members, durable.
 fn records(
     engine: &Engine,
+    layout: &Layout,
     rising: &[(PartitionId, Epoch)],
     next: &HashMap<PartitionId, Seat>,
 ) -> Vec<Commit> {
@@ -423,11 +426,12 @@ fn records(
         }));
     }
     for (partition, seat) in next {
-        let is_first = seat.replica.joined == FIRST && seat.standing == Standing::Votes;
-        if is_first && engine.partition(*partition).joined < FIRST {
+        let created = layout.created(*partition);
+        let is_first = seat.replica.joined == created && seat.standing == Standing::Votes;
+        if is_first && engine.partition(*partition).joined < created {
             commits.push(engine.submit(Mutation::Joined {
                 partition: *partition,
-                epoch: FIRST,
+                epoch: created,
             }));
         }
     }

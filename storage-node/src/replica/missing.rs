@@ -8,7 +8,6 @@ use parking_lot::Mutex;
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::layout::Layout;
 use ringfort_ring::merkle::chunk_term;
-use ringfort_ring::placement;
 use ringfort_wire::id::{ChunkId, Payload, RowKey};
 use ringfort_wire::manifest::{
     BodyList, BodyOwner, BodyPlace, ChunkOwner, ChunkRef, KeyState, PartState,
@@ -214,10 +213,9 @@ impl DiskReplica {
 
     /// Notes a chunk, if it should be here and is not; whether it was.
     pub(crate) fn note_chunk(&self, chunk: ChunkRef, owner: ChunkOwner) -> bool {
-        let Some(partitions) = self.inner.members.partition_count() else {
+        let Some(partition) = self.partition_of_chunk(chunk.id) else {
             return false;
         };
-        let partition = placement::partition_of_chunk(chunk.id.0, partitions);
         let is_lacking = self.inner.members.keeps_chunks(partition)
             && !self.inner.engine.has_chunk(chunk.id).unwrap_or(true);
         if is_lacking {
@@ -288,10 +286,18 @@ impl DiskReplica {
             Err(NotFetched::NotYet) => return Fetched::NotYet,
             Err(NotFetched::NobodyHas) => return Fetched::NobodyHas,
         };
-        let partition = placement::partition_of_chunk(id.0, layout.partition_count());
+        let partition = layout.chunk_placement().partition_of(id.0);
         let Some(row) = layout.row(partition) else {
             return Fetched::NotYet;
         };
+        // It may have been noted before this node had heard of its storage class.
+        if layout.lacks_class_of(id.0) {
+            return Fetched::NotYet;
+        }
+        let is_holder = || self.inner.members.keeps_chunks(partition);
+        if layout.class_of(partition).is_some() && wanted.named.is_some() && !is_holder() {
+            return Fetched::NobodyHas;
+        }
         match self.fetch_from_peers(transport, layout, &chunk).await {
             Ok(data) => {
                 let is_kept = self.keep(partition, row.epoch, &chunk, &owner, data);
@@ -313,7 +319,7 @@ impl DiskReplica {
         layout: &Layout,
         chunk: &ChunkRef,
     ) -> Result<Payload, NotFetched> {
-        let partition = placement::partition_of_chunk(chunk.id.0, layout.partition_count());
+        let partition = layout.chunk_placement().partition_of(chunk.id.0);
         let (Some(row), Some(rule)) = (layout.row(partition), layout.rule(partition)) else {
             return Err(NotFetched::NotYet);
         };
@@ -390,7 +396,7 @@ impl DiskReplica {
         layout: &Layout,
         id: ChunkId,
     ) -> Result<(ChunkRef, ChunkOwner), NotFetched> {
-        let partition = placement::partition_of_chunk(id.0, layout.partition_count());
+        let partition = layout.chunk_placement().partition_of(id.0);
         let (Some(row), Some(rule)) = (layout.row(partition), layout.rule(partition)) else {
             return Err(NotFetched::NotYet);
         };

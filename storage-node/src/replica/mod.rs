@@ -31,7 +31,6 @@ use ringfort_ring::control::place;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{DiskId, Epoch, Generation, PartitionId};
 use ringfort_ring::layout::Layout;
-use ringfort_ring::placement;
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::acceptor::{Guard, Reason, Refusal};
 use ringfort_wire::environment::Environment;
@@ -207,8 +206,7 @@ impl DiskReplica {
 
     /// The partition of a chunk; `None` before a layout is known.
     pub(crate) fn partition_of_chunk(&self, chunk: ChunkId) -> Option<PartitionId> {
-        let partitions = self.inner.members.partition_count()?;
-        Some(placement::partition_of_chunk(chunk.0, partitions))
+        self.inner.members.partition_of_chunk(chunk)
     }
 
     /// Adds how far this disk is where it is a new member.

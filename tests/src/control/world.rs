@@ -112,6 +112,7 @@ fn first() -> Layout {
         control_epoch: Epoch(1),
         control: vec![0, 1, 2],
         control_before: Vec::new(),
+        classes: Vec::new(),
         is_balancing_paused: false,
         nodes: (0..NODES).map(node).collect(),
         disks: vec![DiskEntry::new(DiskId::from_u128(1), 0, 1)],

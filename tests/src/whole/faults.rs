@@ -7,9 +7,10 @@ use super::cluster::Cluster;
 use super::damage::{Damage, Written};
 use super::mutation::Mutation;
 use super::network::{Weather, short};
-use super::settings::{DISK_BYTES, REPLICAS, Settings};
+use super::settings::{CLASS, DISK_BYTES, REPLICAS, Settings};
 use crate::random::Random;
 use ringfort_ring::change::LayoutChange;
+use ringfort_ring::class::{ClassName, ClassRule};
 use ringfort_ring::id::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -58,6 +59,8 @@ pub enum Fault {
     Reweighed,
     /// Partitions get another number of replicas, and theirs back.
     Resized,
+    /// The storage class of the clients' objects is defined, or gets other replicas or zones.
+    Reclassed,
 }
 
 impl Fault {
@@ -82,6 +85,7 @@ impl Fault {
         Self::EmptyDisk,
         Self::Reweighed,
         Self::Resized,
+        Self::Reclassed,
     ];
 
     /// The fault of that name.
@@ -91,9 +95,12 @@ impl Fault {
         all.find(|one| format!("{one:?}") == name)
     }
 
-    /// Whether it is drawn with the others. `Settings::with_resizes` draws resizes; the rest come by `--fault` alone.
+    /// Whether it is drawn with the others. `Settings` draws resizes and classes apart; the rest come by `--fault` alone.
     pub(super) fn is_drawn(self) -> bool {
-        !matches!(self, Self::Resized | Self::ClocksFar | Self::FlippedBit)
+        !matches!(
+            self,
+            Self::Resized | Self::Reclassed | Self::ClocksFar | Self::FlippedBit
+        )
     }
 
     /// Whether a disk may lose what it had synced.
@@ -357,7 +364,25 @@ impl<'a> Faults<'a> {
                 // Long enough for partitions to move, more often than not.
                 self.later(2 * long_ms, End::Replicas);
             }
+            Fault::Reclassed => self.redefine_class(node),
         }
+    }
+
+    /// One replica only where no fault takes a disk's bytes away; then sometimes in the zone of `node` alone.
+    fn redefine_class(&mut self, node: NodeId) {
+        let replicas = match self.settings.faults.iter().any(|fault| fault.destroys()) {
+            true => self.random.pick(&[Some(3), Some(3), Some(5), None]),
+            false => self
+                .random
+                .pick(&[Some(1), Some(1), Some(3), Some(5), None]),
+        };
+        let is_confined = replicas == Some(1) && self.random.chance(500);
+        let layout = self.cluster.layout().filter(|_| is_confined);
+        let zone = layout.and_then(|layout| Some(layout.node(node)?.1.zone.clone()));
+        let zones = Vec::from_iter(zone);
+        let name = ClassName::parse(CLASS).expect("one of S3's classes");
+        let rule = ClassRule { replicas, zones };
+        self.change(LayoutChange::SetClass { name, rule });
     }
 
     /// The machine's node is dead afterwards, and its disk an empty one.

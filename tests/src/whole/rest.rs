@@ -129,7 +129,7 @@ pub(super) async fn look(cluster: &Cluster, is_compared: bool) -> Result<(), Str
         let partition = PartitionId(number);
         let rule = layout.rule(partition).ok_or("a partition has no rule")?;
         let mut first: Option<(String, PartitionDigest)> = None;
-        if members.len() != usize::from(layout.replicas) {
+        if members.len() != usize::from(layout.replicas_wanted(partition)) {
             return Err(format!("partition {number} has {} replicas", members.len()));
         }
         for replica in rule.members() {

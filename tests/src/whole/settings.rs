@@ -26,6 +26,10 @@ pub const DISK_BYTES: u64 = 1 << 30;
 const RESIZES: u64 = 0x7265_7369_7a65;
 /// The same for the draw about versions.
 const VERSIONS: u64 = 0x7665_7273;
+/// And for the draw about storage classes.
+const CLASSES: u64 = 0x63_6c61_7373;
+/// The storage class that clients use in seeds that define it.
+pub const CLASS: &str = "REDUCED_REDUNDANCY";
 /// The length of a day for lifecycle rules, in seeds with versions.
 pub const LIFECYCLE_DAY: Duration = Duration::from_secs(2);
 
@@ -125,6 +129,9 @@ impl Settings {
             true => &[4, 4, 5],
             false => &[3, 3, 3, 4, 5],
         };
+        if Random::new(mix(seed ^ CLASSES)).chance(250) {
+            faults.extend([Fault::Reclassed; 3]);
+        }
         let settings = Self {
             nodes: random.pick(nodes),
             gateways: random.pick(&[1, 2, 2]),

@@ -1,7 +1,8 @@
 //! What clients do in a run: the register workload, in one of several mixtures, and beside it some of those that judge
 //! themselves.
 
-use super::settings::Settings;
+use super::faults::Fault;
+use super::settings::{CLASS, Settings};
 use crate::clients::beside::{self, Beside};
 use crate::clients::client::create_bucket;
 use crate::clients::cluster::Cluster;
@@ -81,6 +82,7 @@ fn workload(settings: &Settings, seed: u64) -> Workload {
         // Inline, in one chunk, in several.
         sizes: Sizes(vec![(6, 100), (3, 800), (3, 2_500), (2, 9_000)]),
         pause: Duration::from_millis(settings.pause_ms),
+        class: settings.faults.contains(&Fault::Reclassed).then_some(CLASS),
         ..Workload::default()
     }
 }

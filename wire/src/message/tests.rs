@@ -188,6 +188,7 @@ impl Filling {
             control_epoch: self.epoch(),
             control: vec![self.small],
             control_before: Vec::new(),
+            classes: Vec::new(),
             is_balancing_paused: false,
             nodes: vec![NodeEntry::new(
                 NodeId(self.id),

@@ -83,6 +83,7 @@ fn layout(disks: &[DiskId]) -> Layout {
         control_epoch: Epoch(1),
         control: vec![0],
         control_before: Vec::new(),
+        classes: Vec::new(),
         is_balancing_paused: false,
         nodes: (0_u8..3)
             .map(|n| NodeEntry::new(node_id(n), format!("n{n}"), String::new(), String::new()))

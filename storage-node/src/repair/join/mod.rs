@@ -290,12 +290,13 @@ impl<'a> Batch<'a> {
     }
 }
 
-/// Whether a move restores what is lost: an old member is out, or the disk comes back empty to its own partition.
+/// Whether a move restores what is lost: an old member is out, or the disk comes back empty to its own partition. A move
+/// away from an only replica that is out restores nothing, may never end, and must not come before all others.
 fn is_repair(layout: &Layout, learning: &Learning) -> bool {
     let is_lost = |old: &Replica| {
         is_out(layout, old.disk) || (old.disk == learning.own.disk && *old != learning.own)
     };
-    learning.old.iter().any(is_lost)
+    learning.old.len() > 1 && learning.old.iter().any(is_lost)
 }
 
 /// Whether a disk or its node is out, or nobody knows it any more.

@@ -142,6 +142,7 @@ impl Cluster {
             control_epoch: Epoch(1),
             control: vec![0],
             control_before: Vec::new(),
+            classes: Vec::new(),
             is_balancing_paused: false,
             nodes: nodes.collect(),
             disks: disks.collect(),

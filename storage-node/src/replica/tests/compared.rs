@@ -1,6 +1,7 @@
 //! What a disk says of a listing that another one has shown.
 
 use super::*;
+use ringfort_ring::placement;
 
 const SHARDS: u16 = 4;
 

@@ -127,9 +127,15 @@ pub struct Workload {
     pub patience: Duration,
     /// How many operations each client does, unless it is stopped before.
     pub operations: u64,
+    /// The storage class of plain PUTs and of uploads in parts; `None`: `STANDARD`.
+    pub class: Option<&'static str>,
 }
 
 impl Workload {
+    fn class_header(&self) -> Option<(&'static str, &'static str)> {
+        self.class.map(|class| ("x-amz-storage-class", class))
+    }
+
     /// The same with bodies of several chunks, few enough to be replaced while they are read.
     #[must_use]
     pub fn of_large_bodies(mut self) -> Self {
@@ -152,6 +158,7 @@ impl Default for Workload {
             pause: Duration::ZERO,
             patience: Duration::from_secs(30),
             operations: u64::MAX,
+            class: None,
         }
     }
 }

@@ -225,11 +225,14 @@ impl OneClient {
         }
         let wanted = write.if_match.as_ref();
         let wanted = wanted.and_then(|id| self.register.written.lock().etags.get(id).cloned());
-        let (conditional, headers) = match (&wanted, write.if_absent) {
+        let (conditional, mut headers) = match (&wanted, write.if_absent) {
             (Some(etag), _) => (Conditional::IfMatch, vec![("if-match", etag.as_str())]),
             (None, true) => (Conditional::IfNoneMatch, vec![("if-none-match", "*")]),
             (None, false) => (Conditional::No, Vec::new()),
         };
+        if write.kind == Kind::Put {
+            headers.extend(self.register.workload.class_header());
+        }
         let path = self.path(key);
         let request = Request {
             headers: &headers,

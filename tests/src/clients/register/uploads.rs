@@ -33,8 +33,10 @@ const NOT_TO_BE_ENDED: [&str; 4] = [
 impl OneClient {
     pub(super) async fn upload(&mut self, gateway: usize, key: &str) -> Outcome {
         let path = self.path(key);
+        let class = self.register.workload.class_header();
         let request = Request {
             query: &[("uploads", "")],
+            headers: class.as_slice(),
             ..Request::new(Method::POST, &path)
         };
         let exchange = self.client.ask(gateway, request).await;

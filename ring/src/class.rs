@@ -1,0 +1,381 @@
+//! Storage classes that an operator has defined (DESIGN 3.6).
+//!
+//! A defined class has partitions of its own, after the cluster's `P` standard ones. They hold only chunks, and move and heal
+//! like any other partition, but with the class's number of replicas and within its zones. A chunk's id names its class, so the
+//! id alone still decides where the chunk is.
+
+use crate::assign;
+use crate::id::{DiskId, Epoch, PartitionId};
+use crate::layout::{Layout, LayoutError, Members};
+use crate::level::Level;
+use crate::placement;
+use alloc::borrow::Cow;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt;
+use serde::{Deserialize, Serialize};
+
+/// The feature level from which a layout can define classes.
+pub const LEVEL: Level = Level(2);
+
+/// A class has as many partitions as the cluster, but no more than this.
+const PARTITIONS_MAX: u32 = 4_096;
+const ZONES_MAX: usize = 64;
+
+/// S3's classes other than `STANDARD`. The positions are stored: only append, and at most 16.
+const NAMES: [&str; 12] = [
+    "DEEP_ARCHIVE",
+    "EXPRESS_ONEZONE",
+    "FSX_ONTAP",
+    "FSX_OPENZFS",
+    "GLACIER",
+    "GLACIER_IR",
+    "INTELLIGENT_TIERING",
+    "ONEZONE_IA",
+    "OUTPOSTS",
+    "REDUCED_REDUNDANCY",
+    "SNOW",
+    "STANDARD_IA",
+];
+
+/// The last 48 bits of the id of a class's chunk. The lowest four are the class's position in [`NAMES`].
+const MARK: u128 = 0x9c3e_51a7_d4b0;
+const MARK_BITS: u128 = (1 << 48) - 1;
+
+/// One of S3's storage classes other than `STANDARD`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(try_from = "u8")]
+pub struct ClassName(u8);
+
+impl ClassName {
+    /// Every class.
+    pub fn all() -> impl Iterator<Item = Self> {
+        (0..).map_while(|number| Self::try_from(number).ok())
+    }
+
+    /// The class that S3 calls `name`.
+    #[must_use]
+    pub fn parse(name: &str) -> Option<Self> {
+        Self::all().find(|class| class.as_str() == name)
+    }
+
+    /// S3's name.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        NAMES[usize::from(self.0)]
+    }
+
+    /// The class that a chunk's id names.
+    #[must_use]
+    pub fn of_chunk(id: [u8; 16]) -> Option<Self> {
+        let number = (u128::from_be_bytes(id) & MARK_BITS) ^ MARK;
+        Self::try_from(u8::try_from(number).ok()?).ok()
+    }
+}
+
+impl TryFrom<u8> for ClassName {
+    type Error = &'static str;
+
+    fn try_from(number: u8) -> Result<Self, Self::Error> {
+        let is_known = usize::from(number) < NAMES.len();
+        is_known
+            .then_some(Self(number))
+            .ok_or("unknown storage class")
+    }
+}
+
+impl fmt::Display for ClassName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+/// Turns random bytes into the id of a chunk that names `class`, or no class.
+#[must_use]
+pub fn chunk_id(random: [u8; 16], class: Option<ClassName>) -> [u8; 16] {
+    let bits = u128::from_be_bytes(random);
+    let bits = match class {
+        Some(class) => bits & !MARK_BITS | MARK | u128::from(class.0),
+        None if ClassName::of_chunk(random).is_some() => bits ^ MARK_BITS,
+        None => bits,
+    };
+    bits.to_be_bytes()
+}
+
+/// What a class means. The default is what `STANDARD` means.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct ClassRule {
+    /// 1, 3 or 5; `None`: as many as the cluster has.
+    pub replicas: Option<u8>,
+    /// The zones that may hold its chunks, sorted; empty: all.
+    pub zones: Vec<String>,
+}
+
+impl ClassRule {
+    /// Whether it means the same as `STANDARD`.
+    #[must_use]
+    pub const fn is_standard(&self) -> bool {
+        self.replicas.is_none() && self.zones.is_empty()
+    }
+
+    fn allows(&self, zone: &str) -> bool {
+        self.zones.is_empty() || self.zones.iter().any(|allowed| allowed == zone)
+    }
+
+    fn check(&self) -> Result<(), LayoutError> {
+        if !matches!(self.replicas, None | Some(1 | 3 | 5)) {
+            return Err("the number of replicas must be 1, 3 or 5".into());
+        }
+        if self.zones.len() > ZONES_MAX {
+            return Err(format!("a storage class can name at most {ZONES_MAX} zones").into());
+        }
+        Ok(())
+    }
+}
+
+/// A class in the layout. It stays there for good, because stored chunks name it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct StorageClass {
+    /// Which class.
+    pub name: ClassName,
+    /// What it means now.
+    pub rule: ClassRule,
+    /// How many partitions it has. They follow those of the class before it.
+    pub partitions: u32,
+    /// The version that created these partitions. Members that joined then begin empty.
+    pub since: Epoch,
+}
+
+/// Maps chunks to partitions, without the rest of the layout.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ChunkPlacement {
+    standard: u32,
+    /// The first partition and the number of partitions of each defined class, by its position in [`NAMES`].
+    classes: [Option<(u32, u32)>; NAMES.len()],
+}
+
+impl ChunkPlacement {
+    /// The partition of a chunk. The random id of an earlier release may name a class by chance: as long as that class is
+    /// not defined, the chunk is where that release put it.
+    #[must_use]
+    pub fn partition_of(&self, chunk: [u8; 16]) -> PartitionId {
+        let class = ClassName::of_chunk(chunk).and_then(|name| self.classes[usize::from(name.0)]);
+        let (first, count) = class.unwrap_or((0, self.standard));
+        PartitionId(first + placement::partition_of_chunk(chunk, count).0)
+    }
+}
+
+impl Layout {
+    /// P: the partitions that hold keys, and the chunks of no defined class. It is fixed when the cluster is made.
+    #[must_use]
+    pub fn standard_partitions(&self) -> u32 {
+        let classes = self.classes.iter();
+        classes.fold(self.partition_count(), |left, class| {
+            left.saturating_sub(class.partitions)
+        })
+    }
+
+    /// Each defined class with its first partition.
+    fn class_starts(&self) -> impl Iterator<Item = (u32, &StorageClass)> {
+        let classes = self.classes.iter();
+        classes.scan(self.standard_partitions(), |next, class| {
+            let first = *next;
+            *next = first.saturating_add(class.partitions);
+            Some((first, class))
+        })
+    }
+
+    /// The class of that name, if it was ever defined.
+    #[must_use]
+    pub fn class(&self, name: ClassName) -> Option<&StorageClass> {
+        self.classes.iter().find(|class| class.name == name)
+    }
+
+    /// The class that a partition belongs to; `None` for a standard partition.
+    #[must_use]
+    pub fn class_of(&self, partition: PartitionId) -> Option<&StorageClass> {
+        let begun = self
+            .class_starts()
+            .take_while(|(first, _)| *first <= partition.0);
+        begun.last().map(|(_, class)| class)
+    }
+
+    /// Whether a chunk names a class that only a newer layout can have defined.
+    #[must_use]
+    pub fn lacks_class_of(&self, chunk: [u8; 16]) -> bool {
+        ClassName::of_chunk(chunk).is_some_and(|name| self.class(name).is_none())
+    }
+
+    /// How many replicas a partition is meant to have.
+    #[must_use]
+    pub fn replicas_wanted(&self, partition: PartitionId) -> u8 {
+        let class = self.class_of(partition);
+        class
+            .and_then(|class| class.rule.replicas)
+            .unwrap_or(self.replicas)
+    }
+
+    /// Whether a partition has one replica by the rule of its class, while standard ones have more.
+    pub(crate) fn is_single_copy(&self, partition: PartitionId) -> bool {
+        self.replicas > 1 && self.replicas_wanted(partition) == 1
+    }
+
+    /// A class of which a disk holds the only replica of some partition, although standard partitions have more.
+    #[must_use]
+    pub fn single_copies_on(&self, disk: DiskId) -> Option<ClassName> {
+        let (at, _) = self.disk(disk)?;
+        let (partition, _) = (0..)
+            .map(PartitionId)
+            .zip(&self.rows)
+            .find(|(partition, row)| {
+                let (Members::Stable(members) | Members::Joint { old: members, .. }) = &row.members;
+                matches!(members[..], [only] if usize::from(only.disk) == at)
+                    && self.is_single_copy(*partition)
+            })?;
+        Some(self.class_of(partition)?.name)
+    }
+
+    /// The most replicas that any partition is meant to have.
+    #[must_use]
+    pub fn replicas_most(&self) -> u8 {
+        let own = self.classes.iter().filter_map(|class| class.rule.replicas);
+        own.fold(self.replicas, u8::max)
+    }
+
+    /// The version that created a partition. Members that joined then begin empty; all later ones copy it first.
+    #[must_use]
+    pub fn created(&self, partition: PartitionId) -> Epoch {
+        self.class_of(partition)
+            .map_or(Epoch(1), |class| class.since)
+    }
+
+    /// Where chunks are.
+    #[must_use]
+    pub fn chunk_placement(&self) -> ChunkPlacement {
+        let mut classes = [None; NAMES.len()];
+        for (first, class) in self.class_starts() {
+            classes[usize::from(class.name.0)] = Some((first, class.partitions));
+        }
+        ChunkPlacement {
+            standard: self.standard_partitions(),
+            classes,
+        }
+    }
+
+    /// The *pools*: first the standard partitions, then those of each class. Each comes as a layout without classes, in which
+    /// disks outside its zones have no weight. So assignment works on one pool at a time, and need not know about classes.
+    pub fn pools(&self) -> impl Iterator<Item = Cow<'_, Self>> {
+        let standard = match self.classes.is_empty() {
+            true => Cow::Borrowed(self),
+            false => Cow::Owned(self.pool(0, self.standard_partitions(), &ClassRule::default())),
+        };
+        let classes = self.class_starts();
+        let classes = classes
+            .map(|(first, class)| Cow::Owned(self.pool(first, class.partitions, &class.rule)));
+        core::iter::once(standard).chain(classes)
+    }
+
+    fn pool(&self, first: u32, count: u32, rule: &ClassRule) -> Self {
+        let mut disks = self.disks.clone();
+        for disk in &mut disks {
+            let node = self.nodes.get(usize::from(disk.node));
+            if !node.is_some_and(|node| rule.allows(&node.zone)) {
+                disk.capacity_bytes = 0;
+            }
+        }
+        let rows = (first..first.saturating_add(count)).filter_map(|at| self.row(PartitionId(at)));
+        Self {
+            replicas: rule.replicas.unwrap_or(self.replicas),
+            control: self.control.clone(),
+            control_before: self.control_before.clone(),
+            nodes: self.nodes.clone(),
+            disks,
+            rows: rows.cloned().collect(),
+            classes: Vec::new(),
+            ..*self
+        }
+    }
+
+    /// Checks the invariants of the classes.
+    pub(crate) fn check_classes(&self) -> Result<(), LayoutError> {
+        if !self.classes.is_empty() && (self.level < LEVEL || self.standard_partitions() == 0) {
+            return Err(
+                "storage classes need feature level 2, and standard partitions beside their own"
+                    .into(),
+            );
+        }
+        for (at, class) in self.classes.iter().enumerate() {
+            class.rule.check()?;
+            let is_repeated = self.classes[..at].iter().any(|it| it.name == class.name);
+            let is_sized = (1..=PARTITIONS_MAX).contains(&class.partitions);
+            if is_repeated || !is_sized || !(2..=self.version).contains(&class.since.0) {
+                return Err(format!("the storage class {} is malformed", class.name).into());
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether every chunk that `before` placed is in the same partition here.
+    pub(crate) fn keeps_partitions_of(&self, before: &Self) -> bool {
+        let fixed = |class: &StorageClass| (class.name, class.partitions, class.since);
+        let kept = self.classes.iter().take(before.classes.len());
+        self.standard_partitions() == before.standard_partitions()
+            && kept.map(fixed).eq(before.classes.iter().map(fixed))
+    }
+}
+
+/// Gives a class its meaning, for the version after `layout`'s. The first definition creates the class's partitions. Later ones
+/// only change the rule, and the partitions follow by ordinary moves.
+pub(crate) fn define(
+    layout: &mut Layout,
+    name: ClassName,
+    rule: &ClassRule,
+) -> Result<(), LayoutError> {
+    if layout.level < LEVEL {
+        return Err(format!(
+            "storage classes can be defined from feature level {LEVEL}: ringfort layout apply --level {LEVEL}"
+        )
+        .into());
+    }
+    let mut rule = rule.clone();
+    rule.zones.sort_unstable();
+    rule.zones.dedup();
+    rule.check()?;
+    let is_known = |zone: &&String| layout.nodes.iter().any(|node| node.zone == **zone);
+    if let Some(zone) = rule.zones.iter().find(|zone| !is_known(zone)) {
+        return Err(format!("no node is in the zone {zone:?}: see `ringfort layout show`").into());
+    }
+    if let Some(class) = layout.classes.iter_mut().find(|class| class.name == name) {
+        class.rule = rule;
+    } else if !rule.is_standard() {
+        let partitions = layout.standard_partitions().min(PARTITIONS_MAX);
+        let since = Epoch(layout.version.saturating_add(1));
+        let pool = layout.pool(0, 0, &rule);
+        let rows = assign::first_rows(&pool, partitions, since);
+        layout
+            .rows
+            .extend(rows.ok_or_else(|| no_room(name, &pool))?);
+        layout.classes.push(StorageClass {
+            name,
+            rule,
+            partitions,
+            since,
+        });
+    }
+    Ok(())
+}
+
+/// Says that the disks of a class's pool are too few.
+pub(crate) fn no_room(name: ClassName, pool: &Layout) -> LayoutError {
+    format!(
+        "the storage class {name} needs a disk with a weight for each of its replicas ({}), but its zones would have {}: \
+         add disks there, or give the class other zones or fewer replicas",
+        pool.replicas,
+        pool.weighted_disks()
+    )
+    .into()
+}
+
+#[cfg(test)]
+mod tests;
