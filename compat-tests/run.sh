@@ -24,8 +24,8 @@ done
 paths=()
 for suite in "${suites[@]}"; do
     case "$suite" in
-        # The fault tests take longest, so they come first.
-        all) paths+=(faults deploy boto3 aws-cli sdks hostile) ;;
+        # The longest files come first, so that no worker is left alone with one at the end.
+        all) paths+=(aws-cli sdks faults deploy hostile boto3) ;;
         boto3 | aws-cli | sdks | hostile | faults | deploy) paths+=("$suite") ;;
         *) echo "no suite $suite: boto3, aws-cli, sdks, hostile, faults, deploy, all" >&2; exit 2 ;;
     esac
