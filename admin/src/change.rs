@@ -124,6 +124,17 @@ impl ChangeRequest {
         for wanted in &self.changes {
             changes.extend(wanted.resolve(layout)?);
         }
+        let mut classes = Vec::new();
+        for change in &changes {
+            if let Change::SetClass { name, .. } = change {
+                if classes.contains(name) {
+                    return Err(format!(
+                        "the class {name} is given twice: give its whole rule at once"
+                    ));
+                }
+                classes.push(*name);
+            }
+        }
         match changes.len() {
             0 => Err("no change given".to_owned()),
             _ => Ok(LayoutChange::Apply(changes)),
@@ -208,7 +219,7 @@ fn class_named(name: &str) -> Result<ClassName, String> {
     ClassName::parse(name).ok_or_else(|| {
         let names: Vec<_> = ClassName::all().map(ClassName::as_str).collect();
         format!(
-            "{name:?} is not a storage class that can be defined. Choose one of {}. STANDARD follows --replicas",
+            "\"{name:.64}\" is not a storage class that can be defined. Choose one of {}. STANDARD follows --replicas",
             names.join(", ")
         )
     })

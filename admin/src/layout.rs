@@ -355,8 +355,7 @@ fn class_warnings(before: &Layout, outcome: &Layout) -> Vec<String> {
         let of_pool = standing(&pool);
         if is_changed && of_pool.nodes < u64::from(pool.replicas) && !rule.zones.is_empty() {
             warnings.push(format!(
-                "some objects of the class {name} will have all replicas on {} nodes",
-                of_pool.nodes
+                "some objects of the class {name} will have several replicas on one node"
             ));
         }
         if pool.replicas == 1 && of_pool.incomplete > 0 {

@@ -176,6 +176,9 @@ pub struct DiskState {
     /// `in` or `out`; empty where the layout does not name it.
     #[serde(default)]
     pub standing: String,
+    /// If it is out: a storage class of which it held only replicas, which cannot be rebuilt.
+    #[serde(default)]
+    pub lost_class: Option<String>,
     /// Its weight: it gets partitions in proportion to it; 0: none.
     #[serde(default)]
     pub weight_bytes: u64,

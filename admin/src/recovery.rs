@@ -57,6 +57,12 @@ pub struct RecoveryPlan {
     pub newcomers: u64,
     /// Those with nobody left, which begin empty.
     pub empty: Vec<u32>,
+    /// The storage classes that have partitions without a majority.
+    #[serde(default)]
+    pub classes: Vec<String>,
+    /// Whether only these classes have such partitions, so that no key is affected.
+    #[serde(default)]
+    pub are_keys_kept: bool,
     /// What becomes of the partition that holds buckets and access keys.
     pub system: String,
     /// Nodes that are left and do not answer.

@@ -1,7 +1,9 @@
 //! How the layout and a plan look on a terminal.
 
 use crate::remote::{bytes, print_table, span};
-use ringfort_admin::layout::{Evenness, LayoutDisk, LayoutNode, LayoutPlan, LayoutState};
+use ringfort_admin::layout::{
+    Evenness, LayoutClass, LayoutDisk, LayoutNode, LayoutPlan, LayoutState,
+};
 
 /// Disks that a plan lists; of more, the busiest.
 const DISKS_MAX: usize = 30;
@@ -26,16 +28,7 @@ pub(crate) fn print_layout(layout: &LayoutState) {
         }
     );
     for class in &layout.classes {
-        anstream::println!(
-            "class       {}: {} more partitions with {} replicas, in {}",
-            class.name,
-            class.partitions,
-            class.replicas.unwrap_or(layout.replicas),
-            match class.zones.is_empty() {
-                true => "all zones".to_owned(),
-                false => class.zones.join(", "),
-            }
-        );
+        anstream::println!("class       {}", class_line(class));
     }
     let before = match layout.control_before.is_empty() {
         true => String::new(),
@@ -60,6 +53,22 @@ pub(crate) fn print_layout(layout: &LayoutState) {
         disks.map(move |disk| disk_row(node, disk))
     });
     print_table(&header, rows.collect());
+}
+
+fn class_line(class: &LayoutClass) -> String {
+    let replicas = match class.replicas {
+        None => "as many replicas as STANDARD".to_owned(),
+        Some(1) => "one replica".to_owned(),
+        Some(more) => format!("{more} replicas"),
+    };
+    let zones = match class.zones.is_empty() {
+        true => "any zone".to_owned(),
+        false => class.zones.join(", "),
+    };
+    format!(
+        "{}: {replicas}, in {zones}; {} partitions of its own",
+        class.name, class.partitions
+    )
 }
 
 fn disk_row(node: &LayoutNode, disk: &LayoutDisk) -> Vec<String> {

@@ -194,7 +194,13 @@ fn warnings(plan: &RecoveryPlan) -> Vec<String> {
         ));
     }
     lines.push(format!("Buckets and access keys: {}.", plan.system));
-    if !plan.survivors.is_empty() || plan.newcomers > 0 || !plan.empty.is_empty() {
+    for class in &plan.classes {
+        lines.push(format!(
+            "Objects of the class {class} whose data is LOST stay listed, but can never be read: overwrite or delete them."
+        ));
+    }
+    let loses = !plan.survivors.is_empty() || plan.newcomers > 0 || !plan.empty.is_empty();
+    if loses && !plan.are_keys_kept {
         lines.push("In the partitions without a majority:".to_owned());
         lines.push(
             "  - acknowledged writes that the remaining replicas missed are LOST;".to_owned(),
@@ -383,7 +389,14 @@ fn plan_of(outlook: &Outlook, wanted: &RecoveryRequest) -> RecoveryPlan {
             Fate::Untouched | Fate::TurnedBack => {}
         }
     }
+    let short = (0..).map(PartitionId).zip(fates);
+    let short = short.filter(|(_, fate)| !matches!(fate, Fate::Untouched | Fate::TurnedBack));
+    // `None` stands for the standard partitions.
+    let mut pools: Vec<_> = short.map(|(at, _)| Some(base.class_of(at)?.name)).collect();
+    pools.dedup();
     RecoveryPlan {
+        classes: pools.iter().flatten().map(ToString::to_string).collect(),
+        are_keys_kept: !pools.contains(&None),
         cluster_id: base.cluster.to_string(),
         era: next.era.0,
         version: next.version,

@@ -101,8 +101,10 @@ def test_data_follows_the_definition_of_its_class(four):
 
     for flags, why in [
         (["--drain", "n4"], f"the storage class {REDUCED} needs a disk"),
-        (["--class", "GLACIER:zone=attic"], "its zones would have 1"),
+        (["--class", "GLACIER:zone=attic"], "could use only 1"),
         (["--class", "GLACIER:zone=cellar"], "no node is in the zone"),
+        (["--class", "GLACIER:zone="], "no node is in the zone"),
+        (["--class", "GLACIER:replicas=1", "--class", "GLACIER:standard"], "GLACIER is given twice"),
         (["--class", "GLACIER:replicas=2"], "1, 3 or 5"),
         (["--class", "STANDARD:replicas=1"], "not a storage class that can be defined"),
         (["--class", "GLACIER:copies=1"], "give a class"),
@@ -147,7 +149,9 @@ def test_a_lost_disk_costs_only_the_objects_that_had_one_replica(four):
     victim.start()
     healed = {"total": 32, "whole": 28, "degraded": 0, "without_quorum": 4, "moving": 0}
     wait_until(lambda: four.status()["partitions"] == healed, "all but the four partitions", 120, 0.25)
-    assert "unsafe-recover" in command(four, "doctor").stdout
+    assert "class-lost" in command(four, "doctor", "--json").stdout
+    warned = command(four, "unsafe-recover", "--dry-run").stdout
+    assert REDUCED in warned and "may come back" not in warned, warned
     done = command(four, "unsafe-recover", "--confirm", four.cluster_id)
     assert done.returncode == 0, done.stderr
     wait_until(four.is_whole, "every partition", 120, 0.25)

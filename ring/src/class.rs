@@ -342,9 +342,13 @@ pub(crate) fn define(
     rule.zones.sort_unstable();
     rule.zones.dedup();
     rule.check()?;
-    let is_known = |zone: &&String| layout.nodes.iter().any(|node| node.zone == **zone);
+    // Nodes without a zone have an empty one.
+    let is_known =
+        |zone: &&String| !zone.is_empty() && layout.nodes.iter().any(|node| node.zone == **zone);
     if let Some(zone) = rule.zones.iter().find(|zone| !is_known(zone)) {
-        return Err(format!("no node is in the zone {zone:?}: see `ringfort layout show`").into());
+        return Err(
+            format!("no node is in the zone \"{zone:.64}\": see `ringfort layout show`").into(),
+        );
     }
     if let Some(class) = layout.classes.iter_mut().find(|class| class.name == name) {
         class.rule = rule;
@@ -369,8 +373,8 @@ pub(crate) fn define(
 /// Says that the disks of a class's pool are too few.
 pub(crate) fn no_room(name: ClassName, pool: &Layout) -> LayoutError {
     format!(
-        "the storage class {name} needs a disk with a weight for each of its replicas ({}), but its zones would have {}: \
-         add disks there, or give the class other zones or fewer replicas",
+        "the storage class {name} needs a disk with a weight for each of its replicas ({}), but could use only {}: \
+         add disks, or give the class other zones or fewer replicas",
         pool.replicas,
         pool.weighted_disks()
     )

@@ -9,6 +9,7 @@
 use crate::disk::os::{NEW_DISK, NOT_OF_A_DISK, OsDisk};
 use crate::engine::Engine;
 use ringfort_control::file;
+use ringfort_ring::class::ClassName;
 use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout};
 use std::path::{Path, PathBuf};
@@ -36,6 +37,8 @@ pub struct CountedOn {
     pub id: DiskId,
     /// Whether enough others hold what it holds.
     pub can_be_lost: bool,
+    /// A storage class of which it holds only replicas.
+    pub single_copies: Option<ClassName>,
 }
 
 /// What is known of a node's disks before any of them is opened.
@@ -110,6 +113,21 @@ pub enum FoldersError {
         /// The old disk.
         disk: DiskId,
     },
+    /// A new disk is to replace one that holds the only replicas of a storage class.
+    #[error(
+        "disk {disk} of this node holds the only replicas of objects of the class {class}. If it still works, put it back and \
+         empty it with `ringfort layout apply --drain {disk}`. If it is lost, so are those objects: run `echo lost > \
+         {}/{NEW_DISK}`, start again, and run `ringfort unsafe-recover`",
+        .folder.display()
+    )]
+    SingleCopies {
+        /// The new disk's folder.
+        folder: PathBuf,
+        /// The old disk.
+        disk: DiskId,
+        /// The class.
+        class: ClassName,
+    },
 }
 
 impl DiskFolders<'_> {
@@ -170,12 +188,19 @@ impl DiskFolders<'_> {
         }
         let needed = missing.iter().find(|disk| !disk.can_be_lost);
         let new = folders.iter().find(holds(Held::NewDisk { is_lost: false }));
-        match needed.zip(new) {
-            None => Ok(folders),
-            Some((disk, folder)) => Err(FoldersError::Needed {
-                folder: folder.clone(),
-                disk: disk.id,
+        let single = missing
+            .iter()
+            .find_map(|disk| Some((disk.id, disk.single_copies?)));
+        match (new.cloned(), needed, single) {
+            (Some(folder), Some(&CountedOn { id: disk, .. }), _) => {
+                Err(FoldersError::Needed { folder, disk })
+            }
+            (Some(folder), None, Some((disk, class))) => Err(FoldersError::SingleCopies {
+                folder,
+                disk,
+                class,
             }),
+            _ => Ok(folders),
         }
     }
 
@@ -224,7 +249,8 @@ pub fn counted_on(layout: Option<&Layout>, node: NodeId) -> Vec<CountedOn> {
         .filter(|disk| usize::from(disk.node) == index && disk.standing == DiskStanding::In);
     let counted_on = |disk: &DiskEntry| CountedOn {
         id: disk.id,
-        can_be_lost: layout.can_lose(disk.id) && layout.single_copies_on(disk.id).is_none(),
+        can_be_lost: layout.can_lose(disk.id),
+        single_copies: layout.single_copies_on(disk.id),
     };
     disks.map(counted_on).collect()
 }

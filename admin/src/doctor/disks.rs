@@ -30,12 +30,24 @@ fn name(node: &NodeState, disk: &DiskState) -> String {
 
 fn writes(node: &NodeState, disk: &DiskState, findings: &mut Vec<Finding>) {
     let short = disk.id.get(..8).unwrap_or(&disk.id);
+    if let Some(class) = &disk.lost_class {
+        findings.push(problem(
+            "class-lost",
+            &disk.id,
+            format!(
+                "{} is out. It held the only replicas of objects of the class {class}, which cannot be rebuilt.",
+                name(node, disk)
+            ),
+            "Run `ringfort unsafe-recover` to accept the loss of these objects. Everything else is rebuilt without that.",
+        ));
+        return;
+    }
     if disk.is_forgotten() {
         findings.push(note(
             "disk-gone",
             &disk.id,
             format!(
-                "{} is gone, but everything that it held is fully replicated.",
+                "{} is gone, and no partition needs it any more.",
                 name(node, disk)
             ),
             format!("`ringfort layout apply --remove {short}` removes it from the list."),

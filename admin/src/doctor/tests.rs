@@ -387,7 +387,7 @@ fn disks_are_named_by_their_first_digits() {
     check(
         replaced(0),
         &["*disk-gone 1111aaaa-rest"],
-        &["is fully replicated", "--remove 1111aaaa"],
+        &["no partition needs it", "--remove 1111aaaa"],
     );
 }
 

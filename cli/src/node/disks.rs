@@ -27,9 +27,10 @@ pub(super) fn settle(
     settings.disks = chosen.map_err(|error| match error {
         FoldersError::LeftOut(_) => Failure::usage(error),
         // A file system may be mounted in a moment, and a disk put back.
-        FoldersError::Gone { .. } | FoldersError::Strange { .. } | FoldersError::Needed { .. } => {
-            Failure::failed(error)
-        }
+        FoldersError::Gone { .. }
+        | FoldersError::Strange { .. }
+        | FoldersError::Needed { .. }
+        | FoldersError::SingleCopies { .. } => Failure::failed(error),
     })?;
     Ok(())
 }

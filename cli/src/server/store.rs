@@ -204,7 +204,10 @@ fn in_words(error: FoldersError, layout: Option<&Layout>) -> Failure {
              {disk}` before you replace it. {}",
             if_lost(&folder, disk)
         )),
-        FoldersError::Gone { .. } | FoldersError::Strange { .. } | FoldersError::Needed { .. } => {
+        FoldersError::Gone { .. }
+        | FoldersError::Strange { .. }
+        | FoldersError::Needed { .. }
+        | FoldersError::SingleCopies { .. } => {
             let said = error.to_string().replace("--disk", "--data");
             let is_alone = layout.is_some_and(|layout| layout.nodes.len() == 1);
             Failure::failed(match is_alone {

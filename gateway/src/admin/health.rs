@@ -128,6 +128,12 @@ impl Gathered {
             if let Some(entry) = nodes.get(&node.id) {
                 self.add_to_node(node, entry, &disks);
             }
+            for disk in node.disks.iter_mut().filter(|disk| disk.standing == "out") {
+                let class = disks
+                    .get(&disk.id)
+                    .and_then(|it| layout.single_copies_on(it.id));
+                disk.lost_class = class.map(|class| class.to_string());
+            }
         }
         let name = |id: &NodeId| name_of(layout, *id);
         let (members, _) = layout.control_ids();
@@ -292,7 +298,11 @@ fn bad_disks(nodes: &[NodeState]) -> Vec<BadDisk> {
             if disk.is_forgotten() {
                 continue;
             }
-            if disk.is_replaced() {
+            if let Some(class) = &disk.lost_class {
+                why.push(format!(
+                    "is out, and held the only replicas of objects of the class {class}"
+                ));
+            } else if disk.is_replaced() {
                 why.push("is gone: its data is being rebuilt".to_owned());
             } else if let Some(closed) = &disk.writes_closed {
                 why.push(format!("takes no writes: {closed}"));

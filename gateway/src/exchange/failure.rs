@@ -130,7 +130,10 @@ fn read_refusal(error: &ReadError) -> S3Error {
             "Not enough replicas answer. Please try again.",
         ),
         ReadError::BucketChanged => ErrorCode::SlowDown.into(),
-        ReadError::Corrupt(_) => ErrorCode::InternalError.into(),
+        ReadError::Corrupt(_) => S3Error::with_message(
+            ErrorCode::InternalError,
+            "The stored data is missing or damaged. If a retry does not help, it is lost.",
+        ),
     }
 }
 

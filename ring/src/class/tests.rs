@@ -114,7 +114,7 @@ fn the_partitions_of_a_class_follow_its_rule() {
 fn what_leaves_a_class_without_disks_is_refused() {
     let layout = after(&layout(), &set(ONE_ZONE, Some(3), &["a"]));
     let (node, zone) = (NodeId::from_u128(1), "b".to_string());
-    let too_few = "its zones would have 2";
+    let too_few = "could use only 2";
     for (change, why) in [
         (set(REDUCED, Some(3), &["b"]), too_few),
         (set(ONE_ZONE, Some(3), &["b"]), too_few),

@@ -44,6 +44,7 @@ fn chosen_where(
                 id: disk(*id),
                 // What nobody else holds.
                 can_be_lost: *id != 3,
+                single_copies: None,
             })
             .collect(),
         is_known: &|it| it < disk(10),
