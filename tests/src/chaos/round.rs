@@ -11,7 +11,6 @@ use crate::clients::beside::{self, Beside};
 use crate::clients::client::{Client, Request};
 use crate::clients::reach::OverTcp;
 use crate::clients::register::{Mix, Register, Sizes, Workload};
-use crate::clients::versioned::Versioned;
 use crate::random::Random;
 use crate::recorded::line::Line;
 use crate::recorded::{Report, check};
@@ -25,7 +24,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinError, JoinHandle};
 
 /// States of one key that are looked at before it counts as undecided.
 const STEPS_MAX: usize = 5_000_000;
@@ -35,6 +34,8 @@ const CALM: Duration = Duration::from_millis(500);
 const PATIENCE: Duration = Duration::from_secs(180);
 /// Who does not answer by then does not answer.
 const SERVES_WITHIN: Duration = Duration::from_secs(30);
+/// Acknowledged writes before disks that fake their fsyncs lose power.
+const WRITES_TO_LOSE: usize = 20;
 const BUCKET: &str = "chaos";
 
 /// What all rounds have in common.
@@ -146,6 +147,10 @@ impl Rounds {
             .spawn(async move { running.run(is_stopped).await });
         let began = Instant::now();
         std::thread::sleep(CALM);
+        if nemeses.contains(&Nemesis::LyingDisks) {
+            // There must be something to lose, however slow the machine is.
+            await_writes(&register, 0, WRITES_TO_LOSE)?;
+        }
 
         let from = self.clients.stamp();
         let mut unserved = None;
@@ -187,22 +192,33 @@ impl Rounds {
 
         stop.send_replace(true);
         let done = self.runtime.block_on(running);
-        done.map_err(|error| format!("the clients: {error}"))?;
+        done.map_err(of_clients)?;
         let took = began.elapsed();
-        let read = self.runtime.block_on(register.read_all());
-        let beside = self.runtime.block_on(beside);
-        let beside = beside.map_err(|error| format!("the clients: {error}"))?;
+        // Each of these checks repeats its requests for many minutes if the cluster has no majority.
+        let patience = match broken {
+            Some(_) => SERVES_WITHIN,
+            None => Duration::MAX,
+        };
+        let last_checks = async {
+            let read = register.read_all().await;
+            let beside = beside.await.map_err(of_clients)??;
+            let mut reports = Vec::from_iter(beside.into_iter().map(|(_, report)| report));
+            let round = versions.await.map_err(of_clients)?;
+            // Lies can lose the settings of the buckets with versions.
+            if !nemeses.contains(&Nemesis::LyingDisks) {
+                reports.push(self.versions.check_round(&self.clients, round).await?);
+            }
+            expired.and(read).map(|()| reports)
+        };
+        let last_checks = async { tokio::time::timeout(patience, last_checks).await };
+        let checked = self.runtime.block_on(last_checks);
         let lines = register.take_lines();
         let mut report = check(&lines, STEPS_MAX);
-        match beside {
-            Ok(beside) => beside.into_iter().for_each(|(_, it)| report.add(it)),
+        match checked.unwrap_or(Ok(Vec::new())) {
+            Ok(reports) => reports.into_iter().for_each(|it| report.add(it)),
             Err(why) => broken = broken.or(Some(why)),
         }
-        match expired.and(self.check_versions(nemeses, versions)) {
-            Ok(of_versions) => report.add(of_versions),
-            Err(why) => broken = broken.or(Some(why)),
-        }
-        broken = broken.or(read.err()).or_else(|| self.misdeeds(nemeses));
+        broken = broken.or_else(|| self.misdeeds(nemeses));
         self.archive.take_in(&lines);
         let is_clean = report.violations.is_empty() && report.undecided.is_empty();
         if !is_clean || broken.is_some() || self.settings.keeps_all {
@@ -255,13 +271,7 @@ impl Rounds {
         let told = |why| format!("while it lasts: {why}");
         let read = self.runtime.block_on(register.read_all_through(&gateways));
         read.map_err(told)?;
-        let give_up = Instant::now() + SERVES_WITHIN;
-        while register.acknowledged_since(since) == 0 {
-            if Instant::now() > give_up {
-                return Err(told("no write is acknowledged".to_owned()));
-            }
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        await_writes(register, since, 1).map_err(told)?;
         if nemeses.contains(&Nemesis::BitFlips) {
             // What rots is what earlier rounds have left.
             let compared = self.archive.compare(&self.clients, &gateways, BUCKET);
@@ -295,21 +305,6 @@ impl Rounds {
         };
         self.runtime
             .spawn(async move { beside::run(&clients, &Beside::ALL, &workload, stop).await })
-    }
-
-    fn check_versions(
-        &mut self,
-        nemeses: &[Nemesis],
-        running: JoinHandle<Versioned>,
-    ) -> Result<Report, String> {
-        let round = self.runtime.block_on(running);
-        let round = round.map_err(|error| format!("the clients: {error}"))?;
-        if nemeses.contains(&Nemesis::LyingDisks) {
-            // The buckets' own settings may be lost, and the checks would wait minutes for them.
-            return Ok(Report::default());
-        }
-        self.runtime
-            .block_on(self.versions.check_round(&self.clients, round))
     }
 
     /// Whom each strikes. Of three replicas one may suffer, and a pair strikes the same node; of five, two may.
@@ -430,6 +425,22 @@ async fn answers(clients: &clients::cluster::Cluster, gateway: usize) -> Result<
     };
     let answers = join_all((0..16).map(ask)).await;
     answers.into_iter().try_for_each(|answer| answer.map(drop))
+}
+
+/// Waits until `count` writes that began after `since` are acknowledged.
+fn await_writes(register: &Register, since: u64, count: usize) -> Result<(), String> {
+    let give_up = Instant::now() + SERVES_WITHIN;
+    while register.acknowledged_since(since) < count {
+        if Instant::now() > give_up {
+            return Err("too few writes are acknowledged".to_owned());
+        }
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    Ok(())
+}
+
+fn of_clients(error: JoinError) -> String {
+    format!("the clients: {error}")
 }
 
 /// Copies what all processes have said so far.
