@@ -100,7 +100,8 @@ def refused(cluster, asked, *more):
 
 
 def is_whole(cluster, asked):
-    return cluster.is_whole(asked)
+    """A recovery leaves partitions with fewer members, which count as whole until they start to grow."""
+    return cluster.is_whole(asked) and cluster.status(asked)["replication"]["partitions_short"] == 0
 
 
 @pytest.mark.parametrize("control", ["keeps its majority", "loses its majority"])
@@ -227,6 +228,7 @@ def lose_everything(cluster):
     def restored():
         # What cannot be written yet, for replicas are being made, is named; the same again brings the rest back.
         said = cluster.run("backup", "restore", backup, "--buckets-and-keys", "--json", *asked, codes=(0, 1))
+        print(said)
         there = (said["buckets_made"] + said["buckets_there"], said["keys_made"] + said["keys_there"])
         return said["problems"] == [] and there == (1, 1)
 

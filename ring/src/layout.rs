@@ -175,6 +175,14 @@ impl Row {
         }
     }
 
+    /// The members that decide without having to copy first: while the partition moves, the old ones.
+    #[must_use]
+    pub fn deciders(&self) -> &[Member] {
+        match &self.members {
+            Members::Stable(members) | Members::Joint { old: members, .. } => members,
+        }
+    }
+
     /// Whether the partition moves.
     #[must_use]
     pub const fn is_joint(&self) -> bool {

@@ -40,6 +40,23 @@ pub fn is_recovered(era: Era, row: &Row) -> bool {
     era > Era(0) && row.epoch == Epoch(first_version(era))
 }
 
+/// Whether a replica that has not voted yet may begin without adopting anything. A move makes a member a decider only after it has
+/// copied, so such a decider was placed by the era's recovery. That stays true when the row starts to move before the member has
+/// begun: the move needs its vote.
+#[must_use]
+pub fn may_begin_alone(layout: &Layout, row: &Row, replica: Replica) -> bool {
+    let first = Epoch(first_version(layout.era));
+    let is_this = |member: &Member| {
+        let entry = layout.disks.get(usize::from(member.disk));
+        // An old copy of a disk does not remember that it has voted either.
+        member.joined == replica.joined
+            && entry.is_some_and(|entry| entry.id == replica.disk && member.joined > entry.given_up)
+    };
+    layout.era > Era(0)
+        && (replica.joined..=row.epoch).contains(&first)
+        && row.deciders().iter().any(is_this)
+}
+
 /// The epoch at which those join a recovered row who begin empty.
 const fn joins_empty(version: u64) -> Epoch {
     Epoch(version)

@@ -364,10 +364,13 @@ impl DiskReplica {
         copying: &BTreeSet<PartitionId>,
     ) -> Result<usize, EngineError> {
         let mut new = self.inner.members.to_begin(layout);
-        new.retain(|(partition, ..)| !copying.contains(partition));
+        new.retain(|(partition, _, own)| {
+            let lost = self.inner.engine.lost_up_to(*partition);
+            !copying.contains(partition) && lost.is_none_or(|lost| lost < own.joined)
+        });
         let has_older = |partition: PartitionId, own: &Replica| {
             let row = layout.row(partition);
-            let mut members = row.into_iter().flat_map(|row| row.wanted());
+            let mut members = row.into_iter().flat_map(|row| row.deciders());
             members.any(|member| member.joined < own.joined)
         };
         let empty: Vec<_> = new

@@ -11,11 +11,12 @@ use ringfort_ring::class::ChunkPlacement;
 use ringfort_ring::id::{DiskId, Epoch, Era, PartitionId};
 use ringfort_ring::layout::{DiskStanding, Layout, Members as RowMembers};
 use ringfort_ring::quorum::Replica;
-use ringfort_ring::recover::is_recovered;
+use ringfort_ring::recover::may_begin_alone;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::id::ChunkId;
 use ringfort_wire::message::SyncStatusReply;
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::{Mutex, Notify};
 
@@ -30,6 +31,8 @@ pub(super) struct Members {
     opened: Notify,
     /// One layout is taken in at a time.
     adopting: Mutex<()>,
+    /// How many layouts have been taken in.
+    adopted: AtomicU64,
     /// How far this disk is as a new member, and by what that was found.
     progress: parking_lot::Mutex<Option<(Basis, Progress)>>,
 }
@@ -141,6 +144,7 @@ impl Members {
             }
             *seats = next;
         }
+        self.adopted.fetch_add(1, Ordering::Release);
         self.opened.notify_waiters();
         Ok(())
     }
@@ -172,7 +176,7 @@ impl Members {
         new.filter(|(partition, seat)| {
             let row = layout.row(**partition);
             row.is_some_and(|row| {
-                is_recovered(layout.era, row) && !row.is_joint() && row.epoch == seat.epoch
+                row.epoch == seat.epoch && may_begin_alone(layout, row, seat.replica)
             })
         })
         .map(|(partition, seat)| (*partition, seat.epoch, seat.replica))
@@ -271,6 +275,14 @@ impl Members {
         seat.is_some_and(|seat| seat.standing != Standing::New)
     }
 
+    pub(super) fn basis(&self, engine: &Engine, layout: &Layout) -> Basis {
+        Basis {
+            layout: (layout.era, layout.version),
+            fact_changes: engine.fact_changes(),
+            adopted: self.adopted.load(Ordering::Acquire),
+        }
+    }
+
     /// Adds how far this disk is as a new member. Asked each second: where nothing has changed, no partition is looked at.
     pub(super) fn sync_status(
         &self,
@@ -278,7 +290,7 @@ impl Members {
         layout: &Layout,
         reply: &mut SyncStatusReply,
     ) {
-        let basis = Basis::of(engine, layout);
+        let basis = self.basis(engine, layout);
         let mut known = self.progress.lock();
         let progress = match known.take() {
             Some((of, progress)) if of == basis => progress,
@@ -296,15 +308,8 @@ impl Members {
 pub(crate) struct Basis {
     layout: (Era, u64),
     fact_changes: u64,
-}
-
-impl Basis {
-    pub(super) fn of(engine: &Engine, layout: &Layout) -> Self {
-        Self {
-            layout: (layout.era, layout.version),
-            fact_changes: engine.fact_changes(),
-        }
-    }
+    /// Seats change a moment after the facts of their layout.
+    adopted: u64,
 }
 
 /// How far a disk is in the partitions in which it is a new member.

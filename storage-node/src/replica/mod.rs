@@ -217,7 +217,7 @@ impl DiskReplica {
 
     /// What decides this disk's part in its partitions.
     pub(crate) fn basis(&self, layout: &Layout) -> Basis {
-        Basis::of(&self.inner.engine, layout)
+        self.inner.members.basis(&self.inner.engine, layout)
     }
 
     /// For how long this disk refuses new ballots after a restart, in milliseconds.

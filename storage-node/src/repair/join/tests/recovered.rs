@@ -26,6 +26,28 @@ impl Cluster {
         layout
     }
 
+    /// The layout after a recovery, in which every row grows from `old` to `new`.
+    fn grow(recovered: &Layout, old: &[(u16, u64)], new: &[(u16, u64)]) -> Layout {
+        let mut layout = recovered.clone();
+        layout.version += 1;
+        for row in &mut layout.rows {
+            row.epoch = Epoch(layout.version);
+            row.members = Members::Joint {
+                old: members(old),
+                new: members(new),
+            };
+        }
+        layout
+    }
+
+    /// Disk 3 was to take the place of another one, and had not begun when all holders were lost.
+    async fn leave_a_newcomer(&self) -> Layout {
+        self.take_in(2, joint()).await;
+        let recovered = self.give_up(&[0, 1, 2]).await;
+        assert_eq!(recovered.rows[0].deciders(), members(&[(3, 2)]));
+        Self::grow(&recovered, &[(3, 2)], &[(3, 2), (0, FIRST + 1)])
+    }
+
     async fn begin(&self, index: u16, layout: &Layout) -> usize {
         let copying = BTreeSet::new();
         let begun = self.disk(index).begin_recovered(layout, &copying);
@@ -241,4 +263,28 @@ async fn what_a_newcomer_has_of_an_earlier_membership_does_not_come_back_beside_
     assert!(cluster.begin(3, &layout).await > 0);
     assert!(cluster.disk(3).engine().row(&key).unwrap().is_none());
     check(&cluster, 0..20).await;
+}
+
+/// Nobody waits for a recovered member to begin before its row moves, and the move cannot go on without its vote.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recovered_member_begins_although_its_row_already_moves() {
+    let cluster = Cluster::new().await;
+    let growing = Arc::new(cluster.leave_a_newcomer().await);
+    cluster.disk(3).adopt_layout(&growing).await.unwrap();
+    cluster.layouts.send_replace(Some(Arc::clone(&growing)));
+    cluster.joiner().join(cluster.disk(3), &growing).await;
+    assert!(cluster.is_synced(3, &growing));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_deciders_whose_identity_lasts_begin_without_adopting() {
+    let cluster = Cluster::new().await;
+    let growing = cluster.leave_a_newcomer().await;
+    let mut old_copy = growing.clone();
+    old_copy.disks[3].given_up = Epoch(2);
+    let not_a_decider = Cluster::grow(&growing, &[(0, 1)], &[(0, 1), (3, 2)]);
+    for layout in [old_copy, not_a_decider] {
+        cluster.disk(3).adopt_layout(&layout).await.unwrap();
+        assert_eq!(cluster.begin(3, &layout).await, 0);
+    }
 }
