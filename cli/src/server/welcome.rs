@@ -63,7 +63,7 @@ pub(super) struct Up<'a> {
 /// How many replicas of each object a layout has, and where. `store`: that of the process, if it has one.
 pub(super) fn replicas(layout: &Layout, store: Option<&Store>) -> String {
     let used = |disk: &&DiskEntry| layout.weight_bytes(disk) > 0;
-    let disks = layout.disks.iter().filter(used).count();
+    let disks = layout.weighted_disks();
     let nodes = layout.disks.iter().filter(used).map(|disk| disk.node);
     let nodes = nodes.collect::<BTreeSet<u16>>().len();
     let replicas = layout.replicas;
