@@ -4,8 +4,8 @@
 //! a running one uses.
 
 use crate::failure::Failure;
-use crate::layout::Size;
 use crate::layout_table::print_plan;
+use crate::layout_values::Size;
 use crate::remote::{bytes, print_json};
 use ringfort_admin::layout::{LayoutPlan, NODE_BYTES_PER_S};
 use ringfort_ring::assign::first_layout;

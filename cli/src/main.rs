@@ -24,6 +24,7 @@ mod layout;
 mod layout_control;
 mod layout_paper;
 mod layout_table;
+mod layout_values;
 mod layout_wait;
 mod lifecycle;
 mod listen;
