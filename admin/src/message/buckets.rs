@@ -1,0 +1,41 @@
+//! What the admin API says about buckets.
+
+use crate::quota::{QuotaInfo, UsageInfo};
+use crate::rate_limit::RateLimitInfo;
+use serde::{Deserialize, Serialize};
+
+/// The path of the buckets.
+pub const BUCKETS_PATH: &str = "/admin/v1/buckets";
+
+/// A bucket.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BucketInfo {
+    /// Its name.
+    pub name: String,
+    /// Its id: the same name made anew has another.
+    pub id: String,
+    /// The account that owns it.
+    pub owner: String,
+    /// Milliseconds since 1970.
+    pub created_ms: u64,
+    /// The generation of its rules.
+    pub generation: u64,
+    /// Its index shards.
+    pub shards: u16,
+    /// How much it holds; `None`: the nodes are still counting.
+    #[serde(default)]
+    pub usage: Option<UsageInfo>,
+    /// How much it may hold.
+    #[serde(default)]
+    pub quota: QuotaInfo,
+    /// How much may pass in a second.
+    #[serde(default)]
+    pub rate_limit: RateLimitInfo,
+}
+
+/// The buckets.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BucketList {
+    /// By name.
+    pub buckets: Vec<BucketInfo>,
+}

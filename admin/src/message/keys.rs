@@ -1,0 +1,138 @@
+//! The messages that create and list access keys.
+
+use crate::rate_limit::RateLimitInfo;
+use serde::{Deserialize, Serialize};
+
+/// The path of the access keys.
+pub const KEYS_PATH: &str = "/admin/v1/keys";
+
+/// What a key may do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum KeyRole {
+    /// Everything, buckets included.
+    Admin,
+    /// Read and write objects.
+    ReadWrite,
+    /// Read objects.
+    ReadOnly,
+    /// What the policies of its user allow.
+    ByPolicy,
+}
+
+impl KeyRole {
+    /// As it is written.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Admin => "admin",
+            Self::ReadWrite => "read-write",
+            Self::ReadOnly => "read-only",
+            Self::ByPolicy => "by-policy",
+        }
+    }
+
+    /// Reads what [`KeyRole::as_str`] writes.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        [Self::Admin, Self::ReadWrite, Self::ReadOnly, Self::ByPolicy]
+            .into_iter()
+            .find(|role| role.as_str() == text)
+    }
+}
+
+/// Make an access key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct CreateKey {
+    /// For people.
+    #[serde(default)]
+    pub name: String,
+    /// Its rights.
+    pub role: KeyRole,
+    /// Only these buckets; `None`: all.
+    #[serde(default)]
+    pub buckets: Option<Vec<String>>,
+    /// The account that owns what it makes, and whose buckets it is good for; `None`: the first key's.
+    #[serde(default)]
+    pub owner: Option<String>,
+    /// `None`: one is drawn.
+    #[serde(default)]
+    pub access_key: Option<String>,
+    /// `None`: one is drawn.
+    #[serde(default)]
+    pub secret_key: Option<String>,
+    /// The user whose key it is; its role is `by-policy` then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
+    /// Until when it is good, milliseconds since 1970; `None`: for ever.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires_ms: Option<u64>,
+    /// A policy that must allow whatever the key does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub policy: Option<String>,
+}
+
+/// A key just made: the only answer that ever shows a secret.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CreatedKey {
+    /// Its public half.
+    pub access_key: String,
+    /// Its secret half.
+    pub secret_key: String,
+    /// For people.
+    pub name: String,
+    /// Its account.
+    pub owner: String,
+    /// Its rights.
+    pub role: KeyRole,
+    /// Only these buckets; `None`: all.
+    pub buckets: Option<Vec<String>>,
+}
+
+impl std::fmt::Debug for CreatedKey {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("CreatedKey")
+            .field("access_key", &self.access_key)
+            .finish_non_exhaustive()
+    }
+}
+
+/// A key, without its secret.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyInfo {
+    /// Its public half.
+    pub access_key: String,
+    /// For people.
+    pub name: String,
+    /// Its account.
+    pub owner: String,
+    /// Its rights.
+    pub role: KeyRole,
+    /// Only these buckets; `None`: all.
+    pub buckets: Option<Vec<String>>,
+    /// Milliseconds since 1970.
+    pub created_ms: u64,
+    /// How much may pass in a second.
+    #[serde(default)]
+    pub rate_limit: RateLimitInfo,
+    /// The user whose key it is.
+    #[serde(default)]
+    pub user: Option<String>,
+    /// Whether it is switched off.
+    #[serde(default)]
+    pub is_inactive: bool,
+    /// Until when it is good, milliseconds since 1970; `None`: for ever.
+    #[serde(default)]
+    pub expires_ms: Option<u64>,
+    /// A policy that must allow whatever the key does.
+    #[serde(default)]
+    pub policy: Option<String>,
+}
+
+/// The access keys.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyList {
+    /// By access key.
+    pub keys: Vec<KeyInfo>,
+}

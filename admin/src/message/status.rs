@@ -1,0 +1,178 @@
+//! What the admin API says about the state of the cluster, its nodes and their disks.
+
+use super::DiskScrubState;
+use crate::health::{
+    BadDisk, ControlState, DiskHealthState, FeatureState, NodeWatchState, ReplicationState,
+};
+use serde::{Deserialize, Serialize};
+
+/// The path of the cluster's state.
+pub const STATUS_PATH: &str = "/admin/v1/status";
+
+/// The cluster, as one process sees it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterStatus {
+    /// The cluster's id; `None` until the first layout is there.
+    pub cluster_id: Option<String>,
+    /// The release of the process that answers.
+    pub release: String,
+    /// Whether every partition has a quorum.
+    pub is_ready: bool,
+    /// Why (not), in words.
+    pub reason: String,
+    /// The layout's era.
+    pub era: u32,
+    /// The layout's version; 0: none yet.
+    pub layout_version: u64,
+    /// N.
+    pub replicas: u8,
+    /// How the partitions are.
+    pub partitions: PartitionsStatus,
+    /// The nodes.
+    pub nodes: Vec<NodeState>,
+    /// When the process said so, by its clock, milliseconds since 1970.
+    #[serde(default)]
+    pub at_ms: u64,
+    /// Whether everything is on all its replicas.
+    #[serde(default)]
+    pub replication: ReplicationState,
+    /// Disks that an operator has to look at.
+    #[serde(default)]
+    pub bad_disks: Vec<BadDisk>,
+    /// Who decides the layout.
+    #[serde(default)]
+    pub control: ControlState,
+    /// The feature level, and whether it can be raised.
+    #[serde(default)]
+    pub features: FeatureState,
+}
+
+/// How many partitions have how much of what they need.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartitionsStatus {
+    /// All.
+    pub total: u64,
+    /// All members serve.
+    pub whole: u64,
+    /// A quorum serves, but not all members.
+    pub degraded: u64,
+    /// No quorum serves: their keys answer 503.
+    pub without_quorum: u64,
+    /// In the middle of a move.
+    pub moving: u64,
+}
+
+/// A storage node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeState {
+    /// Its id.
+    pub id: String,
+    /// Its name.
+    pub name: String,
+    /// Its internode address.
+    pub address: String,
+    /// Its failure domain.
+    pub zone: String,
+    /// Whether it answered just now.
+    pub is_reachable: bool,
+    /// Why not.
+    pub error: Option<String>,
+    /// Its release.
+    pub release: Option<String>,
+    /// Seconds since its start.
+    pub uptime_s: Option<u64>,
+    /// The version of its layout.
+    pub layout_version: Option<u64>,
+    /// Its disks; those of the layout, if it did not answer.
+    pub disks: Vec<DiskState>,
+    /// What it has collected; `None`, if it did not say.
+    #[serde(default)]
+    pub garbage: Option<GarbageState>,
+    /// What the layout, the others and its clock say of it.
+    #[serde(default)]
+    pub watch: NodeWatchState,
+}
+
+/// What a node has collected since it started, but for what says otherwise.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GarbageState {
+    /// Passes over all that it holds.
+    pub passes: u64,
+    /// Deleted rows that are kept yet, as the last pass met them; a row counts at one node.
+    pub tombstones: u64,
+    /// Partitions that the last pass left alone because a member was away or behind.
+    pub partitions_waiting: u64,
+    /// Deleted rows that were dropped from all replicas.
+    pub rows_dropped: u64,
+    /// Registers of ended parts and in removed buckets that were emptied.
+    pub rows_emptied: u64,
+    /// Writes and uploads that nothing names, whose chunks were found.
+    pub orphans: u64,
+    /// Their chunks, sent to be deleted.
+    pub chunks_deleted: u64,
+    /// Bytes of those chunks, of one replica each.
+    pub chunk_bytes_deleted: u64,
+    /// Steps of the last pass that did not come to their end.
+    pub failed: u64,
+}
+
+/// A disk.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DiskState {
+    /// Its id.
+    pub id: String,
+    /// Whether the layout names it.
+    pub is_in_layout: bool,
+    /// Whether its node answered and does not have it (any more).
+    #[serde(default)]
+    pub is_absent: bool,
+    /// Partitions that it is a member of.
+    pub partitions: u64,
+    /// Why it takes no writes; `None`: it does, or its node did not answer.
+    pub writes_closed: Option<String>,
+    /// Registers.
+    pub rows: u64,
+    /// Chunks.
+    pub chunks: u64,
+    /// Bytes that count.
+    pub live_bytes: u64,
+    /// Bytes that compaction will free.
+    pub garbage_bytes: u64,
+    /// Bytes free in its file system.
+    pub free_bytes: u64,
+    /// Bytes of its file system.
+    pub total_bytes: u64,
+    /// Chunks that it owes and is fetching.
+    pub missing_chunks: u64,
+    /// What the last start found, in words.
+    pub recovery: Vec<String>,
+    /// Its scrubs; `None`: its node did not say.
+    #[serde(default)]
+    pub scrub: Option<DiskScrubState>,
+    /// `in` or `out`; empty where the layout does not name it.
+    #[serde(default)]
+    pub standing: String,
+    /// If it is out: a storage class of which it held only replicas, which cannot be rebuilt.
+    #[serde(default)]
+    pub lost_class: Option<String>,
+    /// Its weight: it gets partitions in proportion to it; 0: none.
+    #[serde(default)]
+    pub weight_bytes: u64,
+    /// What its node measures of it; `None`: it did not say.
+    #[serde(default)]
+    pub health: Option<DiskHealthState>,
+}
+
+impl DiskState {
+    /// Whether it was replaced or lost, and nothing is missing for that any more.
+    #[must_use]
+    pub fn is_forgotten(&self) -> bool {
+        self.is_replaced() && self.partitions == 0
+    }
+
+    /// Whether it was replaced or lost, and the layout knows.
+    #[must_use]
+    pub fn is_replaced(&self) -> bool {
+        self.is_absent && self.standing == "out"
+    }
+}

@@ -1,0 +1,46 @@
+//! The messages that create and revoke join tokens.
+
+use serde::{Deserialize, Serialize};
+
+/// The path of the join tokens.
+pub const TOKENS_PATH: &str = "/admin/v1/tokens";
+/// Where a join token is revoked.
+pub const TOKEN_REVOKED_PATH: &str = "/admin/v1/tokens/revoked";
+
+/// What a token lets one become.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum TokenRole {
+    /// A storage node.
+    Node,
+    /// A gateway.
+    Gateway,
+}
+
+/// Make a join token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct CreateToken {
+    /// For what.
+    pub role: TokenRole,
+    /// How long it is good, in seconds. Earlier releases refuse to be told.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub valid_for_s: Option<u64>,
+}
+
+/// Make a join token worth nothing.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RevokeToken {
+    /// The token.
+    pub token: String,
+}
+
+/// A join token, good once.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CreatedToken {
+    /// The token.
+    pub token: String,
+    /// For what.
+    pub role: TokenRole,
+}
