@@ -8,29 +8,35 @@
 //!
 //! The state is one sealed file, `authority.state`, written whole at each step.
 
-use crate::admission::{NOBODY, OVER, USED, end_ms};
-use crate::entries::{self, NewNode};
-use crate::file::{self, FileError, Kind, Secrecy};
+mod checks;
+mod state;
+
+pub(crate) use checks::check_joiner;
+pub use checks::check_sizes;
+
+use crate::admission::{NOBODY, OVER, USED};
+use crate::entries::NewNode;
+use crate::file::{self, FileError, Secrecy};
 use crate::layout_store::{LayoutError, LayoutStore};
 use crate::sealed;
 use crate::token::JoinToken;
+use checks::check_plan;
 use parking_lot::Mutex;
 use ringfort_ring::assign::first_layout;
 use ringfort_ring::id::{ClusterId, DiskId, NodeId};
-use ringfort_ring::layout::Layout;
 use ringfort_ring::topology::{DiskSpec, NodeSpec, Topology};
-use ringfort_wire::authority::{Authority as CertificateAuthority, TOKEN_HALF, request_key_digest};
+use ringfort_wire::authority::{Authority as CertificateAuthority, request_key_digest};
 use ringfort_wire::environment::Environment;
 use ringfort_wire::identity::IdentityError;
 use ringfort_wire::join::SecretDigest;
 use ringfort_wire::message::{JoinReply, JoinRequest, Role};
 use serde::{Deserialize, Serialize};
+use state::State;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 const FILE_NAME: &str = "authority.state";
-const FORMAT_VERSION: u8 = 1;
 /// How long a join token is good, if nobody says otherwise.
 pub const TOKEN_VALID_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
 
@@ -75,26 +81,6 @@ pub struct Member {
     pub disks: Vec<(DiskId, u64)>,
     /// SHA-256 of its public key: who has a used token and a member's id, but not its key, is somebody else.
     pub key_digest: [u8; 32],
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Token {
-    hash: [u8; 32],
-    role: Role,
-    used_by: Option<NodeId>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct State {
-    cluster: ClusterId,
-    nodes: u16,
-    replicas: u8,
-    partitions: u32,
-    bootstrap: NodeId,
-    admin_token_hash: [u8; 32],
-    authority_sha256: [u8; 32],
-    tokens: Vec<Token>,
-    members: Vec<Member>,
 }
 
 /// The authority cannot do what was asked.
@@ -421,259 +407,6 @@ fn node_spec(node: &Member) -> NodeSpec {
         address: node.address.clone(),
         zone: node.zone.clone(),
         disks: node.disks.iter().map(disk).collect(),
-    }
-}
-
-/// Whether a cluster of so many nodes, replicas and partitions can be.
-///
-/// # Errors
-/// What does not fit and what to choose instead.
-pub fn check_sizes(nodes: u16, replicas: u8, partitions: u32) -> Result<(), String> {
-    if !matches!(replicas, 1 | 3 | 5) {
-        return Err(format!("--replicas must be 1, 3 or 5, not {replicas}"));
-    }
-    if nodes < u16::from(replicas) {
-        return Err(format!(
-            "{replicas} replicas need at least {replicas} nodes, but --nodes is {nodes}: raise --nodes or lower --replicas"
-        ));
-    }
-    let most = Layout::MAX_PARTITIONS;
-    if partitions == 0 || usize::try_from(partitions).is_ok_and(|partitions| partitions > most) {
-        return Err(format!(
-            "--partitions must be 1 to {most}, not {partitions}"
-        ));
-    }
-    Ok(())
-}
-
-fn check_plan(plan: &ClusterPlan) -> Result<(), AuthorityError> {
-    check_sizes(plan.nodes, plan.replicas, plan.partitions).or_else(refused)?;
-    check_node(&plan.bootstrap.name, &plan.bootstrap.address)
-}
-
-/// The greatest length of a name, an address and a zone.
-const TEXT_MAX_BYTES: usize = 255;
-
-fn check_node(name: &str, address: &str) -> Result<(), AuthorityError> {
-    if name.is_empty() || name.len() > TEXT_MAX_BYTES || name.chars().any(char::is_control) {
-        return refused("the name of a member must have 1 to 255 bytes: give --name");
-    }
-    let port = address
-        .rsplit_once(':')
-        .map(|(_, port)| port.parse::<u16>());
-    if !matches!(port, Some(Ok(1..))) || address.len() > TEXT_MAX_BYTES {
-        return refused(format!(
-            "other nodes cannot reach the address `{address}`: give --advertise HOST:PORT"
-        ));
-    }
-    Ok(())
-}
-
-/// Whether a node can join as what it says it is.
-///
-/// # Errors
-/// What is not right, and what to give instead.
-pub(crate) fn check_joiner(
-    name: &str,
-    address: &str,
-    zone: &str,
-    disks: &[(DiskId, u64)],
-) -> Result<(), String> {
-    check_node(name, address).map_err(|why| why.to_string())?;
-    if zone.len() > TEXT_MAX_BYTES {
-        return Err("the zone's name is longer than 255 bytes".to_owned());
-    }
-    if disks.is_empty() || disks.iter().any(|(_, capacity)| *capacity == 0) {
-        return Err("a node needs at least one disk with free space: give --disk".to_owned());
-    }
-    Ok(())
-}
-
-impl State {
-    fn nodes_joined(&self) -> impl Iterator<Item = &Member> {
-        self.members
-            .iter()
-            .filter(|member| member.role == Role::Node)
-    }
-
-    /// Those whom the first layout is formed from, once all are there: the first so many, for others may join later and
-    /// a layout that is formed again must be the same.
-    fn layout_members(&self) -> Option<Vec<&Member>> {
-        let wanted = usize::from(self.nodes);
-        let first: Vec<&Member> = self.nodes_joined().take(wanted).collect();
-        let is_complete = first.len() == wanted && first.iter().all(|node| !node.disks.is_empty());
-        is_complete.then_some(first)
-    }
-
-    fn addresses(&self) -> Vec<String> {
-        self.nodes_joined()
-            .map(|node| node.address.clone())
-            .collect()
-    }
-
-    fn draw_token(
-        &mut self,
-        role: Role,
-        certificates: &CertificateAuthority,
-        environment: &Environment,
-        valid_for: Duration,
-    ) -> JoinToken {
-        let mut secret = [0; 32];
-        environment.fill(&mut secret);
-        // Its other half stays drawn: with a tag there, other holders of the authority would take the token too.
-        if let Some(half) = secret.first_chunk_mut::<TOKEN_HALF>() {
-            certificates.write_end(half, end_ms(environment, valid_for));
-        }
-        self.tokens.push(Token {
-            hash: SecretDigest::of(&secret).0,
-            role,
-            used_by: None,
-        });
-        let bootstrap = self.members.iter().find(|node| node.id == self.bootstrap);
-        JoinToken {
-            cluster: self.cluster,
-            role,
-            secret,
-            authority_sha256: self.authority_sha256,
-            addresses: bootstrap
-                .map(|node| node.address.clone())
-                .into_iter()
-                .collect(),
-        }
-    }
-
-    /// Before there is a layout, no more nodes than it waits for.
-    fn check_room(&self) -> Result<(), AuthorityError> {
-        if self.nodes_joined().count() >= usize::from(self.nodes) {
-            return refused(format!(
-                "all {} nodes that this cluster was created for have joined, but its layout has not formed yet: start the \
-                 first node, then join further ones",
-                self.nodes
-            ));
-        }
-        Ok(())
-    }
-
-    /// Judges a request, and takes the joiner in.
-    fn admit(
-        &mut self,
-        request: &JoinRequest,
-        key_digest: [u8; 32],
-        layout: Option<&Layout>,
-    ) -> Result<(), AuthorityError> {
-        let known = |token: &&mut Token| SecretDigest(token.hash).is_of(&request.secret);
-        let Some(token) = self.tokens.iter_mut().find(known) else {
-            return refused(
-                "the token is not from this cluster: use one from `ringfort cluster init` or `ringfort cluster token`",
-            );
-        };
-        if token.role != request.role {
-            return refused(match token.role {
-                Role::Node => "the token is for a storage node: start it with `ringfort node`",
-                Role::Gateway => "the token is for a gateway: start it with `ringfort gateway`",
-            });
-        }
-        match token.used_by {
-            Some(user) if user != request.id => {
-                return refused(
-                    "the token has already been used, and admits only one process: create another one with `ringfort \
-                     cluster token`",
-                );
-            }
-            Some(_) => {}
-            None => token.used_by = Some(request.id),
-        }
-        let joiner = Member {
-            id: request.id,
-            role: request.role,
-            name: request.name.clone(),
-            address: request.address.clone(),
-            zone: request.zone.clone(),
-            disks: request.disks.clone(),
-            key_digest,
-        };
-        self.take_in(joiner, layout)
-    }
-
-    fn take_in(&mut self, joiner: Member, layout: Option<&Layout>) -> Result<(), AuthorityError> {
-        if joiner.role == Role::Node {
-            check_joiner(&joiner.name, &joiner.address, &joiner.zone, &joiner.disks)
-                .or_else(refused)?;
-        }
-        if let Some(known) = self
-            .members
-            .iter()
-            .position(|member| member.id == joiner.id)
-        {
-            // It crashed between our answer and its own fsync, or lost the answer. What the layout is formed from
-            // must stay as it was.
-            if self.members[known] == joiner {
-                return Ok(());
-            }
-            return refused(
-                "this folder has already tried to join with another key, name, address, zone or disks: start it with the \
-                 same ones",
-            );
-        }
-        if let Some(layout) = layout {
-            // Others admit members too, of whom nothing is known here.
-            entries::check_id_is_free(layout, joiner.id).map_err(AuthorityError::Refused)?;
-        }
-        if joiner.role == Role::Node {
-            self.check_unlike_others(&joiner)?;
-            match layout {
-                None => self.check_room()?,
-                // Disks that came to the layout later are known to it alone.
-                Some(layout) => entries::check_unlike_others(layout, &new_node(&joiner))
-                    .map_err(AuthorityError::Refused)?,
-            }
-        }
-        self.members.push(joiner);
-        Ok(())
-    }
-
-    fn check_unlike_others(&self, joiner: &Member) -> Result<(), AuthorityError> {
-        for node in self.nodes_joined() {
-            if node.name == joiner.name {
-                return refused(format!(
-                    "a node named `{}` has already joined: give another --name",
-                    node.name
-                ));
-            }
-            if node.address == joiner.address {
-                return refused(format!(
-                    "node `{}` has already joined with the address {}: give this one its own --listen or --advertise",
-                    node.name, node.address
-                ));
-            }
-            if node
-                .disks
-                .iter()
-                .any(|disk| joiner.disks.iter().any(|own| own.0 == disk.0))
-            {
-                return refused(format!(
-                    "a disk of this node is a copy of a disk of node `{}`: start with an empty --disk folder",
-                    node.name
-                ));
-            }
-        }
-        Ok(())
-    }
-
-    fn write(&self, path: &Path) -> Result<(), FileError> {
-        let body = postcard::to_allocvec(self).expect("the state is plain data");
-        let sealed = file::seal(Kind::Authority, FORMAT_VERSION, &body);
-        sealed::write(path, &sealed, Secrecy::Secret)
-    }
-
-    fn decode(path: &Path, bytes: &[u8]) -> Result<Self, FileError> {
-        let (version, body) =
-            file::unseal(Kind::Authority, bytes).map_err(|why| file::damaged(path, why))?;
-        if version != FORMAT_VERSION {
-            let why = format!("this release does not support its format version {version}");
-            return Err(file::damaged(path, why));
-        }
-        postcard::from_bytes(body).map_err(|error| file::damaged(path, error.to_string()))
     }
 }
 

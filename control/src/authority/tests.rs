@@ -7,6 +7,7 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 use super::*;
+use crate::entries;
 use ringfort_wire::environment::{OsClock, OsEntropy, WallClock};
 use ringfort_wire::identity::NodeKey;
 use std::collections::BTreeMap;
