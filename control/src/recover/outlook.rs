@@ -1,0 +1,287 @@
+//! Asks the remaining nodes what a recovery would do and what stands in its way.
+
+use super::{Outlook, Recoverer, Wanted, is_done, name};
+use crate::recovery::Taken;
+use futures_util::future::BoxFuture;
+use ringfort_ring::control::place;
+use ringfort_ring::id::{DiskId, Era, NodeId};
+use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding};
+use ringfort_ring::quorum::Replica;
+use ringfort_ring::recover::{Deciders, Fate, Loss, recover, suggest_control};
+use ringfort_wire::message::{
+    ControlStandingReply, ControlStandingRequest, SurveyRecoveryReply, SurveyRecoveryRequest,
+    SyncStatusRequest,
+};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Layouts that are newer than the one asked with are looked for so often.
+const LOOKS_MAX: usize = 5;
+
+type Survey = BTreeMap<NodeId, SurveyRecoveryReply>;
+type Standings = BTreeMap<NodeId, ControlStandingReply>;
+
+impl Recoverer {
+    /// What giving up would come to.
+    ///
+    /// # Errors
+    /// Where there is nothing to look at, or nothing that could be made, in a sentence.
+    pub fn look<'a>(&'a self, wanted: &'a Wanted) -> BoxFuture<'a, Result<Outlook, String>> {
+        Box::pin(self.look_at(wanted))
+    }
+
+    async fn look_at(&self, wanted: &Wanted) -> Result<Outlook, String> {
+        let (base, survey) = self.survey().await?;
+        let loss = Loss {
+            nodes: wanted.nodes.clone(),
+            disks: wanted.disks.clone(),
+            unwell: self.unwell(&survey, wanted).await,
+        };
+        let left: Vec<NodeId> = base
+            .nodes
+            .iter()
+            .map(|node| node.id)
+            .filter(|node| !loss.takes_node(*node))
+            .collect();
+        let silent: Vec<NodeId> = left
+            .iter()
+            .copied()
+            .filter(|node| !survey.contains_key(node))
+            .collect();
+        let standings = self.standings(&survey).await;
+        let begun = begun_recoveries(&base, &survey, &standings);
+        let has_control = loss.leaves_control(&base, &deciders(&standings));
+        // Who has taken a recovery has no part in the control register any more.
+        let is_by_control = has_control && begun.is_empty();
+        let mut obstacles = answering_though_given_up(&base, wanted, &survey);
+        if !is_by_control {
+            obstacles.extend(silent.iter().map(|node| {
+                format!(
+                    "{} does not answer. The control set cannot decide, so every remaining node has to take part: bring it \
+                     back, or give it up, too",
+                    name(&base, *node)
+                )
+            }));
+        }
+        let resumed = begun
+            .iter()
+            .find(|taken| !wanted.abandons && is_of(&base, &taken.layout, wanted));
+        for taken in &begun {
+            if Some(taken) != resumed {
+                obstacles.extend(in_the_way(&base, &taken.layout, wanted, &survey));
+            } else if taken.base != place(&base) {
+                obstacles.push(format!(
+                    "the recovery of era {} was started before version {} of the layout, but the cluster has continued \
+                     since: start a new one with --abandon",
+                    taken.layout.era.0, base.version
+                ));
+            }
+        }
+        // An era that the control register has accepted somewhere may be in effect, or come into effect there.
+        let accepted = standings.values().filter_map(|standing| standing.accepted);
+        let accepted = accepted.filter(|_| !is_by_control);
+        let newest = begun.iter().map(|taken| taken.layout.era);
+        let newest = newest.chain(accepted).max();
+        let era = Era(newest.unwrap_or_default().max(base.era).0.saturating_add(1));
+        let control = match wanted.control.is_empty() {
+            _ if is_by_control => None,
+            true if has_control => None,
+            true => Some(suggest_control(&base, &loss).map_err(|why| why.to_string())?),
+            false => Some(wanted.control.clone()),
+        };
+        if is_by_control && !wanted.control.is_empty() {
+            obstacles.push(
+                "the control set has a majority: change it with `ringfort layout apply --control`"
+                    .to_owned(),
+            );
+        }
+        let era = resumed.map_or(era, |taken| taken.layout.era);
+        let mut recovery =
+            recover(&base, era, &loss, control.as_deref()).map_err(|why| why.to_string())?;
+        // A storage class with one replica is left behind by disks that the cluster has replaced or refilled by itself.
+        let mut fates = (0..).zip(&recovery.fates);
+        let mends_class =
+            fates.any(|(at, fate)| at >= base.standard_partitions() && *fate != Fate::Untouched);
+        if is_by_control && wanted.nodes.is_empty() && wanted.disks.is_empty() && !mends_class {
+            return Err(
+                "there is nothing to do: the control set can decide, and nothing is to be given up. Name what is lost for \
+                 good with --give-up"
+                    .to_owned(),
+            );
+        }
+        if let Some(taken) = resumed {
+            recovery.layout = taken.layout.clone();
+        }
+        let made_from = resumed.map_or(place(&base), |taken| taken.base);
+        let is_done = is_by_control && is_done(&base, wanted, &recovery);
+        Ok(Outlook {
+            is_by_control,
+            resumes: resumed.is_some(),
+            made_from,
+            base,
+            loss,
+            recovery,
+            silent,
+            obstacles,
+            is_done,
+        })
+    }
+
+    /// Asks all nodes what they know, until nobody knows a newer layout.
+    async fn survey(&self) -> Result<(Arc<Layout>, Survey), String> {
+        for _ in 0..LOOKS_MAX {
+            let layout = self.layouts.current().ok_or("there is no layout yet")?;
+            let asked = layout.nodes.iter().map(|node| {
+                let request = SurveyRecoveryRequest {
+                    known: place(&layout),
+                };
+                async move { (node.id, self.ask(node.id, request).await) }
+            });
+            let answers = futures_util::future::join_all(asked).await;
+            let survey: Survey = answers
+                .into_iter()
+                .filter_map(|(node, answer)| Some((node, answer.ok()?)))
+                .collect();
+            let newest = survey
+                .values()
+                .filter_map(|reply| reply.layout.as_ref())
+                .max_by_key(|layout| place(layout));
+            let Some(newest) = newest else {
+                return Ok((layout, survey));
+            };
+            let newest = Arc::new(newest.clone());
+            let kept = self.plane.publish(&layout, &newest);
+            kept.await.map_err(|error| error.to_string())?;
+        }
+        Err("the layout keeps changing: try again".to_owned())
+    }
+
+    /// How those that answer stand in the control register.
+    async fn standings(&self, survey: &Survey) -> Standings {
+        let asked = survey
+            .keys()
+            .map(|node| async { (*node, self.ask(*node, ControlStandingRequest {}).await) });
+        let answers = futures_util::future::join_all(asked).await;
+        let answers = answers.into_iter();
+        answers
+            .filter_map(|(node, answer)| Some((node, answer.ok()?)))
+            .collect()
+    }
+
+    /// The replicas whose identity is over, as the nodes that are left say.
+    async fn unwell(
+        &self,
+        survey: &Survey,
+        wanted: &Wanted,
+    ) -> BTreeSet<(ringfort_ring::id::PartitionId, Replica)> {
+        let left = survey.keys().filter(|node| !wanted.nodes.contains(node));
+        let asked = left.map(|node| self.ask(*node, SyncStatusRequest {}));
+        let answers = futures_util::future::join_all(asked).await;
+        let lost = answers.into_iter().flatten().flat_map(|reply| reply.lost);
+        lost.map(|(disk, partition, joined)| (partition, Replica { disk, joined }))
+            .collect()
+    }
+}
+
+/// Nodes and disks that are to be given up, and that are there.
+fn answering_though_given_up(base: &Layout, wanted: &Wanted, survey: &Survey) -> Vec<String> {
+    let nodes = wanted.nodes.iter().filter(|node| survey.contains_key(node));
+    let nodes = nodes.map(|node| {
+        format!(
+            "{} answers, so it is not lost: stop it first, or do not give it up",
+            name(base, *node)
+        )
+    });
+    let serving: BTreeSet<DiskId> = survey
+        .values()
+        .flat_map(|reply| reply.serving.iter().copied())
+        .collect();
+    let disks = wanted.disks.iter().filter(|disk| serving.contains(disk));
+    let disks = disks.map(|disk| {
+        format!("disk {disk} works, so it is not lost: remove it first, or do not give it up")
+    });
+    nodes.chain(disks).collect()
+}
+
+/// Who cannot decide though he answers, and who has to agree beside the control set.
+fn deciders(standings: &Standings) -> Deciders {
+    let aside = standings
+        .iter()
+        .filter(|(_, standing)| standing.is_lost || standing.taken.is_some());
+    Deciders {
+        aside: aside.map(|(node, _)| *node).collect(),
+        awaited: standings
+            .values()
+            .flat_map(|standing| standing.awaited.clone())
+            .collect(),
+    }
+}
+
+/// The recoveries that somebody has taken and that are not in effect.
+fn begun_recoveries(base: &Layout, survey: &Survey, standings: &Standings) -> Vec<Taken> {
+    let mut begun: Vec<Taken> = Vec::new();
+    for (node, reply) in survey {
+        let taken = reply.taken.as_ref().filter(|taken| taken.era > base.era);
+        let Some(layout) = taken else { continue };
+        if begun.iter().all(|known| known.layout != *layout) {
+            let standing = standings.get(node).and_then(|standing| standing.taken);
+            begun.push(Taken {
+                layout: layout.clone(),
+                // Where it is not said, nobody knows that it is not stale.
+                base: standing.map_or((Era(0), 0), |(_, base)| base),
+            });
+        }
+    }
+    begun
+}
+
+/// Whether a recovery that was begun gives up just this.
+fn is_of(base: &Layout, taken: &Layout, wanted: &Wanted) -> bool {
+    let nodes = base.nodes.iter().all(|node| {
+        let was_out = node.standing == NodeStanding::Out;
+        let is_out = taken
+            .node(node.id)
+            .is_some_and(|(_, node)| node.standing == NodeStanding::Out);
+        is_out == (was_out || wanted.nodes.contains(&node.id))
+    });
+    let disks = base.disks.iter().all(|disk| {
+        let node = base.nodes.get(usize::from(disk.node));
+        let is_wanted = wanted.disks.contains(&disk.id)
+            || node.is_some_and(|node| wanted.nodes.contains(&node.id));
+        let was_out = disk.standing == DiskStanding::Out;
+        let is_out = taken
+            .disk(disk.id)
+            .is_some_and(|(_, disk)| disk.standing == DiskStanding::Out);
+        is_out == (was_out || is_wanted)
+    });
+    let control: BTreeSet<NodeId> = taken.control_ids().0.into_iter().collect();
+    let is_same_control =
+        wanted.control.is_empty() || control == wanted.control.iter().copied().collect();
+    nodes && disks && is_same_control
+}
+
+/// Why a recovery that was begun does not let another one pass. It is over for certain only where somebody whom it needs
+/// has not taken it and is about to take another, or where all whom it needs answer and it is in effect at none: they are
+/// about to take another, and it comes into effect nowhere else.
+fn in_the_way(base: &Layout, taken: &Layout, wanted: &Wanted, survey: &Survey) -> Option<String> {
+    let era = taken.era.0;
+    if !wanted.abandons {
+        return Some(format!(
+            "another recovery, of era {era}, was started: finish it with the command that started it, or add --abandon"
+        ));
+    }
+    let needed = taken.nodes.iter();
+    let mut needed = needed.filter(|node| node.standing != NodeStanding::Out);
+    // Whoever answers and has it in effect would have shown it: it would be the base.
+    let all_answer = needed.clone().all(|node| survey.contains_key(&node.id));
+    let is_refused = needed.any(|node| {
+        let is_left = base.node(node.id).is_some() && !wanted.nodes.contains(&node.id);
+        let reply = survey.get(&node.id);
+        is_left && reply.is_some_and(|reply| reply.taken.as_ref() != Some(taken))
+    });
+    (!all_answer && !is_refused).then(|| {
+        format!(
+            "the recovery of era {era} may already be in effect at a node that does not answer: finish it instead"
+        )
+    })
+}
