@@ -1,17 +1,15 @@
 //! The cluster's truth about itself, gathered: what the conductor sees, what nodes measure, and what follows.
 
 use super::Context;
-use super::problem::ProblemAnswer;
+use super::bad_disks::bad_disks;
 use super::status;
 use crate::coordinator::Coordinator;
 use axum::Json;
 use axum::extract::State;
-use axum::http::StatusCode;
 use ringfort_admin::doctor::diagnose;
 use ringfort_admin::figures::moment;
 use ringfort_admin::health::{
-    BadDisk, ControlState, Diagnosis, DiskHealthState, FeatureState, NodeRepairState,
-    RepairStarted, RepairState, ReplicationState,
+    ControlState, Diagnosis, DiskHealthState, FeatureState, ReplicationState,
 };
 use ringfort_admin::layout::standing_name;
 use ringfort_admin::message::{ClusterStatus, NodeState};
@@ -23,8 +21,7 @@ use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::error::CallError;
 use ringfort_wire::message::{
     ClusterHealth, ClusterHealthRequest, ControlStandingReply, ControlStandingRequest,
-    NodeCondition, NodeHealthReply, NodeHealthRequest, ReleasesRequest, RepairStatusRequest,
-    StartRepairRequest,
+    NodeCondition, NodeHealthReply, NodeHealthRequest, ReleasesRequest,
 };
 use ringfort_wire::release::obstacles;
 use std::collections::BTreeMap;
@@ -275,7 +272,7 @@ impl Gathered {
     }
 }
 
-fn name_of(layout: &Layout, id: NodeId) -> String {
+pub(super) fn name_of(layout: &Layout, id: NodeId) -> String {
     let node = layout.nodes.iter().find(|node| node.id == id);
     node.map_or_else(|| id.to_string(), |node| node.name.clone())
 }
@@ -287,55 +284,6 @@ const fn condition_name(condition: NodeCondition) -> &'static str {
         NodeCondition::Down => "down",
         NodeCondition::Returning => "returning",
     }
-}
-
-/// The disks that an operator has to look at, and why.
-fn bad_disks(nodes: &[NodeState]) -> Vec<BadDisk> {
-    let mut bad = Vec::new();
-    for node in nodes {
-        for disk in &node.disks {
-            let mut why = Vec::new();
-            if disk.is_forgotten() {
-                continue;
-            }
-            if let Some(class) = &disk.lost_class {
-                why.push(format!(
-                    "is out, and held the only replicas of objects of the class {class}"
-                ));
-            } else if disk.is_replaced() {
-                why.push("is gone: its data is being rebuilt".to_owned());
-            } else if let Some(closed) = &disk.writes_closed {
-                why.push(format!("takes no writes: {closed}"));
-            } else if disk.standing == "out" {
-                why.push("is out".to_owned());
-            }
-            if let Some(health) = &disk.health {
-                if health.is_full {
-                    why.push("is full".to_owned());
-                }
-                if let Some(since_ms) = health.slow_since_ms {
-                    let ms = health.sync_median_us / 1_000;
-                    why.push(format!(
-                        "has been slow since {}: {ms} ms per fsync",
-                        moment(since_ms)
-                    ));
-                }
-            }
-            let last = disk.scrub.as_ref().and_then(|scrub| scrub.last.as_ref());
-            let left = last.map_or(0, |last| last.found.saturating_sub(last.mended));
-            if left > 0 {
-                why.push(format!("has {left} damaged places that are not repaired"));
-            }
-            if !why.is_empty() {
-                bad.push(BadDisk {
-                    node: node.name.clone(),
-                    disk: disk.id.clone(),
-                    why: why.join("; "),
-                });
-            }
-        }
-    }
-    bad
 }
 
 /// The feature level, and who keeps it from being raised to the newest that this release can do.
@@ -374,65 +322,6 @@ pub(super) async fn doctor(State(context): State<Context>) -> Json<Diagnosis> {
     })
 }
 
-pub(super) async fn start_repair(
-    State(context): State<Context>,
-) -> Result<(StatusCode, Json<RepairStarted>), ProblemAnswer> {
-    let coordinator = &context.coordinator;
-    let layout = coordinator.layout().ok_or_else(ProblemAnswer::not_formed)?;
-    let replies = coordinator.ask_all_nodes(&StartRepairRequest {}).await;
-    let mut nodes = Vec::new();
-    for (id, reply) in replies {
-        // A node that is away compares when it is back; the others compare without it.
-        if let Ok(reply) = reply {
-            nodes.push((name_of(&layout, id), reply.number));
-        }
-    }
-    if nodes.is_empty() {
-        return Err(ProblemAnswer::new(
-            StatusCode::SERVICE_UNAVAILABLE,
-            "Unavailable",
-            "no node answers",
-        ));
-    }
-    Ok((StatusCode::ACCEPTED, Json(RepairStarted { nodes })))
-}
-
-pub(super) async fn show_repair(
-    State(context): State<Context>,
-) -> Result<Json<RepairState>, ProblemAnswer> {
-    let coordinator = &context.coordinator;
-    let layout = coordinator.layout().ok_or_else(ProblemAnswer::not_formed)?;
-    let replies = coordinator.ask_all_nodes(&RepairStatusRequest {}).await;
-    let nodes = replies.into_iter().map(|(id, reply)| {
-        let name = name_of(&layout, id);
-        match reply {
-            Ok(reply) => NodeRepairState {
-                name,
-                error: None,
-                current: reply.current,
-                replicas_done: reply.replicas_done,
-                replicas_total: reply.replicas_total,
-                last: reply.last,
-                compared: reply.found.replicas,
-                differing: reply.found.differing,
-                rows_mended: reply.found.rows_mended,
-                chunks_noted: reply.found.chunks_noted,
-                failed: reply.found.failed,
-                rows: reply.rows,
-                missing_chunks: reply.missing_chunks,
-            },
-            Err(error) => NodeRepairState {
-                name,
-                error: Some(error.to_string()),
-                ..NodeRepairState::default()
-            },
-        }
-    });
-    Ok(Json(RepairState {
-        nodes: nodes.collect(),
-    }))
-}
-
 /// Rows and chunks that replicas missed while this process wrote.
 pub(super) fn hints_waiting(coordinator: &Coordinator, replication: &mut ReplicationState) {
     let (rows, chunks) = coordinator.hints_waiting();
@@ -444,7 +333,6 @@ pub(super) fn hints_waiting(coordinator: &Coordinator, replication: &mut Replica
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
-    use ringfort_admin::message::DiskState;
     use ringfort_ring::assign::first_layout;
     use ringfort_ring::id::{ClusterId, DiskId};
     use ringfort_ring::topology::{DiskSpec, NodeSpec, Topology};
@@ -472,39 +360,6 @@ mod tests {
             by(vec![(node(1), seen(99_999)), (node(2), seen(late))]),
             Some(node(2))
         );
-    }
-
-    #[test]
-    fn a_disk_is_bad_for_every_reason_that_it_has() {
-        let disk = |change: fn(&mut DiskState)| {
-            let mut disk = DiskState {
-                id: "d".to_owned(),
-                standing: "in".to_owned(),
-                health: Some(DiskHealthState::default()),
-                ..DiskState::default()
-            };
-            change(&mut disk);
-            let node = NodeState {
-                name: "n1".to_owned(),
-                disks: vec![disk],
-                ..NodeState::default()
-            };
-            let bad = bad_disks(&[node]);
-            bad.first().map(|bad| bad.why.clone()).unwrap_or_default()
-        };
-        assert_eq!(disk(|_| {}), "");
-        assert_eq!(disk(|disk| disk.standing = "out".to_owned()), "is out");
-        let both = disk(|disk| {
-            disk.writes_closed = Some("a sync failed".to_owned());
-            disk.health = Some(DiskHealthState {
-                is_full: true,
-                sync_median_us: 301_000,
-                slow_since_ms: Some(0),
-                ..DiskHealthState::default()
-            });
-        });
-        let wanted = "takes no writes: a sync failed; is full; has been slow since 1970-01-01T00:00:00Z: 301 ms per fsync";
-        assert_eq!(both, wanted);
     }
 
     /// Three nodes of one disk each, of which the third is so.

@@ -6,6 +6,7 @@
 
 mod access;
 mod backup;
+mod bad_disks;
 mod buckets;
 mod health;
 mod identities;
@@ -18,6 +19,7 @@ mod problem;
 mod quotas;
 mod rate_limits;
 mod recovery;
+mod repair;
 mod roles;
 mod scrub;
 mod status;
@@ -124,7 +126,7 @@ pub fn router(
         .route(DOCTOR_PATH, get(health::doctor))
         .route(
             REPAIR_PATH,
-            get(health::show_repair).post(health::start_repair),
+            get(repair::show_repair).post(repair::start_repair),
         )
         .route(BACKUP_LAYOUT_PATH, get(backup::layout))
         .route(BACKUP_REGISTERS_PATH, post(backup::registers))
