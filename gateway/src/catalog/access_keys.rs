@@ -1,35 +1,23 @@
-//! Access keys: made, found, revoked.
+//! Access keys: made, listed, changed, revoked.
 
 use super::Catalog;
 use super::error::CatalogError;
 use super::identities::{KeyTerms, Principal};
-use super::key_cache::{HOLDS_FOR, Moment};
+use super::key_rules::check_id;
 use super::rate_limit::RateLimit;
-use super::record::{EpochRecord, KeyRecord};
+use super::record::KeyRecord;
 use super::registers::{Found, Swap};
 use super::role::Role;
 use super::session::Session;
-use crate::s3::names::BucketName;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::sync::watch;
-use tokio::time::{Instant, MissedTickBehavior};
 
 const PREFIX: &str = "key/";
-const EPOCH: &str = "epoch/access-keys";
 pub(super) const ATTEMPTS_MAX: usize = 16;
 pub(super) const READS_AT_ONCE: usize = 16;
 pub(super) const NAMES_A_PAGE: usize = 1000;
-
-/// How often a gateway looks at the epoch of the keys.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
-
-/// What a revocation waits beyond [`HOLDS_FOR`], for clocks that do not tick alike.
-const REVOKE_MARGIN: Duration = Duration::from_millis(100);
-
 /// An access key.
 #[derive(Clone, PartialEq, Eq)]
 pub struct AccessKey {
@@ -234,13 +222,6 @@ impl Catalog {
         Err(CatalogError::Busy)
     }
 
-    /// Makes every gateway read keys anew, with all that decides what they may do, and returns once each does.
-    pub(crate) async fn settle_keys(&self) -> Result<(), CatalogError> {
-        self.forget_keys().await?;
-        tokio::time::sleep(HOLDS_FOR + REVOKE_MARGIN).await;
-        Ok(())
-    }
-
     /// Removes a key that nobody can use any more.
     pub(super) async fn forget_key(&self, id: &str) -> Result<(), CatalogError> {
         let register = register_name(id)?;
@@ -298,209 +279,6 @@ impl Catalog {
         }
         Err(CatalogError::Busy)
     }
-
-    /// The access key of this id, if it can be used now.
-    ///
-    /// # Errors
-    /// Where a register could not be read; `Busy` where too many unknown keys are being looked up.
-    pub async fn access_key(&self, id: &str) -> Result<Option<Arc<AccessKey>>, CatalogError> {
-        let key = self.known_key(id).await?;
-        let now_ms = self.coordinator.environment().now_ms();
-        Ok(key.filter(|key| key.terms.hold_at(now_ms)))
-    }
-
-    /// The access key of this id. From the cache only while the last look at the keys' epoch holds.
-    ///
-    /// # Errors
-    /// Where the register could not be read; `Busy` where too many unknown keys are being looked up.
-    async fn known_key(&self, id: &str) -> Result<Option<Arc<AccessKey>>, CatalogError> {
-        let Ok(register) = register_name(id) else {
-            return Ok(None);
-        };
-        if let Some(key) = self.keys.get(id, self.moment()) {
-            return Ok(Some(key));
-        }
-        let _leave = match self.keys.has_met(id) {
-            true => None,
-            false => Some(self.strangers.turn().await?),
-        };
-        // Whoever came before may have read the same key meanwhile.
-        if let Some(key) = self.keys.get(id, self.moment()) {
-            return Ok(Some(key));
-        }
-        let turn = self.keys.turn();
-        let found: Found<KeyRecord> = self.registers.read(&register).await?;
-        let key = match found.record {
-            // Read after the turn was taken, as the key itself.
-            Some(record) => self.with_principal(to_key(record)?).boxed().await?,
-            None => None,
-        };
-        let key = key.map(Arc::new);
-        match &key {
-            Some(key) => self.keys.keep(turn, key),
-            None => self.keys.forget(id),
-        }
-        Ok(key)
-    }
-
-    /// Looks at the keys' epoch each half second, until shutdown.
-    pub async fn watch_keys(&self, mut shutdown: watch::Receiver<bool>) {
-        let mut ticks = tokio::time::interval(LOOK_EVERY);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            let is_over = tokio::select! {
-                over = shutdown.wait_for(|is_over| *is_over) => over.map_or(true, |is_over| *is_over),
-                _ = ticks.tick() => false,
-            };
-            if is_over {
-                return;
-            }
-            // A look that fails proves nothing: what is cached ends by itself.
-            if let Err(error) = self.look_at_keys().await {
-                tracing::debug!(%error, "cannot read the epoch of the access keys");
-            }
-        }
-    }
-
-    async fn look_at_keys(&self) -> Result<(), CatalogError> {
-        let began = self.moment();
-        let found: Found<EpochRecord> = self.registers.read(EPOCH).await?;
-        self.keys.looked(began, found.version());
-        Ok(())
-    }
-
-    /// Makes every gateway read keys anew, within [`HOLDS_FOR`].
-    pub(super) async fn forget_keys(&self) -> Result<(), CatalogError> {
-        self.keys.start_over();
-        self.raise_epoch().await
-    }
-
-    async fn raise_epoch(&self) -> Result<(), CatalogError> {
-        for _ in 0..ATTEMPTS_MAX {
-            let found: Found<EpochRecord> = self.registers.read(EPOCH).await?;
-            let mut record = found.record.clone().unwrap_or(EpochRecord {
-                epoch: 0,
-                extensions: Vec::new(),
-            });
-            record.epoch = record.epoch.wrapping_add(1);
-            if self.registers.swap(EPOCH, &found, Some(&record)).await? == Swap::Done {
-                return Ok(());
-            }
-        }
-        Err(CatalogError::Busy)
-    }
-
-    pub(super) fn moment(&self) -> Moment {
-        Moment {
-            steady: Instant::now(),
-            wall_ms: self.coordinator.environment().now_ms(),
-        }
-    }
-
-    fn new_key(&self, spec: NewKey, terms: &KeyTerms) -> Result<KeyRecord, CatalogError> {
-        let environment = self.coordinator.environment();
-        let mut random = [0; 64];
-        environment.fill(&mut random);
-        let id = spec
-            .id
-            .unwrap_or_else(|| format!("RF{}", draw(&random[..18], ID_ALPHABET)));
-        let secret = spec
-            .secret
-            .unwrap_or_else(|| draw(&random[18..58], SECRET_ALPHABET));
-        check_id(&id)?;
-        check_secret(&secret)?;
-        check_buckets(spec.buckets.as_deref())?;
-        check_shown("a name", &spec.name)?;
-        if let Some(owner) = &spec.owner {
-            check_owner(owner)?;
-        }
-        Ok(KeyRecord {
-            id,
-            secret,
-            name: spec.name,
-            owner: spec.owner.unwrap_or_else(|| ROOT_ACCOUNT.to_owned()),
-            role: spec.role,
-            buckets: spec.buckets,
-            created_ms: environment.now_ms(),
-            extensions: terms.to_extensions(),
-        })
-    }
-}
-
-/// What a name or an account has at most.
-const SHOWN_BYTES_MAX: usize = 256;
-
-/// 32 characters: five bits each.
-const ID_ALPHABET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
-/// 64 characters: six bits each. None needs escaping in a shell, a URL or a file.
-const SECRET_ALPHABET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-
-/// The same for ids of users, groups and policies.
-pub(super) fn draw_id(random: &[u8]) -> String {
-    draw(random, ID_ALPHABET)
-}
-
-/// One character a random byte. The alphabet's length divides 256, so all are equally likely.
-fn draw(random: &[u8], alphabet: &[u8]) -> String {
-    random
-        .iter()
-        .map(|byte| char::from(alphabet[usize::from(*byte) % alphabet.len()]))
-        .collect()
-}
-
-fn check_id(id: &str) -> Result<(), CatalogError> {
-    let is_good = (3..=128).contains(&id.len())
-        && id
-            .bytes()
-            .all(|b| b.is_ascii_alphanumeric() || b"-_.".contains(&b));
-    if is_good {
-        return Ok(());
-    }
-    Err(CatalogError::Invalid(
-        "an access key id must have 3 to 128 letters, digits, dashes, dots or underscores"
-            .to_owned(),
-    ))
-}
-
-fn check_secret(secret: &str) -> Result<(), CatalogError> {
-    if (8..=128).contains(&secret.len()) && secret.bytes().all(|b| b.is_ascii_graphic()) {
-        return Ok(());
-    }
-    Err(CatalogError::Invalid(
-        "a secret key must have 8 to 128 printable ASCII characters without spaces".to_owned(),
-    ))
-}
-
-/// A bucket need not be there yet, but a name that none can have would make a key that is good for nothing.
-fn check_buckets(names: Option<&[String]>) -> Result<(), CatalogError> {
-    let wrong = names
-        .unwrap_or_default()
-        .iter()
-        .find(|name| BucketName::parse(name).is_err());
-    match wrong {
-        None => Ok(()),
-        Some(name) => Err(CatalogError::Invalid(format!(
-            "{name:?} is not a bucket name that S3 allows"
-        ))),
-    }
-}
-
-/// An account is compared, shown in documents and matched with a header: it must be something.
-pub(super) fn check_owner(owner: &str) -> Result<(), CatalogError> {
-    if owner.trim().is_empty() {
-        return Err(CatalogError::Invalid("an account needs a name".to_owned()));
-    }
-    check_shown("an account", owner)
-}
-
-/// What people and documents are shown.
-fn check_shown(what: &str, text: &str) -> Result<(), CatalogError> {
-    if text.len() <= SHOWN_BYTES_MAX && !text.chars().any(char::is_control) {
-        return Ok(());
-    }
-    Err(CatalogError::Invalid(format!(
-        "{what} must have at most {SHOWN_BYTES_MAX} bytes and no control characters"
-    )))
 }
 
 pub(super) fn register_name(id: &str) -> Result<String, CatalogError> {
@@ -531,7 +309,7 @@ fn terms_of(record: &KeyRecord) -> Result<KeyTerms, CatalogError> {
     })
 }
 
-fn to_key(record: KeyRecord) -> Result<AccessKey, CatalogError> {
+pub(super) fn to_key(record: KeyRecord) -> Result<AccessKey, CatalogError> {
     let rate_limit = record.rate_limit().map_err(|source| CatalogError::Record {
         register: format!("{PREFIX}{}", record.id),
         source,
@@ -552,57 +330,13 @@ fn to_key(record: KeyRecord) -> Result<AccessKey, CatalogError> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
-
-    #[test]
-    fn drawn_keys_have_legal_forms() {
-        let id = format!("RF{}", draw(&[255; 18], ID_ALPHABET));
-        assert_eq!(id.len(), 20);
-        check_id(&id).unwrap();
-        check_secret(&draw(&[7; 40], SECRET_ALPHABET)).unwrap();
-        assert_eq!(
-            (256 % ID_ALPHABET.len(), 256 % SECRET_ALPHABET.len()),
-            (0, 0)
-        );
-    }
 
     #[test]
     fn odd_ids_name_no_register() {
         for id in ["", "ab", "a/b", "a b", "../x", &"a".repeat(129), "k\n1"] {
             assert!(register_name(id).is_err(), "{id:?}");
-        }
-    }
-
-    #[test]
-    fn a_key_is_for_buckets_that_there_can_be() {
-        check_buckets(None).unwrap();
-        let check = |names: &[&str]| {
-            let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
-            check_buckets(Some(&names))
-        };
-        check(&["not-made-yet", "b.2"]).unwrap();
-        for wrong in ["", "Has Spaces", "ab", "UPPER", "bucket/key", "s3://bucket"] {
-            assert!(check(&["good-one", wrong]).is_err(), "{wrong:?}");
-        }
-    }
-
-    #[test]
-    fn an_account_is_something_that_can_be_shown() {
-        check_owner("alice").unwrap();
-        check_shown("a name", "").unwrap();
-        let longest = "a".repeat(SHOWN_BYTES_MAX);
-        check_owner(&longest).unwrap();
-        for wrong in [
-            "",
-            " ",
-            "a\n",
-            "\u{1b}[31m",
-            "a\u{0}",
-            &format!("{longest}a"),
-        ] {
-            assert!(check_owner(wrong).is_err(), "{wrong:?}");
         }
     }
 

@@ -15,6 +15,8 @@ mod error;
 mod identities;
 mod join_tokens;
 mod key_cache;
+mod key_lookup;
+mod key_rules;
 mod lifecycle;
 mod lifecycle_jobs;
 mod object_lock;

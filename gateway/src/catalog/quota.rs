@@ -4,10 +4,10 @@
 //! every few seconds.
 
 use super::Catalog;
-use super::access_keys::check_owner;
 use super::bucket_register::raising;
 use super::buckets::{ATTEMPTS_MAX, Bucket};
 use super::error::CatalogError;
+use super::key_rules::check_owner;
 use super::record::{BucketRecord, Record, RecordError};
 use super::registers::{Found, Swap};
 use ringfort_wire::form::Form;

@@ -9,7 +9,7 @@ use super::rules::{
     check_path, check_tags, is_same_tag, name_bytes_max,
 };
 use super::store::missing;
-use crate::catalog::access_keys::draw_id;
+use crate::catalog::key_rules::draw_id;
 use crate::catalog::{AccessKey, Catalog, CatalogError, NewKey, Role};
 use ringfort_wire::manifest::Extensions;
 

@@ -3,7 +3,8 @@
 use super::error::IdentityError;
 use super::record::Kind;
 use super::rules::{check_name, name_bytes_max};
-use crate::catalog::access_keys::{ROOT_ACCOUNT, check_owner};
+use crate::catalog::access_keys::ROOT_ACCOUNT;
+use crate::catalog::key_rules::check_owner;
 use crate::catalog::{AccessKey, Catalog, NewKey};
 
 impl Catalog {

@@ -1,0 +1,128 @@
+//! Finds the access key of a request, and keeps every gateway's cache of keys current.
+
+use super::Catalog;
+use super::access_keys::{ATTEMPTS_MAX, AccessKey, register_name, to_key};
+use super::error::CatalogError;
+use super::key_cache::{HOLDS_FOR, Moment};
+use super::record::{EpochRecord, KeyRecord};
+use super::registers::{Found, Swap};
+use futures_util::FutureExt as _;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{Instant, MissedTickBehavior};
+
+const EPOCH: &str = "epoch/access-keys";
+
+/// How often a gateway looks at the epoch of the keys.
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+
+/// What a revocation waits beyond [`HOLDS_FOR`], for clocks that do not tick alike.
+const REVOKE_MARGIN: Duration = Duration::from_millis(100);
+
+impl Catalog {
+    /// The access key of this id, if it can be used now.
+    ///
+    /// # Errors
+    /// Where a register could not be read; `Busy` where too many unknown keys are being looked up.
+    pub async fn access_key(&self, id: &str) -> Result<Option<Arc<AccessKey>>, CatalogError> {
+        let key = self.known_key(id).await?;
+        let now_ms = self.coordinator.environment().now_ms();
+        Ok(key.filter(|key| key.terms.hold_at(now_ms)))
+    }
+
+    /// The access key of this id. From the cache only while the last look at the keys' epoch holds.
+    ///
+    /// # Errors
+    /// Where the register could not be read; `Busy` where too many unknown keys are being looked up.
+    async fn known_key(&self, id: &str) -> Result<Option<Arc<AccessKey>>, CatalogError> {
+        let Ok(register) = register_name(id) else {
+            return Ok(None);
+        };
+        if let Some(key) = self.keys.get(id, self.moment()) {
+            return Ok(Some(key));
+        }
+        let _leave = match self.keys.has_met(id) {
+            true => None,
+            false => Some(self.strangers.turn().await?),
+        };
+        // Whoever came before may have read the same key meanwhile.
+        if let Some(key) = self.keys.get(id, self.moment()) {
+            return Ok(Some(key));
+        }
+        let turn = self.keys.turn();
+        let found: Found<KeyRecord> = self.registers.read(&register).await?;
+        let key = match found.record {
+            // Read after the turn was taken, as the key itself.
+            Some(record) => self.with_principal(to_key(record)?).boxed().await?,
+            None => None,
+        };
+        let key = key.map(Arc::new);
+        match &key {
+            Some(key) => self.keys.keep(turn, key),
+            None => self.keys.forget(id),
+        }
+        Ok(key)
+    }
+
+    /// Looks at the keys' epoch each half second, until shutdown.
+    pub async fn watch_keys(&self, mut shutdown: watch::Receiver<bool>) {
+        let mut ticks = tokio::time::interval(LOOK_EVERY);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            let is_over = tokio::select! {
+                over = shutdown.wait_for(|is_over| *is_over) => over.map_or(true, |is_over| *is_over),
+                _ = ticks.tick() => false,
+            };
+            if is_over {
+                return;
+            }
+            // A look that fails proves nothing: what is cached ends by itself.
+            if let Err(error) = self.look_at_keys().await {
+                tracing::debug!(%error, "cannot read the epoch of the access keys");
+            }
+        }
+    }
+
+    async fn look_at_keys(&self) -> Result<(), CatalogError> {
+        let began = self.moment();
+        let found: Found<EpochRecord> = self.registers.read(EPOCH).await?;
+        self.keys.looked(began, found.version());
+        Ok(())
+    }
+
+    /// Makes every gateway read keys anew, within [`HOLDS_FOR`].
+    pub(super) async fn forget_keys(&self) -> Result<(), CatalogError> {
+        self.keys.start_over();
+        self.raise_epoch().await
+    }
+
+    async fn raise_epoch(&self) -> Result<(), CatalogError> {
+        for _ in 0..ATTEMPTS_MAX {
+            let found: Found<EpochRecord> = self.registers.read(EPOCH).await?;
+            let mut record = found.record.clone().unwrap_or(EpochRecord {
+                epoch: 0,
+                extensions: Vec::new(),
+            });
+            record.epoch = record.epoch.wrapping_add(1);
+            if self.registers.swap(EPOCH, &found, Some(&record)).await? == Swap::Done {
+                return Ok(());
+            }
+        }
+        Err(CatalogError::Busy)
+    }
+
+    pub(super) fn moment(&self) -> Moment {
+        Moment {
+            steady: Instant::now(),
+            wall_ms: self.coordinator.environment().now_ms(),
+        }
+    }
+
+    /// Makes every gateway read keys anew, with all that decides what they may do, and returns once each does.
+    pub(crate) async fn settle_keys(&self) -> Result<(), CatalogError> {
+        self.forget_keys().await?;
+        tokio::time::sleep(HOLDS_FOR + REVOKE_MARGIN).await;
+        Ok(())
+    }
+}
