@@ -1,24 +1,24 @@
-//! Changes of users, groups, managed policies and the keys of users. Each that takes or gives rights is answered once every
+//! Changes of users and groups, of their policies, and of tags. Each that takes or gives rights is answered once every
 //! gateway goes by it. One whose answer was lost can be repeated.
 
 use super::error::IdentityError;
 use super::managed;
-use super::record::{Identity, KeyTerms, Kind, Link, ManagedPolicy, PolicyVersion};
+use super::record::{Identity, Kind, Link, ManagedPolicy};
 use super::rules::{
-    KEYS_MAX, LINKS_MAX, NewIdentity, VERSIONS_MAX, check_document, check_inline, check_name,
-    check_path, check_tags, is_same_tag, name_bytes_max,
+    LINKS_MAX, NewIdentity, check_document, check_inline, check_name, check_path, check_tags,
+    is_same_tag, name_bytes_max,
 };
 use super::store::missing;
 use crate::catalog::key_rules::draw_id;
-use crate::catalog::{AccessKey, Catalog, CatalogError, NewKey, Role};
+use crate::catalog::{Catalog, CatalogError};
 use ringfort_wire::manifest::Extensions;
 
 pub(super) const POLICY_NAME_BYTES_MAX: usize = 128;
 
-type Done<T> = Result<T, IdentityError>;
+pub(super) type Done<T> = Result<T, IdentityError>;
 
 impl Catalog {
-    fn new_id(&self, begin: &str) -> String {
+    pub(super) fn new_id(&self, begin: &str) -> String {
         let mut random = [0; 17];
         self.coordinator.environment().fill(&mut random);
         format!("{begin}{}", draw_id(&random))
@@ -237,268 +237,6 @@ impl Catalog {
         let changed = self.change_identity(whose, change).await;
         self.settled(changed).await.map(drop)
     }
-
-    /// Makes a managed policy.
-    ///
-    /// # Errors
-    /// `AlreadyExists`, `MalformedPolicy`, `Invalid`; or where the register could not be changed.
-    pub async fn create_policy(
-        &self,
-        account: &str,
-        new: NewIdentity,
-        description: &str,
-        document: &str,
-    ) -> Done<ManagedPolicy> {
-        check_name("policy", &new.name, POLICY_NAME_BYTES_MAX)?;
-        let path = new.path.unwrap_or_else(|| "/".to_owned());
-        check_path(&path)?;
-        check_tags(&new.tags)?;
-        check_document(document)?;
-        if description.len() > 1000 {
-            let why = "A description has at most 1000 bytes";
-            return Err(IdentityError::Invalid(why.to_owned()));
-        }
-        let now_ms = self.coordinator.environment().now_ms();
-        let policy = ManagedPolicy {
-            account: account.to_owned(),
-            name: new.name,
-            path,
-            id: self.new_id("ANPA"),
-            description: description.to_owned(),
-            created_ms: now_ms,
-            updated_ms: now_ms,
-            versions: vec![PolicyVersion {
-                number: 1,
-                document: document.to_owned(),
-                created_ms: now_ms,
-            }],
-            default: 1,
-            tags: new.tags,
-            extensions: Extensions::new(),
-        };
-        self.insert_policy(&policy).await?;
-        Ok(policy)
-    }
-
-    /// Gives a managed policy a new version. `makes_room`: where there are as many as there can be, the oldest one that does not
-    /// count goes.
-    ///
-    /// # Errors
-    /// `NoSuchEntity`, `MalformedPolicy`, `LimitExceeded`; or where the register could not be changed.
-    pub async fn add_policy_version(
-        &self,
-        account: &str,
-        name: &str,
-        document: &str,
-        is_default: bool,
-        makes_room: bool,
-    ) -> Done<ManagedPolicy> {
-        check_document(document)?;
-        let now_ms = self.coordinator.environment().now_ms();
-        let change = |policy: &mut ManagedPolicy| {
-            let default = policy.default;
-            if policy.versions.len() >= VERSIONS_MAX && makes_room {
-                let mut numbers = policy.versions.iter().map(|version| version.number);
-                let oldest = numbers.find(|number| *number != default);
-                policy.versions.retain(|it| Some(it.number) != oldest);
-            }
-            if policy.versions.len() >= VERSIONS_MAX {
-                let why = format!(
-                    "A managed policy can have {VERSIONS_MAX} versions at most: delete one first"
-                );
-                return Err(IdentityError::LimitExceeded(why));
-            }
-            let last = policy.versions.last().map_or(0, |version| version.number);
-            let number = last.max(default).saturating_add(1);
-            policy.versions.push(PolicyVersion {
-                number,
-                document: document.to_owned(),
-                created_ms: now_ms,
-            });
-            policy.updated_ms = now_ms;
-            if is_default {
-                policy.default = number;
-            }
-            Ok(())
-        };
-        let changed = self.change_policy(account, name, change).await;
-        match is_default {
-            true => self.settled(changed).await,
-            false => changed,
-        }
-    }
-
-    /// Makes another version of a managed policy count.
-    ///
-    /// # Errors
-    /// `NoSuchEntity`; or where the register could not be changed.
-    pub async fn set_default_version(&self, account: &str, name: &str, number: u32) -> Done<()> {
-        let change = |policy: &mut ManagedPolicy| {
-            policy
-                .version(number)
-                .ok_or_else(|| no_version(name, number))?;
-            policy.default = number;
-            Ok(())
-        };
-        let changed = self.change_policy(account, name, change).await;
-        self.settled(changed).await.map(drop)
-    }
-
-    /// Deletes a version of a managed policy that does not count.
-    ///
-    /// # Errors
-    /// `NoSuchEntity`, `DeleteConflict`; or where the register could not be changed.
-    pub async fn delete_policy_version(&self, account: &str, name: &str, number: u32) -> Done<()> {
-        let change = |policy: &mut ManagedPolicy| {
-            policy
-                .version(number)
-                .ok_or_else(|| no_version(name, number))?;
-            if policy.default == number {
-                let why = "Cannot delete the default version of a policy.";
-                return Err(IdentityError::DeleteConflict(why.to_owned()));
-            }
-            policy.versions.retain(|version| version.number != number);
-            Ok(())
-        };
-        self.change_policy(account, name, change).await.map(drop)
-    }
-
-    /// How many users and groups have each managed policy, by its id.
-    ///
-    /// # Errors
-    /// Where a register could not be read.
-    pub async fn attachments(&self, account: &str) -> Result<Vec<Link>, CatalogError> {
-        let mut links = Vec::new();
-        for kind in [Kind::User, Kind::Group, Kind::Role] {
-            for identity in self.identities(account, kind).await? {
-                links.extend(identity.attached);
-            }
-        }
-        Ok(links)
-    }
-
-    /// Deletes a managed policy that nobody has.
-    ///
-    /// # Errors
-    /// `NoSuchEntity`, `DeleteConflict`; or where a register could not be read or changed.
-    pub async fn delete_policy(&self, account: &str, name: &str) -> Done<()> {
-        // Somebody may have got it meanwhile, and had it for a moment.
-        let deleted = self.remove_unattached(account, name).await;
-        self.settled(deleted).await
-    }
-
-    async fn remove_unattached(&self, account: &str, name: &str) -> Done<()> {
-        let policy = self.managed_policy(account, name).await?;
-        let attached = self.attachments(account).await?;
-        if attached.iter().any(|link| link.id == policy.id) {
-            let why = "Cannot delete a policy attached to entities.";
-            return Err(IdentityError::DeleteConflict(why.to_owned()));
-        }
-        let removed = self.remove_policy(account, name, |_| Ok(())).await;
-        removed.map(drop)
-    }
-
-    /// Makes an access key for a user.
-    ///
-    /// # Errors
-    /// `NoSuchEntity`, `LimitExceeded`; or where a register could not be changed: then there may be a key that nobody knows.
-    pub async fn create_user_key(
-        &self,
-        account: &str,
-        user: &str,
-        mut new: NewKey,
-        terms: KeyTerms,
-    ) -> Done<AccessKey> {
-        self.require_identities()?;
-        let id = new.id.get_or_insert_with(|| self.new_id("RF1")).clone();
-        let change = |user: &mut Identity| {
-            if !user.keys.contains(&id) {
-                user.keys.push(id.clone());
-            }
-            match user.keys.len() > KEYS_MAX {
-                true => Err(IdentityError::LimitExceeded(format!(
-                    "A user can have {KEYS_MAX} access keys at most"
-                ))),
-                false => Ok(()),
-            }
-        };
-        // Named first: a user that has no keys can be deleted at any time.
-        let user = self
-            .change_identity((account, Kind::User, user), change)
-            .await?;
-        let terms = KeyTerms {
-            user: Some(Link {
-                name: user.name.clone(),
-                id: user.id,
-            }),
-            ..terms
-        };
-        let new = NewKey {
-            name: user.name,
-            role: Role::ByPolicy,
-            buckets: None,
-            owner: Some(account.to_owned()),
-            ..new
-        };
-        Ok(self.create_key_with(new, terms).await?)
-    }
-
-    /// The key of this id, if it is this user's.
-    ///
-    /// # Errors
-    /// Where its register could not be read.
-    pub async fn key_of(
-        &self,
-        user: &Identity,
-        id: &str,
-    ) -> Result<Option<AccessKey>, CatalogError> {
-        let is_theirs = |key: &AccessKey| {
-            let link = key.terms.user.as_ref();
-            link.is_some_and(|link| link.id == user.id)
-        };
-        Ok(self.stored_key(id).await?.filter(is_theirs))
-    }
-
-    /// Revokes an access key, and takes it off its user's list.
-    ///
-    /// # Errors
-    /// `NoSuchKey`; or where a register could not be changed: then it should be repeated.
-    pub async fn delete_any_key(&self, id: &str) -> Done<()> {
-        let key = self.stored_key(id).await?;
-        let user = match key.as_ref().map(|key| (&key.owner, &key.terms.user)) {
-            Some((account, Some(link))) => self.identity_by(account, Kind::User, link).await?,
-            _ => None,
-        };
-        match user {
-            Some(user) => self.delete_user_key(&user, id).await,
-            None => Ok(self.delete_key(id).await?),
-        }
-    }
-
-    /// The same of a key that is on this user's list, whether there is such a key or not.
-    ///
-    /// # Errors
-    /// Where a register could not be changed: then it should be repeated.
-    pub async fn delete_user_key(&self, user: &Identity, id: &str) -> Done<()> {
-        match self.key_of(user, id).await? {
-            Some(_) => self.delete_key(id).await?,
-            // An earlier try may have ended before this.
-            None => self.settle_keys().await?,
-        }
-        let change = |user: &mut Identity| {
-            user.keys.retain(|known| known != id);
-            Ok(())
-        };
-        let whose = (user.account.as_str(), Kind::User, user.name.as_str());
-        match self.change_identity(whose, change).await {
-            Ok(_) | Err(IdentityError::NoSuchEntity(_)) => Ok(()),
-            Err(error) => Err(error),
-        }
-    }
-}
-
-fn no_version(policy: &str, number: u32) -> IdentityError {
-    IdentityError::NoSuchEntity(format!("Policy {policy} version v{number} does not exist"))
 }
 
 /// Adds a link.

@@ -10,6 +10,7 @@ mod delete;
 mod error;
 mod homonyms;
 mod managed;
+mod policies;
 mod principal;
 mod record;
 mod rename;
@@ -20,6 +21,7 @@ mod store;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests;
+mod user_keys;
 
 pub use error::IdentityError;
 pub use managed::aws_policies;
