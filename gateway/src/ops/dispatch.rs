@@ -1,0 +1,161 @@
+//! Calls the function that carries out an operation on a bucket or an object.
+
+use super::{
+    Call, abort_multipart_upload, access_control, bucket_configuration, bucket_cors,
+    bucket_lifecycle, bucket_lock, bucket_ownership, bucket_policy, bucket_tagging,
+    bucket_versioning, bucket_website, complete_multipart_upload, copy_object,
+    create_multipart_upload, delete_bucket, delete_object, delete_objects, get_object,
+    get_object_attributes, get_part, head_bucket, list_multipart_uploads, list_object_versions,
+    list_objects, list_parts, object_lock, object_tagging, upload_part_copy,
+};
+use crate::catalog::Bucket;
+use crate::exchange::{Answer, Failure};
+use crate::s3::error::ErrorCode;
+use crate::s3::operation::Operation;
+use bytes::Bytes;
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, ready};
+use std::sync::Arc;
+
+/// The operations on a bucket or an object that stream no body.
+pub(super) fn act<'a>(
+    call: &'a Call,
+    bucket: &'a Arc<Bucket>,
+    document: &'a Bytes,
+) -> BoxFuture<'a, Result<Answer, Failure>> {
+    match call.routed.operation {
+        Operation::HeadBucket => ready(Ok(head_bucket::head_bucket(bucket))).boxed(),
+        Operation::DeleteBucket => delete_bucket::delete_bucket(call, bucket).boxed(),
+        Operation::GetBucketLocation => {
+            ready(Ok(bucket_configuration::get_bucket_location(bucket))).boxed()
+        }
+        Operation::GetBucketVersioning => {
+            ready(Ok(bucket_versioning::get_bucket_versioning(bucket))).boxed()
+        }
+        Operation::PutBucketVersioning => {
+            bucket_versioning::put_bucket_versioning(call, bucket, document).boxed()
+        }
+        Operation::GetObjectLockConfiguration => {
+            ready(bucket_lock::get_object_lock_configuration(bucket)).boxed()
+        }
+        Operation::PutObjectLockConfiguration => {
+            bucket_lock::put_object_lock_configuration(call, bucket, document).boxed()
+        }
+        Operation::GetBucketAcl => ready(Ok(access_control::get_bucket_acl(bucket))).boxed(),
+        Operation::GetBucketOwnershipControls => {
+            ready(bucket_ownership::get_bucket_ownership_controls(bucket)).boxed()
+        }
+        Operation::PutBucketOwnershipControls => {
+            bucket_ownership::put_bucket_ownership_controls(call, bucket, document).boxed()
+        }
+        Operation::DeleteBucketOwnershipControls => {
+            bucket_ownership::delete_bucket_ownership_controls(call, bucket).boxed()
+        }
+        Operation::GetConfiguration(configuration) => {
+            bucket_configuration::get_configuration(call, bucket, configuration).boxed()
+        }
+        Operation::PutConfiguration(configuration) => {
+            bucket_configuration::put_configuration(call, bucket, configuration, document).boxed()
+        }
+        Operation::DeleteConfiguration(configuration) => {
+            bucket_configuration::delete_configuration(call, bucket, configuration).boxed()
+        }
+        Operation::PutBucketAcl => access_control::put_bucket_acl(call, bucket, document).boxed(),
+        Operation::PutObjectAcl => access_control::put_object_acl(call, bucket, document).boxed(),
+        Operation::GetBucketTagging => bucket_tagging::get_bucket_tagging(call, bucket).boxed(),
+        Operation::PutBucketTagging => {
+            bucket_tagging::put_bucket_tagging(call, bucket, document).boxed()
+        }
+        Operation::DeleteBucketTagging => {
+            bucket_tagging::delete_bucket_tagging(call, bucket).boxed()
+        }
+        Operation::GetBucketLifecycleConfiguration => {
+            ready(bucket_lifecycle::get_bucket_lifecycle(bucket)).boxed()
+        }
+        Operation::PutBucketLifecycleConfiguration => {
+            bucket_lifecycle::put_bucket_lifecycle(call, bucket, document).boxed()
+        }
+        Operation::DeleteBucketLifecycle => {
+            bucket_lifecycle::delete_bucket_lifecycle(call, bucket).boxed()
+        }
+        Operation::GetBucketCors => ready(bucket_cors::get_bucket_cors(bucket)).boxed(),
+        Operation::PutBucketCors => bucket_cors::put_bucket_cors(call, bucket, document).boxed(),
+        Operation::DeleteBucketCors => bucket_cors::delete_bucket_cors(call, bucket).boxed(),
+        Operation::GetBucketWebsite => ready(bucket_website::get_bucket_website(bucket)).boxed(),
+        Operation::PutBucketWebsite => {
+            bucket_website::put_bucket_website(call, bucket, document).boxed()
+        }
+        Operation::DeleteBucketWebsite => {
+            bucket_website::delete_bucket_website(call, bucket).boxed()
+        }
+        Operation::GetBucketPolicy => ready(bucket_policy::get_bucket_policy(bucket)).boxed(),
+        Operation::PutBucketPolicy => {
+            bucket_policy::put_bucket_policy(call, bucket, document).boxed()
+        }
+        Operation::DeleteBucketPolicy => bucket_policy::delete_bucket_policy(call, bucket).boxed(),
+        Operation::GetBucketPolicyStatus => {
+            ready(Ok(bucket_policy::get_bucket_policy_status(bucket))).boxed()
+        }
+        Operation::GetPublicAccessBlock => {
+            ready(bucket_policy::get_public_access_block(bucket)).boxed()
+        }
+        Operation::PutPublicAccessBlock => {
+            bucket_policy::put_public_access_block(call, bucket, document).boxed()
+        }
+        Operation::DeletePublicAccessBlock => {
+            bucket_policy::delete_public_access_block(call, bucket).boxed()
+        }
+        Operation::ListObjects => list_objects::list_objects(call, bucket).boxed(),
+        Operation::ListObjectsV2 => list_objects::list_objects_v2(call, bucket).boxed(),
+        Operation::ListObjectVersions => {
+            list_object_versions::list_object_versions(call, bucket).boxed()
+        }
+        Operation::DeleteObjects => delete_objects::delete_objects(call, bucket, document).boxed(),
+        Operation::ListMultipartUploads => {
+            list_multipart_uploads::list_multipart_uploads(call, bucket).boxed()
+        }
+        Operation::CopyObject => copy_object::copy_object(call, bucket).boxed(),
+        Operation::GetObject | Operation::HeadObject => {
+            get_object::get_object(call, bucket).boxed()
+        }
+        Operation::DeleteObject => delete_object::delete_object(call, bucket).boxed(),
+        Operation::GetObjectAttributes => {
+            get_object_attributes::get_object_attributes(call, bucket).boxed()
+        }
+        Operation::GetObjectAcl => access_control::get_object_acl(call, bucket).boxed(),
+        Operation::GetObjectTagging => object_tagging::get_object_tagging(call, bucket).boxed(),
+        Operation::PutObjectTagging => {
+            object_tagging::put_object_tagging(call, bucket, document).boxed()
+        }
+        Operation::DeleteObjectTagging => {
+            object_tagging::delete_object_tagging(call, bucket).boxed()
+        }
+        Operation::GetObjectRetention => object_lock::get_object_retention(call, bucket).boxed(),
+        Operation::PutObjectRetention => {
+            object_lock::put_object_retention(call, bucket, document).boxed()
+        }
+        Operation::GetObjectLegalHold => object_lock::get_object_legal_hold(call, bucket).boxed(),
+        Operation::PutObjectLegalHold => {
+            object_lock::put_object_legal_hold(call, bucket, document).boxed()
+        }
+        Operation::CreateMultipartUpload => {
+            create_multipart_upload::create_multipart_upload(call, bucket).boxed()
+        }
+        Operation::UploadPartCopy => upload_part_copy::upload_part_copy(call, bucket).boxed(),
+        Operation::CompleteMultipartUpload => {
+            complete_multipart_upload::complete_multipart_upload(call, bucket, document).boxed()
+        }
+        Operation::AbortMultipartUpload => {
+            abort_multipart_upload::abort_multipart_upload(call, bucket).boxed()
+        }
+        Operation::ListParts => list_parts::list_parts(call, bucket).boxed(),
+        Operation::GetPart => get_part::get_part(call, bucket).boxed(),
+        // Handled before a bucket is looked up, or with their bodies.
+        Operation::ListBuckets
+        | Operation::CreateBucket
+        | Operation::PutObject
+        | Operation::PostObject
+        | Operation::UploadPart => ready(Err(ErrorCode::InternalError.into())).boxed(),
+        Operation::Unsupported { .. } => ready(Err(ErrorCode::NotImplemented.into())).boxed(),
+    }
+}
