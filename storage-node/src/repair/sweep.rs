@@ -7,25 +7,20 @@
 //!
 //! Left out: what neither side can read (the scrub's), and chunks that nobody names (the orphan rule's).
 
-use super::diff::{Diff, Difference};
+mod chunks;
+mod rows;
+
 use super::sweep_board::SweepProgress;
-use crate::engine::compare::row_order_key;
 use crate::replica::DiskReplica;
-use futures_util::stream::{self, StreamExt};
-use ringfort_coordinator::{BucketRef, Coordinator, Mended, Owned};
-use ringfort_ring::ballot::Ballot;
+use ringfort_coordinator::Coordinator;
 use ringfort_ring::id::{DiskId, Epoch, NodeId, PartitionId};
 use ringfort_ring::layout::Layout;
 use ringfort_ring::merkle::Leaves;
 use ringfort_ring::quorum::Replica;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::error::CallError;
-use ringfort_wire::id::{ChunkId, Payload, RowKey};
-use ringfort_wire::manifest::{ChunkOwner, ChunkRef};
-use ringfort_wire::message::{
-    Call, DigestsRequest, LeafSet, NoteChunksRequest, PartitionDigest, ScanChunksRequest,
-    ScanRowsRequest,
-};
+use ringfort_wire::id::Payload;
+use ringfort_wire::message::{Call, DigestsRequest, LeafSet, PartitionDigest};
 use ringfort_wire::transport::{Lane, Transport, call};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -323,247 +318,6 @@ impl Sweeper {
             }
         }
         differing
-    }
-
-    /// Goes through the rows of the leaves that differ, on both sides, and mends those that do.
-    async fn mend_rows(
-        &self,
-        disk: &DiskReplica,
-        node: NodeId,
-        differing: &[Differing],
-        report: &mut SweepReport,
-    ) -> Result<(), CallError> {
-        let mine = leaf_sets(differing, |one| one.rows, |pair| pair.mine);
-        let theirs = leaf_sets(differing, |one| one.rows, |pair| pair.theirs);
-        if mine.is_empty() {
-            return Ok(());
-        }
-        let mut diff = Diff::new();
-        let (mut my_after, mut their_after): (Option<RowKey>, Option<RowKey>) = (None, None);
-        while !diff.is_done() {
-            let is_mine = diff.wants_mine();
-            let request = ScanRowsRequest {
-                wanted: if is_mine { &mine } else { &theirs }.clone(),
-                after: if is_mine { &my_after } else { &their_after }.clone(),
-                limit: PIECE,
-            };
-            let reply = if is_mine {
-                disk.scan_rows(request).await.map_err(CallError::Refused)?
-            } else {
-                self.ask(node, request).await?
-            };
-            if !reply.refused.is_empty() {
-                // The layout moved on: what one side leaves out must not look absent.
-                return Err(CallError::Unreachable(
-                    "the layout has changed meanwhile".to_owned(),
-                ));
-            }
-            let entries = reply.rows.into_iter().map(|(key, partition, ballot)| {
-                let order = row_order_key(&key);
-                (order, (key, partition, ballot))
-            });
-            let examined = reply.examined.as_ref().map(row_order_key);
-            if is_mine {
-                my_after = reply.examined;
-                diff.feed_mine(entries, examined);
-            } else {
-                their_after = reply.examined;
-                diff.feed_theirs(entries, examined);
-            }
-            self.mend_each(disk, diff.take(), report).await;
-            tokio::time::sleep(self.pace.pause).await;
-        }
-        Ok(())
-    }
-
-    async fn mend_each<K>(
-        &self,
-        disk: &DiskReplica,
-        differences: Vec<Difference<K, (RowKey, PartitionId, Ballot)>>,
-        report: &mut SweepReport,
-    ) {
-        let settled_ms = u64::try_from(self.pace.settled_after.as_millis()).unwrap_or(u64::MAX);
-        let now_ms = self.environment.now_ms();
-        let rows = differences.into_iter().filter_map(|difference| {
-            let either = [difference.mine, difference.theirs];
-            let newest = either.into_iter().flatten().max_by_key(|(_, _, at)| *at)?;
-            // As far ahead of the clock it is not on its way either: it is of a clock that was wrong.
-            (newest.2.time.ms().abs_diff(now_ms) >= settled_ms).then_some((newest.0, newest.1))
-        });
-        let mended = stream::iter(rows)
-            .map(|(row, partition)| async move {
-                let held = disk.generation_of(row.bucket);
-                let bucket = BucketRef::of_row(row.bucket, held, partition);
-                self.coordinator.mend_row(bucket, &row).await
-            })
-            .buffer_unordered(self.pace.rows_at_once)
-            .collect::<Vec<_>>()
-            .await;
-        for mended in mended {
-            match mended {
-                Ok(Mended::Whole) => report.rows_mended += 1,
-                Ok(Mended::NoRoom) => report.failed += 1,
-                Err(error) => {
-                    tracing::debug!(%error, "cannot repair a row yet; the next sweep tries again");
-                    report.failed += 1;
-                }
-            }
-        }
-    }
-
-    /// Goes through the chunks of the leaves that differ, and lets each side fetch what it lacks and should have.
-    async fn mend_chunks(
-        &self,
-        disk: &DiskReplica,
-        node: NodeId,
-        differing: &[Differing],
-        report: &mut SweepReport,
-    ) -> Result<(), CallError> {
-        let mine = leaf_sets(differing, |one| one.chunks, |pair| pair.mine);
-        let theirs = leaf_sets(differing, |one| one.chunks, |pair| pair.theirs);
-        if mine.is_empty() {
-            return Ok(());
-        }
-        let partitions = differing.iter().map(|one| (one.pair.partition, one.pair));
-        let pairs: HashMap<PartitionId, Pair> = partitions.collect();
-        let mut diff = Diff::new();
-        let (mut my_after, mut their_after): (Option<ChunkId>, Option<ChunkId>) = (None, None);
-        // A chunk of a body that is still on its way has no owner yet: the writer's hints and the next sweep see to it.
-        let mut owners = Owners::default();
-        while !diff.is_done() {
-            let is_mine = diff.wants_mine();
-            let request = ScanChunksRequest {
-                wanted: if is_mine { &mine } else { &theirs }.clone(),
-                after: if is_mine { my_after } else { their_after },
-                limit: PIECE,
-            };
-            let reply = if is_mine {
-                disk.scan_chunks(request)
-                    .await
-                    .map_err(CallError::Refused)?
-            } else {
-                self.ask(node, request).await?
-            };
-            if !reply.refused.is_empty() {
-                return Err(CallError::Unreachable(
-                    "the layout has changed meanwhile".to_owned(),
-                ));
-            }
-            let entries = reply
-                .chunks
-                .into_iter()
-                .map(|(chunk, owner)| (chunk.id, (chunk, owner)));
-            if is_mine {
-                my_after = reply.examined;
-                diff.feed_mine(entries, reply.examined);
-            } else {
-                their_after = reply.examined;
-                diff.feed_theirs(entries, reply.examined);
-            }
-            let lacking = self.named(disk, &mut owners, diff.take(), report).await;
-            self.note(disk, node, &pairs, lacking, report).await;
-            tokio::time::sleep(self.pace.pause).await;
-        }
-        Ok(())
-    }
-
-    /// Of the chunks that a side lacks, those that their owners name.
-    async fn named(
-        &self,
-        disk: &DiskReplica,
-        owners: &mut Owners,
-        differences: Vec<Difference<ChunkId, (ChunkRef, ChunkOwner)>>,
-        report: &mut SweepReport,
-    ) -> Vec<Lacking> {
-        let mut lacking = Vec::new();
-        for difference in differences {
-            let (chunk, owner, is_here) = match (difference.mine, difference.theirs) {
-                (Some((chunk, owner)), None) => (chunk, owner, true),
-                (None, Some((chunk, owner))) => (chunk, owner, false),
-                // On both sides: the same id is the same chunk, whatever a damaged record says of it.
-                _ => continue,
-            };
-            match owners.owned(self, disk, &owner).await {
-                Some(Owned::OpenUpload) => {}
-                Some(Owned::Chunks(chunks)) if chunks.contains(&chunk.id) => {}
-                Some(Owned::Chunks(_) | Owned::Nothing) => {
-                    report.chunks_unnamed += 1;
-                    continue;
-                }
-                None => {
-                    report.failed += 1;
-                    continue;
-                }
-            }
-            lacking.push(Lacking {
-                chunk,
-                owner,
-                is_here,
-            });
-        }
-        lacking
-    }
-
-    async fn note(
-        &self,
-        disk: &DiskReplica,
-        node: NodeId,
-        pairs: &HashMap<PartitionId, Pair>,
-        lacking: Vec<Lacking>,
-        report: &mut SweepReport,
-    ) {
-        let mut for_them = Vec::new();
-        for one in lacking {
-            if !one.is_here {
-                report.chunks_noted += u64::from(disk.note_chunk(one.chunk, one.owner));
-                continue;
-            }
-            let partition = disk.partition_of_chunk(one.chunk.id);
-            if let Some(pair) = partition.and_then(|partition| pairs.get(&partition)) {
-                for_them.push((pair.theirs, one.chunk, one.owner));
-            }
-        }
-        if for_them.is_empty() {
-            return;
-        }
-        match self.ask(node, NoteChunksRequest { chunks: for_them }).await {
-            Ok(reply) => report.chunks_noted += u64::from(reply.noted),
-            Err(_) => report.failed += 1,
-        }
-    }
-}
-
-/// A chunk that one side has and the other lacks.
-struct Lacking {
-    chunk: ChunkRef,
-    owner: ChunkOwner,
-    /// Whether this disk is the one that has it.
-    is_here: bool,
-}
-
-/// The last owner asked: the chunks of one body come from many ids, but a body's owner is asked once per piece of it.
-#[derive(Default)]
-struct Owners(HashMap<ChunkOwner, Owned>);
-
-impl Owners {
-    /// Owners remembered in one pass; their lists are bounded by what bodies they have.
-    const MAX: usize = 256;
-
-    async fn owned(
-        &mut self,
-        sweeper: &Sweeper,
-        disk: &DiskReplica,
-        owner: &ChunkOwner,
-    ) -> Option<&Owned> {
-        if !self.0.contains_key(owner) {
-            if self.0.len() >= Self::MAX {
-                self.0.clear();
-            }
-            let held = disk.generation_of(owner.bucket);
-            let owned = sweeper.coordinator.owned(owner, held).await;
-            self.0.insert(owner.clone(), owned.ok()?);
-        }
-        self.0.get(owner)
     }
 }
 

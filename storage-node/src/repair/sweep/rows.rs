@@ -1,0 +1,101 @@
+//! Mends the rows in which two replicas differ.
+
+use super::{Differing, PIECE, SweepReport, Sweeper, leaf_sets};
+use crate::engine::compare::row_order_key;
+use crate::repair::diff::{Diff, Difference};
+use crate::replica::DiskReplica;
+use futures_util::stream::{self, StreamExt};
+use ringfort_coordinator::{BucketRef, Mended};
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::id::{NodeId, PartitionId};
+use ringfort_wire::error::CallError;
+use ringfort_wire::id::RowKey;
+use ringfort_wire::message::ScanRowsRequest;
+
+impl Sweeper {
+    /// Goes through the rows of the leaves that differ, on both sides, and mends those that do.
+    pub(super) async fn mend_rows(
+        &self,
+        disk: &DiskReplica,
+        node: NodeId,
+        differing: &[Differing],
+        report: &mut SweepReport,
+    ) -> Result<(), CallError> {
+        let mine = leaf_sets(differing, |one| one.rows, |pair| pair.mine);
+        let theirs = leaf_sets(differing, |one| one.rows, |pair| pair.theirs);
+        if mine.is_empty() {
+            return Ok(());
+        }
+        let mut diff = Diff::new();
+        let (mut my_after, mut their_after): (Option<RowKey>, Option<RowKey>) = (None, None);
+        while !diff.is_done() {
+            let is_mine = diff.wants_mine();
+            let request = ScanRowsRequest {
+                wanted: if is_mine { &mine } else { &theirs }.clone(),
+                after: if is_mine { &my_after } else { &their_after }.clone(),
+                limit: PIECE,
+            };
+            let reply = if is_mine {
+                disk.scan_rows(request).await.map_err(CallError::Refused)?
+            } else {
+                self.ask(node, request).await?
+            };
+            if !reply.refused.is_empty() {
+                // The layout moved on: what one side leaves out must not look absent.
+                return Err(CallError::Unreachable(
+                    "the layout has changed meanwhile".to_owned(),
+                ));
+            }
+            let entries = reply.rows.into_iter().map(|(key, partition, ballot)| {
+                let order = row_order_key(&key);
+                (order, (key, partition, ballot))
+            });
+            let examined = reply.examined.as_ref().map(row_order_key);
+            if is_mine {
+                my_after = reply.examined;
+                diff.feed_mine(entries, examined);
+            } else {
+                their_after = reply.examined;
+                diff.feed_theirs(entries, examined);
+            }
+            self.mend_each(disk, diff.take(), report).await;
+            tokio::time::sleep(self.pace.pause).await;
+        }
+        Ok(())
+    }
+
+    async fn mend_each<K>(
+        &self,
+        disk: &DiskReplica,
+        differences: Vec<Difference<K, (RowKey, PartitionId, Ballot)>>,
+        report: &mut SweepReport,
+    ) {
+        let settled_ms = u64::try_from(self.pace.settled_after.as_millis()).unwrap_or(u64::MAX);
+        let now_ms = self.environment.now_ms();
+        let rows = differences.into_iter().filter_map(|difference| {
+            let either = [difference.mine, difference.theirs];
+            let newest = either.into_iter().flatten().max_by_key(|(_, _, at)| *at)?;
+            // As far ahead of the clock it is not on its way either: it is of a clock that was wrong.
+            (newest.2.time.ms().abs_diff(now_ms) >= settled_ms).then_some((newest.0, newest.1))
+        });
+        let mended = stream::iter(rows)
+            .map(|(row, partition)| async move {
+                let held = disk.generation_of(row.bucket);
+                let bucket = BucketRef::of_row(row.bucket, held, partition);
+                self.coordinator.mend_row(bucket, &row).await
+            })
+            .buffer_unordered(self.pace.rows_at_once)
+            .collect::<Vec<_>>()
+            .await;
+        for mended in mended {
+            match mended {
+                Ok(Mended::Whole) => report.rows_mended += 1,
+                Ok(Mended::NoRoom) => report.failed += 1,
+                Err(error) => {
+                    tracing::debug!(%error, "cannot repair a row yet; the next sweep tries again");
+                    report.failed += 1;
+                }
+            }
+        }
+    }
+}
