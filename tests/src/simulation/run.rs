@@ -1,5 +1,7 @@
 //! One seed from its first event to its verdict.
 
+mod faults;
+
 use super::cluster::{self, Cluster, ClusterEvent, Happened};
 use super::collector::Collector;
 use super::gateway::{Finished, Gateway, Purpose};
@@ -14,7 +16,6 @@ use super::workload::Client;
 use super::world::{Event, World, identity};
 use crate::checkers::history::{Answer, Condition, Operation, Request, Written};
 use crate::checkers::{self, Violation};
-use crate::random::Random;
 use ringfort_ring::register::acceptor::Claim;
 
 /// What a seed came to.
@@ -125,42 +126,6 @@ const QUIET_US: u64 = 4_000_000;
 const EVENTS_MAX: u64 = 60_000;
 const CLUSTER_EVENTS_MAX: u64 = 400_000;
 
-/// Whose clocks are set.
-struct Struck {
-    gateways: Vec<usize>,
-    replicas: Vec<usize>,
-}
-
-impl Struck {
-    /// One, most, or all, as a wrong server of time makes it.
-    fn draw(random: &mut Random, gateways: usize, replicas: usize) -> Self {
-        let majority = replicas / 2 + 1;
-        let (gateways, replicas) = match random.below(5) {
-            0 => (vec![random.index(gateways)], Vec::new()),
-            1 => (Vec::new(), vec![random.index(replicas)]),
-            2 => (vec![random.index(gateways)], vec![random.index(replicas)]),
-            3 => (Vec::new(), (0..majority).collect()),
-            _ => ((0..gateways).collect(), (0..replicas).collect()),
-        };
-        Self { gateways, replicas }
-    }
-
-    fn set(&self, offset_ms: i64) -> Event {
-        Event::SetClocks {
-            gateways: self.gateways.clone(),
-            replicas: self.replicas.clone(),
-            offset_ms,
-        }
-    }
-}
-
-/// Seconds to days, either way.
-fn draw_far_offset_ms(random: &mut Random) -> i64 {
-    let most_ms = random.pick(&[3_000, 60_000, 3_600_000, 5 * 86_400_000]);
-    let far_ms = i64::try_from(random.between(most_ms / 3, most_ms)).unwrap_or(0);
-    random.pick(&[far_ms, far_ms, -far_ms])
-}
-
 pub(super) struct Simulation {
     pub(super) world: World,
     pub(super) replicas: Vec<Replica>,
@@ -233,93 +198,6 @@ impl Simulation {
     fn with_versions(mut self, keys: usize) -> Self {
         self.shelves = Some(Box::new(Shelves::new(&mut self.world, keys)));
         self
-    }
-
-    fn schedule_faults(&mut self) {
-        let world = &mut self.world;
-        let settings = world.settings.clone();
-        let within = settings.faults_within_us;
-        for _ in 0..settings.crashes {
-            let (at, down) = (
-                world.random.below(within),
-                world.random.below(settings.outage_us),
-            );
-            let replica = world.random.index(self.replicas.len());
-            world.after(at, Event::Crash { replica });
-            world.after(at + down + 1, Event::Restart { replica });
-        }
-        for _ in 0..settings.gateway_crashes {
-            let (at, down) = (
-                world.random.below(within),
-                world.random.below(settings.outage_us),
-            );
-            let gateway = world.random.index(self.gateways.len());
-            world.after(at, Event::CrashGateway { gateway });
-            world.after(at + down + 1, Event::RestartGateway { gateway });
-        }
-        for _ in 0..settings.cuts {
-            let (at, down) = (
-                world.random.below(within),
-                world.random.below(settings.outage_us),
-            );
-            let gateway = self.gateways[world.random.index(self.gateways.len())].process();
-            let replica = Process::Replica(world.random.index(self.replicas.len()));
-            let replica = world.host(replica);
-            let directions: &[(Process, Process)] = match world.random.below(3) {
-                0 => &[(gateway, replica)],
-                1 => &[(replica, gateway)],
-                _ => &[(gateway, replica), (replica, gateway)],
-            };
-            for (from, to) in directions {
-                world.after(
-                    at,
-                    Event::Cut {
-                        from: *from,
-                        to: *to,
-                    },
-                );
-                world.after(
-                    at + down + 1,
-                    Event::Mend {
-                        from: *from,
-                        to: *to,
-                    },
-                );
-            }
-        }
-        for _ in 0..settings.clock_faults {
-            let (at, wrong) = (
-                world.random.below(within),
-                world.random.below(settings.outage_us),
-            );
-            let (gateways, replicas) = (self.gateways.len(), self.replicas.len());
-            let struck = Struck::draw(&mut world.random, gateways, replicas);
-            let offset_ms = draw_far_offset_ms(&mut world.random);
-            world.after(at, struck.set(offset_ms));
-            world.after(at + wrong + 1, struck.set(0));
-        }
-        for _ in 0..settings.collections {
-            let at = world.random.below(within);
-            world.after(at, Event::Collect);
-        }
-        for _ in 0..settings.gatherings {
-            let at = world.random.below(within + settings.body_us);
-            world.after(at, Event::Gather);
-        }
-        // The disks of a cluster compare what they hold by themselves.
-        let pushes = if world.is_cluster() {
-            0
-        } else {
-            settings.replays / 50
-        };
-        for _ in 0..pushes {
-            let at = world.random.below(within);
-            world.after(at, Event::Push);
-        }
-        if settings.plan != Plan::Stay {
-            let at = world.random.below(within);
-            world.after(at, Event::Move);
-        }
     }
 
     /// Runs to the end; false where there is none.
