@@ -453,5 +453,4 @@ fn in_words(silent: &BTreeMap<NodeId, String>) -> String {
 }
 
 #[cfg(test)]
-#[path = "plane/tests.rs"]
 pub(crate) mod tests;

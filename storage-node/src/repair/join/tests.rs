@@ -2,6 +2,7 @@
 //! Moves of partitions between real nodes in one process: nothing that was acknowledged is lost by one, whoever is away
 //! afterwards.
 
+mod chunks;
 mod full;
 mod left;
 mod recovered;
@@ -515,67 +516,6 @@ async fn store_on_the_first(
     (chunk, request)
 }
 
-/// A chunk that one member has, and that no manifest names yet: its writer may be about to.
-#[tokio::test(flavor = "multi_thread")]
-async fn an_unnamed_chunk_is_copied_too() {
-    let cluster = Cluster::new().await;
-    let (chunk, request) = store_on_the_first(&cluster).await;
-    let disk = cluster.disk(0);
-    let layout = cluster.take_in(2, joint()).await;
-    // The epoch in which it was acknowledged is over.
-    let late = disk
-        .store_chunk(request, Bytes::from(vec![9; 5_000]))
-        .await
-        .unwrap();
-    assert!(matches!(late, StoreChunkReply::Refused(_)), "{late:?}");
-    let joined = cluster.joiner().join(cluster.disk(3), &layout).await;
-    assert_eq!(joined, Joined::Idle);
-    assert!(cluster.disk(3).has_chunk(chunk.id));
-}
-
-/// An acknowledgement in an epoch that is over counts for a majority that is none any more.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_chunk_that_is_there_is_not_acknowledged_in_an_epoch_that_has_passed_meanwhile() {
-    let cluster = Cluster::new().await;
-    let (_, mut request) = store_on_the_first(&cluster).await;
-    // Large enough to be hashed on another thread.
-    let data = Bytes::from(vec![9; 2 << 20]);
-    (request.chunk.len, request.chunk.blake3) = (2 << 20, blake3::hash(&data).into());
-    let mut version = 1;
-    loop {
-        let mut request = request.clone();
-        request.epoch = Epoch(version);
-        assert!(version < 1_000, "the digest is never awaited");
-        let stored = cluster.disk(0).store_chunk(request, data.clone());
-        let mut stored = std::pin::pin!(stored);
-        // Its digest is computed on another thread, and mostly is not there yet.
-        let begun = futures_util::poll!(&mut stored);
-        version += 1;
-        let row = Members::Stable(members(&[(0, 1), (1, 1), (2, 1)]));
-        cluster.take_in(version, row).await;
-        if begun.is_pending() {
-            let late = stored.await.unwrap();
-            assert!(matches!(late, StoreChunkReply::Refused(_)), "{late:?}");
-            return;
-        }
-    }
-}
-
-/// A gateway's hint, or a sweep, names a chunk to a member that does not vote yet. If its move is taken back, no sweep and no
-/// collection of garbage of the partition ever comes by there.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_has_not_adopted_fetches_no_chunk() {
-    let cluster = Cluster::new().await;
-    let (chunk, request) = store_on_the_first(&cluster).await;
-    let layout = cluster.take_in(2, joint()).await;
-    let disk = cluster.disk(3);
-    assert!(!disk.note_chunk(chunk, request.owner.clone()));
-    cluster.joiner().join(disk, &layout).await;
-    assert!(disk.has_chunk(chunk.id));
-    // A voting member that lacks one does.
-    assert!(cluster.disk(1).note_chunk(chunk, request.owner));
-}
-
 /// Spoils a byte of the one record in a disk's files that has 64 bytes of 9.
 #[allow(
     clippy::disallowed_methods,
@@ -598,44 +538,6 @@ pub(in crate::repair) fn rot_nines(folder: &std::path::Path) {
         }
     }
     assert_eq!(flipped, 1);
-}
-
-/// The only copy of a chunk has rotted. There is nothing to copy, and the partition must not wait for it for ever.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_chunk_that_no_holder_can_read_does_not_hold_the_move_up() {
-    let cluster = Cluster::new().await;
-    let (chunk, _) = store_on_the_first(&cluster).await;
-    rot_nines(&cluster.folders.path().join("d0"));
-    let layout = cluster.take_in(2, joint()).await;
-    // While a holder is not heard, it may be the one that can read it.
-    cluster.transport.remove(node_id(2));
-    cluster.joiner().join(cluster.disk(3), &layout).await;
-    assert_eq!(cluster.disk(3).learning(&layout).len(), 1);
-    cluster
-        .transport
-        .insert(node_id(2), Arc::clone(&cluster.nodes[2]) as _);
-    cluster.joiner().join(cluster.disk(3), &layout).await;
-    assert!(cluster.is_synced(3, &layout));
-    assert!(!cluster.disk(3).has_chunk(chunk.id));
-}
-
-/// The same, and a holder that was not heard is out: it may never be.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_out_is_not_waited_for_to_read_what_no_other_can() {
-    let cluster = Cluster::new().await;
-    store_on_the_first(&cluster).await;
-    rot_nines(&cluster.folders.path().join("d0"));
-    cluster.transport.remove(node_id(2));
-    let first = cluster.take_in(2, joint()).await;
-    let mut layout = Layout::clone(&first);
-    cluster.joiner().join(cluster.disk(3), &layout).await;
-    assert_eq!(cluster.disk(3).learning(&layout).len(), 1);
-    layout.version = 3;
-    layout.nodes[2].standing = ringfort_ring::layout::NodeStanding::Out;
-    let layout = Arc::new(layout);
-    cluster.take_in_all(&layout).await;
-    cluster.joiner().join(cluster.disk(3), &layout).await;
-    assert!(cluster.is_synced(3, &layout));
 }
 
 /// Each bucket that was ever removed has left a generation on each disk. The old members name them in pages.

@@ -1,0 +1,124 @@
+//! What is collected of buckets that were removed, lost or created again.
+
+use super::*;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_bucket_leaves_nothing_and_one_that_is_there_loses_nothing() {
+    const LEN: usize = 100 << 10;
+    let mut cluster = Cluster::new().await;
+    let live = BucketRef {
+        id: BucketId([4; 16]),
+        generation: Generation(2),
+        ..BUCKET
+    };
+    for (name, bucket) in [("bucket/gone", BUCKET), ("bucket/live", live)] {
+        let record = [&[1][..], &bucket.id.0, b"record"].concat();
+        cluster.put(BucketRef::SYSTEM, name, &record).await;
+    }
+    // A removal that was taken back.
+    cluster
+        .coordinator()
+        .raise(live, Generation(2))
+        .await
+        .unwrap();
+    let upload = UploadId([9; 16]);
+    for bucket in [BUCKET, live] {
+        let operation = cluster.coordinator().operation(None);
+        let begun = with_upload(upload);
+        let key = row(bucket.id, "k");
+        let begin = cluster.propose(bucket, &key, &operation, begun, InlineBody::None);
+        begin.await.unwrap();
+        cluster
+            .store(bucket, "k", BodyOwner::Upload(upload), LEN)
+            .await;
+    }
+    let raised = BucketRef {
+        generation: Generation(1),
+        ..BUCKET
+    };
+    cluster
+        .coordinator()
+        .raise(raised, Generation(1))
+        .await
+        .unwrap();
+    let deleting = cluster.collect(3).await;
+    assert_eq!((deleting.rows_buried, deleting.chunks_deleted), (0, 0));
+    cluster.delete(BucketRef::SYSTEM, "bucket/gone").await;
+    let gone = cluster.collect(3).await;
+    assert_eq!(
+        (gone.rows_buried, gone.chunks_deleted, gone.failed),
+        (1, 2, 0)
+    );
+    cluster.pass(AGE + Duration::from_secs(2));
+    cluster.collect(3).await;
+    // The live bucket's register, its key's row, and its upload's chunks.
+    cluster.comes_to_chunks([2; 3]).await;
+    assert_eq!(cluster.sizes(), [(2, 2); 3]);
+    let key = row(live.id, "k");
+    let read = cluster.coordinator().read::<KeyState>(live, &key, false);
+    assert!(read.await.unwrap().state.unwrap().has_open(upload));
+}
+
+/// A recovery goes on with replicas that have missed the removal of a bucket: it is back, with what clients then write.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bucket_that_comes_back_keeps_what_is_written_to_it() {
+    let mut cluster = Cluster::new().await;
+    let name = "bucket/back";
+    let record = [&[1][..], &BUCKET.id.0, b"record"].concat();
+    cluster.put(BucketRef::SYSTEM, name, &record).await;
+    cluster.put(BUCKET, "old", b"value").await;
+    let at = |generation| BucketRef {
+        generation: Generation(generation),
+        ..BUCKET
+    };
+    let raised = cluster.coordinator().raise(at(1), Generation(1));
+    raised.await.unwrap();
+    cluster.delete(BucketRef::SYSTEM, name).await;
+    assert_eq!(cluster.collect(3).await.rows_buried, 1);
+
+    cluster.put(BucketRef::SYSTEM, name, &record).await;
+    let raised = cluster.coordinator().raise(at(2), Generation(2));
+    raised.await.unwrap();
+    cluster.put(at(2), "new", b"value").await;
+    let report = cluster.collect(3).await;
+    assert_eq!((report.rows_buried, report.failed), (0, 0));
+    let key = row(BUCKET.id, "new");
+    let read = cluster.coordinator().read::<KeyState>(at(2), &key, true);
+    assert_eq!(read.await.unwrap().body, "value");
+}
+
+/// A recovery has lost the system bucket's partition. Every bucket looks removed then, and nobody has removed one.
+#[tokio::test(flavor = "multi_thread")]
+async fn what_a_lost_bucket_holds_is_kept_and_what_a_removed_one_held_is_not() {
+    let mut cluster = Cluster::new().await;
+    let first = first_generation(Era(1)).0;
+    let bucket = |id, generation| BucketRef {
+        id: BucketId([id; 16]),
+        generation: Generation(generation),
+        ..BUCKET
+    };
+    let (lost, removed) = (bucket(5, 2), bucket(6, first + 1));
+    for bucket in [lost, removed] {
+        let raised = cluster.coordinator().raise(bucket, bucket.generation);
+        raised.await.unwrap();
+        cluster.put(bucket, "k", b"value").await;
+    }
+    let layout = Layout {
+        era: Era(1),
+        version: ringfort_ring::recover::first_version(Era(1)),
+        ..Layout::clone(&cluster.layout)
+    };
+    cluster.layout = Arc::new(layout);
+    // A pass that began before the recovery, and ends after it.
+    let before = cluster.layouts.send_replace(Some(cluster.layout.clone()));
+    let recovered = std::mem::replace(&mut cluster.layout, before.unwrap());
+    assert_eq!(cluster.collect(3).await.rows_buried, 0);
+    cluster.layout = recovered;
+    for disk in cluster.disks() {
+        disk.adopt_layout(&cluster.layout).await.unwrap();
+    }
+    assert_eq!(cluster.collect(3).await.rows_buried, 1);
+    let key = row(lost.id, "k");
+    let read = cluster.coordinator().read::<KeyState>(lost, &key, true);
+    assert_eq!(read.await.unwrap().body, "value");
+}
