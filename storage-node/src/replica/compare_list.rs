@@ -13,6 +13,8 @@ use std::collections::HashMap;
 
 /// A row with a longer state is not kept as it is until it is known whether it is to be sent.
 const KEPT_STATE_BYTES: usize = 1_024;
+/// A full page of a client, and the row that shows whether more follow.
+const USUAL_ROWS: usize = 1_001;
 
 /// What the walk came by.
 enum Held {
@@ -61,7 +63,7 @@ pub(crate) async fn compare_list(
 fn compare(walk: Walk, request: &CompareListRequest) -> Result<CompareListReply, EngineError> {
     let what = request.list.what;
     let mut held: HashMap<Shard, Shown> = HashMap::new();
-    let mut all: Vec<(Shard, Held)> = Vec::new();
+    let mut all: Vec<(Shard, Held)> = Vec::with_capacity(USUAL_ROWS);
     // What differs has to fit an answer; the rest takes memory only.
     let limits = (usize::MAX, 2 * ENTRIES_MAX);
     let stopped_at = walk.run(&request.list, limits, |seen| {

@@ -33,7 +33,8 @@ fn push(xml: &mut String, text: &str, push_forbidden: impl Fn(&mut String, char)
     let is_plain = |byte: u8| {
         matches!(byte, b' '..=b'~') && !matches!(byte, b'&' | b'<' | b'>' | b'"' | b'\'')
     };
-    if text.bytes().all(is_plain) {
+    // Without an early exit, the compiler checks many bytes at once.
+    if text.bytes().fold(true, |all, byte| all & is_plain(byte)) {
         xml.push_str(text);
         return;
     }

@@ -43,6 +43,12 @@ impl Document {
         self.xml
     }
 
+    /// Makes room for a page of objects, so that the document is not copied while it grows.
+    pub(super) fn reserve_entries(&mut self, count: usize) {
+        const USUAL_ENTRY_BYTES: usize = 320;
+        self.xml.reserve(count * USUAL_ENTRY_BYTES);
+    }
+
     pub(super) fn open(&mut self, name: &str) {
         self.xml.push('<');
         self.xml.push_str(name);

@@ -116,6 +116,7 @@ fn rest_of_page(mut document: Document, page: &ListPage) -> String {
         document.text("EncodingType", "url");
     }
     document.value("IsTruncated", page.is_truncated);
+    document.reserve_entries(page.objects.len());
     for object in &page.objects {
         document.open("Contents");
         document.name("Key", &object.key, page.encodes_url);

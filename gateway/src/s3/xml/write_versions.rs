@@ -77,6 +77,7 @@ pub fn list_versions(page: &VersionsPage) -> String {
         document.text("EncodingType", "url");
     }
     document.value("IsTruncated", page.next.is_some());
+    document.reserve_entries(page.versions.len());
     for version in &page.versions {
         write_version(&mut document, version, page.encodes_url);
     }
