@@ -49,8 +49,10 @@ impl Leaver {
     ) -> Result<(u64, u64), EngineError> {
         let now = Instant::now();
         let left = disk.left_behind(layout);
-        self.since
-            .retain(|partition, _| left.iter().any(|(one, _)| one == partition));
+        self.since.retain(|partition, _| {
+            left.binary_search_by_key(partition, |(one, _)| *one)
+                .is_ok()
+        });
         let mut due = Vec::new();
         for (partition, facts) in left {
             let since = *self.since.entry(partition).or_insert(now);

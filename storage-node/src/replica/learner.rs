@@ -11,7 +11,7 @@ use futures_util::future::try_join_all;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Epoch, Era, Generation, PartitionId};
-use ringfort_ring::layout::{DiskStanding, Layout, Members as RowMembers};
+use ringfort_ring::layout::{DiskStanding, Layout, Member, Members as RowMembers};
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::recover::{begins_empty, is_recovered};
 use ringfort_wire::blocking::spawn_blocking;
@@ -398,7 +398,8 @@ impl DiskReplica {
         Ok(new.len())
     }
 
-    /// Partitions that this disk was a member of, that others hold now for good, and of which it still has something.
+    /// Partitions that this disk was a member of, that others hold now for good, and of which it still has something, in
+    /// order.
     ///
     /// Not those that a recovery took from it: whoever holds them now has not copied from it, and what it has may be the
     /// last copy.
@@ -413,18 +414,19 @@ impl DiskReplica {
             let Some(row) = layout.row(partition) else {
                 continue;
             };
-            let facts = self.inner.engine.partition(partition);
-            // Only once this disk has taken in the layout that says so.
-            if facts.epoch != row.epoch || facts.joined == Epoch(0) || is_recovered(layout.era, row)
-            {
-                continue;
-            }
-            let is_stable = matches!(row.members, RowMembers::Stable(_));
-            if !is_stable || self.inner.members.replica_in(partition).is_some() {
+            // An idle disk asks this too, so the cheapest tests come first.
+            let is_own = |member: &Member| Some(usize::from(member.disk)) == own.map(|(at, _)| at);
+            if row.is_joint() || row.wanted().iter().any(is_own) || is_recovered(layout.era, row) {
                 continue;
             }
             let held = self.inner.engine.digest(partition);
-            if !held.rows.is_empty() || !held.chunks.is_empty() {
+            if held.rows.is_empty() && held.chunks.is_empty() {
+                continue;
+            }
+            // Only once this disk has taken in the layout that says so.
+            let facts = self.inner.engine.partition(partition);
+            let has_left = self.inner.members.replica_in(partition).is_none();
+            if has_left && facts.epoch == row.epoch && facts.joined > Epoch(0) {
                 left.push((partition, facts));
             }
         }
