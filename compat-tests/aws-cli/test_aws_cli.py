@@ -9,14 +9,19 @@ from harness.cluster import Keys
 from harness.made import made_bytes, make_tree, tree_digest
 from harness.names import fresh_name
 
+# When the CLI sends and verifies checksums. That changes only requests with bodies.
+with_and_without_checksums = pytest.mark.parametrize("checksums", ["when_supported", "when_required"])
 
-@pytest.fixture(params=["supported", "required"])
-def aws(cluster, request):
-    return AwsCli(
-        cluster.endpoints[0],
-        cluster.keys,
-        f"request_checksum_calculation = when_{request.param}\nresponse_checksum_validation = when_{request.param}\n",
-    )
+
+@pytest.fixture
+def checksums():
+    return "when_supported"
+
+
+@pytest.fixture
+def aws(cluster, checksums):
+    settings = f"request_checksum_calculation = {checksums}\nresponse_checksum_validation = {checksums}\n"
+    return AwsCli(cluster.endpoints[0], cluster.keys, settings)
 
 
 def test_mb_ls_rb(aws):
@@ -36,6 +41,7 @@ def test_rb_force_empties_first(aws):
 
 
 @pytest.mark.parametrize("size", [0, 1, 100_000, 64 << 20])
+@with_and_without_checksums
 def test_cp_up_and_down(aws, bucket, tmp_path, size):
     body = made_bytes(size, size)
     (tmp_path / "up").write_bytes(body)
@@ -47,6 +53,7 @@ def test_cp_up_and_down(aws, bucket, tmp_path, size):
 
 
 @pytest.mark.parametrize("algorithm", ["CRC64NVME", "CRC32C", "SHA256"])
+@with_and_without_checksums
 def test_cp_with_checksum_algorithms(aws, bucket, tmp_path, algorithm):
     body = made_bytes(algorithm, 17 << 20)
     (tmp_path / "up").write_bytes(body)
@@ -58,11 +65,13 @@ def test_cp_with_checksum_algorithms(aws, bucket, tmp_path, algorithm):
     assert (tmp_path / "down").read_bytes() == body
 
 
+@with_and_without_checksums
 def test_cp_streams_between_pipes(aws, bucket):
     aws.run("s3", "cp", "-", f"s3://{bucket}/piped", input_bytes=b"through a pipe")
     assert aws.run("s3", "cp", f"s3://{bucket}/piped", "-") == "through a pipe"
 
 
+@with_and_without_checksums
 def test_cp_between_keys_and_mv(aws, bucket, tmp_path):
     (tmp_path / "f").write_bytes(made_bytes("mv", 9 << 20))
     aws.run("s3", "cp", str(tmp_path / "f"), f"s3://{bucket}/a")
@@ -100,6 +109,7 @@ def test_presign(aws, bucket):
     assert opener.open(url, timeout=30).read() == b"signed"
 
 
+@with_and_without_checksums
 def test_s3api_round(aws, bucket, tmp_path):
     (tmp_path / "f").write_bytes(b"api")
     api = lambda *args: json.loads(aws.run("s3api", *args, "--bucket", bucket) or "{}")  # noqa: E731
