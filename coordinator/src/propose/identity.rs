@@ -1,0 +1,122 @@
+//! Identity rounds: a register's value is made chosen, or written anew, without being changed.
+
+use super::super::{BucketRef, Change, Coordinator, RegisterState, Seen, WriteError};
+use super::Round;
+use bytes::Bytes;
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::ballots::Failed;
+use ringfort_ring::hlc::Timestamp;
+use ringfort_ring::register::proposer::Decision;
+use ringfort_wire::id::RowKey;
+use tokio::time::timeout_at;
+
+impl Coordinator {
+    /// Makes the highest value of the register chosen, and, where `must_write`, writes it anew even if it is.
+    ///
+    /// # Errors
+    /// As [`Coordinator::propose`]; an identity write that is not known to have been applied is harmless, and is
+    /// reported as [`WriteError::NotEnoughReplicas`].
+    pub(crate) async fn settle<S: RegisterState>(
+        &self,
+        bucket: BucketRef,
+        row: &RowKey,
+        must_write: bool,
+    ) -> Result<(), WriteError> {
+        let decision = if must_write {
+            Decision::Rewrite
+        } else {
+            Decision::Settle
+        };
+        let written = self.identity_round::<S>(bucket, row, decision, (None, Ballot::ZERO));
+        written.await.map(|_| ())
+    }
+
+    /// Writes the register's value anew, above a ballot that one of its replicas wants to be moved past.
+    ///
+    /// # Errors
+    /// As [`Coordinator::settle`].
+    pub(crate) async fn write_again_past<S: RegisterState>(
+        &self,
+        bucket: BucketRef,
+        row: &RowKey,
+        past: Ballot,
+    ) -> Result<(), WriteError> {
+        let written = self.identity_round::<S>(bucket, row, Decision::Rewrite, (None, past));
+        written.await.map(|_| ())
+    }
+
+    /// Writes the register's value anew, with a birth bound in the Prepare: from then on no operation on this partition
+    /// that was born before it can begin a round. The value that was written: an operation born before the bound that
+    /// this value does not name can never be chosen (DESIGN 4.13).
+    ///
+    /// # Errors
+    /// As [`Coordinator::propose`]. Then nothing may be concluded.
+    pub async fn write_with_bound<S: RegisterState>(
+        &self,
+        bucket: BucketRef,
+        row: &RowKey,
+        bound: Timestamp,
+    ) -> Result<Option<S>, WriteError> {
+        let written = self
+            .identity_round::<S>(bucket, row, Decision::Rewrite, (Some(bound), Ballot::ZERO))
+            .await?;
+        let state = written.map(|bytes| S::decode_state(&bytes)).transpose();
+        state.map_err(|error| WriteError::Corrupt(error.to_string()))
+    }
+
+    /// An identity round, with a birth bound or without, above `past`; the encoded value that is chosen by it, `None` over
+    /// the empty register.
+    async fn identity_round<S: RegisterState>(
+        &self,
+        bucket: BucketRef,
+        row: &RowKey,
+        decision: Decision,
+        (bound, past): (Option<Timestamp>, Ballot),
+    ) -> Result<Option<Bytes>, WriteError> {
+        let operation = self.operation(None);
+        let turn = timeout_at(operation.deadline, self.inner.queue.turn(row)).await;
+        let Ok(_turn) = turn else {
+            return Err(WriteError::Conflict);
+        };
+        let mut round: Round<'_, S, ()> = Round::begin(self, bucket, row, &operation)?;
+        round.identity = Some(decision);
+        round.bound = bound;
+        round.past = self.environment().learn(&Failed {
+            past,
+            asked: Some(past),
+            why: None,
+        });
+        let mut attempt: u32 = 0;
+        loop {
+            let never = |_: Seen<'_, S>| Change::Refuse(());
+            match round.attempt(never).await {
+                // What the promises of this last attempt showed is what its Accept carried.
+                Ok(done) => return done.map(|_| round.shown.and_then(|shown| shown.state)),
+                Err(setback) => {
+                    attempt += 1;
+                    if let Some(error) = round.after(setback, attempt).await {
+                        return Err(error);
+                    }
+                }
+            }
+        }
+    }
+}
+
+impl<S: RegisterState, R: Send> Round<'_, S, R> {
+    /// The body of the value that an identity round was to write anew is not to be had: rotten on the only disk that has
+    /// it, say. Whether that value was never chosen, by all promises that come: then the one below it is decided on. Else
+    /// it would hold up for ever whoever has to settle the row.
+    pub(super) async fn pass_over(&mut self) -> bool {
+        if self.identity.is_none() {
+            return false;
+        }
+        self.hear_late(|_| false).await;
+        let replicas = usize::from(self.place.view.layout.replicas);
+        let is_passed = self.proposer.pass_over(replicas);
+        if is_passed {
+            tracing::warn!(key = %self.row.key, "gave up a write that was never acknowledged, because its body is lost");
+        }
+        is_passed
+    }
+}
