@@ -4,18 +4,23 @@
 //! records enter the index, then their submitters are told. No timer. A commit lies in one segment; only one is ever
 //! on its way, so a record that names position P as synced proves everything before P.
 
-use super::file::{HEADER_LEN, SegmentFile};
+mod recover;
+mod roll;
+
+pub(crate) use roll::write_seal;
+
+use super::file::SegmentFile;
 use super::location::{Location, Position};
 use super::record_format::{
     COMMIT_ALIGN, Encoded, Entry, HEAD_LEN, encode, frame_count, record_len,
 };
 use super::zeros::ZerosAhead;
-use crate::disk::{is_full, is_passing, sync_failed};
+use crate::disk::{is_passing, sync_failed};
 use crate::engine::checkpoint::Checkpointer;
 use crate::engine::index::rows::index_key;
 use crate::engine::queue::{Item, Origin, Queue, Wake};
-use crate::engine::store::{Durable, SegmentState, Store};
-use crate::engine::types::{EngineError, EngineOptions};
+use crate::engine::store::{Durable, Store};
+use crate::engine::types::EngineError;
 use bytes::Bytes;
 use ringfort_wire::message::AcceptRequest;
 use std::collections::HashSet;
@@ -24,7 +29,6 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 /// A disk that was quiet for so long gets its last synced position written (DESIGN 5).
@@ -82,53 +86,6 @@ impl Writer {
             lowest_recovered: None,
             free_asked_at: 0,
         }
-    }
-
-    /// Begins a segment with room for all that recovery is to append. `Full`: the disk has none, and nothing was written.
-    pub(crate) fn begin<'i>(
-        &mut self,
-        items: impl Iterator<Item = &'i Item> + Clone,
-    ) -> Result<(), EngineError> {
-        let recovered = items.clone().filter_map(|item| match item.origin {
-            Origin::Recovered { sequence } => Some(sequence),
-            Origin::Submitted | Origin::Copied { .. } => None,
-        });
-        self.lowest_recovered = recovered.min();
-        // What was applied where it lay has its numbers.
-        let applied = self.store.state.read().next_sequence;
-        self.next_sequence = self.next_sequence.max(applied);
-        let needed = items.map(|item| self.item_len(item) + COMMIT_ALIGN).sum();
-        self.roll(needed)
-    }
-
-    /// Appends what recovery found above the known-synced position, and what it has to note, before anything else: all of
-    /// it, or the disk does not open. Until the end no record says that any of it is synced, so that after a crash in
-    /// between all is appended once more.
-    pub(crate) fn recover(&mut self, items: Vec<Item>) -> Result<(), EngineError> {
-        let mut commits = Vec::with_capacity(items.len());
-        for mut item in items {
-            let (done, commit) = oneshot::channel();
-            item.done = Some(done);
-            self.queue.push(item);
-            commits.push(commit);
-        }
-        while self.step() {}
-        for mut commit in commits {
-            let outcome = commit.try_recv();
-            outcome.unwrap_or_else(|_| {
-                Err(EngineError::WritesClosed {
-                    why: "recovery was not finished".to_owned(),
-                })
-            })?;
-        }
-        self.lowest_recovered = None;
-        if let Some(segment) = &self.segment {
-            *self.store.synced.lock() = Position {
-                segment: segment.number,
-                offset: self.offset,
-            };
-        }
-        self.store.gate.check()
     }
 
     /// The writer thread.
@@ -453,107 +410,6 @@ impl Writer {
         refused
     }
 
-    /// Begins a new segment with room for `needed` bytes, and seals the old one.
-    fn roll(&mut self, needed: u64) -> Result<(), EngineError> {
-        let store = &self.store;
-        let free = store.ask_free_bytes();
-        let least = HEADER_LEN + needed + SEAL_ROOM;
-        // On a disk that is nearly full a whole segment's reservation would take the room of everything else.
-        let most = store.options.segment_bytes_max(free);
-        let (previous, stored) = {
-            let state = store.state.read();
-            let segments = &state.segments;
-            let previous = segments.last_key_value().map_or(0, |(number, _)| *number);
-            (previous, segments.values().map(|it| it.end).sum())
-        };
-        let wanted = most
-            .min(free / 8)
-            .min(EngineOptions::segment_bytes_beside(stored))
-            .max(least);
-        let number = previous + 1;
-        let first_sequence = self
-            .lowest_recovered
-            .unwrap_or(u64::MAX)
-            .min(self.next_sequence);
-        let make = |len| {
-            SegmentFile::create(
-                &*store.disk,
-                (store.disk_id, store.cluster),
-                (number, first_sequence, previous),
-                len,
-            )
-        };
-        let made = make(wanted).or_else(|error| {
-            if error.kind() == io::ErrorKind::AlreadyExists {
-                // Left by a roll that failed before its first record: a number in use is among the segments.
-                store.disk.remove(&super::file::segment_name(number))?;
-                return make(least);
-            }
-            if is_full(&error) && wanted > least {
-                return make(least);
-            }
-            if is_passing(&error) {
-                // Too many open files, perhaps: those of other segments can be opened again.
-                store.files.close_all();
-                return make(wanted);
-            }
-            Err(error)
-        });
-        let made = made.map_err(|error| match error.kind() {
-            io::ErrorKind::PermissionDenied => {
-                let why = format!("cannot create a segment: {error}");
-                store.gate.close_until_restart(&why)
-            }
-            _ => store.refuse("make a segment", &error),
-        })?;
-        let room_end = made.file.len();
-        let room_end = room_end.map_err(|error| store.refuse("measure a segment", &error))?;
-        if let Some(old) = self.segment.clone() {
-            self.seal(&old).inspect_err(|_| {
-                // Nothing was written to the new file; without a seal before it, it must not be used.
-                drop(self.store.disk.remove(&super::file::segment_name(number)));
-            })?;
-        }
-        let made = Arc::new(made);
-        let begin = made.begin();
-        self.store.state.write().segments.insert(
-            number,
-            SegmentState {
-                file: Arc::clone(&made),
-                end: begin.offset,
-                live_bytes: 0,
-                removal_bytes: 0,
-                is_sealed: false,
-                is_damaged: false,
-                is_to_be_left: false,
-            },
-        );
-        if self.lowest_recovered.is_none() {
-            *self.store.synced.lock() = begin;
-            let applying = self.store.apply_gate.lock();
-            self.store.set_applied(begin);
-            drop(applying);
-        }
-        self.segment = Some(made);
-        self.offset = begin.offset;
-        self.room_end = room_end;
-        self.zeros = ZerosAhead::default();
-        Ok(())
-    }
-
-    fn seal(&self, segment: &SegmentFile) -> Result<(), EngineError> {
-        let synced = *self.store.synced.lock();
-        let end = write_seal(segment, self.offset, self.next_sequence, synced);
-        let end = end.map_err(|error| self.store.refuse("seal a segment", &error))?;
-        let mut state = self.store.state.write();
-        if let Some(state) = state.segments.get_mut(segment.number) {
-            state.is_sealed = true;
-            state.end = end;
-            state.file = Arc::new(segment.to_read(&self.store.files));
-        }
-        Ok(())
-    }
-
     fn ask_free_bytes_now_and_then(&mut self) {
         const EVERY_BYTES: u64 = 32 << 20;
         let appended = self.store.counters.bytes_appended.load(Ordering::Relaxed);
@@ -565,30 +421,6 @@ impl Writer {
             self.free_asked_at = appended;
         }
     }
-}
-
-/// Writes a seal at `offset`, cuts the file behind it and syncs; answers where the segment ends.
-pub(crate) fn write_seal(
-    segment: &SegmentFile,
-    offset: u64,
-    sequence: u64,
-    synced: Position,
-) -> io::Result<u64> {
-    let encoded = encode(
-        &segment.salt,
-        &Entry::Seal,
-        &[],
-        (sequence, false, synced),
-        (&[], &[]),
-    )
-    .ok_or_else(|| io::Error::other("a seal does not fit the format"))?;
-    segment
-        .file
-        .write_all_at(offset, &[IoSlice::new(&encoded.front)])?;
-    let end = offset + record_len(encoded.meta_len, encoded.payload_len);
-    segment.file.set_len(end)?;
-    segment.file.sync().map_err(sync_failed)?;
-    Ok(end)
 }
 
 fn finish_all(commit: Vec<Prepared>, result: &Result<(), EngineError>) {

@@ -1,0 +1,57 @@
+//! Appending what recovery found, before the disk takes any other write.
+
+use super::Writer;
+use crate::engine::queue::{Item, Origin};
+use crate::engine::segment::location::Position;
+use crate::engine::segment::record_format::COMMIT_ALIGN;
+use crate::engine::types::EngineError;
+use tokio::sync::oneshot;
+
+impl Writer {
+    /// Begins a segment with room for all that recovery is to append. `Full`: the disk has none, and nothing was written.
+    pub(crate) fn begin<'i>(
+        &mut self,
+        items: impl Iterator<Item = &'i Item> + Clone,
+    ) -> Result<(), EngineError> {
+        let recovered = items.clone().filter_map(|item| match item.origin {
+            Origin::Recovered { sequence } => Some(sequence),
+            Origin::Submitted | Origin::Copied { .. } => None,
+        });
+        self.lowest_recovered = recovered.min();
+        // What was applied where it lay has its numbers.
+        let applied = self.store.state.read().next_sequence;
+        self.next_sequence = self.next_sequence.max(applied);
+        let needed = items.map(|item| self.item_len(item) + COMMIT_ALIGN).sum();
+        self.roll(needed)
+    }
+
+    /// Appends what recovery found above the known-synced position, and what it has to note, before anything else: all of
+    /// it, or the disk does not open. Until the end no record says that any of it is synced, so that after a crash in
+    /// between all is appended once more.
+    pub(crate) fn recover(&mut self, items: Vec<Item>) -> Result<(), EngineError> {
+        let mut commits = Vec::with_capacity(items.len());
+        for mut item in items {
+            let (done, commit) = oneshot::channel();
+            item.done = Some(done);
+            self.queue.push(item);
+            commits.push(commit);
+        }
+        while self.step() {}
+        for mut commit in commits {
+            let outcome = commit.try_recv();
+            outcome.unwrap_or_else(|_| {
+                Err(EngineError::WritesClosed {
+                    why: "recovery was not finished".to_owned(),
+                })
+            })?;
+        }
+        self.lowest_recovered = None;
+        if let Some(segment) = &self.segment {
+            *self.store.synced.lock() = Position {
+                segment: segment.number,
+                offset: self.offset,
+            };
+        }
+        self.store.gate.check()
+    }
+}
