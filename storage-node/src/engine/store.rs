@@ -4,11 +4,15 @@
 //! Locks, in the order in which they may be taken: `apply_gate`, `state`. Neither is held over an fsync, nor over a
 //! read of the index file.
 
+mod anchoring;
+mod ranges;
+
+pub(crate) use ranges::{Which, as_slice, changes_in, chunk_changes_in};
+
 use super::anchor::Anchor;
 use super::index::chunks::ChunkEntry;
 use super::index::digest::Digests;
 use super::index::facts::{Counts, FactEntry};
-use super::index::lists::is_bare;
 use super::index::rows::{RowEntry, RowTable, index_key};
 use super::index::table::Table;
 use super::index::{Index, IndexError, TRIES};
@@ -27,8 +31,7 @@ use parking_lot::{Mutex, RwLock};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{ClusterId, DiskId};
 use ringfort_wire::id::{ChunkId, RowKey};
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::ops::Bound;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -368,129 +371,6 @@ impl Store {
         Ok(None)
     }
 
-    /// Rows of a table in key order, at most `limit`.
-    pub(crate) fn rows(
-        &self,
-        table: RowTable,
-        from: Bound<Vec<u8>>,
-        to: Bound<Vec<u8>>,
-        limit: usize,
-    ) -> Result<Vec<(Vec<u8>, RowEntry)>, EngineError> {
-        self.rows_of(Which::All(table), from, to, limit)
-    }
-
-    /// The same of some of the rows.
-    pub(crate) fn rows_of(
-        &self,
-        which: Which,
-        from: Bound<Vec<u8>>,
-        to: Bound<Vec<u8>>,
-        limit: usize,
-    ) -> Result<Vec<(Vec<u8>, RowEntry)>, EngineError> {
-        let mut found: Vec<(Vec<u8>, RowEntry)> = Vec::new();
-        let mut from = from;
-        while found.len() < limit && !is_empty_range(&from, &to) {
-            let want = limit - found.len();
-            // Memory and the index's moment are taken together, so that a checkpoint in between hides nothing. As
-            // memory can hide rows of the index, a round looks only as far as the changes that it collected.
-            let (changes, below) = self.reading(|| {
-                let (changes, snapshot) = {
-                    let state = self.state.read();
-                    let changes = changes_in(&state, which.table(), (&from, &to), want);
-                    (changes, self.index.snapshot())
-                };
-                let until = match changes.last() {
-                    Some((last, _)) if changes.len() == want => Bound::Included(last.clone()),
-                    _ => to.clone(),
-                };
-                let range = (as_slice(&from), as_slice(&until));
-                let below = match which {
-                    Which::All(table) => snapshot?.rows(table, range, want + changes.len())?,
-                    Which::Bare => snapshot?.bare_rows(range, want + changes.len())?,
-                };
-                Ok((changes, below))
-            })?;
-            let is_cut = changes.len() == want;
-            // The index's answer may stop early too; beyond it nothing is known in this round.
-            let below_end = (below.len() == want + changes.len())
-                .then(|| below.last().map(|(key, _)| key.clone()))
-                .flatten();
-            // The last key that was looked at, unless it is the last one found.
-            let mut passed = None;
-            found.reserve(want.min(below.len() + changes.len()));
-            let below = below.into_iter().map(|(key, row)| (key, Some(row)));
-            for (key, row) in laid_over(below, changes.into_iter()) {
-                if below_end.as_ref().is_some_and(|end| key > *end) || found.len() == limit {
-                    break;
-                }
-                match row.filter(|row| which.holds(row)) {
-                    Some(row) => {
-                        passed = None;
-                        found.push((key, row));
-                    }
-                    None => passed = Some(key),
-                }
-            }
-            if !is_cut && below_end.is_none() {
-                break;
-            }
-            match passed.or_else(|| found.last().map(|(key, _)| key.clone())) {
-                Some(key) => from = Bound::Excluded(key),
-                None => break,
-            }
-        }
-        Ok(found)
-    }
-
-    /// Chunks in order of their ids, from behind `after`, at most `limit`.
-    pub(crate) fn chunks(
-        &self,
-        after: Option<ChunkId>,
-        limit: usize,
-    ) -> Result<Vec<(ChunkId, ChunkEntry)>, EngineError> {
-        let mut found = Vec::new();
-        let mut after = after;
-        while found.len() < limit {
-            let want = limit - found.len();
-            let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-            let (changes, below) = self.reading(|| {
-                let (changes, snapshot) = {
-                    let state = self.state.read();
-                    (chunk_changes_in(&state, from, want), self.index.snapshot())
-                };
-                let below = snapshot?.chunks(after, want + changes.len())?;
-                Ok((changes, below))
-            })?;
-            let is_cut = changes.len() == want;
-            let changes_end = changes.last_key_value().map(|(id, _)| *id);
-            let below_end = (below.len() == want + changes.len())
-                .then(|| below.last().map(|(id, _)| *id))
-                .flatten();
-            let mut merged: BTreeMap<_, _> = below
-                .into_iter()
-                .map(|(id, chunk)| (id, Some(chunk)))
-                .collect();
-            merged.extend(changes);
-            let mut reached = None;
-            for (id, chunk) in merged {
-                let is_beyond = below_end.is_some_and(|end| id > end)
-                    || (is_cut && changes_end.is_some_and(|end| id > end));
-                if is_beyond || found.len() == limit {
-                    break;
-                }
-                if let Some(chunk) = chunk {
-                    found.push((id, chunk));
-                }
-                reached = Some(id);
-            }
-            match reached {
-                Some(id) if is_cut || below_end.is_some() => after = Some(id),
-                _ => break,
-            }
-        }
-        Ok(found)
-    }
-
     /// Takes a durable record into the index: the highest ballot counts, never the later position.
     pub(crate) fn apply(&self, record: &Durable<'_>) -> Result<Applied, EngineError> {
         let location = record.location;
@@ -616,21 +496,6 @@ impl Store {
         }
     }
 
-    /// Makes the last synced position durable in the anchor, and the horizon in both its slots, if they are not yet.
-    pub(crate) fn write_anchor(
-        &self,
-        horizon: ringfort_ring::hlc::Timestamp,
-    ) -> Result<(), EngineError> {
-        let mut anchor = self.anchor.lock();
-        let synced = *self.synced.lock();
-        while anchor.facts.synced < synced || !anchor.holds_twice(horizon) {
-            self.gate.check()?;
-            let written = anchor.write(horizon, synced);
-            written.map_err(|error| self.refuse("write the anchor", &error))?;
-        }
-        Ok(())
-    }
-
     /// What a failed write means where nothing that was acknowledged is touched by it: no room and what passes refuse this
     /// change alone, anything else closes the disk.
     pub(crate) fn refuse(&self, what: &str, error: &std::io::Error) -> EngineError {
@@ -646,25 +511,6 @@ impl Store {
         }
     }
 
-    /// Whether the anchor was bad, in one slot or both; if it `mends`, both are written anew.
-    pub(crate) fn check_anchor(&self, mends: bool) -> Result<bool, EngineError> {
-        let mut anchor = self.anchor.lock();
-        if anchor.is_good() {
-            return Ok(false);
-        }
-        if mends {
-            self.gate.check()?;
-            let written = anchor.write_both();
-            written.map_err(|error| self.refuse("write the anchor", &error))?;
-        }
-        Ok(true)
-    }
-
-    pub(crate) fn anchored(&self) -> bool {
-        let anchor = self.anchor.lock();
-        anchor.facts.synced >= *self.synced.lock()
-    }
-
     /// Free bytes of the disk, asked anew.
     pub(crate) fn ask_free_bytes(&self) -> u64 {
         // A disk that cannot say counts as roomy: the write itself will tell.
@@ -675,102 +521,5 @@ impl Store {
             self.counters.total_bytes.store(total, Ordering::Relaxed);
         }
         free
-    }
-}
-
-/// Some of the rows.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Which {
-    All(RowTable),
-    /// Those of objects that name [no object](is_bare).
-    Bare,
-}
-
-impl Which {
-    fn table(self) -> RowTable {
-        match self {
-            Self::All(table) => table,
-            Self::Bare => RowTable::Objects,
-        }
-    }
-
-    fn holds(self, row: &RowEntry) -> bool {
-        self != Self::Bare || is_bare(&row.state)
-    }
-}
-
-/// Chunks that came or went since the last checkpoint, in order of their ids.
-pub(crate) fn chunk_changes_in(
-    state: &State,
-    from: Bound<ChunkId>,
-    limit: usize,
-) -> BTreeMap<ChunkId, Option<ChunkEntry>> {
-    let mut changes = BTreeMap::new();
-    let tables = [state.frozen.as_deref(), Some(&state.active)];
-    for table in tables.into_iter().flatten() {
-        let range = table.chunks.range((from, Bound::Unbounded));
-        changes.extend(range.take(limit).map(|(id, chunk)| (*id, chunk.clone())));
-    }
-    // Of each table the first `limit` are known, so the smallest `limit` of both together are.
-    changes.into_iter().take(limit).collect()
-}
-
-/// Merges two sequences that are in key order. Where both have a key, the one above counts.
-fn laid_over<K: Ord, V>(
-    below: impl Iterator<Item = (K, V)>,
-    above: impl Iterator<Item = (K, V)>,
-) -> impl Iterator<Item = (K, V)> {
-    let (mut below, mut above) = (below.peekable(), above.peekable());
-    std::iter::from_fn(move || {
-        let order = match (below.peek(), above.peek()) {
-            (Some((old, _)), Some((new, _))) => old.cmp(new),
-            (Some(_), None) => std::cmp::Ordering::Less,
-            (None, _) => std::cmp::Ordering::Greater,
-        };
-        if order.is_le() {
-            let old = below.next();
-            if order.is_lt() {
-                return old;
-            }
-        }
-        above.next()
-    })
-}
-
-/// Rows that came or went since the last checkpoint, in key order.
-pub(crate) fn changes_in(
-    state: &State,
-    table: RowTable,
-    (from, to): (&Bound<Vec<u8>>, &Bound<Vec<u8>>),
-    limit: usize,
-) -> Vec<(Vec<u8>, Option<RowEntry>)> {
-    let range = (as_slice(from), as_slice(to));
-    let frozen = state
-        .frozen
-        .iter()
-        .flat_map(|frozen| frozen.rows(table).range::<[u8], _>(range));
-    laid_over(frozen, state.active.rows(table).range::<[u8], _>(range))
-        .take(limit)
-        .map(|(key, row)| (key.clone(), row.clone()))
-        .collect()
-}
-
-pub(crate) fn as_slice(bound: &Bound<Vec<u8>>) -> Bound<&[u8]> {
-    match bound {
-        Bound::Included(key) => Bound::Included(key),
-        Bound::Excluded(key) => Bound::Excluded(key),
-        Bound::Unbounded => Bound::Unbounded,
-    }
-}
-
-/// Whether no key can lie between; `BTreeMap::range` panics on such bounds.
-fn is_empty_range(from: &Bound<Vec<u8>>, to: &Bound<Vec<u8>>) -> bool {
-    match (from, to) {
-        (Bound::Included(from), Bound::Included(to)) => from > to,
-        (
-            Bound::Included(from) | Bound::Excluded(from),
-            Bound::Included(to) | Bound::Excluded(to),
-        ) => from >= to,
-        _ => false,
     }
 }
