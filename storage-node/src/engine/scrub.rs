@@ -11,29 +11,23 @@
 //! What to do about rot is the caller's; [`Engine::restate`] is the part that needs no other replica.
 
 mod index;
+mod live;
+mod mend;
 mod note;
 
-use super::index::rows::{RowTable, row_key};
-use super::queue::{Item, Origin};
+pub(crate) use live::{LiveRecord, live_records};
+
 use super::recovery::io_failure;
 use super::segment::file::{HEADER_LEN, SegmentFile};
 use super::segment::location::{Location, Position};
 use super::segment::reader::{read_meta, read_payload};
 use super::segment::record_format::{Entry, FactKey};
 use super::segment::scan::{Found, Record, Scanner};
-use super::store::Store;
-use super::types::{EngineError, Held, Rot};
-use super::{Commit, Engine, Inner};
-use bytes::Bytes;
-use ringfort_ring::ballot::Ballot;
+use super::types::EngineError;
+use super::{Engine, Inner};
 use ringfort_ring::id::PartitionId;
 use ringfort_wire::id::{ChunkId, RowKey};
-use std::ops::Bound;
 use std::sync::Arc;
-use tokio::sync::oneshot;
-
-/// Entries of the index looked at in one go.
-const PAGE: usize = 4_000;
 
 /// A place in the log from which a scrub goes on.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
@@ -114,24 +108,6 @@ pub struct ScrubPiece {
     pub next: Option<ScrubCursor>,
 }
 
-/// A record that the index points at.
-#[derive(Clone, Debug)]
-pub(crate) struct LiveRecord {
-    rotten: Rotten,
-    held: Held,
-}
-
-impl LiveRecord {
-    pub(crate) fn as_rot(&self) -> Rot {
-        Rot {
-            segment: self.rotten.at.position.segment,
-            offset: self.rotten.at.position.offset,
-            len_bytes: self.rotten.at.record_len(),
-            held: self.held.clone(),
-        }
-    }
-}
-
 impl Engine {
     /// The newest segment: a pass that goes up to it has read everything written before it began.
     #[must_use]
@@ -171,30 +147,6 @@ impl Engine {
             .await
     }
 
-    /// The records that count and lie in bad places, or in segments that are not there.
-    ///
-    /// # Errors
-    /// `Corrupt` where the index does not read back.
-    pub async fn live_in(&self, places: Vec<BadPlace>) -> Result<Vec<Rotten>, EngineError> {
-        self.blocking(move |inner| {
-            let is_in = |at: &Location| {
-                let state = inner.store.state.read();
-                let segment = state.segments.get(&at.position.segment);
-                segment.is_none_or(|it| at.position.offset >= it.end)
-                    || places.iter().any(|place| place.holds(at.position))
-            };
-            let mut rotten = Vec::new();
-            for live in live_records(&inner.store, &is_in)? {
-                // Looked at again: compaction may have moved it since the page was read.
-                if inner.is_rotten(&live.rotten)? {
-                    rotten.push(live.rotten);
-                }
-            }
-            Ok(rotten)
-        })
-        .await
-    }
-
     /// Whether the index still points at a record that was found rotten: `false` where it was written anew since, or is not
     /// wanted any more.
     ///
@@ -202,103 +154,6 @@ impl Engine {
     /// `Corrupt` where the index does not read back.
     pub fn still_counts(&self, rotten: &Rotten) -> Result<bool, EngineError> {
         Ok(self.inner.location_now(rotten)? == Some(rotten.at))
-    }
-
-    /// Writes a rotten record anew from what the index holds of it, if that is all of it. `None` where it takes another
-    /// replica: a chunk, a row with an inline body.
-    ///
-    /// # Errors
-    /// `Corrupt` where the index does not read back.
-    pub fn restate(&self, rotten: &Rotten) -> Result<Option<Commit>, EngineError> {
-        let store = &self.inner.store;
-        let (entry, state, sequence) = match (&rotten.record, rotten.fact) {
-            (RottenRecord::Fact, Some(key)) => {
-                let value = store.fact(key);
-                let sequence = store.state.read().next_sequence.saturating_sub(1);
-                (Entry::Fact { key, value }, Bytes::new(), sequence)
-            }
-            (
-                RottenRecord::Row {
-                    key,
-                    has_body: false,
-                    ..
-                },
-                _,
-            ) => {
-                let row = store.row_of(key)?.filter(|row| row.location == rotten.at);
-                let Some(row) = row else {
-                    return Ok(None);
-                };
-                let Ok(state_len) = u32::try_from(row.state.len()) else {
-                    return Ok(None);
-                };
-                let entry = Entry::Row {
-                    partition: row.partition,
-                    epoch: row.epoch,
-                    ballot: row.ballot,
-                    state_len,
-                    key: key.clone(),
-                };
-                (entry, row.state, row.sequence)
-            }
-            _ => return Ok(None),
-        };
-        let (sender, done) = oneshot::channel();
-        // A copy, as compaction makes them: the writer takes it only while the record at that place still counts.
-        self.inner.queue.push(Item {
-            entry,
-            first: state,
-            second: Bytes::new(),
-            origin: Origin::Copied {
-                sequence,
-                from: rotten.at,
-            },
-            done: Some(sender),
-        });
-        Ok(Some(Commit { done }))
-    }
-
-    /// Has compaction empty these segments and remove them. One that is being written is ended first. Segments that
-    /// compaction gave up because of a record that did not read back are tried again.
-    ///
-    /// # Errors
-    /// `Full`, `WritesClosed`.
-    pub async fn leave_segments(&self, numbers: &[u64]) -> Result<(), EngineError> {
-        let is_open = {
-            let mut state = self.inner.store.state.write();
-            let mut is_open = false;
-            state.segments.for_each_mark(|number, segment| {
-                segment.is_damaged = false;
-                if numbers.contains(&number) {
-                    segment.is_to_be_left = true;
-                    is_open |= !segment.is_sealed;
-                }
-            });
-            is_open
-        };
-        if !is_open {
-            return Ok(());
-        }
-        let (sender, done) = oneshot::channel();
-        self.inner.queue.push(Item {
-            entry: Entry::Seal,
-            first: Bytes::new(),
-            second: Bytes::new(),
-            origin: Origin::Submitted,
-            done: Some(sender),
-        });
-        if self.inner.store.options.is_driven_by_caller {
-            while self.step() {}
-        }
-        Commit { done }.await
-    }
-
-    /// How many of these segments are still there.
-    #[must_use]
-    pub fn segments_left(&self, numbers: &[u64]) -> usize {
-        let state = self.inner.store.state.read();
-        let is_there = |number: &&u64| state.segments.contains_key(number);
-        numbers.iter().filter(is_there).count()
     }
 
     /// Whether the anchor was bad, in one slot or both. If it `mends`, both are written anew.
@@ -440,18 +295,6 @@ impl Inner {
         Ok((counts && !reads_back(file, &rotten)?).then_some(rotten))
     }
 
-    /// Whether a record still counts and does not read back.
-    fn is_rotten(&self, rotten: &Rotten) -> Result<bool, EngineError> {
-        if self.location_now(rotten)? != Some(rotten.at) {
-            return Ok(false);
-        }
-        match self.store.segment(rotten.at.position.segment) {
-            Some(file) => Ok(!reads_back(&file, rotten)?),
-            // Gone, and the index was asked before: compaction took it away if the index says otherwise by now.
-            None => Ok(self.location_now(rotten)? == Some(rotten.at)),
-        }
-    }
-
     /// Where the index says that the record of this register, chunk or fact is.
     fn location_now(&self, rotten: &Rotten) -> Result<Option<Location>, EngineError> {
         Ok(match (&rotten.record, rotten.fact) {
@@ -485,83 +328,5 @@ fn reads_back(file: &SegmentFile, rotten: &Rotten) -> Result<bool, EngineError> 
     match read() {
         Err(EngineError::Corrupt { .. }) => Ok(false),
         other => other,
-    }
-}
-
-/// Everything that the index points at in the given places. Goes through the whole index, a page at a time.
-pub(crate) fn live_records(
-    store: &Store,
-    is_in: &dyn Fn(&Location) -> bool,
-) -> Result<Vec<LiveRecord>, EngineError> {
-    let mut found = Vec::new();
-    for table in [RowTable::Objects, RowTable::Parts] {
-        let mut from = Bound::Unbounded;
-        loop {
-            let page = store.rows(table, from, Bound::Unbounded, PAGE)?;
-            let Some((last, _)) = page.last() else { break };
-            from = Bound::Excluded(last.clone());
-            for (bytes, row) in page {
-                if !is_in(&row.location) {
-                    continue;
-                }
-                let Some(key) = row_key(table, &bytes) else {
-                    return Err(store.doubt(super::index::doubt("a row's key is not valid")));
-                };
-                let has_body = u64::from(row.location.payload_len) > row.state.len() as u64;
-                let held = held_row(row.partition, &key, row.ballot);
-                let record = RottenRecord::Row {
-                    partition: row.partition,
-                    key,
-                    has_body,
-                };
-                found.push(live(record, row.location, None, held));
-            }
-        }
-    }
-    let mut after = None;
-    loop {
-        let page = store.chunks(after, PAGE)?;
-        let Some((last, _)) = page.last() else { break };
-        after = Some(*last);
-        for (id, chunk) in page {
-            if is_in(&chunk.location) {
-                let held = Held::Chunk {
-                    partition: chunk.partition,
-                    id,
-                };
-                found.push(live(RottenRecord::Chunk { id }, chunk.location, None, held));
-            }
-        }
-    }
-    let facts: Vec<_> = {
-        let state = store.state.read();
-        let facts = state.facts.iter();
-        facts.map(|(key, fact)| (*key, fact.location)).collect()
-    };
-    for (key, location) in facts {
-        if is_in(&location) {
-            found.push(live(
-                RottenRecord::Fact,
-                location,
-                Some(key),
-                Held::Superseded,
-            ));
-        }
-    }
-    Ok(found)
-}
-
-fn held_row(partition: PartitionId, key: &RowKey, ballot: Ballot) -> Held {
-    Held::Row {
-        partition,
-        key: key.clone(),
-        ballot,
-    }
-}
-
-fn live(record: RottenRecord, at: Location, fact: Option<FactKey>, held: Held) -> LiveRecord {
-    LiveRecord {
-        rotten: Rotten { record, at, fact },
-        held,
     }
 }

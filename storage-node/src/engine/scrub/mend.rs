@@ -1,0 +1,108 @@
+//! What a disk can do about rot without another replica: write a record anew, and leave a segment.
+
+use super::{Rotten, RottenRecord};
+use crate::engine::queue::{Item, Origin};
+use crate::engine::segment::record_format::Entry;
+use crate::engine::types::EngineError;
+use crate::engine::{Commit, Engine};
+use bytes::Bytes;
+use tokio::sync::oneshot;
+
+impl Engine {
+    /// Writes a rotten record anew from what the index holds of it, if that is all of it. `None` where it takes another
+    /// replica: a chunk, a row with an inline body.
+    ///
+    /// # Errors
+    /// `Corrupt` where the index does not read back.
+    pub fn restate(&self, rotten: &Rotten) -> Result<Option<Commit>, EngineError> {
+        let store = &self.inner.store;
+        let (entry, state, sequence) = match (&rotten.record, rotten.fact) {
+            (RottenRecord::Fact, Some(key)) => {
+                let value = store.fact(key);
+                let sequence = store.state.read().next_sequence.saturating_sub(1);
+                (Entry::Fact { key, value }, Bytes::new(), sequence)
+            }
+            (
+                RottenRecord::Row {
+                    key,
+                    has_body: false,
+                    ..
+                },
+                _,
+            ) => {
+                let row = store.row_of(key)?.filter(|row| row.location == rotten.at);
+                let Some(row) = row else {
+                    return Ok(None);
+                };
+                let Ok(state_len) = u32::try_from(row.state.len()) else {
+                    return Ok(None);
+                };
+                let entry = Entry::Row {
+                    partition: row.partition,
+                    epoch: row.epoch,
+                    ballot: row.ballot,
+                    state_len,
+                    key: key.clone(),
+                };
+                (entry, row.state, row.sequence)
+            }
+            _ => return Ok(None),
+        };
+        let (sender, done) = oneshot::channel();
+        // A copy, as compaction makes them: the writer takes it only while the record at that place still counts.
+        self.inner.queue.push(Item {
+            entry,
+            first: state,
+            second: Bytes::new(),
+            origin: Origin::Copied {
+                sequence,
+                from: rotten.at,
+            },
+            done: Some(sender),
+        });
+        Ok(Some(Commit { done }))
+    }
+
+    /// Has compaction empty these segments and remove them. One that is being written is ended first. Segments that
+    /// compaction gave up because of a record that did not read back are tried again.
+    ///
+    /// # Errors
+    /// `Full`, `WritesClosed`.
+    pub async fn leave_segments(&self, numbers: &[u64]) -> Result<(), EngineError> {
+        let is_open = {
+            let mut state = self.inner.store.state.write();
+            let mut is_open = false;
+            state.segments.for_each_mark(|number, segment| {
+                segment.is_damaged = false;
+                if numbers.contains(&number) {
+                    segment.is_to_be_left = true;
+                    is_open |= !segment.is_sealed;
+                }
+            });
+            is_open
+        };
+        if !is_open {
+            return Ok(());
+        }
+        let (sender, done) = oneshot::channel();
+        self.inner.queue.push(Item {
+            entry: Entry::Seal,
+            first: Bytes::new(),
+            second: Bytes::new(),
+            origin: Origin::Submitted,
+            done: Some(sender),
+        });
+        if self.inner.store.options.is_driven_by_caller {
+            while self.step() {}
+        }
+        Commit { done }.await
+    }
+
+    /// How many of these segments are still there.
+    #[must_use]
+    pub fn segments_left(&self, numbers: &[u64]) -> usize {
+        let state = self.inner.store.state.read();
+        let is_there = |number: &&u64| state.segments.contains_key(number);
+        numbers.iter().filter(is_there).count()
+    }
+}
