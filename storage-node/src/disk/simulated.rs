@@ -15,10 +15,11 @@
 //!
 //! The same seed and the same calls give the same disk. Only synced bytes survive, whatever the page cache showed.
 
-use crate::disk::{Disk, DiskFile};
+mod calls;
+
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, IoSlice};
+use std::io;
 use std::sync::Arc;
 
 /// The unit that a power loss keeps or drops.
@@ -134,11 +135,6 @@ struct World {
 
 fn power_loss() -> io::Error {
     io::Error::other("simulated power loss")
-}
-
-fn io_error() -> io::Error {
-    const EIO: i32 = 5;
-    io::Error::from_raw_os_error(EIO)
 }
 
 impl World {
@@ -404,260 +400,14 @@ impl SimulatedDisk {
         };
         world.inodes.get_mut(&inode).is_some_and(how)
     }
-
-    fn handle(&self, name: &str, inode: Inode, life: u64) -> Arc<dyn DiskFile> {
-        Arc::new(SimulatedFile {
-            disk: self.clone(),
-            name: name.to_owned(),
-            inode,
-            life,
-        })
-    }
-}
-
-fn to_usize(number: u64) -> io::Result<usize> {
-    usize::try_from(number).map_err(|_| io::ErrorKind::InvalidInput.into())
-}
-
-impl Disk for SimulatedDisk {
-    fn create(&self, name: &str, len_bytes: u64) -> io::Result<Arc<dyn DiskFile>> {
-        let mut world = self.world.lock();
-        let is_last = world.begin()?;
-        if world.fails() {
-            return Err(io_error());
-        }
-        if world.names.contains_key(name) {
-            return Err(io::ErrorKind::AlreadyExists.into());
-        }
-        let len = to_usize(len_bytes)?;
-        world.check_room(len)?;
-        world.take_handle()?;
-        let inode = world.next_inode;
-        world.next_inode += 1;
-        let content = Content {
-            current: vec![0; len],
-            ..Content::default()
-        };
-        world.inodes.insert(inode, content);
-        world.names.insert(name.to_owned(), inode);
-        let life = world.life;
-        drop(world);
-        let file = self.handle(name, inode, life);
-        if is_last { Err(power_loss()) } else { Ok(file) }
-    }
-
-    fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
-        let mut world = self.world.lock();
-        if world.is_down {
-            return Err(power_loss());
-        }
-        let inode = *world.names.get(name).ok_or(io::ErrorKind::NotFound)?;
-        world.take_handle()?;
-        let life = world.life;
-        drop(world);
-        Ok(self.handle(name, inode, life))
-    }
-
-    fn list(&self) -> io::Result<Vec<String>> {
-        let world = self.world.lock();
-        if world.is_down {
-            return Err(power_loss());
-        }
-        Ok(world.names.keys().cloned().collect())
-    }
-
-    fn remove(&self, name: &str) -> io::Result<()> {
-        let mut world = self.world.lock();
-        let is_last = world.begin()?;
-        if world.fails() {
-            return Err(io_error());
-        }
-        world.names.remove(name).ok_or(io::ErrorKind::NotFound)?;
-        if is_last { Err(power_loss()) } else { Ok(()) }
-    }
-
-    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        let mut world = self.world.lock();
-        let is_last = world.begin()?;
-        if world.fails() {
-            return Err(io_error());
-        }
-        let inode = world.names.remove(from).ok_or(io::ErrorKind::NotFound)?;
-        world.names.insert(to.to_owned(), inode);
-        if is_last { Err(power_loss()) } else { Ok(()) }
-    }
-
-    fn sync_directory(&self) -> io::Result<()> {
-        let mut world = self.world.lock();
-        if world.begin()? {
-            return Err(power_loss());
-        }
-        if world.fails() {
-            return Err(io_error());
-        }
-        world.synced_names = world.names.clone();
-        Ok(())
-    }
-
-    fn free_bytes(&self) -> io::Result<u64> {
-        let world = self.world.lock();
-        let capacity = world.capacity.unwrap_or(u64::MAX / 2);
-        Ok(capacity.saturating_sub(world.used()))
-    }
-
-    fn total_bytes(&self) -> io::Result<u64> {
-        Ok(self.world.lock().capacity.unwrap_or(u64::MAX / 2))
-    }
-}
-
-/// A handle. What it leads to is there for as long as the handle or a name is.
-#[derive(Debug)]
-struct SimulatedFile {
-    disk: SimulatedDisk,
-    name: String,
-    inode: Inode,
-    life: u64,
-}
-
-impl SimulatedFile {
-    fn with<T>(&self, run: impl FnOnce(&mut World, Inode) -> io::Result<T>) -> io::Result<T> {
-        let mut world = self.disk.world.lock();
-        if world.life != self.life || world.is_down {
-            return Err(power_loss());
-        }
-        run(&mut world, self.inode)
-    }
-}
-
-impl Drop for SimulatedFile {
-    fn drop(&mut self) {
-        let mut world = self.disk.world.lock();
-        if world.life == self.life {
-            world.files_open = world.files_open.saturating_sub(1);
-        }
-    }
-}
-
-fn content(world: &mut World, inode: Inode) -> io::Result<&mut Content> {
-    let content = world.inodes.get_mut(&inode);
-    content.ok_or_else(|| io::ErrorKind::NotFound.into())
-}
-
-impl DiskFile for SimulatedFile {
-    fn read_exact_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
-        self.with(|world, inode| {
-            world.reads += 1;
-            if world.reads_to_fail > 0 {
-                world.reads_to_fail -= 1;
-                return Err(io_error());
-            }
-            let wanted = offset..offset + into.len() as u64;
-            if let Some(bad) = world.failing_reads.get(&self.name)
-                && bad.start < wanted.end
-                && wanted.start < bad.end
-            {
-                return Err(io_error());
-            }
-            let start = to_usize(offset)?;
-            let content = content(world, inode)?;
-            let bytes = content
-                .current
-                .get(start..start + into.len())
-                .ok_or(io::ErrorKind::UnexpectedEof)?;
-            into.copy_from_slice(bytes);
-            Ok(())
-        })
-    }
-
-    fn write_all_at(&self, offset: u64, parts: &[IoSlice<'_>]) -> io::Result<()> {
-        self.with(|world, inode| {
-            let is_last = world.begin()?;
-            let mut at = to_usize(offset)?;
-            let end = at + parts.iter().map(|part| part.len()).sum::<usize>();
-            let len = content(world, inode)?.current.len();
-            let room = world.check_room(end.saturating_sub(len));
-            let room = match world.fails() {
-                true => Err(io_error()),
-                false => room,
-            };
-            let content = content(world, inode)?;
-            if let Err(error) = room {
-                // A write that fails, for want of room or else, may have written its first bytes.
-                let mut rest = len.saturating_sub(at);
-                for part in parts {
-                    let some = &part[..part.len().min(rest)];
-                    content.write(at, some);
-                    at += some.len();
-                    rest -= some.len();
-                }
-                return Err(error);
-            }
-            for part in parts {
-                content.write(at, part);
-                at += part.len();
-            }
-            let refused = world.refused_writes.iter();
-            let mut refused = refused.filter(|(begins, _)| self.name.starts_with(begins.as_str()));
-            if let Some((begins, why)) = refused.next().map(|(begins, why)| (begins.clone(), *why))
-            {
-                world.refused_writes.remove(&begins);
-                return Err(why.into());
-            }
-            if is_last { Err(power_loss()) } else { Ok(()) }
-        })
-    }
-
-    fn sync(&self) -> io::Result<()> {
-        self.with(|world, inode| {
-            if world.begin()? {
-                return Err(power_loss());
-            }
-            let fails = world.fails()
-                || world
-                    .failing_syncs
-                    .iter()
-                    .any(|begins| self.name.starts_with(begins.as_str()));
-            let content = content(world, inode)?;
-            if fails {
-                // As on Linux: the pages count as clean now, and are on no disk.
-                content.dirty.clear();
-                return Err(io_error());
-            }
-            content.sync();
-            Ok(())
-        })
-    }
-
-    fn len(&self) -> io::Result<u64> {
-        self.with(|world, inode| Ok(content(world, inode)?.current.len() as u64))
-    }
-
-    fn set_len(&self, len_bytes: u64) -> io::Result<()> {
-        self.with(|world, inode| {
-            let is_last = world.begin()?;
-            let len = to_usize(len_bytes)?;
-            let now = content(world, inode)?.current.len();
-            if world.fails() {
-                return Err(io_error());
-            }
-            world.check_room(len.saturating_sub(now))?;
-            let content = content(world, inode)?;
-            content.current.resize(len, 0);
-            // Bytes cut off and grown again read as zeros, also after the next sync.
-            if len < now {
-                content
-                    .dirty
-                    .extend(len / BLOCK_LEN..now.div_ceil(BLOCK_LEN));
-            }
-            if is_last { Err(power_loss()) } else { Ok(()) }
-        })
-    }
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "test code")]
     use super::*;
+    use crate::disk::Disk;
+    use std::io::IoSlice;
 
     fn left_after_crash(seed: u64) -> Vec<u8> {
         let disk = SimulatedDisk::new(seed);
