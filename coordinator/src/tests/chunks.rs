@@ -1,0 +1,83 @@
+//! Chunks: when they count as stored, where they are read from, and when they are deleted.
+
+use super::*;
+
+#[tokio::test]
+async fn a_list_of_chunks_that_nobody_kept_is_deleted() {
+    let rig = Rig::new();
+    let owner = owner();
+    let list = BodyList {
+        chunks: vec![chunk(9, b"body"); 1_000],
+        parts: Vec::new(),
+    };
+    let chunks = || {
+        let nodes = rig.cluster.nodes.lock();
+        nodes.iter().map(|node| node.chunks.len()).sum::<usize>()
+    };
+    let mut kept = rig
+        .coordinator
+        .body_place(&owner, list.clone())
+        .await
+        .unwrap();
+    assert!(matches!(kept.place(), BodyPlace::Listed(_)));
+    kept.keep();
+    drop(kept);
+    let dropped = rig.coordinator.body_place(&owner, list).await.unwrap();
+    until(|| chunks() == 6).await;
+    drop(dropped);
+    until(|| chunks() == 3).await;
+}
+
+#[tokio::test]
+async fn a_replica_that_lacks_a_chunk_is_told_so() {
+    let rig = Rig::new();
+    let chunk = chunk(9, b"body");
+    let has = |index: usize| rig.cluster.nodes.lock()[index].noted.contains(&chunk.id);
+    let disks = [1, 2, 3].map(|n| DiskId([n; 16]));
+    let mut order = [0, 1, 2];
+    order.sort_by_key(|index| ringfort_ring::placement::read_rank(chunk.id.0, disks[*index]));
+    let [first, second, last] = order;
+    rig.cluster.nodes.lock()[last]
+        .chunks
+        .insert(chunk.id, Bytes::from_static(b"body"));
+    assert_eq!(
+        rig.read_chunk(chunk).await,
+        [Ok(Bytes::from_static(b"body"))]
+    );
+    rig.coordinator.deliver_hints(&disks.into());
+    until(|| has(first) && has(second)).await;
+    assert!(!has(last));
+}
+
+/// A node checks what it reads, and may send something else all the same.
+#[tokio::test]
+async fn a_chunk_that_is_not_what_its_digest_says_is_read_from_another_replica() {
+    let rig = Rig::new();
+    let chunk = chunk(9, b"body");
+    let mut sent = [b"bent", b"body", b"BODY"];
+    // Each is asked first once.
+    for _ in 0..3 {
+        sent.rotate_left(1);
+        for (node, data) in rig.cluster.nodes.lock().iter_mut().zip(sent) {
+            node.chunks.insert(chunk.id, Bytes::from_static(data));
+        }
+        assert_eq!(
+            rig.read_chunk(chunk).await,
+            [Ok(Bytes::from_static(b"body"))]
+        );
+    }
+}
+
+/// It would be gone with that one disk.
+#[tokio::test(start_paused = true)]
+async fn a_body_of_which_one_replica_alone_has_a_chunk_is_not_stored() {
+    let rig = Rig::new();
+    rig.cluster.script(|node, request| {
+        let is_refused = node != 2 && matches!(request, Request::StoreChunk(_));
+        is_refused.then(gone)
+    });
+    let mut writer = rig.coordinator.body_writer(owner(), 0);
+    writer.push(Bytes::from_static(b"body")).await.unwrap();
+    let stored = writer.finish().await;
+    assert!(matches!(stored, Err(WriteError::NotEnoughReplicas(_))));
+}

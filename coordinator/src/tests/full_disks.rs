@@ -1,0 +1,84 @@
+//! Full disks: what is refused for certain, and what they are still sent.
+
+use super::*;
+
+#[tokio::test]
+async fn full_disks_refuse_a_new_value_definitely_before_any_accept_and_take_a_delete() {
+    let rig = Rig::new();
+    rig.put("k", "one").await.unwrap();
+    rig.set_full([true, true, false]);
+    rig.cluster.script(|_, request| {
+        assert!(!is_accept(request), "an Accept has left");
+        None
+    });
+    assert_eq!(rig.put("k", "two").await.unwrap_err(), WriteError::Full);
+    rig.cluster.script(|_, _| None);
+    assert!(matches!(
+        rig.delete("k").await,
+        Ok(Proposed::Written { .. })
+    ));
+    rig.set_full([true, false, false]);
+    assert!(matches!(
+        rig.put("k", "three").await,
+        Ok(Proposed::Written { .. })
+    ));
+}
+
+#[tokio::test]
+async fn an_accept_that_every_full_disk_has_refused_is_definitely_not_written() {
+    let rig = Rig::new();
+    rig.cluster
+        .script(|_, request| is_accept(request).then(|| Err(full())));
+    assert_eq!(rig.put("k", "one").await.unwrap_err(), WriteError::Full);
+    // One may have taken it: its answer was lost.
+    rig.cluster.script(|node, request| {
+        let lost = if node == 2 {
+            CallError::TimedOut
+        } else {
+            full()
+        };
+        is_accept(request).then_some(Err(lost))
+    });
+    let perhaps = rig.put("k", "two").await;
+    assert!(matches!(perhaps, Err(WriteError::OutcomeUnknown(_))));
+    // One has taken it, and says so.
+    rig.cluster
+        .script(|node, request| (node != 2 && is_accept(request)).then(|| Err(full())));
+    let perhaps = rig.put("k", "three").await;
+    assert!(matches!(perhaps, Err(WriteError::OutcomeUnknown(_))));
+}
+
+/// Every sweep and read meets what a full disk has missed. It must not be sent all of that each time, nor count as mended.
+#[tokio::test]
+async fn a_full_disk_that_is_behind_is_asked_once_and_gets_what_is_small() {
+    let rig = Rig::new();
+    rig.put("live", "body").await.unwrap();
+    rig.put("dead", "body").await.unwrap();
+    rig.delete("dead").await.unwrap();
+    let has = |name: &str| rig.cluster.nodes.lock()[2].rows.contains_key(&row(name));
+    until(|| has("live") && has("dead")).await;
+    rig.cluster.nodes.lock()[2].rows.clear();
+    let (offered, bodies) = (Arc::new(AtomicU32::new(0)), Arc::new(AtomicU32::new(0)));
+    let counts = (offered.clone(), bodies.clone());
+    rig.cluster.script(move |node, request| match request {
+        Request::Accept(accept) if node == 2 && accept.key == row("live") => {
+            counts.0.fetch_add(1, Ordering::SeqCst);
+            Some(Err(full()))
+        }
+        Request::Read(read) if read.wants_body => {
+            counts.1.fetch_add(1, Ordering::SeqCst);
+            None
+        }
+        _ => None,
+    });
+    for _ in 0..3 {
+        let mended = rig.coordinator.mend_row(BUCKET, &row("live")).await;
+        assert_eq!(mended, Ok(Mended::NoRoom));
+    }
+    let count = |of: &AtomicU32| of.load(Ordering::SeqCst);
+    assert_eq!((count(&offered), count(&bodies)), (1, 1));
+    let mended = rig.coordinator.mend_row(BUCKET, &row("dead")).await;
+    assert_eq!(mended, Ok(Mended::Whole));
+    let slot_of = |name: &str| rig.cluster.nodes.lock()[2].rows[&row(name)].state.len();
+    assert!(slot_of("dead") > 0 && slot_of("live") == 0);
+}

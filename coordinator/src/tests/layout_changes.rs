@@ -1,0 +1,52 @@
+//! Which node of the control set is asked to change the layout.
+
+use super::*;
+
+/// A full disk on one node of the control set keeps nobody from draining it.
+#[tokio::test]
+async fn a_change_of_the_layout_is_led_by_a_node_that_can_keep_it() {
+    let (cluster, coordinator, known) = FakeCluster::new(CoordinatorOptions::default());
+    let mut layout = crate::fake::layout();
+    layout.control = vec![0, 1, 2];
+    known.send_replace(Some(Arc::new(layout)));
+    for (second, changed) in [
+        (ChangeLayoutReply::Changed { version: 9 }, Ok(9)),
+        (ChangeLayoutReply::Refused(UNCHANGED.to_owned()), Ok(1)),
+        (
+            ChangeLayoutReply::Refused("no".to_owned()),
+            Err("no; the change may already have been made".to_owned()),
+        ),
+    ] {
+        cluster.script(move |node, _| {
+            Some(match node {
+                0 => Err(NodeError::new(NodeErrorCode::Io, "no space left").into()),
+                _ => Ok((Response::ChangeLayout(second.clone()), Bytes::new())),
+            })
+        });
+        assert_eq!(coordinator.change_layout(Bytes::new()).await, changed);
+    }
+}
+
+/// During an upgrade, whoever can read a change judges it, wherever it stands in the control set.
+#[tokio::test]
+async fn a_change_of_the_layout_is_judged_by_a_node_that_can_read_it() {
+    let (cluster, coordinator, known) = FakeCluster::new(CoordinatorOptions::default());
+    let mut layout = crate::fake::layout();
+    layout.control = vec![0, 1, 2];
+    known.send_replace(Some(Arc::new(layout)));
+    let refusal = |why: &str| ChangeLayoutReply::Refused(why.to_owned());
+    for (newest, changed) in [
+        (ChangeLayoutReply::Changed { version: 9 }, Ok(9)),
+        (refusal("no"), Err("no".to_owned())),
+    ] {
+        cluster.script(move |node, _| {
+            let reply = match node {
+                0 => refusal("this release does not know such a change"),
+                1 => refusal("this release does not support this change"),
+                _ => newest.clone(),
+            };
+            Some(Ok((Response::ChangeLayout(reply), Bytes::new())))
+        });
+        assert_eq!(coordinator.change_layout(Bytes::new()).await, changed);
+    }
+}

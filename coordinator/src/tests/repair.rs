@@ -1,0 +1,134 @@
+//! Replicas that have missed a write or lost its body, and how they get it.
+
+use super::*;
+
+#[tokio::test]
+async fn a_body_that_one_replica_cannot_read_is_written_anew_there() {
+    let rig = Rig::new();
+    rig.put_on_all("body").await;
+    rig.cluster.nodes.lock()[1]
+        .rows
+        .get_mut(&row("k"))
+        .unwrap()
+        .body = Bytes::new();
+    let is_whole = || {
+        let nodes = rig.cluster.nodes.lock();
+        nodes[1].rows[&row("k")].body == "body"
+    };
+    // Any of the three may be asked for the body.
+    for _ in 0..1_000 {
+        let read = rig
+            .coordinator
+            .read::<KeyState>(BUCKET, &row("k"), true)
+            .await;
+        assert_eq!(read.unwrap().body, "body");
+        tokio::task::yield_now().await;
+        if is_whole() {
+            return;
+        }
+    }
+    panic!("not written anew");
+}
+
+/// A write reached one disk, was never acknowledged, and its body has rotted there. Nobody can write that value anew, and
+/// whoever promises first shows it: a partition that moves waits for the row to be settled.
+#[tokio::test(start_paused = true)]
+async fn a_write_that_was_never_chosen_and_has_lost_its_body_gives_way_to_the_one_before() {
+    let rig = Rig::new();
+    let key = row("k");
+    rig.put_on_all("one").await;
+    rig.cluster
+        .script(|node, request| (node != 0 && is_accept(request)).then(|| Err(full())));
+    let perhaps = rig.put("k", "two").await;
+    assert!(matches!(perhaps, Err(WriteError::OutcomeUnknown(_))));
+    let lose_body = |node: usize| {
+        let mut nodes = rig.cluster.nodes.lock();
+        nodes[node].rows.get_mut(&row("k")).unwrap().body = Bytes::new();
+    };
+    lose_body(0);
+    // While one is not heard, it may be the second that has accepted it.
+    rig.cluster.script(|node, _| {
+        (node == 2).then(|| Err(CallError::Unreachable("it is gone".to_owned())))
+    });
+    assert!(rig.coordinator.mend_row(BUCKET, &row("k")).await.is_err());
+    rig.cluster.script(|_, _| None);
+    let mended = rig.coordinator.mend_row(BUCKET, &row("k")).await;
+    assert_eq!(mended, Ok(Mended::Whole));
+    let read = rig.coordinator.read::<KeyState>(BUCKET, &key, true);
+    assert_eq!(read.await.unwrap().body, "one");
+    // What was chosen stays, whoever has lost its body.
+    (0..3).for_each(lose_body);
+    let rewritten = rig.coordinator.settle::<KeyState>(BUCKET, &key, true);
+    assert!(rewritten.await.is_err());
+}
+
+/// One node was restarted and another killed just then: the one is there, and the connection to it is not yet. What it missed
+/// meanwhile is on the third alone, and has to be written back before it is an answer.
+#[tokio::test(start_paused = true)]
+async fn a_read_waits_for_a_node_that_is_coming_back_when_another_goes() {
+    let rig = Rig::new();
+    let key = row("k");
+    rig.put_on_all("one").await;
+    rig.cluster
+        .script(|node, request| (node == 1 && is_accept(request)).then(|| Err(full())));
+    rig.put("k", "two").await.unwrap();
+    let back_at = Instant::now() + Duration::from_secs(1);
+    rig.cluster.script(move |node, _| {
+        let is_away = node == 2 || (node == 1 && Instant::now() < back_at);
+        is_away.then(|| Err(CallError::Unreachable("not connected".to_owned())))
+    });
+    let read = rig.coordinator.read::<KeyState>(BUCKET, &key, true);
+    assert_eq!(read.await.unwrap().body, "two");
+    // Nobody comes back: then it is said, and soon.
+    rig.cluster.script(|node, _| {
+        (node != 0).then(|| Err(CallError::Unreachable("not connected".to_owned())))
+    });
+    let began = Instant::now();
+    let read = rig.coordinator.read::<KeyState>(BUCKET, &key, true);
+    assert!(matches!(read.await, Err(ReadError::NotEnoughReplicas(_))));
+    assert!(began.elapsed() < Duration::from_secs(4));
+}
+
+/// While repairs are slow, rows that wait for one must not grow without bound.
+#[tokio::test(start_paused = true)]
+async fn a_row_that_waits_to_be_settled_waits_once_until_it_has_its_turn() {
+    let rig = Rig::new();
+    let all = rig.coordinator.inner.repairs.clone();
+    let busy = all.acquire_many_owned(32).await.unwrap();
+    let is_waiting = || rig.coordinator.inner.looked_at_again.is_waiting(&row("k"));
+    rig.coordinator.look_again_later(BUCKET, &row("k"));
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    assert!(is_waiting());
+    drop(busy);
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    assert!(!is_waiting());
+}
+
+/// A node that answers again is sent what it missed, and then it is gone again, or the others are.
+#[tokio::test]
+async fn what_a_replica_missed_is_remembered_until_it_has_it() {
+    let rig = Rig::new();
+    let waiting = || rig.coordinator.hints_waiting().0;
+    rig.cluster.script(|node, _| (node == 2).then(gone));
+    rig.put("k", "body").await.unwrap();
+    until(|| waiting() == 1).await;
+    let asked = Arc::new(AtomicU32::new(0));
+    let count = asked.clone();
+    rig.cluster.script(move |_, _| {
+        count.fetch_add(1, Ordering::SeqCst);
+        Some(gone())
+    });
+    let all = [1, 2, 3].map(|n| DiskId([n; 16])).into();
+    rig.coordinator.deliver_hints(&all);
+    // Then it has been taken from the list.
+    until(|| asked.load(Ordering::SeqCst) == 3).await;
+    until(|| waiting() == 1).await;
+    rig.cluster.script(|_, _| None);
+    until(|| {
+        rig.coordinator.deliver_hints(&all);
+        let nodes = rig.cluster.nodes.lock();
+        let held = nodes[2].rows.get(&row("k"));
+        held.is_some_and(|held| held.body == "body")
+    })
+    .await;
+}
