@@ -1,0 +1,114 @@
+//! What one disk shows of a listing, and where its pages end.
+
+use super::*;
+
+/// However many versions a key has, a listing of objects does not look at them.
+#[tokio::test]
+async fn older_versions_are_passed_over_unless_they_are_asked_for() {
+    let rig = Rig::new().await;
+    let key = |text: &str| ringfort_wire::id::ObjectKey::parse(text).unwrap();
+    let at = |n| ballot(n);
+    let rows = (1..=400).map(|n| key("a").row_of(at(n)).as_str().to_owned());
+    let rows: Vec<String> = rows.chain(["a".into(), "a!".into(), "b".into()]).collect();
+    for (name, n) in rows.iter().zip(1..) {
+        rig.accept(name, claim(at(n)), "x").await;
+    }
+    let mut request = list_request(&rig, "", None, 10);
+    request.examine_limit = 10;
+    let found = names(&rig, request.clone()).await;
+    assert_eq!(found, (vec!["a".into(), "a!".into(), "b".into()], None));
+    request.what = ListWhat::Versions;
+    request.limit = 3;
+    let (found, examined_to) = names(&rig, request).await;
+    assert_eq!(found, ["a@0", "a@400", "a@399"]);
+    assert_eq!(examined_to, Some(After::Key(rows[398].clone())));
+}
+
+#[tokio::test]
+async fn a_listing_folds_prefixes_shows_the_dead_and_says_how_far_it_looked() {
+    let rig = Rig::new().await;
+    for (index, name) in ["a", "a/", "a//b", "a/b", "b/1", "b/2", "c"]
+        .iter()
+        .enumerate()
+    {
+        let at = ballot(u64::try_from(index).unwrap() + 1);
+        assert_eq!(
+            rig.accept(name, claim(at), "x").await,
+            AcceptReply::Accepted
+        );
+    }
+    let dead = AcceptRequest {
+        to: rig.to(),
+        partition: PARTITION,
+        key: row("b/1"),
+        claim: claim(ballot(50)),
+        state: KeyState::default().encode(),
+    };
+    assert_eq!(
+        rig.replica.accept(dead, Payload::new()).await.unwrap(),
+        AcceptReply::Accepted
+    );
+    let all = names(&rig, list_request(&rig, "", None, 100)).await;
+    assert_eq!(all.0, ["a", "a/", "a//b", "a/b", "-b/1", "b/2", "c"]);
+    assert_eq!(all.1, None);
+    let folded = names(&rig, list_request(&rig, "", Some("/"), 100)).await;
+    assert_eq!(folded.0, ["a", "a/>a/", "-b/1", "b/>b/2", "c"]);
+    let inner = names(&rig, list_request(&rig, "a/", Some("/"), 100)).await;
+    assert_eq!(inner.0, ["a/", "a//>a//b", "a/b"]);
+    let short = names(&rig, list_request(&rig, "", Some("/"), 2)).await;
+    assert_eq!(short.0, ["a", "a/>a/"]);
+    assert_eq!(short.1, Some(After::Prefix("a/".to_owned())));
+    let mut on = list_request(&rig, "", Some("/"), 100);
+    on.after = After::Prefix("a/".to_owned());
+    assert_eq!(names(&rig, on).await.0, ["-b/1", "b/>b/2", "c"]);
+    let mut bounded = list_request(&rig, "", None, 100);
+    bounded.examine_limit = 3;
+    let bounded = names(&rig, bounded).await;
+    assert_eq!(bounded.0, ["a", "a/", "a//b"]);
+    assert_eq!(bounded.1, Some(After::Key("a//b".to_owned())));
+}
+
+#[tokio::test]
+async fn a_page_of_the_longest_keys_fits_a_frame_and_the_next_goes_on_behind_it() {
+    const KEYS: usize = 5_000;
+    let rig = Rig::new().await;
+    let name = |index: usize| format!("{index:05}{}", "k".repeat(1_019));
+    let accepts = (0..KEYS).map(|index| {
+        let rig = &rig;
+        async move { rig.accept(&name(index), claim(ballot(1)), "").await }
+    });
+    for accepted in futures_util::future::join_all(accepts).await {
+        assert_eq!(accepted, AcceptReply::Accepted);
+    }
+    let mut request = list_request(&rig, "", None, 100_000);
+    let (mut found, mut pages) = (Vec::new(), 0);
+    loop {
+        let page = list::list(std::slice::from_ref(&rig.replica), request.clone()).await;
+        let reply = Response::List(page.unwrap());
+        assert!(reply.encode().len() < 4 << 20);
+        let (names, examined_to) = names(&rig, request.clone()).await;
+        found.extend(names);
+        pages += 1;
+        match examined_to {
+            Some(after) => request.after = after,
+            None => break,
+        }
+    }
+    assert_eq!(found, (0..KEYS).map(name).collect::<Vec<_>>());
+    assert_eq!(pages, 3);
+}
+
+#[tokio::test]
+async fn a_listing_names_the_shard_that_is_not_held_here() {
+    let rig = Rig::new().await;
+    let mut request = list_request(&rig, "", None, 100);
+    request.shards[0].to.joined = Epoch(2);
+    let reply = list::list(std::slice::from_ref(&rig.replica), request).await;
+    let ListReply::Refused { shard, refusal } = reply.unwrap() else {
+        panic!("listed");
+    };
+    assert_eq!(
+        (shard, refusal.reason, refusal.epoch),
+        (Shard(0), Reason::Epoch, Epoch(1))
+    );
+}

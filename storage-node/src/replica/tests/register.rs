@@ -1,0 +1,288 @@
+//! What a replica promises, accepts, shows and refuses, also after a crash.
+
+use super::*;
+
+#[tokio::test]
+async fn an_accepted_value_is_shown_to_the_next_prepare_and_to_reads() {
+    let rig = Rig::new().await;
+    assert_eq!(
+        promised(rig.prepare("k", claim(ballot(1))).await),
+        Ballot::ZERO
+    );
+    assert_eq!(
+        rig.accept("k", claim(ballot(1)), "one").await,
+        AcceptReply::Accepted
+    );
+    assert_eq!(
+        promised(rig.prepare("k", claim(ballot(2))).await),
+        ballot(1)
+    );
+    let (reply, body) = rig.read("k", 0).await;
+    assert!(matches!(reply, ReadReply::Row { accepted, state: Some(_) } if accepted == ballot(1)));
+    assert_eq!(body, "one");
+}
+
+#[tokio::test]
+async fn a_lower_ballot_is_refused_by_promise_and_by_accept() {
+    let rig = Rig::new().await;
+    promised(rig.prepare("k", claim(ballot(5))).await);
+    assert_eq!(
+        refusal(rig.prepare("k", claim(ballot(4))).await),
+        Reason::Promised
+    );
+    let reply = rig.accept("k", claim(ballot(4)), "x").await;
+    assert!(matches!(reply, AcceptReply::Refused(refusal) if refusal.past >= ballot(5)));
+    // Another key is another register.
+    promised(rig.prepare("other", claim(ballot(4))).await);
+}
+
+#[tokio::test]
+async fn the_same_accept_again_is_acknowledged_again() {
+    let rig = Rig::new().await;
+    assert_eq!(
+        rig.accept("k", claim(ballot(5)), "x").await,
+        AcceptReply::Accepted
+    );
+    assert_eq!(
+        rig.accept("k", claim(ballot(5)), "x").await,
+        AcceptReply::Accepted
+    );
+}
+
+/// The later of two may fail at once, on a full disk, while the earlier is being synced. A promise that is given in between
+/// must not pass over the earlier: it is acknowledged in the end.
+#[tokio::test]
+async fn an_accept_waits_for_the_one_that_is_on_its_way() {
+    let rig = Rig::with(EngineOptions {
+        is_driven_by_caller: true,
+        ..options()
+    });
+    let rig = rig.await;
+    let engine = rig.replica.engine();
+    let mut earlier = pin!(rig.accept("k", claim(ballot(1)), "one"));
+    assert!(poll!(&mut earlier).is_pending());
+    let mut later = pin!(rig.accept("k", claim(ballot(2)), "two"));
+    assert!(poll!(&mut later).is_pending());
+    assert_eq!(engine.stats().queue_items, 1);
+    engine.step();
+    assert_eq!(earlier.await, AcceptReply::Accepted);
+    assert!(poll!(&mut later).is_pending());
+    engine.step();
+    assert_eq!(later.await, AcceptReply::Accepted);
+    let (_, body) = rig.read("k", 0).await;
+    assert_eq!(body, "two");
+}
+
+#[tokio::test]
+async fn a_ballot_beyond_the_clock_bound_is_refused() {
+    let rig = Rig::new().await;
+    assert_eq!(
+        refusal(rig.prepare("k", claim(ballot(501))).await),
+        Reason::ClockAhead
+    );
+    promised(rig.prepare("k", claim(ballot(500))).await);
+}
+
+#[tokio::test]
+async fn a_promise_outlives_a_crash_and_an_accepted_ballot_is_acknowledged_again() {
+    let rig = Rig::new().await;
+    assert_eq!(
+        rig.accept("k", claim(ballot(1)), "one").await,
+        AcceptReply::Accepted
+    );
+    promised(rig.prepare("k", claim(ballot(5))).await);
+    let rig = rig.crash().await;
+    // The promise is not on disk, and must count: the horizon refuses all that it may cover.
+    assert_eq!(
+        refusal(rig.prepare("k", claim(ballot(4))).await),
+        Reason::Horizon
+    );
+    let late = rig.accept("k", claim(ballot(4)), "late").await;
+    assert!(matches!(late, AcceptReply::Refused(refusal) if refusal.reason == Reason::Horizon));
+    assert_eq!(
+        rig.accept("k", claim(ballot(1)), "one").await,
+        AcceptReply::Accepted
+    );
+    assert!(rig.replica.horizon_wait_ms() > 0);
+    rig.pass_ms(2_000);
+    assert_eq!(rig.replica.horizon_wait_ms(), 0);
+    assert_eq!(
+        promised(rig.prepare("k", claim(ballot(2_000))).await),
+        ballot(1)
+    );
+    let (_, body) = rig.read("k", 0).await;
+    assert_eq!(body, "one");
+}
+
+/// The control set takes a disk for an old copy of itself that knows of less than it has told. So one flipped bit ended a
+/// healthy disk at its second start.
+#[tokio::test]
+async fn a_flipped_bit_in_the_anchor_takes_back_nothing_that_was_told_or_promised() {
+    for (slot, writes) in [(0, false), (4_096, false), (0, true), (4_096, true)] {
+        let mut rig = Rig::new().await;
+        let mut at_ms = 0;
+        promised(rig.prepare("k", claim(ballot(at_ms))).await);
+        for start in 0..5 {
+            let told = rig.replica.promised_up_to();
+            assert!(rig.disk.flip_bit("anchor", slot + 52, 3));
+            rig = rig.crash().await;
+            let known = rig.replica.claim(None).horizon;
+            assert!(known >= told, "{slot}, start {start}: {known:?} < {told:?}");
+            let late = rig.prepare("k", claim(ballot(at_ms))).await;
+            assert_eq!(refusal(late), Reason::Horizon);
+            if writes {
+                rig.pass_ms(5_000);
+                at_ms += 5_000;
+                promised(rig.prepare("k", claim(ballot(at_ms))).await);
+            }
+        }
+    }
+}
+
+/// A horizon that went by the disk's own clock would refuse everything for as long as that had been wrong.
+#[tokio::test]
+async fn a_disk_whose_own_clock_is_wrong_promises_no_further_than_it_is_asked() {
+    let rig = Rig::new().await;
+    rig.pass_ms(86_400_000);
+    promised(rig.prepare("k", claim(ballot(10_000))).await);
+    let accepted = rig.accept("k", claim(ballot(10_000)), "body").await;
+    assert_eq!(accepted, AcceptReply::Accepted);
+    let rig = rig.crash().await;
+    promised(rig.prepare("k", claim(ballot(12_000))).await);
+}
+
+/// A replay of an old value needs no promise, and a copy of the disk from before it must be told from the disk.
+#[tokio::test(start_paused = true)]
+async fn a_copy_from_before_a_replay_has_a_lower_horizon() {
+    let rig = Rig::new().await;
+    promised(rig.prepare("k", claim(ballot(100))).await);
+    let horizon = &rig.replica.inner.horizon;
+    let before = horizon.granted_up_to();
+    // Within a second one is as good as the other.
+    horizon.show_life(ballot(50).time).await.unwrap();
+    assert_eq!(horizon.granted_up_to(), before);
+    tokio::time::advance(std::time::Duration::from_secs(1)).await;
+    horizon.show_life(ballot(50).time).await.unwrap();
+    assert!(horizon.granted_up_to() > before);
+}
+
+#[tokio::test]
+async fn another_identity_of_the_disk_is_no_member() {
+    let rig = Rig::new().await;
+    let request = ReadRequest {
+        to: Replica {
+            disk: rig.replica.id(),
+            joined: Epoch(2),
+        },
+        partition: PARTITION,
+        epoch: Epoch(1),
+        generation: Generation(0),
+        key: row("k"),
+        wants_body: false,
+    };
+    let error = rig.replica.read(request).await.unwrap_err();
+    assert_eq!(error.code, NodeErrorCode::NotMember);
+}
+
+/// What rot has taken may be the newest row of a key, and an older one is no answer.
+#[tokio::test]
+async fn a_replica_that_has_lost_state_does_not_vote_any_more() {
+    let rig = Rig::new().await;
+    let read = ReadRequest {
+        to: rig.to(),
+        partition: PARTITION,
+        epoch: Epoch(1),
+        generation: Generation(0),
+        key: row("k"),
+        wants_body: false,
+    };
+    assert!(rig.replica.read(read.clone()).await.is_ok());
+    let lost = Mutation::Lost {
+        partition: PARTITION,
+        joined: Epoch(1),
+    };
+    rig.replica.submit_for_test(lost).await;
+    let error = rig.replica.read(read).await.unwrap_err();
+    assert_eq!(error.code, NodeErrorCode::NotMember);
+}
+
+#[tokio::test]
+async fn a_raised_generation_fences_what_is_older_for_ever() {
+    let rig = Rig::new().await;
+    assert_eq!(
+        rig.accept("k", claim(ballot(1)), "x").await,
+        AcceptReply::Accepted
+    );
+    let shard = ShardClaim {
+        shard: Shard(0),
+        partition: PARTITION,
+        to: rig.to(),
+        epoch: Epoch(1),
+    };
+    let raise = RaiseRequest {
+        bucket: BucketId([3; 16]),
+        generation: Generation(1),
+        shards: vec![shard],
+    };
+    assert_eq!(rig.replica.raise(&raise, &shard).await.unwrap(), None);
+    assert_eq!(
+        refusal(rig.prepare("k", claim(ballot(2))).await),
+        Reason::Generation
+    );
+    let reply = rig.accept("k", claim(ballot(2)), "y").await;
+    assert!(matches!(reply, AcceptReply::Refused(refusal) if refusal.generation == Generation(1)));
+    assert!(matches!(rig.read("k", 0).await.0, ReadReply::Refused(_)));
+    assert!(matches!(rig.read("k", 1).await.0, ReadReply::Row { .. }));
+    let rig = rig.crash().await;
+    assert!(matches!(rig.read("k", 0).await.0, ReadReply::Refused(_)));
+    // Who shows a higher one teaches it.
+    assert!(matches!(rig.read("k", 9).await.0, ReadReply::Row { .. }));
+    assert!(matches!(rig.read("k", 1).await.0, ReadReply::Refused(_)));
+}
+
+#[tokio::test]
+async fn an_accept_that_finds_no_room_is_not_queued_and_chunks_do_not_take_it() {
+    let rig = Rig::new().await;
+    let engine = rig.replica.inner.engine.clone();
+    let _chunks = engine.reserve(u32::MAX).await.unwrap();
+    assert_eq!(
+        rig.accept("other", claim(ballot(1)), "x").await,
+        AcceptReply::Accepted
+    );
+    let rows = engine.reserve_row(u32::MAX).await.unwrap();
+    let accept = rig.accept("k", claim(ballot(1)), "one");
+    tokio::pin!(accept);
+    assert!(futures_util::poll!(&mut accept).is_pending());
+    assert!(
+        rig.replica
+            .inner
+            .slots
+            .lock(&row("k"))
+            .pending(&row("k"))
+            .is_none()
+    );
+    drop(rows);
+    assert_eq!(accept.await, AcceptReply::Accepted);
+}
+
+#[tokio::test]
+async fn a_row_with_a_rotten_body_is_answered_without_it() {
+    let rig = Rig::new().await;
+    let body = "b".repeat(5_000);
+    assert_eq!(
+        rig.accept("k", claim(ballot(1)), &body).await,
+        AcceptReply::Accepted
+    );
+    for name in rig
+        .disk
+        .list()
+        .unwrap()
+        .iter()
+        .filter(|name| name.starts_with("segment-"))
+    {
+        rig.disk.fail_reads(name, 0..u64::MAX);
+    }
+    let (reply, body) = rig.read("k", 0).await;
+    assert!(matches!(reply, ReadReply::Row { accepted, state: Some(_) } if accepted == ballot(1)));
+    assert!(body.is_empty());
+}
