@@ -1,4 +1,4 @@
-//! Fuzzing of what other processes send. The target for messages is in `message/tests.rs`, which has an example of each.
+//! Fuzzing of what other processes send. The target for messages is in `message/tests.rs`, beside the samples that it uses.
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 use crate::access_list::{AccessList, access_list, set_access_list};

@@ -1,0 +1,217 @@
+//! A sample of every kind of request.
+
+use super::*;
+
+impl Filling {
+    #[allow(clippy::too_many_lines, reason = "one entry a kind")]
+    pub(super) fn requests(&self) -> Vec<Request> {
+        vec![
+            Request::Prepare(PrepareRequest {
+                to: self.to(),
+                partition: self.partition(),
+                key: self.row(),
+                claim: self.claim(),
+            }),
+            Request::Accept(AcceptRequest {
+                to: self.to(),
+                partition: self.partition(),
+                key: self.row(),
+                claim: self.claim(),
+                state: self.state(),
+            }),
+            Request::Read(ReadRequest {
+                to: self.to(),
+                partition: self.partition(),
+                epoch: self.epoch(),
+                generation: self.generation(),
+                key: self.row(),
+                wants_body: self.flag,
+            }),
+            Request::ReadParts(ReadPartsRequest {
+                to: self.to(),
+                partition: self.partition(),
+                epoch: self.epoch(),
+                generation: self.generation(),
+                after: self.row(),
+                limit: self.u32(),
+            }),
+            Request::List(self.list()),
+            Request::Raise(RaiseRequest {
+                bucket: self.bucket(),
+                generation: self.generation(),
+                shards: vec![self.shard(), self.shard()],
+            }),
+            Request::StoreChunk(StoreChunkRequest {
+                to: self.to(),
+                partition: self.partition(),
+                epoch: self.epoch(),
+                chunk: ChunkRef {
+                    id: ChunkId(self.id),
+                    len: self.u32(),
+                    blake3: self.digest(),
+                },
+                owner: ChunkOwner {
+                    bucket: self.bucket(),
+                    partition: self.partition(),
+                    key: self.key(),
+                    owner: self.owner(),
+                },
+            }),
+            Request::FetchChunk(FetchChunkRequest {
+                to: self.to(),
+                partition: self.partition(),
+                epoch: self.epoch(),
+                id: ChunkId(self.id),
+                from: self.u32(),
+                len: self.u32(),
+            }),
+            Request::DeleteChunks(DeleteChunksRequest {
+                grace_ms: self.u32(),
+                chunks: vec![(self.to(), self.partition(), ChunkId(self.id))],
+            }),
+            Request::NoteChunks(NoteChunksRequest {
+                chunks: vec![(
+                    self.to(),
+                    ChunkRef {
+                        id: ChunkId(self.id),
+                        len: self.u32(),
+                        blake3: self.digest(),
+                    },
+                    ChunkOwner {
+                        bucket: self.bucket(),
+                        partition: self.partition(),
+                        key: self.key(),
+                        owner: self.owner(),
+                    },
+                )],
+            }),
+            Request::Ping(PingRequest {}),
+            Request::GetLayout(GetLayoutRequest {
+                have_version: self.number,
+            }),
+            Request::NodeStatus(NodeStatusRequest {}),
+            Request::Join(JoinRequest {
+                secret: self.digest(),
+                role: self.role(),
+                id: NodeId(self.id),
+                name: self.text.clone(),
+                address: self.text.clone(),
+                zone: self.text.clone(),
+                disks: vec![(DiskId(self.id), self.number)],
+                csr: self.bytes.clone(),
+            }),
+            Request::ControlPrepare(ControlPrepareRequest {
+                ballot: self.ballot(),
+                known: (Era(self.u32()), self.number),
+            }),
+            Request::ControlAccept(ControlAcceptRequest {
+                ballot: self.ballot(),
+                layout: self.layout(),
+            }),
+            Request::OfferLayout(OfferLayoutRequest {
+                layout: self.layout(),
+            }),
+            Request::ChangeLayout(ChangeLayoutRequest {
+                change: self.state(),
+            }),
+            Request::ClaimDisks(ClaimDisksRequest {
+                node: NodeId(self.id),
+                claims: vec![DiskClaim {
+                    disk: DiskId(self.id),
+                    boot: BootId(self.id),
+                    known: vec![BootId(self.id)],
+                    horizon: Timestamp(self.number),
+                    given_up: self.flag.then(|| self.epoch()),
+                }],
+            }),
+            Request::SeenHorizons(SeenHorizonsRequest {
+                disks: vec![DiskId(self.id)],
+            }),
+            Request::Digests(DigestsRequest {
+                replicas: vec![(self.to(), self.partition(), self.epoch())],
+            }),
+            Request::ScanRows(ScanRowsRequest {
+                wanted: vec![self.leaf_set()],
+                after: self.flag.then(|| self.row()),
+                limit: self.small,
+            }),
+            Request::ScanChunks(ScanChunksRequest {
+                wanted: vec![self.leaf_set()],
+                after: self.flag.then_some(ChunkId(self.id)),
+                limit: self.small,
+            }),
+            Request::SyncStatus(SyncStatusRequest {}),
+            Request::FetchRows(FetchRowsRequest {
+                rows: vec![(self.to(), self.partition(), self.epoch(), self.row())],
+            }),
+            Request::SyncFacts(SyncFactsRequest {
+                replicas: vec![(self.to(), self.partition(), self.epoch())],
+                after: self.flag.then(|| self.bucket()),
+            }),
+            Request::StartScrub(StartScrubRequest {
+                bytes_per_s: self.number,
+                is_mending: self.flag,
+            }),
+            Request::ScrubStatus(ScrubStatusRequest {}),
+            Request::SurveyTombstones(SurveyTombstonesRequest {
+                to: self.to(),
+                partition: self.partition(),
+                epoch: self.epoch(),
+                rows: vec![(self.row(), self.ballot())],
+            }),
+            Request::RaiseFloor(RaiseFloorRequest {
+                to: self.to(),
+                partition: self.partition(),
+                epoch: self.epoch(),
+                floor: self.ballot(),
+            }),
+            Request::DropRows(DropRowsRequest {
+                to: self.to(),
+                partition: self.partition(),
+                epoch: self.epoch(),
+                rows: vec![(self.row(), self.ballot())],
+            }),
+            Request::PrepareBound(PrepareBoundRequest {
+                prepare: PrepareRequest {
+                    to: self.to(),
+                    partition: self.partition(),
+                    key: self.row(),
+                    claim: self.claim(),
+                },
+                bound: self.ballot().time,
+            }),
+            Request::GarbageStatus(GarbageStatusRequest {}),
+            Request::NodeHealth(NodeHealthRequest {}),
+            Request::ClusterHealth(ClusterHealthRequest {}),
+            Request::StartRepair(StartRepairRequest {}),
+            Request::RepairStatus(RepairStatusRequest {}),
+            Request::SurveyRecovery(SurveyRecoveryRequest {
+                known: (Era(self.u32()), self.number),
+            }),
+            Request::TakeRecovery(TakeRecoveryRequest {
+                layout: self.layout(),
+                base: (Era(self.u32()), self.number),
+                abandons: self.flag,
+            }),
+            Request::NoteRecovery(NoteRecoveryRequest {
+                account: RecoveryAccount {
+                    era: self.u32(),
+                    version: self.number,
+                    at_ms: self.number,
+                    what: self.text.clone(),
+                },
+            }),
+            Request::FetchAuthority(FetchAuthorityRequest {}),
+            Request::ControlStanding(ControlStandingRequest {}),
+            Request::Usage(UsageRequest {
+                buckets: vec![self.bucket()],
+            }),
+            Request::Releases(ReleasesRequest {}),
+            Request::CompareList(CompareListRequest {
+                list: self.list(),
+                up_to: self.flag.then(|| self.bytes.clone()),
+                shown: vec![Shown::default().digest()],
+            }),
+        ]
+    }
+}
