@@ -192,16 +192,7 @@ pub(crate) mod tests {
 
     pub(crate) fn layout(cluster: u128, version: u64, address: &str) -> Layout {
         Layout {
-            cluster: ClusterId::from_u128(cluster),
-            era: Era(0),
             version,
-            replicas: 1,
-            level: Level::FIRST,
-            control_epoch: Epoch(1),
-            control: vec![0],
-            control_before: Vec::new(),
-            classes: Vec::new(),
-            is_balancing_paused: false,
             nodes: vec![NodeEntry::new(
                 NodeId::from_u128(1),
                 "n1".into(),
@@ -216,6 +207,7 @@ pub(crate) mod tests {
                     joined: Epoch(1),
                 }]),
             }],
+            ..Layout::new(ClusterId::from_u128(cluster), 1)
         }
     }
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
-use ringfort_ring::id::{ClusterId, DiskId, Epoch, Era, Generation, NodeId, Shard};
+use ringfort_ring::id::{ClusterId, DiskId, Epoch, Generation, NodeId, Shard};
 use ringfort_ring::layout::{DiskEntry, Layout, Member, Members, NodeEntry, Row};
 use ringfort_ring::register::acceptor::{self, Accepting, Guard, Slot};
 use ringfort_wire::environment::Environment;
@@ -100,16 +100,6 @@ pub(super) fn layout() -> Layout {
         joined: Epoch(1),
     };
     Layout {
-        cluster: ClusterId::from_u128(7),
-        era: Era(0),
-        version: 1,
-        replicas: 3,
-        level: ringfort_ring::level::Level::FIRST,
-        control_epoch: Epoch(1),
-        control: vec![0],
-        control_before: Vec::new(),
-        classes: Vec::new(),
-        is_balancing_paused: false,
         nodes: (0..3)
             .map(|index| {
                 NodeEntry::new(node_id(index), String::new(), String::new(), String::new())
@@ -122,6 +112,7 @@ pub(super) fn layout() -> Layout {
             epoch: Epoch(1),
             members: Members::Stable(vec![member(0), member(1), member(2)]),
         }],
+        ..Layout::new(ClusterId::from_u128(7), 3)
     }
 }
 

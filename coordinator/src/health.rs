@@ -343,7 +343,7 @@ fn count_partitions(layout: &Layout, serving: &HashSet<DiskId>) -> PartitionCoun
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ringfort_ring::id::{ClusterId, Epoch, Era};
+    use ringfort_ring::id::{ClusterId, Epoch};
     use ringfort_ring::layout::{DiskEntry, Member, Members, NodeEntry, Row};
 
     #[test]
@@ -388,16 +388,6 @@ mod tests {
         };
         let disk = |number: u8| DiskId([number; 16]);
         let layout = Layout {
-            cluster: ClusterId::from_u128(1),
-            era: Era(0),
-            version: 1,
-            replicas: 3,
-            level: ringfort_ring::level::Level::FIRST,
-            control_epoch: Epoch(1),
-            control: vec![0],
-            control_before: Vec::new(),
-            classes: Vec::new(),
-            is_balancing_paused: false,
             nodes: vec![NodeEntry::new(
                 NodeId::from_u128(1),
                 String::new(),
@@ -416,6 +406,7 @@ mod tests {
                     new: members(&[0, 3, 4]),
                 }),
             ],
+            ..Layout::new(ClusterId::from_u128(1), 3)
         };
         let serving = [disk(0), disk(1), disk(2)].into();
         let counted = PartitionCounts {

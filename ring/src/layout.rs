@@ -247,6 +247,28 @@ impl Layout {
     /// The most standard partitions that a layout may have.
     pub const MAX_PARTITIONS: usize = 65_536;
 
+    /// The start of a layout: version 1 at the first feature level, with the first node as its control set.
+    ///
+    /// It fails [`Layout::check`] until the caller has added nodes, disks and rows.
+    #[must_use]
+    pub fn new(cluster: ClusterId, replicas: u8) -> Self {
+        Self {
+            cluster,
+            era: Era(0),
+            version: 1,
+            replicas,
+            level: Level::FIRST,
+            control_epoch: Epoch(1),
+            control: alloc::vec![0],
+            control_before: Vec::new(),
+            is_balancing_paused: false,
+            nodes: Vec::new(),
+            disks: Vec::new(),
+            rows: Vec::new(),
+            classes: Vec::new(),
+        }
+    }
+
     /// The number of all partitions, those of storage classes included. Keys are placed by [`Layout::standard_partitions`].
     #[must_use]
     pub fn partition_count(&self) -> u32 {

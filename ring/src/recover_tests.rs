@@ -45,15 +45,8 @@ fn layout(rows: Vec<Members>) -> Layout {
         )
     };
     Layout {
-        cluster: ClusterId::from_u128(1),
-        era: Era(0),
         version: 7,
-        replicas: 3,
-        level: crate::level::Level::FIRST,
-        control_epoch: Epoch(1),
         control: vec![0, 1, 2],
-        control_before: vec![],
-        classes: Vec::new(),
         is_balancing_paused: true,
         nodes: (0..6).map(node).collect(),
         disks: (0..6)
@@ -66,6 +59,7 @@ fn layout(rows: Vec<Members>) -> Layout {
                 members,
             })
             .collect(),
+        ..Layout::new(ClusterId::from_u128(1), 3)
     }
 }
 

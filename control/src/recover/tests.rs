@@ -48,16 +48,8 @@ fn layout(version: u64) -> Layout {
         ),
     };
     Layout {
-        cluster: ClusterId::from_u128(7),
-        era: Era(0),
         version,
-        replicas: 3,
-        level: ringfort_ring::level::Level::FIRST,
-        control_epoch: Epoch(1),
         control: vec![0, 1, 2],
-        control_before: vec![],
-        classes: Vec::new(),
-        is_balancing_paused: false,
         nodes: nodes
             .clone()
             .map(|node| {
@@ -73,6 +65,7 @@ fn layout(version: u64) -> Layout {
             .map(|node| DiskEntry::new(disk(node), node - 1, 1 << 30))
             .collect(),
         rows: vec![row([1, 2, 3]), row([3, 4, 5])],
+        ..Layout::new(ClusterId::from_u128(7), 3)
     }
 }
 

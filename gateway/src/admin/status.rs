@@ -240,7 +240,7 @@ fn judge_partitions(layout: &Layout, serving: &BTreeSet<DiskId>) -> PartitionsSt
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
-    use ringfort_ring::id::{ClusterId, Epoch, Era};
+    use ringfort_ring::id::{ClusterId, Epoch};
     use ringfort_ring::layout::{DiskEntry, NodeEntry, Row};
 
     fn layout() -> Layout {
@@ -263,16 +263,6 @@ mod tests {
         let disk =
             |number: u16| DiskEntry::new(DiskId::from_u128(u128::from(number) + 10), number, 1);
         Layout {
-            cluster: ClusterId::from_u128(1),
-            era: Era(0),
-            version: 1,
-            replicas: 3,
-            level: ringfort_ring::level::Level::FIRST,
-            control_epoch: Epoch(1),
-            control: vec![0],
-            control_before: Vec::new(),
-            classes: Vec::new(),
-            is_balancing_paused: false,
             nodes: (0..4).map(node).collect(),
             disks: (0..4).map(disk).collect(),
             rows: vec![
@@ -281,6 +271,7 @@ mod tests {
                 row(&[2, 3, 0]),
                 row(&[0, 1, 3]),
             ],
+            ..Layout::new(ClusterId::from_u128(1), 3)
         }
     }
 

@@ -8,7 +8,7 @@ use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
-use ringfort_ring::id::{ClusterId, DiskId, Epoch, Era, Generation, NodeId};
+use ringfort_ring::id::{ClusterId, DiskId, Epoch, Generation, NodeId};
 use ringfort_ring::layout::{DiskEntry, Layout, Member, Members, NodeEntry, Row};
 use ringfort_ring::level::Level;
 use ringfort_ring::register::acceptor::{self, Accepting, Guard, Slot};
@@ -33,16 +33,7 @@ pub(crate) fn layout(level: Level) -> Layout {
         joined: Epoch(1),
     };
     Layout {
-        cluster: ClusterId::from_u128(7),
-        era: Era(0),
-        version: 1,
-        replicas: 1,
         level,
-        control_epoch: Epoch(1),
-        control: vec![0],
-        control_before: Vec::new(),
-        classes: Vec::new(),
-        is_balancing_paused: false,
         nodes: vec![NodeEntry::new(
             NodeId::from_u128(1),
             String::new(),
@@ -54,6 +45,7 @@ pub(crate) fn layout(level: Level) -> Layout {
             epoch: Epoch(1),
             members: Members::Stable(vec![member]),
         }],
+        ..Layout::new(ClusterId::from_u128(7), 1)
     }
 }
 

@@ -6,7 +6,7 @@
 
 use super::targets::targets;
 use super::{Candidate, Caps, candidates, fits};
-use crate::id::{Epoch, Era, NodeId};
+use crate::id::{Epoch, NodeId};
 use crate::layout::{DiskEntry, Layout, LayoutError, Member, Members, NodeEntry, Row};
 use crate::topology::Topology;
 use alloc::vec;
@@ -31,20 +31,12 @@ pub fn first_layout(topology: &Topology, partition_count: u32) -> Result<Layout,
     let (nodes, disks) = tables(topology);
     let epoch = Epoch(1);
     let mut layout = Layout {
-        cluster: topology.cluster,
-        era: Era(0),
-        version: 1,
-        replicas: topology.replicas,
         // Nobody of an earlier release is a member yet.
         level: crate::level::Level::NEWEST,
-        control_epoch: epoch,
         control: control_of(&topology.control, &nodes),
-        control_before: Vec::new(),
-        classes: Vec::new(),
-        is_balancing_paused: false,
-        rows: Vec::new(),
         nodes,
         disks,
+        ..Layout::new(topology.cluster, topology.replicas)
     };
     layout.rows = first_rows(&layout, partition_count, epoch).ok_or(
         "there are fewer disks with a weight than replicas: add disks, or choose fewer replicas",

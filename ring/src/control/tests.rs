@@ -36,16 +36,9 @@ fn layout(version: u64, control: &[u16], before: &[u16], mark: &str) -> Layout {
         )
     };
     Layout {
-        cluster: ClusterId::from_u128(1),
-        era: Era(0),
         version,
-        replicas: 1,
-        level: crate::level::Level::FIRST,
-        control_epoch: Epoch(1),
         control: control.to_vec(),
         control_before: before.to_vec(),
-        classes: Vec::new(),
-        is_balancing_paused: false,
         nodes: (0..7).map(node).collect(),
         disks: vec![DiskEntry::new(DiskId::from_u128(1), 0, 1)],
         rows: vec![Row {
@@ -55,6 +48,7 @@ fn layout(version: u64, control: &[u16], before: &[u16], mark: &str) -> Layout {
                 joined: Epoch(1),
             }]),
         }],
+        ..Layout::new(ClusterId::from_u128(1), 1)
     }
 }
 

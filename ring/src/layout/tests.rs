@@ -23,16 +23,8 @@ fn layout() -> Layout {
     };
     let disk = |id: u128, node| DiskEntry::new(DiskId::from_u128(id), node, 1);
     Layout {
-        cluster: ClusterId::from_u128(1),
-        era: Era(0),
         version: 4,
-        replicas: 3,
-        level: Level::FIRST,
-        control_epoch: Epoch(1),
         control: vec![0, 1, 2],
-        control_before: Vec::new(),
-        classes: Vec::new(),
-        is_balancing_paused: false,
         nodes: vec![node(1), node(2), node(3)],
         disks: vec![disk(10, 0), disk(20, 1), disk(30, 2), disk(31, 2)],
         rows: vec![
@@ -48,6 +40,7 @@ fn layout() -> Layout {
                 },
             },
         ],
+        ..Layout::new(ClusterId::from_u128(1), 3)
     }
 }
 

@@ -18,7 +18,7 @@ use crate::engine::{EngineOptions, FoundRow, RowNow};
 use futures_util::poll;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
-use ringfort_ring::id::{ClusterId, Epoch, Era, Incarnation, NodeId, Shard};
+use ringfort_ring::id::{ClusterId, Epoch, Incarnation, NodeId, Shard};
 use ringfort_ring::layout::{DiskEntry, Member, Members as RowMembers, NodeEntry, Row};
 use ringfort_ring::register::acceptor::Claim;
 use ringfort_wire::environment::{OsEntropy, WallClock};
@@ -56,16 +56,6 @@ fn options() -> EngineOptions {
 /// One partition, on this disk alone.
 pub(crate) fn layout(disk: DiskId) -> Layout {
     Layout {
-        cluster: ClusterId::from_u128(7),
-        era: Era(0),
-        version: 1,
-        replicas: 1,
-        level: ringfort_ring::level::Level::FIRST,
-        control_epoch: Epoch(1),
-        control: vec![0],
-        control_before: Vec::new(),
-        classes: Vec::new(),
-        is_balancing_paused: false,
         nodes: vec![NodeEntry::new(
             NodeId::from_u128(1),
             "n1".into(),
@@ -80,6 +70,7 @@ pub(crate) fn layout(disk: DiskId) -> Layout {
                 joined: Epoch(1),
             }]),
         }],
+        ..Layout::new(ClusterId::from_u128(7), 1)
     }
 }
 

@@ -104,16 +104,7 @@ fn number(id: NodeId) -> u16 {
 fn first() -> Layout {
     let node = |number| NodeEntry::new(id(number), String::new(), "a:1".into(), String::new());
     Layout {
-        cluster: ClusterId::from_u128(1),
-        era: Era(0),
-        version: 1,
-        replicas: 1,
-        level: ringfort_ring::level::Level::FIRST,
-        control_epoch: Epoch(1),
         control: vec![0, 1, 2],
-        control_before: Vec::new(),
-        classes: Vec::new(),
-        is_balancing_paused: false,
         nodes: (0..NODES).map(node).collect(),
         disks: vec![DiskEntry::new(DiskId::from_u128(1), 0, 1)],
         rows: vec![Row {
@@ -123,6 +114,7 @@ fn first() -> Layout {
                 joined: Epoch(1),
             }]),
         }],
+        ..Layout::new(ClusterId::from_u128(1), 1)
     }
 }
 

@@ -79,16 +79,6 @@ fn layout(disks: &[DiskId]) -> Layout {
         })
         .collect();
     Layout {
-        cluster: ClusterId::from_u128(7),
-        era: Era(0),
-        version: 1,
-        replicas: 3,
-        level: ringfort_ring::level::Level::FIRST,
-        control_epoch: Epoch(1),
-        control: vec![0],
-        control_before: Vec::new(),
-        classes: Vec::new(),
-        is_balancing_paused: false,
         nodes: (0_u8..3)
             .map(|n| NodeEntry::new(node_id(n), format!("n{n}"), String::new(), String::new()))
             .collect(),
@@ -106,6 +96,7 @@ fn layout(disks: &[DiskId]) -> Layout {
                 }
             })
             .collect(),
+        ..Layout::new(ClusterId::from_u128(7), 3)
     }
 }
 

@@ -135,19 +135,11 @@ impl Cluster {
             members: row,
         };
         let layout = Layout {
-            cluster: ClusterId::from_u128(7),
-            era: Era(0),
             version,
-            replicas: 3,
-            level: ringfort_ring::level::Level::FIRST,
-            control_epoch: Epoch(1),
-            control: vec![0],
-            control_before: Vec::new(),
-            classes: Vec::new(),
-            is_balancing_paused: false,
             nodes: nodes.collect(),
             disks: disks.collect(),
             rows: vec![row; usize::try_from(PARTITIONS).unwrap()],
+            ..Layout::new(ClusterId::from_u128(7), 3)
         };
         layout.check().unwrap();
         Arc::new(layout)
