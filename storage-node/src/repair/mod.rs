@@ -8,6 +8,8 @@ mod rate_limiter;
 mod scrub;
 mod sweep;
 mod sweep_board;
+#[cfg(test)]
+mod testing;
 
 pub use garbage::{GarbagePace, GarbageReport, GarbageTotals};
 pub use join::{JoinPace, JoinTotals};

@@ -6,9 +6,8 @@ mod orphans;
 mod tombstones;
 
 use super::{Collector, GarbagePace, GarbageReport, Memory, collect_disk};
-use crate::engine::EngineOptions;
-use crate::node::{Node, NodeConfig};
-use crate::repair::SweepPace;
+use crate::node::Node;
+use crate::repair::testing::{layout_of, node_id, open_nodes};
 use crate::replica::DiskReplica;
 use crate::service::as_service;
 use bytes::Bytes;
@@ -16,8 +15,8 @@ use ringfort_coordinator::{
     BucketRef, Change, Coordinator, CoordinatorOptions, InlineBody, OperationContext, Proposed,
     Seen, StoredBody, WriteError,
 };
-use ringfort_ring::id::{ClusterId, DiskId, Epoch, Era, Generation, NodeId, PartitionId};
-use ringfort_ring::layout::{DiskEntry, Layout, Member, Members, NodeEntry, Row};
+use ringfort_ring::id::{Epoch, Era, Generation, NodeId, PartitionId};
+use ringfort_ring::layout::{Layout, Member, Members, Row};
 use ringfort_wire::catalog::first_generation;
 use ringfort_wire::environment::{Environment, OsEntropy, WallClock};
 use ringfort_wire::error::CallError;
@@ -71,37 +70,19 @@ fn pace() -> GarbagePace {
     }
 }
 
-fn layout(disks: &[DiskId]) -> Layout {
-    let members: Vec<_> = (0..3)
-        .map(|disk| Member {
-            disk,
+/// Four partitions on all three disks, each of which comes first in turn.
+fn rotated_rows() -> Vec<Row> {
+    let row = |first: u16| {
+        let member = |place: u16| Member {
+            disk: (first + place) % 3,
             joined: Epoch(1),
-        })
-        .collect();
-    Layout {
-        nodes: (0_u8..3)
-            .map(|n| NodeEntry::new(node_id(n), format!("n{n}"), String::new(), String::new()))
-            .collect(),
-        disks: (0..)
-            .zip(disks)
-            .map(|(node, id)| DiskEntry::new(*id, node, 1))
-            .collect(),
-        rows: (0..4)
-            .map(|first| {
-                let mut members = members.clone();
-                members.rotate_left(first % 3);
-                Row {
-                    epoch: Epoch(1),
-                    members: Members::Stable(members),
-                }
-            })
-            .collect(),
-        ..Layout::new(ClusterId::from_u128(7), 3)
-    }
-}
-
-fn node_id(n: u8) -> NodeId {
-    NodeId::from_u128(u128::from(n) + 1)
+        };
+        Row {
+            epoch: Epoch(1),
+            members: Members::Stable((0..3).map(member).collect()),
+        }
+    };
+    (0..4).map(row).collect()
 }
 
 impl Cluster {
@@ -110,34 +91,14 @@ impl Cluster {
         let clock = Arc::new(HandClock(AtomicU64::new(1_800_000_000_000)));
         let environment = Environment::new(clock.clone(), Arc::new(OsEntropy));
         let (layouts, layout_seen) = watch::channel(None);
-        let transport = LocalTransport::new();
-        let mut nodes = Vec::new();
-        for n in 0_u8..3 {
-            let config = NodeConfig {
-                id: node_id(n),
-                name: format!("n{n}"),
-                cluster: ClusterId::from_u128(7),
-                disks: vec![folder.path().join(format!("n{n}"))],
-                max_clock_skew_ms: 500,
-                engine: EngineOptions {
-                    segment_bytes: 1 << 20,
-                    reserve_bytes: 0,
-                    is_durable: false,
-                    ..EngineOptions::default()
-                },
-                sweep: SweepPace::default(),
-                join: crate::repair::JoinPace::default(),
-                scrub: crate::repair::ScrubPace::default(),
-                garbage: pace(),
-            };
-            let node = Node::open(config, environment.clone(), layout_seen.clone()).unwrap();
-            node.take_disks_for_test();
-            transport.insert(node_id(n), as_service(&node));
-            nodes.push(node);
-        }
-        let disks: Vec<_> = nodes.iter().map(|node| node.disks()[0].0).collect();
-        let layout = Arc::new(layout(&disks));
-        layout.check().unwrap();
+        let (nodes, transport) =
+            open_nodes(3, folder.path(), &environment, &layout_seen, |_, config| {
+                config.engine.segment_bytes = 1 << 20;
+                config.engine.is_durable = false;
+                config.garbage = pace();
+            })
+            .await;
+        let layout = layout_of(&nodes, 1, rotated_rows());
         layouts.send_replace(Some(layout.clone()));
         let options = CoordinatorOptions {
             inline_max_bytes: 100,

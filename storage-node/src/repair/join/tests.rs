@@ -10,9 +10,10 @@ mod seats;
 mod stays;
 
 use super::*;
-use crate::engine::{EngineOptions, Mutation};
-use crate::node::{Node, NodeConfig};
-use crate::repair::{Leaver, SweepPace};
+use crate::engine::Mutation;
+use crate::node::Node;
+use crate::repair::Leaver;
+use crate::repair::testing::{layout_of, node_id, open_nodes};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use ringfort_coordinator::{
@@ -20,10 +21,9 @@ use ringfort_coordinator::{
 };
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
-use ringfort_ring::id::{ClusterId, Epoch, Era, Generation};
-use ringfort_ring::layout::{DiskEntry, Member, Members, NodeEntry, Row};
+use ringfort_ring::id::{Epoch, Era, Generation};
+use ringfort_ring::layout::{Member, Members, Row};
 use ringfort_ring::register::acceptor::Claim;
-use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::id::{BucketId, ObjectKey, RowKey};
 use ringfort_wire::local::LocalTransport;
@@ -50,10 +50,6 @@ struct Cluster {
     coordinator: Arc<Coordinator>,
 }
 
-fn node_id(index: u16) -> NodeId {
-    NodeId::from_u128(u128::from(index) + 1)
-}
-
 /// Disks by index and the epochs at which they joined.
 fn members(of: &[(u16, u64)]) -> Vec<Member> {
     let member = |(disk, joined): &(u16, u64)| Member {
@@ -73,34 +69,15 @@ impl Cluster {
     async fn with_reserve(reserve_bytes: u64) -> Self {
         let folders = tempfile::tempdir().unwrap();
         let (layouts, shown) = watch::channel(None);
-        let transport = LocalTransport::new();
         let environment = Environment::os();
-        let mut nodes = Vec::new();
-        for index in 0..4 {
-            let config = NodeConfig {
-                id: node_id(index),
-                name: format!("n{index}"),
-                cluster: ClusterId::from_u128(7),
-                disks: vec![folders.path().join(format!("d{index}"))],
-                max_clock_skew_ms: 500,
-                engine: EngineOptions {
-                    segment_bytes: 4 << 20,
-                    reserve_bytes: if index == 3 { reserve_bytes } else { 0 },
-                    ..EngineOptions::default()
-                },
-                sweep: SweepPace::default(),
-                join: JoinPace::default(),
-                scrub: crate::repair::ScrubPace::default(),
-                garbage: crate::repair::GarbagePace::default(),
-            };
-            ringfort_control::file::create_folder(&config.disks[0]).unwrap();
-            let (environment, shown) = (environment.clone(), shown.clone());
-            let opened = spawn_blocking(|| Node::open(config, environment, shown));
-            let node = opened.await.unwrap().unwrap();
-            node.take_disks_for_test();
-            transport.insert(node.id(), Arc::clone(&node) as _);
-            nodes.push(node);
-        }
+        let (nodes, transport) =
+            open_nodes(4, folders.path(), &environment, &shown, |index, config| {
+                config.engine.segment_bytes = 4 << 20;
+                if index == 3 {
+                    config.engine.reserve_bytes = reserve_bytes;
+                }
+            })
+            .await;
         let options = CoordinatorOptions {
             inline_max_bytes: 1_000,
             chunk_bytes: 10_000,
@@ -125,24 +102,12 @@ impl Cluster {
     }
 
     fn layout(&self, version: u64, row: Members) -> Arc<Layout> {
-        let disks = (0..4).map(|index| DiskEntry::new(self.disk(index).id(), index, 1));
-        let nodes = (0..4).map(|index| {
-            let name = format!("n{index}");
-            NodeEntry::new(node_id(index), name, String::new(), String::new())
-        });
         let row = Row {
             epoch: Epoch(version),
             members: row,
         };
-        let layout = Layout {
-            version,
-            nodes: nodes.collect(),
-            disks: disks.collect(),
-            rows: vec![row; usize::try_from(PARTITIONS).unwrap()],
-            ..Layout::new(ClusterId::from_u128(7), 3)
-        };
-        layout.check().unwrap();
-        Arc::new(layout)
+        let rows = vec![row; usize::try_from(PARTITIONS).unwrap()];
+        layout_of(&self.nodes, version, rows)
     }
 
     /// Every partition gets this row, on all disks and in the coordinator.
