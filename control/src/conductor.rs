@@ -7,6 +7,8 @@
 
 mod reports;
 mod step;
+#[cfg(test)]
+mod testing;
 mod truth;
 mod view;
 

@@ -2,39 +2,12 @@
 //! Steps on a layout of paper: members copy as soon as they are asked to, and say so.
 
 use super::*;
-use ringfort_ring::assign::first_layout;
-use ringfort_ring::id::ClusterId;
+use crate::conductor::testing::{disk_id, five_nodes, node_id};
 use ringfort_ring::layout::{DiskStanding, Members};
-use ringfort_ring::topology::{DiskSpec, NodeSpec, Topology};
-
-fn node_id(number: u128) -> NodeId {
-    NodeId::from_u128(number)
-}
-
-fn disk_id(number: u128) -> DiskId {
-    DiskId::from_u128(number + 100)
-}
 
 /// Five nodes of one disk each, three replicas of 32 partitions.
 fn layout() -> Layout {
-    let node = |number: u128| NodeSpec {
-        id: node_id(number),
-        name: format!("n{number}"),
-        address: format!("127.0.0.1:{number}"),
-        zone: String::new(),
-        disks: vec![DiskSpec {
-            id: disk_id(number),
-            capacity_bytes: 1_000,
-        }],
-    };
-    let nodes: Vec<_> = (1..=5).map(node).collect();
-    let topology = Topology {
-        cluster: ClusterId::from_u128(7),
-        replicas: 3,
-        control: vec![node_id(1), node_id(2), node_id(3)],
-        nodes,
-    };
-    first_layout(&topology, 32).unwrap()
+    five_nodes(1_000, 32)
 }
 
 /// Everybody who has to copy has.

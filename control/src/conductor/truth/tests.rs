@@ -1,42 +1,17 @@
 //! Looks at a cluster of paper: five nodes of one disk each, three replicas of 30 partitions, 1,000 bytes a replica.
 
 use super::*;
-use ringfort_ring::assign::{Limits, advance, first_layout};
+use crate::conductor::testing::{disk_id, five_nodes, node_id};
+use ringfort_ring::assign::{Limits, advance};
 use ringfort_ring::change::{Change, LayoutChange, apply};
-use ringfort_ring::id::ClusterId;
 use ringfort_ring::layout::Row;
 use ringfort_ring::liveness::{Facts, LivenessSettings};
-use ringfort_ring::topology::{DiskSpec, NodeSpec, Topology};
 use ringfort_wire::message::{Compared, SyncStatusReply};
 
 const START_MS: u64 = 1_000_000;
 
-fn node_id(number: u128) -> NodeId {
-    NodeId::from_u128(number)
-}
-
-fn disk_id(number: u128) -> DiskId {
-    DiskId::from_u128(number + 100)
-}
-
 fn layout() -> Layout {
-    let node = |number: u128| NodeSpec {
-        id: node_id(number),
-        name: format!("n{number}"),
-        address: format!("127.0.0.1:{number}"),
-        zone: String::new(),
-        disks: vec![DiskSpec {
-            id: disk_id(number),
-            capacity_bytes: 1_000_000,
-        }],
-    };
-    let topology = Topology {
-        cluster: ClusterId::from_u128(7),
-        replicas: 3,
-        control: vec![node_id(1), node_id(2), node_id(3)],
-        nodes: (1..=5).map(node).collect(),
-    };
-    first_layout(&topology, 30).unwrap()
+    five_nodes(1_000_000, 30)
 }
 
 /// What a node says that hears everybody but these.
