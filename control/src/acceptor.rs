@@ -8,7 +8,6 @@
 //! set without one has lost it. It then stands aside until a layout has put another in its place.
 
 use crate::file::{self, FileError, Kind, Secrecy};
-use crate::layout_old::LayoutV2;
 use crate::layout_store::LayoutStore;
 use crate::sealed;
 use parking_lot::Mutex;
@@ -37,24 +36,6 @@ struct State {
     acceptor: Acceptor,
     /// Whether an earlier state is gone.
     is_lost: bool,
-}
-
-/// As the first format of the file had it, in its order of fields: read, never written.
-#[derive(Serialize, Deserialize)]
-struct StateV1 {
-    promised: Ballot,
-    accepted: Ballot,
-    value: Option<LayoutV2>,
-    is_lost: bool,
-}
-
-impl From<StateV1> for State {
-    fn from(old: StateV1) -> Self {
-        Self {
-            acceptor: Acceptor::restore(old.promised, old.accepted, old.value.map(Layout::from)),
-            is_lost: old.is_lost,
-        }
-    }
 }
 
 /// Why there is no answer.
@@ -276,7 +257,6 @@ fn decode(path: &Path, bytes: &[u8]) -> Result<State, FileError> {
     let (version, body) =
         file::unseal(Kind::Control, bytes).map_err(|why| file::damaged(path, why))?;
     let state = match version {
-        1 => postcard::from_bytes::<StateV1>(body).map(State::from),
         FORMAT_VERSION => postcard::from_bytes(body),
         _ => {
             let why = format!("this release does not support its format version {version}");
@@ -379,26 +359,6 @@ mod tests {
         ControlAcceptor::mark_lost(case.folder.path()).unwrap();
         let answer = case.open().prepare(at(5), (Era(0), 1));
         assert!(matches!(answer, Err(AcceptorError::Lost)), "{answer:?}");
-    }
-
-    #[test]
-    fn a_file_of_the_first_format_is_still_read() {
-        let case = Case::new();
-        case.layouts.adopt(layout(7, 1, "a:1")).unwrap();
-        let old = StateV1 {
-            promised: at(9),
-            accepted: at(5),
-            value: Some(LayoutV2::from(layout(7, 2, "b:1"))),
-            is_lost: false,
-        };
-        let body = postcard::to_allocvec(&old).unwrap();
-        let sealed = file::seal(Kind::Control, 1, &body);
-        file::write_durably(&case.path(), &sealed, Secrecy::Plain).unwrap();
-        let acceptor = case.open();
-        assert!(acceptor.has_unsettled());
-        assert!(acceptor.prepare(at(8), (Era(0), 1)).unwrap().is_err());
-        let promise = acceptor.prepare(at(10), (Era(0), 1)).unwrap().unwrap();
-        assert_eq!(promise.accepted, at(5));
     }
 
     #[test]

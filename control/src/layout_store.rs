@@ -5,7 +5,6 @@
 //! `authority` for the first, `plane` for the others).
 
 use crate::file::{self, FileError, Kind, Secrecy};
-use crate::layout_old::{LayoutV1, LayoutV2};
 use crate::sealed;
 use parking_lot::Mutex;
 use ringfort_ring::id::ClusterId;
@@ -170,8 +169,6 @@ fn decode(path: &Path, bytes: &[u8]) -> Result<Layout, FileError> {
     let (version, body) =
         file::unseal(Kind::Layout, bytes).map_err(|why| file::damaged(path, why))?;
     let layout = match version {
-        1 => postcard::from_bytes::<LayoutV1>(body).map(Layout::from),
-        2 => postcard::from_bytes::<LayoutV2>(body).map(Layout::from),
         FORMAT_VERSION | FORMAT_VERSION_WITH_LEVEL => postcard::from_bytes(body),
         _ => {
             return Err(file::damaged(
@@ -236,15 +233,12 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_layout_of_an_earlier_format_is_still_read() {
-        let kept = layout(7, 3, "a:1");
-        let first = postcard::to_allocvec(&LayoutV1::from(kept.clone())).unwrap();
-        let second = postcard::to_allocvec(&LayoutV2::from(kept.clone())).unwrap();
-        for (version, body) in [(1, first), (2, second)] {
-            let folder = tempfile::tempdir().unwrap();
+    fn a_format_that_no_release_wrote_is_refused() {
+        let body = postcard::to_allocvec(&layout(7, 3, "a:1")).unwrap();
+        for version in [1, 2, FORMAT_VERSION_WITH_LEVEL + 1] {
             let sealed = file::seal(Kind::Layout, version, &body);
-            file::write_durably(&folder.path().join("layout"), &sealed, Secrecy::Plain).unwrap();
-            assert_eq!(*open(folder.path()).current().unwrap(), kept);
+            let error = decode(Path::new(FILE_NAME), &sealed).unwrap_err();
+            assert!(error.to_string().contains("format version"), "{error}");
         }
     }
 

@@ -14,7 +14,6 @@ pub mod entries;
 pub mod file;
 pub mod follow;
 pub mod horizons;
-mod layout_old;
 pub mod layout_store;
 pub mod plane;
 mod push;

@@ -44,24 +44,6 @@ pub struct Taken {
     pub base: (Era, u64),
 }
 
-/// As the first format of the file had it, in its order of fields: read, never written.
-#[derive(Serialize, Deserialize)]
-struct StateV1 {
-    taken: Option<Layout>,
-    accounts: Vec<RecoveryAccount>,
-}
-
-impl From<StateV1> for State {
-    fn from(old: StateV1) -> Self {
-        // What it was made from was not kept, so nobody can say that it is not stale.
-        let base = (Era(0), 0);
-        Self {
-            taken: old.taken.map(|layout| Taken { layout, base }),
-            accounts: old.accounts,
-        }
-    }
-}
-
 impl std::fmt::Debug for RecoveryStore {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("RecoveryStore")
@@ -234,7 +216,6 @@ fn decode(path: &Path, bytes: &[u8]) -> Result<State, FileError> {
     let (version, body) =
         file::unseal(Kind::Recovery, bytes).map_err(|why| file::damaged(path, why))?;
     let state = match version {
-        1 => postcard::from_bytes::<StateV1>(body).map(State::from),
         FORMAT_VERSION => postcard::from_bytes(body),
         _ => {
             let why = format!("this release does not support its format version {version}");
@@ -364,22 +345,6 @@ mod tests {
         let mut second = recovery(2, "second:1");
         (second.base, second.abandons) = ((Era(0), 6), true);
         assert!(take(&case, &second).is_ok());
-    }
-
-    #[test]
-    fn a_file_of_the_first_format_is_still_read() {
-        let case = Case::new();
-        let first = recovery(1, "first:1");
-        let old = StateV1 {
-            taken: Some(first.layout.clone()),
-            accounts: Vec::new(),
-        };
-        let body = postcard::to_allocvec(&old).unwrap();
-        let sealed = file::seal(Kind::Recovery, 1, &body);
-        let path = case.folder.path().join(FILE_NAME);
-        file::write_durably(&path, &sealed, Secrecy::Plain).unwrap();
-        assert_eq!(case.open().taken().unwrap().layout, first.layout);
-        assert!(take(&case, &first).is_err());
     }
 
     #[test]

@@ -41,16 +41,6 @@ pub struct Refusal {
 }
 
 impl Acceptor {
-    /// An acceptor as it was kept: the highest ballot promised, the highest accepted, and what was accepted at it.
-    #[must_use]
-    pub const fn restore(promised: Ballot, accepted: Ballot, value: Option<Layout>) -> Self {
-        Self {
-            promised,
-            accepted,
-            value,
-        }
-    }
-
     /// The layout accepted last.
     #[must_use]
     pub fn value(&self) -> Option<&Layout> {
