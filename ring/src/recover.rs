@@ -41,20 +41,19 @@ pub fn is_recovered(era: Era, row: &Row) -> bool {
 }
 
 /// Whether a replica that has not voted yet may begin without adopting anything. A move makes a member a decider only after it has
-/// copied, so such a decider was placed by the era's recovery. That stays true when the row starts to move before the member has
-/// begun: the move needs its vote.
+/// copied, so such a decider was placed by a recovery. That stays true if the row starts to move, or another recovery
+/// follows, before the member has begun: neither can go on without its vote.
 #[must_use]
 pub fn may_begin_alone(layout: &Layout, row: &Row, replica: Replica) -> bool {
-    let first = Epoch(first_version(layout.era));
+    // The first version of the era in which the row last changed.
+    let first = Epoch(row.epoch.0 - row.epoch.0 % VERSIONS_OF_AN_ERA);
     let is_this = |member: &Member| {
         let entry = layout.disks.get(usize::from(member.disk));
         // An old copy of a disk does not remember that it has voted either.
         member.joined == replica.joined
             && entry.is_some_and(|entry| entry.id == replica.disk && member.joined > entry.given_up)
     };
-    layout.era > Era(0)
-        && (replica.joined..=row.epoch).contains(&first)
-        && row.deciders().iter().any(is_this)
+    first > Epoch(0) && replica.joined <= first && row.deciders().iter().any(is_this)
 }
 
 /// The epoch at which those join a recovered row who begin empty.
@@ -70,8 +69,8 @@ const fn joins_as_it_reads(version: u64) -> Epoch {
 
 /// Whether a member that a recovery has put into a row begins empty: nobody was left to copy from.
 #[must_use]
-pub fn begins_empty(era: Era, joined: Epoch) -> bool {
-    era > Era(0) && joined == joins_empty(first_version(era))
+pub fn begins_empty(joined: Epoch) -> bool {
+    joined > Epoch(0) && joined.0.is_multiple_of(VERSIONS_OF_AN_ERA)
 }
 
 /// What is given up for ever.

@@ -127,8 +127,8 @@ fn a_row_without_anybody_begins_empty_on_disks_that_are_left() {
     let mut disks: Vec<u16> = members.iter().map(|member| member.disk).collect();
     disks.sort_unstable();
     assert_eq!(disks, [3, 4, 5]);
-    assert!(members.iter().all(|one| begins_empty(Era(1), one.joined)));
-    assert!(!begins_empty(Era(1), Epoch(1)) && !begins_empty(Era(0), Epoch(1)));
+    assert!(members.iter().all(|one| begins_empty(one.joined)));
+    assert!(!begins_empty(Epoch(1)));
     let nobody = recover(&layout, Era(1), &lost(&[0, 1, 2, 3, 4, 5]), None);
     assert!(nobody.is_err());
 }
@@ -159,10 +159,7 @@ fn a_replica_whose_identity_is_over_carries_on_as_it_reads_where_nobody_else_is_
     };
     assert_eq!(members.len(), 1);
     let joined = members[0].joined;
-    assert!(
-        joined > Epoch(7) && !begins_empty(Era(1), joined),
-        "{joined:?}"
-    );
+    assert!(joined > Epoch(7) && !begins_empty(joined), "{joined:?}");
 }
 
 /// Its node need not be there to say so: the layout knows.

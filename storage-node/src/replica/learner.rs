@@ -375,9 +375,7 @@ impl DiskReplica {
         };
         let empty: Vec<_> = new
             .iter()
-            .filter(|(partition, _, own)| {
-                begins_empty(layout.era, own.joined) || has_older(*partition, own)
-            })
+            .filter(|(partition, _, own)| begins_empty(own.joined) || has_older(*partition, own))
             .map(|(partition, ..)| *partition)
             .collect();
         if !empty.is_empty() {

@@ -40,6 +40,8 @@ impl Joiner {
         }
         let mut new = disk.learning(layout);
         new.retain(|one| !copying.contains(&one.partition) && disk.must_adopt(one));
+        // Adopting discards a partition's rows, and a recovered member that has yet to begin may hold their last copy.
+        new.retain(|one| !one.old.contains(&one.own));
         let mut is_done = true;
         for some in new.chunks(SyncFactsRequest::MAX) {
             let mut batch = Batch::new(layout, disk, some.to_vec(), &self.repair);

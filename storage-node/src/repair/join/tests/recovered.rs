@@ -116,7 +116,7 @@ async fn who_gets_a_partition_with_nobody_left_begins_empty_whatever_it_once_had
             panic!("{row:?}")
         };
         assert_eq!(members.len(), 1);
-        assert!(begins_empty(layout.era, members[0].joined));
+        assert!(begins_empty(members[0].joined));
     }
     // Before it has begun it has no vote; a key that it once held does not come back.
     let key = row("k001");
@@ -287,4 +287,40 @@ async fn only_deciders_whose_identity_lasts_begin_without_adopting() {
         cluster.disk(3).adopt_layout(&layout).await.unwrap();
         assert_eq!(cluster.begin(3, &layout).await, 0);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recovered_member_begins_although_another_recovery_has_followed() {
+    let cluster = Cluster::new().await;
+    let mut later = cluster.leave_a_newcomer().await;
+    (later.era, later.version) = (Era(2), 2 * FIRST);
+    cluster.disk(3).adopt_layout(&later).await.unwrap();
+    assert!(cluster.begin(3, &later).await > 0);
+}
+
+/// It may see its row move between looking for partitions to begin and looking for those to adopt.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recovered_member_that_has_not_begun_keeps_its_rows() {
+    let cluster = Cluster::new().await;
+    fill(&cluster, 0..20).await;
+    let recovered = cluster.give_up(&[0, 1]).await;
+    let survivor = (2, FIRST - 1);
+    let mut growing = Cluster::grow(&recovered, &[survivor], &[survivor, (3, FIRST + 1)]);
+    // This keeps it from beginning.
+    growing.disks[2].given_up = Epoch(FIRST - 1);
+    let has_row = || {
+        cluster
+            .disk(2)
+            .engine()
+            .row(&row("k001"))
+            .unwrap()
+            .is_some()
+    };
+    // The write was acknowledged by a majority, which need not have included this disk.
+    while !has_row() {
+        tokio::task::yield_now().await;
+    }
+    cluster.disk(2).adopt_layout(&growing).await.unwrap();
+    cluster.joiner().join(cluster.disk(2), &growing).await;
+    assert!(has_row());
 }
