@@ -253,10 +253,11 @@ impl Node {
         // Where there was nothing to do, and when: all partitions are gone through again once something has changed, or now
         // and then, for what was written late.
         let mut quiet: Option<(Basis, Instant)> = None;
-        let mut layouts = self.inner.layout.clone();
+        let mut adoptions = disk.adoptions();
         let mut pause = PAUSE_MIN;
         loop {
-            let layout = layouts.borrow_and_update().clone();
+            adoptions.mark_unchanged();
+            let layout = self.layout();
             let mut joined = Joined::Idle;
             let layout = layout.filter(|_| disk.is_taken());
             let basis = layout.as_ref().map(|layout| disk.basis(layout));
@@ -286,8 +287,7 @@ impl Node {
                 Joined::Stuck => (pause * 2).min(PAUSE_MAX),
             };
             tokio::select! {
-                // Its end is the process' end, which ends this task.
-                _ = layouts.changed() => pause = PAUSE_MIN,
+                Ok(()) = adoptions.changed() => pause = PAUSE_MIN,
                 () = tokio::time::sleep(pause) => {}
             }
         }

@@ -16,9 +16,8 @@ use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::id::ChunkId;
 use ringfort_wire::message::SyncStatusReply;
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::sync::{Mutex, Notify};
+use tokio::sync::{Mutex, Notify, watch};
 
 /// How long a request waits for a newer epoch to be durable: some syncs.
 const OPENS_WITHIN: Duration = Duration::from_secs(2);
@@ -32,7 +31,7 @@ pub(super) struct Members {
     /// One layout is taken in at a time.
     adopting: Mutex<()>,
     /// How many layouts have been taken in.
-    adopted: AtomicU64,
+    adopted: watch::Sender<u64>,
     /// How far this disk is as a new member, and by what that was found.
     progress: parking_lot::Mutex<Option<(Basis, Progress)>>,
 }
@@ -144,7 +143,7 @@ impl Members {
             }
             *seats = next;
         }
-        self.adopted.fetch_add(1, Ordering::Release);
+        self.adopted.send_modify(|count| *count += 1);
         self.opened.notify_waiters();
         Ok(())
     }
@@ -275,11 +274,15 @@ impl Members {
         seat.is_some_and(|seat| seat.standing != Standing::New)
     }
 
+    pub(super) fn adoptions(&self) -> watch::Receiver<u64> {
+        self.adopted.subscribe()
+    }
+
     pub(super) fn basis(&self, engine: &Engine, layout: &Layout) -> Basis {
         Basis {
             layout: (layout.era, layout.version),
             fact_changes: engine.fact_changes(),
-            adopted: self.adopted.load(Ordering::Acquire),
+            adopted: *self.adopted.borrow(),
         }
     }
 

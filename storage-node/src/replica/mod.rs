@@ -220,6 +220,11 @@ impl DiskReplica {
         self.inner.members.basis(&self.inner.engine, layout)
     }
 
+    /// Changes whenever this disk has taken in a layout, which is a moment after the process has learnt of it.
+    pub(crate) fn adoptions(&self) -> tokio::sync::watch::Receiver<u64> {
+        self.inner.members.adoptions()
+    }
+
     /// For how long this disk refuses new ballots after a restart, in milliseconds.
     pub(crate) fn horizon_wait_ms(&self) -> u64 {
         let now_ms = self.inner.environment.now_ms();

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// Between two looks for new seats: a layout is known before the disk has taken it in.
+/// Between two looks for new seats.
 const PAUSE_MIN: Duration = Duration::from_millis(500);
 /// The same, while nobody says what is to be adopted.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
@@ -65,15 +65,15 @@ impl Joiner {
         copying: &BTreeSet<PartitionId>,
         mut copied: oneshot::Receiver<()>,
     ) {
-        let mut layouts = self.layouts.clone();
+        let mut adoptions = disk.adoptions();
         let mut pause = PAUSE_MIN;
         loop {
             tokio::select! {
                 _ = &mut copied => return,
-                Ok(()) = layouts.changed() => pause = PAUSE_MIN,
+                Ok(()) = adoptions.changed() => pause = PAUSE_MIN,
                 () = tokio::time::sleep(pause) => {}
             }
-            let Some(layout) = layouts.borrow_and_update().clone() else {
+            let Some(layout) = self.layouts.borrow().clone() else {
                 continue;
             };
             pause = match self.take_seats(disk, &layout, copying).await {
