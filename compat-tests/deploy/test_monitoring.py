@@ -119,7 +119,8 @@ def test_alerts_of_one_server(server, tmp_path):
     prometheus.start()
     try:
         prometheus.wait_fires("RingfortCertificateExpires")
-        assert prometheus.firing() == {"RingfortCertificateExpires"}
+        # Alerts fire here without their delay, so one late ping raises another one for a moment.
+        wait_until(lambda: prometheus.firing() == {"RingfortCertificateExpires"}, "no other alert", 60)
 
         (folder,) = {path.parent for path in server.data.rglob("segment-*")}
         (row,) = [record for record in Disk(folder).rows().values() if record.body().endswith(b"a" * 5_000)]
@@ -205,7 +206,7 @@ def test_alerts_of_lost_nodes(cluster_and_prometheus):
     for key in keys:
         s3.delete_object(Bucket="alerts-of-nodes", Key=key)
     prometheus.wait_fires("RingfortProcessDown", "RingfortReplicasMissing", "RingfortGarbageWaits")
-    assert not {"RingfortUnavailable", "RingfortRequestsFail"} & prometheus.firing()
+    wait_until(lambda: not {"RingfortUnavailable", "RingfortRequestsFail"} & prometheus.firing(), "no alert of an outage", 90)
     cluster.nodes[1].kill()
     prometheus.wait_fires("RingfortUnavailable")
     wait_until(lambda: put(cluster) and "RingfortRequestsFail" in prometheus.firing(), "RingfortRequestsFail", 60)

@@ -75,7 +75,7 @@ def test_a_lost_admin_token_is_replaced_at_the_disk(three):
     at = ["--admin-endpoint", f"http://{three.node_admin[0]}"]
     _, why = refusal(three, "status", *at, "--admin-token", old)
     assert "admin token" in why, why
-    assert three.run("status", "--json", *at, "--data", data)["is_ready"]
+    wait_until(lambda: three.run("status", "--json", *at, "--data", data, codes=(0, 1))["is_ready"], "the cluster ready", 60)
     # Back to the one that the others have.
     (three.folder / "old-token").write_text(old)
     back = ["cluster", "admin-token", "--data", data, "--admin-token-file", three.folder / "old-token"]

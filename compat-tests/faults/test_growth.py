@@ -127,12 +127,17 @@ def test_nodes_come_and_the_first_goes_under_a_checked_load(three):
     wait_until(lambda: time.monotonic() > quiet[1], "some time before anything moves", QUIET_SECONDS + 5)
     three.rested = 0
 
-    three.join_node("n4")
-    three.wait_node_ready(3)
+    def join(name):
+        """The node that is asked below need not have taken part in the admission."""
+        three.join_node(name)
+        three.wait_node_ready(len(three.nodes) - 1)
+        nodes = lambda: three.admin("layout", "show", asked=1)["nodes"]  # noqa: E731
+        wait_until(lambda: any(n["name"] == name and n["disks"] for n in nodes()), f"{name} in the layout", 60)
+
+    join("n4")
     even = {"n1": 1, "n2": 1, "n3": 1, "n4": 1}
     steps = {"fourth": change(three, even, "--use", "n4")}
-    three.join_node("n5")
-    three.wait_node_ready(4)
+    join("n5")
     disk = three.admin("layout", "show", asked=1)
     sizes = {d["id"]: (n["name"], d["size_bytes"]) for n in disk["nodes"] for d in n["disks"]}
     fifth, size = next((i, s) for i, (name, s) in sizes.items() if name == "n5")

@@ -9,6 +9,7 @@ import pytest
 from botocore.exceptions import ClientError
 from harness.clients import s3_client
 from harness.cluster import Cluster
+from harness.compare import all_compared_equal
 from harness.made import made_bytes
 from harness.names import fresh_name
 from harness.process import wait_until
@@ -71,7 +72,9 @@ def fill_bucket(cluster, s3, lost):
         rows += 3 * (1 + OBJECTS)
         # Two for each of the large ones.
         chunks += 3 * 2 * sum(len(body_of(i)) > 4 << 20 for i in range(OBJECTS))
-        wait_until(lambda r=rows, c=chunks: (rows_of(cluster, cluster.nodes), chunks_of(cluster)) == (r, c), "everything on three disks", 60, 0.5)
+        # A PUT that was retried leaves more chunks.
+        wait_until(lambda r=rows, c=chunks: rows_of(cluster, cluster.nodes) == r and chunks_of(cluster) >= c, "everything stored", 60, 0.5)
+        all_compared_equal(cluster, cluster.nodes)
         if wanted & {key for _, key in set.intersection(*(keys_on(cluster, node) for node in lost))}:
             return bucket
 

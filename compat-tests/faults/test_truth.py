@@ -258,7 +258,7 @@ def test_repair_compares_everything_now_and_says_what_it_mended(made_cluster):
 
 
 def test_a_node_that_comes_and_goes_is_held_back_longer_each_time_and_nothing_moves(made_cluster):
-    cluster, _ = made_cluster(nodes=4, RINGFORT_BACK_AFTER="4s")
+    cluster, _ = made_cluster(nodes=4, RINGFORT_BACK_AFTER="6s")
     _, bucket = make_bucket(cluster)
     wait_whole(cluster)
     # Whoever watches forgets the rest when it stands still itself: only members of the control set do.
@@ -288,7 +288,7 @@ def test_a_node_that_comes_and_goes_is_held_back_longer_each_time_and_nothing_mo
             # Twice as long each time that it went down, by whatever it did. Whoever looks too late sees it up again.
             if watch["condition"] == "returning":
                 held_ms.append(watch["due_ms"] - watch["since_ms"])
-                assert held_ms[-1] == 4_000 * 2 ** (watch["flaps"] - 1), watch
+                assert held_ms[-1] == 6_000 * 2 ** (watch["flaps"] - 1), watch
         problems = doctor(cluster)
         times = traffic.times()
         requests = traffic.end()
