@@ -26,8 +26,7 @@ pub const RECEIVED_BYTES: &str = "ringfort_wire_received_bytes_total";
 pub const CONNECTIONS: &str = "ringfort_wire_connections";
 /// Attempts to connect to another process that failed, by lane.
 pub const CONNECT_FAILURES: &str = "ringfort_wire_connect_failures_total";
-/// Connections that were refused or cut by this process's listener, by reason (`handshake`, `hello`, `stranger`,
-/// `broken`).
+/// Connections that were refused or cut by this process's listener, by reason (`handshake`, `stranger`, `broken`).
 pub const CUT: &str = "ringfort_wire_cut_total";
 
 /// Tells the recorder the sentences above. To be called once, when the recorder is there.
