@@ -138,8 +138,10 @@ class Seaweed(Peer):
         credentials = [{"accessKey": self.keys.access_key, "secretKey": self.keys.secret_key}]
         identities = self.folder / "s3.json"
         identities.write_text(json.dumps({"identities": [{"name": "compare", "credentials": credentials, "actions": ["Admin"]}]}))
-        port, grpc = free_ports(2)
+        port, grpc, own = free_ports(3)
+        # In some versions, the filer's S3 server finds the filer only at its default gRPC port.
+        filer = ["-ip=127.0.0.1", "-ip.bind=127.0.0.1", f"-port={own}"]
         s3 = ["-s3", f"-s3.port={port}", f"-s3.port.grpc={grpc}", "-s3.port.iceberg=0", f"-s3.config={identities}"]
-        self.spawn("filer", "filer", *listener()[2], f"-master={master}", f"-defaultStoreDir={self.folder}/filer", *s3)
+        self.spawn("filer", "filer", *filer, f"-master={master}", f"-defaultStoreDir={self.folder}/filer", *s3)
         self.endpoint = f"http://127.0.0.1:{port}"
         self.wait_for(self.endpoint, 403)
