@@ -166,7 +166,7 @@ ADMIN = {
     "lifecycle::rules": "GET buckets/none/lifecycle", "lifecycle::preview": "POST buckets/none/lifecycle/preview",
     "quotas::accounts": "GET accounts", "quotas::set_of_account": "PUT accounts/root/quota",
     "quotas::set_of_bucket": "PUT buckets/none/quota",
-    "scrub::show": "GET scrub", "scrub::start": "POST scrub", "health::show_repair": "GET repair", "health::start_repair": "POST repair",
+    "scrub::show": "GET scrub", "scrub::start": "POST scrub", "repair::show_repair": "GET repair", "repair::start_repair": "POST repair",
     "backup::layout": "GET backup/layout", "backup::registers": "POST backup/registers",
     "backup::objects": "POST backup/objects/none", "backup::restore": "POST backup/restore",
     "tokens::create": "POST tokens", "tokens::revoke": "POST tokens/revoked",
