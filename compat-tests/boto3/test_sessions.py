@@ -10,14 +10,13 @@ import urllib.parse
 import urllib.request
 from pathlib import Path
 
-import boto3
 import pytest
 from botocore import UNSIGNED
 from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.config import Config
 from botocore.credentials import Credentials
-from harness.clients import error_of
+from harness.clients import client_of, error_of
 from harness.cluster import REGION, Keys, http_status
 from harness.names import fresh_name
 from harness.oidc import EcKey, Provider, RsaKey, SharedSecret
@@ -37,7 +36,7 @@ def client(service, endpoint, keys=None, **config):
     config = {"retries": retries, "proxies": {}, "s3": {"addressing_style": "path"}, **config}
     if service == "s3":
         config.setdefault("signature_version", "s3v4")
-    return boto3.session.Session().client(
+    return client_of(
         service, endpoint_url=endpoint, region_name=REGION, config=Config(**config),
         aws_access_key_id=keys.get("AccessKeyId"), aws_secret_access_key=keys.get("SecretAccessKey"),
         aws_session_token=keys.get("SessionToken"),

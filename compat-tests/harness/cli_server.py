@@ -4,6 +4,7 @@ Run by the CLI's own interpreter with the path of a socket to make. A connection
 with its stdin, stdout and stderr; the answer is its process id and then its exit code. Ends with its own stdin.
 """
 
+import gc
 import json
 import os
 import select
@@ -13,9 +14,35 @@ import sys
 before = dict(os.environ)
 import awscli.clidriver  # noqa: E402
 import awscli.handlers  # noqa: E402, F401
+from botocore.loaders import JSONFileLoader, Loader  # noqa: E402
 
 # Loading the modules says where their data are.
 LOADED = {k: v for k, v in os.environ.items() if before.get(k) != v}
+
+
+def remember(kind, method):
+    """All instances of the class share the results of the method."""
+    compute, known = getattr(kind, method), {}
+
+    def remembered(self, *args, **named):
+        asked = (*args, *named.values())
+        if asked not in known:
+            known[asked] = compute(self, *args, **named)
+        return known[asked]
+
+    setattr(kind, method, remembered)
+
+
+def load_models():
+    """Reads what every command would read. Each fork has its own copy to change."""
+    remember(Loader, "list_available_services")
+    remember(JSONFileLoader, "load_file")
+    loader = awscli.clidriver.create_clidriver().session.get_component("data_loader")
+    loader.load_data("endpoints")
+    for kind in ("service-2", "endpoint-rule-set-1", "paginators-1", "waiters-2"):
+        loader.load_service_model("s3", kind)
+    # Or each fork would go through all of it, and copy its pages.
+    gc.freeze()
 
 
 def command(asked):
@@ -66,4 +93,5 @@ def has_ended():
 
 
 if __name__ == "__main__":
+    load_models()
     serve(sys.argv[1])

@@ -1,12 +1,21 @@
 """boto3 clients as the suites want them: bounded time-outs, no environment, any gateway, any key."""
 
 import socket
+import threading
 
 import boto3
 import botocore.config
 from botocore.exceptions import ClientError
 
 from .cluster import REGION
+
+# A new session would parse the service's model again for each client. Sessions are not thread-safe; their clients are.
+_session, _session_lock = boto3.session.Session(), threading.Lock()
+
+
+def client_of(service, **settings):
+    with _session_lock:
+        return _session.client(service, **settings)
 
 
 def s3_client(endpoint, keys, verify=None, **config):
@@ -21,7 +30,7 @@ def s3_client(endpoint, keys, verify=None, **config):
     }
     s3 = {"addressing_style": "path", **config.pop("s3", {})}
     region = config.pop("region", REGION)
-    return boto3.session.Session().client(
+    return client_of(
         "s3",
         endpoint_url=endpoint,
         region_name=region,
@@ -34,7 +43,7 @@ def s3_client(endpoint, keys, verify=None, **config):
 
 def iam_client(endpoint, keys, **config):
     config = {"connect_timeout": 10, "read_timeout": 60, "retries": {"max_attempts": 5, "mode": "standard"}, "proxies": {}, **config}
-    return boto3.session.Session().client(
+    return client_of(
         "iam",
         endpoint_url=endpoint,
         region_name=REGION,
