@@ -19,6 +19,7 @@ use progress::Progress;
 use server::Server;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Instant;
 
 /// Times requests while a bucket or a key grows.
 #[derive(Parser)]
@@ -75,8 +76,19 @@ async fn run(options: &Options) -> Result<(), String> {
     }
     let server = Server::start(&options.ringfort, &folder).await?;
     fill::run(&server, case, count, &mut progress).await?;
-    if case == Case::Lifecycle {
-        expire::run(server, count, &mut progress).await?;
+    match case {
+        Case::Lifecycle => expire::run(server, count, &mut progress).await,
+        _ => time_restart(server, case, count).await,
     }
+}
+
+/// Kills the server, and times its start until it has served the last object.
+async fn time_restart(server: Server, case: Case, count: u32) -> Result<(), String> {
+    let began = Instant::now();
+    let server = server.restart().await?;
+    let last = case.path(count - 1);
+    server.client()?.get(&last, &[], fill::BODY).await?;
+    let (seconds, memory) = (began.elapsed().as_secs_f64(), server.memory()?);
+    println!("start after a kill: {seconds:.1} s, {memory}");
     Ok(())
 }
