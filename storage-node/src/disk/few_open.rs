@@ -139,10 +139,6 @@ impl DiskFile for SeldomOpen {
         open.is_some_and(|file| file.read_cached_at(offset, into))
     }
 
-    fn evict(&self, offset: u64, len_bytes: u64) -> io::Result<()> {
-        self.file()?.evict(offset, len_bytes)
-    }
-
     fn write_all_at(&self, _: u64, _: &[IoSlice<'_>]) -> io::Result<()> {
         is_read_only()
     }

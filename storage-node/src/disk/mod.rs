@@ -7,6 +7,7 @@ use std::fmt::Debug;
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 
+mod direct;
 pub(crate) mod few_open;
 pub mod os;
 pub mod simulated;
@@ -86,19 +87,19 @@ pub trait DiskFile: Send + Sync + Debug {
         false
     }
 
-    /// Tells the system that these bytes, which are synced, need not stay in the page cache.
-    ///
-    /// # Errors
-    /// Whatever the system says. The file is as good as before.
-    fn evict(&self, _offset: u64, _len_bytes: u64) -> io::Result<()> {
-        Ok(())
-    }
-
     /// Writes all parts, one behind the other, from `offset`; the file grows as needed.
     ///
     /// # Errors
     /// `StorageFull` or `QuotaExceeded`, or whatever the system says. Some bytes may be written all the same.
     fn write_all_at(&self, offset: u64, parts: &[IoSlice<'_>]) -> io::Result<()>;
+
+    /// As [`Self::write_all_at`], for bytes that nobody is likely to read soon: they need not enter the page cache.
+    ///
+    /// # Errors
+    /// As [`Self::write_all_at`].
+    fn write_uncached_at(&self, offset: u64, parts: &[IoSlice<'_>]) -> io::Result<()> {
+        self.write_all_at(offset, parts)
+    }
 
     /// Returns when every byte written before is on stable storage.
     ///

@@ -2,24 +2,22 @@
 //!
 //! Promises: one process at a time (an exclusive `flock` on the file `lock`, which the kernel drops with the process);
 //! a created file's room is reserved by `fallocate` where the file system can; `sync` is `fdatasync`, and the folder
-//! itself is fsynced for names. Leaves out: `O_DIRECT`, which is unsafe beside buffered writes; and folders and hidden files,
-//! which are never a disk's own: file systems and desktops put `lost+found` and the like into the root of a mount.
+//! itself is fsynced for names. Leaves out folders and hidden files, which are never a disk's own: file systems and
+//! desktops put `lost+found` and the like into the root of a mount.
 
 #![allow(
     clippy::disallowed_methods,
-    reason = "the one file that touches the file system"
+    reason = "the one module that touches the file system"
 )]
 
+use crate::disk::direct::DirectFile;
 use crate::disk::{Disk, DiskFile};
 use rustix::buffer::spare_capacity;
-use rustix::fs::{
-    Advice, FallocateFlags, FlockOperation, fadvise, fallocate, fdatasync, flock, fstatvfs, fsync,
-};
+use rustix::fs::{FallocateFlags, FlockOperation, fallocate, fdatasync, flock, fstatvfs, fsync};
 use rustix::io::{Errno, ReadWriteFlags, pread, preadv2};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice, IoSliceMut};
-use std::num::NonZeroU64;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -132,7 +130,8 @@ impl Disk for OsDisk {
                 return Err(error);
             }
         }
-        Ok(Arc::new(OsFile { file }))
+        let direct = DirectFile::open(&path, len_bytes);
+        Ok(Arc::new(OsFile { file, direct }))
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
@@ -140,7 +139,7 @@ impl Disk for OsDisk {
             .read(true)
             .write(true)
             .open(self.path(name)?)?;
-        Ok(Arc::new(OsFile { file }))
+        Ok(Arc::new(OsFile { file, direct: None }))
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
@@ -185,6 +184,8 @@ impl Disk for OsDisk {
 #[derive(Debug)]
 struct OsFile {
     file: File,
+    /// Only new files have one: the log is appended to no others.
+    direct: Option<DirectFile>,
 }
 
 impl DiskFile for OsFile {
@@ -213,15 +214,6 @@ impl DiskFile for OsFile {
         preadv2(&self.file, &mut parts, offset, ReadWriteFlags::NOWAIT) == Ok(len)
     }
 
-    fn evict(&self, offset: u64, len_bytes: u64) -> io::Result<()> {
-        Ok(fadvise(
-            &self.file,
-            offset,
-            NonZeroU64::new(len_bytes),
-            Advice::DontNeed,
-        )?)
-    }
-
     fn write_all_at(&self, mut offset: u64, parts: &[IoSlice<'_>]) -> io::Result<()> {
         // Linux takes at most 1,024 parts in one call.
         const PARTS_AT_ONCE: usize = 1024;
@@ -241,6 +233,14 @@ impl DiskFile for OsFile {
             }
         }
         Ok(())
+    }
+
+    fn write_uncached_at(&self, offset: u64, parts: &[IoSlice<'_>]) -> io::Result<()> {
+        let cached = |offset, parts: &[IoSlice<'_>]| self.write_all_at(offset, parts);
+        match &self.direct {
+            Some(direct) => direct.write_all_at(offset, parts, cached),
+            None => cached(offset, parts),
+        }
     }
 
     fn sync(&self) -> io::Result<()> {

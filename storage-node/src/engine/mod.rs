@@ -55,6 +55,7 @@ pub use lookup::{FoundRow, RowNow};
 pub(crate) use read::ListedRow;
 pub use segment::location::BodyLocation;
 pub use sync_times::SyncTimes;
+pub(crate) use types::Caching;
 pub use types::{
     ChunkFacts, ChunkOwner, CompactReport, EngineError, EngineOptions, EngineStats, Held, Mutation,
     PartitionFacts, RecoveryReport, Rot, StoredRow,
@@ -164,6 +165,15 @@ impl Engine {
     /// Enqueues a mutation, in the order of calls; does not block. The commit resolves after the sync of its group, when
     /// the mutation is in the index.
     pub fn submit(&self, mutation: Mutation) -> Commit {
+        let caching = match mutation {
+            Mutation::Chunk { .. } => Caching::Bypass,
+            _ => Caching::Keep,
+        };
+        self.submit_with(mutation, caching)
+    }
+
+    /// As [`Self::submit`], which caches everything but chunks.
+    pub(crate) fn submit_with(&self, mutation: Mutation, caching: Caching) -> Commit {
         let (sender, done) = oneshot::channel();
         match (self.inner.store.gate.check(), split(mutation)) {
             (Err(error), _) => drop(sender.send(Err(error))),
@@ -176,6 +186,7 @@ impl Engine {
                 first,
                 second,
                 origin: Origin::Submitted,
+                caching,
                 done: Some(sender),
             }),
         }

@@ -2,7 +2,7 @@
 
 use super::segment::location::Location;
 use super::segment::record_format::Entry;
-use super::types::EngineError;
+use super::types::{Caching, EngineError};
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
@@ -16,6 +16,7 @@ pub(crate) struct Item {
     pub(crate) first: Bytes,
     pub(crate) second: Bytes,
     pub(crate) origin: Origin,
+    pub(crate) caching: Caching,
     /// Absent where nobody waits for this one item.
     pub(crate) done: Option<oneshot::Sender<Result<(), EngineError>>>,
 }

@@ -12,7 +12,6 @@ use super::{Engine, Inner};
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::PartitionId;
-use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::id::{BucketId, ChunkId, ObjectKey, RowKey, UploadId};
 use std::ops::{Bound, Range};
 use std::sync::Arc;
@@ -215,31 +214,6 @@ impl Engine {
             })
         })
         .await
-    }
-
-    /// Takes a chunk out of the page cache in the background, so that the next write reuses its pages. A disk that has
-    /// its hands full with reads skips that.
-    pub fn evict_chunk(&self, id: ChunkId) {
-        let Ok(permit) = Arc::clone(&self.inner.reads).try_acquire_owned() else {
-            return;
-        };
-        let inner = Arc::downgrade(&self.inner);
-        spawn_blocking(move || {
-            let Some(inner) = inner.upgrade() else { return };
-            let evicted = inner.with_chunk(id, |segment, ChunkEntry { location, .. }| {
-                let evicted = segment
-                    .file
-                    .evict(location.position.offset, location.record_len());
-                evicted.map_err(|error| EngineError::Io {
-                    what: "evict a chunk".to_owned(),
-                    message: error.to_string(),
-                })
-            });
-            if let Err(error) = evicted {
-                tracing::debug!(%error, chunk = %id, "a chunk stays in the page cache");
-            }
-            drop(permit);
-        });
     }
 
     /// What is written beside a chunk's bytes. `None` where the chunk is not here.

@@ -20,7 +20,7 @@ use super::segment::reader::read_payload;
 use super::segment::record_format::Entry;
 use super::segment::scan::{Found, Record, Scanner};
 use super::store::{SegmentState, State, Store};
-use super::types::{CompactReport, EngineError, EngineOptions, Held, Rot};
+use super::types::{Caching, CompactReport, EngineError, EngineOptions, Held, Rot};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -358,6 +358,7 @@ impl InFlight {
                 sequence,
                 from: from.location,
             },
+            caching: Caching::Bypass,
             done: Some(done),
         });
     }

@@ -10,6 +10,15 @@ pub use ringfort_wire::manifest::ChunkOwner;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+/// Whether a record stays in the page cache after it is written.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Caching {
+    /// It may well be read soon.
+    Keep,
+    /// Readers ask another replica first, or it is old.
+    Bypass,
+}
+
 /// One change, made durable as one record: after a crash it is wholly there or wholly absent.
 #[derive(Clone, Debug)]
 pub enum Mutation {

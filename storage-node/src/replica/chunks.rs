@@ -1,7 +1,7 @@
 //! Storing and fetching chunks on one disk.
 
 use super::{DiskReplica, check_epoch, node_error};
-use crate::engine::{EngineError, Mutation};
+use crate::engine::{Caching, EngineError, Mutation};
 use ringfort_wire::blocking::digest;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::id::{BucketId, Payload};
@@ -16,6 +16,7 @@ impl DiskReplica {
         &self,
         request: StoreChunkRequest,
         data: Payload,
+        caching: Caching,
     ) -> Result<StoreChunkReply, NodeError> {
         self.inner.members.settled(request.partition).await?;
         let guard = self.guard(request.to, request.partition, BucketId::SYSTEM)?;
@@ -46,14 +47,15 @@ impl DiskReplica {
             if let Err(refusal) = check_epoch(&guard, request.epoch) {
                 return Ok(StoreChunkReply::Refused(refusal));
             }
-            self.inner.engine.submit(Mutation::Chunk {
+            let chunk = Mutation::Chunk {
                 id: request.chunk.id,
                 partition: request.partition,
                 epoch: request.epoch,
                 owner: request.owner,
                 blake3: request.chunk.blake3,
                 data,
-            })
+            };
+            self.inner.engine.submit_with(chunk, caching)
         };
         // A task of its own: the caller may go away, and the bytes keep their place in memory until they are written.
         let stored = tokio::spawn(async move {

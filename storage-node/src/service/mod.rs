@@ -4,6 +4,7 @@ mod forms;
 mod health;
 mod usage;
 
+use crate::engine::Caching;
 use crate::node::Node;
 use crate::replica::{DiskReplica, compare_list, list};
 use ringfort_ring::id::DiskId;
@@ -13,8 +14,7 @@ use ringfort_wire::id::Payload;
 use ringfort_wire::message::{
     DeleteChunksReply, DeleteChunksRequest, DigestsReply, GarbageStatusReply, GetLayoutReply,
     LeafSet, NodeStatusReply, NoteChunksReply, PingReply, RaiseReply, RaiseRequest, Request,
-    Response, ScrubStatusReply, StoreChunkReply, StoreChunkRequest, SurveyRecoveryReply,
-    SyncStatusReply,
+    Response, ScrubStatusReply, StoreChunkRequest, SurveyRecoveryReply, SyncStatusReply,
 };
 use ringfort_wire::transport::{BoxFuture, Peer, Service};
 use std::sync::Arc;
@@ -78,11 +78,11 @@ async fn answer(
         Request::Raise(request) => plain(Response::Raise(raise(node, request).await?)),
         Request::StoreChunk(request) => {
             let disk = node.disk(request.to.disk)?;
-            let (id, is_read_here) = (request.chunk.id, is_read_here(node, peer, &request));
-            let reply = disk.store_chunk(request, payload).await?;
-            if reply == StoreChunkReply::Stored && !is_read_here {
-                disk.engine().evict_chunk(id);
-            }
+            let caching = match is_read_here(node, peer, &request) {
+                true => Caching::Keep,
+                false => Caching::Bypass,
+            };
+            let reply = disk.store_chunk(request, payload, caching).await?;
             plain(Response::StoreChunk(reply))
         }
         Request::FetchChunk(request) => {

@@ -6,7 +6,7 @@ use super::super::queue::{Item, Origin};
 use super::super::segment::location::Position;
 use super::super::segment::record_format::{Entry, FactKey, number};
 use super::super::store::Store;
-use super::super::types::{EngineError, Held, Rot};
+use super::super::types::{Caching, EngineError, Held, Rot};
 use super::survey::Survey;
 use super::{Opening, partition_facts};
 use ringfort_ring::id::PartitionId;
@@ -162,6 +162,7 @@ fn fact_item(key: FactKey, value: ringfort_ring::ballot::Ballot, origin: Origin)
         first: bytes::Bytes::new(),
         second: bytes::Bytes::new(),
         origin,
+        caching: Caching::Keep,
         done: None,
     }
 }

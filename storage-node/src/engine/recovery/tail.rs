@@ -13,7 +13,7 @@ use super::super::segment::record_format;
 use super::super::segment::scan::Record;
 use super::super::segment::writer::Writer;
 use super::super::store::Durable;
-use super::super::types::EngineError;
+use super::super::types::{Caching, EngineError};
 use super::{Opening, io_failure};
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -55,6 +55,7 @@ impl Tail {
             origin: Origin::Recovered {
                 sequence: self.sequence,
             },
+            caching: Caching::Keep,
             done: None,
         }
     }

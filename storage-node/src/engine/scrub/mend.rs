@@ -3,7 +3,7 @@
 use super::{Rotten, RottenRecord};
 use crate::engine::queue::{Item, Origin};
 use crate::engine::segment::record_format::Entry;
-use crate::engine::types::EngineError;
+use crate::engine::types::{Caching, EngineError};
 use crate::engine::{Commit, Engine};
 use bytes::Bytes;
 use tokio::sync::oneshot;
@@ -58,6 +58,7 @@ impl Engine {
                 sequence,
                 from: rotten.at,
             },
+            caching: Caching::Keep,
             done: Some(sender),
         });
         Ok(Some(Commit { done }))
@@ -90,6 +91,7 @@ impl Engine {
             first: Bytes::new(),
             second: Bytes::new(),
             origin: Origin::Submitted,
+            caching: Caching::Keep,
             done: Some(sender),
         });
         if self.inner.store.options.is_driven_by_caller {

@@ -1,7 +1,9 @@
 //! Reads payloads back, each 64 KiB frame judged by its checksum before a byte of it is handed on.
 
 use super::location::Location;
-use super::record_format::{Entry, FRAME_LEN, HEAD_LEN, Head, frame_count, head_crc, named_crc};
+use super::record_format::{
+    Entry, FRAME_LEN, HEAD_LEN, Head, frame_count, frame_sum, head_crc, named_crc,
+};
 use crate::disk::DiskFile;
 use crate::engine::types::EngineError;
 use bytes::Bytes;
@@ -140,7 +142,7 @@ fn is_intact(
     debug_assert_eq!(sums.len(), 4 * to_usize(frame_count(location.payload_len)));
     let wanted = sums.chunks_exact(4).skip(first);
     for (frame, sum) in frames.chunks(FRAME_LEN).zip(wanted) {
-        if crc32c::crc32c(frame).to_le_bytes() != sum {
+        if frame_sum(frame).to_le_bytes() != sum {
             return false;
         }
     }

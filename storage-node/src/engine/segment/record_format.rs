@@ -130,6 +130,11 @@ pub(crate) fn named_crc(head: &[u8; HEAD_LEN]) -> u32 {
     u32::from_le_bytes(crc)
 }
 
+/// The CRC-32C of a frame. On long input this library is several times as fast as the one for heads.
+pub(crate) fn frame_sum(frame: &[u8]) -> u32 {
+    crc_fast::crc32_iscsi(frame)
+}
+
 /// The checksum of each frame of a payload that comes in two pieces.
 pub(crate) fn frame_sums(first: &[u8], second: &[u8]) -> Vec<u32> {
     let mut sums = Vec::with_capacity((first.len() + second.len()).div_ceil(FRAME_LEN));
@@ -137,7 +142,10 @@ pub(crate) fn frame_sums(first: &[u8], second: &[u8]) -> Vec<u32> {
     for mut piece in [first, second] {
         while !piece.is_empty() {
             let (now, later) = piece.split_at(piece.len().min(FRAME_LEN - filled));
-            crc = crc32c::crc32c_append(crc, now);
+            crc = match filled {
+                0 => frame_sum(now),
+                _ => crc32c::crc32c_append(crc, now),
+            };
             filled += now.len();
             piece = later;
             if filled == FRAME_LEN {

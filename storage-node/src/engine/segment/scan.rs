@@ -3,7 +3,7 @@
 use super::file::{HEADER_LEN, SegmentFile};
 use super::location::{Location, Position};
 use super::record_format::{
-    COMMIT_ALIGN, Entry, FRAME_LEN, HEAD_LEN, Head, MAGIC, RECORD_ALIGN, head_crc,
+    COMMIT_ALIGN, Entry, FRAME_LEN, HEAD_LEN, Head, MAGIC, RECORD_ALIGN, frame_sum, head_crc,
     is_known_version, named_crc,
 };
 use bytes::Bytes;
@@ -263,7 +263,7 @@ impl<'a> Scanner<'a> {
         for sum in sums.chunks(4) {
             let frame = rest.min(FRAME_LEN);
             let bytes = self.bytes(frame_at, frame)?;
-            if crc32c::crc32c(bytes).to_le_bytes() != sum {
+            if frame_sum(bytes).to_le_bytes() != sum {
                 return Ok(false);
             }
             if let Some(hasher) = &mut hasher {

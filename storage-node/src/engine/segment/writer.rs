@@ -6,6 +6,7 @@
 
 mod recover;
 mod roll;
+mod write;
 
 pub(crate) use roll::write_seal;
 
@@ -24,19 +25,17 @@ use crate::engine::types::EngineError;
 use bytes::Bytes;
 use ringfort_wire::message::AcceptRequest;
 use std::collections::HashSet;
-use std::io::{self, IoSlice};
-use std::ops::Range;
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
+use write::write_commit;
 
 /// A disk that was quiet for so long gets its last synced position written (DESIGN 5).
 const QUIET_AFTER: Duration = Duration::from_millis(50);
 /// Room that every segment keeps for its seal.
 const SEAL_ROOM: u64 = 2 * COMMIT_ALIGN;
-/// Payloads below this are copied into the commit's front buffer: fewer, larger writes.
-const COPY_BELOW: usize = 2 << 10;
 
 /// The writer, and where it stands.
 #[derive(Debug)]
@@ -306,7 +305,7 @@ impl Writer {
             last.location.position.offset + last.location.record_len()
         });
         let zeros = self.zeros.behind(start, end, self.room_end);
-        if let Err(error) = write_commit(&segment, start, &commit, zeros) {
+        if let Err(error) = write_commit(&segment, &commit, zeros) {
             let error = self.on_failed_write(&segment, start, &error);
             finish_all(commit, &Err(error));
             return;
@@ -427,49 +426,4 @@ fn finish_all(commit: Vec<Prepared>, result: &Result<(), EngineError>) {
     for prepared in commit {
         prepared.item.finish(result.clone());
     }
-}
-
-/// Either a range of the commit's own buffer, or bytes that lie elsewhere.
-enum Piece<'a> {
-    Own(Range<usize>),
-    Theirs(&'a [u8]),
-}
-
-fn write_commit(
-    segment: &SegmentFile,
-    start: u64,
-    commit: &[Prepared],
-    zeros: usize,
-) -> io::Result<()> {
-    let mut own: Vec<u8> = Vec::new();
-    let mut pieces: Vec<Piece<'_>> = Vec::new();
-    let mut own_from = 0;
-    for prepared in commit {
-        own.extend_from_slice(&prepared.encoded.front);
-        for payload in [&prepared.item.first, &prepared.item.second] {
-            if payload.len() < COPY_BELOW {
-                own.extend_from_slice(payload);
-            } else {
-                pieces.push(Piece::Own(own_from..own.len()));
-                own_from = own.len();
-                pieces.push(Piece::Theirs(payload));
-            }
-        }
-        let written = (HEAD_LEN as u64)
-            + u64::from(prepared.location.meta_len)
-            + u64::from(prepared.location.payload_len);
-        let padding = prepared.location.record_len() - written;
-        own.resize(own.len() + usize::try_from(padding).unwrap_or(0), 0);
-    }
-    let zeros = vec![0; zeros];
-    pieces.extend([Piece::Own(own_from..own.len()), Piece::Theirs(&zeros)]);
-    let slices: Vec<IoSlice<'_>> = pieces
-        .iter()
-        .map(|piece| match piece {
-            Piece::Own(range) => IoSlice::new(&own[range.clone()]),
-            Piece::Theirs(bytes) => IoSlice::new(bytes),
-        })
-        .filter(|slice| !slice.is_empty())
-        .collect();
-    segment.file.write_all_at(start, &slices)
 }

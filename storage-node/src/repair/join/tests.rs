@@ -10,7 +10,7 @@ mod seats;
 mod stays;
 
 use super::*;
-use crate::engine::Mutation;
+use crate::engine::{Caching, Mutation};
 use crate::node::Node;
 use crate::repair::Leaver;
 use crate::repair::testing::{layout_of, node_id, open_nodes};
@@ -468,7 +468,10 @@ async fn store_on_the_first(
         chunk,
         owner,
     };
-    let reply = disk.store_chunk(request.clone(), data).await.unwrap();
+    let reply = disk
+        .store_chunk(request.clone(), data, Caching::Keep)
+        .await
+        .unwrap();
     assert_eq!(reply, StoreChunkReply::Stored);
     (chunk, request)
 }

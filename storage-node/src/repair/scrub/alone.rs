@@ -2,7 +2,7 @@
 //! A node whose disk holds something that no other has.
 
 use super::ScrubPace;
-use crate::engine::EngineOptions;
+use crate::engine::{Caching, EngineOptions};
 use crate::node::{Node, NodeConfig};
 use crate::repair::join::tests::rot_nines;
 use crate::repair::{GarbagePace, JoinPace, SweepPace};
@@ -51,7 +51,8 @@ async fn store_chunk(node: &Node) {
             owner: BodyOwner::Operation(operation),
         },
     };
-    let stored = node.disks_open()[0].store_chunk(request, Bytes::from_static(&DATA));
+    let stored =
+        node.disks_open()[0].store_chunk(request, Bytes::from_static(&DATA), Caching::Keep);
     assert_eq!(stored.await.unwrap(), StoreChunkReply::Stored);
 }
 

@@ -1,6 +1,7 @@
 //! Which chunks a replica keeps, misses and names.
 
 use super::*;
+use crate::engine::Caching;
 
 fn chunk_of(id: u8, data: &Payload) -> ringfort_wire::manifest::ChunkRef {
     ringfort_wire::manifest::ChunkRef {
@@ -36,6 +37,7 @@ async fn the_chunks_that_a_stored_list_names_are_missed_too() {
                 owner: owner.clone(),
             },
             data,
+            Caching::Keep,
         )
     };
     store(stored, list).await.unwrap();
@@ -85,7 +87,10 @@ async fn a_slow_disk_names_its_chunks_in_small_pieces() {
                 owner: BodyOwner::Upload(ringfort_wire::id::UploadId([0; 16])),
             },
         };
-        rig.replica.store_chunk(request, data).await.unwrap();
+        rig.replica
+            .store_chunk(request, data, Caching::Keep)
+            .await
+            .unwrap();
     }
     let (mut after, mut named, mut pieces) = (None, Vec::new(), 0);
     loop {
@@ -137,13 +142,13 @@ async fn a_chunk_is_kept_only_if_it_is_what_it_is_named() {
     let other = Payload::from_static(b"chunk of bytez");
     let error = rig
         .replica
-        .store_chunk(request.clone(), other)
+        .store_chunk(request.clone(), other, Caching::Keep)
         .await
         .unwrap_err();
     assert_eq!(error.code, NodeErrorCode::DigestMismatch);
     let stored = rig
         .replica
-        .store_chunk(request, data.clone())
+        .store_chunk(request, data.clone(), Caching::Keep)
         .await
         .unwrap();
     assert_eq!(stored, StoreChunkReply::Stored);

@@ -1,0 +1,156 @@
+//! Writes past the page cache, with `O_DIRECT`.
+//!
+//! The kernel spends more time on allocating, filling and writing back pages than on anything else in a large write. Only whole
+//! pages go directly. The partial pages at both ends go through the cache, so no page is ever written both ways at once.
+
+#![allow(
+    clippy::disallowed_methods,
+    reason = "a part of the operating system's disk"
+)]
+
+use rustix::fs::{Mode, OFlags};
+use std::fs::File;
+use std::io::{self, IoSlice};
+use std::ops::Range;
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+
+/// Offsets, lengths and buffers are multiples of this, which suits disks with sectors of 512 and of 4,096 bytes.
+const PAGE_BYTES: usize = 4096;
+/// A direct write waits for the device, which does not pay for less than this.
+const WRITE_MIN_BYTES: usize = 512 << 10;
+/// The size of the buffer, and so the most that one system call writes.
+const PIECE_BYTES: usize = 4 << 20;
+
+/// A second handle on a file. Its writes become durable with an fsync of the first.
+#[derive(Debug)]
+pub(super) struct DirectFile(File);
+
+impl DirectFile {
+    /// `None` if the file is too short to need one, or the system refuses. All writes then go through the cache.
+    pub(super) fn open(path: &Path, len_bytes: u64) -> Option<Self> {
+        if len_bytes < WRITE_MIN_BYTES as u64 {
+            return None;
+        }
+        let flags = OFlags::WRONLY | OFlags::DIRECT | OFlags::CLOEXEC;
+        rustix::fs::open(path, flags, Mode::empty())
+            .inspect_err(|error| tracing::debug!(%error, "cannot write past the page cache"))
+            .map(|handle| Self(handle.into()))
+            .ok()
+    }
+
+    /// Writes all parts in order from `offset`. `cached` writes what cannot go directly.
+    pub(super) fn write_all_at(
+        &self,
+        offset: u64,
+        parts: &[IoSlice<'_>],
+        cached: impl Fn(u64, &[IoSlice<'_>]) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let len = parts.iter().map(|part| part.len()).sum();
+        let pages = whole_pages(offset, len);
+        if pages.len() < WRITE_MIN_BYTES {
+            return cached(offset, parts);
+        }
+        cached(offset, &cut(parts, 0..pages.start))?;
+        let mut buffer: Vec<u8> = Vec::with_capacity(pages.len().min(PIECE_BYTES) + PAGE_BYTES);
+        let padding = buffer.as_ptr().addr().wrapping_neg() % PAGE_BYTES;
+        for start in pages.clone().step_by(PIECE_BYTES) {
+            buffer.resize(padding, 0);
+            for part in cut(parts, start..pages.end.min(start + PIECE_BYTES)) {
+                buffer.extend_from_slice(&part);
+            }
+            let (piece, at) = (&buffer[padding..], offset + start as u64);
+            match self.0.write_all_at(piece, at) {
+                // Some file systems accept the flag, but need a larger alignment.
+                Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
+                    cached(at, &[IoSlice::new(piece)])?;
+                }
+                written => written?,
+            }
+        }
+        cached(offset + pages.end as u64, &cut(parts, pages.end..len))
+    }
+}
+
+/// Which of `len` bytes at `offset` fill whole pages of the file.
+fn whole_pages(offset: u64, len: usize) -> Range<usize> {
+    let to_next_page = offset.wrapping_neg() % PAGE_BYTES as u64;
+    let start = usize::try_from(to_next_page).map_or(len, |start| start.min(len));
+    start..len - (len - start) % PAGE_BYTES
+}
+
+/// A range of the parts' concatenation.
+fn cut<'a>(parts: &'a [IoSlice<'_>], range: Range<usize>) -> Vec<IoSlice<'a>> {
+    let mut at = 0;
+    let within = parts.iter().filter_map(|part| {
+        let start = range.start.saturating_sub(at);
+        let end = range.end.saturating_sub(at).min(part.len());
+        at += part.len();
+        (start < end).then(|| IoSlice::new(&part[start..end]))
+    });
+    within.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "test code")]
+    use super::*;
+    use crate::disk::Disk as _;
+    use crate::disk::os::OsDisk;
+    use std::cell::Cell;
+
+    fn numbered(len: usize) -> Vec<u8> {
+        (0..u32::MAX).flat_map(u32::to_le_bytes).take(len).collect()
+    }
+
+    #[test]
+    fn only_whole_pages_go_directly() {
+        assert_eq!(whole_pages(0, 8192), 0..8192);
+        assert_eq!(whole_pages(512, 8192), 3584..7680);
+        assert_eq!(whole_pages(4095, 4097), 1..4097);
+        assert!(whole_pages(512, 100).is_empty());
+        assert!(whole_pages(512, 4096).is_empty());
+    }
+
+    #[test]
+    fn readers_see_uncached_writes_and_their_neighbours() {
+        let folder = tempfile::tempdir().unwrap();
+        let disk = OsDisk::open(folder.path()).unwrap();
+        let lengths = [100, WRITE_MIN_BYTES + 9000, 1, PIECE_BYTES + 12_345, 4096];
+        let bytes = numbered(lengths.iter().sum());
+        let file = disk.create("segment", 2 * bytes.len() as u64).unwrap();
+        let mut read = vec![1; bytes.len()];
+        // Brings the zeros into the page cache.
+        file.read_exact_at(0, &mut read).unwrap();
+        let mut at = 0;
+        for len in lengths {
+            let parts: Vec<_> = bytes[at..at + len]
+                .chunks(70_001)
+                .map(IoSlice::new)
+                .collect();
+            file.write_uncached_at(at as u64, &parts).unwrap();
+            at += len;
+        }
+        file.sync().unwrap();
+        file.read_exact_at(0, &mut read).unwrap();
+        assert!(read == bytes);
+    }
+
+    #[test]
+    fn less_than_two_pages_of_a_large_write_go_through_the_cache() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let bytes = numbered(WRITE_MIN_BYTES + PAGE_BYTES);
+        // Not every file system has direct writes.
+        let direct = DirectFile::open(file.path(), u64::MAX);
+        let direct = direct.unwrap_or_else(|| DirectFile(file.reopen().unwrap()));
+        let cached = Cell::new(0);
+        let count = |_, parts: &[IoSlice<'_>]| {
+            cached.update(|sum| sum + parts.iter().map(|part| part.len()).sum::<usize>());
+            Ok(())
+        };
+        direct
+            .write_all_at(512, &[IoSlice::new(&bytes)], count)
+            .unwrap();
+        assert_eq!(cached.get(), PAGE_BYTES);
+    }
+}
