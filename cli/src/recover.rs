@@ -13,7 +13,7 @@ use ringfort_control::recovery::RecoveryStore;
 use ringfort_gateway::admin::Recover;
 use ringfort_gateway::catalog::Catalog;
 use ringfort_ring::id::{NodeId, PartitionId};
-use ringfort_ring::layout::{Layout, Members};
+use ringfort_ring::layout::Layout;
 use ringfort_ring::placement::partition_of_shard;
 use ringfort_ring::recover::Fate;
 use ringfort_wire::message::RecoveryAccount;
@@ -377,11 +377,10 @@ fn plan_of(outlook: &Outlook, wanted: &RecoveryRequest) -> RecoveryPlan {
     let mut survivors: BTreeMap<(u64, u64), u64> = BTreeMap::new();
     let (mut newcomers, mut empty) = (0, Vec::new());
     for ((number, row), fate) in (0_u32..).zip(&base.rows).zip(fates) {
-        let (Members::Stable(of) | Members::Joint { old: of, .. }) = &row.members;
         match fate {
             Fate::Survivors(left) => {
                 *survivors
-                    .entry((*left as u64, of.len() as u64))
+                    .entry((*left as u64, row.deciders().len() as u64))
                     .or_default() += 1;
             }
             Fate::Newcomers(_) => newcomers += 1,

@@ -6,7 +6,7 @@
 
 use crate::assign;
 use crate::id::{DiskId, Epoch, PartitionId};
-use crate::layout::{Layout, LayoutError, Members};
+use crate::layout::{Layout, LayoutError};
 use crate::level::Level;
 use crate::placement;
 use alloc::borrow::Cow;
@@ -229,8 +229,7 @@ impl Layout {
             .map(PartitionId)
             .zip(&self.rows)
             .find(|(partition, row)| {
-                let (Members::Stable(members) | Members::Joint { old: members, .. }) = &row.members;
-                matches!(members[..], [only] if usize::from(only.disk) == at)
+                matches!(row.deciders(), [only] if usize::from(only.disk) == at)
                     && self.is_single_copy(*partition)
             })?;
         Some(self.class_of(partition)?.name)

@@ -390,7 +390,7 @@ impl Layout {
             disk.is_some_and(|disk| !has_lost(PartitionId(partition), Replica { disk, joined }))
         };
         (0_u32..).zip(&self.rows).all(|(partition, row)| {
-            let (Members::Stable(deciding) | Members::Joint { old: deciding, .. }) = &row.members;
+            let deciding = row.deciders();
             let others = deciding.iter().filter(|member| !holds(member));
             let there = others.filter(|member| self.takes_part(member));
             let left = there.filter(|member| has(partition, member)).count();

@@ -8,7 +8,7 @@ use crate::folder::{self, RootKey};
 use crate::tls::Tls;
 use ringfort_admin::figures::bytes;
 use ringfort_gateway::config::GatewayConfig;
-use ringfort_ring::layout::{DiskEntry, Layout, Members};
+use ringfort_ring::layout::{DiskEntry, Layout};
 use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
 use std::net::SocketAddr;
@@ -68,9 +68,7 @@ pub(super) fn replicas(layout: &Layout, store: Option<&Store>) -> String {
     let nodes = nodes.collect::<BTreeSet<u16>>().len();
     let replicas = layout.replicas;
     let standard = layout.rows.iter().zip(0..layout.standard_partitions());
-    let held = standard.map(|(row, _)| match &row.members {
-        Members::Stable(members) | Members::Joint { old: members, .. } => members.len(),
-    });
+    let held = standard.map(|(row, _)| row.deciders().len());
     // The copies take longer than the change of the number.
     let held = held.min().unwrap_or_default();
     let said = match replicas {

@@ -126,9 +126,7 @@ impl Census {
     fn of(layout: &Layout) -> Self {
         let mut replicas = vec![0_u64; layout.disks.len()];
         // Who is still copying holds little yet.
-        let settled = layout.rows.iter().flat_map(|row| match &row.members {
-            Members::Stable(members) | Members::Joint { old: members, .. } => members,
-        });
+        let settled = layout.rows.iter().flat_map(|row| row.deciders());
         for member in settled {
             if let Some(count) = replicas.get_mut(usize::from(member.disk)) {
                 *count += 1;
