@@ -87,30 +87,36 @@ pub fn check_id_is_free(layout: &Layout, id: NodeId) -> Result<(), String> {
 /// # Errors
 /// What is not its own, in words.
 pub fn check_unlike_others(layout: &Layout, new: &NewNode) -> Result<(), String> {
-    for node in layout.nodes.iter().filter(|node| node.id != new.id) {
-        if node.name == new.name {
-            return Err(format!(
-                "a node named `{}` is already in the cluster: give another --name",
-                node.name
-            ));
-        }
-        if node.address == new.address {
-            return Err(format!(
-                "node `{}` already has the address {}: give this one its own --listen or --advertise",
-                node.name, node.address
-            ));
-        }
+    let nodes = layout.nodes.iter().enumerate();
+    for (at, node) in nodes.filter(|(_, node)| node.id != new.id) {
+        let disks = layout.disks.iter();
+        let disks = disks.filter(|disk| usize::from(disk.node) == at);
+        check_unlike(new, &node.name, &node.address, disks.map(|disk| disk.id))?;
     }
-    let is_own = |disk: &DiskEntry| {
-        let node = layout.nodes.get(usize::from(disk.node));
-        node.is_some_and(|node| node.id == new.id)
-    };
-    let mut others = layout.disks.iter().filter(|disk| !is_own(disk));
-    if others.any(|disk| new.disks.iter().any(|(id, _)| *id == disk.id)) {
-        return Err(
-            "a disk of this node is a copy of another node's disk: start with an empty --disk folder"
-                .to_owned(),
-        );
+    Ok(())
+}
+
+/// Refuses a new node that has the name, the address or a disk of another one.
+pub(crate) fn check_unlike(
+    new: &NewNode,
+    name: &str,
+    address: &str,
+    mut disks: impl Iterator<Item = DiskId>,
+) -> Result<(), String> {
+    if name == new.name {
+        return Err(format!(
+            "a node named `{name}` is already in the cluster: give another --name"
+        ));
+    }
+    if address == new.address {
+        return Err(format!(
+            "node `{name}` already has the address {address}: give this one its own --listen or --advertise"
+        ));
+    }
+    if disks.any(|disk| new.disks.iter().any(|(own, _)| *own == disk)) {
+        return Err(format!(
+            "a disk of this node is a copy of a disk of node `{name}`: start with an empty --disk folder"
+        ));
     }
     Ok(())
 }

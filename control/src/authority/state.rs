@@ -170,43 +170,20 @@ impl State {
             entries::check_id_is_free(layout, joiner.id).map_err(AuthorityError::Refused)?;
         }
         if joiner.role == Role::Node {
-            self.check_unlike_others(&joiner)?;
+            let new = new_node(&joiner);
+            for node in self.nodes_joined() {
+                let disks = node.disks.iter().map(|(id, _)| *id);
+                entries::check_unlike(&new, &node.name, &node.address, disks).or_else(refused)?;
+            }
             match layout {
                 None => self.check_room()?,
                 // Disks that came to the layout later are known to it alone.
-                Some(layout) => entries::check_unlike_others(layout, &new_node(&joiner))
-                    .map_err(AuthorityError::Refused)?,
+                Some(layout) => {
+                    entries::check_unlike_others(layout, &new).map_err(AuthorityError::Refused)?
+                }
             }
         }
         self.members.push(joiner);
-        Ok(())
-    }
-
-    fn check_unlike_others(&self, joiner: &Member) -> Result<(), AuthorityError> {
-        for node in self.nodes_joined() {
-            if node.name == joiner.name {
-                return refused(format!(
-                    "a node named `{}` has already joined: give another --name",
-                    node.name
-                ));
-            }
-            if node.address == joiner.address {
-                return refused(format!(
-                    "node `{}` has already joined with the address {}: give this one its own --listen or --advertise",
-                    node.name, node.address
-                ));
-            }
-            if node
-                .disks
-                .iter()
-                .any(|disk| joiner.disks.iter().any(|own| own.0 == disk.0))
-            {
-                return refused(format!(
-                    "a disk of this node is a copy of a disk of node `{}`: start with an empty --disk folder",
-                    node.name
-                ));
-            }
-        }
         Ok(())
     }
 
