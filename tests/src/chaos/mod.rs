@@ -22,6 +22,7 @@ pub mod archive;
 pub mod clock;
 pub mod cluster;
 pub mod disk;
+mod last_checks;
 pub mod late;
 pub mod machine;
 pub mod measure;

@@ -3,6 +3,7 @@
 
 use super::archive::Archive;
 use super::cluster::Cluster;
+use super::last_checks::{self, Check};
 use super::measure::{Availability, availability};
 use super::nemesis::{Nemesis, Suffers, Victims};
 use super::versions;
@@ -138,7 +139,7 @@ impl Rounds {
         let workload = self.workload();
         let register = Register::new(&self.clients, workload.clone());
         let (stop, is_stopped) = watch::channel(false);
-        let beside = self.beside(&workload, is_stopped.clone());
+        let beside = self.beside(&workload, &is_stopped);
         let versions = versions::run(self.clients.clone(), workload.clone(), is_stopped.clone());
         let versions = self.runtime.spawn(versions);
         let running = Arc::clone(&register);
@@ -199,25 +200,27 @@ impl Rounds {
             Some(_) => SERVES_WITHIN,
             None => Duration::MAX,
         };
-        let last_checks = async {
-            let read = register.read_all().await;
-            let beside = beside.await.map_err(of_clients)??;
-            let mut reports = Vec::from_iter(beside.into_iter().map(|(_, report)| report));
+        let mut checks: Vec<Check<'_>> = Vec::new();
+        for task in beside {
+            checks.push(Box::pin(async move { task.await.map_err(of_clients)? }));
+        }
+        checks.push(Box::pin(async {
             let round = versions.await.map_err(of_clients)?;
-            // Lies can lose the settings of the buckets with versions.
-            if !nemeses.contains(&Nemesis::LyingDisks) {
-                reports.push(self.versions.check_round(&self.clients, round).await?);
+            match nemeses.contains(&Nemesis::LyingDisks) {
+                // Lies can lose the settings of the buckets with versions.
+                true => Ok(Report::default()),
+                false => self.versions.check_round(&self.clients, round).await,
             }
-            expired.and(read).map(|()| reports)
-        };
-        let last_checks = async { tokio::time::timeout(patience, last_checks).await };
-        let checked = self.runtime.block_on(last_checks);
+        }));
+        checks.push(Box::pin(async {
+            let read = register.read_all().await;
+            expired.and(read).map(|()| Report::default())
+        }));
+        let (of_others, failure) = self.runtime.block_on(last_checks::run(checks, patience));
         let lines = register.take_lines();
         let mut report = check(&lines, STEPS_MAX);
-        match checked.unwrap_or(Ok(Vec::new())) {
-            Ok(reports) => reports.into_iter().for_each(|it| report.add(it)),
-            Err(why) => broken = broken.or(Some(why)),
-        }
+        report.add(of_others);
+        broken = broken.or(failure);
         broken = broken.or_else(|| self.misdeeds(nemeses));
         self.archive.take_in(&lines);
         let is_clean = report.violations.is_empty() && report.undecided.is_empty();
@@ -288,13 +291,12 @@ impl Rounds {
         Ok(())
     }
 
-    /// Workloads that judge themselves, with a few clients each.
+    /// Workloads that judge themselves, with a few clients each. Each has its own task, so it reports even if another hangs.
     fn beside(
         &self,
         register: &Workload,
-        stop: watch::Receiver<bool>,
-    ) -> JoinHandle<Result<Vec<(&'static str, Report)>, String>> {
-        let clients = self.clients.clone();
+        stop: &watch::Receiver<bool>,
+    ) -> Vec<JoinHandle<Result<Report, String>>> {
         let workload = Workload {
             clients: 2,
             keys: 6,
@@ -303,8 +305,14 @@ impl Rounds {
             pause: Duration::from_millis(20),
             ..register.clone()
         };
-        self.runtime
-            .spawn(async move { beside::run(&clients, &Beside::ALL, &workload, stop).await })
+        let spawn = |which: Beside| {
+            let (clients, workload, stop) = (self.clients.clone(), workload.clone(), stop.clone());
+            self.runtime.spawn(async move {
+                let reports = beside::run(&clients, &[which], &workload, stop).await;
+                reports.map(|mut one| one.pop().map(|(_, report)| report).unwrap_or_default())
+            })
+        };
+        Beside::ALL.into_iter().map(spawn).collect()
     }
 
     /// Whom each strikes. Of three replicas one may suffer, and a pair strikes the same node; of five, two may.
