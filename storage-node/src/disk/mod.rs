@@ -150,7 +150,8 @@ pub fn is_passing(error: &io::Error) -> bool {
 }
 
 /// What a failed sync is to those who ask [`is_passing`]: the system may have dropped what it could not write and say
-/// nothing the next time, so there is no trying again, whatever the reason was. No room stays what it is.
+/// nothing the next time, so there is no trying again, whatever the reason was. No room stays what it is, so a caller
+/// that goes on after it must write the same place again before anything depends on it.
 #[must_use]
 pub fn sync_failed(error: io::Error) -> io::Error {
     match is_full(&error) {
