@@ -40,3 +40,48 @@ fn the_proxy_waits_for_a_client_as_long_as_a_gateway_does() {
         .collect();
     assert!(waits[0].0 >= GatewayConfig::default().download_stall_timeout);
 }
+
+fn has_line(file: &str, wanted: &str) -> bool {
+    file.lines().any(|line| line.trim() == wanted)
+}
+
+#[test]
+fn the_units_never_stop_restarting() {
+    for unit in [
+        include_str!("../../deploy/systemd/ringfort-gateway.service"),
+        include_str!("../../deploy/systemd/ringfort-node.service"),
+        include_str!("../../deploy/systemd/ringfort-server.service"),
+    ] {
+        // systemd ignores the limit in any other section.
+        let (general, service) = unit.split_once("[Service]").unwrap();
+        assert!(has_line(general, "StartLimitIntervalSec=0"), "{unit}");
+        assert!(has_line(service, "Restart=on-failure"), "{unit}");
+    }
+}
+
+#[test]
+fn the_compose_file_gives_no_privileges() {
+    let compose = include_str!("../../deploy/compose/compose.yaml");
+    for line in [
+        r#"user: "10001:10001""#,
+        "read_only: true",
+        r#"cap_drop: ["ALL"]"#,
+        r#"security_opt: ["no-new-privileges:true"]"#,
+    ] {
+        assert!(has_line(compose, line), "{line}");
+    }
+}
+
+/// No node is ready before it has reached the others.
+#[test]
+fn the_charts_nodes_start_and_find_each_other_before_they_are_ready() {
+    let nodes = include_str!("../../deploy/helm/ringfort/templates/nodes.yaml");
+    assert!(has_line(nodes, "podManagementPolicy: Parallel"));
+    let services = include_str!("../../deploy/helm/ringfort/templates/services.yaml");
+    let mut services = services.split("\n---\n");
+    let of_nodes = services.find(|it| has_line(it, "name: {{ .Release.Name }}-node"));
+    assert!(has_line(
+        of_nodes.unwrap(),
+        "publishNotReadyAddresses: true"
+    ));
+}

@@ -301,3 +301,28 @@ fn disk_row(node: &NodeState, disk: &DiskState) -> Vec<String> {
     }
     row
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cluster_that_is_only_uncompared_is_not_called_unreplicated() {
+        let verdict = |change: fn(&mut ReplicationState)| {
+            let mut replication = ReplicationState {
+                seen_by: Some("n1".to_owned()),
+                uncompared: vec!["n2".to_owned()],
+                ..ReplicationState::default()
+            };
+            change(&mut replication);
+            is_replicated(&replication)
+        };
+        assert_eq!(verdict(|_| {}), "BEING COMPARED");
+        assert_eq!(verdict(|it| it.is_whole = true), "YES");
+        assert_eq!(verdict(|it| it.seen_by = None), "UNKNOWN");
+        assert_eq!(verdict(|it| it.partitions_short = 1), "NO");
+        assert_eq!(verdict(|it| it.missing_chunks = 1), "NO");
+        assert_eq!(verdict(|it| it.hints_waiting = 1), "NO");
+        assert_eq!(verdict(|it| it.differing.push("n2".to_owned())), "NO");
+    }
+}

@@ -209,3 +209,31 @@ impl Opening {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pass_remembers_few_removals_and_all_passes_together_miss_none() {
+        let prints = || (0..100_u128).map(|number| number * (u128::MAX / 100));
+        let mut remembered = Vec::new();
+        let mut from = Some(0);
+        while let Some(first) = from {
+            let mut part = Part {
+                from: first,
+                to: u128::MAX,
+                removed_at: HashMap::new(),
+                most: 8,
+            };
+            for print in prints() {
+                part.note(print, 1);
+                assert!(part.removed_at.len() <= 8);
+            }
+            from = part.to.checked_add(1);
+            remembered.extend(part.removed_at.into_keys());
+        }
+        remembered.sort_unstable();
+        assert_eq!(remembered, Vec::from_iter(prints()));
+    }
+}
