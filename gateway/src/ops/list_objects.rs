@@ -135,6 +135,7 @@ impl Asked {
             Listed::Prefix(prefix) => After::Prefix(prefix.clone()),
         });
         let last = found.next.filter(|_| may_be_piece).or(last);
+        page.objects.reserve(found.entries.len());
         for entry in found.entries {
             match entry {
                 Listed::Object { key, summary } => {

@@ -97,27 +97,29 @@ pub fn years_after(time_ms: u64, years: u64) -> u64 {
 /// `2026-11-23T10:00:00.000Z`, as S3 writes times in XML.
 #[must_use]
 pub fn iso8601(time_ms: u64) -> String {
-    let t = Civil::of(time_ms);
-    let mut text = String::with_capacity(24);
-    // A listing has a thousand of these, and `write!` takes several times as long.
-    let mut push = |number: u64, places: &[u64], then: char| {
-        for place in places {
-            text.push(char::from(b'0' + (number / place % 10) as u8));
-        }
-        text.push(then);
-    };
-    push(t.year, &[1000, 100, 10, 1], '-');
-    for (number, then) in [
-        (t.month, '-'),
-        (t.day, 'T'),
-        (t.hour, ':'),
-        (t.minute, ':'),
-        (t.second, '.'),
-    ] {
-        push(number, &[10, 1], then);
-    }
-    push(t.millisecond, &[100, 10, 1], 'Z');
+    let mut text = String::new();
+    push_iso8601(&mut text, time_ms);
     text
+}
+
+/// Appends [`iso8601`]. A listing has a thousand of these, and `write!` takes several times as long.
+pub fn push_iso8601(text: &mut String, time_ms: u64) {
+    let t = Civil::of(time_ms);
+    let mut bytes = *b"0000-00-00T00:00:00.000Z";
+    let mut fill = |places: std::ops::Range<usize>, mut number: u64| {
+        for digit in bytes[places].iter_mut().rev() {
+            *digit = b'0' + (number % 10) as u8;
+            number /= 10;
+        }
+    };
+    fill(0..4, t.year);
+    fill(5..7, t.month);
+    fill(8..10, t.day);
+    fill(11..13, t.hour);
+    fill(14..16, t.minute);
+    fill(17..19, t.second);
+    fill(20..23, t.millisecond);
+    text.push_str(std::str::from_utf8(&bytes).unwrap_or_default());
 }
 
 /// `Mon, 23 Nov 2026 10:00:00 GMT`, as HTTP writes times in headers.

@@ -29,12 +29,19 @@ pub fn push_name(xml: &mut String, name: &str) {
     });
 }
 
+/// For each byte, whether it is printable ASCII that needs no escaping. On short texts a table is faster than comparisons.
+static IS_PLAIN: [bool; 256] = {
+    let mut table = [false; 256];
+    let mut byte = b' ';
+    while byte <= b'~' {
+        table[byte as usize] = !matches!(byte, b'&' | b'<' | b'>' | b'"' | b'\'');
+        byte += 1;
+    }
+    table
+};
+
 fn push(xml: &mut String, text: &str, push_forbidden: impl Fn(&mut String, char)) {
-    let is_plain = |byte: u8| {
-        matches!(byte, b' '..=b'~') && !matches!(byte, b'&' | b'<' | b'>' | b'"' | b'\'')
-    };
-    // Without an early exit, the compiler checks many bytes at once.
-    if text.bytes().fold(true, |all, byte| all & is_plain(byte)) {
+    if text.bytes().all(|byte| IS_PLAIN[usize::from(byte)]) {
         xml.push_str(text);
         return;
     }

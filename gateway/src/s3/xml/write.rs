@@ -3,7 +3,7 @@
 use super::escape;
 use crate::s3::storage_class::STANDARD;
 use crate::s3::time;
-use std::fmt::Display;
+use std::fmt::{Display, Write as _};
 
 /// What every document starts with.
 pub const DECLARATION: &str = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n";
@@ -20,6 +20,8 @@ pub struct Owner {
 }
 
 /// A document being written.
+///
+/// What a listing calls for each entry is inlined: names of a known length are copied without a call.
 pub(in crate::s3) struct Document {
     xml: String,
     root: &'static str,
@@ -44,17 +46,18 @@ impl Document {
     }
 
     /// Makes room for a page of objects, so that the document is not copied while it grows.
-    pub(super) fn reserve_entries(&mut self, count: usize) {
-        const USUAL_ENTRY_BYTES: usize = 320;
-        self.xml.reserve(count * USUAL_ENTRY_BYTES);
+    pub(super) fn reserve(&mut self, bytes: usize) {
+        self.xml.reserve(bytes);
     }
 
+    #[inline(always)]
     pub(super) fn open(&mut self, name: &str) {
         self.xml.push('<');
         self.xml.push_str(name);
         self.xml.push('>');
     }
 
+    #[inline(always)]
     pub(super) fn close(&mut self, name: &str) {
         self.xml.push_str("</");
         self.xml.push_str(name);
@@ -73,6 +76,14 @@ impl Document {
         self.close(name);
     }
 
+    /// An element holding a word of our own, which needs no escaping.
+    #[inline(always)]
+    pub(super) fn word(&mut self, name: &str, word: &'static str) {
+        self.open(name);
+        self.xml.push_str(word);
+        self.close(name);
+    }
+
     /// The document's root holding text and nothing else.
     pub(super) fn root_text(&mut self, text: &str) {
         escape::push_text(&mut self.xml, text);
@@ -81,6 +92,14 @@ impl Document {
     /// An element holding a number or a boolean.
     pub(super) fn value(&mut self, name: &str, value: impl Display) {
         self.text(name, &value.to_string());
+    }
+
+    /// The size of an object.
+    pub(super) fn size(&mut self, bytes: u64) {
+        self.open("Size");
+        // Writing to a string cannot fail.
+        let _ = write!(self.xml, "{bytes}");
+        self.close("Size");
     }
 
     /// An element that is there only with a value.
@@ -92,12 +111,18 @@ impl Document {
 
     /// A storage class; `None`: `STANDARD`.
     pub(super) fn storage_class(&mut self, class: Option<&str>) {
-        self.text("StorageClass", class.unwrap_or(STANDARD));
+        match class {
+            Some(class) => self.text("StorageClass", class),
+            None => self.word("StorageClass", STANDARD),
+        }
     }
 
+    #[inline(always)]
     pub(super) fn time(&mut self, name: &str, time_ms: u64) {
+        self.open(name);
         // S3's documents give whole seconds, the same instant that the Last-Modified header gives.
-        self.text(name, &time::iso8601(time_ms - time_ms % 1_000));
+        time::push_iso8601(&mut self.xml, time_ms - time_ms % 1_000);
+        self.close(name);
     }
 
     /// An ETag, given without its quotes and written with them.
@@ -119,7 +144,9 @@ impl Document {
     /// A name that `encoding-type=url` covers.
     pub(super) fn name(&mut self, element: &str, name: &str, encodes_url: bool) {
         if encodes_url {
-            self.text(element, &encode_url(name));
+            self.open(element);
+            push_url_encoded(&mut self.xml, name);
+            self.close(element);
         } else {
             self.exact(element, name);
         }
@@ -150,23 +177,26 @@ pub struct Checksums {
     pub kind: Option<&'static str>,
 }
 
-/// A name under `encoding-type=url`: every byte but letters, digits, `-`, `_`, `.`, `*` and `/` as `%XX`.
+/// Appends a name under `encoding-type=url`: every byte but letters, digits, `-`, `_`, `.`, `*` and `/` as `%XX`.
 ///
 /// A space is `%20`, never `+`: decoders that read `+` as a space and those that do not both get it right.
-#[must_use]
-pub fn encode_url(name: &str) -> String {
+fn push_url_encoded(xml: &mut String, name: &str) {
     const HEX: &[u8; 16] = b"0123456789ABCDEF";
-    let mut encoded = String::with_capacity(name.len());
+    let is_plain =
+        |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.' | b'*' | b'/');
+    if name.bytes().all(is_plain) {
+        xml.push_str(name);
+        return;
+    }
     for byte in name.bytes() {
-        if byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.' | b'*' | b'/') {
-            encoded.push(char::from(byte));
+        if is_plain(byte) {
+            xml.push(char::from(byte));
         } else {
-            encoded.push('%');
-            encoded.push(char::from(HEX[usize::from(byte >> 4)]));
-            encoded.push(char::from(HEX[usize::from(byte & 15)]));
+            xml.push('%');
+            xml.push(char::from(HEX[usize::from(byte >> 4)]));
+            xml.push(char::from(HEX[usize::from(byte & 15)]));
         }
     }
-    encoded
 }
 
 #[cfg(test)]
@@ -196,6 +226,12 @@ pub(in crate::s3) mod tests {
         })
         .unwrap();
         seen
+    }
+
+    fn encode_url(name: &str) -> String {
+        let mut encoded = String::new();
+        push_url_encoded(&mut encoded, name);
+        encoded
     }
 
     #[test]

@@ -27,16 +27,28 @@ pub struct ListedObject {
     pub owner: Option<Owner>,
 }
 
+/// About the bytes of an entry without its key and owner.
+pub(super) const USUAL_DETAILS_BYTES: usize = 320;
+
 impl ListedObject {
+    /// Bytes that are enough for its entry, unless much of its key has to be escaped.
+    pub(super) fn usual_bytes(&self) -> usize {
+        const OWNER_MARKUP_BYTES: usize = 51;
+        let of_owner = |it: &Owner| OWNER_MARKUP_BYTES + it.id.len() + it.display_name.len();
+        USUAL_DETAILS_BYTES + self.key.len() + self.owner.as_ref().map_or(0, of_owner)
+    }
+
     /// Writes what follows the key, and the version if there is one.
     pub(super) fn write_details(&self, document: &mut Document) {
         document.time("LastModified", self.last_modified_ms);
         document.etag(&self.etag);
         for algorithm in &self.checksum_algorithms {
-            document.text("ChecksumAlgorithm", algorithm);
+            document.word("ChecksumAlgorithm", algorithm);
         }
-        document.optional("ChecksumType", self.checksum_type);
-        document.value("Size", self.size_bytes);
+        if let Some(kind) = self.checksum_type {
+            document.word("ChecksumType", kind);
+        }
+        document.size(self.size_bytes);
         if let Some(owner) = &self.owner {
             document.owner("Owner", owner);
         }
@@ -116,7 +128,7 @@ fn rest_of_page(mut document: Document, page: &ListPage) -> String {
         document.text("EncodingType", "url");
     }
     document.value("IsTruncated", page.is_truncated);
-    document.reserve_entries(page.objects.len());
+    document.reserve(page.objects.iter().map(ListedObject::usual_bytes).sum());
     for object in &page.objects {
         document.open("Contents");
         document.name("Key", &object.key, page.encodes_url);
@@ -193,6 +205,21 @@ mod tests {
                 "CommonPrefixes/Prefix=a%20b/",
             ]
         );
+    }
+
+    #[test]
+    fn an_entry_fits_the_room_that_is_made_for_it() {
+        let mut page = page(false);
+        let object = &mut page.objects[0];
+        object.key = "k".repeat(200);
+        object.etag = format!("{}-10000", "e".repeat(32));
+        object.size_bytes = 5 << 40;
+        object.checksum_algorithms = vec!["CRC64NVME"];
+        object.checksum_type = Some("FULL_OBJECT");
+        let room = object.usual_bytes();
+        let with = list_objects(&page, "", None).len();
+        page.objects.clear();
+        assert!(with - list_objects(&page, "", None).len() <= room);
     }
 
     #[test]

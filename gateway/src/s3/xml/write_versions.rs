@@ -3,7 +3,7 @@
 
 use super::write::Document;
 use super::write::Owner;
-use super::write_list::ListedObject;
+use super::write_list::{ListedObject, USUAL_DETAILS_BYTES};
 
 /// One version of a page.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,7 +77,7 @@ pub fn list_versions(page: &VersionsPage) -> String {
         document.text("EncodingType", "url");
     }
     document.value("IsTruncated", page.next.is_some());
-    document.reserve_entries(page.versions.len());
+    document.reserve(page.versions.iter().map(usual_bytes).sum());
     for version in &page.versions {
         write_version(&mut document, version, page.encodes_url);
     }
@@ -87,6 +87,15 @@ pub fn list_versions(page: &VersionsPage) -> String {
         document.close("CommonPrefixes");
     }
     document.finish()
+}
+
+fn usual_bytes(version: &ShownVersion) -> usize {
+    const ID_AND_LATEST_MARKUP_BYTES: usize = 49;
+    let rest = match &version.what {
+        Shown::Object(object) => object.usual_bytes(),
+        Shown::Marker { key, .. } => USUAL_DETAILS_BYTES + key.len(),
+    };
+    ID_AND_LATEST_MARKUP_BYTES + version.id.len() + rest
 }
 
 fn write_version(document: &mut Document, version: &ShownVersion, encodes_url: bool) {
