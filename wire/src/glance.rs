@@ -1,13 +1,14 @@
 //! What a listing shows of a key, read without building the rest of its state.
 
 use crate::form::{Form, check_version};
-use crate::id::{ChunkId, OperationId, UploadId};
 use crate::manifest::{ChecksumKind, DecodeError};
 use crate::message::ObjectSummary;
-use ringfort_ring::ballot::Ballot;
-use serde::de::{Deserialize, Deserializer, SeqAccess, Visitor};
-use std::fmt;
-use std::marker::PhantomData;
+use serde::Deserialize;
+
+/// Bytes of a random id.
+const ID: usize = 16;
+/// Bytes of a chunk's hash.
+const HASH: usize = 32;
 
 /// The object of an encoded [`crate::manifest::KeyState`]; `None`: it names none.
 ///
@@ -16,91 +17,131 @@ use std::marker::PhantomData;
 pub fn object_summary(state: &[u8]) -> Result<Option<ObjectSummary>, DecodeError> {
     let (version, body) = state.split_first().ok_or(DecodeError::Empty)?;
     check_version(*version)?;
-    let (head, _): (Option<Head<'_>>, _) =
-        postcard::take_from_bytes(body).map_err(DecodeError::Malformed)?;
-    let Some(head) = head else {
+    let mut fields = Fields(body);
+    let has_head: bool = fields.read()?;
+    if !has_head {
         return Ok(None);
-    };
-    let is_known = |tag: u16| tag <= 0xff || Form::ALL.iter().any(|form| form.tag() == tag);
-    if let Some((tag, _)) = head.extensions.iter().find(|(tag, _)| !is_known(*tag)) {
-        return Err(DecodeError::Form(*tag));
     }
-    let class = Form::STORAGE_CLASS.tag();
-    let class = head.extensions.iter().find(|(tag, _)| *tag == class);
-    let class = class.and_then(|(_, name)| std::str::from_utf8(name).ok());
-    let checksums = head.checksums.iter();
-    Ok(Some(ObjectSummary {
-        modified_ms: head.modified_ms,
-        size: head.size,
-        etag: head.etag.to_owned(),
-        checksums: checksums
-            .map(|(kind, is_composite, _)| (*kind, *is_composite))
-            .collect(),
+    summary_of_head(fields).map(Some)
+}
+
+/// Goes through [`crate::manifest::ObjectHead`], field by field.
+fn summary_of_head(mut head: Fields<'_>) -> Result<ObjectSummary, DecodeError> {
+    head.skip_ballot()?;
+    head.skip_owner()?;
+    let modified_ms = head.read()?;
+    let size = head.read()?;
+    let etag: &str = head.read()?;
+    // Headers and metadata.
+    head.each(Fields::skip_two_texts)?;
+    head.each(Fields::skip_two_texts)?;
+    let mut checksums = Vec::new();
+    head.each(|it| {
+        checksums.push(it.checksum()?);
+        Ok(())
+    })?;
+    let _part_count: u16 = head.read()?;
+    head.skip_body()?;
+    let mut class = None;
+    head.each(|it| {
+        let (tag, value): (u16, &[u8]) = it.read()?;
+        if tag > 0xff && !Form::ALL.iter().any(|form| form.tag() == tag) {
+            return Err(DecodeError::Form(tag));
+        }
+        if tag == Form::STORAGE_CLASS.tag() && class.is_none() {
+            class = Some(value);
+        }
+        Ok(())
+    })?;
+    let class = class.and_then(|name| std::str::from_utf8(name).ok());
+    Ok(ObjectSummary {
+        modified_ms,
+        size,
+        etag: etag.to_owned(),
+        checksums,
         storage_class: class.map(str::to_owned),
-    }))
+    })
 }
 
-/// [`crate::manifest::ObjectHead`], field by field.
-#[derive(serde::Deserialize)]
-struct Head<'a> {
-    _version: Ballot,
-    _owner: Owner,
-    modified_ms: u64,
-    size: u64,
-    etag: &'a str,
-    #[serde(borrow)]
-    _headers: Passed<(&'a str, &'a str)>,
-    #[serde(borrow)]
-    _metadata: Passed<(&'a str, &'a str)>,
-    #[serde(borrow)]
-    checksums: Vec<Checksum<'a>>,
-    _part_count: u16,
-    #[serde(borrow)]
-    _body: Place<'a>,
-    #[serde(borrow)]
-    extensions: Vec<(u16, &'a [u8])>,
-}
+/// What is left of an encoded state. Deserialising would read ids and hashes byte by byte, and check texts that are not shown.
+struct Fields<'a>(&'a [u8]);
 
-type Checksum<'a> = (ChecksumKind, bool, &'a [u8]);
-type Chunk = (ChunkId, u32, [u8; 32]);
+const UNKNOWN_VARIANT: DecodeError = DecodeError::Malformed(postcard::Error::DeserializeBadEnum);
 
-#[derive(serde::Deserialize)]
-enum Owner {
-    Operation(#[allow(dead_code, reason = "passed over")] OperationId),
-    Upload(#[allow(dead_code, reason = "passed over")] UploadId),
-}
-
-#[derive(serde::Deserialize)]
-enum Place<'a> {
-    Inline,
-    Chunks(
-        #[allow(dead_code, reason = "passed over")] Passed<Chunk>,
-        #[serde(borrow)]
-        #[allow(dead_code, reason = "passed over")]
-        Passed<(u16, u64, Passed<Checksum<'a>>)>,
-    ),
-    Listed(#[allow(dead_code, reason = "passed over")] Passed<Chunk>),
-}
-
-/// A list that is read and not kept.
-struct Passed<T>(PhantomData<T>);
-
-impl<'de, T: Deserialize<'de>> Deserialize<'de> for Passed<T> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_seq(Self(PhantomData))
-    }
-}
-
-impl<'de, T: Deserialize<'de>> Visitor<'de> for Passed<T> {
-    type Value = Self;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a list")
+impl<'a> Fields<'a> {
+    fn read<T: Deserialize<'a>>(&mut self) -> Result<T, DecodeError> {
+        let (value, rest) = postcard::take_from_bytes(self.0).map_err(DecodeError::Malformed)?;
+        self.0 = rest;
+        Ok(value)
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Self, A::Error> {
-        while list.next_element::<T>()?.is_some() {}
-        Ok(self)
+    /// Goes through a list.
+    fn each(
+        &mut self,
+        mut read: impl FnMut(&mut Self) -> Result<(), DecodeError>,
+    ) -> Result<(), DecodeError> {
+        let count: u64 = self.read()?;
+        (0..count).try_for_each(|_| read(self))
+    }
+
+    fn checksum(&mut self) -> Result<(ChecksumKind, bool), DecodeError> {
+        let (kind, is_composite, _value): (ChecksumKind, bool, &[u8]) = self.read()?;
+        Ok((kind, is_composite))
+    }
+
+    fn skip(&mut self, len: usize) -> Result<(), DecodeError> {
+        let end = DecodeError::Malformed(postcard::Error::DeserializeUnexpectedEnd);
+        self.0 = self.0.get(len..).ok_or(end)?;
+        Ok(())
+    }
+
+    fn skip_number(&mut self) -> Result<(), DecodeError> {
+        self.read::<u64>().map(drop)
+    }
+
+    fn skip_two_texts(&mut self) -> Result<(), DecodeError> {
+        self.read::<(&[u8], &[u8])>().map(drop)
+    }
+
+    fn skip_ballot(&mut self) -> Result<(), DecodeError> {
+        self.skip_number()?;
+        self.skip(ID)
+    }
+
+    /// A [`crate::manifest::BodyOwner`]: an operation with its time, or an upload.
+    fn skip_owner(&mut self) -> Result<(), DecodeError> {
+        match self.read::<u32>()? {
+            0 => {
+                self.skip(ID)?;
+                self.skip_number()
+            }
+            1 => self.skip(ID),
+            _ => Err(UNKNOWN_VARIANT),
+        }
+    }
+
+    /// A [`crate::manifest::BodyPlace`]: inline, chunks and parts, or the chunks that hold their list.
+    fn skip_body(&mut self) -> Result<(), DecodeError> {
+        match self.read::<u32>()? {
+            0 => Ok(()),
+            1 => {
+                self.each(Self::skip_chunk)?;
+                self.each(Self::skip_part)
+            }
+            2 => self.each(Self::skip_chunk),
+            _ => Err(UNKNOWN_VARIANT),
+        }
+    }
+
+    fn skip_chunk(&mut self) -> Result<(), DecodeError> {
+        self.skip(ID)?;
+        self.skip_number()?;
+        self.skip(HASH)
+    }
+
+    fn skip_part(&mut self) -> Result<(), DecodeError> {
+        let (_number, _size): (u16, u64) = self.read()?;
+        self.each(|it| it.checksum().map(drop))
     }
 }
 
@@ -108,10 +149,12 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for Passed<T> {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
+    use crate::id::{ChunkId, OperationId, UploadId};
     use crate::labels::set_storage_class;
     use crate::manifest::{
         BodyList, BodyOwner, BodyPlace, ChunkRef, KeyState, ObjectHead, PartSummary, StoredChecksum,
     };
+    use ringfort_ring::ballot::Ballot;
 
     #[test]
     fn a_glance_says_what_the_whole_state_says() {
@@ -172,6 +215,8 @@ mod tests {
                     let bytes = state.encode();
                     let whole = state.head.as_deref().map(ObjectSummary::from);
                     assert_eq!(object_summary(&bytes).unwrap(), whole);
+                    // The shortest head here has more bytes.
+                    assert!((0..300).all(|len| object_summary(&bytes[..len]).is_err()));
                 }
             }
         }
