@@ -2,7 +2,9 @@
 
 use super::index::chunks::ChunkEntry;
 use super::index::doubt;
-use super::index::rows::{RowEntry, RowTable, index_key, object_key, object_of, part_key, row_key};
+use super::index::rows::{
+    RowEntry, RowTable, index_key, into_object, object_key, part_key, row_key,
+};
 use super::segment::file::SegmentFile;
 use super::segment::location::{BodyAt, BodyLocation};
 use super::segment::reader::{corrupt, read_cached, read_meta, read_payload};
@@ -113,7 +115,7 @@ impl Engine {
         let rows = store.rows(RowTable::Objects, from, to, limit)?;
         let listed = rows.into_iter().map(|(bytes, row)| {
             let key =
-                object_of(&bytes).ok_or_else(|| store.doubt(doubt("a row's key is not valid")))?;
+                into_object(bytes).ok_or_else(|| store.doubt(doubt("a row's key is not valid")))?;
             Ok(ListedRow {
                 key,
                 accepted: row.ballot,

@@ -112,9 +112,18 @@ pub(crate) fn part_key(
 }
 
 /// The object's key, or that of an older version's row, in a key of `objects`; `None` where the bytes are none.
-pub(crate) fn object_of(bytes: &[u8]) -> Option<ObjectKey> {
+fn object_of(bytes: &[u8]) -> Option<ObjectKey> {
     let key = bytes.get(size_of::<BucketId>()..)?;
     ObjectKey::parse_row(std::str::from_utf8(key).ok()?)
+}
+
+/// As [`object_of`]; an object's own key keeps the allocation.
+pub(crate) fn into_object(mut bytes: Vec<u8>) -> Option<ObjectKey> {
+    if bytes.get(size_of::<BucketId>()..)?.contains(&0) {
+        return object_of(&bytes);
+    }
+    bytes.drain(..size_of::<BucketId>());
+    ObjectKey::parse(String::from_utf8(bytes).ok()?)
 }
 
 /// The register of a table's key; `None` where the bytes are none.
@@ -137,4 +146,22 @@ pub(crate) fn row_key(table: RowTable, bytes: &[u8]) -> Option<RowKey> {
             )
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_is_the_same_whether_its_bytes_are_kept_or_copied() {
+        let own = ObjectKey::parse("a").expect("a legal key");
+        let row = own.row_of(Ballot::ZERO);
+        let read = |key: &[u8]| into_object(object_key(BucketId::SYSTEM, key));
+        assert_eq!(read(own.as_bytes()), Some(own));
+        assert_eq!(read(row.as_bytes()), Some(row));
+        for wrong in [&b""[..], b"a\0b", b"\xff", &[b'k'; 1_025]] {
+            assert_eq!(read(wrong), None);
+        }
+        assert_eq!(into_object(vec![1; 15]), None);
+    }
 }

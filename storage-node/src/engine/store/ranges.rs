@@ -9,6 +9,9 @@ use ringfort_wire::id::ChunkId;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
+/// Room for so many rows is made at once: a listing reads them in such batches.
+const USUAL_ROWS: usize = 256;
+
 impl Store {
     /// Rows of a table in key order, at most `limit`.
     pub(crate) fn rows(
@@ -35,7 +38,7 @@ impl Store {
             let want = limit - found.len();
             // Memory and the index's moment are taken together, so that a checkpoint in between hides nothing. As
             // memory can hide rows of the index, a round looks only as far as the changes that it collected.
-            let (changes, below) = self.reading(|| {
+            let (changes, below, asked) = self.reading(|| {
                 let (changes, snapshot) = {
                     let state = self.state.read();
                     let changes = changes_in(&state, which.table(), (&from, &to), want);
@@ -46,15 +49,23 @@ impl Store {
                     _ => to.clone(),
                 };
                 let range = (as_slice(&from), as_slice(&until));
+                // Only a change that is not found itself can take a row of the index away.
+                let hiding = changes
+                    .iter()
+                    .filter(|(_, row)| row.as_ref().is_none_or(|row| !which.holds(row)));
+                let asked = want + hiding.count();
                 let below = match which {
-                    Which::All(table) => snapshot?.rows(table, range, want + changes.len())?,
-                    Which::Bare => snapshot?.bare_rows(range, want + changes.len())?,
+                    Which::All(table) => snapshot?.rows(table, range, asked)?,
+                    Which::Bare => snapshot?.bare_rows(range, asked)?,
                 };
-                Ok((changes, below))
+                Ok((changes, below, asked))
             })?;
+            if changes.is_empty() && found.is_empty() && which != Which::Bare {
+                return Ok(below);
+            }
             let is_cut = changes.len() == want;
             // The index's answer may stop early too; beyond it nothing is known in this round.
-            let below_end = (below.len() == want + changes.len())
+            let below_end = (below.len() == asked)
                 .then(|| below.last().map(|(key, _)| key.clone()))
                 .flatten();
             // The last key that was looked at, unless it is the last one found.
@@ -205,10 +216,12 @@ pub(crate) fn changes_in(
         .frozen
         .iter()
         .flat_map(|frozen| frozen.rows(table).range::<[u8], _>(range));
-    laid_over(frozen, state.active.rows(table).range::<[u8], _>(range))
-        .take(limit)
-        .map(|(key, row)| (key.clone(), row.clone()))
-        .collect()
+    let changes = laid_over(frozen, state.active.rows(table).range::<[u8], _>(range));
+    let mut changes = changes.take(limit).peekable();
+    let room = changes.peek().map_or(0, |_| limit.min(USUAL_ROWS));
+    let mut copied = Vec::with_capacity(room);
+    copied.extend(changes.map(|(key, row)| (key.clone(), row.clone())));
+    copied
 }
 
 pub(crate) fn as_slice(bound: &Bound<Vec<u8>>) -> Bound<&[u8]> {
