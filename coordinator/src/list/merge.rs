@@ -97,7 +97,7 @@ pub(super) fn found_in(entry: ListEntry) -> Result<FoundRow, (String, ObjectKey,
             let found = Found {
                 object,
                 owner,
-                versions,
+                versions: *versions,
                 ..Found::default()
             };
             Ok((key, accepted, (!versions.is_empty()).then_some(found)))

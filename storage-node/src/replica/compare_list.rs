@@ -9,7 +9,6 @@ use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{
     After, CompareListReply, CompareListRequest, ListEntry, ListWhat, Shown,
 };
-use std::collections::HashMap;
 
 /// A row with a longer state is not kept as it is until it is known whether it is to be sent.
 const KEPT_STATE_BYTES: usize = 1_024;
@@ -19,21 +18,21 @@ const USUAL_ROWS: usize = 1_001;
 /// What the walk came by.
 enum Held {
     Row(Seen),
-    Entry(ListEntry),
+    Entry(Box<ListEntry>),
 }
 
 impl Held {
     fn of(seen: Seen, what: ListWhat) -> Result<Self, EngineError> {
         match what == ListWhat::Objects && seen.row.state.len() <= KEPT_STATE_BYTES {
             true => Ok(Self::Row(seen)),
-            false => seen.into_entry(what).map(Self::Entry),
+            false => Ok(Self::Entry(Box::new(seen.into_entry(what)?))),
         }
     }
 
     fn into_entry(self, what: ListWhat) -> Result<ListEntry, EngineError> {
         match self {
             Self::Row(seen) => seen.into_entry(what),
-            Self::Entry(entry) => Ok(entry),
+            Self::Entry(entry) => Ok(*entry),
         }
     }
 }
@@ -62,22 +61,24 @@ pub(crate) async fn compare_list(
 
 fn compare(walk: Walk, request: &CompareListRequest) -> Result<CompareListReply, EngineError> {
     let what = request.list.what;
-    let mut held: HashMap<Shard, Shown> = HashMap::new();
+    let mut held = vec![Shown::default(); usize::from(request.list.shard_count.max(1))];
     let mut all: Vec<(Shard, Held)> = Vec::with_capacity(USUAL_ROWS);
     // What differs has to fit an answer; the rest takes memory only.
     let limits = (usize::MAX, 2 * ENTRIES_MAX);
     let stopped_at = walk.run(&request.list, limits, |seen| {
         let (key, accepted) = (&seen.row.key, seen.row.accepted);
-        let of_shard = held.entry(seen.shard).or_default();
-        of_shard.add(key, accepted, seen.prefix.is_some());
         let shard = seen.shard;
+        if let Some(of_shard) = held.get_mut(usize::from(shard.0)) {
+            of_shard.add(key, accepted, seen.prefix.is_some());
+        }
         all.push((shard, Held::of(seen, what)?));
         Ok(0)
     })?;
+    let nothing = Shown::default();
     let shards = request.list.shards.iter().zip(&request.shown);
     let differing: Vec<Shard> = shards
         .filter(|(claim, shown)| {
-            let held = held.entry(claim.shard).or_default();
+            let held = held.get(usize::from(claim.shard.0)).unwrap_or(&nothing);
             // Of a part of it nothing can be said.
             stopped_at.is_some() || held.digest() != **shown
         })

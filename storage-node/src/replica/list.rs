@@ -73,8 +73,13 @@ pub(super) async fn sources(
                 return Ok(Err((claim.shard, refusal)));
             }
         }
-        let shards = claims.iter().map(|claim| claim.shard).collect();
-        sources.push((disk.inner.engine.clone(), shards));
+        let mut is_asked = vec![false; usize::from(request.shard_count.max(1))];
+        for claim in &claims {
+            if let Some(it) = is_asked.get_mut(usize::from(claim.shard.0)) {
+                *it = true;
+            }
+        }
+        sources.push((disk.inner.engine.clone(), is_asked));
     }
     let named: HashSet<_> = request.shards.iter().map(|claim| claim.to.disk).collect();
     if named
@@ -145,13 +150,13 @@ impl DiskReplica {
     }
 }
 
-/// A disk's engine, and the shards that are asked of it.
-pub(super) type Source = (Engine, HashSet<Shard>);
+/// A disk's engine, and for each shard whether it is asked of it.
+pub(super) type Source = (Engine, Vec<bool>);
 
 /// Rows of one disk in order, fetched in batches.
 struct Cursor {
     engine: Engine,
-    shards: HashSet<Shard>,
+    is_asked: Vec<bool>,
     batch: VecDeque<ListedRow>,
     /// How many rows to read next.
     batch_len: usize,
@@ -207,26 +212,27 @@ pub(super) struct Seen {
     pub(super) shard: Shard,
     pub(super) prefix: Option<String>,
     /// Where it had to be read: not in a listing of objects.
-    state: Option<KeyState>,
+    state: Option<Box<KeyState>>,
 }
 
 impl Walk {
     /// A walk over what lies before `up_to`.
     pub(super) fn new(sources: Vec<Source>, request: &ListRequest, up_to: Option<Vec<u8>>) -> Self {
         let start = start_of(request);
+        let limit = usize::try_from(request.limit).unwrap_or(BATCH);
         let cursors = sources
             .into_iter()
-            .map(|(engine, shards)| Cursor {
+            .map(|(engine, is_asked)| Cursor {
                 engine,
-                shards,
+                is_asked,
                 batch: VecDeque::new(),
-                batch_len: BATCH,
+                batch_len: limit.clamp(BATCH_AFTER_JUMP, BATCH),
                 next: Some(start.clone()),
             })
             .collect();
         Self {
             cursors,
-            up_to,
+            up_to: end_of(&request.prefix, up_to),
             examined: 0,
         }
     }
@@ -250,8 +256,8 @@ impl Walk {
         };
         self.examined += 1;
         let shard = placement::shard_of(row.key.as_bytes(), request.shard_count);
-        let shard = cursor.shards.contains(&shard).then_some(shard);
-        Ok(Some((row, shard)))
+        let is_asked = cursor.is_asked.get(usize::from(shard.0)) == Some(&true);
+        Ok(Some((row, is_asked.then_some(shard))))
     }
 
     /// Goes on behind every key below `bound`, on all disks.
@@ -281,10 +287,6 @@ impl Walk {
             let Some((row, shard)) = self.next(request)? else {
                 return Ok(None);
             };
-            if !row.key.as_str().starts_with(&request.prefix) {
-                // In order, so everything with the prefix lies before.
-                return Ok(None);
-            }
             let (own, version) = row.key.split();
             if version.is_some() && request.what != ListWhat::Versions {
                 // However many versions a key has, they cost a look at one of them.
@@ -305,7 +307,7 @@ impl Walk {
                         ListWhat::Uploads => !state.uploads.is_empty(),
                         ListWhat::Objects | ListWhat::Versions => state.versions().newest.is_some(),
                     };
-                    (is_live, Some(state))
+                    (is_live, Some(Box::new(state)))
                 }
             };
             live += usize::from(is_live);
@@ -313,13 +315,15 @@ impl Walk {
             let prefix = common_prefix(own, &request.prefix, request.delimiter.as_deref())
                 .filter(|_| is_live && version.is_none())
                 .map(str::to_owned);
-            position = match &prefix {
-                Some(prefix) => {
+            match (&prefix, &mut position) {
+                (Some(prefix), _) => {
                     self.seek(&successor(prefix.as_bytes()));
-                    After::Prefix(prefix.clone())
+                    position = After::Prefix(prefix.clone());
                 }
-                None => After::Key(row.key.as_str().to_owned()),
-            };
+                // Spares an allocation for each row.
+                (None, After::Key(key)) => row.key.as_str().clone_into(key),
+                (None, _) => position = After::Key(row.key.as_str().to_owned()),
+            }
             entries += 1;
             bytes += see(Seen {
                 row,
@@ -394,7 +398,7 @@ fn entry_of(what: ListWhat, key: ObjectKey, accepted: Ballot, state: &KeyState) 
         },
         ListWhat::Versions => ListEntry::Version {
             accepted,
-            versions: state.versions(),
+            versions: Box::new(state.versions()),
             object: state.head.as_deref().map(ObjectSummary::from),
             owner: state.head.as_ref().map(|head| head.owner),
             key,
@@ -421,6 +425,12 @@ fn start_of(request: &ListRequest) -> Bound<Vec<u8>> {
     }
 }
 
+/// Where the walk ends: behind all keys with the prefix, or at `up_to` if that comes first.
+fn end_of(prefix: &str, up_to: Option<Vec<u8>>) -> Option<Vec<u8>> {
+    let behind = (!prefix.is_empty()).then(|| successor(prefix.as_bytes()));
+    behind.into_iter().chain(up_to).min()
+}
+
 /// The smallest byte string behind every one that begins with `prefix`, which is UTF-8 and so holds no 0xff.
 fn successor(prefix: &[u8]) -> Vec<u8> {
     let mut bound = prefix.to_vec();
@@ -428,4 +438,19 @@ fn successor(prefix: &[u8]) -> Vec<u8> {
         *last = last.saturating_add(1);
     }
     bound
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_walk_ends_behind_its_prefix_or_where_it_is_told_to() {
+        let at = |key: &str| Some(key.as_bytes().to_vec());
+        assert_eq!(end_of("", None), None);
+        assert_eq!(end_of("", at("m")), at("m"));
+        assert_eq!(end_of("a/", None), at("a0"));
+        assert_eq!(end_of("a/", at("m")), at("a0"));
+        assert_eq!(end_of("a/", at("a/m")), at("a/m"));
+    }
 }

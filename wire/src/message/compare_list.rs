@@ -50,6 +50,11 @@ pub struct Shown(Vec<u8>);
 impl Shown {
     /// Adds the next entry: a row, or the witness of a common prefix.
     pub fn add(&mut self, key: &ObjectKey, accepted: Ballot, is_witness: bool) {
+        /// A shard's part of a full page.
+        const USUAL_BYTES: usize = 8 * 1024;
+        if self.0.is_empty() {
+            self.0.reserve(USUAL_BYTES);
+        }
         // No key is longer than 1,024 bytes, and a version's id.
         let len = u16::try_from(key.as_bytes().len()).unwrap_or(u16::MAX);
         self.0.extend_from_slice(&len.to_le_bytes());

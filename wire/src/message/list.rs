@@ -126,8 +126,8 @@ pub enum ListEntry {
         key: ObjectKey,
         /// Its durable ballot.
         accepted: Ballot,
-        /// What it says of versions; nothing: a tombstone.
-        versions: Versions,
+        /// What it says of versions; nothing: a tombstone. Boxed, for it would make entries of all kinds half as large again.
+        versions: Box<Versions>,
         /// The object that it holds; nothing: a delete marker, or a tombstone.
         #[serde(with = "summary::object")]
         object: Option<ObjectSummary>,

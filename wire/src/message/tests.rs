@@ -277,7 +277,7 @@ impl Filling {
             ListEntry::Version {
                 key: self.key(),
                 accepted: self.ballot(),
-                versions: Versions {
+                versions: Box::new(Versions {
                     newest: Some(Version {
                         id: self.ballot(),
                         is_null: self.flag,
@@ -285,7 +285,7 @@ impl Filling {
                     }),
                     null: Some(self.ballot()),
                     removed: None,
-                },
+                }),
                 object: None,
                 owner: None,
             },
