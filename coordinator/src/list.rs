@@ -72,35 +72,34 @@ impl Coordinator {
         loop {
             let (merged, pages, view) = self.merged_page(bucket, query, &after, wanted).await?;
             let up_to = merged.up_to.clone();
-            let mut names = merged.names.into_iter().peekable();
+            entries.reserve(merged.names.len().min(wanted - entries.len()));
             // Mostly these are all.
-            let first = std::iter::from_fn(|| {
-                let ((name, _), candidate) = names.next_if(|(_, it)| it.is_known())?;
-                Some(Ok(known(query, name, candidate)))
-            });
-            let first: Vec<_> = first.collect();
+            let first = merged.names.iter().take_while(|(_, it)| it.is_known());
+            let known_count = first.count();
+            let mut names = merged.names.into_iter();
+            for ((name, _), candidate) in names.by_ref().take(known_count) {
+                if entries.len() < wanted {
+                    append(&mut entries, known(query, name, candidate));
+                }
+            }
             let judged = stream::iter(names)
                 .map(|((name, _), candidate)| {
                     self.judge((bucket, deadline), query, &pages, &view, name, candidate)
                 })
                 .buffered(READS_AT_ONCE);
-            let judged = stream::iter(first).chain(judged);
             tokio::pin!(judged);
-            while let Some(listed) = judged.next().await {
-                let Some(listed) = listed? else { continue };
-                // A prefix may be shown by its witness and by rows under it that only a read could judge.
-                if matches!(listed, Listed::Prefix(_)) && entries.last() == Some(&listed) {
-                    continue;
-                }
-                entries.push(listed);
-                if entries.len() == wanted {
-                    entries.truncate(query.limit);
-                    return Ok(ListPage {
-                        entries,
-                        is_truncated: true,
-                        next: None,
-                    });
-                }
+            while entries.len() < wanted
+                && let Some(listed) = judged.next().await
+            {
+                append(&mut entries, listed?);
+            }
+            if entries.len() == wanted {
+                entries.truncate(query.limit);
+                return Ok(ListPage {
+                    entries,
+                    is_truncated: true,
+                    next: None,
+                });
             }
             let Some(bound) = up_to else {
                 return Ok(ListPage {
@@ -244,6 +243,16 @@ impl Coordinator {
             versions: state.versions(),
             owner: state.head.map(|head| head.owner),
         }))
+    }
+}
+
+/// Adds what was judged to the page, if there is something to show.
+fn append(entries: &mut Vec<Listed>, listed: Option<Listed>) {
+    let Some(listed) = listed else { return };
+    // A prefix may be shown by its witness and by rows under it that only a read could judge.
+    let is_repeated = matches!(listed, Listed::Prefix(_)) && entries.last() == Some(&listed);
+    if !is_repeated {
+        entries.push(listed);
     }
 }
 

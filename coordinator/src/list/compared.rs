@@ -59,10 +59,10 @@ impl Coordinator {
             }
         }));
         let pages: Option<Vec<_>> = asked.await.into_iter().collect();
-        let (rows, up_to) = shown_by_all(pages?, bucket);
+        let (rows, up_to) = shown_by_all(pages?);
         let mut shown = vec![Shown::default(); usize::from(bucket.shard_count.max(1))];
-        for (shard, entry) in &rows {
-            if let Some(of_shard) = shown.get_mut(usize::from(shard.0)) {
+        for entry in &rows {
+            if let Some(of_shard) = shown.get_mut(usize::from(shard_of(entry, bucket).0)) {
                 add(of_shard, entry);
             }
         }
@@ -141,8 +141,12 @@ const fn key_of(entry: &ListEntry) -> &ringfort_wire::id::ObjectKey {
     }
 }
 
-/// The entries of all pages, each with its shard, as far as all of them go.
-fn shown_by_all(pages: Vec<(Vec<ListEntry>, UpTo)>, bucket: BucketRef) -> (Vec<Row>, UpTo) {
+fn shard_of(entry: &ListEntry, bucket: BucketRef) -> Shard {
+    placement::shard_of(key_of(entry).as_bytes(), bucket.shard_count)
+}
+
+/// The entries of all pages, as far as all of them go.
+fn shown_by_all(pages: Vec<(Vec<ListEntry>, UpTo)>) -> (Vec<ListEntry>, UpTo) {
     let bounds = pages.iter().map(|(_, up_to)| up_to);
     let up_to = bounds.min_by(|a, b| compare_bounds(a, b)).cloned();
     let up_to = up_to.unwrap_or(Some(Vec::new()));
@@ -151,14 +155,14 @@ fn shown_by_all(pages: Vec<(Vec<ListEntry>, UpTo)>, bucket: BucketRef) -> (Vec<R
             .as_deref()
             .is_none_or(|bound| key_of(entry).as_bytes() < bound)
     };
-    let mut rows = Vec::with_capacity(pages.iter().map(|(entries, _)| entries.len()).sum());
-    for (mut entries, _) in pages {
+    // Mostly there is one page, and its entries stay where they are.
+    let mut pages = pages.into_iter().map(|(entries, _)| entries);
+    let mut rows = pages.next().unwrap_or_default();
+    for mut entries in pages {
         entries.retain(is_within);
-        rows.extend(entries.into_iter().map(|entry| {
-            let shard = placement::shard_of(key_of(&entry).as_bytes(), bucket.shard_count);
-            (shard, entry)
-        }));
+        rows.append(&mut entries);
     }
+    rows.retain(is_within);
     (rows, up_to)
 }
 
@@ -167,21 +171,18 @@ fn shown_by_all(pages: Vec<(Vec<ListEntry>, UpTo)>, bucket: BucketRef) -> (Vec<R
 fn judged_by_shard(
     (bucket, query): (BucketRef, &ListQuery),
     show: &[Asked],
-    (rows, up_to): (Vec<Row>, UpTo),
+    (rows, up_to): (Vec<ListEntry>, UpTo),
     compared: Vec<Compared>,
 ) -> (Merged, Vec<NodePage>) {
     let differing = compared.iter().flat_map(|it| &it.differing);
     let open: BTreeSet<Shard> = differing.copied().collect();
     if open.is_empty() {
-        let names = in_order(
-            rows.into_iter()
-                .map(|(_, entry)| agreed_name(entry))
-                .collect(),
-        );
+        let names = in_order(rows.into_iter().map(agreed_name).collect());
         return (Merged { names, up_to }, Vec::new());
     }
     let (open_rows, agreed): (Vec<Row>, Vec<Row>) = rows
         .into_iter()
+        .map(|entry| (shard_of(&entry, bucket), entry))
         .partition(|(shard, _)| open.contains(shard));
     let page_of = |claims: &[ShardClaim], entries, up_to| NodePage {
         replicas: claims.iter().map(|claim| (claim.shard, claim.to)).collect(),
@@ -203,10 +204,8 @@ fn judged_by_shard(
         };
         let same = open_rows.iter().filter(|(shard, _)| is_same(shard));
         let same = same.map(|(_, entry)| entry.clone());
-        let differing = it.entries.into_iter().filter(|entry| {
-            let shard = placement::shard_of(key_of(entry).as_bytes(), bucket.shard_count);
-            open.contains(&shard)
-        });
+        let sent = it.entries.into_iter();
+        let differing = sent.filter(|entry| open.contains(&shard_of(entry, bucket)));
         let entries = differing.chain(same).collect();
         pages.push(page_of(&it.claims, entries, it.up_to));
     }
@@ -306,7 +305,7 @@ mod tests {
         let (merged, _) = judged_by_shard(
             (BUCKET, &query(Some("/"))),
             &[asked(1, &[own, other])],
-            (vec![(own, row("p/a", false))], None),
+            (vec![row("p/a", false)], None),
             vec![
                 compared(2, &[own, other], &[own], vec![folded]),
                 compared(3, &[own], &[], Vec::new()),
@@ -321,7 +320,7 @@ mod tests {
         let keys: Vec<String> = (10..30).map(|n| format!("k{n}")).collect();
         let open = shard("k10");
         let all = [Shard(0), Shard(1)];
-        let rows = keys.iter().map(|key| (shard(key), row(key, true)));
+        let rows = keys.iter().map(|key| row(key, true));
         let mut short = compared(2, &all, &[open], vec![row("k10", true)]);
         short.up_to = Some(b"k20".to_vec());
         let shown = (rows.collect(), None);
