@@ -1,6 +1,6 @@
 //! One request: named, judged, handled, answered, noted.
 //!
-//! A handler runs as its own task: a client that goes away in the middle of a commit must not stop it halfway.
+//! A handler always runs to its end: a client that goes away in the middle of a commit must not stop it halfway.
 
 use super::audit::Audit;
 use super::browser::{self, Page};
@@ -8,6 +8,7 @@ use super::form::post_object;
 use super::guard::{ConnectionState, REFUSAL_HEADER};
 use super::health::health;
 use super::outgoing::{Held, Outgoing};
+use super::to_the_end::ToTheEnd;
 use super::{query, website};
 use crate::catalog::AccessKey;
 use crate::exchange::{Answer, AnswerBody, Incoming, Progress, caught};
@@ -22,15 +23,20 @@ use crate::s3::sigv4::{self, AuthRequest, Verified};
 use crate::s3::unsupported::refuse_unsupported_headers;
 use crate::state::Gateway;
 use crate::sts;
+use futures_util::FutureExt as _;
 use http::header::{CONNECTION, CONTENT_TYPE, EXPECT, HeaderValue, SERVER};
 use http::request::Parts;
 use http::{Method, Request, Response, StatusCode, Version};
 use http_body::Body as _;
 use std::convert::Infallible;
+use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, UNIX_EPOCH};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
+
+/// A request with a longer body gets a task of its own, so that its connection reads on while it hashes and stores.
+const IN_PLACE_BYTES_MAX: u64 = 64 * 1024;
 
 /// Answers a request. Never fails: what goes wrong becomes an error document.
 pub(super) async fn answer(
@@ -56,7 +62,8 @@ pub(super) async fn answer(
     // connection, and waits for a body without end: such a connection gets no next answer.
     let has_waited_in_vain =
         request.headers().contains_key(EXPECT) && request.body().is_end_stream();
-    let task = tokio::spawn(respond(
+    let length = request.body().size_hint().exact();
+    let work = Box::pin(respond(
         gateway,
         connection,
         request,
@@ -64,7 +71,13 @@ pub(super) async fn answer(
         origin.err(),
         (mark, in_hand),
     ));
-    let answered = task.await.map(|mut response| {
+    let responded = if length.is_some_and(|length| length <= IN_PLACE_BYTES_MAX) {
+        let done = AssertUnwindSafe(ToTheEnd::new(work)).catch_unwind().await;
+        done.map_err(|_| "it panicked".to_owned())
+    } else {
+        tokio::spawn(work).await.map_err(|error| error.to_string())
+    };
+    let answered = responded.map(|mut response| {
         if has_waited_in_vain {
             let close = HeaderValue::from_static("close");
             response.headers_mut().insert(CONNECTION, close);
