@@ -104,7 +104,8 @@ impl Catalog {
         name: &BucketName,
     ) -> Result<Option<Arc<Bucket>>, CatalogError> {
         self.live.remove(name);
-        let found = self.settled_bucket(name).await?;
+        // Boxed: every request's future would be as large as this one, which few of them need.
+        let found = Box::pin(self.settled_bucket(name)).await?;
         let bucket = found.record.map(|record| to_bucket(name, &record));
         let bucket = bucket.transpose()?.map(Arc::new);
         if let Some(bucket) = &bucket {

@@ -36,12 +36,18 @@ impl Catalog {
     /// # Errors
     /// Where the register could not be read; `Busy` where too many unknown keys are being looked up.
     async fn known_key(&self, id: &str) -> Result<Option<Arc<AccessKey>>, CatalogError> {
+        match self.keys.get(id, self.moment()) {
+            Some(key) => Ok(Some(key)),
+            // Boxed: every request's future would be as large as this one, which few of them need.
+            None => Box::pin(self.read_key(id)).await,
+        }
+    }
+
+    /// The same where the cache does not have it.
+    async fn read_key(&self, id: &str) -> Result<Option<Arc<AccessKey>>, CatalogError> {
         let Ok(register) = register_name(id) else {
             return Ok(None);
         };
-        if let Some(key) = self.keys.get(id, self.moment()) {
-            return Ok(Some(key));
-        }
         let _leave = match self.keys.has_met(id) {
             true => None,
             false => Some(self.strangers.turn().await?),

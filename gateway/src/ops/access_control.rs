@@ -176,7 +176,9 @@ impl Call {
         }
         let is_guest = |key: &AccessKey| key.owner != bucket.owner && key.buckets.is_none();
         match Asked::from_headers(self.headers())? {
-            Some(asked) if bucket.sharing.has_lists() => self.check_asked(bucket, &asked).await,
+            Some(asked) if bucket.sharing.has_lists() => {
+                Box::pin(self.check_asked(bucket, &asked)).await
+            }
             // From another account, `private` asks to keep the bucket's owner out, which needs ACLs.
             Some(Asked::Canned(Canned::Private)) if self.key.as_deref().is_some_and(is_guest) => {
                 Err(no_access_list(self.routed.operation).into())

@@ -65,7 +65,8 @@ pub(super) async fn delete(
         is_marker: false,
     };
     if bucket.versioning != Versioning::Unversioned {
-        let removed = delete_version(call, bucket, key, version, condition, invocation).await?;
+        let removing = delete_version(call, bucket, key, version, condition, invocation);
+        let removed = Box::pin(removing).await?;
         deleted.is_marker = removed.is_marker;
     } else if is_gone(version, condition, key)? {
         call.confirm(bucket).await?;

@@ -67,7 +67,7 @@ pub(super) async fn get_object(call: &Call, bucket: &Bucket) -> Result<Answer, F
     }
     let selected = match part {
         Some(number) if head.part_count > 0 => {
-            let list = call.coordinator().body_list(&head.body).await?;
+            let list = Box::pin(call.coordinator().body_list(&head.body)).await?;
             select_part(head, &list.parts, number)?
         }
         Some(number) => select_only_part(head, number)?,

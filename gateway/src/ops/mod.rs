@@ -81,7 +81,7 @@ use http::{HeaderMap, Method};
 use ringfort_ring::register::lock::Lock;
 use ringfort_wire::id::{ObjectKey, RowKey};
 use ringfort_wire::labels::Tags;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -108,8 +108,8 @@ pub(crate) struct Call {
     /// The same for a retention or a legal hold.
     pub(crate) new_lock: OnceLock<Lock>,
     pub(crate) request_id: String,
-    /// How far it is, for those who wait for it.
-    pub(crate) work: Arc<Work>,
+    /// How far it is, for those who wait for it. Only the few operations that may take long look at it.
+    pub(crate) work: LazyLock<Arc<Work>>,
     /// Its place among the requests in hand, held also where its client does not wait any more.
     pub(crate) _permit: Arc<OwnedSemaphorePermit>,
 }
@@ -293,7 +293,7 @@ async fn run_inner(
     }
     let document = document(call, incoming).await?;
     if lasting::lasts(operation) {
-        return Ok(lasting::answer(call, bucket, document).await?);
+        return Ok(Box::pin(lasting::answer(call, bucket, document)).await?);
     }
     act_on(call, bucket, &document).await
 }
@@ -350,7 +350,8 @@ async fn document(call: &Call, incoming: Incoming) -> Result<Bytes, Failure> {
         headers.insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
     }
     let reader = PayloadReader::new(&call.verified, &headers, None)?;
-    Ok(incoming.document(reader, bytes_max).await?)
+    // Boxed: it holds the state of several hashes, and most requests have no document.
+    Ok(Box::pin(incoming.document(reader, bytes_max)).await?)
 }
 
 fn refuse_content(call: &Call, incoming: &Incoming) -> Result<(), S3Error> {

@@ -72,7 +72,7 @@ impl Call {
         let Some(key) = key else {
             return Ok(Some(Cow::Borrowed(&bucket.sharing.list)));
         };
-        match find_version(self, bucket, key, target.version, false).await {
+        match Box::pin(find_version(self, bucket, key, target.version, false)).await {
             Ok(found) => Ok(Some(Cow::Owned(bucket.list_of(&found.head.extensions)))),
             Err(Failure::Refused(error)) if is_missing(&error) => Ok(None),
             Err(failure) => Err(failure),

@@ -13,7 +13,7 @@ use ringfort_policy::Policy;
 use ringfort_wire::id::{ObjectKey, RowKey};
 use ringfort_wire::labels::set_tags;
 use ringfort_wire::manifest::{BodyOwner, BodyPlace, KeyState, ObjectHead};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 
 const POLICY: &str = r#"{"Statement": {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject*",
     "Resource": "arn:aws:s3:::photos/*", "Condition": {"StringEquals": {"s3:ExistingObjectTag/level": "public"}}}}"#;
@@ -43,7 +43,7 @@ fn get(gateway: &Arc<Gateway>, uri: &str) -> Call {
         new_tags: OnceLock::new(),
         new_lock: OnceLock::new(),
         request_id: String::new(),
-        work: Arc::default(),
+        work: LazyLock::default(),
         _permit: Arc::new(permit),
     }
 }

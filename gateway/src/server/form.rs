@@ -21,7 +21,7 @@ use crate::sts;
 use http::header::{CONTENT_TYPE, ETAG, HeaderValue, LOCATION};
 use http::request::Parts;
 use http::{HeaderMap, StatusCode};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 use tokio::sync::OwnedSemaphorePermit;
 
 /// Stores the file of a form.
@@ -92,7 +92,7 @@ pub(super) async fn post_object(
         new_tags: OnceLock::new(),
         new_lock: OnceLock::new(),
         request_id: audit.request_id.clone(),
-        work: Arc::default(),
+        work: LazyLock::default(),
         _permit: permit,
     };
     // Boxed: the futures of all operations are in it.

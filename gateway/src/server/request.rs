@@ -30,7 +30,7 @@ use http::{Method, Request, Response, StatusCode, Version};
 use http_body::Body as _;
 use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::{Duration, UNIX_EPOCH};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
@@ -216,7 +216,7 @@ async fn handle(
     check_section_size(&parts.headers)?;
     if parts.method == Method::OPTIONS {
         audit.operation = "Preflight";
-        return browser::preflight(gateway, &parts).await;
+        return Box::pin(browser::preflight(gateway, &parts)).await;
     }
     if gateway.config().is_website {
         return Ok(Box::pin(website::visit(gateway, permit, parts, audit)).await);
@@ -269,7 +269,7 @@ async fn handle(
         new_tags: OnceLock::new(),
         new_lock: OnceLock::new(),
         request_id: audit.request_id.clone(),
-        work: Arc::default(),
+        work: LazyLock::default(),
         _permit: permit,
     };
     // Boxed: the futures of all operations are in it.

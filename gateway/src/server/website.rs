@@ -20,7 +20,7 @@ use crate::state::Gateway;
 use http::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, HOST, HeaderValue, LOCATION};
 use http::request::Parts;
 use http::{HeaderMap, Method, StatusCode};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 use tokio::sync::OwnedSemaphorePermit;
 
 /// How often a visit begins anew because the website has changed under it.
@@ -188,7 +188,7 @@ impl Visitor<'_> {
             key: None,
             origin: self.origin,
             request_id: self.request_id.clone(),
-            work: Arc::default(),
+            work: LazyLock::default(),
             new_tags: OnceLock::new(),
             new_lock: OnceLock::new(),
             _permit: Arc::clone(&self.permit),

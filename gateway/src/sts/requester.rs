@@ -45,11 +45,11 @@ pub(crate) async fn signer(
         check(&key, key_id, now_ms)?;
         return Ok(key);
     }
-    let sealed_by = catalog.session_key().await;
+    let sealed_by = Box::pin(catalog.session_key()).await;
     let sealed_by = sealed_by.map_err(|error| refusal(&error.into()))?;
     let opened = token::open(&sealed_by, token).ok_or(ErrorCode::InvalidToken)?;
     let turn = catalog.turn();
-    let key = Arc::new(session(catalog, &sealed_by, opened, key_id, now_ms).await?);
+    let key = Arc::new(Box::pin(session(catalog, &sealed_by, opened, key_id, now_ms)).await?);
     sessions.insert(hash, (turn, Arc::clone(&key)));
     Ok(key)
 }
