@@ -116,7 +116,7 @@ impl Framing {
     }
 
     /// Takes in what was read, and appends to `out` what may be passed on.
-    pub(super) fn push(&mut self, mut input: Bytes, out: &mut BytesMut) -> Result<(), Broken> {
+    pub(super) fn push(&mut self, mut input: &[u8], out: &mut BytesMut) -> Result<(), Broken> {
         while !input.is_empty() {
             match self.next {
                 Next::Head => self.push_head(&mut input, out)?,
@@ -137,7 +137,7 @@ impl Framing {
         Ok(())
     }
 
-    fn push_head(&mut self, input: &mut Bytes, out: &mut BytesMut) -> Result<(), Broken> {
+    fn push_head(&mut self, input: &mut &[u8], out: &mut BytesMut) -> Result<(), Broken> {
         let before = self.pending.len();
         // Enough to judge any head by; what lies behind is looked at once this one is passed on.
         let taken = input.len().min((HEAD_BYTES_MAX + 1).saturating_sub(before));
@@ -187,7 +187,7 @@ impl Framing {
     fn push_chunk(
         &mut self,
         chunk: Chunk,
-        input: &mut Bytes,
+        input: &mut &[u8],
         out: &mut BytesMut,
     ) -> Result<(), &'static str> {
         let next = match chunk {
@@ -237,13 +237,14 @@ impl Framing {
     /// The next line without its end, passed on to `out` once it is whole.
     fn line(
         &mut self,
-        input: &mut Bytes,
+        input: &mut &[u8],
         bytes_max: usize,
         out: &mut BytesMut,
     ) -> Result<Option<Bytes>, &'static str> {
         let end = memchr::memchr(b'\n', input);
-        let taken = input.split_to(end.map_or(input.len(), |at| at + 1));
-        self.pending.extend_from_slice(&taken);
+        let taken = end.map_or(input.len(), |at| at + 1);
+        self.pending.extend_from_slice(&input[..taken]);
+        input.advance(taken);
         if self.pending.len() > bytes_max {
             return Err("a line of the chunked body is too long");
         }
@@ -262,9 +263,10 @@ impl Framing {
     }
 }
 
-fn take(input: &mut Bytes, left: u64, out: &mut BytesMut) -> u64 {
+fn take(input: &mut &[u8], left: u64, out: &mut BytesMut) -> u64 {
     let count = usize::try_from(left).unwrap_or(usize::MAX).min(input.len());
-    out.extend_from_slice(&input.split_to(count));
+    out.extend_from_slice(&input[..count]);
+    input.advance(count);
     count as u64
 }
 
@@ -340,7 +342,7 @@ fn check_head(head: &[u8]) -> Result<Next, S3Error> {
     framing.next()
 }
 
-/// The lines of a head, split at CRLF.
+/// The lines of a head in which every line feed follows a carriage return.
 struct Lines<'a>(&'a [u8]);
 
 impl<'a> Iterator for Lines<'a> {
@@ -350,10 +352,12 @@ impl<'a> Iterator for Lines<'a> {
         if self.0.is_empty() {
             return None;
         }
-        let end = memchr::memmem::find(self.0, b"\r\n").unwrap_or(self.0.len());
-        let (line, rest) = self.0.split_at(end);
-        self.0 = rest.get(2..).unwrap_or_default();
-        Some(line)
+        let Some(end) = memchr::memchr(b'\n', self.0) else {
+            return Some(std::mem::take(&mut self.0));
+        };
+        let (line, rest) = self.0.split_at(end + 1);
+        self.0 = rest;
+        Some(line.strip_suffix(b"\r\n").unwrap_or(line))
     }
 }
 
@@ -400,10 +404,9 @@ fn check_header_line(line: &[u8]) -> Result<(&[u8], &[u8]), S3Error> {
     if name.is_empty() || !name.iter().copied().all(is_token) {
         return Err(malformed());
     }
-    if value
-        .iter()
-        .any(|byte| (*byte < b' ' && *byte != b'\t') || *byte == 0x7f)
-    {
+    // Counted, not searched for: without an early exit, many bytes are checked at once.
+    let is_control = |byte: &&u8| (**byte < b' ' && **byte != b'\t') || **byte == 0x7f;
+    if value.iter().filter(is_control).count() > 0 {
         return Err(malformed());
     }
     Ok((name, value.trim_ascii()))

@@ -7,7 +7,7 @@ fn run(pieces: &[&[u8]]) -> (Vec<u8>, Result<(), Broken>, Framing) {
     let mut framing = Framing::default();
     let mut out = BytesMut::new();
     for piece in pieces {
-        if let Err(broken) = framing.push(Bytes::copy_from_slice(piece), &mut out) {
+        if let Err(broken) = framing.push(piece, &mut out) {
             return (out.to_vec(), Err(broken), framing);
         }
     }
@@ -211,7 +211,7 @@ fn rows_103_104_and_171_long_heads_are_refused_with_bounded_memory() {
     let path = format!("GET /{} HTTP/1.1\r\nHost: h\r\n\r\n", "a".repeat(64 * 1024));
     assert_eq!(refused(path.as_bytes()), Some(ErrorCode::URITooLong));
     let mut framing = Framing::default();
-    let _ = framing.push(Bytes::from(long(1 << 20)), &mut BytesMut::new());
+    let _ = framing.push(long(1 << 20).as_ref(), &mut BytesMut::new());
     assert!(framing.pending.capacity() <= 64 * 1024);
 }
 

@@ -9,7 +9,7 @@ use super::framing::{Broken, Framing};
 use super::places::{Busy, Place};
 use crate::config::GatewayConfig;
 use crate::s3::error::{ErrorCode, S3Error};
-use bytes::{Buf as _, Bytes, BytesMut};
+use bytes::{Buf as _, BytesMut};
 use parking_lot::Mutex;
 use std::io;
 use std::pin::Pin;
@@ -144,7 +144,7 @@ pub(super) struct Guard<S> {
     framing: Framing,
     /// Checked bytes that the library has not taken.
     checked: BytesMut,
-    buffer: BytesMut,
+    buffer: Vec<u8>,
     read_timer: Pin<Box<Sleep>>,
     /// Whether the timer bounds a head that has begun, rather than idleness.
     times_head: bool,
@@ -168,7 +168,7 @@ impl<S> Guard<S> {
             crowd,
             framing: Framing::default(),
             checked: BytesMut::new(),
-            buffer: BytesMut::new(),
+            buffer: Vec::new(),
             // A new connection is opened for a request: it has as long for its first byte as for a head.
             read_timer: Box::pin(tokio::time::sleep(timeouts.head)),
             times_head: false,
@@ -279,12 +279,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for Guard<S> {
                 }
             }
             let read = {
-                if !this.framing.is_idle() {
+                let is_near_end = (1..=IDLE_READ_BYTES as u64).contains(&this.framing.body_left());
+                if !this.framing.is_idle() && !is_near_end {
                     this.buffer.resize(READ_BYTES, 0);
-                } else if this.buffer.capacity() > 2 * IDLE_READ_BYTES {
-                    this.buffer = BytesMut::zeroed(IDLE_READ_BYTES);
-                } else {
-                    this.buffer.resize(IDLE_READ_BYTES, 0);
+                } else if this.buffer.len() != IDLE_READ_BYTES {
+                    this.buffer = vec![0; IDLE_READ_BYTES];
                 }
                 let mut buffer = ReadBuf::new(&mut this.buffer);
                 match Pin::new(&mut this.stream).poll_read(cx, &mut buffer) {
@@ -301,8 +300,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Guard<S> {
                 },
                 Some(0) => return Poll::Ready(Ok(())),
                 Some(count) => {
-                    let input: Bytes = this.buffer.split_to(count).freeze();
-                    match this.framing.push(input, &mut this.checked) {
+                    match this.framing.push(&this.buffer[..count], &mut this.checked) {
                         Ok(()) => {}
                         Err(Broken::Head {
                             error,
