@@ -25,16 +25,25 @@ impl Sha256 {
         array(digest::digest(&digest::SHA256, bytes).as_ref())
     }
 
-    pub(crate) fn hmac(key: &[u8], bytes: &[u8]) -> [u8; 32] {
-        array(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), bytes).as_ref())
-    }
-
     pub(crate) fn update(&mut self, bytes: &[u8]) {
         self.0.update(bytes);
     }
 
     pub(crate) fn finalize(self) -> [u8; 32] {
         array(self.0.finish().as_ref())
+    }
+}
+
+/// A key for HMAC-SHA256. Setting it up costs a third of signing a short text.
+pub(crate) struct Hmac(hmac::Key);
+
+impl Hmac {
+    pub(crate) fn new(key: &[u8]) -> Self {
+        Self(hmac::Key::new(hmac::HMAC_SHA256, key))
+    }
+
+    pub(crate) fn sign(&self, bytes: &[u8]) -> [u8; 32] {
+        array(hmac::sign(&self.0, bytes).as_ref())
     }
 }
 

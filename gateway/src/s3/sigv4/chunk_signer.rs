@@ -3,7 +3,7 @@
 //! <https://docs.aws.amazon.com/AmazonS3/latest/API/sigv4-streaming.html> and `sigv4-streaming-trailers.html`.
 
 use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::sha256::Sha256;
+use crate::s3::sha256::{Hmac, Sha256};
 use std::fmt;
 use subtle::ConstantTimeEq;
 
@@ -81,7 +81,7 @@ impl ChunkSigner {
     }
 
     fn check(&mut self, string_to_sign: &str, signature: &[u8; 32]) -> Result<(), S3Error> {
-        if !is_signature(&self.signing_key, string_to_sign, signature) {
+        if !is_signature(&Hmac::new(&self.signing_key), string_to_sign, signature) {
             return Err(S3Error::new(ErrorCode::SignatureDoesNotMatch));
         }
         self.previous_signature = hex::encode(signature);
@@ -90,8 +90,8 @@ impl ChunkSigner {
 }
 
 /// Whether the key signs the text so; compared in constant time.
-pub(super) fn is_signature(key: &[u8], text: &str, signature: &[u8; 32]) -> bool {
-    Sha256::hmac(key, text.as_bytes()).ct_eq(signature).into()
+pub(super) fn is_signature(key: &Hmac, text: &str, signature: &[u8; 32]) -> bool {
+    key.sign(text.as_bytes()).ct_eq(signature).into()
 }
 
 /// A signature's 64 hex digits; `None` for anything else.

@@ -16,6 +16,7 @@ mod query;
 mod request_time;
 mod scope;
 mod session_token;
+mod signing_keys;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod test_signer;

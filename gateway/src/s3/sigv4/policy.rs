@@ -4,6 +4,7 @@
 use super::chunk_signer::{decode_signature, is_signature};
 use super::request_time::RequestTime;
 use crate::s3::error::{ErrorCode, S3Error};
+use crate::s3::sha256::Hmac;
 use aws_sigv4::sign::v4::generate_signing_key;
 
 /// Checks a form policy's signature. `day` is `YYYYMMDD`, from the form's credential. Leaves out the policy's
@@ -22,7 +23,7 @@ pub fn verify_policy_signature(
     let time = RequestTime::parse_basic(&format!("{day}T000000Z")).ok_or_else(refused)?;
     let signature = decode_signature(signature_hex.as_bytes()).ok_or_else(refused)?;
     let key = generate_signing_key(secret, time.to_system_time(), region, "s3");
-    is_signature(key.as_ref(), policy_base64, &signature)
+    is_signature(&Hmac::new(key.as_ref()), policy_base64, &signature)
         .then_some(())
         .ok_or_else(refused)
 }

@@ -58,8 +58,8 @@ impl RequestTime {
         })
     }
 
-    /// A moment of our own clock, for comparing and for error documents.
-    pub(super) fn from_system_time(moment: SystemTime) -> Self {
+    /// A moment, spelt in the basic form.
+    fn from_system_time(moment: SystemTime) -> Self {
         let moment = OffsetDateTime::from(moment);
         Self {
             unix_s: moment.unix_timestamp(),

@@ -82,12 +82,8 @@ impl Credential {
 
     /// The scope as it stands in a string to sign.
     pub(super) fn scope(&self) -> String {
-        format!(
-            "{}/{}/{}/aws4_request",
-            self.day,
-            self.region,
-            self.service.name()
-        )
+        let (day, region) = (self.day.as_str(), self.region.as_str());
+        [day, region, self.service.name(), "aws4_request"].join("/")
     }
 }
 

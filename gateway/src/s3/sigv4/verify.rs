@@ -12,16 +12,16 @@ use super::payload::{PayloadKind, PayloadMode};
 use super::query::Query;
 use super::request_time::{RequestTime, extended};
 use super::scope::Service;
+use super::signing_keys::SigningKeys;
 use super::version_2::Version2Auth;
 use crate::s3::error::{ErrorCode, S3Error};
 use crate::s3::sha256::Sha256;
-use aws_sigv4::sign::v4::generate_signing_key;
 use http::header::{HOST, HeaderName, HeaderValue};
 use http::request::Parts;
 use http::{HeaderMap, Method};
-use quick_cache::sync::Cache;
 use std::borrow::Cow;
 use std::time::SystemTime;
+use time::OffsetDateTime;
 
 /// A request that is what it says it is. Invariants: only this file makes one; with an access key id, the signature was
 /// right, covers `host` and every `x-amz-*` header, and is of this time.
@@ -122,13 +122,10 @@ impl Verified {
 /// Proves claims made to one region; keeps the signing keys of late, which are good for a day.
 pub struct Verifier {
     region: String,
-    signing_keys: Cache<[u8; 32], [u8; 32]>,
+    signing_keys: SigningKeys,
     /// The domains under which buckets are names; `None`: Signature Version 2 is refused.
     version_2: Option<Vec<String>>,
 }
-
-/// Some 100 KiB of keys.
-const SIGNING_KEYS_MAX: usize = 1024;
 
 impl Verifier {
     /// A verifier for requests to `region`.
@@ -136,7 +133,7 @@ impl Verifier {
     pub fn new(region: impl Into<String>) -> Self {
         Self {
             region: region.into(),
-            signing_keys: Cache::new(SIGNING_KEYS_MAX),
+            signing_keys: SigningKeys::new(),
             version_2: None,
         }
     }
@@ -174,9 +171,9 @@ impl Verifier {
         auth: &Version2Auth,
         parts: &Parts,
         secret: &str,
-        now: &RequestTime,
+        now_s: i64,
     ) -> Result<Verified, S3Error> {
-        auth.check(parts, secret, now, self.version_2()?)?;
+        auth.check(parts, secret, now_s, self.version_2()?)?;
         Ok(Verified {
             signing: Signing::VERSION_2,
             access_key_id: Some(auth.access_key_id.clone()),
@@ -197,13 +194,15 @@ impl Verifier {
         secret: &str,
         now: SystemTime,
     ) -> Result<Verified, S3Error> {
-        let now = RequestTime::from_system_time(now);
+        let now_s = OffsetDateTime::from(now).unix_timestamp();
         let (claim, is_presigned) = match auth {
             AuthRequest::Anonymous => return Err(S3Error::new(ErrorCode::AccessDenied)),
-            AuthRequest::Version2(auth) => return self.verify_version_2(auth, parts, secret, &now),
+            AuthRequest::Version2(auth) => {
+                return self.verify_version_2(auth, parts, secret, now_s);
+            }
             AuthRequest::Header(HeaderAuth(claim)) => {
                 self.check_region(claim, malformed_header)?;
-                check_skew(claim, &now)?;
+                check_skew(claim, now_s)?;
                 (claim, false)
             }
             AuthRequest::Presigned(PresignedAuth { claim, expires_s }) => {
@@ -212,7 +211,7 @@ impl Verifier {
                         "Error parsing the X-Amz-Credential parameter; {why}"
                     ))
                 })?;
-                check_lifetime(claim, *expires_s, &now)?;
+                check_lifetime(claim, *expires_s, now_s)?;
                 (claim, true)
             }
         };
@@ -279,13 +278,11 @@ impl Verifier {
                 &claim.signed_headers,
                 &claim.payload.text,
             )?;
-            let string_to_sign = format!(
-                "{}\n{}\n{}\n{}",
-                super::ALGORITHM,
-                claim.time.basic(),
-                claim.credential.scope(),
-                hex::encode(Sha256::digest(&canonical))
-            );
+            let mut digits = [0; 64];
+            hex::encode_to_slice(Sha256::digest(&canonical), &mut digits).ok()?;
+            let (hash, scope) = (str::from_utf8(&digits).ok()?, claim.credential.scope());
+            let lines = [super::ALGORITHM, claim.time.basic(), scope.as_str(), hash];
+            let string_to_sign = lines.join("\n");
             Some((canonical, string_to_sign))
         };
         let (Some((canonical, string_to_sign)), Some(signature)) =
@@ -294,15 +291,15 @@ impl Verifier {
             return Err(S3Error::new(ErrorCode::SignatureDoesNotMatch)
                 .with_extra("AWSAccessKeyId", claim.credential.access_key_id.clone()));
         };
-        let key = self.signing_key(secret, claim);
-        let is_signed = |text: &str| is_signature(&key, text, &signature);
+        let key = self.signing_keys.of(secret, claim);
+        let is_signed = |text: &str| is_signature(&key.hmac, text, &signature);
         let is_signed_with_spaces = || {
             with_spaces_for_tabs(&headers)
                 .and_then(|headers| spell(&headers))
                 .is_some_and(|(_, text)| is_signed(&text))
         };
         if is_signed(&string_to_sign) || is_signed_with_spaces() {
-            return Ok((key, signature));
+            return Ok((key.bytes, signature));
         }
         // What the client sent, spelt as we signed it: the one way to find where the two spellings part.
         let shown = &canonical[..canonical.len().min(CANONICAL_SHOWN_BYTES_MAX)];
@@ -314,31 +311,6 @@ impl Verifier {
                 "CanonicalRequest",
                 String::from_utf8_lossy(shown).into_owned(),
             ))
-    }
-
-    /// The key of a secret, day, region and service; derived once, then remembered under a hash of the four.
-    fn signing_key(&self, secret: &str, claim: &Claim) -> [u8; 32] {
-        let mut hasher = blake3::Hasher::new();
-        let service = claim.credential.service.name();
-        for field in [claim.time.day(), &claim.credential.region, service, secret] {
-            // A length in front keeps two lists from running into the same bytes.
-            hasher.update(&u64::try_from(field.len()).unwrap_or(u64::MAX).to_le_bytes());
-            hasher.update(field.as_bytes());
-        }
-        let id: [u8; 32] = hasher.finalize().into();
-        if let Some(key) = self.signing_keys.get(&id) {
-            return key;
-        }
-        let derived = generate_signing_key(
-            secret,
-            claim.time.to_system_time(),
-            &claim.credential.region,
-            service,
-        );
-        let mut key = [0; 32];
-        key.copy_from_slice(derived.as_ref());
-        self.signing_keys.insert(id, key);
-        key
     }
 }
 
@@ -407,33 +379,33 @@ pub fn admit_anonymous(parts: &Parts) -> Result<Verified, S3Error> {
     })
 }
 
-fn check_skew(claim: &Claim, now: &RequestTime) -> Result<(), S3Error> {
-    if claim.time.unix_s().abs_diff(now.unix_s()) <= MAX_SKEW_S.unsigned_abs() {
+fn check_skew(claim: &Claim, now_s: i64) -> Result<(), S3Error> {
+    if claim.time.unix_s().abs_diff(now_s) <= MAX_SKEW_S.unsigned_abs() {
         return Ok(());
     }
     Err(S3Error::new(ErrorCode::RequestTimeTooSkewed)
         .with_extra("RequestTime", claim.time.basic())
-        .with_extra("ServerTime", extended(now.unix_s()))
+        .with_extra("ServerTime", extended(now_s))
         .with_extra(
             "MaxAllowedSkewMilliseconds",
             (MAX_SKEW_S * 1000).to_string(),
         ))
 }
 
-fn check_lifetime(claim: &Claim, expires_s: u32, now: &RequestTime) -> Result<(), S3Error> {
+fn check_lifetime(claim: &Claim, expires_s: u32, now_s: i64) -> Result<(), S3Error> {
     let expiry_unix_s = claim.time.unix_s().saturating_add(i64::from(expires_s));
-    if claim.time.unix_s() > now.unix_s().saturating_add(MAX_SKEW_S) {
+    if claim.time.unix_s() > now_s.saturating_add(MAX_SKEW_S) {
         return Err(
             S3Error::with_message(ErrorCode::AccessDenied, "Request is not valid yet")
-                .with_extra("ServerTime", extended(now.unix_s())),
+                .with_extra("ServerTime", extended(now_s)),
         );
     }
-    if now.unix_s() > expiry_unix_s {
+    if now_s > expiry_unix_s {
         return Err(
             S3Error::with_message(ErrorCode::AccessDenied, "Request has expired")
                 .with_extra("X-Amz-Expires", expires_s.to_string())
                 .with_extra("Expires", extended(expiry_unix_s))
-                .with_extra("ServerTime", extended(now.unix_s())),
+                .with_extra("ServerTime", extended(now_s)),
         );
     }
     Ok(())

@@ -115,15 +115,15 @@ impl Version2Auth {
         &self,
         parts: &Parts,
         secret: &str,
-        now: &RequestTime,
+        now_s: i64,
         base_domains: &[String],
     ) -> Result<(), S3Error> {
         match &self.expires {
             Some(expires) => {
-                check_expiry(expires, now)?;
+                check_expiry(expires, now_s)?;
                 check_sub_resources(parts)?;
             }
-            None => check_time(&parts.headers, now)?,
+            None => check_time(&parts.headers, now_s)?,
         }
         // A bucket may be signed as if a slash followed. Behind a key, that would be another object.
         let host = parts.headers.get(HOST).and_then(|host| host.to_str().ok());
@@ -251,22 +251,22 @@ fn check_sub_resources(parts: &Parts) -> Result<(), S3Error> {
     }
 }
 
-fn check_expiry(expires: &str, now: &RequestTime) -> Result<(), S3Error> {
+fn check_expiry(expires: &str, now_s: i64) -> Result<(), S3Error> {
     let denied = |why: String| S3Error::with_message(ErrorCode::AccessDenied, why);
     let expires_s: i64 = expires.parse().map_err(|_| {
         denied(format!(
             "Invalid date (should be seconds since epoch): {expires}"
         ))
     })?;
-    if now.unix_s() <= expires_s {
+    if now_s <= expires_s {
         return Ok(());
     }
     Err(denied("Request has expired".to_owned())
         .with_extra("Expires", extended(expires_s))
-        .with_extra("ServerTime", extended(now.unix_s())))
+        .with_extra("ServerTime", extended(now_s)))
 }
 
-fn check_time(headers: &HeaderMap, now: &RequestTime) -> Result<(), S3Error> {
+fn check_time(headers: &HeaderMap, now_s: i64) -> Result<(), S3Error> {
     let value = headers.get("x-amz-date").or_else(|| headers.get(DATE));
     let time = value.and_then(|value| RequestTime::parse_date(value.to_str().ok()?));
     let time = time.ok_or_else(|| {
@@ -275,12 +275,12 @@ fn check_time(headers: &HeaderMap, now: &RequestTime) -> Result<(), S3Error> {
             "AWS authentication requires a valid Date or x-amz-date header",
         )
     })?;
-    if time.unix_s().abs_diff(now.unix_s()) <= MAX_SKEW_S.unsigned_abs() {
+    if time.unix_s().abs_diff(now_s) <= MAX_SKEW_S.unsigned_abs() {
         return Ok(());
     }
     Err(S3Error::new(ErrorCode::RequestTimeTooSkewed)
         .with_extra("RequestTime", time.basic())
-        .with_extra("ServerTime", extended(now.unix_s())))
+        .with_extra("ServerTime", extended(now_s)))
 }
 
 #[cfg(test)]
