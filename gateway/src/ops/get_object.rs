@@ -23,6 +23,8 @@ use ringfort_wire::manifest::{ObjectHead, PartSummary, StoredChecksum};
 use std::ops::Range;
 
 const CHECKSUM_TYPE: &str = "x-amz-checksum-type";
+/// Room for the headers of most answers, with those that every answer gets.
+const HEADERS_USUAL: usize = 12;
 
 /// Which bytes are answered, and as what.
 #[derive(Debug, PartialEq, Eq)]
@@ -115,6 +117,7 @@ fn respond(
         *answer.status_mut() = StatusCode::PARTIAL_CONTENT;
     }
     let headers = answer.headers_mut();
+    headers.reserve(HEADERS_USUAL);
     write_object(head, overrides, headers);
     headers.insert(CONTENT_LENGTH, HeaderValue::from(length));
     if is_partial {

@@ -234,9 +234,15 @@ fn only_checksum<T>(
 /// The header that names an algorithm which the first release cannot store, if any does.
 #[must_use]
 pub fn newer_algorithm(headers: &HeaderMap) -> Option<&'static str> {
+    // Every request comes here, and one pass over its names is cheaper than a look-up for each algorithm.
+    let may_name = |name: &str| name == TRAILER || name.starts_with(CHECKSUM_PREFIX);
+    if !headers.keys().any(|name| may_name(name.as_str())) {
+        return None;
+    }
     let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
-    let names = |header: &str, algorithm: &str| {
-        text(header).is_some_and(|value| value.trim().eq_ignore_ascii_case(algorithm))
+    let (trailer, named) = (text(TRAILER), text(ALGORITHM));
+    let names = |value: Option<&str>, algorithm: &str| {
+        value.is_some_and(|value| value.trim().eq_ignore_ascii_case(algorithm))
     };
     let mut newer = ChecksumAlgorithm::ALL
         .into_iter()
@@ -245,10 +251,10 @@ pub fn newer_algorithm(headers: &HeaderMap) -> Option<&'static str> {
         let header = algorithm.header_name();
         if headers.contains_key(header) {
             Some(header)
-        } else if names(TRAILER, header) {
+        } else if names(trailer, header) {
             Some(TRAILER)
         } else {
-            names(ALGORITHM, algorithm.name()).then_some(ALGORITHM)
+            names(named, algorithm.name()).then_some(ALGORITHM)
         }
     })
 }

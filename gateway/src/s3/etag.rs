@@ -40,7 +40,7 @@ impl ETag {
     /// The tag in quotes, as headers and XML carry it.
     #[must_use]
     pub fn quoted(&self) -> String {
-        format!("\"{}\"", self.0)
+        ["\"", self.as_str(), "\""].concat()
     }
 
     /// The MD5 of a body stored in one piece, or of a part; `None` for every other tag.

@@ -179,6 +179,9 @@ pub struct ResponseOverrides {
 impl ResponseOverrides {
     /// Reads them. A control character is refused: it could end the header line.
     pub fn from_query(query: &Query) -> Result<Self, S3Error> {
+        if !query.iter().any(|(name, _)| name.starts_with("response-")) {
+            return Ok(Self::default());
+        }
         let mut overrides = Vec::new();
         for name in STORED {
             let parameter = format!("response-{name}");

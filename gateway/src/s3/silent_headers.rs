@@ -17,6 +17,9 @@ const OPTIONAL: [&str; 5] = [
 /// The request's headers without those that say nothing; `None` where each says something.
 #[must_use]
 pub fn without_silent_headers(headers: &HeaderMap) -> Option<HeaderMap> {
+    if !headers.values().any(|value| value.is_empty()) {
+        return None;
+    }
     let silent: Vec<&HeaderName> = headers
         .keys()
         .filter(|name| is_optional(name.as_str()))

@@ -7,11 +7,6 @@ use std::time::{Duration, UNIX_EPOCH};
 const MS_PER_DAY: u64 = 86_400_000;
 /// 9999-12-31T23:59:59.999Z.
 const LAST_MS: u64 = 253_402_300_799_999;
-const MONTHS: [&str; 12] = [
-    "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
-];
-/// 1970-01-01 was a Thursday.
-const WEEKDAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
 
 /// An instant taken apart, in UTC.
 #[derive(Clone, Copy)]
@@ -19,7 +14,6 @@ struct Civil {
     year: u64,
     month: u64,
     day: u64,
-    weekday: usize,
     hour: u64,
     minute: u64,
     second: u64,
@@ -45,20 +39,11 @@ impl Civil {
             year,
             month,
             day: day + 1,
-            weekday: usize::try_from(days % 7).unwrap_or(0),
             hour: in_day_ms / 3_600_000,
             minute: in_day_ms / 60_000 % 60,
             second: in_day_ms / 1_000 % 60,
             millisecond: in_day_ms % 1_000,
         }
-    }
-
-    fn month_name(self) -> &'static str {
-        usize::try_from(self.month - 1)
-            .ok()
-            .and_then(|index| MONTHS.get(index))
-            .copied()
-            .unwrap_or("Jan")
     }
 }
 
@@ -125,17 +110,7 @@ pub fn push_iso8601(text: &mut String, time_ms: u64) {
 /// `Mon, 23 Nov 2026 10:00:00 GMT`, as HTTP writes times in headers.
 #[must_use]
 pub fn http_date(time_ms: u64) -> String {
-    let t = Civil::of(time_ms);
-    format!(
-        "{}, {:02} {} {:04} {:02}:{:02}:{:02} GMT",
-        WEEKDAYS[t.weekday],
-        t.day,
-        t.month_name(),
-        t.year,
-        t.hour,
-        t.minute,
-        t.second
-    )
+    httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_millis(time_ms.min(LAST_MS)))
 }
 
 /// `20261123T100000Z`, the form of `x-amz-date`.

@@ -24,7 +24,7 @@ use crate::s3::unsupported::refuse_unsupported_headers;
 use crate::state::Gateway;
 use crate::sts;
 use futures_util::FutureExt as _;
-use http::header::{CONNECTION, CONTENT_TYPE, EXPECT, HeaderValue, SERVER};
+use http::header::{CONNECTION, CONTENT_TYPE, EXPECT, HeaderName, HeaderValue, SERVER};
 use http::request::Parts;
 use http::{Method, Request, Response, StatusCode, Version};
 use http_body::Body as _;
@@ -34,6 +34,9 @@ use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::{Duration, UNIX_EPOCH};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
+
+const REQUEST_ID: HeaderName = HeaderName::from_static("x-amz-request-id");
+const HOST_ID: HeaderName = HeaderName::from_static("x-amz-id-2");
 
 /// A request with a longer body gets a task of its own, so that its connection reads on while it hashes and stores.
 const IN_PLACE_BYTES_MAX: u64 = 64 * 1024;
@@ -316,8 +319,8 @@ fn finish(
     };
     let headers = answer.headers_mut();
     for (name, value) in [
-        ("x-amz-request-id", audit.request_id.as_str()),
-        ("x-amz-id-2", gateway.host_id()),
+        (REQUEST_ID, audit.request_id.as_str()),
+        (HOST_ID, gateway.host_id()),
     ] {
         if let Ok(value) = HeaderValue::from_str(value) {
             headers.insert(name, value);
