@@ -2,8 +2,12 @@
 
 use crate::s3::operation::Operation;
 use metrics::{
-    Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram,
+    Counter, Gauge, Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram,
+    gauge, histogram,
 };
+use parking_lot::RwLock;
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 /// Requests answered, by operation and status.
@@ -169,27 +173,51 @@ const fn statuses_of(operation: Operation) -> &'static [u16] {
     }
 }
 
-fn requests(operation: &'static str, status: u16) -> metrics::Counter {
+fn requests(operation: &'static str, status: u16) -> Counter {
     counter!(REQUESTS, "operation" => operation, "status" => status.to_string())
+}
+
+/// Series that every request counts in, kept from their first use: finding one by its name and labels costs far more than
+/// counting. A process installs its recorder once, before anything counts.
+struct Kept<K, S>(RwLock<BTreeMap<K, S>>);
+
+impl<K: Ord, S: Clone> Kept<K, S> {
+    const fn new() -> Self {
+        Self(RwLock::new(BTreeMap::new()))
+    }
+
+    fn get(&self, labels: K, find: impl FnOnce() -> S) -> S {
+        let kept = self.0.read().get(&labels).cloned();
+        kept.unwrap_or_else(|| self.0.write().entry(labels).or_insert_with(find).clone())
+    }
 }
 
 /// One request answered.
 pub fn request_done(operation: &'static str, status: u16, took: Duration) {
-    requests(operation, status).increment(1);
-    histogram!(REQUEST_SECONDS, "operation" => operation).record(took.as_secs_f64());
+    static KEPT: Kept<(u16, &str), (Counter, Histogram)> = Kept::new();
+    let (count, seconds) = KEPT.get((status, operation), || {
+        let seconds = histogram!(REQUEST_SECONDS, "operation" => operation);
+        (requests(operation, status), seconds)
+    });
+    count.increment(1);
+    seconds.record(took.as_secs_f64());
 }
 
 /// Bytes of a request's body.
 pub fn bytes_received(operation: &'static str, bytes: u64) {
-    if bytes > 0 {
-        counter!(BYTES_RECEIVED, "operation" => operation).increment(bytes);
-    }
+    count_bytes(BYTES_RECEIVED, operation, bytes);
 }
 
 /// Bytes of an answer's body.
 pub fn bytes_sent(operation: &'static str, bytes: u64) {
+    count_bytes(BYTES_SENT, operation, bytes);
+}
+
+fn count_bytes(name: &'static str, operation: &'static str, bytes: u64) {
+    static KEPT: Kept<(&str, &str), Counter> = Kept::new();
     if bytes > 0 {
-        counter!(BYTES_SENT, "operation" => operation).increment(bytes);
+        let find = || counter!(name, "operation" => operation);
+        KEPT.get((name, operation), find).increment(bytes);
     }
 }
 
@@ -227,30 +255,31 @@ pub fn lifecycle_failed() {
 }
 
 /// Counts something for as long as it lives.
-pub struct InHand(&'static str);
+pub struct InHand(Gauge);
 
 impl InHand {
     /// One more of [`REQUESTS_IN_FLIGHT`].
     #[must_use]
     pub fn request() -> Self {
-        Self::new(REQUESTS_IN_FLIGHT)
+        static KEPT: LazyLock<Gauge> = LazyLock::new(|| gauge!(REQUESTS_IN_FLIGHT));
+        Self::new(KEPT.clone())
     }
 
     /// One more of [`CONNECTIONS`].
     #[must_use]
     pub fn connection() -> Self {
-        Self::new(CONNECTIONS)
+        Self::new(gauge!(CONNECTIONS))
     }
 
-    fn new(name: &'static str) -> Self {
-        gauge!(name).increment(1.0);
-        Self(name)
+    fn new(count: Gauge) -> Self {
+        count.increment(1.0);
+        Self(count)
     }
 }
 
 impl Drop for InHand {
     fn drop(&mut self) {
-        gauge!(self.0).decrement(1.0);
+        self.0.decrement(1.0);
     }
 }
 
@@ -258,6 +287,14 @@ impl Drop for InHand {
 mod tests {
     use super::*;
     use metrics_exporter_prometheus::PrometheusBuilder;
+
+    #[test]
+    fn a_series_is_found_once_for_its_labels() {
+        let kept: Kept<u16, char> = Kept::new();
+        assert_eq!(kept.get(200, || 'a'), 'a');
+        assert_eq!(kept.get(404, || 'b'), 'b');
+        assert_eq!(kept.get(200, || 'c'), 'a');
+    }
 
     #[test]
     fn what_operators_watch_is_there_before_its_first_event() {
