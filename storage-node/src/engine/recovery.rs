@@ -33,16 +33,16 @@ use super::segment::record_format::{COMMIT_ALIGN, Entry, FactKey, record_len};
 use super::segment::scan::{Found, Record};
 use super::segment::writer::{Writer, write_seal};
 use super::segments::Segments;
-use super::store::{Applied, DOUBT_NAME, Durable, SegmentState, State, Store};
+use super::store::{Applied, DOUBT_NAME, Durable, Facts, SegmentState, State, Store};
 use super::types::{EngineError, EngineOptions, PartitionFacts, RecoveryReport};
 use super::write_gate::WriteGate;
 use crate::disk::Disk;
 use crate::disk::few_open::FewOpen;
 use parking_lot::{Mutex, RwLock};
 use removals::{Contested, Log, Removals};
-use ringfort_ring::id::{Epoch, PartitionId};
+use ringfort_ring::id::PartitionId;
 use rot::lost_partitions;
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::io;
 use std::sync::Arc;
 use survey::Survey;
@@ -191,7 +191,7 @@ impl Opening {
         let mut state = State {
             active: Table::default(),
             frozen: None,
-            facts: HashMap::new(),
+            facts: Facts::default(),
             fact_changes: 0,
             segments: Segments::default(),
             counts: Default::default(),
@@ -530,26 +530,7 @@ impl Opening {
 
 /// The facts of a partition.
 pub(crate) fn partition_facts(store: &Store, partition: PartitionId) -> PartitionFacts {
-    let state = store.state.read();
-    let value = |key| {
-        state
-            .facts
-            .get(&key)
-            .map(|fact| fact.value)
-            .unwrap_or_default()
-    };
-    PartitionFacts {
-        floor: value(FactKey::Floor(partition)),
-        bound: value(FactKey::Bound(partition)).time,
-        epoch: Epoch(value(FactKey::Epoch(partition)).time.0),
-        joined: Epoch(value(FactKey::Joined(partition)).time.0),
-        synced: Epoch(value(FactKey::Synced(partition)).time.0),
-        lost: value(FactKey::Lost(partition))
-            .time
-            .0
-            .checked_sub(1)
-            .map(Epoch),
-    }
+    store.state.read().facts.of_partition(partition)
 }
 
 type ReadIndex = (

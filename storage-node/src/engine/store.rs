@@ -5,8 +5,10 @@
 //! read of the index file.
 
 mod anchoring;
+mod facts;
 mod ranges;
 
+pub(crate) use facts::Facts;
 pub(crate) use ranges::{Which, as_slice, changes_in, chunk_changes_in};
 
 use super::anchor::Anchor;
@@ -31,7 +33,7 @@ use parking_lot::{Mutex, RwLock};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{ClusterId, DiskId};
 use ringfort_wire::id::{ChunkId, RowKey};
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -58,7 +60,7 @@ pub(crate) struct SegmentState {
 pub(crate) struct State {
     pub(crate) active: Table,
     pub(crate) frozen: Option<Arc<Table>>,
-    pub(crate) facts: HashMap<FactKey, FactEntry>,
+    pub(crate) facts: Facts,
     /// How often facts have changed since the start.
     pub(crate) fact_changes: u64,
     pub(crate) segments: Segments,

@@ -1,0 +1,130 @@
+//! The facts of a disk, in memory. Those of a partition lie together: every request needs them all.
+
+use super::super::index::facts::FactEntry;
+use super::super::segment::record_format::FactKey;
+use super::super::types::PartitionFacts;
+use ringfort_ring::id::{Epoch, PartitionId};
+use ringfort_wire::id::BucketId;
+use std::collections::HashMap;
+
+/// Whose fact it is.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+enum Subject {
+    Partition(PartitionId),
+    Bucket(BucketId),
+}
+
+impl Subject {
+    fn of(key: FactKey) -> Self {
+        match key {
+            FactKey::Floor(partition)
+            | FactKey::Bound(partition)
+            | FactKey::Epoch(partition)
+            | FactKey::Joined(partition)
+            | FactKey::Lost(partition)
+            | FactKey::Synced(partition) => Self::Partition(partition),
+            FactKey::Generation(bucket) => Self::Bucket(bucket),
+        }
+    }
+}
+
+/// The newest fact of each key.
+#[derive(Debug, Default)]
+pub(crate) struct Facts(HashMap<Subject, Vec<(FactKey, FactEntry)>>);
+
+impl Facts {
+    pub(crate) fn get(&self, key: &FactKey) -> Option<&FactEntry> {
+        let held = self.0.get(&Subject::of(*key))?;
+        let (_, fact) = held.iter().find(|(of, _)| of == key)?;
+        Some(fact)
+    }
+
+    pub(crate) fn insert(&mut self, key: FactKey, fact: FactEntry) {
+        let held = self.0.entry(Subject::of(key)).or_default();
+        held.retain(|(of, _)| *of != key);
+        // Most subjects have one fact or two.
+        held.reserve_exact(1);
+        held.push((key, fact));
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&FactKey, &FactEntry)> {
+        self.0.values().flatten().map(|one| (&one.0, &one.1))
+    }
+
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &FactKey> {
+        self.0.values().flatten().map(|(key, _)| key)
+    }
+
+    pub(crate) fn of_partition(&self, partition: PartitionId) -> PartitionFacts {
+        let mut facts = PartitionFacts::default();
+        let Some(held) = self.0.get(&Subject::Partition(partition)) else {
+            return facts;
+        };
+        for (key, fact) in held {
+            let time = fact.value.time;
+            match key {
+                FactKey::Floor(_) => facts.floor = fact.value,
+                FactKey::Bound(_) => facts.bound = time,
+                FactKey::Epoch(_) => facts.epoch = Epoch(time.0),
+                FactKey::Joined(_) => facts.joined = Epoch(time.0),
+                FactKey::Synced(_) => facts.synced = Epoch(time.0),
+                // One more than the epoch is stored, so that zero stands for none.
+                FactKey::Lost(_) => facts.lost = time.0.checked_sub(1).map(Epoch),
+                FactKey::Generation(_) => {}
+            }
+        }
+        facts
+    }
+}
+
+impl FromIterator<(FactKey, FactEntry)> for Facts {
+    fn from_iter<I: IntoIterator<Item = (FactKey, FactEntry)>>(all: I) -> Self {
+        let mut facts = Self::default();
+        for (key, fact) in all {
+            facts.insert(key, fact);
+        }
+        facts
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::segment::location::{Location, Position};
+    use ringfort_ring::ballot::Ballot;
+    use ringfort_ring::hlc::Timestamp;
+
+    fn fact(time: u64) -> FactEntry {
+        FactEntry {
+            value: Ballot {
+                time: Timestamp(time),
+                ..Ballot::ZERO
+            },
+            location: Location {
+                position: Position::default(),
+                meta_len: 0,
+                payload_len: 0,
+            },
+        }
+    }
+
+    #[test]
+    fn a_fact_replaces_that_of_its_key_and_no_other() {
+        let (one, other) = (PartitionId(1), PartitionId(2));
+        let facts = Facts::from_iter([
+            (FactKey::Epoch(one), fact(3)),
+            (FactKey::Lost(one), fact(2)),
+            (FactKey::Joined(other), fact(9)),
+            (FactKey::Epoch(one), fact(4)),
+        ]);
+        let expected = PartitionFacts {
+            epoch: Epoch(4),
+            lost: Some(Epoch(1)),
+            ..PartitionFacts::default()
+        };
+        assert_eq!(facts.of_partition(one), expected);
+        assert_eq!(facts.get(&FactKey::Epoch(one)), Some(&fact(4)));
+        assert_eq!(facts.get(&FactKey::Joined(one)), None);
+        assert_eq!(facts.keys().count(), 3);
+    }
+}
