@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 const FILE_NAME: &str = "horizons";
 const FORMAT_VERSION: u8 = 1;
@@ -29,6 +29,8 @@ const KEEP_EVERY: Duration = Duration::from_secs(2);
 pub struct Horizons {
     path: PathBuf,
     seen: Mutex<Seen>,
+    /// Told when there is something new to write.
+    risen: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -64,6 +66,7 @@ impl Horizons {
         Ok(Self {
             path,
             seen: Mutex::new(seen),
+            risen: Notify::new(),
         })
     }
 
@@ -74,6 +77,7 @@ impl Horizons {
         if horizon > *known {
             *known = horizon;
             seen.is_kept = false;
+            self.risen.notify_one();
         }
     }
 
@@ -112,12 +116,24 @@ impl Horizons {
         written
     }
 
+    /// Waits until there is something to write.
+    async fn when_unkept(&self) {
+        let is_kept = || self.seen.lock().is_kept;
+        while is_kept() {
+            self.risen.notified().await;
+        }
+    }
+
     /// Keeps what is seen until `shutdown` turns true, and once more then.
     pub async fn keep_up(self: Arc<Self>, mut shutdown: watch::Receiver<bool>) {
         let mut ends = false;
         while !ends {
+            let due = async {
+                tokio::time::sleep(KEEP_EVERY).await;
+                self.when_unkept().await;
+            };
             tokio::select! {
-                () = tokio::time::sleep(KEEP_EVERY) => {}
+                () = due => {}
                 _ = shutdown.wait_for(|stop| *stop) => ends = true,
             }
             let own = Arc::clone(&self);
@@ -144,9 +160,23 @@ fn decode(path: &Path, bytes: &[u8]) -> Result<Kept, FileError> {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
+    use futures_util::FutureExt as _;
 
     fn disk(number: u128) -> DiskId {
         DiskId::from_u128(number)
+    }
+
+    #[test]
+    fn only_a_horizon_that_rises_wakes_the_keeper() {
+        let folder = tempfile::tempdir().unwrap();
+        let horizons = Horizons::open(folder.path()).unwrap();
+        horizons.see(disk(1), Timestamp(5));
+        horizons.keep().unwrap();
+        let mut unkept = std::pin::pin!(horizons.when_unkept());
+        horizons.see(disk(1), Timestamp(5));
+        assert!(unkept.as_mut().now_or_never().is_none());
+        horizons.see(disk(1), Timestamp(6));
+        assert!(unkept.now_or_never().is_some());
     }
 
     #[test]
