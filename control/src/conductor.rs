@@ -23,6 +23,7 @@ use ringfort_ring::layout::Layout;
 use ringfort_ring::liveness::{self, Liveness, LivenessSettings, Verdict};
 use ringfort_wire::environment::Environment;
 use ringfort_wire::id::Payload;
+use ringfort_wire::link::Pulse;
 use ringfort_wire::message::{NodeHealthReply, NodeHealthRequest, SyncStatusRequest};
 use ringfort_wire::transport::{BoxFuture, Lane, Transport, call};
 use std::collections::BTreeMap;
@@ -74,9 +75,9 @@ struct Watching {
     /// Since when, and for which version of the layout, a step waits for those before this one.
     owed_since: Option<(u64, Instant)>,
     truth: Truth,
-    /// What nodes measured when they were last asked, and when that was.
+    /// What nodes measured when they were last asked, and when to ask again.
     measured: BTreeMap<NodeId, NodeHealthReply>,
-    measured_at: Option<Instant>,
+    measure_at: Option<Instant>,
     /// What the wall clock said at the last look, and when that was.
     clock: Option<(Instant, u64)>,
 }
@@ -89,7 +90,7 @@ impl Watching {
             owed_since: None,
             truth: Truth::default(),
             measured: BTreeMap::new(),
-            measured_at: None,
+            measure_at: None,
             clock: None,
         }
     }
@@ -146,6 +147,7 @@ pub struct Conductor {
     horizons: Arc<Horizons>,
     settings: ConductorSettings,
     view: Arc<ConductorView>,
+    pulse: Pulse,
 }
 
 impl std::fmt::Debug for Conductor {
@@ -171,6 +173,7 @@ impl Conductor {
             layouts,
             plane,
             transport,
+            pulse: Pulse::new(environment.now_ms()),
             environment,
             horizons,
             settings,
@@ -199,7 +202,7 @@ impl Conductor {
                 _ = shutdown.wait_for(|stop| *stop) => return,
             }
             tokio::select! {
-                () = tokio::time::sleep(self.settings.every) => {}
+                () = self.pulse.wait(self.settings.every) => {}
                 _ = shutdown.wait_for(|stop| *stop) => return,
             }
         }
@@ -216,7 +219,7 @@ impl Conductor {
             };
             let (reports, measured) = tokio::join!(
                 self.ask(&layout),
-                self.measure(&layout, watching.measured_at)
+                self.measure(&layout, watching.measure_at)
             );
             self.remember_horizons(&layout, &reports);
             let now_ms = self.environment.now_ms();
@@ -228,7 +231,7 @@ impl Conductor {
             }
             reports.tell(&layout, &mut watching.liveness, now_ms);
             if let Some(measured) = measured {
-                watching.measured_at = Some(Instant::now());
+                watching.measure_at = Some(self.pulse.after(Instant::now(), MEASURE_EVERY));
                 tell_syncs(&measured, &mut watching.liveness, now_ms);
                 watching.measured = measured;
             }
@@ -298,9 +301,9 @@ impl Conductor {
     async fn measure(
         &self,
         layout: &Layout,
-        last: Option<Instant>,
+        due: Option<Instant>,
     ) -> Option<BTreeMap<NodeId, NodeHealthReply>> {
-        if last.is_some_and(|at| at.elapsed() < MEASURE_EVERY) {
+        if due.is_some_and(|at| Instant::now() < at) {
             return None;
         }
         let asked = layout.nodes.iter().map(|node| async {

@@ -11,6 +11,7 @@ use ringfort_ring::id::{DiskId, NodeId, PartitionId};
 use ringfort_ring::layout::{DiskStanding, Layout};
 use ringfort_ring::quorum::Replica;
 use ringfort_wire::error::CallError;
+use ringfort_wire::link::Pulse;
 use ringfort_wire::message::{ClusterHealthRequest, PingReply, PingRequest};
 use ringfort_wire::transport::Lane;
 use std::collections::{HashMap, HashSet};
@@ -208,6 +209,7 @@ impl Coordinator {
 
     /// Asks the nodes every half second whether they serve, until `shutdown` turns true.
     pub async fn watch_nodes(&self, mut shutdown: watch::Receiver<bool>) {
+        let pulse = Pulse::new(self.environment().now_ms());
         for round in 0_u64.. {
             let readiness = self.ask_nodes().await;
             *self.inner.health.readiness.lock() = Some(readiness);
@@ -215,7 +217,7 @@ impl Coordinator {
                 self.ask_who_is_slow().await;
             }
             tokio::select! {
-                () = tokio::time::sleep(PING_EVERY) => {}
+                () = pulse.wait(PING_EVERY) => {}
                 changed = shutdown.wait_for(|stop| *stop) => {
                     // A dropped sender is the end of the process too.
                     let _ = changed;

@@ -3,6 +3,11 @@
 //! Each end sends a heartbeat when it has had nothing else to send for a while. So whoever reads nothing at all for
 //! several heartbeats knows that the other end, or the way there, is gone, however long an answer may take.
 
+mod pulse;
+
+pub use pulse::Pulse;
+
+use crate::environment::{OsClock, WallClock as _};
 use crate::frame::{Frame, FrameError, FrameType, HEADER_BYTES, Header, Label, Sums};
 use crate::hello::CurrentEra;
 use bytes::{Buf, Bytes, BytesMut};
@@ -13,7 +18,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::sync::mpsc;
 use tokio::time::error::Elapsed;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
 /// Small frames are gathered into writes of about this size.
 const GATHER_BYTES: usize = 64 * 1024;
@@ -42,7 +47,7 @@ pub(crate) enum LinkError {
 /// How a connection is kept alive, and given up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Liveness {
-    /// A heartbeat is sent when nothing else was sent for so long.
+    /// Between two heartbeats. After another frame, the next one may take a fifth longer.
     pub heartbeat: Duration,
     /// The other end is taken for dead when nothing at all was received for so long.
     pub silence_max: Duration,
@@ -57,6 +62,15 @@ impl Default for Liveness {
             silence_max: Duration::from_secs(2),
             stall_max: Duration::from_secs(10),
         }
+    }
+}
+
+impl Liveness {
+    /// When a heartbeat is due after something was sent. All connections beat together, a moment after the pulse: where a
+    /// ping or its answer goes out on each pulse, no heartbeat is needed.
+    fn beat_after(&self, sent: Instant, pulse: &Pulse) -> Instant {
+        let (lag, pause_min) = (self.heartbeat / 25, self.heartbeat / 5);
+        pulse.after(sent + (pause_min - lag), self.heartbeat) + lag
     }
 }
 
@@ -166,8 +180,11 @@ pub(crate) async fn write_frames<W: AsyncWrite + Unpin, H: Hold>(
     let stall_max = liveness.stall_max;
     let mut gathered = BytesMut::with_capacity(GATHER_BYTES);
     let mut holds = Vec::new();
+    let pulse = Pulse::new(OsClock.now_ms());
+    // Not sooner: the other end may be leaving TLS, and drops what it has read ahead then.
+    let mut beat_at = Instant::now() + liveness.heartbeat;
     loop {
-        let mut next = match timeout(liveness.heartbeat, queue.recv()).await {
+        let mut next = match timeout_at(beat_at, queue.recv()).await {
             Ok(Some(outgoing)) => {
                 // Others that are about to send go along.
                 tokio::task::yield_now().await;
@@ -204,6 +221,7 @@ pub(crate) async fn write_frames<W: AsyncWrite + Unpin, H: Hold>(
             Err(_) => return Err(LinkError::Stalled(stall_max)),
         }
         holds.clear();
+        beat_at = liveness.beat_after(Instant::now(), &pulse);
     }
 }
 
@@ -234,4 +252,20 @@ async fn write_all<W: AsyncWrite + Unpin>(
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn heartbeats_go_out_together_and_after_the_pings_of_a_pulse() {
+        let (pulse, began) = (Pulse::new(0), Instant::now());
+        let due_ms = |sent_ms: u64| {
+            let sent = began + Duration::from_millis(sent_ms);
+            (Liveness::default().beat_after(sent, &pulse) - began).as_millis()
+        };
+        let due = [0, 20, 419, 420, 500, 520].map(due_ms);
+        assert_eq!(due, [520, 520, 520, 1_020, 1_020, 1_020]);
+    }
 }
