@@ -1,6 +1,7 @@
 //! A storage node: its disks, and the jobs that keep them well. Cheap to clone.
 
 mod disks;
+mod late_writes;
 mod rounds;
 mod upkeep;
 
@@ -20,6 +21,7 @@ use ringfort_ring::id::{ClusterId, DiskId, NodeId};
 use ringfort_ring::layout::Layout;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
+use ringfort_wire::link::Pulse;
 use ringfort_wire::message::{DiskScrub, DiskStatus, StartScrubReply, StartScrubRequest};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -112,6 +114,7 @@ struct Inner {
     scrub_ordered: Notify,
     garbage: Mutex<GarbageTotals>,
     started: Instant,
+    pulse: Pulse,
 }
 
 impl std::fmt::Debug for Node {
@@ -163,6 +166,7 @@ impl Node {
         Ok(Arc::new(Self {
             inner: Arc::new(Inner {
                 config,
+                pulse: Pulse::new(environment.now_ms()),
                 environment,
                 layout,
                 disks,

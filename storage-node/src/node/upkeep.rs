@@ -4,6 +4,7 @@
 //! disks (sweeps, garbage) leaves such a disk behind; scrubs go one disk at a time.
 
 use super::Node;
+use super::late_writes::LateWrites;
 use super::rounds::Rounds;
 use crate::claim::claim_disk;
 use crate::jobs::keep;
@@ -21,12 +22,12 @@ use ringfort_coordinator::Coordinator;
 use ringfort_ring::id::DiskId;
 use ringfort_ring::layout::Layout;
 use ringfort_wire::blocking::spawn_blocking;
+use ringfort_wire::link::Pulse;
 use ringfort_wire::transport::Transport;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
-use tokio::time::Instant;
 
 impl Node {
     /// Follows the layout and keeps the disks well, until `shutdown` turns true. Run it once. `coordinator` is what its
@@ -108,7 +109,7 @@ impl Node {
                     taken.notify_one();
                 }),
                 keep("the layout", || self.follow_layout(disk, &taken)),
-                keep("deletions", || run_deletions(disk)),
+                keep("deletions", || run_deletions(disk, self.inner.pulse)),
                 keep("missing chunks", || self.fetch_missing(disk, transport)),
                 keep("compaction", || compact(disk)),
                 keep("the index' lists", || list(disk)),
@@ -186,7 +187,7 @@ impl Node {
                 None => false,
             };
             if !has_more {
-                tokio::time::sleep(Duration::from_secs(1)).await;
+                self.inner.pulse.wait(Duration::from_secs(1)).await;
             }
         }
     }
@@ -218,14 +219,12 @@ impl Node {
             let is_ordered = board.begin(self.inner.environment.now_ms());
             let takes_all = is_ordered || count % TAKES_ALL_EVERY == 0;
             let mut whole = SweepReport::default();
-            let disks = self.disks_of_round(&rounds);
-            for disk in &disks {
-                expect_of(disk, &layout, board.progress());
-            }
-            for disk in disks {
+            // All disks are expected before any begins: the rounds run only while they are awaited.
+            for disk in self.disks_of_round(&rounds) {
+                let comparisons = expect_of(&disk, &layout, board.progress());
                 let (layout, progress) = (Arc::clone(&layout), board.progress());
                 rounds.begin(disk.id(), async move {
-                    sweep_disk(sweeper, &disk, &layout, takes_all, progress).await
+                    sweep_disk(sweeper, &disk, &layout, comparisons, takes_all, progress).await
                 });
             }
             let (ended, left) = rounds.end().await;
@@ -250,9 +249,13 @@ impl Node {
         const PAUSE_MIN: Duration = Duration::from_millis(500);
         const PAUSE_MAX: Duration = Duration::from_secs(30);
         let mut leaver = Leaver::new(LEAVE_GRACE);
-        // Where there was nothing to do, and when: all partitions are gone through again once something has changed, or now
-        // and then, for what was written late.
-        let mut quiet: Option<(Basis, Instant)> = None;
+        // Where there was nothing to do: all partitions are gone through again once that has changed, or for what was
+        // written late.
+        let mut quiet: Option<(Basis, LateWrites)> = None;
+        let written = || {
+            let stats = disk.engine().stats();
+            (stats.live_bytes, stats.garbage_bytes)
+        };
         let mut adoptions = disk.adoptions();
         let mut pause = PAUSE_MIN;
         loop {
@@ -261,10 +264,11 @@ impl Node {
             let mut joined = Joined::Idle;
             let layout = layout.filter(|_| disk.is_taken());
             let basis = layout.as_ref().map(|layout| disk.basis(layout));
-            let is_due = quiet.is_none_or(|(of, since)| {
-                basis.is_none_or(|basis| basis != of) || since.elapsed() >= PAUSE_MAX
-            });
+            let is_due = quiet
+                .as_mut()
+                .is_none_or(|(of, late)| basis != Some(*of) || late.are_to_be_sought(written));
             if let Some((layout, basis)) = layout.zip(basis).filter(|_| is_due) {
+                let late = LateWrites::after(written());
                 match leaver.leave(disk, &layout, joiner).await {
                     Ok((0, 0)) => {}
                     Ok((rows, chunks)) => {
@@ -278,7 +282,7 @@ impl Node {
                 }
                 joined = joiner.join(disk, &layout).await;
                 let is_quiet = joined == Joined::Idle && !leaver.is_waiting();
-                quiet = is_quiet.then(|| (basis, Instant::now()));
+                quiet = is_quiet.then_some((basis, late));
             }
             pause = match joined {
                 Joined::More => continue,
@@ -286,9 +290,13 @@ impl Node {
                 // Each try goes through all that the holders have: not every half second for ever.
                 Joined::Stuck => (pause * 2).min(PAUSE_MAX),
             };
+            let paused = match joined {
+                Joined::Stuck => tokio::time::sleep(pause),
+                Joined::Idle | Joined::More => self.inner.pulse.wait(pause),
+            };
             tokio::select! {
                 Ok(()) = adoptions.changed() => pause = PAUSE_MIN,
-                () = tokio::time::sleep(pause) => {}
+                () = paused => {}
             }
         }
     }
@@ -331,10 +339,10 @@ impl Node {
     }
 }
 
-async fn run_deletions(disk: &DiskReplica) {
+async fn run_deletions(disk: &DiskReplica, pulse: Pulse) {
     loop {
         disk.deletions().run_due(false);
-        tokio::time::sleep(Duration::from_millis(500)).await;
+        pulse.wait(Duration::from_millis(500)).await;
     }
 }
 

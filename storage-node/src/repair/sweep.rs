@@ -165,10 +165,18 @@ impl Excess {
     }
 }
 
-/// Lets a sweep's progress expect what a disk's part of it compares.
-pub(crate) fn expect_of(disk: &DiskReplica, layout: &Layout, progress: &SweepProgress) {
+/// What a disk compares in one sweep, by neighbour.
+pub(crate) struct Comparisons(BTreeMap<DiskId, Vec<Pair>>);
+
+/// What a disk's part of a sweep compares; the sweep's progress expects it from now on.
+pub(crate) fn expect_of(
+    disk: &DiskReplica,
+    layout: &Layout,
+    progress: &SweepProgress,
+) -> Comparisons {
     let pairs = neighbours(disk.id(), layout);
     progress.expect(pairs.values().map(Vec::len).sum());
+    Comparisons(pairs)
 }
 
 /// One sweep of a disk: all partitions, each with the neighbour. Ordinarily only leaves are gone through that differ by
@@ -177,11 +185,12 @@ pub(crate) async fn sweep_disk(
     sweeper: &Sweeper,
     disk: &DiskReplica,
     layout: &Layout,
+    comparisons: Comparisons,
     takes_all: bool,
     progress: &SweepProgress,
 ) -> SweepReport {
     let mut report = SweepReport::default();
-    for (neighbour, pairs) in neighbours(disk.id(), layout) {
+    for (neighbour, pairs) in comparisons.0 {
         let Some(node) = layout.node_of(neighbour).map(|node| node.id) else {
             continue;
         };
@@ -310,7 +319,8 @@ impl Sweeper {
                     continue;
                 };
                 report.compared += 1;
-                if let Some(excess) = Excess::of(&mine, &theirs)
+                if mine != theirs
+                    && let Some(excess) = Excess::of(&mine, &theirs)
                     && excess.leaves() != (0, 0)
                 {
                     differing.push((*pair, excess));
