@@ -216,7 +216,8 @@ impl Members {
                 opened.await;
             }
         };
-        tokio::time::timeout(OPENS_WITHIN, opens)
+        // Boxed: it is rare, and would make the future of every request larger.
+        Box::pin(tokio::time::timeout(OPENS_WITHIN, opens))
             .await
             .map_err(|_| {
                 NodeError::new(

@@ -12,56 +12,56 @@ use ringfort_ring::placement::read_rank;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::id::Payload;
 use ringfort_wire::message::{
-    DeleteChunksReply, DeleteChunksRequest, DigestsReply, GarbageStatusReply, GetLayoutReply,
-    LeafSet, NodeStatusReply, NoteChunksReply, PingReply, RaiseReply, RaiseRequest, Request,
-    Response, ScrubStatusReply, StoreChunkRequest, SurveyRecoveryReply, SyncStatusReply,
+    AcceptRequest, DeleteChunksReply, DeleteChunksRequest, DigestsReply, GarbageStatusReply,
+    GetLayoutReply, LeafSet, NodeStatusReply, NoteChunksReply, PingReply, PrepareRequest,
+    RaiseReply, RaiseRequest, ReadRequest, Request, Response, ScrubStatusReply, StoreChunkRequest,
+    SurveyRecoveryReply, SyncStatusReply,
 };
 use ringfort_wire::transport::{BoxFuture, Peer, Service};
 use std::sync::Arc;
 use std::time::Duration;
 
+type Answer = Result<(Response, Payload), NodeError>;
+
 impl Service for Node {
-    fn handle(
-        &self,
-        peer: Peer,
-        request: Request,
-        payload: Payload,
-    ) -> BoxFuture<Result<(Response, Payload), NodeError>> {
+    fn handle(&self, peer: Peer, request: Request, payload: Payload) -> BoxFuture<Answer> {
+        if peer == Peer::Stranger {
+            let refused = NodeError::new(NodeErrorCode::Unauthorised, "only members may ask this");
+            return Box::pin(std::future::ready(Err(refused)));
+        }
         let node = self.clone();
-        Box::pin(async move {
-            if peer == Peer::Stranger {
-                return Err(NodeError::new(
-                    NodeErrorCode::Unauthorised,
-                    "only members may ask this",
-                ));
-            }
-            answer(&node, &peer, request, payload).await
-        })
+        // The future of `answer` is as large as the largest request needs. The frequent ones get small futures of their own.
+        match request {
+            Request::Prepare(request) => Box::pin(prepare(node, request)),
+            Request::Accept(request) => Box::pin(accept(node, request, payload)),
+            Request::Read(request) => Box::pin(read(node, request)),
+            request => Box::pin(async move { answer(&node, &peer, request, payload).await }),
+        }
     }
 }
 
-async fn answer(
-    node: &Node,
-    peer: &Peer,
-    request: Request,
-    payload: Payload,
-) -> Result<(Response, Payload), NodeError> {
+async fn prepare(node: Node, request: PrepareRequest) -> Answer {
+    let reply = node.disk(request.to.disk)?.prepare(request).await?;
+    Ok((Response::Prepare(reply), Payload::new()))
+}
+
+async fn accept(node: Node, request: AcceptRequest, body: Payload) -> Answer {
+    forms::admit(node.layout().as_deref(), &request.state)?;
+    let reply = node.disk(request.to.disk)?.accept(request, body).await?;
+    Ok((Response::Accept(reply), Payload::new()))
+}
+
+async fn read(node: Node, request: ReadRequest) -> Answer {
+    let (reply, body) = node.disk(request.to.disk)?.read(request).await?;
+    Ok((Response::Read(reply), body))
+}
+
+async fn answer(node: &Node, peer: &Peer, request: Request, payload: Payload) -> Answer {
     let plain = |response| Ok((response, Payload::new()));
     match request {
-        Request::Prepare(request) => {
-            let disk = node.disk(request.to.disk)?;
-            plain(Response::Prepare(disk.prepare(request).await?))
-        }
-        Request::Accept(request) => {
-            forms::admit(node.layout().as_deref(), &request.state)?;
-            let disk = node.disk(request.to.disk)?;
-            plain(Response::Accept(disk.accept(request, payload).await?))
-        }
-        Request::Read(request) => {
-            let disk = node.disk(request.to.disk)?;
-            let (reply, body) = disk.read(request).await?;
-            Ok((Response::Read(reply), body))
-        }
+        Request::Prepare(request) => prepare(node.clone(), request).await,
+        Request::Accept(request) => accept(node.clone(), request, payload).await,
+        Request::Read(request) => read(node.clone(), request).await,
         Request::ReadParts(request) => {
             let disk = node.disk(request.to.disk)?;
             plain(Response::ReadParts(disk.read_parts(request).await?))
