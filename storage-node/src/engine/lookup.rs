@@ -35,12 +35,16 @@ impl Engine {
     /// # Errors
     /// `Corrupt` where the index does not read back.
     pub fn find_row(&self, key: &RowKey) -> Result<FoundRow, EngineError> {
-        let at = index_key(key);
+        let (store, at) = (&self.inner.store, index_key(key));
         // Counted before the file is read: a checkpoint that ends meanwhile makes the row one too old, never one too new.
-        let (seen, checkpoints) = self.inner.store.row_in_memory(&at);
+        let (seen, checkpoints) = store.row_in_memory(&at);
         let row = match seen {
             Seen::InMemory(row) => row.map(|(row, segment)| stored(row, segment)),
-            Seen::Below => self.row_at(&at)?,
+            // If compaction takes its segment meanwhile, the row has changed: `row_now` does not answer with this one.
+            Seen::Below => store.reading(|| store.index.row(at.0, &at.1))?.map(|row| {
+                let segment = store.segment(row.location.position.segment);
+                stored(row, segment)
+            }),
         };
         Ok(FoundRow {
             at,

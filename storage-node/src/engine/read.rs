@@ -32,15 +32,8 @@ impl Engine {
     /// # Errors
     /// `Corrupt` where the index does not read back.
     pub fn row(&self, key: &RowKey) -> Result<Option<StoredRow>, EngineError> {
-        self.row_at(&index_key(key))
-    }
-
-    pub(super) fn row_at(
-        &self,
-        at: &(RowTable, Vec<u8>),
-    ) -> Result<Option<StoredRow>, EngineError> {
-        let store = &self.inner.store;
-        let found = store.with_segment(|| store.row(at), |row| row.location.position)?;
+        let (store, at) = (&self.inner.store, index_key(key));
+        let found = store.with_segment(|| store.row(&at), |row| row.location.position)?;
         Ok(found.map(|(row, segment)| stored(row, segment)))
     }
 

@@ -305,7 +305,7 @@ impl Store {
             match seen {
                 Seen::InMemory(row) => Ok(row),
                 // What is not in memory now can only have come to the index before, or come later: either is right.
-                Seen::Below => self.index.snapshot()?.row(at.0, &at.1),
+                Seen::Below => self.index.row(at.0, &at.1),
             }
         })
     }
@@ -335,7 +335,7 @@ impl Store {
             let seen = self.state.read().chunk(id);
             match seen {
                 Seen::InMemory(chunk) => Ok(chunk),
-                Seen::Below => self.index.snapshot()?.chunk(id),
+                Seen::Below => self.index.chunk(id),
             }
         })
     }

@@ -7,6 +7,7 @@ pub(crate) mod chunks;
 pub(crate) mod digest;
 pub(crate) mod facts;
 pub(crate) mod lists;
+mod open_tables;
 mod redb_file;
 mod redb_handle;
 pub(crate) mod redb_index;
@@ -60,14 +61,12 @@ pub(crate) type RowRange<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 
 /// One moment of the index.
 pub(crate) trait Snapshot: Send {
-    fn row(&self, table: RowTable, key: &[u8]) -> Result<Option<RowEntry>, IndexError>;
     fn rows(
         &self,
         table: RowTable,
         range: RowRange<'_>,
         limit: usize,
     ) -> Result<Vec<(Vec<u8>, RowEntry)>, IndexError>;
-    fn chunk(&self, id: ChunkId) -> Result<Option<ChunkEntry>, IndexError>;
     fn chunks(
         &self,
         after: Option<ChunkId>,
@@ -117,6 +116,10 @@ pub(crate) struct Changes<'a> {
 pub(crate) trait Index: Send + Sync + Debug {
     /// Waits for nobody.
     fn snapshot(&self) -> Result<Box<dyn Snapshot>, IndexError>;
+    /// A row, as of the last checkpoint that has ended or a later one. Waits for nobody.
+    fn row(&self, table: RowTable, key: &[u8]) -> Result<Option<RowEntry>, IndexError>;
+    /// The same of a chunk.
+    fn chunk(&self, id: ChunkId) -> Result<Option<ChunkEntry>, IndexError>;
     /// After a [passing](IndexError::Passing) error: opens the file anew, if that is needed.
     fn revive(&self) -> Result<(), IndexError>;
     /// The newest moment as it is on the disk, past everything that is in memory.

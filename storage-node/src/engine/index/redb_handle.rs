@@ -7,12 +7,14 @@
 use super::digest;
 use super::facts::encode_fact_key;
 use super::lists::Lists;
+use super::open_tables::OpenTables;
 use super::redb_file::{Access, Hold, RedbFile, RedbFileReread, is_damage, is_header_whole};
 use super::redb_snapshot::RedbSnapshot;
 use super::rows::RowTable;
 use super::tables::{self, CHECKPOINT, Definition};
 use super::{Changes, IndexError, LISTED_AT_ONCE, doubt};
 use crate::disk::DiskFile;
+use parking_lot::RwLock;
 use redb::{Database, DatabaseError, ReadableDatabase, StorageBackend, WriteTransaction};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -47,6 +49,8 @@ pub(super) fn failed<E: Into<redb::Error>>(what: &str) -> impl Fn(E) -> IndexErr
 }
 
 pub(super) struct Handle {
+    /// Absent during a commit, and new after it. Dropped before the database.
+    open_tables: RwLock<Option<Arc<OpenTables>>>,
     database: Database,
     file: Arc<dyn DiskFile>,
     hold: Arc<Hold>,
@@ -65,6 +69,7 @@ impl Handle {
             open(backend, cache_bytes).map_err(|error| judge(&hold, "open", error))
         })?;
         Ok(Self {
+            open_tables: RwLock::new(Some(Arc::default())),
             database,
             file,
             hold,
@@ -88,6 +93,7 @@ impl Handle {
             open(backend, cache_bytes).map_err(failed("open"))
         })?;
         Ok(Self {
+            open_tables: RwLock::new(None),
             database,
             file: Arc::clone(&self.file),
             hold,
@@ -101,6 +107,12 @@ impl Handle {
             let transaction = transaction.map_err(failed("begin a read"))?;
             Ok(RedbSnapshot::new(transaction, Arc::clone(self)))
         })
+    }
+
+    /// For one look-up: they hold every commit that has ended.
+    pub(super) fn open_tables(&self) -> Arc<OpenTables> {
+        let shared = self.open_tables.read().clone();
+        shared.unwrap_or_default()
     }
 
     /// Writes a checkpoint: all of it, or nothing.
@@ -159,9 +171,13 @@ impl Handle {
             transaction.commit()?;
             Ok(written)
         };
-        fenced(what, || {
+        // An open table would keep redb from freeing the pages that this commit replaces.
+        *self.open_tables.write() = None;
+        let written = fenced(what, || {
             run().map_err(|error| judge(&self.hold, what, error))
-        })
+        });
+        *self.open_tables.write() = Some(Arc::default());
+        written
     }
 
     /// Ends this opening for all who have it: the file may be opened anew.

@@ -1,11 +1,14 @@
 //! The index on disk: redb's file, opened anew whenever redb has given up on it, and copied to a new one while it is used.
 
+use super::chunks::ChunkEntry;
 use super::redb_handle::{Handle, failed};
 use super::redb_snapshot::RedbSnapshot;
 use super::renewal::Renewal;
+use super::rows::{RowEntry, RowTable};
 use super::{Changes, Index, IndexError, Snapshot};
 use crate::disk::{Disk, DiskFile};
 use parking_lot::{Mutex, RwLock};
+use ringfort_wire::id::ChunkId;
 use std::io;
 use std::sync::Arc;
 
@@ -74,10 +77,14 @@ impl RedbIndex {
         *self.handle.write() = None;
     }
 
-    fn read(&self) -> Result<RedbSnapshot, IndexError> {
+    fn handle_to_read(&self) -> Result<Arc<Handle>, IndexError> {
         let handle = self.handle.read().clone();
         let closed = || IndexError::Passing("the index is to be opened again".to_owned());
-        handle.ok_or_else(closed)?.begin_read()
+        handle.ok_or_else(closed)
+    }
+
+    fn read(&self) -> Result<RedbSnapshot, IndexError> {
+        self.handle_to_read()?.begin_read()
     }
 
     fn begin_renewal(&self) -> Result<Renewal, IndexError> {
@@ -124,6 +131,16 @@ impl RedbIndex {
 impl Index for RedbIndex {
     fn snapshot(&self) -> Result<Box<dyn Snapshot>, IndexError> {
         Ok(Box::new(self.read()?))
+    }
+
+    fn row(&self, table: RowTable, key: &[u8]) -> Result<Option<RowEntry>, IndexError> {
+        let handle = self.handle_to_read()?;
+        handle.open_tables().row(&handle, table, key)
+    }
+
+    fn chunk(&self, id: ChunkId) -> Result<Option<ChunkEntry>, IndexError> {
+        let handle = self.handle_to_read()?;
+        handle.open_tables().chunk(&handle, id)
     }
 
     fn revive(&self) -> Result<(), IndexError> {

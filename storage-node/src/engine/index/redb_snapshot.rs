@@ -25,7 +25,7 @@ pub(super) struct RedbSnapshot {
     held: Option<Box<Self>>,
 }
 
-type ReadTable = redb::ReadOnlyTable<&'static [u8], &'static [u8]>;
+pub(super) type ReadTable = redb::ReadOnlyTable<&'static [u8], &'static [u8]>;
 const ALL: RowRange<'static> = (Bound::Unbounded, Bound::Unbounded);
 
 /// Entries of a table as they are stored, in order.
@@ -49,7 +49,7 @@ impl RedbSnapshot {
     }
 
     /// `None`: no checkpoint has made the table yet.
-    fn table(&self, definition: Definition) -> Result<Option<ReadTable>, IndexError> {
+    pub(super) fn table(&self, definition: Definition) -> Result<Option<ReadTable>, IndexError> {
         match self.transaction.open_table(definition) {
             Ok(table) => Ok(Some(table)),
             Err(TableError::TableDoesNotExist(_)) => Ok(None),
@@ -136,10 +136,6 @@ impl RedbSnapshot {
 }
 
 impl Snapshot for RedbSnapshot {
-    fn row(&self, table: RowTable, key: &[u8]) -> Result<Option<RowEntry>, IndexError> {
-        self.get(tables::of_rows(table), key, RowEntry::decode)
-    }
-
     fn rows(
         &self,
         table: RowTable,
@@ -149,10 +145,6 @@ impl Snapshot for RedbSnapshot {
         self.range(tables::of_rows(table), range, limit, |key, value| {
             Ok((key.to_vec(), RowEntry::decode(key, value)?))
         })
-    }
-
-    fn chunk(&self, id: ChunkId) -> Result<Option<ChunkEntry>, IndexError> {
-        self.get(tables::CHUNKS, &id.0, ChunkEntry::decode)
     }
 
     fn chunks(
