@@ -311,6 +311,11 @@ impl Engine {
         self.inner.store.syncs.times(Instant::now())
     }
 
+    /// As [`Engine::takes_writes`], with the reason.
+    pub(crate) fn check_writes(&self) -> Result<(), EngineError> {
+        self.inner.store.gate.check()
+    }
+
     /// Whether writes are open.
     #[must_use]
     pub fn takes_writes(&self) -> bool {

@@ -111,6 +111,12 @@ impl HorizonKeeper {
         self.shared.record(state.next(wanted)).await
     }
 
+    /// Whether [`HorizonKeeper::show_life`] has nothing to do.
+    pub(super) fn has_shown_life(&self, wanted: Timestamp) -> bool {
+        let is_covered = self.shared.state.lock().covers(wanted);
+        is_covered && self.shared.shows_life()
+    }
+
     /// Something was accepted at `wanted`, without a promise perhaps, as the replay of an old value is: the horizon shows that
     /// the disk has gone on since any copy of it that is older than about a second.
     pub(super) async fn show_life(&self, wanted: Timestamp) -> Result<(), EngineError> {

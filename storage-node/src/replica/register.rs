@@ -1,10 +1,10 @@
 //! Prepare, Accept and Read of one register on one disk.
 
 use super::slots::Fate;
+use super::unstoppable::Unstoppable;
 use super::{DiskReplica, node_error};
-use crate::engine::{EngineError, FoundRow, Mutation, Permit, RowNow, StoredRow};
+use crate::engine::{Commit, EngineError, FoundRow, Mutation, Permit, RowNow, StoredRow};
 use ringfort_ring::ballot::Ballot;
-use ringfort_ring::id::PartitionId;
 use ringfort_ring::level::Level;
 use ringfort_ring::register::acceptor::{self, Accepting};
 use ringfort_wire::error::{NodeError, NodeErrorCode};
@@ -34,8 +34,7 @@ impl DiskReplica {
             let found = self.find_row(key)?;
             // A disk that is closed for writes promises nothing: an Accept whose sync failed may still be found by the
             // next start, and a promise given in between would have hidden it.
-            let open = self.inner.engine.reserve(0).await;
-            drop(open.map_err(node_error)?);
+            self.inner.engine.check_writes().map_err(node_error)?;
             let now_ms = self.inner.environment.now_ms();
             let wait = {
                 let mut shard = self.inner.slots.lock(key);
@@ -72,7 +71,7 @@ impl DiskReplica {
             };
             match wait {
                 Wait::Fate(mut fate) => {
-                    // The sender goes away without a word only when the process ends: looking again would spin.
+                    // The sender never goes away without a word. If it did, looking again might spin.
                     if fate.wait_for(Option::is_some).await.is_err() {
                         return Err(unavailable());
                     }
@@ -115,18 +114,25 @@ impl DiskReplica {
         // Before the lock: while the disk stalls, what its senders give up must not pile up in the queue.
         let bytes = u32::try_from(state.len().saturating_add(body.len())).unwrap_or(u32::MAX);
         let room = self.inner.engine.reserve_row(bytes).await;
-        let mut room = Some(room.map_err(node_error)?);
+        let room = room.map_err(node_error)?;
         let not_before_ms = not_before_ms(key, state);
         let mut fate = loop {
             self.inner.members.settled(*partition).await?;
             let found = self.find_row(key)?;
-            let mut earlier =
-                match self.admit_accept(&request, &body, not_before_ms, &found, &mut room)? {
-                    Admitted::Answered(reply) => return Ok(reply),
-                    Admitted::OnItsWay(fate) => break fate,
-                    Admitted::FindAgain => continue,
-                    Admitted::Behind(earlier) => earlier,
-                };
+            let mut earlier = match self.admit_accept(&request, &body, not_before_ms, &found)? {
+                Admitted::Answered(reply) => return Ok(reply),
+                Admitted::Submitted(commit) => {
+                    // A body beside the state is the whole body: there are no chunks to look for.
+                    let deciding = self.clone().decide(request, body.is_empty(), commit, room);
+                    // The caller may go away; the record goes its way.
+                    let deciding = Unstoppable::new(deciding);
+                    deciding.await.map_err(node_error)?;
+                    return Ok(AcceptReply::Accepted);
+                }
+                Admitted::OnItsWay(fate) => break fate,
+                Admitted::FindAgain => continue,
+                Admitted::Behind(earlier) => earlier,
+            };
             if earlier.wait_for(Option::is_some).await.is_err() {
                 return Err(unavailable());
             }
@@ -139,14 +145,13 @@ impl DiskReplica {
         }
     }
 
-    /// Judges an Accept, and gives its record its place in the log where it is to have one: with `room`.
+    /// Judges an Accept, and gives its record its place in the log where it is to have one.
     fn admit_accept(
         &self,
         request: &AcceptRequest,
         body: &Payload,
         not_before_ms: u64,
         found: &FoundRow,
-        room: &mut Option<Permit>,
     ) -> Result<Admitted, NodeError> {
         let AcceptRequest { key, claim, .. } = request;
         let mut shard = self.inner.slots.lock(key);
@@ -179,61 +184,44 @@ impl DiskReplica {
         if let Err(refusal) = acceptor::await_time(&slot, &guard, not_before_ms) {
             return Ok(Admitted::Answered(AcceptReply::Refused(refusal)));
         }
-        let (partition, ballot) = (request.partition, claim.ballot);
         let commit = self.inner.engine.submit(Mutation::Row {
-            partition,
+            partition: request.partition,
             epoch: claim.epoch,
             key: key.clone(),
-            ballot,
+            ballot: claim.ballot,
             state: request.state.clone(),
             body: body.clone(),
         });
-        let (sender, fate) = watch::channel(None);
-        shard.accepting(key, ballot, guard.now_ms, fate.clone());
-        let (replica, room, key) = (self.clone(), room.take(), key.clone());
-        // A body beside the state is the whole body: there are no chunks to look for.
-        let chunks_in = body.is_empty().then(|| request.state.clone());
-        // A task of its own: the caller may go away, the record goes its way.
-        tokio::spawn(async move {
-            let done = commit.await;
-            drop(room);
-            replica.decided(
-                (partition, &key),
-                ballot,
-                chunks_in.as_deref(),
-                done,
-                &sender,
-            );
-            replica.cover_accepted(ballot).await;
-        });
-        Ok(Admitted::OnItsWay(fate))
+        shard.accepting(key, claim.ballot, guard.now_ms);
+        Ok(Admitted::Submitted(commit))
+    }
+
+    /// Waits for the commit of an Accept, and tells the register how it ended.
+    async fn decide(
+        self,
+        request: AcceptRequest,
+        may_name_chunks: bool,
+        commit: Commit,
+        room: Permit,
+    ) -> Result<(), EngineError> {
+        let done = commit.await;
+        drop(room);
+        let (key, ballot) = (&request.key, request.claim.ballot);
+        self.inner.slots.lock(key).decided(key, ballot, &done);
+        if done.is_ok() && may_name_chunks {
+            self.note_chunks(request.partition, key, &request.state);
+        }
+        if !self.inner.horizon.has_shown_life(ballot.time) {
+            tokio::spawn(self.cover_accepted(ballot));
+        }
+        done
     }
 
     /// Raises the horizon over what was accepted without a promise too, a replay of an old value also: an old copy of this
     /// disk is told by its horizon. Off the path; one write a second covers all.
-    async fn cover_accepted(&self, ballot: Ballot) {
+    async fn cover_accepted(self, ballot: Ballot) {
         if let Err(error) = self.inner.horizon.show_life(ballot.time).await {
             tracing::warn!(%error, "cannot raise the promise horizon above what was accepted");
-        }
-    }
-
-    fn decided(
-        &self,
-        (partition, key): (PartitionId, &RowKey),
-        ballot: Ballot,
-        chunks_in: Option<&[u8]>,
-        done: Result<(), EngineError>,
-        sender: &watch::Sender<Fate>,
-    ) {
-        let durable = match &done {
-            Ok(()) => ballot,
-            Err(_) => Ballot::ZERO,
-        };
-        self.inner.slots.lock(key).decided(key, ballot, durable);
-        let is_done = done.is_ok();
-        sender.send_replace(Some(done));
-        if is_done && let Some(state) = chunks_in {
-            self.note_chunks(partition, key, state);
         }
     }
 
@@ -316,7 +304,9 @@ impl DiskReplica {
 /// What becomes of an Accept.
 enum Admitted {
     Answered(AcceptReply),
-    /// It is on its way to disk.
+    /// Its record has its place in the log, and the register waits for [`DiskReplica::decide`].
+    Submitted(Commit),
+    /// The same Accept came before, and is on its way to disk.
     OnItsWay(watch::Receiver<Fate>),
     /// Another one of the register is, and has to be decided first.
     Behind(watch::Receiver<Fate>),

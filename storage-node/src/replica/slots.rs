@@ -8,6 +8,7 @@ use parking_lot::{Mutex, MutexGuard};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::acceptor::Slot;
 use ringfort_wire::id::RowKey;
+use std::cell::OnceCell;
 use std::collections::HashMap;
 use std::collections::hash_map::DefaultHasher;
 use std::hash::{Hash, Hasher};
@@ -35,9 +36,24 @@ pub(super) struct Shard {
 struct Entry {
     promised: Ballot,
     promised_ms: u64,
-    pending: Option<(Ballot, watch::Receiver<Fate>)>,
-    /// Told when a pending Accept is decided, or one arrives.
-    changed: Arc<Notify>,
+    pending: Option<Pending>,
+    /// Told when a pending Accept is decided, or one arrives. Made by the first who waits: mostly nobody does.
+    changed: OnceCell<Arc<Notify>>,
+}
+
+/// An Accept on its way to disk.
+struct Pending {
+    ballot: Ballot,
+    /// Made by the first who waits.
+    fate: OnceCell<watch::Sender<Fate>>,
+}
+
+impl Entry {
+    fn tell_changed(&self) {
+        if let Some(changed) = self.changed.get() {
+            changed.notify_waiters();
+        }
+    }
 }
 
 impl Default for Slots {
@@ -63,7 +79,7 @@ impl Shard {
         let entry = self.entries.get(key);
         let accepted = entry
             .and_then(|entry| entry.pending.as_ref())
-            .map_or(durable, |(ballot, _)| (*ballot).max(durable));
+            .map_or(durable, |pending| pending.ballot.max(durable));
         let promised = entry.map_or(self.forgotten, |entry| entry.promised);
         Slot {
             promised: promised.max(accepted),
@@ -74,8 +90,9 @@ impl Shard {
 
     /// The Accept on its way to disk.
     pub(super) fn pending(&self, key: &RowKey) -> Option<watch::Receiver<Fate>> {
-        let entry = self.entries.get(key)?;
-        entry.pending.as_ref().map(|(_, fate)| fate.clone())
+        let pending = self.entries.get(key)?.pending.as_ref()?;
+        let fate = pending.fate.get_or_init(|| watch::Sender::new(None));
+        Some(fate.subscribe())
     }
 
     /// A promise younger than `hold_ms` whose Accept has not come: what to wait on, and how long it is young yet.
@@ -93,7 +110,8 @@ impl Shard {
         let left_ms = (entry.promised_ms + hold_ms).checked_sub(now_ms)?;
         (left_ms > 0 && left_ms <= hold_ms).then(|| {
             // Made under the lock: it hears of an Accept that arrives before it is first waited on.
-            (entry.changed.clone().notified_owned(), left_ms)
+            let changed = entry.changed.get_or_init(Arc::default);
+            (Arc::clone(changed).notified_owned(), left_ms)
         })
     }
 
@@ -103,16 +121,13 @@ impl Shard {
     }
 
     /// Notes an Accept on its way; the promise rises with it, at once.
-    pub(super) fn accepting(
-        &mut self,
-        key: &RowKey,
-        ballot: Ballot,
-        now_ms: u64,
-        fate: watch::Receiver<Fate>,
-    ) {
+    pub(super) fn accepting(&mut self, key: &RowKey, ballot: Ballot, now_ms: u64) {
         let entry = self.raise(key, ballot, now_ms);
-        entry.pending = Some((ballot, fate));
-        entry.changed.notify_waiters();
+        entry.pending = Some(Pending {
+            ballot,
+            fate: OnceCell::new(),
+        });
+        entry.tell_changed();
         // Only now, when the entry says that it must stay: an Accept on its way that was forgotten would be hidden
         // from the next Prepare.
         self.forget();
@@ -124,22 +139,25 @@ impl Shard {
             promised: forgotten,
             promised_ms: now_ms,
             pending: None,
-            changed: Arc::default(),
+            changed: OnceCell::new(),
         });
         entry.promised = entry.promised.max(ballot);
         entry.promised_ms = now_ms;
         entry
     }
 
-    /// An Accept is durable or has failed; `durable` is what the engine holds now.
-    pub(super) fn decided(&mut self, key: &RowKey, ballot: Ballot, durable: Ballot) {
+    /// An Accept is durable or has failed.
+    pub(super) fn decided(&mut self, key: &RowKey, ballot: Ballot, done: &Result<(), EngineError>) {
         let Some(entry) = self.entries.get_mut(key) else {
             return;
         };
-        if entry.pending.as_ref().is_some_and(|(at, _)| *at == ballot) {
-            entry.pending = None;
+        if let Some(pending) = entry.pending.take_if(|pending| pending.ballot == ballot)
+            && let Some(fate) = pending.fate.get()
+        {
+            fate.send_replace(Some(done.clone()));
         }
-        entry.changed.notify_waiters();
+        entry.tell_changed();
+        let durable = if done.is_ok() { ballot } else { Ballot::ZERO };
         // The row itself remembers a promise as high as its ballot.
         if entry.pending.is_none() && entry.promised <= durable.max(self.forgotten) {
             self.entries.remove(key);
@@ -205,13 +223,12 @@ mod tests {
     #[test]
     fn a_pending_accept_counts_as_accepted_but_not_as_durable() {
         let mut shard = Shard::default();
-        let (_fate, seen) = watch::channel(None);
-        shard.accepting(&key(1), ballot(5), 0, seen);
+        shard.accepting(&key(1), ballot(5), 0);
         let slot = shard.slot(&key(1), ballot(2));
         assert_eq!(slot.accepted, ballot(5));
         assert_eq!(slot.promised, ballot(5));
         assert_eq!(slot.durable, ballot(2));
-        shard.decided(&key(1), ballot(5), ballot(5));
+        shard.decided(&key(1), ballot(5), &Ok(()));
         assert!(shard.entries.is_empty());
     }
 
@@ -222,8 +239,7 @@ mod tests {
             shard.promise(&key(n), ballot(1_000), 1_000);
         }
         // The wall clock has stepped back: this entry looks older than all others.
-        let (_fate, seen) = watch::channel(None);
-        shard.accepting(&key(0), ballot(1_001), 1, seen);
+        shard.accepting(&key(0), ballot(1_001), 1);
         assert!(shard.pending(&key(0)).is_some());
         assert_eq!(shard.slot(&key(0), Ballot::ZERO).accepted, ballot(1_001));
     }
@@ -233,8 +249,7 @@ mod tests {
         let mut shard = Shard::default();
         shard.promise(&key(1), ballot(5), 0);
         let (changed, _) = shard.awaited(&key(1), Ballot::ZERO, 0, 20).unwrap();
-        let (_fate, seen) = watch::channel(None);
-        shard.accepting(&key(1), ballot(5), 0, seen);
+        shard.accepting(&key(1), ballot(5), 0);
         let mut changed = std::pin::pin!(changed);
         let mut context = std::task::Context::from_waker(std::task::Waker::noop());
         assert!(changed.as_mut().poll(&mut context).is_ready());
@@ -243,9 +258,10 @@ mod tests {
     #[test]
     fn a_failed_accept_leaves_its_promise() {
         let mut shard = Shard::default();
-        let (_fate, seen) = watch::channel(None);
-        shard.accepting(&key(1), ballot(5), 0, seen);
-        shard.decided(&key(1), ballot(5), ballot(2));
+        shard.accepting(&key(1), ballot(5), 0);
+        let fate = shard.pending(&key(1)).unwrap();
+        shard.decided(&key(1), ballot(5), &Err(EngineError::Full));
+        assert!(matches!(*fate.borrow(), Some(Err(EngineError::Full))));
         let slot = shard.slot(&key(1), ballot(2));
         assert_eq!((slot.promised, slot.accepted), (ballot(5), ballot(2)));
     }

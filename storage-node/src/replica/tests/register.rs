@@ -74,6 +74,41 @@ async fn an_accept_waits_for_the_one_that_is_on_its_way() {
 }
 
 #[tokio::test]
+async fn an_accept_whose_caller_has_gone_is_decided_all_the_same() {
+    let rig = Rig::with(EngineOptions {
+        is_driven_by_caller: true,
+        ..options()
+    });
+    let rig = rig.await;
+    let mut gone = Box::pin(rig.accept("k", claim(ballot(1)), "one"));
+    assert!(poll!(&mut gone).is_pending());
+    drop(gone);
+    let mut again = pin!(rig.accept("k", claim(ballot(1)), "one"));
+    assert!(poll!(&mut again).is_pending());
+    rig.replica.engine().step();
+    assert_eq!(again.await, AcceptReply::Accepted);
+    assert_eq!(
+        promised(rig.prepare("k", claim(ballot(2))).await),
+        ballot(1)
+    );
+}
+
+#[tokio::test]
+async fn an_accept_without_a_promise_raises_the_horizon() {
+    let rig = Rig::with(EngineOptions {
+        is_driven_by_caller: true,
+        ..options()
+    });
+    let rig = rig.await;
+    let mut accept = pin!(rig.accept("k", claim(ballot(1)), "one"));
+    assert!(poll!(&mut accept).is_pending());
+    rig.replica.engine().step();
+    assert_eq!(accept.await, AcceptReply::Accepted);
+    tokio::task::yield_now().await;
+    assert!(rig.replica.promised_up_to() >= ballot(1).time);
+}
+
+#[tokio::test]
 async fn a_ballot_beyond_the_clock_bound_is_refused() {
     let rig = Rig::new().await;
     assert_eq!(
