@@ -30,4 +30,5 @@ mod socket;
 mod testing;
 pub mod tls;
 pub mod transport;
+pub mod unstoppable;
 pub mod versions;

@@ -17,7 +17,6 @@ mod outgoing;
 mod places;
 mod query;
 mod request;
-mod to_the_end;
 mod website;
 
 pub use places::{Busy, Place, Places};

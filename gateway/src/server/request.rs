@@ -8,7 +8,6 @@ use super::form::post_object;
 use super::guard::{ConnectionState, REFUSAL_HEADER};
 use super::health::health;
 use super::outgoing::{Held, Outgoing};
-use super::to_the_end::ToTheEnd;
 use super::{query, website};
 use crate::catalog::AccessKey;
 use crate::exchange::{Answer, AnswerBody, Incoming, Progress, caught};
@@ -28,6 +27,7 @@ use http::header::{CONNECTION, CONTENT_TYPE, EXPECT, HeaderName, HeaderValue, SE
 use http::request::Parts;
 use http::{Method, Request, Response, StatusCode, Version};
 use http_body::Body as _;
+use ringfort_wire::unstoppable::Unstoppable;
 use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, LazyLock, OnceLock};
@@ -75,7 +75,9 @@ pub(super) async fn answer(
         (mark, in_hand),
     ));
     let responded = if length.is_some_and(|length| length <= IN_PLACE_BYTES_MAX) {
-        let done = AssertUnwindSafe(ToTheEnd::new(work)).catch_unwind().await;
+        let done = AssertUnwindSafe(Unstoppable::new(work))
+            .catch_unwind()
+            .await;
         done.map_err(|_| "it panicked".to_owned())
     } else {
         tokio::spawn(work).await.map_err(|error| error.to_string())

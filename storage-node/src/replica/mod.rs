@@ -21,7 +21,6 @@ mod slots;
 pub(crate) mod start;
 #[cfg(test)]
 pub(crate) mod tests;
-mod unstoppable;
 
 use crate::engine::{Engine, EngineError, Held, Mutation, RecoveryReport};
 use generations::Generations;

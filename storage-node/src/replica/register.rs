@@ -1,7 +1,6 @@
 //! Prepare, Accept and Read of one register on one disk.
 
 use super::slots::Fate;
-use super::unstoppable::Unstoppable;
 use super::{DiskReplica, node_error};
 use crate::engine::{Commit, EngineError, FoundRow, Mutation, Permit, RowNow, StoredRow};
 use ringfort_ring::ballot::Ballot;
@@ -14,6 +13,7 @@ use ringfort_wire::manifest::KeyState;
 use ringfort_wire::message::{
     AcceptReply, AcceptRequest, PrepareReply, PrepareRequest, ReadReply, ReadRequest,
 };
+use ringfort_wire::unstoppable::Unstoppable;
 use std::time::Duration;
 use tokio::sync::futures::OwnedNotified;
 use tokio::sync::watch;
@@ -125,7 +125,7 @@ impl DiskReplica {
                     // A body beside the state is the whole body: there are no chunks to look for.
                     let deciding = self.clone().decide(request, body.is_empty(), commit, room);
                     // The caller may go away; the record goes its way.
-                    let deciding = Unstoppable::new(deciding);
+                    let deciding = Unstoppable::new(Box::pin(deciding));
                     deciding.await.map_err(node_error)?;
                     return Ok(AcceptReply::Accepted);
                 }

@@ -1,22 +1,23 @@
 //! Work that runs to its end even if its caller goes away, and needs a task of its own only then.
 
-use ringfort_wire::transport::BoxFuture;
+use crate::transport::BoxFuture;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::runtime::Handle;
 
 /// Runs in the task that awaits it. Dropped before its end, it goes on in a new task.
 #[must_use = "await it, or drop it: while it is only held, it does not run"]
-pub(super) struct Unstoppable<T: Send + 'static> {
+pub struct Unstoppable<T: Send + 'static> {
     /// Absent once it has ended.
     work: Option<BoxFuture<T>>,
     runtime: Handle,
 }
 
 impl<T: Send + 'static> Unstoppable<T> {
-    pub(super) fn new(work: impl Future<Output = T> + Send + 'static) -> Self {
+    /// Must be called within a runtime.
+    pub fn new(work: BoxFuture<T>) -> Self {
         Self {
-            work: Some(Box::pin(work)),
+            work: Some(work),
             runtime: Handle::current(),
         }
     }
@@ -43,5 +44,29 @@ impl<T: Send + 'static> Drop for Unstoppable<T> {
         if let Some(work) = self.work.take() {
             self.runtime.spawn(work);
         }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt as _;
+    use tokio::sync::oneshot;
+
+    #[tokio::test]
+    async fn work_that_is_awaited_runs_in_place() {
+        let work = Unstoppable::new(std::future::ready(7).boxed());
+        assert_eq!(work.now_or_never(), Some(7));
+    }
+
+    #[tokio::test]
+    async fn work_that_is_dropped_halfway_goes_on() {
+        let (resume, resumed) = oneshot::channel::<u8>();
+        let (end, ended) = oneshot::channel::<u8>();
+        let work = async move { end.send(resumed.await.unwrap()).unwrap() };
+        assert_eq!(Unstoppable::new(work.boxed()).now_or_never(), None);
+        resume.send(7).unwrap();
+        assert_eq!(ended.await.unwrap(), 7);
     }
 }
