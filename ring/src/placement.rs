@@ -24,8 +24,7 @@ fn hash(domain: (u64, u64), parts: &[&[u8]]) -> u64 {
 /// one belongs to that key, and is where it is.
 #[must_use]
 pub fn shard_of(key: &[u8], shard_count: u16) -> Shard {
-    let end = key.iter().position(|byte| *byte == 0);
-    let key = &key[..end.unwrap_or(key.len())];
+    let key = core::ffi::CStr::from_bytes_until_nul(key).map_or(key, |own| own.to_bytes());
     let shard = hash(KEY_DOMAIN, &[key]) % u64::from(shard_count.max(1));
     Shard(u16::try_from(shard).unwrap_or(0))
 }

@@ -302,17 +302,25 @@ impl Transport for TcpTransport {
 }
 
 impl Pool {
-    /// A connection: of those that are open, each in its turn; else that of the first attempt that succeeds.
+    /// The connection whose turn it is; while that one is not open, any other that is.
     async fn connection(&self, lane: Lane, deadline: Instant) -> Result<Connection, CallError> {
-        // Small calls that follow each other on one connection share a TLS record and a system call.
-        let calls_per_turn = if lane == Lane::Metadata { 128 } else { 1 };
-        let first = self.next.fetch_add(1, Ordering::Relaxed) / calls_per_turn;
-        let count = self.slots.len();
-        let mut turns = (0..count).map(|turn| &self.slots[(first + turn) % count]);
-        match turns.find_map(Slot::ready) {
+        let slot = &self.slots[self.turn(lane)];
+        let other = || self.slots.iter().find_map(Slot::open);
+        match slot.ready().or_else(other) {
             Some(connection) => Ok(connection),
-            None => Box::pin(self.slots[first % count].connection(deadline)).await,
+            None => Box::pin(slot.connection(deadline)).await,
         }
+    }
+
+    /// Small calls on one connection share TLS records and system calls, and a connection that is never opened needs no
+    /// heartbeats. So they use the first one until it is busy.
+    fn turn(&self, lane: Lane) -> usize {
+        let calls_per_turn = match lane {
+            Lane::Metadata if self.slots[0].open().is_some_and(|it| it.is_busy()) => 128,
+            Lane::Metadata => return 0,
+            Lane::Chunks | Lane::Repair => 1,
+        };
+        self.next.fetch_add(1, Ordering::Relaxed) / calls_per_turn % self.slots.len()
     }
 }
 

@@ -7,10 +7,11 @@ use super::key_cache::{HOLDS_FOR, Moment};
 use super::record::{EpochRecord, KeyRecord};
 use super::registers::{Found, Swap};
 use futures_util::FutureExt as _;
+use ringfort_wire::link::Pulse;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 
 const EPOCH: &str = "epoch/access-keys";
 
@@ -73,19 +74,16 @@ impl Catalog {
 
     /// Looks at the keys' epoch each half second, until shutdown.
     pub async fn watch_keys(&self, mut shutdown: watch::Receiver<bool>) {
-        let mut ticks = tokio::time::interval(LOOK_EVERY);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            let is_over = tokio::select! {
-                over = shutdown.wait_for(|is_over| *is_over) => over.map_or(true, |is_over| *is_over),
-                _ = ticks.tick() => false,
-            };
-            if is_over {
-                return;
-            }
+        let pulse = Pulse::new(self.coordinator.environment().now_ms());
+        while !*shutdown.borrow() {
+            let next = pulse.wait(LOOK_EVERY);
             // A look that fails proves nothing: what is cached ends by itself.
             if let Err(error) = self.look_at_keys().await {
                 tracing::debug!(%error, "cannot read the epoch of the access keys");
+            }
+            tokio::select! {
+                _ = shutdown.wait_for(|is_over| *is_over) => return,
+                () = next => {}
             }
         }
     }

@@ -48,6 +48,7 @@ struct Shared {
     sums: Sums,
     traffic: metrics::Traffic,
     next_id: AtomicU64,
+    in_flight_max: usize,
     permits: Semaphore,
     pending: Mutex<Pending>,
     /// True: no new calls, please; or the connection has ended.
@@ -123,6 +124,7 @@ impl Connection {
             sums,
             traffic: metrics::Traffic::of(options.lane),
             next_id: AtomicU64::new(1),
+            in_flight_max: options.in_flight_max,
             permits: Semaphore::new(options.in_flight_max),
             pending: Mutex::default(),
             leaving: watch::Sender::new(false),
@@ -134,6 +136,16 @@ impl Connection {
     /// Whether new calls may use it.
     pub(crate) fn is_open(&self) -> bool {
         !*self.shared.leaving.borrow()
+    }
+
+    /// Whether it carries a quarter of the calls that it may, or more.
+    pub(crate) fn is_busy(&self) -> bool {
+        let Shared {
+            in_flight_max,
+            permits,
+            ..
+        } = &*self.shared;
+        4 * (in_flight_max - permits.available_permits()) >= *in_flight_max
     }
 
     /// Waits until it takes no new calls any more.

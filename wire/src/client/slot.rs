@@ -87,12 +87,18 @@ impl Slot {
         }
     }
 
-    /// The connection, if there is one now. Otherwise sees to it that there will be.
+    /// The connection, if there is one now.
+    pub(crate) fn open(&self) -> Option<Connection> {
+        match &*self.shared.state.borrow() {
+            State::Ready(connection) if connection.is_open() => Some(connection.clone()),
+            _ => None,
+        }
+    }
+
+    /// As [`Self::open`]; if there is none, sees to it that there will be.
     pub(crate) fn ready(&self) -> Option<Connection> {
-        if let State::Ready(connection) = &*self.shared.state.borrow()
-            && connection.is_open()
-        {
-            return Some(connection.clone());
+        if let Some(connection) = self.open() {
+            return Some(connection);
         }
         *self.shared.asked_at.lock() = Instant::now();
         let is_idle = self.shared.state.send_if_modified(|state| {

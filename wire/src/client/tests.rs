@@ -247,6 +247,31 @@ async fn a_full_lane_makes_calls_wait_in_their_callers_and_other_lanes_go_on() {
 }
 
 #[tokio::test]
+async fn small_calls_use_a_second_connection_only_while_the_first_is_busy() {
+    let authority = authority();
+    let (service, mut events) = Echo::watched();
+    let served = Served::start(identity(&authority, A, Role::Node), service).await;
+    let options = ClientOptions {
+        metadata: PoolOptions {
+            connections: 2,
+            in_flight_max: 4,
+        },
+        ..patient_client()
+    };
+    let transport = transport_with(&authority, &served, options);
+    let pools = transport.pools_of(A).unwrap();
+    let uses_second = || (0..256).any(|_| pools[Lane::Metadata as usize].turn(Lane::Metadata) == 1);
+    assert!(!uses_second());
+    let hanging =
+        tokio::spawn(transport.send(A, Lane::Metadata, fetch(HANG), Payload::new(), LONG));
+    events.recv().await.unwrap();
+    assert!(uses_second());
+    hanging.abort();
+    hanging.await.unwrap_err();
+    assert!(!uses_second());
+}
+
+#[tokio::test]
 async fn what_is_above_the_servers_limits_waits_and_is_served_later() {
     let authority = authority();
     let tight = LaneLimits {
