@@ -6,8 +6,8 @@
 //!   acknowledged may be missing afterwards;
 //! - a failed sync ([`SimulatedDisk::fail_syncs`]): the dirty blocks count as clean and are lost at the next crash, as on
 //!   Linux; the engine must write nothing more;
-//! - a call that fails once ([`SimulatedDisk::fail_after`], [`SimulatedDisk::fail_next_reads`]): what was there before is
-//!   there still, and is read as soon as the disk answers again;
+//! - a call that fails once ([`SimulatedDisk::fail_after`], [`SimulatedDisk::refuse_next`],
+//!   [`SimulatedDisk::fail_next_reads`]): what was there before is there still, and is read as soon as the disk answers again;
 //! - few open files ([`SimulatedDisk::set_files_max`]): the engine does with them, however many it has;
 //! - a write that finds no memory ([`SimulatedDisk::refuse_next_write`]): that change alone is refused;
 //! - no room ([`SimulatedDisk::set_capacity`]): refused changes leave no trace;
@@ -104,6 +104,17 @@ impl Content {
     }
 }
 
+/// What [`SimulatedDisk::refuse_next`] can refuse.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Call {
+    /// The sync of any file.
+    SyncFile,
+    /// The sync of the folder.
+    SyncFolder,
+    /// The removal of any file.
+    Remove,
+}
+
 type Inode = u64;
 
 #[derive(Debug, Default)]
@@ -119,6 +130,7 @@ struct World {
     is_down: bool,
     failing_syncs: BTreeSet<String>,
     refused_writes: BTreeMap<String, io::ErrorKind>,
+    refused_calls: Vec<(Call, io::ErrorKind)>,
     failing_reads: BTreeMap<String, std::ops::Range<u64>>,
     fail_at: Option<u64>,
     reads_to_fail: u64,
@@ -153,6 +165,15 @@ impl World {
     fn fails(&mut self) -> bool {
         let operations = self.operations;
         self.fail_at.take_if(|at| operations >= *at).is_some()
+    }
+
+    /// Fails if this call is to be refused.
+    fn admit(&mut self, call: Call) -> io::Result<()> {
+        let at = self.refused_calls.iter().position(|(it, _)| *it == call);
+        match at {
+            Some(at) => Err(self.refused_calls.remove(at).1.into()),
+            None => Ok(()),
+        }
     }
 
     /// Files that no name leads to take no room, not even while somebody holds them open.
@@ -191,6 +212,7 @@ impl World {
         self.fail_at = None;
         self.reads_to_fail = 0;
         self.failing_syncs.clear();
+        self.refused_calls.clear();
     }
 
     fn drop_unnamed(&mut self) {
@@ -289,6 +311,11 @@ impl SimulatedDisk {
     pub fn refuse_next_write(&self, name_begins: &str, why: io::ErrorKind) {
         let mut world = self.world.lock();
         world.refused_writes.insert(name_begins.to_owned(), why);
+    }
+
+    /// The next such call of this process fails with that. Refusals of the same call queue up.
+    pub fn refuse_next(&self, call: Call, why: io::ErrorKind) {
+        self.world.lock().refused_calls.push((call, why));
     }
 
     /// Reads of these bytes of a file fail with EIO.

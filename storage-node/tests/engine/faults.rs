@@ -2,7 +2,7 @@
 use crate::support::*;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::PartitionId;
-use ringfort_storage_node::disk::simulated::SimulatedDisk;
+use ringfort_storage_node::disk::simulated::{Call, SimulatedDisk};
 use ringfort_storage_node::engine::{Engine, EngineError, EngineOptions, Mutation};
 use ringfort_wire::id::RowKey;
 use std::io::ErrorKind;
@@ -114,6 +114,38 @@ fn a_failed_sync_of_the_anchor_closes_too() {
     let refused = now(engine.record_horizon(Timestamp(5)));
     assert!(matches!(refused, Err(EngineError::WritesClosed { .. })));
     assert!(write(&engine, row(&object("a"), 10, 0)).is_err());
+}
+
+/// Some file systems find out only at the sync that they have no room. Nothing depends on a new segment yet.
+#[test]
+fn no_room_at_the_sync_of_a_new_segment_leaves_the_disk_open() {
+    let cases: [(&[Call], bool); 5] = [
+        // A smaller segment takes the row.
+        (&[Call::SyncFile], true),
+        (&[Call::SyncFolder], true),
+        (&[Call::SyncFile, Call::SyncFile], false),
+        (&[Call::SyncFolder, Call::SyncFolder], false),
+        (&[Call::SyncFile, Call::Remove], false),
+    ];
+    for (refused, is_taken) in cases {
+        let disk = SimulatedDisk::new(1);
+        let engine = create(&disk, options());
+        // No two of these rows fit into one segment.
+        write(&engine, row(&object("a"), 10, 12_000)).unwrap();
+        for call in refused {
+            disk.refuse_next(*call, ErrorKind::StorageFull);
+        }
+        let written = write(&engine, row(&object("b"), 20, 12_000));
+        assert_eq!(engine.stats().writes_closed, None, "{refused:?}");
+        assert_eq!(written.is_ok(), is_taken, "{refused:?}: {written:?}");
+        write(&engine, row(&object("c"), 30, 12_000)).unwrap();
+        drop(engine);
+        disk.crash();
+        let (engine, report) = open(&disk, options());
+        assert!(report.rot.is_empty());
+        let found = ["a", "b", "c"].map(|name| read_row(&engine, &object(name)).is_some());
+        assert_eq!(found, [true, is_taken, true], "{refused:?}");
+    }
 }
 
 #[test]

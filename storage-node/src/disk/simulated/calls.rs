@@ -1,6 +1,6 @@
 //! How the simulated disk and its files answer the calls of an engine.
 
-use super::{BLOCK_LEN, Content, Inode, SimulatedDisk, World, power_loss};
+use super::{BLOCK_LEN, Call, Content, Inode, SimulatedDisk, World, power_loss};
 use crate::disk::{Disk, DiskFile};
 use std::io::{self, IoSlice};
 use std::sync::Arc;
@@ -78,6 +78,7 @@ impl Disk for SimulatedDisk {
         if world.fails() {
             return Err(io_error());
         }
+        world.admit(Call::Remove)?;
         world.names.remove(name).ok_or(io::ErrorKind::NotFound)?;
         if is_last { Err(power_loss()) } else { Ok(()) }
     }
@@ -101,6 +102,7 @@ impl Disk for SimulatedDisk {
         if world.fails() {
             return Err(io_error());
         }
+        world.admit(Call::SyncFolder)?;
         world.synced_names = world.names.clone();
         Ok(())
     }
@@ -223,11 +225,15 @@ impl DiskFile for SimulatedFile {
                     .failing_syncs
                     .iter()
                     .any(|begins| self.name.starts_with(begins.as_str()));
+            let synced = match fails {
+                true => Err(io_error()),
+                false => world.admit(Call::SyncFile),
+            };
             let content = content(world, inode)?;
-            if fails {
+            if let Err(error) = synced {
                 // As on Linux: the pages count as clean now, and are on no disk.
                 content.dirty.clear();
-                return Err(io_error());
+                return Err(error);
             }
             content.sync();
             Ok(())

@@ -82,13 +82,15 @@ impl SegmentFile {
         header.extend_from_slice(&first_sequence.to_le_bytes());
         header.extend_from_slice(&previous.to_le_bytes());
         header.extend_from_slice(&crc32c::crc32c(&header).to_le_bytes());
-        if let Err(error) = file.write_all_at(0, &[IoSlice::new(&header)]) {
-            // A file without a record is harmless; the first error is the one that counts.
+        let durable = file
+            .write_all_at(0, &[IoSlice::new(&header)])
+            .and_then(|()| file.sync().map_err(sync_failed))
+            .and_then(|()| disk.sync_directory().map_err(sync_failed));
+        if let Err(error) = durable {
+            // The next attempt needs the name. A file without a record is harmless; the first error is the one that counts.
             drop(disk.remove(&name));
             return Err(error);
         }
-        file.sync().map_err(sync_failed)?;
-        disk.sync_directory().map_err(sync_failed)?;
         Ok(Self {
             number,
             first_sequence,

@@ -2,6 +2,7 @@
 
 use super::{SEAL_ROOM, Writer};
 use crate::disk::{is_full, is_passing, sync_failed};
+use crate::engine::recovery::io_failure;
 use crate::engine::segment::file::{HEADER_LEN, SegmentFile, segment_name};
 use crate::engine::segment::location::Position;
 use crate::engine::segment::record_format::{Entry, encode, record_len};
@@ -63,6 +64,8 @@ impl Writer {
                 let why = format!("cannot create a segment: {error}");
                 store.gate.close_until_restart(&why)
             }
+            // The first attempt could not remove its file: the next roll does.
+            io::ErrorKind::AlreadyExists => io_failure("make a segment")(error),
             _ => store.refuse("make a segment", &error),
         })?;
         let room_end = made.file.len();
