@@ -21,8 +21,10 @@ use super::segment::record_format::Entry;
 use super::segment::scan::{Found, Record, Scanner};
 use super::store::{SegmentState, State, Store};
 use super::types::{Caching, CompactReport, EngineError, EngineOptions, Held, Rot};
+use crate::disk::Disk;
 use bytes::Bytes;
 use parking_lot::Mutex;
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::sync::oneshot;
@@ -50,6 +52,8 @@ enum Work {
     Copy(u64),
     /// What it may have removed is removed anew, from this place in older segments on.
     Remove(Position),
+    /// Only its file is left to be removed.
+    Unlink,
 }
 
 /// Compacts piece by piece.
@@ -152,6 +156,7 @@ impl Reclaimer {
                 }
             }
             Work::Remove(from) => self.remove_anew(at.segment, from, drive)?.map(Work::Remove),
+            Work::Unlink => None,
         };
         match next {
             Some(work) => {
@@ -159,13 +164,16 @@ impl Reclaimer {
                 report.has_more = true;
             }
             None => {
-                *cursor = None;
                 if report.rot.is_empty() {
+                    // A failure goes on from here. Each new beginning would copy the segment's removals once more.
+                    let work = Work::Unlink;
+                    *cursor = Some(Cursor { work, ..at });
                     report.bytes_freed = self.unlink(&segment)?;
                 } else if let Some(segment) = self.store.state.write().segments.get_mut(at.segment)
                 {
                     segment.is_damaged = true;
                 }
+                *cursor = None;
                 report.has_more = self.choose().is_some();
             }
         }
@@ -328,14 +336,20 @@ impl Reclaimer {
         // For whoever is about to read what lay here.
         let stays_open = segment.file.stay_open();
         stays_open.map_err(io_failure("keep a segment open"))?;
+        let removed = remove_durably(&*self.store.disk, &segment_name(segment.number));
+        removed.map_err(io_failure("unlink a segment"))?;
+        // Only now: while a rebuild may find the file, removals of what it holds have to count.
         self.store.state.write().segments.remove(segment.number);
-        self.store
-            .disk
-            .remove(&segment_name(segment.number))
-            .and_then(|()| self.store.disk.sync_directory())
-            .map_err(io_failure("unlink a segment"))?;
         self.store.ask_free_bytes();
         Ok(freed)
+    }
+}
+
+fn remove_durably(disk: &dyn Disk, name: &str) -> io::Result<()> {
+    match disk.remove(name) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        // An earlier attempt may have removed it, and failed at the sync.
+        _ => disk.sync_directory(),
     }
 }
 

@@ -1,9 +1,10 @@
 //! Compaction keeps everything that counts, and room really comes back.
 use crate::scrub::{leave, mend, scrub};
 use crate::support::*;
-use ringfort_storage_node::disk::simulated::{Random, SimulatedDisk};
+use ringfort_storage_node::disk::simulated::{Call, Random, SimulatedDisk};
 use ringfort_storage_node::engine::{Engine, Held, Mutation, Rot};
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 
 fn compact_all(engine: &Engine) -> u64 {
     let mut freed = 0;
@@ -227,6 +228,62 @@ fn a_rotten_removal_is_made_anew_before_its_segment_goes() {
     drop(engine);
     let (engine, _) = Engine::rebuild_index(shared(&disk), options()).unwrap();
     assert!(read_row(&engine, &object("deleted")).is_none());
+}
+
+/// Removes a row of ballot 10, in a finished segment that holds nothing else that counts. The segment before it must be half
+/// full.
+fn remove_in_the_next_segment(engine: &Engine, name: &str) {
+    write(engine, row(&object("filler"), 1000, 12_000)).unwrap();
+    let (key, ballot) = (object(name), ballot(10));
+    write(engine, Mutation::DropRow { key, ballot }).unwrap();
+    write(engine, row(&object("filler"), 1001, 12_000)).unwrap();
+}
+
+/// A file that stays, or that a power loss brings back, needs the removals of what it holds.
+#[test]
+fn a_segment_that_fails_to_go_keeps_the_removals_of_its_rows() {
+    const PIECES: usize = 10;
+    for (call, times) in [(Call::Remove, 1), (Call::SyncFolder, PIECES)] {
+        for seed in 0..32 {
+            let disk = SimulatedDisk::new(seed);
+            let engine = create(&disk, options());
+            write(&engine, row(&object("deleted"), 10, 12_000)).unwrap();
+            remove_in_the_next_segment(&engine, "deleted");
+            for _ in 0..times {
+                disk.refuse_next(call, ErrorKind::Other);
+            }
+            let failed = (0..PIECES).filter(|_| now(engine.compact_once(10_000)).is_err());
+            assert_ne!(failed.count(), 0);
+            drop(engine);
+            disk.crash();
+            let (engine, report) = Engine::rebuild_index(shared(&disk), options()).unwrap();
+            assert!(report.missing_segments.is_empty());
+            let found = read_row(&engine, &object("deleted"));
+            assert!(found.is_none(), "{call:?}, seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn a_segment_that_fails_to_go_goes_later_and_is_copied_once() {
+    for call in [Call::Remove, Call::SyncFolder] {
+        let disk = SimulatedDisk::new(1);
+        let engine = create(&disk, options());
+        // The chunk keeps its segment, so the removal has to be copied on.
+        write(&engine, chunk(chunk_id(1), 1, 12_000)).unwrap();
+        write(&engine, row(&object("deleted"), 10, 100)).unwrap();
+        compact_all(&engine);
+        remove_in_the_next_segment(&engine, "deleted");
+        let before = engine.stats();
+        disk.refuse_next(call, ErrorKind::Other);
+        now(engine.compact_once(10_000)).unwrap_err();
+        assert!(compact_all(&engine) > 12_000, "{call:?}");
+        let after = engine.stats();
+        assert_eq!(after.records, before.records + 1, "{call:?}");
+        assert_eq!(after.segments, before.segments - 1, "{call:?}");
+        let durable = segments(&disk.copy_of_synced());
+        assert_eq!(durable.len() as u64, after.segments, "{call:?}");
+    }
 }
 
 /// Rows that come and go, processes that die, so that the next one writes the last removals elsewhere, and one bit that turns
