@@ -3,11 +3,6 @@
 //! The kernel spends more time on allocating, filling and writing back pages than on anything else in a large write. Only whole
 //! pages go directly. The partial pages at both ends go through the cache, so no page is ever written both ways at once.
 
-#![allow(
-    clippy::disallowed_methods,
-    reason = "a part of the operating system's disk"
-)]
-
 use rustix::fs::{Mode, OFlags};
 use std::fs::File;
 use std::io::{self, IoSlice};
