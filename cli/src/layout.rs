@@ -231,7 +231,7 @@ pub(crate) async fn run(command: LayoutCommand) -> Result<ExitCode, Failure> {
             change(&admin, &only(WantedChange::Resume), "balancing continues").await?;
         }
         LayoutCommand::Abort(admin) => {
-            let said = "current moves and the last change of weights are taken back, and balancing is paused; repairs \
+            let said = "current moves and the last change of weights are undone, and balancing is paused; repairs \
                         continue. `ringfort layout resume` moves back what had already moved";
             change(&admin, &only(WantedChange::Abort), said).await?;
         }

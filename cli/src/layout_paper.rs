@@ -99,7 +99,7 @@ impl FromStr for Paper {
                 "row-bytes" => (&mut paper.row_bytes, 1, 1 << 20),
                 _ => {
                     return Err(format!(
-                        "unknown parameter `{name}`; there are nodes, disks, zones, partitions, replicas, add, drain, \
+                        "unknown parameter `{name}`; choose from nodes, disks, zones, partitions, replicas, add, drain, \
                          disk-bytes, full, shards, objects and row-bytes"
                     ));
                 }

@@ -87,7 +87,7 @@ pub(crate) async fn run(args: RecoverArgs) -> Result<ExitCode, Failure> {
         }
         if args.admin.json || !std::io::stdin().is_terminal() {
             return Err(Failure::usage(
-                "nothing was done, because nobody can be asked: read the above, then confirm with --confirm and the \
+                "nothing was done, because this run cannot prompt: read the above, then confirm with --confirm and the \
                  cluster's id",
             ));
         }
@@ -166,7 +166,7 @@ fn warnings(plan: &RecoveryPlan) -> Vec<String> {
         plan.partitions,
         plan.untouched + plan.turned_back,
         if plan.turned_back > 0 {
-            " (some moves are taken back)"
+            " (some moves are undone)"
         } else {
             ""
         }

@@ -143,7 +143,7 @@ fn places(status: &ClusterStatus, findings: &mut Vec<Finding>) {
                 "",
                 format!(
                     "Only {} disks have a weight, but {needed} replicas need as many: nothing can be rebuilt or moved. \
-                     Unused, because without a weight: {}.",
+                     These are unused because they have no weight: {}.",
                     used.len(),
                     to_use.join(", ")
                 ),
@@ -184,7 +184,7 @@ fn moves(status: &ClusterStatus, findings: &mut Vec<Finding>) {
                 "",
                 format!("Moves that only balance or empty nodes are paused. Waiting to be copied: {waiting}."),
                 match replication.can_abort {
-                    true => "Run `ringfort layout resume` to continue, or `ringfort layout abort` to take the change back.",
+                    true => "Run `ringfort layout resume` to continue, or `ringfort layout abort` to undo the change.",
                     false => "Run `ringfort layout resume` to continue.",
                 },
             ));
@@ -224,7 +224,7 @@ fn control(status: &ClusterStatus, findings: &mut Vec<Finding>) {
         let others = match others_for_control(status, members) {
             Some(names) => {
                 format!(
-                    ", or replace what does not answer: `ringfort layout apply --control {names}`"
+                    ", or replace the nodes that do not answer: `ringfort layout apply --control {names}`"
                 )
             }
             None => String::new(),
@@ -252,7 +252,7 @@ fn control(status: &ClusterStatus, findings: &mut Vec<Finding>) {
         findings.push(problem(
             "control-even",
             "",
-            format!("The control set has {members} nodes. With one less, it would survive as many failures."),
+            format!("The control set has {members} nodes. One node fewer would survive just as many failures."),
             "Run `ringfort layout apply --control …` with 1, 3 or 5 nodes.",
         ));
     } else if let Some(names) = others_for_control(status, 3).filter(|_| members == 1) {
@@ -413,7 +413,7 @@ fn views(status: &ClusterStatus, findings: &mut Vec<Finding>) {
                 "layout-behind",
                 "",
                 format!("Some processes use a layout older than version {newest}: {}.", behind.join(", ")),
-                "Wait a few seconds. If it lasts, check the logs of these processes, and their network to the control set.",
+                "Wait a few seconds. If this persists, check the logs of these processes and their connection to the control set.",
             )
             .passing(),
         );

@@ -221,7 +221,7 @@ fn overdue(at_ms: u64, node: &NodeState, findings: &mut Vec<Finding>) {
                 "scrub-overdue",
                 &disk.id,
                 format!(
-                    "{} should have been scrubbed from {} on, but was not.",
+                    "{} was due for a scrub at {}, but has not been scrubbed.",
                     name(node, disk),
                     moment(scrub.next_ms)
                 ),

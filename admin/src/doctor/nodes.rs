@@ -102,7 +102,7 @@ fn presence(node: &NodeState, can_spare: bool, findings: &mut Vec<Finding>) {
     };
     let state = match condition {
         Some("down") => "is down",
-        Some("suspect") => "does not answer other nodes, either",
+        Some("suspect") => "does not answer other nodes either",
         Some("up") => "answers other nodes, but not this process",
         _ => "does not answer",
     };
@@ -230,7 +230,7 @@ fn garbage(status: &ClusterStatus, findings: &mut Vec<Finding>) {
         .map(|node| node.name.as_str())
         .collect();
     let what = format!(
-        "{waiting} partitions keep their deleted rows: these are dropped only while all replicas are there."
+        "{waiting} partitions still keep their deleted rows, which are dropped only when all replicas are available."
     );
     findings.push(if away.is_empty() {
         note(
@@ -245,7 +245,7 @@ fn garbage(status: &ClusterStatus, findings: &mut Vec<Finding>) {
             "",
             what,
             format!(
-                "Bring {} back, or remove from the layout what is lost.",
+                "Bring {} back, or remove lost nodes and disks from the layout.",
                 away.join(", ")
             ),
         )

@@ -265,7 +265,7 @@ fn disks_without_a_weight_are_told_and_are_a_problem_where_they_are_needed() {
     check(
         |status| status.nodes[1].disks[0].weight_bytes = 0,
         &["too-few-disks-used"],
-        &["without a weight: n2", "--use n2"],
+        &["they have no weight: n2", "--use n2"],
     );
 }
 

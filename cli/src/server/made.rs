@@ -106,7 +106,7 @@ fn read(folders: &[PathBuf], args: &ServerArgs) -> Result<Found, Failure> {
             unchanged(data, "--replicas", args.replicas, made.replicas)?;
             if folders.len() > 1 {
                 return Err(Failure::usage(format!(
-                    "{} contains a cluster of {nodes} nodes, which cannot use further --data folders: leave them out, or \
+                    "{} contains a cluster of {nodes} nodes, which cannot use more --data folders: leave them out, or \
                      start a new server in other folders",
                     data.display()
                 )));
@@ -212,7 +212,7 @@ impl Shape {
                 if let Some(flag) = network_flag(args) {
                     let cause = if is_store { "--replicas" } else { "--nodes" };
                     return Err(Failure::usage(format!(
-                        "{cause} with one --data folder creates a cluster for trying out, which no other node can join: leave \
+                        "{cause} with one --data folder creates a demo cluster, which no other node can join: leave \
                          out {cause}, or {flag}. When other nodes have joined, raise the number of replicas with `ringfort \
                          layout apply --replicas`"
                     )));
@@ -230,7 +230,7 @@ impl Shape {
                 "{replicas} replicas need {replicas} disks, but --data names {disks}: name more, or leave out --replicas"
             ))),
             _ => Err(Failure::usage(
-                "--nodes creates a cluster for trying out in one folder: leave it out to use several --data folders as disks",
+                "--nodes creates a demo cluster in one folder: leave it out to use several --data folders as disks",
             )),
         }
     }
