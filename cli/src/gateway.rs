@@ -4,6 +4,7 @@
 use crate::drain::{DrainOptions, Signals, drain};
 use crate::failure::Failure;
 use crate::folder;
+use crate::gateway_settings::{with_gateway_settings, with_nothing_else};
 use crate::lifecycle::lifecycle_day;
 use crate::listen::{self, AdminListener, Reserved};
 use crate::member;
@@ -11,11 +12,10 @@ use crate::metrics::{self, Metrics};
 use crate::node::data_folder;
 use crate::oidc;
 use crate::server::{download_stall_timeout, gateway_ready};
-use crate::settings::{self, Span, listen_at, read_listen_at};
+use crate::settings::{self, Span};
 use crate::tls::{self, Tls, TlsSettings};
 use crate::websites;
 use clap::Args;
-use clap::builder::NonEmptyStringValueParser;
 use ringfort_control::file::Secrecy;
 use ringfort_control::follow::{FollowPace, follow_layout};
 use ringfort_control::layout_store::LayoutStore;
@@ -35,108 +35,37 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// How a gateway is run. Every flag is also a variable, and a key of the settings file; where it listens is
-/// remembered in the folder.
-#[derive(Args, Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
-pub(crate) struct GatewayArgs {
-    /// A TOML file with these settings; flags and variables take precedence
-    #[arg(long, env = "RINGFORT_CONFIG")]
-    #[serde(skip)]
-    config: Option<PathBuf>,
-    /// Validate the settings and exit
-    #[arg(long)]
-    #[serde(skip)]
-    pub(crate) check: bool,
-    /// The data folder; it contains the certificate and the layout
-    #[arg(long, env = "RINGFORT_DATA")]
-    data: Option<PathBuf>,
-    /// Where S3 is served [default: 127.0.0.1:9000]
-    #[arg(long, env = "RINGFORT_LISTEN", value_parser = listen_at)]
-    #[serde(deserialize_with = "read_listen_at")]
-    listen: Option<SocketAddr>,
-    /// Where the admin API, /metrics and /health are served [default: 127.0.0.1:9001]
-    #[arg(long, env = "RINGFORT_ADMIN_LISTEN", value_parser = listen_at)]
-    #[serde(deserialize_with = "read_listen_at")]
-    admin_listen: Option<SocketAddr>,
-    /// A PEM file with the TLS certificate for the S3 and admin ports, and the intermediate certificates (repeatable: clients
-    /// get the certificate for the host name that they request)
-    #[arg(long, env = "RINGFORT_TLS_CERT", value_delimiter = ',')]
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    tls_cert: Vec<PathBuf>,
-    /// The private key of each --tls-cert [default: in the same file]
-    #[arg(long, env = "RINGFORT_TLS_KEY", value_delimiter = ',')]
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    tls_key: Vec<PathBuf>,
-    /// Serve TLS with a certificate that is generated in --data, for trying it out
-    #[arg(long, env = "RINGFORT_TLS_SELF_SIGNED", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    tls_self_signed: Option<bool>,
-    /// A proxy from which X-Forwarded-For, X-Forwarded-Proto and Forwarded are accepted: an address, or a network such as
-    /// 10.0.0.0/8 (repeatable)
-    #[arg(long, env = "RINGFORT_TRUSTED_PROXY", value_delimiter = ',')]
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    trusted_proxy: Vec<String>,
-    /// Exchange the data of large objects with nodes without encryption, to save CPU; only for private networks
-    #[arg(long, env = "RINGFORT_UNENCRYPTED_CHUNKS", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    unencrypted_chunks: Option<bool>,
-    /// The gateway's name [default: gateway- and 8 digits of its id]
-    #[arg(long, env = "RINGFORT_NAME")]
-    name: Option<String>,
-    /// The region in the signatures of clients [default: us-east-1]
-    #[arg(long, env = "RINGFORT_REGION", value_parser = NonEmptyStringValueParser::new())]
-    region: Option<String>,
-    /// A domain for virtual-host-style requests, to `<bucket>.<domain>` (repeatable)
-    #[arg(long, env = "RINGFORT_BASE_DOMAIN", value_delimiter = ',')]
-    base_domain: Vec<String>,
-    /// Also accept Signature Version 2, which is less secure
-    #[arg(long, env = "RINGFORT_ALLOW_SIGNATURE_V2", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    allow_signature_v2: Option<bool>,
-    /// Where static websites are served; the port must differ from the S3 port
-    #[arg(long, env = "RINGFORT_WEBSITE_LISTEN", value_parser = listen_at)]
-    #[serde(
-        deserialize_with = "read_listen_at",
-        skip_serializing_if = "Option::is_none"
-    )]
-    website_listen: Option<SocketAddr>,
-    /// A domain under which `<bucket>.<domain>` is the bucket's website (repeatable)
-    #[arg(long, env = "RINGFORT_WEBSITE_DOMAIN", value_delimiter = ',')]
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    website_domain: Vec<String>,
-    /// The object ownership of new buckets: BucketOwnerEnforced, BucketOwnerPreferred or ObjectWriter. The last two enable
-    /// access control lists [default: BucketOwnerEnforced]
-    #[arg(long, env = "RINGFORT_DEFAULT_OBJECT_OWNERSHIP")]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    default_object_ownership: Option<String>,
-    /// The issuer URL of an OpenID Connect provider; its users can get temporary credentials (repeatable)
-    #[arg(long, env = "RINGFORT_OIDC_ISSUER", value_delimiter = ',')]
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    oidc_issuer: Vec<String>,
-    /// This cluster's client id at the OpenID Connect provider; tokens must be issued for it (repeatable)
-    #[arg(long, env = "RINGFORT_OIDC_AUDIENCE", value_delimiter = ',')]
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    oidc_audience: Vec<String>,
-    /// The join token; needed only to join a cluster
-    #[arg(long, env = "RINGFORT_JOIN", hide_env_values = true)]
-    join: Option<String>,
-    /// A file that contains the join token
-    #[arg(long, env = "RINGFORT_JOIN_FILE")]
-    join_file: Option<PathBuf>,
-    /// How long a client may stop reading a response before it is disconnected [default: 5m]
-    #[arg(long, env = "RINGFORT_DOWNLOAD_STALL_TIMEOUT")]
-    download_stall_timeout: Option<Span>,
-    /// For tests: the length of a day for lifecycle rules; must be the same on every gateway [default: 24h]
-    #[arg(long, env = "RINGFORT_LIFECYCLE_DAY")]
-    lifecycle_day: Option<Span>,
-    /// How long new requests are accepted after SIGTERM, while /health/ready is 503 [default: 0s]
-    #[arg(long, env = "RINGFORT_DRAIN_DELAY")]
-    drain_delay: Option<Span>,
-    /// How long requests in progress may take after that [default: 30s]
-    #[arg(long, env = "RINGFORT_DRAIN_TIMEOUT")]
-    drain_timeout: Option<Span>,
-}
+with_gateway_settings! { with_nothing_else! {
+    /// How a gateway is run. Every flag is also a variable, and a key of the settings file; where it listens is
+    /// remembered in the folder.
+    #[derive(Args, Clone, Debug, Default, Serialize, Deserialize)]
+    #[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
+    struct GatewayArgs {
+        /// The data folder; it contains the certificate and the layout
+        #[arg(long, env = "RINGFORT_DATA")]
+        data: Option<PathBuf>,
+        /// Exchange the data of large objects with nodes without encryption, to save CPU; only for private networks
+        #[arg(long, env = "RINGFORT_UNENCRYPTED_CHUNKS")]
+        #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+        #[serde(skip_serializing_if = "Option::is_none")]
+        unencrypted_chunks: Option<bool>,
+        /// The gateway's name [default: gateway- and 8 digits of its id]
+        #[arg(long, env = "RINGFORT_NAME")]
+        name: Option<String>,
+        /// The join token; needed only to join a cluster
+        #[arg(long, env = "RINGFORT_JOIN", hide_env_values = true)]
+        join: Option<String>,
+        /// A file that contains the join token
+        #[arg(long, env = "RINGFORT_JOIN_FILE")]
+        join_file: Option<PathBuf>,
+        /// How long new requests are accepted after SIGTERM, while /health/ready is 503 [default: 0s]
+        #[arg(long, env = "RINGFORT_DRAIN_DELAY")]
+        drain_delay: Option<Span>,
+        /// How long requests in progress may take after that [default: 30s]
+        #[arg(long, env = "RINGFORT_DRAIN_TIMEOUT")]
+        drain_timeout: Option<Span>,
+    }
+}}
 
 fn remembered_path(data: &Path) -> PathBuf {
     data.join("settings.json")

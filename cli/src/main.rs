@@ -17,6 +17,7 @@ mod failure;
 mod first_key;
 mod folder;
 mod gateway;
+mod gateway_settings;
 mod health_metrics;
 mod identity;
 mod key;
