@@ -98,3 +98,22 @@ macro_rules! with_nothing_else {
     };
 }
 pub(crate) use with_nothing_else;
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use crate::gateway::GatewayArgs;
+    use crate::server::ServerArgs;
+    use crate::settings::parse;
+
+    #[test]
+    fn each_command_accepts_shared_keys_and_rejects_those_of_the_other() {
+        let shared = "listen = ':9000'\ntls-self-signed = true\nlifecycle-day = '3s'";
+        assert!(parse::<GatewayArgs>(shared).is_ok());
+        assert!(parse::<ServerArgs>(shared).is_ok());
+        let refusal = parse::<GatewayArgs>("nodes = 3").unwrap_err();
+        assert!(refusal.contains("unknown field `nodes`"), "{refusal}");
+        let refusal = parse::<ServerArgs>("join = 'token'").unwrap_err();
+        assert!(refusal.contains("unknown field `join`"), "{refusal}");
+    }
+}
