@@ -337,7 +337,7 @@ impl AdminClient {
             return self.converse(stream, request).await;
         }
         let Some(trust) = &self.trust else {
-            return Err(self.untrusted("no certificate authority is known"));
+            return Err(self.untrusted("no certificate authority is trusted"));
         };
         let host = self.authority.rsplit_once(':').map_or("", |(host, _)| host);
         let stream = trust.connect(host, stream).await;

@@ -240,7 +240,7 @@ fn read_from(
         let taken = (&mut file).take(u64::from(length)).read_to_end(&mut body);
         taken.map_err(|error| error.to_string())?;
         if body.len() as u64 != u64::from(length) {
-            return Err("the file is cut short".to_owned());
+            return Err("the file is truncated".to_owned());
         }
         let found = crc32c::crc32c_append(crc32c::crc32c(&head[..8]), &body);
         if found != u32::from_le_bytes(crc) {
@@ -281,7 +281,7 @@ fn read_from(
 
 fn exactly(file: &mut impl Read, bytes: &mut [u8]) -> Result<(), String> {
     file.read_exact(bytes).map_err(|error| match error.kind() {
-        std::io::ErrorKind::UnexpectedEof => "the file is cut short".to_owned(),
+        std::io::ErrorKind::UnexpectedEof => "the file is truncated".to_owned(),
         _ => error.to_string(),
     })
 }

@@ -49,7 +49,7 @@ impl TlsSettings {
         let is_self_signed = is_self_signed.unwrap_or(false);
         if is_self_signed && !certificates.is_empty() {
             return Err(Failure::usage(
-                "both --tls-cert and --tls-self-signed are given: give one of them",
+                "give either --tls-cert or --tls-self-signed, not both",
             ));
         }
         let keys = match keys {

@@ -64,7 +64,7 @@ fn text(pem: &[u8]) -> &[u8] {
 
 fn damaged(error: &Error) -> Unfit {
     Unfit::Damaged(match error {
-        Error::MissingSectionEnd { .. } => "its last section has no end".to_owned(),
+        Error::MissingSectionEnd { .. } => "its last section has no END line".to_owned(),
         Error::Base64Decode(_) => "a section is not base64".to_owned(),
         other => other.to_string(),
     })
