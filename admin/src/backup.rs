@@ -1,4 +1,4 @@
-//! What a backup of metadata is made of, page by page, and what is brought back of it.
+//! The pages of a metadata backup, and the messages that restore it.
 
 use crate::client::{AdminClient, AdminError, segment};
 use http::Method;
@@ -30,7 +30,7 @@ pub struct SavedLayout {
     pub layout: String,
 }
 
-/// Where a page goes on.
+/// Where a page continues.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PageRequest {
     /// Behind this name; `None`: at the beginning.
@@ -61,7 +61,7 @@ impl std::fmt::Debug for SavedRegister {
 pub struct RegisterPage {
     /// They.
     pub registers: Vec<SavedRegister>,
-    /// Where the next page goes on; `None`: this was the last.
+    /// Where the next page starts; `None`: this was the last.
     pub next: Option<String>,
 }
 
@@ -81,7 +81,7 @@ pub struct SavedObject {
 pub struct ObjectPage {
     /// They.
     pub objects: Vec<SavedObject>,
-    /// Where the next page goes on; `None`: this was the last.
+    /// Where the next page starts; `None`: this was the last.
     pub next: Option<String>,
 }
 
@@ -92,7 +92,7 @@ pub struct RestoreRequest {
     pub registers: Vec<SavedRegister>,
 }
 
-/// What was brought back.
+/// What was restored.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Restored {
     /// Buckets that were made.
@@ -103,7 +103,7 @@ pub struct Restored {
     pub keys_made: u64,
     /// Access keys that were there already, the same.
     pub keys_there: u64,
-    /// What could not be brought back, and why.
+    /// What could not be restored, and why.
     pub problems: Vec<String>,
 }
 

@@ -1,4 +1,4 @@
-//! What is asked of the layout, by the names that people use, and its typed form.
+//! A requested layout change, with the names that people use, and its typed form.
 //!
 //! A node is named by its name or id, a disk by its id or the beginning of it (8 digits or more, as `ringfort status`
 //! shows them).
@@ -19,7 +19,7 @@ pub const LAYOUT_CHANGES_PATH: &str = "/admin/v1/layout/changes";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ChangeRequest {
-    /// In this order. None at all, in a plan: what is under way.
+    /// In this order. None at all, in a plan: what is in progress.
     pub changes: Vec<WantedChange>,
     /// For a plan: the rate at which a node takes in, in bytes a second; `None`: the storage nodes' default.
     #[serde(default)]
@@ -64,7 +64,7 @@ pub enum WantedChange {
         /// The node.
         node: String,
     },
-    /// A node or disk is lost: its partitions are made anew elsewhere. A disk never comes back.
+    /// A node or disk is lost: its partitions are rebuilt elsewhere. A disk never comes back.
     Out {
         /// The node or disk.
         what: String,

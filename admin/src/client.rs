@@ -1,4 +1,4 @@
-//! A client of the admin API: one connection a call, bounded in time and size.
+//! A client of the admin API: one connection per call, bounded in time and size.
 
 use crate::change::{ChangeRequest, LAYOUT_CHANGES_PATH, LAYOUT_PLAN_PATH};
 use crate::health::{DOCTOR_PATH, Diagnosis, REPAIR_PATH, RepairStarted, RepairState};
@@ -47,7 +47,7 @@ pub enum AdminError {
         /// What happened.
         why: String,
     },
-    /// Whoever answers is not believed, or speaks no TLS.
+    /// The server is not trusted, or does not speak TLS.
     #[error(
         "no secure connection to {endpoint} ({why}): name the certificate authority to trust with --ca-file, or use http:// if \
          the port does not speak TLS"
@@ -256,7 +256,7 @@ impl AdminClient {
         self.call(Method::GET, LAYOUT_PATH, None::<&()>).await
     }
 
-    /// What changes of the layout come to. None are made.
+    /// Previews layout changes without making them.
     ///
     /// # Errors
     /// See [`AdminError`].

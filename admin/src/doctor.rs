@@ -1,7 +1,7 @@
 //! What is wrong with a cluster and what to do, in sentences. Pure: from what `status` gathered to findings.
 //!
-//! A finding says what it is about, what follows from it, and the command or the act that helps. *Problems* want an
-//! operator; *notes* pass by themselves. Left out: whatever no process can know, such as what a node's log says.
+//! A finding has a subject, a consequence, and the command or action that helps. *Problems* need an
+//! operator; *notes* resolve on their own. Left out: whatever no process can know, such as what a node's log says.
 
 mod cluster;
 mod disks;
@@ -21,7 +21,7 @@ pub fn diagnose(status: &ClusterStatus) -> Vec<Finding> {
     findings
 }
 
-/// What remains of a first look at the second: what has passed meanwhile is left out.
+/// The findings of the first check that the second check confirms.
 #[must_use]
 pub fn confirmed(first: &[Finding], second: Vec<Finding>) -> Vec<Finding> {
     let is_in_first = |finding: &Finding| {

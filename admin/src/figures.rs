@@ -1,4 +1,4 @@
-//! Figures as people read them: bytes, spans, moments.
+//! Figures as people read them: bytes, durations, times.
 
 /// Bytes as people read them: 1024-based, one digit.
 #[must_use]

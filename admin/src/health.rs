@@ -1,4 +1,4 @@
-//! The cluster's truth about itself, as the admin API tells it: who is how, and what is not on all its replicas. Fields
+//! The cluster's health, as the admin API reports it: each node's state, and which data lacks replicas. Fields
 //! are only ever added.
 
 use crate::figures::{bytes, moment, span};
@@ -20,7 +20,7 @@ pub struct ReplicationState {
     pub seen_by: Option<String>,
     /// When it looked, milliseconds since 1970.
     pub seen_ms: u64,
-    /// Partitions with fewer replicas that are there and complete than they should have.
+    /// Partitions with fewer replicas that are available and complete than they should have.
     pub partitions_short: u64,
     /// Of these, those that lack a majority.
     pub without_quorum: u64,
@@ -39,7 +39,7 @@ pub struct ReplicationState {
     pub left_s: Option<u64>,
     /// Nodes that have not compared what they hold since the last one was away.
     pub uncompared: Vec<String>,
-    /// Nodes whose last comparison found something, which is being mended.
+    /// Nodes whose last comparison found something, which is being repaired.
     pub differing: Vec<String>,
     /// When the earliest of the last comparisons began, milliseconds since 1970.
     pub compared_ms: Option<u64>,
@@ -229,7 +229,7 @@ pub struct NodeRepairState {
     pub name: String,
     /// Why it did not answer.
     pub error: Option<String>,
-    /// The number of the one under way.
+    /// The number of the current one.
     pub current: Option<u64>,
     /// Replicas of partitions that it has done.
     pub replicas_done: u64,
@@ -241,7 +241,7 @@ pub struct NodeRepairState {
     pub compared: u64,
     /// Of these, those that differed.
     pub differing: u64,
-    /// Registers that it mended.
+    /// Registers that it repaired.
     pub rows_mended: u64,
     /// Chunks that it let replicas fetch.
     pub chunks_noted: u64,

@@ -30,7 +30,7 @@ pub struct IdentityInfo {
     pub name: String,
     /// As policies name it.
     pub arn: String,
-    /// Its id: the same name made anew has another.
+    /// Its id: recreating the name gives a new one.
     pub id: String,
     /// Milliseconds since 1970.
     pub created_ms: u64,

@@ -1,4 +1,4 @@
-//! The layout, and what a change of it comes to, as the admin API shows them. Fields are only ever added.
+//! The layout, and the effects of changing it, as the admin API shows them. Fields are only ever added.
 
 use ringfort_ring::assign::shares;
 use ringfort_ring::id::DiskId;
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 /// The path of the layout.
 pub const LAYOUT_PATH: &str = "/admin/v1/layout";
 
-/// Bytes a second that a node takes in where nobody says otherwise: what storage nodes allow moves that only balance.
+/// The default bytes per second into a node: what storage nodes allow moves that only balance.
 pub const NODE_BYTES_PER_S: u64 = 64 << 20;
 
 /// The layout.
@@ -34,7 +34,7 @@ pub struct LayoutState {
     pub is_balancing_paused: bool,
     /// The names of the nodes that decide the layout.
     pub control: Vec<String>,
-    /// The names of those that did before a change under way.
+    /// The names of those that did before a pending change.
     pub control_before: Vec<String>,
     /// How even it is.
     pub evenness: Evenness,
@@ -113,7 +113,7 @@ pub struct Evenness {
     pub incomplete: u64,
 }
 
-/// What a change comes to.
+/// The effects of a change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LayoutPlan {
     /// The version that it was computed for.

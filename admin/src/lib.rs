@@ -1,6 +1,6 @@
 //! Messages and client of the admin API.
 //!
-//! The API is JSON over HTTP under `/admin/v1/`, on a listener of its own, with a bearer token of its own. Every
+//! The API is JSON over HTTP under `/admin/v1/`, with its own listener and its own bearer token. Every
 //! refusal is an [`message::Problem`]. Left out: the handlers (gateway) and how a table looks (cli).
 
 pub mod backup;

@@ -40,13 +40,13 @@ pub struct LifecycleRule {
     pub removes_lone_markers: bool,
     /// Older versions go after so many days.
     pub older_days: Option<u32>,
-    /// So many older versions stay all the same.
+    /// How many older versions are kept anyway.
     pub older_kept: Option<u32>,
     /// Uploads are aborted after so many days.
     pub abort_days: Option<u32>,
 }
 
-/// Where a preview goes on.
+/// Where a preview continues.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PreviewRequest {
     /// As the page before said; `None`: at the beginning.
@@ -59,7 +59,7 @@ pub struct PreviewRequest {
 pub struct PreviewPage {
     /// What goes.
     pub groups: Vec<PreviewGroup>,
-    /// Where the next page goes on; `None`: this was the last.
+    /// Where the next page starts; `None`: this was the last.
     pub next: Option<String>,
 }
 

@@ -1,4 +1,4 @@
-//! What the admin API is asked and answers. Fields are only ever added.
+//! The admin API's requests and responses. Fields are only ever added.
 
 mod buckets;
 mod keys;

@@ -11,7 +11,7 @@ pub const EXPLAIN_PATH: &str = "policy/explain";
 /// A request to be explained. Nothing is done.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExplainRequest {
-    /// Who asks; `None`: nobody who has signed.
+    /// The requester; `None`: anonymous.
     #[serde(default)]
     pub access_key: Option<String>,
     /// The permission, such as `s3:GetObject`.

@@ -1,4 +1,4 @@
-//! How much buckets and accounts hold, and how much they may.
+//! The usage and quotas of buckets and accounts.
 
 use crate::client::{AdminClient, AdminError, segment};
 use crate::message::BUCKETS_PATH;

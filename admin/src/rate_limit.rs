@@ -1,4 +1,4 @@
-//! How much may pass in a second.
+//! Rate limits.
 
 use crate::client::{AdminClient, AdminError, segment};
 use crate::message::{BUCKETS_PATH, KEYS_PATH};

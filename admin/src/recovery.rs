@@ -1,4 +1,4 @@
-//! Giving up for ever what is lost: what it would cost, and doing it.
+//! Permanently giving up what is lost: the plan and its execution.
 
 use crate::change::{node_named, what_named};
 use crate::client::{AdminClient, AdminError};
@@ -18,7 +18,7 @@ pub const RECOVERY_PLAN_PATH: &str = "/admin/v1/recovery/plan";
 pub struct RecoveryRequest {
     /// Nodes by name or id, disks by id or its first 8 digits.
     pub give_up: Vec<String>,
-    /// The new control set, by name or id, where the one before has no majority; empty: one is suggested.
+    /// The new control set, by name or id, if the old one has no majority; empty: one is suggested.
     #[serde(default)]
     pub control: Vec<String>,
     /// Whether a recovery that was begun, and cannot come into effect any more, is given up for this one.
@@ -29,7 +29,7 @@ pub struct RecoveryRequest {
     pub confirm: Option<String>,
 }
 
-/// What giving up would come to.
+/// The effects of giving up.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoveryPlan {
     /// The cluster's id: what confirms it.
@@ -55,7 +55,7 @@ pub struct RecoveryPlan {
     /// Those that were moving, and of which only members are left that were still copying.
     #[serde(default)]
     pub newcomers: u64,
-    /// Those with nobody left, which begin empty.
+    /// Those with no replica left; they start empty.
     pub empty: Vec<u32>,
     /// The storage classes that have partitions without a majority.
     #[serde(default)]
@@ -106,7 +106,7 @@ pub struct RecoveryEntry {
     pub version: u64,
     /// When, in milliseconds since 1970.
     pub at_ms: u64,
-    /// What was given up, and what that came to.
+    /// What was given up, and the effects.
     pub what: String,
 }
 
@@ -143,7 +143,7 @@ impl RecoveryRequest {
 }
 
 impl AdminClient {
-    /// What giving up would come to. Nothing is done.
+    /// The effects of giving up. Nothing is done.
     ///
     /// # Errors
     /// See [`AdminError`].

@@ -1,4 +1,4 @@
-//! `ringfort backup`: what a cluster knows, in one file. Not what objects contain.
+//! `ringfort backup`: a cluster's metadata in one file, without object data.
 
 use crate::backup_file::{self, About, BucketHead, Object, Register, Section, Writer};
 use crate::failure::Failure;

@@ -1,7 +1,7 @@
-//! The file of a backup of metadata: its bytes, written and read here alone. [FORMAT](../../docs/FORMAT.md) draws it.
+//! The metadata backup file; only this module reads and writes it. [FORMAT](../../docs/FORMAT.md) describes it.
 //!
-//! Promises: the file is there whole or not at all, readable by its owner only, for it holds secrets; a reader takes
-//! nothing for granted, and believes a file only when its last section agrees with all that came before.
+//! The file is written atomically, and only its owner can read it, because it holds secrets. A reader takes
+//! nothing for granted, and accepts a file only if its last section matches everything before it.
 
 use crate::failure::Failure;
 use serde::de::DeserializeOwned;

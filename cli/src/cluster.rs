@@ -1,4 +1,4 @@
-//! `ringfort cluster`: makes a cluster of separate processes, and tokens to join it.
+//! `ringfort cluster`: creates a cluster of separate processes, and tokens to join it.
 
 use crate::admin_token::{self, AdminTokenArgs};
 use crate::failure::Failure;
@@ -277,7 +277,7 @@ fn print_made(made: &Made, data: &Path) {
     }
 }
 
-/// To a terminal the keys themselves, but for those that somebody gave; else where they are, for the output may be a log.
+/// Shows generated keys on a terminal; otherwise only says where they are, because the output may be a log.
 fn keys_of(made: &Made, data: &Path, is_terminal: bool) -> String {
     let key = RootKey {
         access_key: made.access_key.clone(),

@@ -1,4 +1,4 @@
-//! `ringfort doctor`: what is wrong with the cluster and what to do, in sentences. Exit code 1 where something is.
+//! `ringfort doctor`: what is wrong with the cluster and what to do, in sentences. Exit code 1 if something is.
 
 use crate::failure::{FAILED, Failure};
 use crate::remote::{AdminArgs, print_json};
@@ -8,7 +8,7 @@ use ringfort_admin::health::{Diagnosis, Finding};
 use std::process::ExitCode;
 use std::time::Duration;
 
-/// Between the two looks that tell what lasts from what passes: a missed answer, a layout on its way.
+/// The pause between two checks, to rule out brief problems: a missed answer, a layout on its way.
 const SECOND_LOOK: Duration = Duration::from_secs(3);
 
 /// Whom to ask.

@@ -1,4 +1,4 @@
-//! How a process ends: `/health/ready` turns 503, load balancers get time to look away, requests under way finish,
+//! How a process ends: `/health/ready` turns 503, load balancers get time to notice, requests in progress finish,
 //! the disks are closed. A second signal ends it at once, which is safe: an engine is built for crashes.
 
 use crate::failure::{CUT_SHORT, Failure};
@@ -12,7 +12,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 pub(crate) struct DrainOptions {
     /// Between the 503 of `/health/ready` and the end of accepting.
     pub(crate) delay: Duration,
-    /// For requests under way.
+    /// For requests in progress.
     pub(crate) timeout: Duration,
 }
 

@@ -1,4 +1,4 @@
-//! The examples in `deploy` are ones that this release takes, and fit each other.
+//! The examples in `deploy` are valid for this release, and fit together.
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 use crate::settings::{self, Span};

@@ -1,4 +1,4 @@
-//! How a command ends badly: an exit code for scripts and a sentence for people.
+//! How a command fails: an exit code for scripts and a sentence for people.
 
 use std::error::Error;
 use std::{fmt, io};

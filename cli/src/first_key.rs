@@ -1,5 +1,5 @@
-//! The first access key reaches the catalog, over any crash: it is in the folder before it is proposed, proposing it
-//! again is the same key, and a mark says when it need not be proposed any more. So an operator may delete it later.
+//! The first access key reaches the catalog despite crashes: it is saved in the folder before it is proposed, a retry
+//! proposes the same key, and a marker file says when it is done. So an operator may delete it later.
 
 use crate::failure::Failure;
 use crate::folder;
@@ -20,7 +20,7 @@ pub(crate) fn is_owed(folder: &Path) -> Result<bool, Failure> {
     Ok(made.is_none() && folder::root_key(folder)?.is_some())
 }
 
-/// Proposes the folder's first key until a quorum has it; being cancelled is safe, the next start goes on.
+/// Proposes the folder's first key until a quorum has it; it is safe to cancel: the next start continues.
 pub(crate) async fn propose(folder: &Path, catalog: &Catalog) -> Result<(), Failure> {
     if !is_owed(folder)? {
         return Ok(());

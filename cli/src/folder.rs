@@ -1,16 +1,16 @@
-//! What the data folder of a process holds beside its disks: who it is, what it was started with, its first keys.
+//! What the data folder of a process holds besides its disks: its identity, its settings, its first keys.
 //!
 //! ```text
 //! lock                held while a process uses the folder
 //! identity.json       the process's id
 //! settings.json       the settings of the first start
-//! membership.json     cluster and seeds; there once the process is a member
+//! membership.json     cluster and seeds; exists once the process is a member
 //! layout              the newest layout known
 //! control             what a node has promised and accepted for the next layouts
 //! tls/                the certificate of --tls-self-signed, and ca.crt for clients
 //! admin-token         0600, on the process that made the cluster
 //! root-key.json       0600, likewise: the first access key, kept before it is proposed
-//! root-key.made       there once the first access key is in the catalog: deleted later, it does not come back
+//! root-key.made       exists once the first access key is in the catalog, so a deleted key stays deleted
 //! ```
 
 use crate::failure::Failure;
@@ -33,7 +33,7 @@ pub(crate) fn open(path: &Path) -> Result<FolderLock, Failure> {
         })
 }
 
-/// Reads a JSON file of the folder; `None` where there is none.
+/// Reads a JSON file of the folder; `None` if it is missing.
 pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, Failure> {
     let Some(bytes) = file::read(path).map_err(Failure::start)? else {
         return Ok(None);
@@ -66,7 +66,7 @@ pub(crate) struct RootKey {
     pub(crate) secret_key: String,
 }
 
-/// Where the first access key lies.
+/// Where the first access key is.
 pub(crate) fn root_key_path(folder: &Path) -> PathBuf {
     folder.join("root-key.json")
 }
@@ -79,7 +79,7 @@ pub(crate) fn host_name() -> Option<String> {
     (!name.is_empty() && name.chars().all(is_of_a_name)).then_some(name)
 }
 
-/// Where the admin token lies.
+/// Where the admin token is.
 pub(crate) fn admin_token_path(folder: &Path) -> PathBuf {
     folder.join("admin-token")
 }

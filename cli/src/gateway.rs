@@ -1,4 +1,4 @@
-//! `ringfort gateway`: an S3 gateway as a process of its own. It keeps no data but its certificate and the layout;
+//! `ringfort gateway`: an S3 gateway as a separate process. It keeps no data but its certificate and the layout;
 //! there may be any number of them.
 
 use crate::drain::{DrainOptions, Signals, drain};

@@ -41,8 +41,8 @@ macro_rules! with_gateway_settings {
                 #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
                 #[serde(skip_serializing_if = "Option::is_none")]
                 pub(crate) tls_self_signed: Option<bool>,
-                /// A proxy from which X-Forwarded-For, X-Forwarded-Proto and Forwarded are accepted: an address, or a network such
-                /// as 10.0.0.0/8 (repeatable)
+                /// A proxy from which X-Forwarded-For, X-Forwarded-Proto and Forwarded are accepted: an address, or a network
+                /// such as 10.0.0.0/8 (repeatable)
                 #[arg(long, env = "RINGFORT_TRUSTED_PROXY", value_delimiter = ',')]
                 #[serde(skip_serializing_if = "Vec::is_empty")]
                 pub(crate) trusted_proxy: Vec<String>,

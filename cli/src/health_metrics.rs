@@ -1,11 +1,11 @@
-//! The cluster's truth about itself as metrics: of nodes of the control set what they see, of every node its disks.
+//! The cluster's health as metrics: nodes of the control set report what they see, and every node reports its disks.
 
 use metrics::{Unit, counter, describe_counter, describe_gauge, gauge};
 use ringfort_storage_node::node::Node;
 use ringfort_wire::message::{ClusterHealth, NodeCondition};
 use std::sync::Arc;
 
-/// Partitions with fewer replicas that are there and complete than they should have.
+/// Partitions with fewer replicas that are available and complete than they should have.
 const SHORT_PARTITIONS: &str = "ringfort_replication_short_partitions";
 /// Replicas that they lack.
 const SHORT_REPLICAS: &str = "ringfort_replication_short_replicas";
@@ -15,9 +15,9 @@ const SHORT_BYTES: &str = "ringfort_replication_short_bytes";
 const SHORT_SECONDS: &str = "ringfort_replication_short_seconds";
 /// Partitions that lack a majority.
 const WITHOUT_QUORUM: &str = "ringfort_replication_without_quorum";
-/// Bytes a second that are copied to mend that.
+/// Bytes per second copied to repair that.
 const MENDING: &str = "ringfort_replication_mending_bytes_per_second";
-/// In how many seconds it is mended.
+/// Seconds until it is repaired.
 const LEFT_SECONDS: &str = "ringfort_replication_left_seconds";
 /// Nodes that have not compared since the last one was away, or found something when they did.
 const UNCOMPARED: &str = "ringfort_replication_uncompared_nodes";
@@ -96,7 +96,7 @@ pub(crate) fn read(nodes: &[Arc<Node>]) {
     }
 }
 
-/// Zeros where nobody sees anything: a node that has left the control set must not go on showing what it saw last.
+/// Zeros if there is no view: a node that has left the control set must not keep showing what it saw last.
 fn read_newest(seen: impl Iterator<Item = ClusterHealth>) {
     read_view(&seen.max_by_key(|seen| seen.at_ms).unwrap_or_default());
 }

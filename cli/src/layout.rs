@@ -1,6 +1,6 @@
 //! `ringfort layout`: which disks hold which partitions, what a change would move, and changes.
 //!
-//! `plan` and `apply` take the same flags: what was looked at is what is done.
+//! `plan` and `apply` take the same flags: what was previewed is what is done.
 
 use crate::failure::Failure;
 use crate::layout_control::{Around, control_for};

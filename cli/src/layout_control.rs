@@ -1,4 +1,4 @@
-//! With more copies, more nodes decide the layout: both outlive the loss of as many nodes then. Which ones, where nobody says.
+//! Picks the control set if none is given. It grows with the number of replicas, so that both survive as many lost nodes.
 
 use ringfort_admin::layout::{LayoutNode, LayoutState};
 

@@ -1,6 +1,6 @@
 //! Clusters on paper: `ringfort layout plan --paper nodes=300,disks=4,zones=5,partitions=65536,add=1`.
 //!
-//! What a cluster of any size would move, how evenly, and what it would ask of its nodes, computed by the very code that
+//! What a cluster of any size would move, how evenly, and what it would ask of its nodes, computed by the same code that
 //! a running one uses.
 
 use crate::failure::Failure;

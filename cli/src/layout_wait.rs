@@ -1,4 +1,4 @@
-//! Waiting until the layout has moved all that it has to: moves come in waves, and between two of them none is under way.
+//! Waits until all moves of the layout are done. Moves come in waves, and none is in progress between two waves.
 
 use crate::failure::Failure;
 use crate::remote::{bytes, span};
@@ -23,7 +23,7 @@ pub(crate) async fn left(client: &AdminClient) -> Result<LayoutPlan, AdminError>
 
 /// Waits until nothing is. A process that does not answer for a moment is asked again.
 pub(crate) async fn until_moved(client: &AdminClient) -> Result<(), Failure> {
-    // Drawn on the standard error, and only where that is a terminal.
+    // Drawn on standard error, and only if that is a terminal.
     let bar = ProgressBar::new(0);
     let style = ProgressStyle::with_template("{bar:30} {percent:>3}%  {msg}");
     bar.set_style(style.map_err(Failure::failed)?);

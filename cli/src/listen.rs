@@ -1,7 +1,7 @@
-//! The admin listener: `/admin/v1/…` behind the admin token, `/metrics` and `/health/*` open. It answers from the start on:
+//! The admin listener: `/admin/v1/…` behind the admin token, `/metrics` and `/health/*` open. It answers from the start:
 //! a process that reads its disks, or waits to be admitted, is alive, and says why it is not ready.
 //!
-//! hyper is built here by hand, for axum's own server holds a client with slow headers open for ever.
+//! hyper is set up by hand, because axum's own server never times out a client with slow headers.
 
 use crate::failure::Failure;
 use crate::metrics::Metrics;
@@ -225,7 +225,7 @@ async fn serve(
     }
 }
 
-/// Does the handshake first, where the listener speaks TLS.
+/// Does the handshake first, if the listener speaks TLS.
 async fn greet(
     stream: TcpStream,
     tls: Option<Acceptor>,

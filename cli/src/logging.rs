@@ -1,4 +1,4 @@
-//! Logs go to the standard error, one line an event: for people, or as JSON.
+//! Logs go to standard error, one line per event: for people, or as JSON.
 
 use crate::failure::Failure;
 use clap::{Args, ValueEnum};

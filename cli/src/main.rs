@@ -1,7 +1,7 @@
-//! The one binary, `ringfort`: servers, and the commands that look after them.
+//! The one binary, `ringfort`: servers, and the commands that manage them.
 //!
-//! Exit codes: 0 done; 1 it did not work; 2 the command line, a setting or a folder is not right, and nothing was
-//! started; 3 told to end, and did not wait for every request.
+//! Exit codes: 0 done; 1 failed; 2 the command line, a setting or a folder is invalid, and nothing was
+//! started; 3 stopped without waiting for every request.
 
 mod admin_token;
 mod backup;

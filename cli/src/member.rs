@@ -1,4 +1,4 @@
-//! A process of a cluster of separate processes: how it becomes a member, and how it knows later that it is one.
+//! How a separate node or gateway process joins a cluster, and how it remembers its membership.
 
 use crate::drain::Signals;
 use crate::failure::Failure;
@@ -26,7 +26,7 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 const AGAIN_AFTER: Duration = Duration::from_millis(500);
 
-/// Membership, as the folder keeps it; the certificate lies beside it.
+/// Membership, as the folder keeps it; the certificate is next to it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Membership {
     cluster: String,
@@ -127,7 +127,7 @@ pub(crate) fn load(data: &Path, role: Role) -> Result<Option<Membership>, Failur
     Ok(Some(found))
 }
 
-/// The token to join with, if one is given; empty is a refusal. Who is a member already needs none: its file may be gone.
+/// The token to join with, if one is given; an empty one is rejected. A member needs none: its file may be gone.
 pub(crate) fn token(
     text: Option<&str>,
     file: Option<&Path>,
@@ -186,7 +186,7 @@ pub(crate) fn cluster(
     }
 }
 
-/// Whether a token, where one is given, is for the folder's cluster. Where none is, one may come with the start.
+/// Whether the token, if given, is for the folder's cluster. If not given, it may still come with the start.
 pub(crate) fn check(
     data: &Path,
     member: Option<&Membership>,
@@ -274,7 +274,7 @@ pub(crate) async fn join_cluster(
     Ok(Some(membership))
 }
 
-/// Whether a join that met this is worth trying again: nobody answered, or the cluster cannot change its layout now.
+/// Whether a join that failed this way is worth a retry: nobody answered, or the cluster cannot change its layout now.
 fn may_pass(error: &CallError) -> bool {
     match error {
         CallError::Unreachable(_) | CallError::TimedOut => true,

@@ -1,4 +1,4 @@
-//! `/metrics`: the recorder, and the figures that are read from a node when somebody asks.
+//! `/metrics`: the recorder, and the figures that are read from a node on request.
 
 use crate::failure::Failure;
 use metrics::{Unit, counter, describe_counter, describe_gauge, gauge};
@@ -29,11 +29,11 @@ const DISK_WRITES_CLOSED: &str = "ringfort_disk_writes_closed";
 const SWEEPS: &str = "ringfort_sweeps_total";
 /// Replicas of partitions that were compared.
 const SWEEP_COMPARED: &str = "ringfort_sweep_compared_total";
-/// Rows that sweeps mended.
+/// Rows that sweeps repaired.
 const SWEEP_ROWS_MENDED: &str = "ringfort_sweep_rows_mended_total";
 /// Chunks that sweeps let a replica fetch.
 const SWEEP_CHUNKS_NOTED: &str = "ringfort_sweep_chunks_noted_total";
-/// Chunks on some replicas only that nobody names.
+/// Unreferenced chunks on only some replicas.
 const SWEEP_CHUNKS_UNNAMED: &str = "ringfort_sweep_chunks_unnamed";
 /// Replicas that differed in the last sweep.
 const SWEEP_DIFFERING: &str = "ringfort_sweep_differing";
@@ -43,11 +43,11 @@ const SWEEP_FAILED: &str = "ringfort_sweep_failed";
 const SCRUB_RECORDS: &str = "ringfort_scrub_records_total";
 /// Bytes that scrubs read.
 const SCRUB_BYTES: &str = "ringfort_scrub_bytes_total";
-/// What scrubs found rotten, by kind.
+/// Damage found by scrubs, by kind.
 const SCRUB_FOUND: &str = "ringfort_scrub_found_total";
 /// Of that, what is well again.
 const SCRUB_MENDED: &str = "ringfort_scrub_mended_total";
-/// What the last ended scrub of a disk found and could not mend.
+/// What a disk's last finished scrub could not repair.
 const SCRUB_UNMENDED: &str = "ringfort_scrub_unmended";
 /// When the last whole scrub of a disk began.
 const SCRUB_LAST: &str = "ringfort_scrub_last_started_seconds";

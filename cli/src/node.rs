@@ -1,4 +1,4 @@
-//! `ringfort node`: a storage node as a process of its own.
+//! `ringfort node`: a storage node as a separate process.
 //!
 //! It answers members over mTLS. On its admin listener it also answers for the whole cluster, as a gateway does, and
 //! the bootstrap node's brings the first access key to the catalog.
@@ -113,7 +113,7 @@ pub(crate) async fn run(flags: NodeArgs) -> Result<ExitCode, Failure> {
     let id = member::own_id(&data, &environment)?;
     let mut settings = NodeSettings::new(&args, &data, id)?;
     let layouts = Arc::new(LayoutStore::open(&data, cluster).map_err(Failure::start)?);
-    // Before anything is opened: an empty folder would be made a new disk.
+    // Before anything is opened: an empty folder would become a new disk.
     disks::settle(&mut settings, &args, layouts.current().as_deref(), id)?;
     let names = tls::names(&[], &[settings.admin_listen]);
     let tls = tls_settings(&args)?.open(&data, &names, &environment)?;

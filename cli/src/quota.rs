@@ -1,4 +1,4 @@
-//! `ringfort bucket quota` and `ringfort account`: how much may be held.
+//! `ringfort bucket quota` and `ringfort account`: quotas.
 
 use crate::failure::Failure;
 use crate::remote::{AdminArgs, bytes, print_json, print_table, printable};

@@ -1,4 +1,4 @@
-//! `ringfort key limit` and `ringfort bucket limit`: how much may pass in a second.
+//! `ringfort key limit` and `ringfort bucket limit`: rate limits.
 
 use crate::failure::Failure;
 use crate::quota::{Limit, count, size};

@@ -1,8 +1,8 @@
-//! `ringfort node rebuild-index`: the index of every disk of a folder, built anew from its segments alone.
+//! `ringfort node rebuild-index`: the index of every disk of a folder, rebuilt from its segments alone.
 //!
-//! A node does this by itself where it finds its index in doubt; this is for an operator who doubts it. Nothing is lost
-//! by it: the index says nothing that the segments do not. Where a segment's file is gone, the disk gives up what it was, and
-//! its partitions are copied to it anew when the node runs.
+//! A node does this itself if it doubts its index; this command is for an operator who does. Nothing is lost
+//! by it: the index says nothing that the segments do not. If a segment file is gone, the disk gives up its identity, and
+//! its partitions are copied to it again when the node runs.
 
 use crate::failure::Failure;
 use crate::folder;
@@ -29,7 +29,7 @@ pub(crate) struct RebuildArgs {
     json: bool,
 }
 
-/// A disk whose index was built anew.
+/// A disk whose index was rebuilt.
 #[derive(Serialize)]
 struct Rebuilt {
     disk: String,
@@ -158,7 +158,7 @@ mod tests {
         };
         run(args(folder.path())).await.unwrap();
         assert!(disk.join("index.redb").is_file());
-        // A folder that is none is told so, and stays as it is.
+        // An invalid folder is reported and left unchanged.
         let other = tempfile::tempdir().unwrap();
         let refusal = run(args(other.path())).await.unwrap_err();
         assert!(refusal.message.contains("does not exist"), "{refusal}");

@@ -1,4 +1,4 @@
-//! `ringfort unsafe-recover`: gives up for ever what is lost, when no majority is left to go on by itself.
+//! `ringfort unsafe-recover`: permanently gives up what is lost, when no majority is left to continue.
 //!
 //! It says first what may be lost, and does nothing without a typed phrase or the cluster's id.
 
@@ -268,7 +268,7 @@ fn print_history(history: &RecoveryHistory) {
     }
 }
 
-/// What a storage node's admin API carries recoveries out with.
+/// Carries out recoveries for a storage node's admin API.
 pub(crate) struct AtNode {
     pub(crate) recoverer: Arc<Recoverer>,
     pub(crate) catalog: Catalog,

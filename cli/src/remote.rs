@@ -1,4 +1,4 @@
-//! What the commands share that ask a running process through its admin API, and how they answer.
+//! Shared by the commands that call a running process through its admin API, and their output.
 
 use crate::failure::Failure;
 use crate::folder;

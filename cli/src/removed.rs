@@ -1,4 +1,4 @@
-//! A node that was taken out of the layout says so: it goes on running, and nobody asks it for anything.
+//! A node that was removed from the layout says so: it keeps running, but gets no requests.
 
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_ring::id::NodeId;

@@ -1,5 +1,5 @@
-//! `ringfort repair`: every node compares all that it holds with the replicas beside it, now, and what differs is mended.
-//! Exit code 1 where something was left undone.
+//! `ringfort repair`: every node compares all its data with the other replicas now, and repairs the differences.
+//! Exit code 1 if something was left undone.
 
 use crate::failure::{FAILED, Failure};
 use crate::remote::{AdminArgs, print_json};
@@ -98,7 +98,7 @@ pub(crate) async fn run(args: RepairArgs) -> Result<ExitCode, Failure> {
 }
 
 async fn wait(client: &AdminClient, started: &[(String, u64)]) -> Result<Outcome, Failure> {
-    // Drawn on the standard error, and only where that is a terminal.
+    // Drawn on standard error, and only if that is a terminal.
     let bar = ProgressBar::new(0);
     let style = ProgressStyle::with_template("{bar:30} {percent:>3}%  {msg}");
     bar.set_style(style.map_err(Failure::failed)?);
@@ -236,7 +236,7 @@ mod tests {
                 total: 20
             }
         );
-        // One under way that began before the order is not the one.
+        // One that began before the request does not count.
         let before = of(vec![node("n1", Some(1), 0), node("n2", None, 4)]);
         assert_eq!(before, Look::UnderWay { done: 0, total: 20 });
         let Look::Compared(outcome) = of(vec![node("n1", Some(3), 2), node("n2", None, 6)]) else {

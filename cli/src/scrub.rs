@@ -1,5 +1,5 @@
-//! `ringfort scrub` and `ringfort verify`: every byte on the disks read back, now. Exit code 1 where something was left
-//! undone, or, of `verify`, where anything was found.
+//! `ringfort scrub` and `ringfort verify`: every byte on the disks read back, now. Exit code 1 if something was left
+//! undone, or if `verify` found anything.
 
 use crate::failure::{FAILED, Failure};
 use crate::remote::{AdminArgs, bytes, print_json, print_table};
@@ -94,7 +94,7 @@ pub(crate) async fn run(args: ScrubArgs, is_mending: bool) -> Result<ExitCode, F
 
 /// Waits for all of these passes.
 async fn wait(client: &AdminClient, passes: &[StartedPass]) -> Result<Vec<Ended>, Failure> {
-    // Drawn on the standard error, and only where that is a terminal.
+    // Drawn on standard error, and only if that is a terminal.
     let bar = ProgressBar::new(0);
     let style = ProgressStyle::with_template("{bar:30} {percent:>3}%  {msg}");
     bar.set_style(style.map_err(Failure::failed)?);

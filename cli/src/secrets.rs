@@ -1,4 +1,4 @@
-//! Secrets from outside: a variable, a file that a variable names, or a flag; set but empty is a refusal to start.
+//! Secrets from outside: a variable, a file that a variable names, or a flag; an empty value prevents the start.
 //!
 //! Left out: flags for the secret key, which every user of the machine could read in the list of processes.
 

@@ -1,7 +1,7 @@
 //! `ringfort server`: a storage node and a gateway in one process; or several nodes, to try out a cluster.
 //!
 //! The folder holds `server.json` (what the cluster is made of, written before anything else), and what [`crate::folder`]
-//! lists; with several nodes, a folder for each. Between gateway and nodes a hop is a function call.
+//! lists; with several nodes, a folder for each. The gateway reaches the nodes by function calls.
 
 mod first_bucket;
 mod keys;
@@ -275,7 +275,7 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
     );
     admin_listener.show(routes);
 
-    // The first key before the first request: who sees the endpoint ready can use what was printed.
+    // Create the first key before serving, so that the printed key works once the endpoint is ready.
     let mut signals = signals;
     tokio::select! {
         done = first_key::propose(&data, gateway.catalog()) => done?,
@@ -356,7 +356,7 @@ fn make_gateway(
     Gateway::new(Arc::clone(coordinator), config)
 }
 
-/// How long a client may leave its answer untaken, from settings.
+/// How long a client may stop reading a response, from settings.
 pub(crate) fn download_stall_timeout(given: Option<Span>) -> Result<Duration, Failure> {
     let timeout = given.map_or(GatewayConfig::default().download_stall_timeout, |span| {
         span.0
@@ -369,7 +369,7 @@ pub(crate) fn download_stall_timeout(given: Option<Span>) -> Result<Duration, Fa
     Ok(timeout)
 }
 
-/// A gateway's own word on whether it should get traffic.
+/// A gateway's own view of whether it should get traffic.
 pub(crate) fn gateway_ready(gateway: &Arc<Gateway>) -> Ready {
     let gateway = Arc::clone(gateway);
     Arc::new(move || {
@@ -394,7 +394,7 @@ fn server_ready(gateway: &Arc<Gateway>, is_serving: &Arc<AtomicBool>) -> Ready {
     })
 }
 
-/// The free bytes that disks lack for uploads, where so many are full that none can be taken.
+/// The free bytes that a disk needs for uploads, if so many disks are full that uploads fail.
 fn full_below(nodes: &[Arc<Node>]) -> Option<u64> {
     let engines: Vec<_> = nodes.iter().flat_map(|node| node.engines()).collect();
     let full = engines.iter().filter(|engine| engine.is_full()).count();
@@ -402,7 +402,7 @@ fn full_below(nodes: &[Arc<Node>]) -> Option<u64> {
     reserve.filter(|_| full * 2 >= engines.len())
 }
 
-/// Whether the first access key was not deleted since. Where the catalog cannot say now, it was not.
+/// Whether the first access key still exists. True if the catalog cannot answer now.
 async fn is_there(gateway: &Gateway, key: &RootKey) -> bool {
     let found = gateway.catalog().access_key(&key.access_key).await;
     !matches!(found, Ok(None))

@@ -1,8 +1,8 @@
 //! Where a setting comes from: a flag, then the environment (both through clap), then the TOML file of `--config`,
 //! then what the data folder remembers from its first start, then the default.
 //!
-//! One struct a subcommand is all of these: its fields are optional, and layers of it are laid over each other. An
-//! unknown key in a file is refused, for a setting that has no effect is worse than none.
+//! Each subcommand has one struct for all of these: its fields are optional, and the layers are merged. An
+//! unknown key in a file is rejected: a setting that has no effect is worse than none.
 
 use crate::failure::Failure;
 use ringfort_control::file;
@@ -37,7 +37,7 @@ pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, String> {
     toml::from_str(text).map_err(|error| in_words(error.to_string()))
 }
 
-/// What the reader of TOML calls by the names of Rust's types.
+/// Puts Rust type names in TOML errors into plain words.
 fn in_words(error: String) -> String {
     const WORDS: [(&str, &str); 7] = [
         (
@@ -62,7 +62,7 @@ fn in_words(error: String) -> String {
         .fold(error, |error, (theirs, ours)| error.replace(theirs, ours))
 }
 
-/// Says that settings are right, where that is all that was asked (`--check`).
+/// Reports that the settings are valid, for `--check`.
 pub(crate) fn are_right() -> ExitCode {
     anstream::println!("the settings are valid");
     ExitCode::SUCCESS
@@ -120,7 +120,7 @@ pub(crate) fn whole_folders(listed: &[PathBuf]) -> Vec<PathBuf> {
     }
 }
 
-/// A folder as named: `~` is a shell's word, and a folder of that name is never meant.
+/// Rejects a leading `~`: only a shell expands it, and a folder of that name is never meant.
 pub(crate) fn folder(path: &Path) -> Result<&Path, Failure> {
     match path.starts_with("~") {
         false => Ok(path),
@@ -169,7 +169,7 @@ pub(crate) fn trusted_proxies(given: &[String]) -> Result<Vec<Network>, Failure>
     networks.map_err(|error| Failure::usage(format!("--trusted-proxy: {error}")))
 }
 
-/// Whose the objects of new buckets are, from settings.
+/// The object ownership of new buckets, from settings.
 pub(crate) fn object_ownership(given: Option<&str>) -> Result<ObjectOwnership, Failure> {
     let Some(name) = given else {
         return Ok(ObjectOwnership::default());
@@ -182,7 +182,7 @@ pub(crate) fn object_ownership(given: Option<&str>) -> Result<ObjectOwnership, F
     })
 }
 
-/// Lays settings over each other: the first layer that says something wins, a list as a whole.
+/// Merges settings: the first layer that sets a value wins. Lists are not combined.
 pub(crate) fn layered<T: Serialize + DeserializeOwned>(layers: &[&T]) -> Result<T, Failure> {
     let mut merged = serde_json::Map::new();
     for layer in layers.iter().rev() {

@@ -1,4 +1,4 @@
-//! `ringfort status`: nodes, disks, partitions, and what is wrong with them. Exit code 1 where the cluster is not
+//! `ringfort status`: nodes, disks, partitions, and what is wrong with them. Exit code 1 if the cluster is not
 //! ready, so that a script can wait for it.
 
 use crate::failure::{FAILED, Failure};

@@ -17,7 +17,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Defines a subcommand's settings: its own fields, then those of storage nodes. serde cannot do it: a struct that takes in
+/// Defines a subcommand's settings: its own fields, then those of storage nodes. serde cannot do it: a struct that flattens
 /// another one's fields does not refuse unknown keys.
 macro_rules! with_storage_settings {
     ($(#[$of_struct:meta])* struct $name:ident { $($own:tt)* }) => {
@@ -94,13 +94,13 @@ macro_rules! with_storage_settings {
 pub(crate) use with_storage_settings;
 
 with_storage_settings! {
-    /// Those of storage nodes alone; `None`: the default.
+    /// Only the storage settings; `None`: the default.
     #[derive(Args, Clone, Copy, Debug, Default)]
     struct StorageSettings {}
 }
 
 impl StorageSettings {
-    /// Whatever can be said of them before anything is opened.
+    /// Validates the settings before anything is opened.
     pub(crate) fn check(&self) -> Result<(), Failure> {
         self.conductor()?;
         self.join()?;

@@ -1,7 +1,7 @@
-//! TLS of the S3 and admin listeners: which certificates they show, and their exchange while the process runs.
+//! TLS of the S3 and admin listeners: which certificates they present, and reloading them at run time.
 //!
-//! Files are looked at every few seconds. One that cannot be used stops a start; later, the certificate that was read before
-//! stays in use. A certificate and its key are rarely written at once, so a problem is reported only if it stays.
+//! Files are checked every few seconds. An unusable one prevents a start; later, the certificate that was read before
+//! stays in use. A certificate and its key are rarely written together, so only a lasting problem is reported.
 
 use crate::failure::Failure;
 use crate::{folder, settings};
@@ -20,7 +20,7 @@ use tokio::sync::watch;
 /// When a certificate expires, in seconds since 1970.
 const CERTIFICATE_ENDS: &str = "ringfort_tls_certificate_ends_seconds";
 
-/// Between two looks at the files.
+/// How often the files are checked.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 
 /// What the settings say.
@@ -83,7 +83,7 @@ impl TlsSettings {
         })
     }
 
-    /// Reads the certificates; `None` where none are wanted. One for trying it out is made in the folder, for these names.
+    /// Reads the certificates; `None` if TLS is off. A self-signed one is created in the folder, for these names.
     pub(crate) fn open(
         &self,
         data: &Path,
@@ -297,7 +297,7 @@ pub(crate) fn authority_path(data: &Path) -> PathBuf {
     data.join("tls").join("ca.crt")
 }
 
-/// The certificate for trying it out: kept in the folder, and made anew if it has expired or lacks a name.
+/// The self-signed certificate: kept in the folder, and recreated if it has expired or lacks a name.
 fn made(data: &Path, names: &[String], now_s: u64) -> Result<Files, Failure> {
     let authority = authority_path(data);
     let files = Files {

@@ -1,4 +1,4 @@
-//! The websites that a gateway shows beside S3.
+//! The websites that a gateway serves besides S3.
 
 use crate::failure::Failure;
 use crate::listen;

@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-/// What is read and thrown away of a client that sends a body to the wrong port, so that it gets to read why.
+/// How much is read and discarded if a client sends a body to the wrong port, so that it can read the error.
 const LINGER_BYTES_MAX: usize = 8 << 20;
 
 /// Speaks TLS 1.2 and 1.3 with the clients of a listener.
@@ -39,7 +39,7 @@ impl Acceptor {
     /// Waits for the client's first byte and does the handshake. The caller limits the time.
     ///
     /// # Errors
-    /// Where there is none: the client has gone, speaks something else, or does not accept the certificate.
+    /// If there is none: the client has gone, speaks something else, or does not accept the certificate.
     pub async fn greet(&self, stream: TcpStream) -> io::Result<Greeted> {
         let mut first = [0];
         if stream.peek(&mut first).await? == 0 {

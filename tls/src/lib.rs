@@ -1,6 +1,6 @@
 //! TLS for those outside the cluster: S3 clients and operators.
 //!
-//! Pure but for the handshake: whoever calls reads the files and says what time it is. Left out: TLS between the
+//! Pure except for the handshake: the caller reads the files and passes in the time. Left out: TLS between the
 //! processes of a cluster, which have certificates of their own (`wire/src/tls.rs`).
 
 mod accept;

@@ -1,4 +1,4 @@
-//! Files as people have them, and what they are told of those that cannot be used.
+//! Files in the usual formats, and the errors for those that cannot be used.
 
 use super::*;
 use crate::self_signed::self_signed;

@@ -1,4 +1,4 @@
-//! Certificates and private keys in PEM, as people have them.
+//! Certificates and private keys in the usual PEM formats.
 
 use rustls_pki_types::pem::{Error, PemObject};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};

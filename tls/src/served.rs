@@ -1,4 +1,4 @@
-//! The certificates of a server. Each can be exchanged while the server runs; connections that are open keep theirs.
+//! The certificates of a server. Each can be replaced while the server runs; connections that are open keep theirs.
 
 use crate::Acceptor;
 use crate::pair::{Fit, Pair};
@@ -7,7 +7,7 @@ use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use std::sync::Arc;
 
-/// What a server shows to clients: which one depends on the name they ask for.
+/// The certificates of a server: which one depends on the name they ask for.
 #[derive(Debug)]
 pub struct Served {
     pairs: RwLock<Vec<Arc<Pair>>>,
@@ -39,7 +39,7 @@ impl Served {
     /// For listeners.
     ///
     /// # Errors
-    /// Where the system gives no randomness.
+    /// If the system gives no randomness.
     pub fn acceptor(self: &Arc<Self>) -> Result<Acceptor, rustls::Error> {
         Acceptor::new(Arc::clone(self))
     }
@@ -104,7 +104,7 @@ mod tests {
         let served = Served::new(vec![pair(&["a.test"]), pair(&["a.test", "second.test"])]);
         let second = served.choose(Some("a.test"), |pair| pair.names().len() == 2);
         assert_eq!(second.unwrap().names().len(), 2);
-        // Where it knows the algorithm of neither, rustls says so.
+        // If it knows neither algorithm, rustls says so.
         assert!(served.choose(Some("a.test"), |_| false).is_some());
     }
 }

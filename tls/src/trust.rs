@@ -1,4 +1,4 @@
-//! The client's end: which servers it believes.
+//! The client's end: which servers it trusts.
 
 use crate::pem::{self, Unfit};
 use crate::provider;

@@ -1,4 +1,4 @@
-//! What concerns the cluster as a whole: replicas, moves, the control set, zones, releases, what the process sees.
+//! Findings about the whole cluster: replicas, moves, the control set, zones, releases, what the process sees.
 
 use super::{note, problem};
 use crate::health::Finding;
@@ -103,7 +103,7 @@ fn replicas(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     }
 }
 
-/// Disks that get no partitions: a matter for people where there are too few that do.
+/// Disks that get no partitions: an operator must act if too few disks do.
 fn places(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     let holding = status
         .nodes
@@ -384,7 +384,7 @@ fn releases(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     }
 }
 
-/// Where the process that answers sees something else than the nodes say.
+/// Where the answering process disagrees with what the nodes report.
 fn views(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     if !status.is_ready && status.partitions.without_quorum == 0 {
         findings.push(

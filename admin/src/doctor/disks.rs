@@ -1,4 +1,4 @@
-//! What concerns a disk: closed, slow, full or nearly, rotten, not read back for long.
+//! Findings about a disk: closed, slow, full or nearly full, damaged, scrub overdue.
 
 use super::{note, problem};
 use crate::figures::{bytes, moment};

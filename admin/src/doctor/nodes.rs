@@ -1,4 +1,4 @@
-//! What concerns a node: whether it is there, its standing, its clock, what garbage it cannot collect.
+//! Findings about a node: whether it is up, its standing, its clock, garbage that it cannot collect.
 
 use super::{note, problem};
 use crate::figures::moment;

@@ -12,7 +12,7 @@ pub const BUCKETS_PATH: &str = "/admin/v1/buckets";
 pub struct BucketInfo {
     /// Its name.
     pub name: String,
-    /// Its id: the same name made anew has another.
+    /// Its id: recreating the name gives a new one.
     pub id: String,
     /// The account that owns it.
     pub owner: String,
@@ -28,7 +28,7 @@ pub struct BucketInfo {
     /// How much it may hold.
     #[serde(default)]
     pub quota: QuotaInfo,
-    /// How much may pass in a second.
+    /// Rate limits.
     #[serde(default)]
     pub rate_limit: RateLimitInfo,
 }

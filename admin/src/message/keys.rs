@@ -65,7 +65,7 @@ pub struct CreateKey {
     /// The user whose key it is; its role is `by-policy` then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
-    /// Until when it is good, milliseconds since 1970; `None`: for ever.
+    /// When it expires, in milliseconds since 1970; `None`: never.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_ms: Option<u64>,
     /// A policy that must allow whatever the key does.
@@ -113,7 +113,7 @@ pub struct KeyInfo {
     pub buckets: Option<Vec<String>>,
     /// Milliseconds since 1970.
     pub created_ms: u64,
-    /// How much may pass in a second.
+    /// Rate limits.
     #[serde(default)]
     pub rate_limit: RateLimitInfo,
     /// The user whose key it is.
@@ -122,7 +122,7 @@ pub struct KeyInfo {
     /// Whether it is switched off.
     #[serde(default)]
     pub is_inactive: bool,
-    /// Until when it is good, milliseconds since 1970; `None`: for ever.
+    /// When it expires, in milliseconds since 1970; `None`: never.
     #[serde(default)]
     pub expires_ms: Option<u64>,
     /// A policy that must allow whatever the key does.

@@ -10,7 +10,7 @@ pub const SCRUB_PATH: &str = "/admin/v1/scrub";
 pub struct DiskScrubState {
     /// The disk.
     pub disk: String,
-    /// The pass under way.
+    /// The current pass.
     pub current: Option<ScrubPassState>,
     /// The last pass that ended.
     pub last: Option<ScrubPassState>,
@@ -25,7 +25,7 @@ pub struct ScrubPassState {
     pub number: u64,
     /// Whether somebody asked for it.
     pub is_ordered: bool,
-    /// Whether what is rotten is mended.
+    /// Whether damage is repaired.
     pub is_mending: bool,
     /// Milliseconds since 1970.
     pub started_ms: u64,
@@ -63,7 +63,7 @@ pub struct StartScrub {
     /// At most so many MiB a second and node; `None`: as many as a node takes by itself.
     #[serde(default)]
     pub rate_mib: Option<u64>,
-    /// Whether what is rotten is mended; else it is only counted.
+    /// Whether damage is repaired; else it is only counted.
     pub is_mending: bool,
 }
 

@@ -7,7 +7,7 @@ pub const TOKENS_PATH: &str = "/admin/v1/tokens";
 /// Where a join token is revoked.
 pub const TOKEN_REVOKED_PATH: &str = "/admin/v1/tokens/revoked";
 
-/// What a token lets one become.
+/// The role that a token admits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum TokenRole {
@@ -23,7 +23,7 @@ pub enum TokenRole {
 pub struct CreateToken {
     /// For what.
     pub role: TokenRole,
-    /// How long it is good, in seconds. Earlier releases refuse to be told.
+    /// How long it is valid, in seconds. Earlier releases reject this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub valid_for_s: Option<u64>,
 }

@@ -1,4 +1,4 @@
-//! What a storage node is told: flags, variables and the settings file, and what its folder remembers of them.
+//! A storage node's settings: flags, variables, the settings file, and those that its folder remembers.
 
 use crate::failure::Failure;
 use crate::folder;
@@ -111,7 +111,7 @@ pub(crate) fn data_folder(data: Option<&PathBuf>) -> Result<PathBuf, Failure> {
     settings::folder(data).map(Path::to_owned)
 }
 
-/// A path that means the same from everywhere.
+/// Makes a path absolute.
 pub(crate) fn absolute(path: &Path) -> Result<PathBuf, Failure> {
     std::path::absolute(settings::folder(path)?)
         .map_err(|error| Failure::usage(format!("`{}` is not a folder: {error}", path.display())))
@@ -182,7 +182,7 @@ impl NodeSettings {
         })
     }
 
-    /// Keeps what a later start must do alike.
+    /// Saves what later starts must reuse.
     pub(crate) fn remember(&self) -> Result<(), Failure> {
         let kept = NodeArgs {
             // Whatever lies inside goes with the folder.
@@ -224,7 +224,7 @@ fn check_unchanged(said: &NodeArgs, kept: &NodeArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Flags, then file, then memory; but for the disks, which are those that are named now (see `disks`).
+/// Flags, then file, then remembered settings. Disks are only those named now (see `disks`).
 pub(super) fn layers(flags: NodeArgs) -> Result<(NodeArgs, PathBuf), Failure> {
     let said = match &flags.config {
         Some(path) => settings::layered(&[&flags, &settings::read_file(path)?])?,

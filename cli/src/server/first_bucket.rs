@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 const CREATED_WITHIN: Duration = Duration::from_secs(10);
 const AGAIN_AFTER: Duration = Duration::from_millis(250);
 
-/// Returns when the bucket exists, or when that takes long: then it goes on in the background until `stops` turns true.
+/// Returns when the bucket exists, or when that takes long: then it continues in the background until `stops` turns true.
 pub(super) async fn create(
     gateway: &Arc<Gateway>,
     name: BucketName,

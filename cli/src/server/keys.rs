@@ -32,7 +32,7 @@ pub(super) fn check(data: &Path) -> Result<(), Failure> {
     kept.map_or(Ok(()), |kept| agree(&kept, given.as_ref()))
 }
 
-/// Keys given again must be those of the first start: taking others in silence would lock somebody out, or in.
+/// Keys given again must be those of the first start: silently accepting others would lock somebody out, or in.
 fn agree(kept: &RootKey, given: Option<&GivenKeys>) -> Result<(), Failure> {
     let Some(given) = given else { return Ok(()) };
     if (&given.access_key, &given.secret_key) == (&kept.access_key, &kept.secret_key) {

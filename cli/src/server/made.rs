@@ -130,7 +130,7 @@ fn read(folders: &[PathBuf], args: &ServerArgs) -> Result<Found, Failure> {
             data.display()
         )));
     }
-    // Whoever swaps the image and keeps the volume would otherwise get an empty store, and think the objects are lost.
+    // A user who swaps the image and keeps the volume would otherwise get an empty store, and think the objects are lost.
     if let Some(folder) = folders.iter().find(|it| it.join(".minio.sys").exists()) {
         return Err(Failure::usage(format!(
             "{} contains MinIO's data, which Ringfort cannot read: choose another --data folder, then copy the objects with an S3 \

@@ -25,7 +25,7 @@ const AGAIN_AFTER: Duration = Duration::from_secs(5);
 const FOLDER: &str = "store";
 /// Each disk has this file.
 const ANCHOR: &str = "anchor";
-/// The last one is written last: where it is, all are.
+/// The last one is written last: if it exists, all do.
 const FILES: [(&str, Secrecy); 10] = [
     ("settings.json", Secrecy::Plain),
     ("layout", Secrecy::Plain),
@@ -297,7 +297,7 @@ pub(super) mod tests {
         layouts.adopt(layout(cluster)).unwrap();
         let refusal = restore(&folders).unwrap_err();
         assert!(refusal.message.contains("&& echo lost >"), "{refusal}");
-        // A damaged copy does not stop a good one, and is never a reason to begin anew.
+        // A damaged copy does not stop a good one, and is never a reason to start over.
         let damaged = parent.path().join("c");
         copy_files(&b.join(FOLDER), &damaged.join(FOLDER)).unwrap();
         std::fs::write(damaged.join(FOLDER).join("layout"), b"rotten").unwrap();

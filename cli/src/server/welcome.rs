@@ -1,7 +1,7 @@
 //! What is printed when the server is ready: where it is, and lines to copy.
 //!
 //! The standard output may be a journal, a container's log or a file that others read: keys are shown to a terminal only, and
-//! only those that were drawn here. Who gave them has them.
+//! only if generated here: a user who gave keys has them.
 
 use super::store::Store;
 use crate::folder::{self, RootKey};
@@ -52,9 +52,9 @@ pub(super) struct Up<'a> {
     pub(super) endpoint: &'a Endpoint,
     pub(super) data: &'a Path,
     pub(super) config: &'a GatewayConfig,
-    /// The first access key; `None` where it was deleted.
+    /// The first access key; `None` if it was deleted.
     pub(super) key: Option<&'a RootKey>,
-    /// Where the disks are too full for uploads: how much must be free on each.
+    /// If the disks are too full for uploads: how much must be free on each.
     pub(super) full_below: Option<u64>,
     /// How many replicas each object has, and where.
     pub(super) replicas: Option<String>,
