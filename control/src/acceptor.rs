@@ -1,11 +1,11 @@
-//! A node's part in the control register: what it has promised and accepted, durable in its folder before it is said.
+//! A node's part in the control register: what it has promised and accepted, made durable before it answers.
 //!
-//! Every node keeps one, whether it is of the control set or not: a change of the set asks the new members before they
-//! are any, and a node that has left answers those who still think it is one. Left out: who proposes (see `plane`).
+//! Every node keeps one, even outside the control set: a change of the set asks the new members before they are members, and a
+//! node that has left answers those who still count it. Left out: who proposes (see `plane`).
 //!
-//! A node that has lost its file must not answer as if it had promised nothing: a majority that it was part of would
-//! have forgotten. The file is made at the first start, before any layout can name the node, so a member of the control
-//! set without one has lost it. It then stands aside until a layout has put another in its place.
+//! A node that has lost its file must not answer as if it had promised nothing: a majority that it was part of would have
+//! forgotten. The file is created at the first start, before any layout can name the node, so a member of the control set
+//! without one has lost it. It then abstains until a layout has replaced it.
 
 use crate::file::{self, FileError, Kind, Secrecy};
 use crate::layout_store::LayoutStore;
@@ -47,7 +47,7 @@ pub enum AcceptorError {
          control set"
     )]
     Lost,
-    /// The layout is not one of this cluster, or breaks a rule.
+    /// The layout belongs to another cluster, or breaks a rule.
     #[error("{0}")]
     Foreign(String),
     /// The state cannot be written.
@@ -64,10 +64,10 @@ impl std::fmt::Debug for ControlAcceptor {
 }
 
 impl ControlAcceptor {
-    /// Opens a node's acceptor, or makes it. Blocks on the disk.
+    /// Opens or creates a node's acceptor. Blocks on the disk.
     ///
     /// # Errors
-    /// The system's. A damaged file is a lost one.
+    /// I/O errors. A damaged file counts as lost.
     pub fn open(folder: &Path, node: NodeId, layouts: Arc<LayoutStore>) -> Result<Self, FileError> {
         let path = folder.join(FILE_NAME);
         let kept = match sealed::read(&path, Secrecy::Plain, |bytes| decode(&path, bytes)) {
@@ -108,10 +108,10 @@ impl ControlAcceptor {
         })
     }
 
-    /// Notes in a folder that what its node had promised is lost. Blocks on the disk.
+    /// Records in a folder that its node's promises are lost. Blocks on the disk.
     ///
     /// # Errors
-    /// The system's.
+    /// I/O errors.
     pub fn mark_lost(folder: &Path) -> Result<(), FileError> {
         let state = State {
             is_lost: true,
@@ -120,7 +120,7 @@ impl ControlAcceptor {
         write(&folder.join(FILE_NAME), &state)
     }
 
-    /// Whether something was accepted here that is newer than the layout known to be chosen: somebody may have stopped
+    /// Whether something was accepted here that is newer than the layout known to be chosen: a proposer may have stopped
     /// half-way, and it should be settled.
     #[must_use]
     pub fn has_unsettled(&self) -> bool {
@@ -128,13 +128,13 @@ impl ControlAcceptor {
         self.state.lock().acceptor.is_ahead_of(chosen.as_deref())
     }
 
-    /// Whose it is.
+    /// The node that it belongs to.
     #[must_use]
     pub fn node(&self) -> NodeId {
         self.node
     }
 
-    /// How this node stands in the control register, but for recoveries.
+    /// This node's standing in the control register, ignoring recoveries.
     #[must_use]
     pub fn standing(&self) -> ControlStandingReply {
         let chosen = self.layouts.current();
@@ -149,7 +149,7 @@ impl ControlAcceptor {
         awaited.retain(|set| !set.is_empty());
         let is_member = chosen.is_none_or(|chosen| is_control(&chosen, self.node));
         ControlStandingReply {
-            // Put out of the control set, it is bound by nothing that it forgot.
+            // Once out of the control set, it is not bound by what it forgot.
             is_lost: state.is_lost && is_member,
             accepted: state.acceptor.value().map(|layout| layout.era),
             awaited,
@@ -157,12 +157,12 @@ impl ControlAcceptor {
         }
     }
 
-    /// This node has taken a recovery that is not in effect here yet: what it has lost binds it no more. Until the recovery
-    /// is in effect nothing is decided with this node; what comes after follows that recovery alone, and this node has
-    /// accepted none of it. Durable; blocks on the disk.
+    /// Notes that this node has accepted a recovery that is not in effect here yet, so what it lost no longer binds it. Until
+    /// the recovery is in effect nothing is decided with this node; later layouts follow from that recovery alone, and this
+    /// node has accepted none of them. Durable; blocks on the disk.
     ///
     /// # Errors
-    /// The system's.
+    /// I/O errors.
     pub fn begin_anew(&self) -> Result<(), FileError> {
         let mut state = self.state.lock();
         if state.is_lost {
@@ -181,7 +181,7 @@ impl ControlAcceptor {
     /// Answers a Prepare; a promise is durable. Blocks on the disk.
     ///
     /// # Errors
-    /// Where there is neither a promise nor a refusal.
+    /// If it can neither promise nor refuse.
     pub fn prepare(
         &self,
         ballot: Ballot,
@@ -190,10 +190,10 @@ impl ControlAcceptor {
         self.answer(|acceptor, chosen| acceptor.prepare(ballot, known, chosen))
     }
 
-    /// Takes an Accept; durable when it says yes. Blocks on the disk.
+    /// Answers an Accept; a yes is durable. Blocks on the disk.
     ///
     /// # Errors
-    /// Where there is neither a yes nor a refusal.
+    /// If it can neither accept nor refuse.
     pub fn accept(
         &self,
         ballot: Ballot,
@@ -218,8 +218,8 @@ impl ControlAcceptor {
         let mut state = self.state.lock();
         let chosen = self.layouts.current();
         let mut next = state.clone();
-        // Put out of the control set, it is bound by nothing that it forgot: an asker who still counts it is shown the
-        // layout that put it out.
+        // Once out of the control set, it is not bound by what it forgot: a caller that still counts it is shown the layout
+        // that removed it.
         if next.is_lost
             && chosen
                 .as_ref()

@@ -1,10 +1,10 @@
 //! Admits members to a cluster that has formed, at any node that holds the certificate authority (DESIGN 6).
 //!
-//! Holders are the control members: a node that becomes one has the authority's key handed over by another, over mTLS, and
-//! keeps it (0600), also when it leaves the set again. Promises: a token that a holder has drawn is known to every holder,
-//! by its tag, and admits once, whichever of them is asked: its use is claimed in a register of the system bucket. The
-//! authority's key goes to control members and to nobody else. Left out: the first members, whom the bootstrap node admits
-//! before there is a layout (see `authority`).
+//! The holders are the control members: a node that becomes one gets the authority's key from another, over mTLS, and keeps it
+//! (0600) even after it leaves the set. Promises: every holder recognises, by its tag, a token that any holder issued, and the
+//! token admits once, whichever holder is asked: its use is claimed in a register of the system bucket. Only control members
+//! get the authority's key. Left out: the first members, which the bootstrap node admits before there is a layout (see
+//! `authority`).
 
 use crate::authority::check_joiner;
 use crate::entries::{self, NewNode};
@@ -38,22 +38,22 @@ pub struct Claim {
     pub key_digest: [u8; 32],
 }
 
-/// Claims a token for a joiner, for all holders alike: whether it is that joiner's.
+/// Claims a token for a joiner, across all holders. Returns whether that joiner has it.
 pub type ClaimToken = Arc<dyn Fn(Claim) -> BoxFuture<Result<bool, String>> + Send + Sync>;
 
 /// Whether a token was claimed for exactly that joiner before. Claims nothing.
 pub type IsClaimed = Arc<dyn Fn(Claim) -> BoxFuture<Result<bool, String>> + Send + Sync>;
 
-/// Who has used a token that was revoked: no joiner draws this id.
+/// The user recorded for a revoked token: no joiner draws this id.
 pub(crate) const NOBODY: NodeId = NodeId([0; 16]);
-/// Why a token is revoked no more.
+/// Why a token can no longer be revoked.
 pub(crate) const USED: &str =
     "the token has already been used: `ringfort status` lists the nodes that have joined";
-/// Why a token does not serve any more.
+/// Why a token is no longer valid.
 pub(crate) const OVER: &str =
     "the token has expired: create another one with `ringfort cluster token`";
 
-/// Until when a token is good that is drawn now.
+/// When a token issued now expires.
 pub(crate) fn end_ms(environment: &Environment, valid_for: Duration) -> u64 {
     let valid_ms = u64::try_from(valid_for.as_millis()).unwrap_or(u64::MAX);
     environment.now_ms().saturating_add(valid_ms)
@@ -62,7 +62,7 @@ pub(crate) fn end_ms(environment: &Environment, valid_for: Duration) -> u64 {
 /// How often a control member without the authority asks for it.
 const FETCH_EVERY: Duration = Duration::from_secs(2);
 const ASK_WITHIN: Duration = Duration::from_secs(3);
-/// A stranger does not wait longer at the door, so its answer must come within less.
+/// A joiner does not wait any longer, so the answer must come sooner.
 const JOIN_MAX: Duration = Duration::from_secs(7);
 
 /// What a node admits members with.
@@ -100,10 +100,10 @@ impl std::fmt::Debug for Admission {
 }
 
 impl Admission {
-    /// Draws a token that admits at every holder.
+    /// Issues a token that every holder accepts.
     ///
     /// # Errors
-    /// Where this node does not hold the authority; whom to ask instead.
+    /// If this node does not hold the authority; says which nodes to ask instead.
     pub fn issue_token(&self, role: Role, valid_for: Duration) -> Result<JoinToken, String> {
         let layout = self.layouts.current().ok_or(
             "the cluster has not formed yet: ask the node that `ringfort cluster init` was run for",
@@ -138,10 +138,10 @@ impl Admission {
         })
     }
 
-    /// Makes a token of this authority worth nothing, at every holder: it is used up, by nobody.
+    /// Revokes a token of this authority at every holder, by marking it as used by nobody.
     ///
     /// # Errors
-    /// Where it is none, was used, or its use cannot be decided now.
+    /// If the token is unknown or used, or its use cannot be decided now.
     pub async fn revoke_token(&self, token: &JoinToken) -> Result<(), String> {
         let holder = self.held.get();
         if !holder.is_some_and(|authority| authority.knows_secret(&token.secret, token.role)) {
@@ -166,7 +166,7 @@ impl Admission {
     /// Answers a Join.
     ///
     /// # Errors
-    /// Where there is no answer now: the joiner asks again, here or at another address of its token.
+    /// If there is no answer now: the joiner retries, here or at another address in its token.
     pub async fn join(&self, request: JoinRequest) -> Result<JoinReply, NodeError> {
         let name = request.name.clone();
         let (Some(authority), Some(layout)) = (self.held.get(), self.layouts.current()) else {
@@ -190,13 +190,13 @@ impl Admission {
         }
         let layout = match request.role {
             Role::Gateway => layout,
-            // Who has just joined elsewhere is in the newest one only.
+            // A node that has just joined elsewhere is only in the newest layout.
             Role::Node => self.newest_layout().await?,
         };
         if let Err(why) = self.check(&request, &layout) {
             return Ok(refused(&name, why));
         }
-        // Signed before the token is used: a request that cannot be signed costs none.
+        // Sign before using the token, so that a request that cannot be signed does not use it up.
         let signed = request_key_digest(&request.csr).and_then(|digest| {
             let certificate = authority.issue(&request.csr, request.id, request.role)?;
             Ok((digest, certificate))
@@ -210,7 +210,7 @@ impl Admission {
             id: request.id,
             key_digest,
         };
-        // The id of a member is for the join that brought it in, whose answer may have been lost.
+        // A member's id is reserved for the join that added it, whose answer may have been lost.
         if let Err(why) = entries::check_id_is_free(&layout, request.id)
             && !decided((self.is_claimed)(claim)).await?
         {
@@ -334,7 +334,7 @@ impl Admission {
     async fn fetch(&self, layout: &Layout, transport: &dyn Transport) {
         let (control, _) = layout.control_ids();
         let mut asked: Vec<NodeId> = layout.nodes.iter().map(|node| node.id).collect();
-        // Those who should hold it first; who has left the set may hold it still.
+        // Ask the expected holders first; a node that has left the set may still hold it.
         asked.sort_by_key(|node| !control.contains(node));
         for node in asked.into_iter().filter(|node| *node != self.node) {
             let (request, payload) = (FetchAuthorityRequest {}, Payload::new());
@@ -377,7 +377,7 @@ impl Admission {
         authority
             .save(&self.folder)
             .map_err(|why| why.to_string())?;
-        // Set before by nobody else: there is one keeper a node.
+        // Nobody else can have set it: each node has one keeper.
         let _ = self.held.set(Arc::new(authority));
         Ok(())
     }

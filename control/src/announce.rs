@@ -1,5 +1,5 @@
-//! A node tells the layout which disks it has, once after each start: a disk more, or one made anew in the place of a lost
-//! one; and where it is reached, where that may change (the rules are in `entries`).
+//! Once after each start, a node tells the layout which disks it has (an extra disk, or a replacement for a lost one), and its
+//! address if that may change. The rules are in `entries`.
 
 use crate::entries::{self, FoundDisks};
 use crate::layout_store::LayoutStore;
@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-/// Between two tries.
+/// The delay between retries.
 const AGAIN_AFTER: Duration = Duration::from_secs(2);
 
 /// Waits until the layout names the node, and makes it name the node's disks. Ends when that is done, or when `shutdown`

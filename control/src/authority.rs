@@ -1,10 +1,10 @@
 //! Who may join, and the first layout: the bootstrap node's memory of its cluster.
 //!
-//! Promises: every step is durable before anybody hears of it; a token's secret is good once and kept only as a hash;
-//! a joiner that crashed before it had its answer may ask again, with the same secret and id, and gets an answer of
-//! the same worth; the first layout is formed once all expected nodes have joined, and of these alone, however often.
-//! A node that joins later is remembered here and owed to the layout ([`Authority::owed_to_layout`]). Left out: changing
-//! a layout that exists (see `plane`).
+//! Promises: every step is durable before it is reported; a token's secret works once and is stored only as a hash; a joiner
+//! that crashed before it got its answer may retry with the same secret and id, and gets an equivalent answer; the first layout
+//! is formed once all expected nodes have joined, and only from those, however often it is formed. A node that joins later is
+//! remembered here until the layout has it ([`Authority::owed_to_layout`]). Left out: changing an existing layout (see
+//! `plane`).
 //!
 //! The state is one sealed file, `authority.state`, written whole at each step.
 
@@ -37,7 +37,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const FILE_NAME: &str = "authority.state";
-/// How long a join token is good, if nobody says otherwise.
+/// How long a join token is valid by default.
 pub const TOKEN_VALID_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// A cluster as `cluster init` makes it.
@@ -55,7 +55,7 @@ pub struct ClusterPlan {
     pub admin_token_hash: [u8; 32],
 }
 
-/// A cluster as it was made.
+/// A newly created cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewCluster {
     /// Its id.
@@ -79,7 +79,7 @@ pub struct Member {
     pub zone: String,
     /// A node's disks and their capacities in bytes.
     pub disks: Vec<(DiskId, u64)>,
-    /// SHA-256 of its public key: who has a used token and a member's id, but not its key, is somebody else.
+    /// SHA-256 of its public key: a used token and a member's id without this key do not identify the member.
     pub key_digest: [u8; 32],
 }
 
@@ -92,10 +92,10 @@ pub enum AuthorityError {
     /// Its state could not be read or written.
     #[error(transparent)]
     File(#[from] FileError),
-    /// The first layout could not be kept.
+    /// The first layout could not be stored.
     #[error(transparent)]
     Layout(#[from] LayoutError),
-    /// The certificate authority could not be made, read or kept.
+    /// The certificate authority could not be created, read or stored.
     #[error(transparent)]
     Certificates(#[from] IdentityError),
 }
@@ -130,11 +130,11 @@ impl Authority {
         Ok(file::read(&folder.join(FILE_NAME))?.is_some())
     }
 
-    /// Writes a new cluster's state into a folder, and answers tokens for so many nodes and gateways. When it
-    /// returns, the cluster exists; before, nothing does.
+    /// Writes a new cluster's state into a folder, and returns tokens for the given numbers of nodes and gateways. The cluster
+    /// exists once this returns, and not before.
     ///
     /// # Errors
-    /// The folder has a cluster already; the plan cannot work; the system's.
+    /// The folder has a cluster already; the plan cannot work; I/O errors.
     pub fn create(
         folder: &Path,
         plan: &ClusterPlan,
@@ -149,7 +149,7 @@ impl Authority {
                 folder.display()
             ));
         }
-        // A crash may have left one: then it goes on being the cluster's.
+        // If a crash left one behind, the cluster keeps it.
         let certificates = match CertificateAuthority::load(folder)? {
             Some(left) => left,
             None => {
@@ -182,10 +182,10 @@ impl Authority {
         })
     }
 
-    /// Opens a bootstrap node's state; `None` where the folder is not one's.
+    /// Opens a bootstrap node's state; `None` for any other folder.
     ///
     /// # Errors
-    /// A damaged file; one of another cluster than the certificates'.
+    /// A damaged file, or one that belongs to another cluster than the certificates.
     pub fn open(
         folder: &Path,
         layouts: Arc<LayoutStore>,
@@ -214,7 +214,7 @@ impl Authority {
         }))
     }
 
-    /// From now on members are told this hash of the admin token.
+    /// Sets the admin token's hash that members get from now on.
     pub fn hand_out_admin_token(&self, hash: [u8; 32]) {
         self.state.lock().admin_token_hash = hash;
     }
@@ -233,14 +233,14 @@ impl Authority {
         (joined.count(), usize::from(state.nodes))
     }
 
-    /// The bootstrap node's own disks, as found at its start; the last of the expected nodes forms the layout. Once there
-    /// is one, what has become of the disks is announced to it like any node's.
+    /// Records the disks that the bootstrap node found at its start; the last of the expected nodes forms the layout. Once
+    /// there is a layout, disk changes are announced to it as for any node.
     ///
     /// # Errors
-    /// The system's.
+    /// I/O errors.
     pub fn admit_self(&self, disks: &[(DiskId, u64)]) -> Result<(), AuthorityError> {
         let mut state = self.state.lock();
-        // What the first layout was formed from stays as it was: it may have to be formed again.
+        // The first layout may have to be formed again, so its inputs must not change.
         if self.layouts.current().is_some() {
             return Ok(());
         }
@@ -258,7 +258,7 @@ impl Authority {
         self.form_layout(&state)
     }
 
-    /// A node that has joined and that the layout, which exists, does not name yet.
+    /// A node that has joined but is not in the existing layout yet.
     #[must_use]
     pub fn owed_to_layout(&self, id: NodeId) -> Option<NewNode> {
         let layout = self.layouts.current()?;
@@ -270,7 +270,7 @@ impl Authority {
         found.map(new_node)
     }
 
-    /// Whether a token's secret is one that was drawn here, before there was a layout. Others know nothing of it.
+    /// Whether a token's secret was issued here before there was a layout. No other node knows such a token.
     #[must_use]
     pub fn knows_token(&self, secret: &[u8; 32]) -> bool {
         let state = self.state.lock();
@@ -278,10 +278,10 @@ impl Authority {
         tokens.any(|token| SecretDigest(token.hash).is_of(secret))
     }
 
-    /// Draws one more token, good here alone.
+    /// Issues one more token, valid only here.
     ///
     /// # Errors
-    /// A node's, when every expected one has joined and there is no layout yet; the system's.
+    /// For a node's token, if every expected node has joined and there is no layout yet; I/O errors.
     pub fn issue_token(
         &self,
         role: Role,
@@ -298,10 +298,10 @@ impl Authority {
         Ok(token)
     }
 
-    /// Makes a token that was drawn here worth nothing: it is used up, by nobody.
+    /// Revokes a token that was issued here, by marking it as used by nobody.
     ///
     /// # Errors
-    /// Where it is none or was used; the system's.
+    /// If the token is unknown or used; I/O errors.
     pub fn revoke_token(&self, secret: &[u8; 32]) -> Result<(), AuthorityError> {
         let mut state = self.state.lock();
         let mut next = state.clone();

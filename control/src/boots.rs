@@ -1,17 +1,16 @@
 //! Which start of a disk may vote. Pure: a layout and claims in, its successor and the answers out.
 //!
-//! The layout names the last start of each disk that was taken. A start is taken if the disk knows that one: then it is
-//! the same disk, and nothing that it said since is forgotten. An old copy (a snapshot brought back, a clone that was
-//! started before) does not know it, however often it is started: what it is asked to know was drawn after it was made.
-//! Of two copies that know the same, the first is taken, and the other does not know that start. A copy that was made
-//! while the disk ran does know it; its promise horizon is lower than the one that was seen since.
+//! The layout names the last accepted start of each disk. A new start is accepted if the disk knows that one: then it is the
+//! same disk, and has forgotten nothing that it said since. An old copy (a restored snapshot, a clone that was started earlier)
+//! does not know it, however often it starts, because the id was drawn after the copy was made. Of two copies that know the
+//! same start, the first is accepted, and the other does not know the new one. A copy made while the disk was running does know
+//! it, but its promise horizon is lower than the one seen since.
 //!
-//! An old copy may begin anew, one disk at a time: once it has ended all that it was, durably, and where every partition
-//! that it decided for keeps a majority without it. The layout remembers that it did, so that a second one waits until
-//! the first is filled again.
+//! An old copy may start over, one disk at a time: once it has durably ended all its identities, and if every partition that it
+//! decided for keeps a majority without it. The layout records this, so that a second disk waits until the first is refilled.
 //!
-//! That the layout is a register makes this one decision (DESIGN 5). Ids that each member of the control set held by itself
-//! would have to be carried over by a change of that set.
+//! Because the layout is a register, this is a single decision (DESIGN 5). If each member of the control set held the ids by
+//! itself, a change of that set would have to carry them over.
 
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{BootId, DiskId, Epoch, NodeId};
@@ -19,10 +18,10 @@ use ringfort_ring::layout::{Layout, Members};
 use ringfort_wire::message::{ClaimAnswer, DiskClaim};
 use std::collections::BTreeMap;
 
-/// What claims make of a layout.
+/// The result of judging claims against a layout.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Judged {
-    /// What shall follow, where a start is taken.
+    /// The next layout, if a start is accepted.
     pub(crate) next: Option<Layout>,
     /// The answers, in the order of the claims.
     pub(crate) answers: Vec<ClaimAnswer>,
@@ -60,17 +59,17 @@ fn take(
     let Some((at, _)) = next.disk(claim.disk).filter(|_| is_own) else {
         return ClaimAnswer::Unknown;
     };
-    // Of two claims in one batch the second is judged on what the first has made of it.
+    // The second of two claims in a batch is judged on the result of the first.
     let held = next.disks[at].boot;
     let knows = |held: BootId| held == claim.boot || claim.known.contains(&held);
-    // This start may have been taken already, and promised.
+    // This start may already have been accepted, and have made promises.
     let horizon = seen.get(&claim.disk).copied().unwrap_or_default();
     let is_behind = held.is_some_and(|held| held != claim.boot) && horizon > claim.horizon;
     if held.is_none_or(knows) && !is_behind {
         next.disks[at].boot = Some(claim.boot);
         return ClaimAnswer::Taken;
     }
-    // One disk at a time: as long as another has given up what it was, this one's old state may be needed yet.
+    // One disk at a time: while another is starting over, this one's old state may still be needed.
     let may_begin_anew = next.can_lose(claim.disk);
     match claim.given_up {
         Some(given_up) if may_begin_anew && covers_all(layout, at, given_up) => {
@@ -87,7 +86,7 @@ fn take(
     }
 }
 
-/// Whether every identity that the disk has in the layout joined up to there.
+/// Whether all of the disk's identities in the layout had joined by that epoch.
 fn covers_all(layout: &Layout, disk: usize, given_up: Epoch) -> bool {
     let mut held = layout.rows.iter().flat_map(|row| {
         let (old, new): (&[_], &[_]) = match &row.members {

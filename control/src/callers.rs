@@ -1,5 +1,5 @@
-//! The members that call this node over the network, with the releases that they say they are: who takes part and is in no
-//! layout, such as gateways. Forgotten some minutes after they have gone.
+//! The members that call this node over the network, and the releases that they report. This finds processes that are in no
+//! layout, such as gateways. They are forgotten a few minutes after they disconnect.
 
 use parking_lot::Mutex;
 use ringfort_ring::id::NodeId;
@@ -9,10 +9,10 @@ use std::collections::HashMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Whoever went away so long ago does not count any more.
+/// A caller that has been gone this long no longer counts.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
 
-/// Who calls. Members alone are kept, so there are never more than were admitted.
+/// The callers. Only members are tracked, so there are never more than were admitted.
 #[derive(Debug, Default)]
 pub(crate) struct Callers(Mutex<HashMap<NodeId, Known>>);
 
@@ -44,7 +44,7 @@ impl Callers {
         }
     }
 
-    /// Those that are connected, or were lately.
+    /// The callers that are connected, or were recently.
     pub(crate) fn list(&self, now: Instant) -> Vec<Caller> {
         let mut callers = self.0.lock();
         let since = |then: Instant| now.saturating_duration_since(then);

@@ -1,7 +1,7 @@
-//! Carries out a change of the layout that an operator asks for: whichever node is asked, by the control register.
+//! Carries out an operator's change of the layout through the control register, at whichever node is asked.
 //!
-//! A change that raises the feature level is refused while a process cannot do that level, or may not be able to. One that
-//! comes in between is turned away afterwards, by whoever knows of the level.
+//! Raising the feature level is refused while a process does not, or might not, support that level. A process that arrives in
+//! the meantime is rejected later, by any process that knows the level.
 
 use crate::plane::{ControlError, ControlPlane};
 use crate::service::LayoutChanger;
@@ -38,10 +38,10 @@ pub fn apply_changes(plane: ControlPlane) -> LayoutChanger {
     })
 }
 
-/// Asks every node what it can do, and who calls it.
+/// Asks every node what it supports, and who calls it.
 async fn check_level(plane: &ControlPlane, level: Level) -> Result<(), ControlError> {
     let layout = plane.read().await?;
-    // Whatever is wrong with a level that nobody can reach is said by the change itself.
+    // The change itself reports what is wrong with an unreachable level.
     if level <= layout.level || level > Level::NEWEST {
         return Ok(());
     }
@@ -60,8 +60,8 @@ async fn check_level(plane: &ControlPlane, level: Level) -> Result<(), ControlEr
     )))
 }
 
-/// What shall follow a layout; `None`: it has the change in it. Of a change that was proposed before nobody may know what
-/// became of it: found there, it was made.
+/// The next layout; `None` if this one already contains the change. The outcome of an earlier proposal may be unknown: if the
+/// change is in the layout, it was made.
 fn successor(
     layout: &Layout,
     change: &LayoutChange,

@@ -1,8 +1,8 @@
-//! Claims of disks' starts at a member of the control set: those that wait are decided together, so that a whole cluster
-//! that starts at once changes the layout a few times, not once a disk.
+//! Decides claims of disk starts at a member of the control set. Waiting claims are decided together, so a whole cluster that
+//! starts at once changes the layout a few times, not once per disk.
 //!
-//! What was seen of the disks' horizons is asked of the whole control set, and a majority must answer: each disk that ran
-//! for a second or two was seen by a majority.
+//! The whole control set is asked which horizons it has seen, and a majority must answer: a majority has seen every disk that
+//! ran for a second or two.
 
 use crate::boots::judge;
 use crate::horizons::Horizons;
@@ -41,7 +41,7 @@ struct Inner {
     transport: Arc<dyn Transport>,
     horizons: Arc<Horizons>,
     waiting: Mutex<Vec<Waiting>>,
-    /// Whoever holds it decides for all that wait.
+    /// Its holder decides all waiting claims.
     turn: AsyncMutex<()>,
 }
 
@@ -89,7 +89,7 @@ impl Claims {
         }
     }
 
-    /// Decides a node's claims. Dropped half-way, they may still be taken; who asks again hears so.
+    /// Decides a node's claims. If cancelled, they may still be accepted; a retry finds that out.
     ///
     /// # Errors
     /// `Unavailable` where the control set cannot decide now.
@@ -109,7 +109,7 @@ impl Claims {
             Ok(decided) => decided,
             Err(_) => {
                 self.decide_all().await;
-                // Nothing: whoever decided for it has gone half-way.
+                // No answer: the task that was deciding it was cancelled.
                 let gone = |_| Err("the decision was interrupted".to_owned());
                 answered.try_recv().unwrap_or_else(gone)
             }
@@ -128,7 +128,7 @@ impl Claims {
                 }),
                 Err(why) => Err(why.clone()),
             };
-            // Who has gone does not hear it.
+            // The caller may be gone.
             let _ = one.answer.send(own);
         }
     }
@@ -154,7 +154,7 @@ impl Claims {
         Ok((place(&layout), answers))
     }
 
-    /// The highest horizon that anybody of the control set has seen of each disk.
+    /// The highest horizon that any member of the control set has seen for each disk.
     async fn ask_seen(
         &self,
         request: SeenHorizonsRequest,

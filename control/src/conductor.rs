@@ -1,9 +1,9 @@
 //! The conductor: drives the layout towards what its tables ask for, and takes nodes and disks out that are gone.
 //!
-//! Every node of the control set runs one; the first of them that answers acts, the others look on, and step in where it
-//! does not bring itself to act. That is a hint, not a promise: two that act at once are kept apart by the control register, where each step is judged on the layout that
-//! it follows. What it knows is what nodes say of themselves and of each other, asked anew each tick; it keeps nothing
-//! that another conductor would need.
+//! Every node of the control set runs one. The first that answers acts; the others watch, and step in if it fails to act. That
+//! is a hint, not a guarantee: if two act at once, the control register orders them, and each step is judged on the layout that
+//! it follows. A conductor knows only what nodes report about themselves and each other, which it asks for on each tick; it
+//! keeps nothing that another conductor would need.
 
 mod reports;
 mod step;
@@ -34,23 +34,23 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use truth::Truth;
 
-/// How long a node has to say how it is.
+/// How long a node has to report its state.
 const ASK_WITHIN: Duration = Duration::from_secs(2);
 /// How often nodes are asked what they measure.
 const MEASURE_EVERY: Duration = Duration::from_secs(2);
 /// How long a step may wait before the next node of the control set takes it.
 const OVERDUE_AFTER: Duration = Duration::from_secs(15);
-/// A wall clock that differs by more from what has passed, in milliseconds, was set.
+/// If the wall clock differs from the elapsed time by more milliseconds than this, it was changed.
 const CLOCK_SET_MS: u64 = 1_000;
-/// Steps that follow each other at once, at most: each needs what the one before has brought about.
+/// The most steps taken back to back: each needs the result of the one before.
 const STEPS_MAX: usize = 4;
 
 /// How a conductor behaves.
 #[derive(Clone, Debug)]
 pub struct ConductorSettings {
-    /// Between two looks at the nodes.
+    /// The interval between checks of the nodes.
     pub every: Duration,
-    /// Rows that move at a time.
+    /// How many rows move at a time.
     pub joint_max: usize,
     /// When a node is down, and when it is out.
     pub liveness: LivenessSettings,
@@ -69,10 +69,10 @@ impl Default for ConductorSettings {
 /// What a conductor has seen so far.
 struct Watching {
     liveness: Liveness,
-    /// What was known when there was nothing to do: asked again only when something else is known, for a look at a large
-    /// layout takes its time.
+    /// What was known when there was last nothing to do. The check is repeated only when that changes, because it is slow on a
+    /// large layout.
     at_rest: Option<(u64, Facts)>,
-    /// Since when, and for which version of the layout, a step waits for those before this one.
+    /// Since when, and for which layout version, a step has been waiting for the conductors ahead of this one.
     owed_since: Option<(u64, Instant)>,
     truth: Truth,
     /// What nodes measured when they were last asked, and when to ask again.
@@ -95,8 +95,7 @@ impl Watching {
         }
     }
 
-    /// Whether the wall clock has been set since the last look: then it says nothing about how long ago anything was that is
-    /// remembered.
+    /// Whether the wall clock was changed since the last check. If so, it cannot tell the age of anything that is remembered.
     fn was_clock_set(&mut self, now_ms: u64) -> bool {
         let before = self.clock.replace((Instant::now(), now_ms));
         before.is_some_and(|(at, then_ms)| {
@@ -123,8 +122,8 @@ impl Watching {
         is_owed
     }
 
-    /// Whether those before this one have let a step wait for so long that they cannot take it: a node may answer and be
-    /// unable to decide. The control register keeps two that act at once apart.
+    /// Whether the conductors ahead of this one have left a step for so long that they evidently cannot take it: a node may
+    /// answer yet be unable to decide. If two act at once, the control register orders them.
     fn is_overdue(&mut self, version: u64, rank: usize) -> bool {
         let now = Instant::now();
         let since = match self.owed_since {
@@ -137,7 +136,7 @@ impl Watching {
     }
 }
 
-/// Drives the layout. One a node.
+/// Drives the layout. One per node.
 pub struct Conductor {
     node: NodeId,
     layouts: Arc<LayoutStore>,
@@ -181,14 +180,14 @@ impl Conductor {
         }
     }
 
-    /// Shows there what it sees.
+    /// Publishes what it sees to the given view.
     #[must_use]
     pub fn with_view(mut self, view: Arc<ConductorView>) -> Self {
         self.view = view;
         self
     }
 
-    /// Looks and acts until `shutdown` turns true. Run it once. Boxed: it is compiled here, once, and not in each program.
+    /// Watches and acts until `shutdown` turns true. Run it once. Boxed, so that it is compiled once here, not in each program.
     #[must_use]
     pub fn run(self, shutdown: watch::Receiver<bool>) -> BoxFuture<()> {
         Box::pin(self.watch(shutdown))
@@ -235,7 +234,7 @@ impl Conductor {
                 tell_syncs(&measured, &mut watching.liveness, now_ms);
                 watching.measured = measured;
             }
-            // Also of nodes that are gone: whether there is room for what they hold is asked when they do not answer.
+            // Keep this for absent nodes too: room for their data is checked when they no longer answer.
             let (closed, used) = (reports.closed_disks(), watching.truth.used_bytes());
             let known = liveness::Facts {
                 lost: &closed,
@@ -269,7 +268,7 @@ impl Conductor {
         }
     }
 
-    /// What disks have promised is remembered for when one of them claims to be what it was.
+    /// Remembers what disks have promised, to check their later claims to be the same disk.
     fn remember_horizons(&self, layout: &Layout, reports: &Reports) {
         for (disk, horizon) in reports.horizons() {
             self.horizons.see(disk, horizon);
@@ -333,7 +332,7 @@ impl Conductor {
     }
 }
 
-/// Tells how long each disk's syncs take. A disk to which nothing was written says nothing.
+/// Reports how long each disk's syncs take, except for disks that had no writes.
 fn tell_syncs(measured: &BTreeMap<NodeId, NodeHealthReply>, liveness: &mut Liveness, now_ms: u64) {
     for disk in measured.values().flat_map(|reply| &reply.disks) {
         if disk.syncs > 0 {
@@ -342,7 +341,7 @@ fn tell_syncs(measured: &BTreeMap<NodeId, NodeHealthReply>, liveness: &mut Liven
     }
 }
 
-/// Tells what is new about nodes and disks; what changes the layout is told when it is chosen.
+/// Logs news about nodes and disks. Layout changes are logged when they are chosen.
 fn log(layout: &Layout, verdicts: &[Verdict]) {
     let name = |id: &NodeId| {
         let entry = layout.nodes.iter().find(|node| node.id == *id);

@@ -1,4 +1,4 @@
-//! What joins and disks make of a layout. Pure: a layout in, its successor out, or nothing where all is as it should be.
+//! How joins and disks change a layout. Pure: a layout in, its successor out, or nothing if no change is needed.
 //!
 //! Rows are never touched here: a node or disk that is new has weight 0 and holds nothing until an operator applies a
 //! plan; a disk that takes a lost one's place gets its weight, and the partitions follow.
@@ -27,14 +27,14 @@ pub struct NewNode {
 pub struct FoundDisks {
     /// The disks that are open, in the order of their folders, and their sizes in bytes.
     pub open: Vec<(DiskId, u64)>,
-    /// How many folders hold a disk that cannot be opened: which, is not known.
+    /// How many folders hold a disk that cannot be opened, and so cannot be identified.
     pub failed: usize,
 }
 
 /// What a node's disks change in the layout.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Announced {
-    /// What shall follow, where something changes.
+    /// The next layout, if anything changes.
     pub next: Option<Layout>,
     /// What happens, in sentences.
     pub notes: Vec<String>,
@@ -46,10 +46,10 @@ fn successor(layout: &Layout) -> Option<Layout> {
     Some(next)
 }
 
-/// Adds a node and its disks; `None` where the layout has it already.
+/// Adds a node and its disks; `None` if it is already in the layout.
 ///
 /// # Errors
-/// What is not its own, in words.
+/// A message that says what it shares with another node.
 pub fn take_in(layout: &Layout, new: &NewNode) -> Result<Option<Layout>, String> {
     if layout.nodes.iter().any(|node| node.id == new.id) {
         return Ok(None);
@@ -67,10 +67,10 @@ pub fn take_in(layout: &Layout, new: &NewNode) -> Result<Option<Layout>, String>
     Ok(Some(next))
 }
 
-/// Whether an id is nobody's in the layout: a certificate for it would be that node's.
+/// Checks that no node in the layout has this id: a certificate for it would identify that node.
 ///
 /// # Errors
-/// Whose it is, in words.
+/// A message that names the node.
 pub fn check_id_is_free(layout: &Layout, id: NodeId) -> Result<(), String> {
     match layout.node(id) {
         None => Ok(()),
@@ -82,10 +82,10 @@ pub fn check_id_is_free(layout: &Layout, id: NodeId) -> Result<(), String> {
     }
 }
 
-/// Whether a node that is not in the layout could be.
+/// Checks that a new node could be added to the layout.
 ///
 /// # Errors
-/// What is not its own, in words.
+/// A message that says what it shares with another node.
 pub fn check_unlike_others(layout: &Layout, new: &NewNode) -> Result<(), String> {
     let nodes = layout.nodes.iter().enumerate();
     for (at, node) in nodes.filter(|(_, node)| node.id != new.id) {
@@ -121,10 +121,10 @@ pub(crate) fn check_unlike(
     Ok(())
 }
 
-/// Has a node reached at another address; `None` where the layout says so already, or does not name the node.
+/// Changes a node's address; `None` if the layout already has that address, or does not name the node.
 ///
 /// # Errors
-/// Who else has the address, in words.
+/// A message that names the other node with that address.
 pub fn readdress(layout: &Layout, node: NodeId, address: &str) -> Result<Option<Layout>, String> {
     let Some((at, entry)) = layout.node(node) else {
         return Ok(None);
@@ -152,11 +152,11 @@ fn empty_disk(id: DiskId, node: u16, size_bytes: u64) -> DiskEntry {
     }
 }
 
-/// What a node's present disks change: new ones are added, and where one of its disks is really gone, a new one takes its
-/// place and its weight, also where it was given up before anybody exchanged it.
+/// Applies a node's current disks: new ones are added, and if a disk is really gone, a new one takes its place and its weight,
+/// even if it was given up before it was swapped.
 ///
-/// Gone is a disk only where every folder could be opened and none holds it: behind a folder that cannot be opened it may
-/// still be whole. Nothing changes for a node that the layout does not name.
+/// A disk is gone only if every folder could be opened and none holds it: it may still be intact in a folder that cannot be
+/// opened. Nothing changes for a node that the layout does not name.
 #[must_use]
 pub fn announce(layout: &Layout, node: NodeId, found: &FoundDisks) -> Announced {
     let mut announced = Announced {
@@ -194,7 +194,7 @@ pub fn announce(layout: &Layout, node: NodeId, found: &FoundDisks) -> Announced 
             .collect(),
         _ => Vec::new(),
     };
-    // What is still counted on comes first.
+    // Disks that are still relied on come first.
     gone.sort_by_key(|at| next.disks[*at].standing == DiskStanding::Out);
     // One for one, in the order of the folders. A gone disk without a new one in its place stays: the node may have been
     // started without one of its folders.
@@ -219,7 +219,7 @@ pub fn announce(layout: &Layout, node: NodeId, found: &FoundDisks) -> Announced 
         lost.standing = DiskStanding::Out;
         let capacity_bytes = lost.capacity_bytes.min(*size_bytes);
         let capacity_before_bytes = lost.capacity_before_bytes.min(*size_bytes);
-        // Its heir has the weight now, and nobody else gets it.
+        // Its replacement has the weight now, and no other disk gets it.
         lost.capacity_bytes = 0;
         lost.capacity_before_bytes = 0;
         announced.notes.push(format!(

@@ -1,9 +1,9 @@
 //! Small files that a process cannot do without: who it is, its keys, its layout. All of `control` and the command
 //! line write through here, and through nothing else.
 //!
-//! A write is whole or absent after any crash: new file, fsync, rename, fsync of the folder. A *sealed* file carries a
-//! checksum, so that rot is told apart from content; [`sealed`](crate::sealed) keeps each of them twice. Left out: large
-//! files and logs, which are the engine's.
+//! After any crash a write is complete or absent: new file, fsync, rename, fsync of the folder. A *sealed* file carries a
+//! checksum to detect corruption; [`sealed`](crate::sealed) keeps two copies of each. Left out: large files and logs, which
+//! belong to the engine.
 //!
 //! ```text
 //! sealed file:  magic "RFCF" (4) | kind (1) | format version (1) | body length, u32 BE (4) | crc32c of body, u32 BE (4) | body
@@ -30,7 +30,7 @@ const MAX_BYTES: u64 = 64 << 20;
 pub enum Secrecy {
     /// Its owner only (0600).
     Secret,
-    /// Anyone that the umask lets (0644).
+    /// Anyone that the umask allows (0644).
     Plain,
 }
 
@@ -73,7 +73,7 @@ pub enum FileError {
     Damaged {
         /// Where.
         path: PathBuf,
-        /// What does not fit.
+        /// What is wrong.
         why: String,
     },
 }
@@ -86,10 +86,10 @@ fn io_error<'a>(what: &'static str, path: &'a Path) -> impl FnOnce(io::Error) ->
     }
 }
 
-/// Writes a file wholly or not at all; when it returns, the content survives a power cut.
+/// Writes a file atomically; when it returns, the content survives a power cut.
 ///
 /// # Errors
-/// The system's. Then the old content, if any, is still there.
+/// I/O errors. The old content, if any, is then still there.
 pub fn write_durably(path: &Path, bytes: &[u8], secrecy: Secrecy) -> Result<(), FileError> {
     let fresh = beside(path, "new");
     write_fresh(&fresh, bytes, secrecy)?;
@@ -101,7 +101,7 @@ pub fn write_durably(path: &Path, bytes: &[u8], secrecy: Secrecy) -> Result<(), 
 /// when it returns, both have the new one, and a power cut does not change that.
 ///
 /// # Errors
-/// The system's. Then either may have either content.
+/// I/O errors. Each file may then have either content.
 pub(crate) fn write_twice(
     paths: [&Path; 2],
     bytes: &[u8],
@@ -117,7 +117,7 @@ pub(crate) fn write_twice(
     sync_folder(parent(paths[0]))
 }
 
-/// The file of that name with an ending more.
+/// The same path with a suffix appended.
 pub(crate) fn beside(path: &Path, ending: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(".");
@@ -125,7 +125,7 @@ pub(crate) fn beside(path: &Path, ending: &str) -> PathBuf {
     name.into()
 }
 
-/// Makes a file anew, with its content on the disk; its name is not yet.
+/// Creates a fresh file. Its content is durable; its name is not yet.
 #[allow(
     clippy::disallowed_methods,
     clippy::disallowed_types,
@@ -164,7 +164,7 @@ fn rename(from: &Path, to: &Path) -> Result<(), FileError> {
 /// Reads a file; `None` where there is none.
 ///
 /// # Errors
-/// The system's, or a file of absurd size.
+/// I/O errors, or a file of absurd size.
 #[allow(
     clippy::disallowed_methods,
     clippy::disallowed_types,
@@ -186,10 +186,10 @@ pub fn read(path: &Path) -> Result<Option<Vec<u8>>, FileError> {
     Ok(Some(bytes))
 }
 
-/// Makes a folder and those above it, closed to other users, and makes that durable.
+/// Durably creates a folder and its parents, closed to other users.
 ///
 /// # Errors
-/// The system's.
+/// I/O errors.
 #[allow(
     clippy::disallowed_methods,
     clippy::disallowed_types,
@@ -215,7 +215,7 @@ pub fn create_folder(path: &Path) -> Result<(), FileError> {
 /// The names in a folder; `None` where there is none.
 ///
 /// # Errors
-/// The system's.
+/// I/O errors.
 pub fn names_in(folder: &Path) -> Result<Option<Vec<OsString>>, FileError> {
     let names = match fs::read_dir(folder) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -224,10 +224,10 @@ pub fn names_in(folder: &Path) -> Result<Option<Vec<OsString>>, FileError> {
     names.map(Some).map_err(io_error("look into", folder))
 }
 
-/// Removes a file, durably, if it is there: whether it was.
+/// Durably removes a file if it exists. Returns whether it did.
 ///
 /// # Errors
-/// The system's.
+/// I/O errors.
 #[allow(
     clippy::disallowed_methods,
     clippy::disallowed_types,
@@ -242,10 +242,10 @@ pub fn remove(path: &Path) -> Result<bool, FileError> {
     Ok(true)
 }
 
-/// Whether others than the owner may read a file.
+/// Whether anyone but the owner may read a file.
 ///
 /// # Errors
-/// The system's.
+/// I/O errors.
 #[allow(
     clippy::disallowed_methods,
     clippy::disallowed_types,
@@ -256,13 +256,13 @@ pub fn is_readable_by_others(path: &Path) -> Result<bool, FileError> {
     Ok(found.permissions().mode() & 0o077 != 0)
 }
 
-/// A folder that this process alone may use, as long as the value lives.
+/// Exclusive use of a folder by this process, until it is dropped.
 #[derive(Debug)]
 pub struct FolderLock {
     _file: File,
 }
 
-/// Takes a folder for this process.
+/// Locks a folder for this process.
 ///
 /// # Errors
 /// `None` inside: another process has it.
@@ -287,7 +287,7 @@ pub fn lock_folder(folder: &Path) -> Result<Option<FolderLock>, FileError> {
     }
 }
 
-/// Puts a seal around a body.
+/// Seals a body.
 #[must_use]
 pub fn seal(kind: Kind, format_version: u8, body: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(BODY_AT + body.len());
@@ -301,10 +301,10 @@ pub fn seal(kind: Kind, format_version: u8, body: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// Takes the seal off: format version and body.
+/// Checks and strips the seal. Returns the format version and the body.
 ///
 /// # Errors
-/// What does not fit, in words.
+/// What is wrong with the file.
 pub fn unseal(kind: Kind, bytes: &[u8]) -> Result<(u8, &[u8]), &'static str> {
     let head = bytes.get(..BODY_AT).ok_or("it is too short")?;
     let body = &bytes[BODY_AT..];

@@ -1,5 +1,5 @@
-//! How a process learns the layout: it asks the members it knows, until it has one, then now and again, and at once when
-//! somebody has shown that there is a newer one.
+//! How a process learns the layout: it asks the members it knows until it has one, then periodically, and at once when it sees
+//! that there is a newer one.
 //!
 //! Promises: what is learnt goes through [`LayoutStore::adopt`], so that nothing older or foreign is ever taken. An
 //! unreachable member costs one line in the log when it begins and one when it ends. Left out: telling others of a new
@@ -25,7 +25,7 @@ pub struct FollowPace {
     pub without_layout: Duration,
     /// Once there is one.
     pub with_layout: Duration,
-    /// Between two times that a newer layout is wanted: at least so long.
+    /// The minimum interval between requests for a newer layout.
     pub when_wanted: Duration,
 }
 
@@ -39,17 +39,17 @@ impl Default for FollowPace {
     }
 }
 
-/// Asks an address for a layout newer than the known version; else why there is no answer.
+/// Asks an address for a layout newer than the known version. An error says why there is no answer.
 pub type AskLayout =
     Box<dyn Fn(String, u64) -> BoxFuture<Result<Option<Layout>, String>> + Send + Sync>;
 
-/// So many members are asked at once when a newer layout is wanted.
+/// How many members are asked at once when a newer layout is wanted.
 const ASKED_AT_ONCE: usize = 8;
 
 /// Asks members for the layout until `shutdown` turns true.
 ///
-/// `seeds` are the addresses known from the start, `own` is left out; `ask(address, known version)` answers a newer
-/// layout, if there is one, or why there is no answer. `wanted` is told when somebody has shown that there is a newer one.
+/// `seeds` are the addresses known from the start, `own` is left out; `ask(address, known version)` returns a newer layout, if
+/// any, or why there is no answer. `wanted` is notified when a newer layout is known to exist.
 pub async fn follow_layout<Ask, Answer>(
     store: Arc<LayoutStore>,
     seeds: Vec<String>,
@@ -77,7 +77,7 @@ pub async fn follow_layout<Ask, Answer>(
                 let first = turn % asked.len();
                 asked.rotate_left(first);
             }
-            // Without a layout everyone is asked in turn; with one, a single member a turn is enough.
+            // Without a layout, ask everyone in turn; with one, one member per round is enough.
             match known {
                 Some(_) if is_wanted => {
                     asked.truncate(ASKED_AT_ONCE);
@@ -106,7 +106,7 @@ pub async fn follow_layout<Ask, Answer>(
     };
     tokio::select! {
         () = following => {}
-        // Dropping the rest drops a question; a layout that is being written is written to its end.
+        // Dropping the rest cancels a request; a layout that is being written is still written completely.
         _ = shutdown.wait_for(|ends| *ends) => {}
     }
 }

@@ -1,9 +1,9 @@
 //! How far each disk was seen to have promised, as the members of the control set remember it.
 //!
-//! A disk's promise horizon is durable and never goes back. A disk that claims to be the newest copy of itself with a
-//! lower one than was seen is an old copy: also where the copy was made while the disk ran, so that it knows the last
-//! start (DESIGN 5). Every conductor sees each disk's horizon about once a second and keeps what it saw with a write each
-//! [`KEEP_EVERY`]; what happened in between is the residue that `docs/SEMANTICS.md` names.
+//! A disk's promise horizon is durable and never decreases. A disk that claims to be the newest copy of itself with a lower
+//! horizon than was seen is an old copy, even if it was copied while running and so knows the last start (DESIGN 5). Every
+//! conductor sees each disk's horizon about once a second and stores it every [`KEEP_EVERY`]; what happens in between is the
+//! residual risk described in `docs/SEMANTICS.md`.
 
 use crate::file::{self, FileError, Kind, Secrecy};
 use crate::sealed;
@@ -21,7 +21,7 @@ use tokio::sync::{Notify, watch};
 const FILE_NAME: &str = "horizons";
 const FORMAT_VERSION: u8 = 1;
 
-/// How often what was seen is written, where it has changed.
+/// How often the horizons are written, if they have changed.
 const KEEP_EVERY: Duration = Duration::from_secs(2);
 
 /// What this process has seen.
@@ -45,10 +45,10 @@ struct Kept {
 }
 
 impl Horizons {
-    /// Reads what was kept in a folder. Blocks. A file that does not read back is begun anew: the others remember too.
+    /// Loads the horizons from a folder. Blocks. A damaged file is started over: the other members remember them too.
     ///
     /// # Errors
-    /// The system's.
+    /// I/O errors.
     pub fn open(folder: &Path) -> Result<Self, FileError> {
         let path = folder.join(FILE_NAME);
         let kept = match sealed::read(&path, Secrecy::Plain, |bytes| decode(&path, bytes)) {
@@ -70,7 +70,7 @@ impl Horizons {
         })
     }
 
-    /// A disk has said how far it has promised; less than before says nothing.
+    /// Records how far a disk has promised; a lower value than before is ignored.
     pub fn see(&self, disk: DiskId, horizon: Timestamp) {
         let mut seen = self.seen.lock();
         let known = seen.of.entry(disk).or_default();
@@ -95,7 +95,7 @@ impl Horizons {
     /// Writes what was seen, where it has changed. Blocks.
     ///
     /// # Errors
-    /// The system's; it is tried again with the next call.
+    /// I/O errors; it is tried again with the next call.
     pub fn keep(&self) -> Result<(), FileError> {
         let kept = {
             let mut seen = self.seen.lock();

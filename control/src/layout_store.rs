@@ -1,7 +1,7 @@
 //! The layout that a process knows: durable in its folder before anything in the process sees it.
 //!
-//! Promises: what is shown never goes back, neither in a run nor over a crash; an equal version with other content, or
-//! another cluster's layout, is refused and told. What is put in must be chosen. Left out: who decides a layout (see
+//! Promises: the visible layout never goes back, even across a crash; the same version with different content, or another
+//! cluster's layout, is refused and reported. Callers must pass only chosen layouts. Left out: who decides a layout (see
 //! `authority` for the first, `plane` for the others).
 
 use crate::file::{self, FileError, Kind, Secrecy};
@@ -16,8 +16,8 @@ use tokio::sync::watch;
 
 const FILE_NAME: &str = "layout";
 const FORMAT_VERSION: u8 = 3;
-/// Above feature level 0 the file says so in front, though its body is the same: the first release then tells whoever starts
-/// it that the file is a newer release's, and not that N is wrong.
+/// The format version above feature level 0. The body is the same, but the first release then reports that the file is from a
+/// newer release, and not that N is wrong.
 const FORMAT_VERSION_WITH_LEVEL: u8 = 4;
 
 /// A folder's layout.
@@ -30,18 +30,18 @@ pub struct LayoutStore {
     writing: Mutex<()>,
 }
 
-/// Why a layout was not taken.
+/// Why a layout was refused.
 #[derive(Debug, thiserror::Error)]
 pub enum LayoutError {
-    /// It is of another cluster.
+    /// It belongs to another cluster.
     #[error(
         "the layout belongs to cluster {found}, but this folder belongs to cluster {own}: check the addresses that this \
          process was given"
     )]
     OtherCluster {
-        /// Whose it is.
+        /// The layout's cluster.
         found: ClusterId,
-        /// This folder's.
+        /// This folder's cluster.
         own: ClusterId,
     },
     /// Two layouts of one version: somebody has decided twice.
@@ -82,7 +82,7 @@ impl LayoutStore {
     /// Opens a folder's layout, if it has one.
     ///
     /// # Errors
-    /// A damaged file; a layout of another cluster.
+    /// A damaged file; another cluster's layout.
     pub fn open(folder: &Path, cluster: ClusterId) -> Result<Self, LayoutError> {
         let path = folder.join(FILE_NAME);
         let known = sealed::read(&path, Secrecy::Plain, |bytes| decode(&path, bytes))?;
@@ -115,7 +115,7 @@ impl LayoutStore {
         self.shown.subscribe()
     }
 
-    /// Takes a newer layout: durable first, then shown. Whether it was news. Blocks on the disk.
+    /// Adopts a newer layout: durable first, then visible. Returns whether it was new. Blocks on the disk.
     ///
     /// # Errors
     /// Another cluster's, an older one, one that breaks the rules, an equal version with other content.

@@ -31,23 +31,23 @@ use std::time::Duration;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// Tells the transport where a node is that no chosen layout may have named yet: `host:port`.
+/// Gives the transport the `host:port` of a node that may not be in any chosen layout yet.
 pub type Introduce = Arc<dyn Fn(NodeId, &str) + Send + Sync>;
 
 /// How a control plane behaves.
 #[derive(Clone, Copy, Debug)]
 pub struct ControlOptions {
-    /// A call to one member takes at most so long.
+    /// The timeout for a call to one member.
     pub call_timeout: Duration,
-    /// A change or a read takes at most so long.
+    /// The timeout for a change or a read.
     pub deadline: Duration,
-    /// After an attempt that failed, the next one waits so long, in the mean; twice as long after each.
+    /// The mean backoff after a failed attempt; it doubles with each failure.
     pub backoff_min: Duration,
-    /// And at most so long.
+    /// The maximum backoff.
     pub backoff_max: Duration,
-    /// A layout is offered again so long after a node did not take it.
+    /// The delay before a layout is offered again to a node that did not accept it.
     pub offer_again_after: Duration,
-    /// How often this process looks whether its acceptors hold something that nobody has settled.
+    /// How often this process checks its acceptors for unsettled proposals.
     pub settle_every: Duration,
 }
 
@@ -76,13 +76,13 @@ pub enum ControlError {
     /// The change may still take place, once.
     #[error("it is not known whether the layout was changed: {0}")]
     OutcomeUnknown(String),
-    /// The change does not fit the layout as it is; nothing was changed.
+    /// The change does not apply to the current layout; nothing was changed.
     #[error("{0}")]
     Refused(String),
-    /// The change is not one that a layout may have; nothing was changed.
+    /// The change would break a rule of layouts; nothing was changed.
     #[error("the layout cannot be changed like that: {0}")]
     Invalid(ringfort_ring::layout::LayoutError),
-    /// A chosen layout cannot be kept here.
+    /// A chosen layout cannot be stored here.
     #[error(transparent)]
     Keep(#[from] LayoutError),
 }
@@ -101,9 +101,9 @@ struct Inner {
     environment: Environment,
     incarnation: Incarnation,
     options: ControlOptions,
-    /// One attempt at a time in a process: two would only refuse each other. The time of its last ballot, or of a later one
-    /// that it was shown. Ballots of the layout have this clock of their own: one that was made while some clock stood far
-    /// ahead is outbid by the next higher number, and drags no other ballot of the process along.
+    /// Allows one attempt at a time per process: two would only refuse each other. Holds the time of the last ballot, or of a
+    /// later one that was seen. Layout ballots have their own clock, so one made while some clock ran far ahead is outbid by
+    /// the next higher number and does not drag the process's other ballots along.
     turn: Mutex<Timestamp>,
     push: Push,
 }
@@ -118,12 +118,12 @@ impl std::fmt::Debug for ControlPlane {
 enum Ended {
     /// The newest chosen layout, with the change in it.
     At(Arc<Layout>),
-    /// A newer layout than base is chosen, and kept.
+    /// A newer layout than base is chosen and stored.
     Moved,
     Failed(String),
 }
 
-/// A member's answer in the round under way.
+/// A member's answer in the current round.
 enum Reply {
     Prepared(Result<ControlPrepareReply, CallError>),
     Accepted(Result<ControlAcceptReply, CallError>),
@@ -167,20 +167,20 @@ impl ControlPlane {
     /// The newest chosen layout: at least as new as any that was chosen before the call.
     ///
     /// # Errors
-    /// Where a majority of the control set cannot be asked in time.
+    /// If a majority of the control set cannot be reached in time.
     pub async fn read(&self) -> Result<Arc<Layout>, ControlError> {
         self.update(|_| Ok::<_, Infallible>(None)).await
     }
 
-    /// Changes the layout. `change` is handed the newest chosen layout and answers what shall follow it (the next
-    /// version), or `None` where nothing has to change. It is called again whenever somebody else's change came first,
-    /// and where this process lost sight of its own: so it must look whether what it wants is there already.
+    /// Changes the layout. `change` gets the newest chosen layout and returns the next version, or `None` if nothing has to
+    /// change. It is called again if another change wins, or if this process does not know the outcome of its own: so it must
+    /// check whether its change is already there.
     ///
-    /// Answers the layout that has the change in it, durable here and on a majority; all others are told in the
-    /// background. Dropped half-way, it may still take place.
+    /// Returns the layout that contains the change, durable here and on a majority; the other nodes are notified in the
+    /// background. If cancelled, the change may still happen.
     ///
     /// # Errors
-    /// What `change` refuses; where a majority of the control set cannot be asked in time.
+    /// If `change` refuses, or a majority of the control set cannot be reached in time.
     pub async fn update<E: Display>(
         &self,
         mut change: impl FnMut(&Layout) -> Result<Option<Layout>, E> + Send,
@@ -192,13 +192,13 @@ impl ControlPlane {
                 "another change by this process is in progress".to_owned(),
             ));
         };
-        // The own proposal whose outcome is open.
+        // Our own proposal, while its outcome is unknown.
         let mut sent: Option<Arc<Layout>> = None;
         let mut pause = options.backoff_min;
         loop {
             let base = self.inner.layouts.current().ok_or(ControlError::NoLayout)?;
-            // Of base's version it is base or dead; behind several versions it may have been among them, and `change` looks
-            // for itself.
+            // At base's version it is either base or dead; several versions later it may have been among them, and `change`
+            // checks for itself.
             if sent
                 .take_if(|open| place(open) <= place(&base))
                 .is_some_and(|open| open == base)
@@ -229,11 +229,11 @@ impl ControlPlane {
         }
     }
 
-    /// Takes a layout in that was chosen without the register, by every node that a recovery leaves, and tells others of it
+    /// Adopts a layout that was chosen without the register, by every node that remains after a recovery, and notifies others
     /// in the background.
     ///
     /// # Errors
-    /// Where it cannot be kept.
+    /// If it cannot be stored.
     pub async fn publish(&self, before: &Layout, layout: &Arc<Layout>) -> Result<(), ControlError> {
         self.introduce(layout);
         self.keep(layout).await?;
@@ -280,7 +280,7 @@ impl ControlPlane {
                         *sent = Some(Arc::clone(&layout));
                     }
                     self.introduce(&layout);
-                    // Prepares that are still under way are of no use: their answers belong to the round before.
+                    // Prepares that are still in flight are useless: their answers belong to the previous round.
                     calls = Calls::new();
                     self.accept(ballot, &layout, nodes, &calls);
                 }
@@ -366,7 +366,7 @@ impl ControlPlane {
         }
     }
 
-    /// Keeps a chosen layout.
+    /// Stores a chosen layout.
     async fn keep(&self, layout: &Arc<Layout>) -> Result<(), ControlError> {
         let (layouts, layout) = (Arc::clone(&self.inner.layouts), Layout::clone(layout));
         let kept = spawn_blocking(move || layouts.adopt(layout)).await;
@@ -407,7 +407,7 @@ impl ControlPlane {
             sleep(every + Duration::from_millis(jitter)).await;
             let mut acceptors = self.inner.acceptors.iter();
             let is_unsettled = acceptors.any(|acceptor| acceptor.has_unsettled());
-            // Seen once, it is probably under way.
+            // The first time it is seen, it is probably still in progress.
             if is_unsettled
                 && was_unsettled
                 && let Err(error) = self.read().await

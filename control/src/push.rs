@@ -1,8 +1,8 @@
-//! Tells nodes of a chosen layout: each at once, and again those that did not take it, until they do.
+//! Sends a chosen layout to all nodes at once, and retries those that did not accept it until they do.
 //!
-//! Only the newest counts: whoever takes it needs none before. A node that learns of it in another way takes the offer
-//! as what it is, old news. Bounded: so many offers at once, and a node that has left the layout is told a number of
-//! times and then given up, for it can always ask.
+//! Only the newest layout matters: a node that has it needs no earlier one. A node that has learnt it another way treats the
+//! offer as old news. Bounded: offers in flight are limited, and so are retries to a node that has left the layout, because it
+//! can always ask.
 
 use crate::plane::Introduce;
 use futures_util::StreamExt as _;
@@ -20,9 +20,9 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
-/// Offers under way at once.
+/// How many offers are in flight at once.
 const AT_ONCE: usize = 16;
-/// So often is a node told that has left the layout.
+/// How many times a node that has left the layout is tried.
 const TRIES_FOR_LEAVERS: u32 = 100;
 
 /// What is owed to whom.
@@ -43,7 +43,7 @@ struct Owed {
 
 #[derive(Clone)]
 struct Debt {
-    /// Of a node that the layout does not name: where it was, and how often it is still told.
+    /// For a node that the layout does not name: its last address, and the tries left.
     left: Option<(String, u32)>,
 }
 
@@ -64,7 +64,7 @@ impl Push {
         }
     }
 
-    /// Owes a chosen layout to its nodes and to those of the one before it.
+    /// Queues a chosen layout for its nodes and those of the previous one.
     pub(crate) fn offer(&self, before: &Layout, layout: &Arc<Layout>) {
         let mut owed = self.owed.lock();
         if owed
@@ -88,7 +88,7 @@ impl Push {
         self.wake.notify_one();
     }
 
-    /// Works off what is owed, for ever. Dropping it loses offers, which followers make good by asking.
+    /// Sends the queued offers, for ever. Dropping it loses offers; followers make up for that by asking.
     pub(crate) async fn run(&self) {
         loop {
             let (layout, nodes) = {
@@ -162,7 +162,7 @@ impl Push {
         }
     }
 
-    /// Who has not taken the newest layout yet.
+    /// The nodes that have not accepted the newest layout yet.
     #[cfg(test)]
     pub(crate) fn owed(&self) -> Vec<NodeId> {
         self.owed.lock().nodes.keys().copied().collect()

@@ -1,10 +1,9 @@
-//! Carries out `unsafe-recover`, as an operator asks for it at some node that is left (DESIGN 3.5).
+//! Carries out an operator's `unsafe-recover` at one of the remaining nodes (DESIGN 3.5).
 //!
-//! Promises: nothing is changed before everything that stands in the way is told; the same request again finishes what a
-//! crash or a silent node has left undone, with the same outcome, unless the cluster has gone on without it meanwhile.
-//! Where the control set can decide, the new era's first layout is an ordinary change of the control register. Where it
-//! cannot, each node that is left takes the layout first; when all have, it is chosen. Left out: what becomes of each row
-//! (`ringfort_ring::recover`).
+//! Promises: nothing is changed before every obstacle is reported; repeating a request finishes what a crash or a silent node
+//! left undone, with the same outcome, unless the cluster has moved on without it. If the control set can decide, the new era's
+//! first layout is an ordinary change of the control register. If not, each remaining node accepts the layout first; when all
+//! have, it is chosen. Left out: what happens to each row (`ringfort_ring::recover`).
 
 mod outlook;
 
@@ -39,11 +38,11 @@ pub struct Wanted {
     pub disks: BTreeSet<DiskId>,
     /// The new control set, where one is needed; empty: one is suggested.
     pub control: Vec<NodeId>,
-    /// Whether a recovery that was begun and cannot come into effect any more is given up for this one.
+    /// Whether to abandon an earlier recovery that can no longer take effect.
     pub abandons: bool,
 }
 
-/// What giving up comes to, before anything is done.
+/// A preview of a recovery, before anything is done.
 #[derive(Clone, Debug)]
 pub struct Outlook {
     /// What it starts from.
@@ -52,15 +51,15 @@ pub struct Outlook {
     pub loss: Loss,
     /// What it would make.
     pub recovery: Recovery,
-    /// Whether the control set decides; else every node that is left has to take it.
+    /// Whether the control set decides; if not, every remaining node has to accept it.
     pub is_by_control: bool,
-    /// Nodes that are left and do not answer.
+    /// Remaining nodes that do not answer.
     pub silent: Vec<NodeId>,
     /// Why it cannot be carried out now, in sentences.
     pub obstacles: Vec<String>,
     /// Whether all of it has been done before.
     pub is_done: bool,
-    /// Whether a recovery that was begun before is finished by it.
+    /// Whether it finishes a recovery that was started earlier.
     pub resumes: bool,
     /// Era and version of the layout that the recovery was made from.
     made_from: (Era, u64),
@@ -73,11 +72,11 @@ pub struct Done {
     pub account: RecoveryAccount,
     /// Nodes that keep it.
     pub told: Vec<NodeId>,
-    /// Nodes that are left and could not be told; they learn the layout when they are back.
+    /// Remaining nodes that could not be notified; they learn the layout when they return.
     pub untold: Vec<NodeId>,
 }
 
-/// Who carries it out.
+/// Carries out recoveries.
 pub struct Recoverer {
     /// The layouts of the process.
     pub layouts: Arc<LayoutStore>,
@@ -96,10 +95,10 @@ impl std::fmt::Debug for Recoverer {
 }
 
 impl Recoverer {
-    /// Gives up, if nothing stands in the way. Repeatable.
+    /// Carries out the recovery, if nothing stands in the way. Safe to repeat.
     ///
     /// # Errors
-    /// Why nothing was done, or how far it came, in a sentence.
+    /// A sentence that says why nothing was done, or how far it got.
     pub fn carry_out<'a>(&'a self, wanted: &'a Wanted) -> BoxFuture<'a, Result<Done, String>> {
         Box::pin(self.give_up(wanted))
     }
@@ -135,7 +134,7 @@ impl Recoverer {
             if place(layout) == place(base) {
                 return Ok(Some(planned.clone()));
             }
-            // It went on meanwhile. What was looked at is what is done, row by row as it is now.
+            // The layout has moved on. Do what was previewed, on the rows as they are now.
             let recovery = recover(layout, planned.era, &outlook.loss, None);
             let recovery = recovery.map_err(|why| why.to_string())?;
             Ok(Some(recovery.layout))
@@ -143,7 +142,7 @@ impl Recoverer {
         changed.await.map_err(|error| error.to_string())
     }
 
-    /// By all nodes that are left, in place of the control set.
+    /// Decides through all remaining nodes instead of the control set.
     async fn have_taken(&self, outlook: &Outlook, wanted: &Wanted) -> Result<Arc<Layout>, String> {
         let (base, layout) = (&outlook.base, &outlook.recovery.layout);
         let request = TakeRecoveryRequest {
@@ -250,7 +249,7 @@ fn left_of(layout: &Layout, wanted: &Wanted) -> Vec<NodeId> {
     nodes.filter(|node| !wanted.nodes.contains(node)).collect()
 }
 
-/// Whether a layout has everything already that is wanted.
+/// Whether a layout already has everything that is wanted.
 fn is_done(layout: &Layout, wanted: &Wanted, recovery: &Recovery) -> bool {
     let is_out = |node: &NodeId| {
         let entry = layout.nodes.iter().enumerate();

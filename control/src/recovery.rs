@@ -1,9 +1,9 @@
-//! A node's part in giving up what is lost for ever: which recovery it has taken, and the account of those that were.
+//! A node's part in giving up what is lost for good: which recovery it has accepted, and the accounts of past ones.
 //!
-//! A recovery is taken before it is in effect anywhere, by every node that it leaves (DESIGN 3.5). Promises: a node
-//! takes one recovery of an era, durably, and refuses any other of that era; none that was made without knowing a layout
-//! that is chosen here, also when it is asked to take the same one again after the cluster has gone on without it. So of two
-//! operators who agree on nothing but one survivor, one wins at most. Left out: who makes recoveries (see `recover`).
+//! Every remaining node accepts a recovery before it takes effect anywhere (DESIGN 3.5). Promises: a node durably accepts one
+//! recovery per era and refuses any other of that era. It refuses one that was made without knowing a layout that is chosen
+//! here, even if it accepted the same one before the cluster moved on. So of two operators who share just one survivor, at most
+//! one wins. Left out: who makes recoveries (see `recover`).
 
 use crate::file::{self, FileError, Kind, Secrecy};
 use crate::layout_store::LayoutStore;
@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 const FILE_NAME: &str = "recovery";
 const FORMAT_VERSION: u8 = 2;
-/// The newest accounts are kept.
+/// How many of the newest accounts are kept.
 const ACCOUNTS_MAX: usize = 100;
 
 /// A node's durable memory of recoveries.
@@ -35,7 +35,7 @@ struct State {
     accounts: Vec<RecoveryAccount>,
 }
 
-/// A recovery that was taken.
+/// An accepted recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Taken {
     /// The first layout of its era.
@@ -56,7 +56,7 @@ impl RecoveryStore {
     /// Opens a node's memory; there is none before the first recovery. Blocks on the disk.
     ///
     /// # Errors
-    /// The system's; a damaged file, for it may hold what must not be forgotten.
+    /// I/O errors; a damaged file, because it may hold what must not be forgotten.
     pub fn open(folder: &Path, layouts: Arc<LayoutStore>) -> Result<Self, FileError> {
         let path = folder.join(FILE_NAME);
         let state = sealed::read(&path, Secrecy::Plain, |bytes| decode(&path, bytes))?;
@@ -67,7 +67,7 @@ impl RecoveryStore {
         })
     }
 
-    /// The recovery that was taken and is not in effect here yet.
+    /// The recovery that was accepted and is not in effect here yet.
     #[must_use]
     pub fn taken(&self) -> Option<Taken> {
         let taken = self.state.lock().taken.clone()?;
@@ -76,11 +76,11 @@ impl RecoveryStore {
         (!is_over).then_some(taken)
     }
 
-    /// Takes a recovery; durable when it says yes, and whether it is still to come into effect here. Blocks on the disk.
+    /// Durably accepts a recovery. Returns whether it has yet to take effect here. Blocks on the disk.
     /// `accepted` is the era of what the control register has accepted here.
     ///
     /// # Errors
-    /// Inside: why it is refused.
+    /// The inner error says why it is refused.
     pub fn take(
         &self,
         request: &TakeRecoveryRequest,
@@ -114,8 +114,8 @@ impl RecoveryStore {
         Ok(Ok(!is_known))
     }
 
-    /// Runs the control register's rule for an Accept, held against [`Self::take`]; `None`: it must not be asked, for a
-    /// recovery was taken here that is not this layout.
+    /// Runs the control register's rule for an Accept, excluding [`Self::take`] meanwhile. `None` if it must not run, because
+    /// this node has accepted a recovery other than this layout.
     pub fn accepting<T>(&self, layout: &Layout, rule: impl FnOnce() -> T) -> Option<T> {
         let state = self.state.lock();
         let current = self.layouts.current().map(|layout| layout.era);
@@ -124,10 +124,10 @@ impl RecoveryStore {
         pending.is_none_or(|taken| taken == layout).then(rule)
     }
 
-    /// Keeps the account of a recovery, and says it in the log; once each. Blocks on the disk.
+    /// Stores and logs the account of a recovery, once. Blocks on the disk.
     ///
     /// # Errors
-    /// The system's.
+    /// I/O errors.
     pub fn note(&self, account: &RecoveryAccount) -> Result<(), FileError> {
         let mut state = self.state.lock();
         if state.accounts.contains(account) {
@@ -168,7 +168,7 @@ fn judge(
     taken: Option<&Taken>,
 ) -> Result<(), String> {
     let layout = &request.layout;
-    // Of one that was taken before, this node knows itself what it was made from.
+    // If this node accepted it before, it knows which layout it was made from.
     let same = taken.filter(|taken| taken.layout == *layout);
     let base = same.map_or(request.base, |taken| taken.base.min(request.base));
     layout.check().map_err(|why| why.to_string())?;

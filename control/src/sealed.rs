@@ -1,22 +1,22 @@
-//! Sealed files, each kept twice: a flipped bit, or a sector that cannot be read, takes away neither what a node has
-//! promised nor which start of a disk was the last.
+//! Sealed files, each kept twice, so that a flipped bit or an unreadable sector loses neither a node's promises nor a disk's
+//! last start.
 //!
 //! The second copy has the first one's name and `.new`. Any release before this one, and [`file::write_durably`], remove
 //! the file of that name before they write: so the second copy is never older than the first, also where an older release
 //! has run in between. What makes that hold over crashes:
-//! 1. [`write`] returns when both are on the disk: nothing is answered from content that is there only once;
-//! 2. where a crash has left two contents, [`read`] makes them one before it returns.
+//! 1. [`write`] returns when both are on disk: no answer relies on content that has only one copy;
+//! 2. if a crash has left the copies different, [`read`] makes them equal before it returns.
 
 use crate::file::{self, FileError, Secrecy};
 use std::path::Path;
 
-/// The ending of the second copy's name.
+/// The suffix of the second copy's name.
 const SECOND: &str = "new";
 
 /// Makes sealed bytes durable in both copies. Blocks.
 ///
 /// # Errors
-/// The system's. Then the next [`read`] finds the old content or the new one.
+/// I/O errors. The next [`read`] then finds the old content or the new.
 pub fn write(path: &Path, sealed: &[u8], secrecy: Secrecy) -> Result<(), FileError> {
     file::write_twice([path, &file::beside(path, SECOND)], sealed, secrecy)
 }
@@ -25,7 +25,7 @@ pub fn write(path: &Path, sealed: &[u8], secrecy: Secrecy) -> Result<(), FileErr
 /// Afterwards both copies are whole and the same.
 ///
 /// # Errors
-/// What is wrong with the first copy, where the second is no better; the system's.
+/// What is wrong with the first copy, where the second is no better; I/O errors.
 pub fn read<T>(
     path: &Path,
     secrecy: Secrecy,
@@ -35,12 +35,12 @@ pub fn read<T>(
         return Ok(None);
     };
     let second = file::beside(path, SECOND);
-    // Most often they are the same. A copy that cannot be read is written anew, like one that is not there.
+    // Usually they are the same. An unreadable copy is rewritten, like a missing one.
     let is_same = |path: &Path| matches!(file::read(path), Ok(Some(found)) if found == bytes);
     if (!is_same(path) || !is_same(&second))
         && let Err(error) = write(path, &bytes, secrecy)
     {
-        // One that is not there is nowhere taken for the newer one.
+        // A missing copy is never mistaken for the newer one.
         if !matches!(file::read(&second), Ok(None)) {
             return Err(error);
         }

@@ -1,5 +1,5 @@
-//! What a node answers to strangers, and what it passes on: Join goes to the authority, if this node has it; the control
-//! register, and who runs which release, is answered here, to members; everything else goes to the node, and only from members.
+//! Routes a node's requests. Join, which strangers may send, goes to the authority if this node has it. Members' requests about
+//! the control register and releases are answered here. Everything else goes to the node, and only from members.
 
 use crate::acceptor::{AcceptorError, ControlAcceptor};
 use crate::admission::Admission;
@@ -28,10 +28,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Carries out a ChangeLayout: from its bytes to the version that has the change in it, or why not.
+/// Carries out an encoded ChangeLayout. Returns the version that contains the change, or why it failed.
 pub type LayoutChanger = Arc<dyn Fn(Bytes) -> BoxFuture<Result<u64, ControlError>> + Send + Sync>;
 
-/// What refuses every ChangeLayout.
+/// A handler that refuses every ChangeLayout.
 #[must_use]
 pub fn refuse_changes() -> LayoutChanger {
     Arc::new(|_| {
@@ -53,11 +53,11 @@ pub struct ControlDoor {
     pub changer: LayoutChanger,
     /// What decides which starts of disks may vote.
     pub claims: Claims,
-    /// Which recovery the node has taken.
+    /// Which recovery the node has accepted.
     pub recovery: Arc<RecoveryStore>,
 }
 
-/// A stranger does not wait longer at the door, so its answer must come within less.
+/// A joiner does not wait any longer, so the answer must come sooner.
 const JOIN_MAX: Duration = Duration::from_secs(7);
 
 /// A node's service with the door in front.
@@ -88,14 +88,14 @@ impl ControlService {
         }
     }
 
-    /// Which admits members of a formed cluster where the authority is held, and hands it on.
+    /// Also admits members to a formed cluster if this node holds the authority, and hands the authority on.
     #[must_use]
     pub fn with_admission(mut self, admission: Arc<Admission>) -> Self {
         self.admission = Some(admission);
         self
     }
 
-    /// Behind which the control register is answered too.
+    /// Also answers for the control register.
     #[must_use]
     pub fn with_control(mut self, control: ControlDoor) -> Self {
         self.control = Some(control);
@@ -104,7 +104,7 @@ impl ControlService {
 }
 
 impl ControlService {
-    /// Whether a join is a matter of [`Admission`]: of a formed cluster, and not of a token that the bootstrap node alone
+    /// Whether [`Admission`] handles a join: the cluster has formed, and the token is not one that only the bootstrap node
     /// knows.
     fn admits_by_itself(&self, join: &JoinRequest) -> bool {
         let Some(admission) = &self.admission else {
@@ -139,7 +139,7 @@ impl Service for ControlService {
                 let admission = self.admission.clone();
                 Box::pin(async move {
                     let admission = admission.ok_or_else(|| unavailable("no authority"))?;
-                    // It runs to its end when the caller goes; the joiner may ask again.
+                    // It runs to completion even if the caller leaves; the joiner may retry.
                     let admitting = tokio::spawn(async move { admission.join(join).await });
                     let admitted = admitting
                         .await
@@ -206,7 +206,7 @@ fn unavailable(why: impl Into<String>) -> NodeError {
     NodeError::new(NodeErrorCode::Unavailable, why)
 }
 
-/// Answers for the control register. Whatever syncs does so off the async threads, and to its end when the caller goes.
+/// Answers for the control register. Syncs run off the async threads, and to completion even if the caller leaves.
 async fn answer(control: ControlDoor, request: Request) -> Result<Response, NodeError> {
     let ControlDoor {
         acceptor,
@@ -265,7 +265,7 @@ async fn answer(control: ControlDoor, request: Request) -> Result<Response, Node
         Request::ChangeLayout(asked) => {
             let reply = match (control.changer)(asked.change).await {
                 Ok(version) => ChangeLayoutReply::Changed { version },
-                // No word against the change: a node whose disk takes nothing cannot lead it.
+                // The change itself is not refused: a node that cannot write to its disk cannot lead it.
                 Err(ControlError::Keep(LayoutError::File(error))) => {
                     return Err(NodeError::new(NodeErrorCode::Io, error.to_string()));
                 }
@@ -310,7 +310,7 @@ fn of_file(error: FileError) -> NodeError {
     NodeError::new(NodeErrorCode::Io, error.to_string())
 }
 
-/// What this node knows that a recovery must not pass over.
+/// What this node knows that a recovery must not ignore.
 async fn survey(
     control: &ControlDoor,
     inner: &dyn Service,
@@ -341,7 +341,7 @@ fn of_acceptor(error: AcceptorError) -> NodeError {
     NodeError::new(code, error.to_string())
 }
 
-/// Keeps an offered layout; an older one is answered with what is kept already.
+/// Stores an offered layout; an older one is answered with what is already stored.
 fn take_offer(
     layouts: &LayoutStore,
     offer: OfferLayoutRequest,
@@ -380,14 +380,14 @@ async fn admit(
     if let (Role::Node, Some(control)) = (join.role, &control)
         && control.layouts.current().is_some()
     {
-        // Whose ids are taken is judged by the newest layout, which this brings here.
+        // This fetches the newest layout, which decides which ids are taken.
         let read = tokio::time::timeout(JOIN_MAX, control.plane.read()).await;
         if !matches!(read, Ok(Ok(_))) {
             return Err(unavailable("cannot read the layout now; try again"));
         }
     }
     let (id, name) = (join.id, join.name.clone());
-    // It runs to its end when the caller goes; the joiner may ask again.
+    // It runs to completion even if the caller leaves; the joiner may retry.
     let asked = Arc::clone(&authority);
     let answer = off_thread(move || asked.join(&join)).await?;
     let reply = answer.map_err(|error| {
@@ -404,7 +404,7 @@ async fn admit(
     let taking_in = control
         .plane
         .update(|layout| entries::take_in(layout, &new));
-    // Stopped half-way, it may still take place: then the next try finds the node in the layout.
+    // If cancelled, it may still happen: then the next try finds the node in the layout.
     let Ok(taken_in) = tokio::time::timeout(JOIN_MAX, taking_in).await else {
         return Err(unavailable("cannot change the layout now; try again"));
     };

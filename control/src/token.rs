@@ -1,10 +1,10 @@
-//! A join token as an operator carries it: who to ask, how to know that it is really them, and a secret good once.
+//! A join token as an operator handles it: which nodes to ask, how to authenticate them, and a single-use secret.
 //!
 //! ```text
 //! rfjoin1-<hex of: postcard JoinToken | crc32c of that, u32 BE>
 //! ```
-//! It says more than what goes over the wire: a storage node needs the cluster's id before it joins, to make its
-//! disks. The checksum only tells a token that was cut or mistyped from one that is not accepted.
+//! It holds more than goes over the wire: a storage node needs the cluster's id before it joins, to create its disks. The
+//! checksum only tells a truncated or mistyped token from a rejected one.
 
 use ringfort_ring::id::ClusterId;
 use ringfort_wire::message::Role;
@@ -13,7 +13,7 @@ use std::fmt;
 
 const PREFIX: &str = "rfjoin1-";
 const CRC_BYTES: usize = 4;
-/// A token of some twenty addresses is far below.
+/// A token with about twenty addresses is far shorter.
 const MAX_CHARS: usize = 8192;
 
 /// What a token says.
@@ -23,7 +23,7 @@ pub struct JoinToken {
     pub cluster: ClusterId,
     /// What the joiner is to be.
     pub role: Role,
-    /// Good once.
+    /// Valid for one use.
     pub secret: [u8; 32],
     /// SHA-256 of the cluster's certificate authority (DER): the joiner trusts nobody else.
     pub authority_sha256: [u8; 32],
@@ -40,16 +40,16 @@ pub enum TokenError {
          token`"
     )]
     Foreign,
-    /// Cut or mistyped.
+    /// Truncated or mistyped.
     #[error("the join token is incomplete or mistyped: copy it again, completely and in one line")]
     Damaged,
 }
 
 impl JoinToken {
-    /// Reads a token; white space around it does not count.
+    /// Parses a token, ignoring white space around it.
     ///
     /// # Errors
-    /// The text is not one.
+    /// If the text is not a token.
     pub fn parse(text: &str) -> Result<Self, TokenError> {
         let text = text.trim();
         let digits = text.strip_prefix(PREFIX).ok_or(TokenError::Foreign)?;

@@ -1,7 +1,7 @@
 //! Assignment: which disks shall hold which partition, and how to get there (DESIGN 3).
 //!
-//! The tables of a layout say what is wished: nodes with zones and standings, disks with weights. Its rows follow,
-//! step by step, and nothing here knows anything but the layout it is given:
+//! A layout's tables describe the goal: nodes with zones and standings, disks with weights. Its rows follow step by step, and
+//! this module knows only the layout it is given:
 //! - [`first_layout`]: a fresh cluster's;
 //! - [`target`]: the rows that the tables ask for, with as little movement from the present ones as can be;
 //! - [`advance`]: the next step there, some rows made `Joint`, repair before balance;
@@ -31,10 +31,10 @@ pub use settle::{abort, is_repair, settle};
 pub(crate) use target::is_out;
 pub use target::{shares, target};
 
-/// One replica that is to be made.
+/// One replica to be created.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Move {
-    /// Of which partition.
+    /// Its partition.
     pub partition: PartitionId,
     /// The disk that it leaves; `None` for a replica that is added. The same disk where only its identity was lost.
     pub from: Option<DiskId>,
@@ -52,7 +52,7 @@ struct Candidate {
     weight: u64,
 }
 
-/// At most so many copies of one partition in a zone, and on a node. A disk holds one.
+/// The most copies of one partition in a zone, and on a node. A disk holds one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Caps {
     zone: usize,
@@ -121,7 +121,7 @@ impl Caps {
         Self { zone, node }
     }
 
-    /// The caps that the disks keep that `takes_part`; `None` where they are fewer than N.
+    /// The caps for the disks that satisfy `takes_part`; `None` if there are fewer than N.
     pub(crate) fn among(
         layout: &Layout,
         takes_part: impl Fn(&DiskEntry, &NodeEntry) -> bool,
@@ -148,7 +148,7 @@ impl Caps {
     }
 }
 
-/// Whether `disk` may stand in a row, in the place of the member at `slot` or beside all members.
+/// Whether `disk` may join a row, replacing the member at `slot` or in addition to all members.
 fn fits(
     row: &[usize],
     slot: Option<usize>,
@@ -170,7 +170,7 @@ fn fits(
     in_zone <= caps.zone && on_node <= caps.node
 }
 
-/// Whether a disk's node is there to take something new: neither out nor being worked on.
+/// Whether a disk's node can accept new partitions: it is neither out nor in maintenance.
 fn is_receiving(layout: &Layout, disk: &DiskEntry) -> bool {
     let node = layout.nodes.get(usize::from(disk.node));
     node.is_some_and(|node| node.standing == NodeStanding::In)

@@ -26,12 +26,12 @@ impl Ballot {
     /// Length of [`Ballot::to_bytes`].
     pub const BYTES: usize = 24;
 
-    /// How the incarnation of a ballot begins that a replica has asked for.
+    /// The prefix of the incarnation of a ballot that a replica has asked for.
     const ASKED: [u8; 6] = *b"\xffasked";
 
-    /// A ballot just above `past`, which a replica wants to be moved past, however far ahead of all clocks that is. So a
-    /// clock that was wrong holds nobody up once it is right again: what was promised and accepted by it stays, and is built
-    /// on. `random` makes the ballot unique, for no process has given it out by its clock.
+    /// A ballot just above `past`, which a replica wants exceeded, however far ahead of all clocks that is. So a wrong clock
+    /// blocks nobody once it is corrected: what was promised and accepted under it stays, and is built on. `random` makes the
+    /// ballot unique, because no process's clock issued it.
     #[must_use]
     pub const fn asked_past(past: Self, random: [u8; 10]) -> Self {
         let mut incarnation = [0; 16];
@@ -44,7 +44,7 @@ impl Ballot {
         }
     }
 
-    /// Whether a replica has asked for it: then its time is nobody's clock's.
+    /// Whether a replica asked for it: then its time does not come from any clock.
     #[must_use]
     pub fn is_asked(&self) -> bool {
         self.incarnation.0.starts_with(&Self::ASKED)

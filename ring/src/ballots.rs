@@ -13,7 +13,7 @@ use crate::hlc::{Clock, Timestamp};
 use crate::id::Incarnation;
 use crate::register::acceptor::Reason;
 
-/// Gives out ballots, each once.
+/// Issues ballots, each once.
 #[derive(Clone, Debug)]
 pub struct Ballots {
     clock: Clock,
@@ -25,14 +25,14 @@ pub struct Ballots {
 pub struct Failed {
     /// What the replicas that answered want the next ballot to be above.
     pub past: Ballot,
-    /// The least that a majority of all lets pass; `None`: too few have answered.
+    /// The lowest bound that satisfies a majority of all replicas; `None` if too few answered.
     pub asked: Option<Ballot>,
     /// The most telling refusal's reason.
     pub why: Option<Reason>,
 }
 
 impl Ballots {
-    /// `incarnation`: nobody else's.
+    /// `incarnation` must be unique.
     #[must_use]
     pub fn new(incarnation: Incarnation) -> Self {
         Self {
@@ -63,8 +63,8 @@ impl Ballots {
         Ballot::asked_past(past, random())
     }
 
-    /// What the next ballot must be above, beside all that the clock gives out from now on; zero: nothing. `incarnation` is
-    /// drawn where this process's stamps go back, for some may come again.
+    /// What the next ballot must exceed, apart from the clock's stamps; zero for nothing. `incarnation` is drawn if this
+    /// process's stamps go back, because some may repeat.
     pub fn learn(
         &mut self,
         now_ms: u64,
@@ -79,7 +79,7 @@ impl Ballots {
             self.clock.observe(failed.past.time);
             return Ballot::ZERO;
         }
-        // One replica alone whose clock ran ahead is left behind, and mended by a round that goes past it.
+        // A single replica whose clock ran ahead is skipped, and repaired by a round that goes past it.
         let asked = failed.asked.unwrap_or(Ballot::ZERO);
         if asked.time <= reach {
             self.clock.observe(asked.time);

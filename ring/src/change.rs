@@ -1,8 +1,7 @@
 //! A change of the layout's tables, as an operator or a conductor asks for it.
 //!
-//! A change says what is wished; [`crate::assign::advance`] then moves the rows. It is applied to one version and makes
-//! the next, or is refused in a sentence that says what to do. It travels as postcard: variants are appended, never
-//! put in another order or taken out.
+//! A change states the goal; [`crate::assign::advance`] then moves the rows. It is applied to one version and makes the next,
+//! or is refused with a sentence that says what to do. It travels as postcard: append variants, never reorder or remove them.
 
 use crate::assign::{self, Caps};
 use crate::class::{self, ClassName, ClassRule};
@@ -36,15 +35,15 @@ pub enum Change<Inner> {
         /// Its zone.
         zone: alloc::string::String,
     },
-    /// A node takes part, is worked on, or is out.
+    /// A node takes part, is in maintenance, or is out.
     SetStanding {
         /// Which node.
         node: NodeId,
         /// Its standing.
         standing: NodeStanding,
     },
-    /// A disk is lost, or its identity is over. There is no way back, so it is refused where others could not go on without
-    /// the disk.
+    /// A disk is lost, or its identity has ended. This cannot be undone, so it is refused if the others could not continue
+    /// without the disk.
     DiskOut {
         /// Which disk.
         disk: DiskId,
@@ -61,11 +60,11 @@ pub enum Change<Inner> {
     },
     /// N.
     SetReplicas(u8),
-    /// Moves that only balance begin no more.
+    /// Stops starting moves that only balance.
     Pause,
-    /// They do again.
+    /// Resumes them.
     Resume,
-    /// Moves go back, but for repair; weights are what they were before the last change of them; balancing is paused.
+    /// Reverts all moves except repairs, restores the weights from before their last change, and pauses balancing.
     Abort,
     /// The nodes that decide the layout. A later version clears `control_before`, when a majority of the new ones has
     /// what the old ones decided.
@@ -75,7 +74,7 @@ pub enum Change<Inner> {
     },
     /// Several at once, in this order: all of them or none.
     Apply(Vec<Inner>),
-    /// The feature level. Whether every process can do it is for whoever carries the change out to see.
+    /// The feature level. The caller must check that every process supports it.
     SetLevel(Level),
     /// What a storage class means.
     SetClass {
@@ -95,11 +94,11 @@ pub enum Drained {
     Disk(DiskId),
 }
 
-/// Nothing: there is no value of it.
+/// An uninhabited type.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Never {}
 
-/// What [`apply`] says of a change that is there already. Processes of other releases compare it: it never changes.
+/// What [`apply`] says if a change is already in place. Other releases compare this text, so it never changes.
 pub const UNCHANGED: &str = "the layout is so already: nothing was changed";
 
 /// What a process says of a change that its release cannot read.
@@ -117,7 +116,7 @@ pub fn is_for_newer_releases(refusal: &str) -> bool {
 trait Step {
     fn apply_to(&self, layout: &mut Layout) -> Result<(), LayoutError>;
 
-    /// Whether it is a wish, which may be refused. Facts may not: a disk that is lost is lost.
+    /// Whether it is a request, which may be refused. Facts may not: a lost disk is lost.
     fn is_wish(&self) -> bool;
 
     /// Whether it goes back to the weights before.
@@ -127,7 +126,7 @@ trait Step {
     fn level(&self) -> Option<Level>;
 }
 
-/// The feature level that a change asks for, where it asks for one: every process must be able to do it.
+/// The feature level that a change asks for, if any: every process must support it.
 #[must_use]
 pub fn level_of(change: &LayoutChange) -> Option<Level> {
     change.level()
@@ -136,8 +135,8 @@ pub fn level_of(change: &LayoutChange) -> Option<Level> {
 /// The successor of `layout` with the change made.
 ///
 /// # Errors
-/// In a sentence for an operator: what it names is not there, too few disks would be left, it changes nothing, or the
-/// outcome would not be a layout.
+/// A sentence for an operator: something it names is missing, too few disks would be left, it changes nothing, or the result
+/// would not be a valid layout.
 pub fn apply(layout: &Layout, change: &LayoutChange) -> Result<Layout, LayoutError> {
     let mut next = layout.clone();
     change.apply_to(&mut next)?;
@@ -149,7 +148,7 @@ pub fn apply(layout: &Layout, change: &LayoutChange) -> Result<Layout, LayoutErr
     if change.is_wish() {
         check_room(layout, &next)?;
     }
-    // An abort does not become what the next one goes back to.
+    // A later abort must not undo this one.
     if !change.aborts() && changes_weights(layout, &next) {
         for disk in &mut next.disks {
             let before = layout
@@ -170,7 +169,7 @@ fn changes_weights(before: &Layout, after: &Layout) -> bool {
     })
 }
 
-/// Refuses what leaves a pool fewer disks with a weight than replicas, if it was not so before.
+/// Refuses a change that newly leaves a pool with fewer weighted disks than replicas.
 fn check_room(before: &Layout, after: &Layout) -> Result<(), LayoutError> {
     let names = core::iter::once(None).chain(after.classes.iter().map(|class| Some(class.name)));
     let mut pools_before = before.pools();
@@ -321,8 +320,8 @@ fn set_weight(layout: &mut Layout, disk: DiskId, bytes: u64) -> Result<(), Layou
     }
     disk.capacity_bytes = bytes;
     let node = disk.node;
-    // Whoever gives a node's disks their weights by hand has seen to the places of those that are out: no disk that comes
-    // later inherits them.
+    // An operator who sets a node's weights by hand has accounted for its disks that are out: no later disk inherits their
+    // weights.
     let is_settled =
         |other: &&mut DiskEntry| other.node == node && other.standing == DiskStanding::Out;
     for out in layout.disks.iter_mut().filter(is_settled) {

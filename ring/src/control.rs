@@ -15,8 +15,8 @@
 //!   each of *its* sets has promised this ballot too and still nothing with a higher ballot came up. Without the second
 //!   half, a proposer that slept while the control set moved on would overwrite, with an old layout, what the new members
 //!   have chosen since.
-//! - An own proposal too is accepted only where a majority of each of its sets has promised. Else a layout whose new control
-//!   set is not there, accepted by one member, would have to be settled before anything else, for ever.
+//! - A proposer's own proposal, too, is accepted only if a majority of each of its sets has promised. Otherwise a layout whose
+//!   new control set is unreachable, once accepted by one member, would block everything else for ever.
 //! - An Accept counts on base's sets and on those of the layout itself. Two layouts that may follow the same one always
 //!   share a set with it and with each other ([`check_successor`]), so each version meets the ones beside it.
 //! - A node that knows of a chosen layout newer than the asker's says so instead of promising. It may be a member of no
@@ -25,7 +25,7 @@
 //! - What was accepted in an older era is over once a layout of a newer one is known to be chosen: that one was formed
 //!   without it, perhaps without this register, and it must not outrank by its ballot what is accepted now.
 //!
-//! What no rule here uses is time: ballots only order.
+//! No rule here depends on time: ballots only order.
 
 mod acceptor;
 mod proposer;
@@ -45,12 +45,12 @@ pub fn place(layout: &Layout) -> (Era, u64) {
     (layout.era, layout.version)
 }
 
-/// Whether a layout may follow another by a proposal: the next version of the same cluster and era, or the first of a
-/// newer era (`recover`), with the same partitions, at the same feature level or above, whose control set is the same, begins to change, ends its change, or
-/// turns back.
+/// Checks that a layout may follow another by a proposal: it is the next version of the same cluster and era, or the first of a
+/// newer era (`recover`), with the same partitions and the same or a higher feature level, and its control set stays, starts a
+/// change, finishes it, or reverts it.
 ///
 /// # Errors
-/// What is not so, in words.
+/// The rule that is broken.
 pub fn check_successor(base: &Layout, next: &Layout) -> Result<(), LayoutError> {
     next.check()?;
     let fail = |what: &'static str| Err(LayoutError::from(what));

@@ -62,15 +62,15 @@ impl fmt::Debug for Timestamp {
     }
 }
 
-/// Gives out stamps that only rise.
+/// Issues strictly increasing stamps.
 #[derive(Clone, Debug, Default)]
 pub struct Clock {
     last: Timestamp,
 }
 
 impl Clock {
-    /// How far ahead of the wall clock its stamps may stand, in milliseconds, because peers showed later ones: as far as a
-    /// promise horizon reaches that is of a right clock.
+    /// How many milliseconds its stamps may run ahead of the wall clock because peers showed later ones: as far as the promise
+    /// horizon of a correct clock reaches.
     pub const REACH_MS: u64 = 1_500;
 
     /// A stamp greater than every earlier one of this clock and not before `now_ms`.
@@ -84,9 +84,9 @@ impl Clock {
         self.last = self.last.max(seen);
     }
 
-    /// Goes back to the wall clock, where the stamps stand out of [reach](Clock::REACH_MS) of it; whether it did. The wall
-    /// clock was wrong then, and is right again. Some stamps may come a second time, so what is unique by them needs another
-    /// mark from now on.
+    /// Falls back to the wall clock if the stamps are out of [reach](Clock::REACH_MS) of it, and returns whether it did. The
+    /// wall clock was wrong then, and is right again. Some stamps may repeat, so anything that relies on their uniqueness needs
+    /// a new mark from now on.
     pub fn fall_back(&mut self, now_ms: u64) -> bool {
         let now = Timestamp::from_ms(now_ms);
         let is_ahead = self.last > now.plus_ms(Self::REACH_MS);

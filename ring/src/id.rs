@@ -1,6 +1,6 @@
 //! The identities of nodes, disks and partitions.
 //!
-//! Every id is a newtype: two integers side by side are an accident waiting.
+//! Every id is a newtype: two integers side by side are easy to mix up.
 
 use core::fmt;
 use serde::{Deserialize, Serialize};

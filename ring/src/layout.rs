@@ -24,7 +24,7 @@ mod bytes;
 /// - a row's members sit on distinct disks, and there are 1 to [`Layout::MAX_REPLICAS`] of them;
 /// - no row's or member's epoch is above the layout's version, and no member joined after its row's epoch;
 /// - the version is 1 or more, and N is 1, 3 or 5;
-/// - the feature level is one that this release can do;
+/// - this release supports the feature level;
 /// - storage classes are distinct, and leave at least one standard partition;
 /// - the control set is 1, 3 or 5 distinct nodes of the table.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -45,13 +45,13 @@ pub struct Layout {
     pub control: Vec<u16>,
     /// While the control set changes, the one before: whatever is decided then takes a majority of each. Else empty.
     pub control_before: Vec<u16>,
-    /// Whether an operator has stopped the moves that only balance. Repair goes on.
+    /// Whether an operator has paused the moves that only balance. Repair continues.
     pub is_balancing_paused: bool,
     /// The nodes.
     pub nodes: Vec<NodeEntry>,
     /// The disks, of all nodes.
     pub disks: Vec<DiskEntry>,
-    /// One row a partition: the standard ones, then those of each class.
+    /// One row per partition: the standard ones, then those of each class.
     pub rows: Vec<Row>,
     /// The storage classes that an operator has defined, oldest first.
     pub classes: Vec<StorageClass>,
@@ -78,7 +78,7 @@ pub enum NodeStanding {
     /// It does.
     #[default]
     In,
-    /// An operator works on it: it keeps its partitions however long it is silent.
+    /// It is in maintenance: it keeps its partitions however long it is silent.
     Maintenance,
     /// It was silent for too long: its partitions go to others. It comes in again when it is back.
     Out,
@@ -105,14 +105,14 @@ pub struct DiskEntry {
     pub capacity_bytes: u64,
     /// The weight before the last change that an operator applied: what an abort goes back to.
     pub capacity_before_bytes: u64,
-    /// How large it said it is when it joined, in bytes.
+    /// The size that it reported when it joined, in bytes.
     pub size_bytes: u64,
     /// Whether it takes part.
     pub standing: DiskStanding,
     /// Its last start that may vote; `None`: it has not started yet. A disk that does not know it is an old copy.
     pub boot: Option<BootId>,
-    /// It was an old copy of itself and began anew: whatever it was in a row that it joined at this version or before is
-    /// over. 0: it never did.
+    /// The version at which it was found to be an old copy and started over: its identities in rows that it joined at or before
+    /// this version have ended. 0 if it never did.
     pub given_up: Epoch,
 }
 
@@ -157,7 +157,7 @@ pub struct Row {
 }
 
 impl Row {
-    /// The partition's members, the leaving ones and the coming ones too: each disk that may hold something of it.
+    /// The partition's members, including leaving and joining ones: each disk that may hold some of it.
     pub fn holders(&self) -> impl Iterator<Item = &Member> {
         let (old, new): (&[Member], &[Member]) = match &self.members {
             Members::Stable(members) => (members, &[]),
@@ -293,7 +293,7 @@ impl Layout {
         })
     }
 
-    /// Of a partition that moves, the members that hold it: the old ones. `None` where it does not move.
+    /// The old members of a moving partition, which hold it. `None` if it is not moving.
     #[must_use]
     pub fn old_members(&self, partition: PartitionId) -> Option<Vec<Replica>> {
         match &self.row(partition)?.members {
@@ -302,9 +302,8 @@ impl Layout {
         }
     }
 
-    /// Of a partition that moves, who has to copy it before the move may end: whoever is new; and every new member where
-    /// the two sets differ in size, for a majority of the one need not meet a majority of the other then (DESIGN 4.11).
-    /// Nobody where it does not move.
+    /// The members that must copy a moving partition before the move may end: the newcomers, or the whole new set if the two
+    /// sets differ in size, because their majorities need not intersect then (DESIGN 4.11). Empty if it is not moving.
     #[must_use]
     pub fn syncing_members(&self, partition: PartitionId) -> Vec<Replica> {
         match self.row(partition).map(|row| &row.members) {
@@ -354,7 +353,7 @@ impl Layout {
         self.rows.iter().any(|row| row.holders().any(is_own))
     }
 
-    /// Whether a member's disk takes part, its node too, and it has not given up what it was.
+    /// Whether a member's disk and node take part, and its identity has not ended.
     #[must_use]
     pub fn takes_part(&self, member: &Member) -> bool {
         let entry = self.disks.get(usize::from(member.disk));
@@ -365,15 +364,15 @@ impl Layout {
         })
     }
 
-    /// Whether every partition that a disk decides for keeps a majority of its members on others that take part. Where
-    /// not, to give the disk up is to give up data: a matter for people. Storage classes with one replica do not count: every
-    /// disk holds some of their only copies, so no lost disk could ever be replaced.
+    /// Whether every partition that a disk decides for keeps a majority of its members on other disks that take part. If not,
+    /// giving up the disk gives up data, which a person must decide. Storage classes with one replica do not count: every disk
+    /// holds some of their only copies, so no lost disk could ever be replaced.
     #[must_use]
     pub fn can_lose(&self, disk: DiskId) -> bool {
         self.can_lose_beside(disk, |_, _| false)
     }
 
-    /// The same where some members have lost what they held of a partition: those are no majority.
+    /// The same, not counting members that have lost their state of a partition.
     #[must_use]
     pub fn can_lose_beside(
         &self,
@@ -419,7 +418,7 @@ impl Layout {
         }
     }
 
-    /// The ids of the nodes that decide the layout, and of those that did before a change under way (else none).
+    /// The ids of the nodes that decide the layout, and of the previous ones while a change is in progress.
     #[must_use]
     pub fn control_ids(&self) -> (Vec<NodeId>, Vec<NodeId>) {
         let ids = |indexes: &[u16]| {

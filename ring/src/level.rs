@@ -13,9 +13,9 @@ use serde::{Deserialize, Serialize};
 pub struct Level(pub u8);
 
 impl Level {
-    /// What every release can do.
+    /// The level that every release supports.
     pub const FIRST: Self = Self(0);
-    /// The highest that this release can do.
+    /// The highest that this release supports.
     pub const NEWEST: Self = Self(2);
 }
 

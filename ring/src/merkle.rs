@@ -1,4 +1,4 @@
-//! Sums over what replicas hold, by which they compare without naming it (DESIGN 4.6: anti-entropy).
+//! Sums over what replicas hold, so that they can compare it without listing it (DESIGN 4.6: anti-entropy).
 //!
 //! A partition has a tree of two levels for its rows and one for its chunks: [`LEAVES`] sums under their total. A sum
 //! is kept up to date with every change (an entry's term is added when it comes and taken away when it goes), so it
@@ -84,14 +84,14 @@ impl Leaves {
         &self.0
     }
 
-    /// An entry comes.
+    /// Adds an entry.
     pub fn add(&mut self, term: Term) {
         if let Some(sum) = self.0.get_mut(term.leaf) {
             *sum = sum.wrapping_add(term.value);
         }
     }
 
-    /// An entry goes.
+    /// Removes an entry.
     pub fn remove(&mut self, term: Term) {
         if let Some(sum) = self.0.get_mut(term.leaf) {
             *sum = sum.wrapping_sub(term.value);

@@ -20,8 +20,8 @@ fn hash(domain: (u64, u64), parts: &[&[u8]]) -> u64 {
     hasher.finish()
 }
 
-/// The index shard of a key in a bucket of `shard_count` shards (1 or more). No key holds a NUL: what begins with a key and
-/// one belongs to that key, and is where it is.
+/// The index shard of a key in a bucket of `shard_count` shards (1 or more). No key contains a NUL: a name that starts with a
+/// key and a NUL belongs to that key, and is in its shard.
 #[must_use]
 pub fn shard_of(key: &[u8], shard_count: u16) -> Shard {
     let key = core::ffi::CStr::from_bytes_until_nul(key).map_or(key, |own| own.to_bytes());

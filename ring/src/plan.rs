@@ -1,7 +1,7 @@
-//! What a change of the layout comes to, before it is made: replicas to be made, bytes, balance, failure domains.
+//! Previews a change of the layout: replicas to create, bytes, balance, failure domains.
 //!
-//! It is not estimated but carried out on paper, step by step as [`crate::assign::advance`] would, until nothing is left
-//! to do. Proportions are in hundredths of a percent: there is no floating point here.
+//! The change is not estimated but simulated, step by step as [`crate::assign::advance`] would, until nothing is left to do.
+//! Proportions are in hundredths of a percent: there is no floating point here.
 
 use crate::assign::{Limits, advance, settle, shares};
 use crate::id::{DiskId, PartitionId};
@@ -10,7 +10,7 @@ use alloc::collections::BTreeSet;
 use alloc::vec;
 use alloc::vec::Vec;
 
-/// What a change comes to.
+/// The effect of a change.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Preview {
     /// The layout when all is done.
@@ -23,7 +23,7 @@ pub struct Preview {
     pub replicas_least: u64,
     /// Bytes to be copied.
     pub bytes: u64,
-    /// Bytes that the busiest node takes in: at a rate for each node, this is what the time depends on.
+    /// Bytes that the busiest node receives: with a rate limit per node, this determines the duration.
     pub busiest_node_bytes: u64,
     /// What it means for each disk, in the order of the outcome's disks.
     pub disks: Vec<DiskPreview>,
@@ -42,9 +42,9 @@ pub struct DiskPreview {
     pub partitions_before: u64,
     /// Partitions that it will hold.
     pub partitions_after: u64,
-    /// Bytes that come.
+    /// Bytes that it receives.
     pub bytes_in: u64,
-    /// Bytes that go.
+    /// Bytes that it gives up.
     pub bytes_out: u64,
 }
 
@@ -65,7 +65,7 @@ pub struct Standing {
     pub incomplete: u64,
 }
 
-/// Steps after which a plan that does not come to an end is cut off. A handful is usual.
+/// The number of steps after which an unfinished plan is cut off. A handful is usual.
 const STEPS_MAX: usize = 64;
 
 /// How many replicas wait to be made because balancing is paused: those that repair are made all the same.
@@ -97,8 +97,8 @@ fn replicas_to_make(layout: &Layout, is_paused: bool) -> u64 {
     wide(made)
 }
 
-/// Carries out on paper what `after` asks for. `before` is the layout as it is, `after` its successor with a change
-/// (or `before` itself: what is under way); `bytes_of` says how much a replica of a partition holds.
+/// Simulates what `after` asks for. `before` is the current layout, `after` its successor with a change (or `before` itself,
+/// for the moves in progress); `bytes_of` gives the size of a replica of a partition.
 #[must_use]
 pub fn preview(before: &Layout, after: &Layout, bytes_of: impl Fn(PartitionId) -> u64) -> Preview {
     let mut layout = after.clone();
@@ -117,7 +117,7 @@ pub fn preview(before: &Layout, after: &Layout, bytes_of: impl Fn(PartitionId) -
         lost: &[],
         silent: &[],
     };
-    // What is under way already is counted too: it has yet to be copied.
+    // Moves in progress count too: they have yet to be copied.
     let mut moves = under_way(&layout);
     for _ in 0..STEPS_MAX {
         for (partition, disk) in moves.drain(..) {

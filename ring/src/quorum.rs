@@ -7,7 +7,7 @@ use crate::id::{DiskId, Epoch};
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// The identity of a replica: a disk as it stands in a row. The same disk joined anew is another replica.
+/// The identity of a replica: a disk as a member of a row. A disk that rejoins is a different replica.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Replica {
     /// The disk.
@@ -77,7 +77,7 @@ impl QuorumRule {
         self.new.is_some()
     }
 
-    /// The members of the new half that are not of the old one; none where the partition does not move.
+    /// The members of the new half that are not in the old one; none unless the partition is moving.
     #[must_use]
     pub fn newcomers(&self) -> Vec<Replica> {
         let new = self.new.iter().flatten();
@@ -93,9 +93,9 @@ impl QuorumRule {
         })
     }
 
-    /// Whether a value may have been chosen that only those members can have accepted of whom `may` says so. While a
-    /// partition moves, the old members alone are asked: what they had chosen before counts. `full` is how many members a
-    /// row has; one with fewer is what a recovery has left of a larger one, and can rule nothing out.
+    /// Whether a value may have been chosen, given that only members that satisfy `may` can have accepted it. While a partition
+    /// moves, only the old members are considered: what they chose before counts. `full` is the size of a full row; a smaller
+    /// one is what a recovery left of it, and can rule nothing out.
     #[must_use]
     pub fn may_have_chosen(&self, full: usize, mut may: impl FnMut(Replica) -> bool) -> bool {
         let count = self.old.iter().filter(|replica| may(**replica)).count();
@@ -126,7 +126,7 @@ fn distinct(members: Vec<Replica>) -> Vec<Replica> {
     kept
 }
 
-/// The smallest number that any two sets of it, out of `count`, share a member.
+/// The smallest size at which any two subsets of `count` members intersect.
 #[must_use]
 pub const fn majority(count: usize) -> usize {
     count / 2 + 1

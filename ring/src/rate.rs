@@ -1,13 +1,13 @@
-//! How much may pass in a second: a token bucket. Whatever is taken queues up behind what was taken before, and is paid off at the
-//! rate of the moment: a rate that changes counts for all that waits.
+//! A rate limiter (token bucket). Each amount queues behind the earlier ones, and is paid off at the current rate: a new rate
+//! applies to everything that is waiting.
 //!
-//! Time is handed in, as what has passed since any moment that stays the same.
+//! The caller passes in the time, as elapsed since any fixed moment.
 
 use core::time::Duration;
 
 const NANOS_PER_SECOND: u128 = 1_000_000_000;
 
-/// So much a second.
+/// An amount per second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rate {
     per_second: u64,
@@ -24,7 +24,7 @@ impl Rate {
         }
     }
 
-    /// What passes in so long, in billionths.
+    /// What passes in the given time, in billionths.
     fn passes_in(self, time: Duration) -> u128 {
         time.as_nanos().saturating_mul(u128::from(self.per_second))
     }
@@ -34,7 +34,7 @@ impl Rate {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Turn(u128);
 
-/// What has passed of late. All amounts are in billionths, so that nothing is rounded.
+/// What has passed recently. All amounts are in billionths, so that nothing is rounded.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Meter {
     /// All that was ever taken.
@@ -46,7 +46,7 @@ pub struct Meter {
 }
 
 impl Meter {
-    /// Takes so much, whether it is within the rate or not. [`Meter::wait`] says for how long that has to wait.
+    /// Takes an amount, even if it exceeds the rate. [`Meter::wait`] says how long it has to wait.
     pub fn take(&mut self, rate: Rate, now: Duration, amount: u64) -> Turn {
         self.pay_off(rate, now);
         let amount = u128::from(amount).saturating_mul(NANOS_PER_SECOND);

@@ -1,13 +1,13 @@
-//! What `unsafe-recover` makes of a layout (DESIGN 3.5): the first layout of a new era, in which the replicas
-//! that are left carry on as they read.
+//! What `unsafe-recover` makes of a layout (DESIGN 3.5): the first layout of a new era, in which the surviving replicas
+//! continue with the data they have.
 //!
 //! Nothing here decides that anything is lost: a person does. Rows with a majority left stay as they are, and what is
 //! given up in them is replaced by ordinary moves. Of a row without one, at most two survivors become its members, so that
 //! a quorum is all of them: whatever one of them holds is seen, and what they differ in is settled by identity rounds, as
 //! in any row. A row with nobody left begins empty.
 //!
-//! Versions are numbered so that each era's are above those of all eras before, whatever an old member has decided that
-//! nobody left has heard of: so a version, and a row's epoch, tells older from newer by itself.
+//! Each era's versions are above those of all earlier eras, whatever an old member decided without the survivors' knowledge. So
+//! a version, or a row's epoch, is enough to tell older from newer.
 
 use crate::assign::target;
 use crate::control::ControlSets;
@@ -22,7 +22,7 @@ use core::cmp::Reverse;
 
 /// How many versions an era has room for.
 const VERSIONS_OF_AN_ERA: u64 = 1_000_000_000;
-/// A row that lost its majority goes on with at most so many members: all of them are a quorum, and nothing less.
+/// The most members that a row continues with after losing its majority: a quorum is then all of them.
 const SURVIVORS_MAX: usize = 2;
 
 /// The version of an era's first layout.
@@ -56,13 +56,13 @@ pub fn may_begin_alone(layout: &Layout, row: &Row, replica: Replica) -> bool {
     first > Epoch(0) && replica.joined <= first && row.deciders().iter().any(is_this)
 }
 
-/// The epoch at which those join a recovered row who begin empty.
+/// The join epoch of a recovered row's members that start empty.
 const fn joins_empty(version: u64) -> Epoch {
     Epoch(version)
 }
 
-/// The epoch at which those join a recovered row whose identity was over, and who carry on as they read. No layout has
-/// this version.
+/// The join epoch of a recovered row's members whose identity had ended, and that continue with the data they have. No layout
+/// has this version.
 const fn joins_as_it_reads(version: u64) -> Epoch {
     Epoch(version - 1)
 }
@@ -80,8 +80,8 @@ pub struct Loss {
     pub nodes: BTreeSet<NodeId>,
     /// Single disks.
     pub disks: BTreeSet<crate::id::DiskId>,
-    /// Replicas whose identity is over (4.11): they count for nothing while others are left, and carry on as they read
-    /// where nobody is.
+    /// Replicas whose identity has ended (4.11). They do not count while others are left; if none is, they continue with the
+    /// data they have.
     pub unwell: BTreeSet<(PartitionId, Replica)>,
 }
 
@@ -98,14 +98,14 @@ pub struct Deciders {
 /// What becomes of a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fate {
-    /// A majority is left: nothing changes but that the lost are replaced.
+    /// A majority is left: only the lost members are replaced.
     Untouched,
     /// It was moving, and a majority of the old members is left but not of the new ones: it goes back.
     TurnedBack,
-    /// So many replicas carry on that were no majority: what they missed is lost.
+    /// This many replicas continue without having been a majority: what they missed is lost.
     Survivors(usize),
-    /// It was moving, and of those that held it nobody is left: so many new members carry on that were still copying. What
-    /// had not come to them is lost, perhaps all of it.
+    /// It was moving, and no old member is left: this many new members continue, which were still copying. What they had not
+    /// received is lost, perhaps everything.
     Newcomers(usize),
     /// Nobody is left: it begins empty.
     Empty,
@@ -150,8 +150,8 @@ impl Loss {
     }
 }
 
-/// A control set for a new era, of nodes that are left: as many as the one before if possible, those that were in it
-/// first, then one a zone.
+/// A control set for a new era, from the remaining nodes: as large as the previous one if possible, its members first, then one
+/// per zone.
 ///
 /// # Errors
 /// No node is left.
@@ -213,7 +213,7 @@ pub fn recover(
     let version = first_version(era);
     let mut next = layout.clone();
     (next.era, next.version) = (era, version);
-    // What has to be filled up again is begun as a wish, which a pause would hold up.
+    // Refilling starts as a requested move, which a pause would block.
     next.is_balancing_paused = false;
     for node in &mut next.nodes {
         if loss.takes_node(node.id) {
@@ -240,7 +240,7 @@ pub fn recover(
         }
         match judged.0 {
             Fate::Empty => empty.push(at),
-            // As it reads, also where it is an old copy of itself: its next start is taken whatever it knows.
+            // Use it as it is, even if it is an old copy: its next start is accepted whatever it knows.
             Fate::Survivors(_) | Fate::Newcomers(_) => {
                 for member in row.wanted() {
                     if let Some(disk) = next.disks.get_mut(usize::from(member.disk)) {
@@ -328,8 +328,8 @@ fn judge(
             false => (Fate::TurnedBack, Some(Members::Stable(old.to_vec()))),
         };
     }
-    // Also where the new ones have a majority: it does not stay `Joint` with whom is left of the old ones. What was chosen
-    // while it moved may be on none of those, and all that moves and turns back copies from the old members alone.
+    // Even if the new members have a majority, the row does not stay `Joint` with the surviving old ones. What was chosen
+    // during the move may be on none of those, and moves and aborts copy only from the old members.
     let is_new = old_left.is_empty() && !new_left.is_empty();
     let mut survivors = old_left;
     for member in new_left {
@@ -338,7 +338,7 @@ fn judge(
         }
     }
     if survivors.is_empty() {
-        // Whose identity is over comes back only here, as another replica that begins with what it reads.
+        // A replica whose identity has ended returns only here, as a new replica that starts with the data it has.
         for member in old.iter().chain(new).filter(is_there) {
             if !survivors.iter().any(|one| one.disk == member.disk) {
                 survivors.push(Member {

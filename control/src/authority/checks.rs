@@ -4,7 +4,7 @@ use super::{AuthorityError, ClusterPlan, refused};
 use ringfort_ring::id::DiskId;
 use ringfort_ring::layout::Layout;
 
-/// Whether a cluster of so many nodes, replicas and partitions can be.
+/// Checks that a cluster can have these numbers of nodes, replicas and partitions.
 ///
 /// # Errors
 /// What does not fit and what to choose instead.
@@ -31,7 +31,7 @@ pub(super) fn check_plan(plan: &ClusterPlan) -> Result<(), AuthorityError> {
     check_node(&plan.bootstrap.name, &plan.bootstrap.address)
 }
 
-/// The greatest length of a name, an address and a zone.
+/// The maximum length of a name, an address or a zone.
 const TEXT_MAX_BYTES: usize = 255;
 
 fn check_node(name: &str, address: &str) -> Result<(), AuthorityError> {
@@ -49,10 +49,10 @@ fn check_node(name: &str, address: &str) -> Result<(), AuthorityError> {
     Ok(())
 }
 
-/// Whether a node can join as what it says it is.
+/// Checks what a joining node says about itself.
 ///
 /// # Errors
-/// What is not right, and what to give instead.
+/// What is wrong, and what to pass instead.
 pub(crate) fn check_joiner(
     name: &str,
     address: &str,

@@ -46,8 +46,8 @@ impl State {
             .filter(|member| member.role == Role::Node)
     }
 
-    /// Those whom the first layout is formed from, once all are there: the first so many, for others may join later and
-    /// a layout that is formed again must be the same.
+    /// The nodes that form the first layout, once all have joined. Only the first ones count: others may join later, and
+    /// forming the layout again must give the same result.
     pub(super) fn layout_members(&self) -> Option<Vec<&Member>> {
         let wanted = usize::from(self.nodes);
         let first: Vec<&Member> = self.nodes_joined().take(wanted).collect();
@@ -70,7 +70,7 @@ impl State {
     ) -> JoinToken {
         let mut secret = [0; 32];
         environment.fill(&mut secret);
-        // Its other half stays drawn: with a tag there, other holders of the authority would take the token too.
+        // Its other half stays random: with a tag there, other holders of the authority would accept the token too.
         if let Some(half) = secret.first_chunk_mut::<TOKEN_HALF>() {
             certificates.write_end(half, end_ms(environment, valid_for));
         }
@@ -92,7 +92,7 @@ impl State {
         }
     }
 
-    /// Before there is a layout, no more nodes than it waits for.
+    /// Until there is a layout, allows no more nodes than it waits for.
     pub(super) fn check_room(&self) -> Result<(), AuthorityError> {
         if self.nodes_joined().count() >= usize::from(self.nodes) {
             return refused(format!(
@@ -104,7 +104,7 @@ impl State {
         Ok(())
     }
 
-    /// Judges a request, and takes the joiner in.
+    /// Checks a request and admits the joiner.
     pub(super) fn admit(
         &mut self,
         request: &JoinRequest,
@@ -166,7 +166,7 @@ impl State {
             );
         }
         if let Some(layout) = layout {
-            // Others admit members too, of whom nothing is known here.
+            // Other nodes admit members too, and those are unknown here.
             entries::check_id_is_free(layout, joiner.id).map_err(AuthorityError::Refused)?;
         }
         if joiner.role == Role::Node {
@@ -177,7 +177,7 @@ impl State {
             }
             match layout {
                 None => self.check_room()?,
-                // Disks that came to the layout later are known to it alone.
+                // Only the layout knows the disks that were added later.
                 Some(layout) => {
                     entries::check_unlike_others(layout, &new).map_err(AuthorityError::Refused)?
                 }

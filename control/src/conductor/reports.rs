@@ -48,7 +48,7 @@ impl Reports {
         self.of.contains_key(&node)
     }
 
-    /// Tells whom each reporter has missed for how long; a node that it does not name, it hears.
+    /// Records how long each reporter has missed each node; it hears the nodes that it does not name.
     pub(super) fn tell(&self, layout: &Layout, liveness: &mut Liveness, now_ms: u64) {
         for (reporter, reply) in &self.of {
             let silent: BTreeMap<_, _> = reply.silent.iter().copied().collect();
@@ -61,7 +61,7 @@ impl Reports {
         }
     }
 
-    /// Disks that are lost: what was on its way to them may or may not be there.
+    /// Lost disks: writes that were in flight to them may or may not be there.
     pub(super) fn closed_disks(&self) -> Vec<DiskId> {
         let replies = self.of.values();
         replies
@@ -75,7 +75,7 @@ impl Reports {
         replies.flat_map(|reply| reply.horizons.iter().copied())
     }
 
-    /// What a step goes by.
+    /// The facts that a step is based on.
     pub(super) fn facts(
         &self,
         layout: &Layout,

@@ -1,8 +1,8 @@
 //! The next version of the layout, if there is one to make. Pure.
 //!
-//! In order: who is out or in again; the second half of a change of the control set; moves whose new members have
-//! copied everything; a control member that is out is replaced; further moves. One a version: each is judged on what the
-//! one before has brought about.
+//! In order: mark nodes and disks out or back in; finish a change of the control set; finish moves whose new members have
+//! copied everything; replace a control member that is out; start more moves. One step per version: each is judged on the
+//! result of the one before.
 
 use ringfort_ring::assign::{Limits, advance, settle};
 use ringfort_ring::change::{Change, LayoutChange, apply};
@@ -99,13 +99,13 @@ fn standing(layout: &Layout, facts: &Facts) -> Option<Step> {
             ),
             _ => return None,
         };
-        // One that is so already, or that the layout cannot take, is no step.
+        // Skip a verdict that already holds, or that the layout cannot accept.
         let layout = apply(layout, &change).ok()?;
         Some(Step { layout, what })
     })
 }
 
-/// Whether others can go on without a disk, by all that is known of them.
+/// Whether the other disks can continue without this one, as far as is known.
 fn can_lose(layout: &Layout, facts: &Facts, disk: DiskId) -> bool {
     let lost: BTreeSet<&(PartitionId, Replica)> = facts.lost.iter().collect();
     layout.can_lose_beside(disk, |partition, replica| {
@@ -118,8 +118,8 @@ fn name(layout: &Layout, node: NodeId) -> String {
     entry.map_or_else(|| node.to_string(), |entry| entry.name.clone())
 }
 
-/// Whether everybody who must copy a partition has, in the row's present epoch, and takes part still: the old members let
-/// go what they hold when the move has ended.
+/// Whether every member that must copy a partition has done so in the row's current epoch, and still takes part: the old
+/// members drop their data when the move ends.
 fn has_synced(layout: &Layout, facts: &Facts, partition: PartitionId) -> bool {
     let Some(row) = layout.row(partition) else {
         return false;
@@ -135,7 +135,7 @@ fn has_synced(layout: &Layout, facts: &Facts, partition: PartitionId) -> bool {
         return false;
     };
     let has = |replica: &Replica| facts.synced.contains(&(replica.disk, partition, row.epoch));
-    // Whoever is new; and, where the sets differ in size, a majority of the new one.
+    // Every new member; and, if the sets differ in size, a majority of the new set.
     let syncing = layout.syncing_members(partition);
     let is_resized = syncing.len() > rule.newcomers().len();
     let have = syncing.iter().filter(|one| has(one)).count();

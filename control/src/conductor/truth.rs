@@ -1,9 +1,9 @@
-//! The cluster's truth about itself: who is how, and what is not on all its replicas. Pure.
+//! The cluster's view of itself: the state of each node, and what is missing from some replicas. Pure.
 //!
-//! A replica counts as a copy when its disk is there, takes writes and has not lost the partition; that of a new member
-//! only when it has copied everything. Whatever was written while a member was away may be missing on it, so nothing is
-//! said to be whole before all nodes have compared what they hold since the last of them was away: also since this
-//! conductor began to watch, for before that it knows nothing.
+//! A replica counts as a copy if its disk is present, accepts writes and has not lost the partition; a new member's only after
+//! it has copied everything. A member may lack what was written while it was away, so nothing is reported as complete until all
+//! nodes have compared their data since the last absence, and since this conductor began to watch, because it knows nothing
+//! earlier.
 
 use super::reports::Reports;
 use ringfort_ring::id::{DiskId, Epoch, Era, NodeId, PartitionId};
@@ -14,21 +14,21 @@ use ringfort_wire::message::{
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// The rate of mending is that of so many milliseconds.
+/// The repair rate is measured over this many milliseconds.
 const RATE_OVER_MS: u64 = 30_000;
-/// Whoever has copied nothing for so long, in milliseconds, copies nothing.
+/// Copying counts as stalled after this many milliseconds without progress.
 const PROGRESS_MS: u64 = 15_000;
-/// A comparison counts when it began so long after the last node was away, in milliseconds: clocks differ.
+/// A comparison counts if it began this many milliseconds after the last absence: clocks differ.
 const AFTER_MS: u64 = 1_000;
 
-/// What one conductor remembers from look to look.
+/// What one conductor remembers between checks.
 #[derive(Debug, Default)]
 pub(super) struct Truth {
     census: Option<Census>,
     began_ms: Option<u64>,
-    /// What is short without a break.
+    /// What has been short without interruption.
     short: Option<Short>,
-    /// When something was short, or somebody away, for the last time.
+    /// When something was last short, or a node away.
     disturbed_ms: u64,
     /// Bytes that each disk held when its node last said so.
     used: BTreeMap<DiskId, u64>,
@@ -45,29 +45,29 @@ pub(super) struct Truth {
 #[derive(Clone, Copy, Debug)]
 struct Short {
     since_ms: u64,
-    /// Whether it was so at the first look.
+    /// Whether it was already short at the first check.
     is_since_start: bool,
 }
 
-/// How far the making of lost replicas is.
+/// The progress of rebuilding lost replicas.
 #[derive(Clone, Copy, Debug, Default)]
 struct Making {
-    /// When some of it was copied for the last time.
+    /// When some of it was last copied.
     progress_ms: Option<u64>,
-    /// What had been copied by all, and what was to be made, at the last look.
+    /// The total copied, and what was left to rebuild, at the last check.
     copied_bytes: u64,
     wanted_bytes: u64,
-    /// What is copied already of those that are not whole yet.
+    /// What is already copied of incomplete replicas.
     ahead_bytes: u64,
 }
 
 impl Making {
-    /// What is left to copy, in bytes; `None`: nobody gets on with it. A partition counts as short until it is copied whole, so
-    /// what was copied and made none whole is ahead of the count.
+    /// The bytes left to copy; `None` if there is no progress. A partition counts as short until it is fully copied, so partial
+    /// copies are ahead of the count.
     fn left_bytes(&mut self, now_ms: u64, copied_bytes: u64, found: &Shortage) -> Option<u64> {
         let copied = copied_bytes.saturating_sub(self.copied_bytes);
         let whole = self.wanted_bytes.saturating_sub(found.wanted_bytes);
-        // What is copied to balance mends nothing.
+        // Copying for balance repairs nothing.
         let mending =
             u128::from(copied) * u128::from(found.coming) / u128::from(found.copying.max(1));
         let mending = u64::try_from(mending).unwrap_or(u64::MAX);
@@ -92,11 +92,11 @@ impl Making {
     }
 }
 
-/// What is short at one look.
+/// What is short at one check.
 #[derive(Clone, Debug, Default)]
 struct Shortage {
     replication: Replication,
-    /// About how many bytes the replicas hold that have to be made: the others are back when their nodes are.
+    /// Roughly how many bytes have to be rebuilt. The other replicas return with their nodes.
     wanted_bytes: u64,
     /// Of these, those that a new member is copying.
     coming_bytes: u64,
@@ -105,7 +105,7 @@ struct Shortage {
     copying: u64,
 }
 
-/// What is there of a layout's disks, by their indexes.
+/// Which of a layout's disks are present, by index.
 struct There {
     serving: Vec<bool>,
     bytes_a_replica: Vec<Option<u64>>,
@@ -125,7 +125,7 @@ struct Census {
 impl Census {
     fn of(layout: &Layout) -> Self {
         let mut replicas = vec![0_u64; layout.disks.len()];
-        // Who is still copying holds little yet.
+        // A member that is still copying holds little so far.
         let settled = layout.rows.iter().flat_map(|row| row.deciders());
         for member in settled {
             if let Some(count) = replicas.get_mut(usize::from(member.disk)) {
@@ -153,7 +153,7 @@ impl Census {
 }
 
 impl Truth {
-    /// What follows from one look.
+    /// The result of one check.
     pub(super) fn look(
         &mut self,
         now_ms: u64,
@@ -221,7 +221,7 @@ impl Truth {
         self.used.iter().map(|(id, bytes)| (*id, *bytes)).collect()
     }
 
-    /// Takes in what the nodes said.
+    /// Records the nodes' reports.
     fn note(&mut self, layout: &Layout, reports: &Reports) {
         for (index, node) in layout.nodes.iter().enumerate() {
             let Some(reply) = reports.of(node.id) else {
@@ -238,7 +238,7 @@ impl Truth {
                     None => self.used.remove(&disk.id),
                 };
             }
-            // A node that has started anew counts from zero.
+            // A restarted node counts from zero.
             let before = self.copied.insert(node.id, reply.copied_bytes);
             let before = before.filter(|before| *before <= reply.copied_bytes);
             if let Some(before) = before {
@@ -273,7 +273,7 @@ impl Truth {
     }
 
     fn rate(&mut self, now_ms: u64) -> u64 {
-        // The time before anybody copied is no part of the rate.
+        // Time before copying began does not count towards the rate.
         let is_idle = |(_, bytes): &(u64, u64)| *bytes == self.copied_bytes;
         if self.copies.iter().all(is_idle) {
             self.copies.clear();
@@ -372,7 +372,7 @@ fn count_short(layout: &Layout, reports: &Reports, there: &There) -> Shortage {
     let (lost, synced) = (reports.lost(), reports.synced());
     let serves = |disk: u16| there.serving.get(usize::from(disk)) == Some(&true);
     let disk_id = |disk: u16| layout.disks.get(usize::from(disk)).map(|disk| disk.id);
-    // Whether a disk still is what it was when it joined a partition.
+    // Whether a disk still has the identity with which it joined a partition.
     let is_still = |disk: u16, partition: PartitionId, joined: Epoch| {
         let entry = layout.disks.get(usize::from(disk));
         entry.is_some_and(|entry| {
@@ -424,7 +424,7 @@ fn count_short(layout: &Layout, reports: &Reports, there: &There) -> Shortage {
             })
         });
         found.without_quorum += u32::from(!has_quorum);
-        // Those that hold it say how much that is; where none does, those that should.
+        // Take the size from the disks that hold it; if none does, from those that should.
         let all: Vec<u16> = settled.iter().map(|member| member.disk).collect();
         let known = if copies.is_empty() { &all } else { &copies };
         let bytes = known
@@ -434,7 +434,7 @@ fn count_short(layout: &Layout, reports: &Reports, there: &There) -> Shortage {
             (sum + u128::from(bytes), count + 1)
         });
         let bytes = sum.checked_div(count).unwrap_or(0);
-        // What is away and takes part is not made anew.
+        // A replica that is away but still takes part is not rebuilt.
         let is_awaited = |member: &&Member| {
             !serves(member.disk) && layout.takes_part(member) && is_member(member)
         };

@@ -1,9 +1,9 @@
-//! What a conductor saw when it last looked, for whoever asks.
+//! What a conductor saw at its last check, for others to read.
 
 use parking_lot::Mutex;
 use ringfort_wire::message::ClusterHealth;
 
-/// The last look of a node's conductor. Nothing until it has looked, and nothing while it is not of the control set.
+/// The last check by a node's conductor. Empty before the first, and while the node is not in the control set.
 #[derive(Debug, Default)]
 pub struct ConductorView(Mutex<Option<ClusterHealth>>);
 
@@ -12,7 +12,7 @@ impl ConductorView {
         *self.0.lock() = seen;
     }
 
-    /// The last look.
+    /// The result of the last check.
     #[must_use]
     pub fn seen(&self) -> Option<ClusterHealth> {
         self.0.lock().clone()

@@ -15,17 +15,17 @@ use ringfort_wire::message::{
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Layouts that are newer than the one asked with are looked for so often.
+/// How many times to look for a newer layout.
 const LOOKS_MAX: usize = 5;
 
 type Survey = BTreeMap<NodeId, SurveyRecoveryReply>;
 type Standings = BTreeMap<NodeId, ControlStandingReply>;
 
 impl Recoverer {
-    /// What giving up would come to.
+    /// Previews a recovery.
     ///
     /// # Errors
-    /// Where there is nothing to look at, or nothing that could be made, in a sentence.
+    /// A sentence, if there is no layout to inspect or no recovery is possible.
     pub fn look<'a>(&'a self, wanted: &'a Wanted) -> BoxFuture<'a, Result<Outlook, String>> {
         Box::pin(self.look_at(wanted))
     }
@@ -51,7 +51,7 @@ impl Recoverer {
         let standings = self.standings(&survey).await;
         let begun = begun_recoveries(&base, &survey, &standings);
         let has_control = loss.leaves_control(&base, &deciders(&standings));
-        // Who has taken a recovery has no part in the control register any more.
+        // A node that has accepted a recovery no longer takes part in the control register.
         let is_by_control = has_control && begun.is_empty();
         let mut obstacles = answering_though_given_up(&base, wanted, &survey);
         if !is_by_control {
@@ -168,7 +168,7 @@ impl Recoverer {
             .collect()
     }
 
-    /// The replicas whose identity is over, as the nodes that are left say.
+    /// The replicas whose identity has ended, according to the remaining nodes.
     async fn unwell(
         &self,
         survey: &Survey,
@@ -183,7 +183,7 @@ impl Recoverer {
     }
 }
 
-/// Nodes and disks that are to be given up, and that are there.
+/// Nodes and disks that are named as lost but still answer.
 fn answering_though_given_up(base: &Layout, wanted: &Wanted, survey: &Survey) -> Vec<String> {
     let nodes = wanted.nodes.iter().filter(|node| survey.contains_key(node));
     let nodes = nodes.map(|node| {
@@ -203,7 +203,7 @@ fn answering_though_given_up(base: &Layout, wanted: &Wanted, survey: &Survey) ->
     nodes.chain(disks).collect()
 }
 
-/// Who cannot decide though he answers, and who has to agree beside the control set.
+/// The nodes that answer but cannot decide, and those that must agree besides the control set.
 fn deciders(standings: &Standings) -> Deciders {
     let aside = standings
         .iter()
@@ -217,7 +217,7 @@ fn deciders(standings: &Standings) -> Deciders {
     }
 }
 
-/// The recoveries that somebody has taken and that are not in effect.
+/// The recoveries that some node has accepted and that are not in effect.
 fn begun_recoveries(base: &Layout, survey: &Survey, standings: &Standings) -> Vec<Taken> {
     let mut begun: Vec<Taken> = Vec::new();
     for (node, reply) in survey {
@@ -227,7 +227,7 @@ fn begun_recoveries(base: &Layout, survey: &Survey, standings: &Standings) -> Ve
             let standing = standings.get(node).and_then(|standing| standing.taken);
             begun.push(Taken {
                 layout: layout.clone(),
-                // Where it is not said, nobody knows that it is not stale.
+                // If that is not reported, it may be stale.
                 base: standing.map_or((Era(0), 0), |(_, base)| base),
             });
         }
@@ -235,7 +235,7 @@ fn begun_recoveries(base: &Layout, survey: &Survey, standings: &Standings) -> Ve
     begun
 }
 
-/// Whether a recovery that was begun gives up just this.
+/// Whether a started recovery gives up exactly this.
 fn is_of(base: &Layout, taken: &Layout, wanted: &Wanted) -> bool {
     let nodes = base.nodes.iter().all(|node| {
         let was_out = node.standing == NodeStanding::Out;
@@ -260,9 +260,9 @@ fn is_of(base: &Layout, taken: &Layout, wanted: &Wanted) -> bool {
     nodes && disks && is_same_control
 }
 
-/// Why a recovery that was begun does not let another one pass. It is over for certain only where somebody whom it needs
-/// has not taken it and is about to take another, or where all whom it needs answer and it is in effect at none: they are
-/// about to take another, and it comes into effect nowhere else.
+/// Why a started recovery blocks another. It is certainly over only if a node that it needs has not accepted it and is about to
+/// accept another, or if all nodes that it needs answer and it is in effect at none: they are about to accept another, and it
+/// takes effect nowhere else.
 fn in_the_way(base: &Layout, taken: &Layout, wanted: &Wanted, survey: &Survey) -> Option<String> {
     let era = taken.era.0;
     if !wanted.abandons {
@@ -272,7 +272,7 @@ fn in_the_way(base: &Layout, taken: &Layout, wanted: &Wanted, survey: &Survey) -
     }
     let needed = taken.nodes.iter();
     let mut needed = needed.filter(|node| node.standing != NodeStanding::Out);
-    // Whoever answers and has it in effect would have shown it: it would be the base.
+    // A node that answers and has it in effect would have shown it: it would be the base.
     let all_answer = needed.clone().all(|node| survey.contains_key(&node.id));
     let is_refused = needed.any(|node| {
         let is_left = base.node(node.id).is_some() && !wanted.nodes.contains(&node.id);

@@ -1,9 +1,9 @@
 //! The next step towards what the tables ask for.
 //!
-//! Rows become `Joint`, at most so many at a time. Why each step is safe: members that stay keep the epoch at which
-//! they joined, so they are the same replicas before and after; while a row is `Joint`, whatever is chosen is on a
-//! majority of its old members, whoever the new ones are. So the new members of a row that moves may be replaced by
-//! others as long as the old ones stay the same: it is to go back to the old set and to set out anew in one version.
+//! Rows become `Joint`, a limited number at a time. Why each step is safe: members that stay keep the epoch at which they
+//! joined, so they are the same replicas before and after; while a row is `Joint`, whatever is chosen is on a majority of its
+//! old members, whoever the new ones are. So the new members of a moving row may be replaced as long as the old ones stay the
+//! same: that amounts to going back to the old set and starting a new move, in one version.
 //!
 //! In order: repair (a member whose disk or node is out, or that lost its identity); then what an operator asked for
 //! (N, drained disks, the failure domains); then balance.
@@ -20,9 +20,9 @@ use alloc::vec::Vec;
 /// What bounds a step.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits<'a> {
-    /// At most so many rows are `Joint` at a time. Rows that cannot go on now do not count.
+    /// The most rows that are `Joint` at a time. Stalled rows do not count.
     pub joint_max: usize,
-    /// Whether anything but repair is begun.
+    /// Whether to start moves other than repairs.
     pub balances: bool,
     /// Replicas that lost their identity for a partition, though their disk takes part. One that the row does not
     /// name any more says nothing.
@@ -64,7 +64,7 @@ pub fn advance(layout: &Layout, limits: &Limits<'_>) -> Option<(Layout, Vec<Move
                 let waits = stepper.waits(old, new) || stepper.is_class_silent(number, old);
                 under_way += usize::from(!is_stuck && !waits);
                 if let Some(members) = repaired {
-                    // It moves already: to send it elsewhere takes no room.
+                    // It is already moving: redirecting it does not count against the limit.
                     let before: Vec<Member> = old.iter().chain(new).copied().collect();
                     joined_moves(layout, number, &before, members_of(&members), &mut moves);
                     next.rows[number] = at_epoch(version, members);
@@ -150,7 +150,7 @@ impl<'a> Stepper<'a> {
         self.lost.contains(&(row, replica))
     }
 
-    /// Whether a member is of no use any more.
+    /// Whether a member is no longer usable.
     fn is_gone(&self, row: usize, member: &Member) -> bool {
         is_out(self.layout, member.disk) || self.has_lost(row, member)
     }
@@ -165,7 +165,7 @@ impl<'a> Stepper<'a> {
         left.count() >= majority(set.len())
     }
 
-    /// Whether a row that moves cannot go on now, for a new member is on a node that does not answer.
+    /// Whether a moving row is stalled because a new member's node does not answer.
     fn waits(&self, old: &[Member], new: &[Member]) -> bool {
         let coming = new.iter().filter(|member| !old.contains(member));
         coming
@@ -209,7 +209,7 @@ impl<'a> Stepper<'a> {
         } else {
             self.resized(present, wanted)
         };
-        // Who stays must be there: a row that lacks a member now is not put through a move on top of it.
+        // The members that stay must be present: do not move a row that already lacks one.
         let stays = new.iter().filter(|member| present.contains(member));
         if stays.into_iter().any(|member| self.is_silent(member)) {
             return None;

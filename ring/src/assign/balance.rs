@@ -1,8 +1,8 @@
 //! Balance: members move from disks above their target to disks below it.
 //!
-//! First directly, which is the least movement that there can be. Where the failure domains stand between the two (no
-//! row of the full disk may go to the empty one), a chain does it: one row goes from the full disk to a third, another
-//! from there to the empty one. A chain costs several moves for one, so it is made only beyond a tolerance.
+//! Direct moves come first, because they move the least. If the failure domains prevent them (no row of the full disk may go to
+//! the empty one), a chain is used: one row goes from the full disk to a third, another from there to the empty one. A chain
+//! costs several moves instead of one, so it is used only beyond a tolerance.
 
 use super::fits;
 use super::target::Plan;
@@ -10,7 +10,7 @@ use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec;
 use alloc::vec::Vec;
 
-/// How far from its target a disk may stay, in a hundredth of it, before a chain of moves is worth it.
+/// How far a disk may be from its target, in percent, before a chain of moves is worth it.
 const TOLERANCE_PERCENT: usize = 2;
 
 /// One move of a chain: the member at a row's slot goes to a disk.
@@ -22,9 +22,9 @@ struct Step {
 }
 
 impl Plan {
-    /// Moves members until each disk has its target, as far as one move a row and the tolerance allow.
+    /// Moves members until each disk has its target, as far as one move per row and the tolerance allow.
     pub(super) fn balance(&mut self) {
-        // Members that are to be made anyway cost nothing more: these first.
+        // Members that must be created anyway cost nothing extra, so they come first.
         for is_fresh in [true, false] {
             for row in 0..self.rows.len() {
                 for slot in 0..self.rows[row].members.len() {

@@ -19,7 +19,7 @@ use alloc::vec::Vec;
 /// allow.
 ///
 /// # Errors
-/// In words, where the topology is faulty or has fewer than N disks with a weight.
+/// If the topology is invalid or has fewer than N disks with a weight.
 pub fn first_layout(topology: &Topology, partition_count: u32) -> Result<Layout, LayoutError> {
     topology.check()?;
     let rows = usize::try_from(partition_count).unwrap_or(usize::MAX);
@@ -31,7 +31,7 @@ pub fn first_layout(topology: &Topology, partition_count: u32) -> Result<Layout,
     let (nodes, disks) = tables(topology);
     let epoch = Epoch(1);
     let mut layout = Layout {
-        // Nobody of an earlier release is a member yet.
+        // No process of an earlier release is a member yet.
         level: crate::level::Level::NEWEST,
         control: control_of(&topology.control, &nodes),
         nodes,

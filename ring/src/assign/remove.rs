@@ -1,7 +1,7 @@
-//! What holds nothing leaves the tables.
+//! Removes nodes and disks that hold nothing from the tables.
 //!
-//! Rows and control sets name disks and nodes by index, so all of them are numbered anew. That is no change of a row:
-//! its members are the same replicas, and its epoch stays.
+//! Rows and control sets name disks and nodes by index, so all of them are renumbered. That does not change a row: its members
+//! are the same replicas, and its epoch stays.
 
 use crate::id::{DiskId, NodeId};
 use crate::layout::{Layout, LayoutError, Member, Members};
@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 /// The successor of `layout` without a node and its disks.
 ///
 /// # Errors
-/// In words, where it is not listed, or holds a partition, or decides the layout.
+/// If the node is not listed, holds a partition, or decides the layout.
 pub fn remove_node(layout: &Layout, node: NodeId) -> Result<Layout, LayoutError> {
     let Some((index, entry)) = layout.node(node) else {
         return Err(format!("no node has the id {node}").into());
@@ -49,7 +49,7 @@ pub fn remove_node(layout: &Layout, node: NodeId) -> Result<Layout, LayoutError>
 /// The successor of `layout` without a disk.
 ///
 /// # Errors
-/// In words, where it is not listed, or holds a partition.
+/// If the disk is not listed, or holds a partition.
 pub fn remove_disk(layout: &Layout, disk: DiskId) -> Result<Layout, LayoutError> {
     let Some((index, _)) = layout.disk(disk) else {
         return Err(format!("no disk has the id {disk}").into());

@@ -1,7 +1,7 @@
 //! The two ways out of `Joint`: on to the new members, or back to the old ones.
 //!
-//! Both are safe at any time: what was chosen while the row was `Joint` is on a majority of each set. On needs that the
-//! new members have all of it, which they report; back needs nothing, for the old ones never stopped deciding.
+//! Both are safe at any time: what was chosen while the row was `Joint` is on a majority of each set. Going on requires the new
+//! members to report that they have all of it; going back requires nothing, because the old ones never stopped deciding.
 
 use super::Move;
 use super::target::is_out;
@@ -54,8 +54,8 @@ pub fn abort(layout: &Layout) -> Layout {
     next
 }
 
-/// Whether a row moves to make up for a member that is of no use any more, and not only to balance: such moves come
-/// first, may go faster, and are neither paused nor aborted.
+/// Whether a row moves to replace an unusable member, and not just for balance. Such moves come first, may go faster, and are
+/// neither paused nor aborted.
 #[must_use]
 pub fn is_repair(layout: &Layout, row: &Row) -> bool {
     match &row.members {

@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 
 /// The rows that the tables of `layout` ask for: members as indexes into its disks, one list a partition.
 ///
-/// Where the disks with a weight are fewer than N, members that ought to go stay, for nobody could take their place.
+/// With fewer than N weighted disks, members that ought to go stay, because nothing could replace them.
 #[must_use]
 pub fn target(layout: &Layout) -> Vec<Vec<u16>> {
     target_avoiding(layout, |_| false)
@@ -45,7 +45,7 @@ pub fn shares(layout: &Layout) -> Vec<usize> {
     shares
 }
 
-/// Whether a member's disk takes part no more: its partitions have to be made anew elsewhere.
+/// Whether a member's disk no longer takes part, so that its partitions must be rebuilt elsewhere.
 pub(crate) fn is_out(layout: &Layout, disk: u16) -> bool {
     let Some(entry) = layout.disks.get(usize::from(disk)) else {
         return true;
@@ -73,7 +73,7 @@ impl Draft {
     }
 }
 
-/// The whole of it while it is worked on.
+/// The whole assignment while it is worked on.
 pub(super) struct Plan {
     pub(super) candidates: Vec<Candidate>,
     pub(super) caps: Caps,
@@ -90,8 +90,8 @@ pub(super) struct Takers {
     is_taker: Vec<bool>,
 }
 
-/// How full a candidate is, once it held one more; at most [`FULL`] while it stays within its target. One that shall hold
-/// nothing is over it with the first: were it not, a member would go to and fro for ever between two of them.
+/// How full a candidate would be with one more partition; at most [`FULL`] while it stays within its target. A candidate with a
+/// target of zero exceeds it with the first: otherwise a member would bounce between two of them for ever.
 fn fullness(load: usize, target: usize) -> u128 {
     let over = usize::from(target == 0);
     (widen(load + 1 + over) << FULL_BITS) / widen(target.max(1))
@@ -190,7 +190,7 @@ impl Plan {
         plan
     }
 
-    /// Drops the members that stand too close to others, then those that are too many: of several the fullest.
+    /// Drops members that are too close to others, then surplus ones, the fullest first.
     fn cut(&mut self, draft: &mut Draft) {
         loop {
             let is_too_close = |slot: &usize| {

@@ -10,7 +10,7 @@ struct Share {
     weight: u128,
     /// The most that it can take.
     most: usize,
-    /// What it has at present: a remainder goes to who has it already, so that rounding alone moves nothing.
+    /// What it holds now: a remainder stays with its current holder, so that rounding alone moves nothing.
     present: usize,
 }
 

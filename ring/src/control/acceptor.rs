@@ -36,7 +36,7 @@ pub struct Refusal {
     pub past: Ballot,
     /// A chosen layout, where one newer than the asker's is known here.
     pub newer: Option<Box<Layout>>,
-    /// Always false: once, whether the ballot was far ahead of this node's clock. The message keeps its form.
+    /// Always false; kept for the wire format. It meant that the ballot was far ahead of this node's clock.
     pub is_ahead: bool,
 }
 
@@ -57,7 +57,7 @@ impl Acceptor {
     /// Answers a Prepare of an asker that knows `known` to be chosen; `chosen` is what this node knows to be. A changed
     /// state must be durable before the promise leaves.
     ///
-    /// The same Prepare again gets its promise again: whoever holds a ballot is one proposer.
+    /// A repeated Prepare is promised again: a ballot belongs to one proposer.
     ///
     /// # Errors
     /// The refusal to send back.
@@ -88,7 +88,7 @@ impl Acceptor {
     /// leaves.
     ///
     /// # Errors
-    /// The refusal to send back. A chosen layout of the same version that is another one refuses too.
+    /// The refusal to send back. It also refuses if a different layout of the same version is chosen.
     pub fn accept(
         &mut self,
         ballot: Ballot,

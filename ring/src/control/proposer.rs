@@ -46,7 +46,7 @@ pub struct Proposer {
     ballot: Ballot,
     base: Arc<Layout>,
     sets_of: fn(&Layout) -> ControlSets,
-    /// Who has answered the round under way, and whether with a yes.
+    /// The nodes that have answered in the current round, and whether they said yes.
     heard: BTreeMap<NodeId, bool>,
     asked: ControlSets,
     /// The highest ballot that a promise showed, and what was accepted at it, where it is newer than base.
@@ -73,7 +73,7 @@ impl Proposer {
         Self::under(ControlSets::of, ballot, base)
     }
 
-    /// An attempt under another reading of who must agree on a layout: for tests that break the rule on purpose.
+    /// An attempt with a different rule for who must agree on a layout: for tests that break the rule on purpose.
     #[must_use]
     pub fn under(sets_of: fn(&Layout) -> ControlSets, ballot: Ballot, base: Arc<Layout>) -> Self {
         Self {
@@ -176,7 +176,7 @@ impl Proposer {
     /// first: once anybody has accepted a layout, nothing can be decided without its sets.
     ///
     /// # Errors
-    /// It is not one.
+    /// If it is not a valid successor.
     pub fn propose(&mut self, next: Layout) -> Result<Step, LayoutError> {
         if self.phase != Phase::Deciding {
             return Err("a layout is proposed when it was asked for".into());
@@ -245,7 +245,7 @@ impl Proposer {
         Step::Failed { past: self.past }
     }
 
-    /// Notes the first answer of a node; whether it was that.
+    /// Records a node's first answer. Returns whether this was the first.
     fn hear(&mut self, from: NodeId, is_yes: bool) -> bool {
         if self.heard.contains_key(&from) {
             return false;

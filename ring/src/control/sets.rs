@@ -40,7 +40,7 @@ impl ControlSets {
         (sorted(control), sorted(before))
     }
 
-    /// Adds a set of which so many are enough.
+    /// Adds a set, and how many of its members are enough.
     pub fn add(&mut self, members: Vec<NodeId>, enough: usize) {
         let set = Set {
             members: sorted(members),
@@ -51,7 +51,7 @@ impl ControlSets {
         }
     }
 
-    /// These sets and those.
+    /// The union of two lists of sets.
     #[must_use]
     pub fn and(mut self, others: &Self) -> Self {
         for set in &others.sets {

@@ -34,7 +34,7 @@ struct Fields {
     rows: Vec<Row>,
 }
 
-/// An N that is too large for its bits stays one that no layout may have.
+/// An N that is too large for its bits stays invalid.
 fn replicas_and_level(layout: &Layout) -> u8 {
     layout.replicas.min(REPLICAS_MASK) | (layout.level.0 << LEVEL_SHIFT)
 }

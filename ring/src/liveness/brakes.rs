@@ -1,7 +1,7 @@
-//! The brakes: what keeps a node that is down from being out.
+//! The brakes: what keeps a node that is down from being marked out.
 //!
-//! To make a node's partitions anew elsewhere costs traffic and room, and is of no use when it is the network that is
-//! broken. So much of a cluster that is gone at once is a matter for people.
+//! Rebuilding a node's partitions elsewhere costs traffic and space, and is useless if the network is what broke. When much of
+//! a cluster is gone at once, a person must decide.
 
 use super::{Facts, LivenessSettings};
 use crate::assign::Caps;
@@ -43,10 +43,10 @@ impl fmt::Display for Brake {
     }
 }
 
-/// Of a hundred bytes that are free, so many may be filled by a repair.
+/// The percentage of free space that a repair may fill.
 const FILL_PERCENT: u128 = 90;
 
-/// What they go by, at one moment.
+/// What the brakes are based on, at one moment.
 pub(super) struct Brakes<'a> {
     layout: &'a Layout,
     used_bytes: BTreeMap<crate::id::DiskId, u64>,
@@ -100,12 +100,12 @@ impl<'a> Brakes<'a> {
         self.is_out[node] = true;
     }
 
-    /// Whether there is anything to make up for.
+    /// Whether there is anything to rebuild.
     pub(super) fn is_needed(&self, node: usize) -> bool {
         self.holds[node] || self.weighs(node)
     }
 
-    /// What forbids that a node is out now.
+    /// The brake that keeps a node from being marked out now.
     pub(super) fn check(&self, node: usize, settings: &LivenessSettings) -> Option<Brake> {
         if !self.is_needed(node) {
             return None;
@@ -186,8 +186,8 @@ impl<'a> Brakes<'a> {
         needed * 100 <= free * FILL_PERCENT
     }
 
-    /// What so many replicas hold on average, by the disks that have said what they hold: nobody may have heard a node
-    /// that was gone before anybody watched.
+    /// The estimated size of that many replicas, from the disks that have reported theirs: a node that left before the watch
+    /// began may never have reported.
     fn mean_bytes(&self, replicas: u64) -> u128 {
         let disks = self.layout.disks.iter().zip(&self.replicas);
         let known = disks.filter_map(|(disk, count)| Some((self.used_bytes.get(&disk.id)?, count)));

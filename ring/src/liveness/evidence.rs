@@ -1,4 +1,4 @@
-//! What the reports about one node come to.
+//! Sums up the reports about one node.
 
 use super::LivenessSettings;
 use crate::id::NodeId;
@@ -15,7 +15,7 @@ struct Report {
     silent_ms: u64,
 }
 
-/// What they come to. Where no report is fresh, all of it is false.
+/// The summary. If no report is fresh, everything is false.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Evidence {
     /// More reporters hear it than miss it.
@@ -37,9 +37,9 @@ impl Reports {
         self.0.insert(reporter, Report { at_ms, silent_ms });
     }
 
-    /// Judges the reports about `about`, which cannot have been silent for longer than `silent_most_ms`. A reporter that is down itself does not count: what it says may be true of
-    /// its own network only. Where there is no other, whom it hears is heard all the same: of nodes that were all cut off
-    /// from each other at once, and are down by each other's word, none would ever be up again.
+    /// Judges the reports about `about`, which cannot have been silent for longer than `silent_most_ms`. A reporter that is
+    /// itself down does not count: its own network may be at fault. If there is no other reporter, the nodes it hears still
+    /// count as heard: otherwise nodes that were all cut off at once, and reported each other down, would never be up again.
     pub(super) fn judge(
         &self,
         now_ms: u64,

@@ -9,9 +9,8 @@
 //! - *out*: down for so long that its partitions go to others, unless a brake ([`Brake`]) holds it;
 //! - *returning*: heard again, and not yet for long enough. The more often a node came and went, the longer that takes.
 //!
-//! A verdict holds for the version of the layout that [`Liveness::tick`] was given. Who acts on [`Verdict::Out`]
-//! proposes exactly the next version and drops the verdict when that is lost to another change; so the brakes count
-//! right whatever becomes of it.
+//! A verdict holds for the layout version that [`Liveness::tick`] was given. A caller that acts on [`Verdict::Out`] proposes
+//! exactly the next version, and drops the verdict if another change wins; so the brakes count correctly either way.
 
 use crate::id::{DiskId, NodeId};
 use crate::layout::{DiskStanding, Layout, NodeEntry, NodeStanding};
@@ -33,29 +32,29 @@ use slow::SlowDisk;
 /// What follows from what was observed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Verdict {
-    /// The node is missed by some: route around it. Told once.
+    /// Some nodes miss this one: route around it. Reported once.
     Suspect(NodeId),
-    /// The node is down. Told once.
+    /// The node is down. Reported once.
     Down(NodeId),
-    /// The node is heard again after it was down, and is watched until it is up. Told once.
+    /// The node is heard again after it was down, and is watched until it is up. Reported once.
     Returning(NodeId),
-    /// The node is up again. Told once.
+    /// The node is up again. Reported once.
     Up(NodeId),
-    /// The node's partitions shall go to others: set its standing to out. Told until the layout says so.
+    /// The node's partitions must go to others: set its standing to out. Repeated until the layout says so.
     Out(NodeId),
-    /// The node would be out but for a brake. Told once for each reason.
+    /// The node would be out but for a brake. Reported once for each reason.
     Held(NodeId, Brake),
-    /// The node is out and has been back for long enough: set its standing to in. Told until the layout says so.
+    /// The node is out and has been back for long enough: set its standing to in. Repeated until the layout says so.
     BackIn(NodeId),
-    /// The disk is lost: set its standing to out. Told until the layout says so.
+    /// The disk is lost: set its standing to out. Repeated until the layout says so.
     DiskOut(DiskId),
-    /// The disk's syncs take long: route around it. Never out by that alone. Told once.
+    /// The disk's syncs are slow: route around it. This alone never makes it out. Reported once.
     Slow(DiskId),
-    /// The disk's syncs are quick again. Told once.
+    /// The disk's syncs are fast again. Reported once.
     Quick(DiskId),
 }
 
-/// How a node is.
+/// A node's health.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Health {
     /// Heard.
@@ -77,7 +76,7 @@ pub struct NodeState {
     pub since_ms: u64,
     /// When it is out, if it stays down and no brake holds it; when it is up, if it stays heard.
     pub due_ms: Option<u64>,
-    /// How often it went down lately.
+    /// How often it went down recently.
     pub flaps: u32,
     /// What keeps it from being out, or would if that were due now.
     pub held: Option<Brake>,
@@ -88,7 +87,7 @@ pub struct NodeState {
 pub struct Facts<'a> {
     /// Disks whose identity is over: a failed sync, an old copy, rot that cannot be named.
     pub lost: &'a [DiskId],
-    /// How many bytes each disk holds, where that is known. Nothing known, no check of room.
+    /// How many bytes each disk holds, if known. If none is known, free space is not checked.
     pub used_bytes: &'a [(DiskId, u64)],
 }
 
@@ -112,7 +111,7 @@ struct Watched {
     since_ms: u64,
     /// When it was heard for the last time before it was last down.
     silent_since_ms: u64,
-    /// Since when it is down; kept while it is returning, so that a node that comes and goes is out at last.
+    /// Since when it has been down; kept while it is returning, so that a flapping node is eventually out.
     down_since_ms: u64,
     /// Since when it was seen to be down without a gap in the watch.
     confirmed_since_ms: u64,
@@ -142,20 +141,20 @@ impl Liveness {
         }
     }
 
-    /// Takes in that `reporter` has not heard `about` for so long.
+    /// Records how long `reporter` has not heard from `about`.
     pub fn observe(&mut self, now_ms: u64, reporter: NodeId, about: NodeId, silent_ms: u64) {
         let watched = self.watched.entry(about);
         let watched = watched.or_insert_with(|| Watched::new(now_ms));
         watched.reports.take(now_ms, reporter, silent_ms);
     }
 
-    /// Takes in how long a disk's syncs take, as the median since it last said so.
+    /// Records a disk's median sync time since its last report.
     pub fn observe_sync(&mut self, now_ms: u64, disk: DiskId, median_ms: u64) {
         let slow = self.disks.entry(disk).or_default();
         slow.take(now_ms, median_ms, &self.settings);
     }
 
-    /// How a node is; `None` where nothing was heard of it.
+    /// A node's state; `None` if nothing was heard about it.
     #[must_use]
     pub fn node(&self, node: NodeId) -> Option<NodeState> {
         let watched = self.watched.get(&node)?;
@@ -177,7 +176,7 @@ impl Liveness {
         self.disks.get(&disk).is_some_and(SlowDisk::is_slow)
     }
 
-    /// The nodes that do not answer: down, by name of [`crate::assign::Limits::silent`].
+    /// The nodes that are down, for [`crate::assign::Limits::silent`].
     #[must_use]
     pub fn silent(&self) -> Vec<NodeId> {
         let down = |(_, watched): &(&NodeId, &Watched)| watched.health == Health::Down;
@@ -191,7 +190,7 @@ impl Liveness {
         let is_first = self.last_tick_ms.is_none();
         let last = self.last_tick_ms.replace(now_ms).unwrap_or(now_ms);
         if now_ms.saturating_sub(last) > self.settings.report_ttl_ms {
-            // Nobody watched meanwhile: what has to be steady begins anew.
+            // There was a gap in the watch: restart whatever must be observed continuously.
             for watched in self.watched.values_mut() {
                 watched.restart(now_ms);
             }
@@ -250,8 +249,8 @@ impl Liveness {
         };
         let nodes = layout.nodes.iter().filter_map(|node| {
             let watched = self.watched.get(&node.id)?;
-            // Who has just joined was not missed before.
-            // Clocks may be set back: a moment to come says nothing.
+            // A node that has just joined was not missed before that.
+            // Clocks may be set back: ignore times in the future.
             let joined_ms = watched.joined_ms.filter(|joined_ms| *joined_ms <= now_ms);
             let most_ms = joined_ms.map_or(u64::MAX, |joined_ms| now_ms.saturating_sub(joined_ms));
             let reports = &watched.reports;
@@ -358,7 +357,7 @@ impl Watched {
         }
     }
 
-    /// Begins anew whatever has to be watched without a gap.
+    /// Restarts whatever has to be watched without a gap.
     const fn restart(&mut self, now_ms: u64) {
         self.confirmed_since_ms = now_ms;
         if matches!(self.health, Health::Down) {

@@ -1,4 +1,4 @@
-//! What the state machine goes by.
+//! The thresholds of the state machine.
 
 /// The settings of [`super::Liveness`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -9,20 +9,20 @@ pub struct LivenessSettings {
     pub down_after_ms: u64,
     /// How long a node is down before it is out, in milliseconds.
     pub out_after_ms: u64,
-    /// A report that is older says nothing any more, in milliseconds.
+    /// The age at which a report is ignored, in milliseconds.
     pub report_ttl_ms: u64,
     /// How long a node is heard again without a break before it counts as back, in milliseconds. Twice as long each
     /// time that it goes down again.
     pub steady_ms: u64,
-    /// The most that the former may grow to, in milliseconds.
+    /// The upper limit for that time, in milliseconds.
     pub steady_max_ms: u64,
     /// The time without going down that makes up for having gone down once, in milliseconds.
     pub flap_forget_ms: u64,
-    /// At least so many of a hundred nodes stay in.
+    /// The minimum percentage of nodes that stay in.
     pub in_min_percent: u64,
     /// A sync that takes longer is slow, in milliseconds.
     pub slow_over_ms: u64,
-    /// How long syncs are slow before the disk is, and quick before it is not any more, in milliseconds.
+    /// How long syncs must be slow before the disk counts as slow, and fast before it no longer does, in milliseconds.
     pub slow_for_ms: u64,
 }
 

@@ -1,4 +1,4 @@
-//! Slow disks: those whose syncs take long for long. They are shown and routed around, and nothing else.
+//! Slow disks: those whose syncs stay slow for a while. They are only reported and routed around.
 
 use super::LivenessSettings;
 
@@ -7,7 +7,7 @@ use super::LivenessSettings;
 pub(super) struct SlowDisk {
     is_slow: bool,
     was_slow: bool,
-    /// Since when syncs are what the disk is not said to be: slow, or quick.
+    /// Since when the syncs have contradicted the disk's state, slow or fast.
     differs_since_ms: Option<u64>,
     last_ms: u64,
 }

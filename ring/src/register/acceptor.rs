@@ -35,7 +35,7 @@ pub struct Guard {
     pub horizon: Timestamp,
     /// The replica's own wall clock, in milliseconds since 1970.
     pub now_ms: u64,
-    /// How far ahead of the wall clock a ballot may be that a clock has made, in milliseconds.
+    /// How far a ballot made by a clock may be ahead of the wall clock, in milliseconds.
     pub max_skew_ms: u64,
 }
 
@@ -142,7 +142,7 @@ pub fn admit(
 fn admit_ballot(slot: &Slot, guard: &Guard, claim: &Claim) -> Result<(), Refusal> {
     admit(slot, guard, claim.epoch, claim.generation)?;
     let latest = Timestamp::from_ms(guard.now_ms).plus_ms(guard.max_skew_ms);
-    // No clock has made a ballot that a replica has asked for. It comes from one that was wrong, and is here to stay.
+    // A ballot that a replica asked for was not made by a clock. It stems from a wrong one, and is here to stay.
     if claim.ballot.time > latest && !claim.ballot.is_asked() {
         return Err(refusal(slot, guard, Reason::ClockAhead));
     }

@@ -1,4 +1,4 @@
-//! The birth bound: how an operation is made unable to happen any more, so that its chunks may go (DESIGN 4.13).
+//! The birth bound: how an operation is prevented from ever taking effect, so that its chunks can be deleted (DESIGN 4.13).
 //!
 //! An identity write on the key carries a bound in its Prepare. An acceptor adopts the bound durably before it promises,
 //! and from then on refuses every Prepare of a new value for an operation born before it. Once the write is chosen, an
@@ -14,8 +14,8 @@
 
 use crate::hlc::Timestamp;
 
-/// Whether an acceptor may adopt a bound: none later than its own clock less the configured age, or a clock that runs
-/// ahead would keep the living from being written.
+/// Whether an acceptor may adopt a bound: not if it is later than its own clock minus the configured age, or a clock that runs
+/// ahead would block live operations.
 #[must_use]
 pub const fn may_adopt(bound: Timestamp, now_ms: u64, age_ms: u64) -> bool {
     bound.0 <= Timestamp::from_ms(now_ms.saturating_sub(age_ms)).0

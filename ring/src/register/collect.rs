@@ -9,7 +9,7 @@
 //! - *one epoch, not `Joint`*: a member that joined meanwhile may have copied something older;
 //! - *the floor*: a delayed Accept or replay of an older value finds an empty register after the drop, and would be
 //!   taken; below the floor it is refused for ever;
-//! - *exactly that ballot*: what was written between the look and the drop stays.
+//! - *exactly that ballot*: what was written between the check and the drop stays.
 
 use crate::ballot::Ballot;
 use crate::quorum::{QuorumRule, Replica};
@@ -27,7 +27,7 @@ pub enum Holding {
     Older,
 }
 
-/// What the members' answers come to.
+/// The conclusion from the members' answers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Verdict<K> {
     /// Nothing can be dropped: not every member has answered, or the row moves.

@@ -45,15 +45,14 @@ impl Horizon {
         time <= self.recorded
     }
 
-    /// The T to record so that promises go on behind one at `wanted`; it is never lower than the one on disk. No clock has a
-    /// part in it: a disk whose own clock is wrong promises what it is asked, and no further.
+    /// The T to record so that promises can continue after one at `wanted`; never lower than the one on disk. No clock is
+    /// involved: a disk whose own clock is wrong promises what it is asked, and no further.
     #[must_use]
     pub fn next(&self, wanted: Timestamp) -> Timestamp {
         self.recorded.max(wanted.plus_ms(Self::AHEAD_MS))
     }
 
-    /// Whether less than half of the lead is left behind a promise at `time`, so that a loaded disk should renew ahead of
-    /// need.
+    /// Whether less than half of the lead is left after a promise at `time`, so that a busy disk should renew early.
     #[must_use]
     pub fn wants_renewal(&self, time: Timestamp) -> bool {
         self.recorded < time.plus_ms(Self::AHEAD_MS / 2)

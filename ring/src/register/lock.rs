@@ -6,10 +6,10 @@
 
 use serde::{Deserialize, Serialize};
 
-/// How firm a retention is.
+/// How strict a retention is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Mode {
-    /// Those who have the right to may end it early.
+    /// Users with the right permission may end it early.
     Governance,
     /// Nobody may.
     Compliance,
@@ -18,7 +18,7 @@ pub enum Mode {
 /// Until when a version has to stay.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Retention {
-    /// How firm it is.
+    /// How strict it is.
     pub mode: Mode,
     /// Its end, in milliseconds since 1970.
     pub until_ms: u64,
@@ -29,7 +29,7 @@ pub struct Retention {
 pub struct Lock {
     /// For a time.
     pub retention: Option<Retention>,
-    /// Until it is lifted; `None`: nobody has ever said.
+    /// Until it is lifted; `None` if it was never set.
     pub legal_hold: Option<bool>,
 }
 
@@ -46,7 +46,7 @@ impl Lock {
     /// Whether the version may be removed. The time that each acceptor has to wait for; 0: none.
     ///
     /// # Errors
-    /// What holds it.
+    /// What protects it.
     pub fn removal(&self, now_ms: u64) -> Result<u64, Held> {
         if self.legal_hold == Some(true) {
             return Err(Held::Hold);
@@ -58,7 +58,7 @@ impl Lock {
     /// The time as above.
     ///
     /// # Errors
-    /// What holds it.
+    /// What protects it.
     pub fn change(
         &self,
         next: Option<Retention>,

@@ -118,7 +118,7 @@ pub struct Proposer<S> {
     refusal: Option<Refusal>,
     /// What each member that has answered wants the next ballot to be above; one that said yes, this one.
     pasts: Vec<(Replica, Ballot)>,
-    /// Values from this ballot on are left out of account in this attempt: none of them was ever chosen.
+    /// Values from this ballot on are ignored in this attempt: none of them was ever chosen.
     passed_over: Option<Ballot>,
     /// The ballot of the first Accept of the operation's own value that left, in any attempt.
     first_accept: Option<Ballot>,
@@ -210,7 +210,7 @@ impl<S> Proposer<S> {
         }
     }
 
-    /// A member could not be reached, or its answer is not to be had any more.
+    /// A member could not be reached, or its answer is no longer available.
     pub fn on_unreachable(&mut self, from: Replica) -> Step {
         if !matches!(self.phase, Phase::Preparing | Phase::Accepting(..)) {
             return Step::Wait;
@@ -263,7 +263,7 @@ impl<S> Proposer<S> {
         promises.filter(move |(_, promise)| passed_over.is_none_or(|over| promise.accepted < over))
     }
 
-    /// One more promise of this attempt, behind a majority's: it may be what [`Proposer::pass_over`] needs.
+    /// One more promise for this attempt, after a majority's: it may be what [`Proposer::pass_over`] needs.
     pub fn on_late_promise(&mut self, from: Replica, promise: Promise<S>) {
         let is_new = !self.promises.iter().any(|(known, _)| *known == from);
         if is_new && self.rule.contains(from) && promise.accepted < self.ballot {
@@ -271,10 +271,9 @@ impl<S> Proposer<S> {
         }
     }
 
-    /// The body of the view's value is not to be had, and without it an identity write cannot go on. Where the promises
-    /// prove that no majority has accepted that value, none ever will, for they were given at a higher ballot: then it is
-    /// passed over, and [`Proposer::decide`] is to be asked again about the one below. `full` is how many members a whole
-    /// row has.
+    /// Call this if the body of the view's value is unavailable, which blocks an identity write. If the promises prove that no
+    /// majority has accepted that value, none ever will, because they were given at a higher ballot: the value is then skipped,
+    /// and [`Proposer::decide`] must be called again for the one below. `full` is the size of a full row.
     ///
     /// Whatever is chosen is at most as high as the new view: each ballot in between is known to those only who hold it or
     /// a higher one.
@@ -335,7 +334,7 @@ impl<S> Proposer<S> {
         }
     }
 
-    /// Gives up the attempt before its Accept, where the driver could not make the value (a body not to be had).
+    /// Abandons the attempt before its Accept, if the driver could not build the value (a body is unavailable).
     pub fn abandon(&mut self) -> Step {
         self.phase = Phase::Idle;
         Step::Retry {
@@ -396,8 +395,8 @@ impl<S> Proposer<S> {
         }
     }
 
-    /// The least that a majority (of each half) of those that have answered lets pass; `None`: too few have. One replica
-    /// alone whose clock is far ahead, or that has just restarted, does not hold the others up.
+    /// The lowest bound that satisfies a majority (of each half) among those that answered; `None` if too few have. A single
+    /// replica whose clock is far ahead, or that has just restarted, does not hold up the others.
     #[must_use]
     pub fn asked(&self) -> Option<Ballot> {
         let mut wanted: Vec<Ballot> = self.pasts.iter().map(|(_, past)| *past).collect();

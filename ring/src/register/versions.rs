@@ -3,8 +3,8 @@
 //! The key's register holds the newest version. Every older one has a *row*: a register of its own, at an address that
 //! its id gives. All that a client sees changes by one proposal on the key's register; rows follow:
 //!
-//! - before a proposal that puts something in front of the newest version, that version is written to its row. Whoever
-//!   does so has seen it chosen, so a row never tells of a version that never was;
+//! - before a proposal that puts something in front of the newest version, that version is written to its row. The writer has
+//!   seen it chosen, so a row never holds a version that never existed;
 //! - a removal names the version in the register. Its row may still be there, and does not count. Before the next change
 //!   the row becomes a tombstone; only then does the register forget the name;
 //! - rows are written at the ballot of the proposal that they belong to. So a writer that was overtaken finds, however
@@ -54,7 +54,7 @@ pub struct Change {
 }
 
 impl Versions {
-    /// Puts a new version in front. A null version takes the place of the one there is.
+    /// Puts a new version in front. A null version replaces the existing one.
     #[must_use]
     pub fn put(&self, version: Version) -> Change {
         let keeps = self
@@ -127,7 +127,7 @@ impl Versions {
         }
     }
 
-    /// Whether nothing is said.
+    /// Whether it is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
