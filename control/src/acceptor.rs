@@ -201,7 +201,7 @@ impl ControlAcceptor {
     ) -> Result<Result<(), Refusal>, AcceptorError> {
         if layout.cluster != self.layouts.cluster() {
             return Err(AcceptorError::Foreign(
-                "the layout is of another cluster".to_owned(),
+                "the layout belongs to another cluster".to_owned(),
             ));
         }
         layout

@@ -110,13 +110,13 @@ impl Admission {
         )?;
         if layout.node(self.node).is_none() {
             return Err(format!(
-                "this node was removed from the cluster: ask one of the control set ({})",
+                "this node was removed from the cluster: ask a node in the control set ({})",
                 control_of(&layout, |node| node.name.clone()).join(", ")
             ));
         }
         let authority = self.held.get().ok_or_else(|| {
             format!(
-                "this node does not have the cluster's certificate authority: ask one of the control set ({})",
+                "this node does not have the cluster's certificate authority: ask a node in the control set ({})",
                 control_of(&layout, |node| node.name.clone()).join(", ")
             )
         })?;
@@ -146,7 +146,7 @@ impl Admission {
         let holder = self.held.get();
         if !holder.is_some_and(|authority| authority.knows_secret(&token.secret, token.role)) {
             return Err(
-                "this node does not know the token: ask the node that `ringfort cluster init` was run for, or one of the \
+                "this node does not know the token: ask the node that `ringfort cluster init` was run for, or a node in the \
                  control set"
                     .to_owned(),
             );
@@ -293,7 +293,9 @@ impl Admission {
             );
         }
         match self.held.get() {
-            None => FetchAuthorityReply::Refused("this node does not have it".to_owned()),
+            None => FetchAuthorityReply::Refused(
+                "this node does not have the certificate authority".to_owned(),
+            ),
             Some(authority) => {
                 tracing::info!(%to, "gave the certificate authority to a member of the control set");
                 FetchAuthorityReply::Held {

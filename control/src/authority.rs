@@ -200,7 +200,7 @@ impl Authority {
         let Some(certificates) = certificates.filter(|found| found.cluster() == state.cluster)
         else {
             return refused(format!(
-                "{} is of cluster {}, but the certificate authority beside it is not: restore a copy of the folder",
+                "{} belongs to cluster {}, but the certificate authority next to it does not: restore a copy of the folder",
                 path.display(),
                 state.cluster
             ));

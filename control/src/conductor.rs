@@ -223,9 +223,7 @@ impl Conductor {
             self.remember_horizons(&layout, &reports);
             let now_ms = self.environment.now_ms();
             if watching.was_clock_set(now_ms) {
-                tracing::warn!(
-                    "this machine's clock was changed: watching the nodes from the beginning"
-                );
+                tracing::warn!("this machine's clock was changed: restarting failure detection");
                 *watching = Watching::new(&self.settings);
             }
             reports.tell(&layout, &mut watching.liveness, now_ms);
@@ -350,7 +348,7 @@ fn log(layout: &Layout, verdicts: &[Verdict]) {
     for verdict in verdicts {
         match verdict {
             Verdict::Suspect(node) => {
-                tracing::info!(node = name(node), "a node does not answer some others");
+                tracing::info!(node = name(node), "some nodes cannot reach a node");
             }
             Verdict::Down(node) => tracing::warn!(node = name(node), "a node is down"),
             Verdict::Returning(node) => tracing::info!(node = name(node), "a node answers again"),

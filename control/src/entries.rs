@@ -105,7 +105,7 @@ pub(crate) fn check_unlike(
 ) -> Result<(), String> {
     if name == new.name {
         return Err(format!(
-            "a node named `{name}` is already in the cluster: give another --name"
+            "a node named `{name}` is already in the cluster: choose another --name"
         ));
     }
     if address == new.address {
@@ -138,7 +138,7 @@ pub fn readdress(layout: &Layout, node: NodeId, address: &str) -> Result<Option<
             other.name
         ));
     }
-    let mut next = successor(layout).ok_or("the layout has no further version")?;
+    let mut next = successor(layout).ok_or("the layout has run out of version numbers")?;
     next.nodes[at].address = address.to_owned();
     next.check().map_err(|why| why.to_string())?;
     Ok(Some(next))
@@ -178,7 +178,7 @@ pub fn announce(layout: &Layout, node: NodeId, found: &FoundDisks) -> Announced 
                 "disk {id} belongs to another node and is not used: start with an empty folder"
             )),
             Some(known) if known.standing == DiskStanding::Out => announced.notes.push(format!(
-                "disk {id} was given up while it was away and does not come back: start with an empty folder"
+                "disk {id} was given up while it was away and cannot rejoin: start with an empty folder"
             )),
             Some(_) => {}
         }
@@ -409,7 +409,7 @@ mod tests {
         assert_eq!(smaller.unwrap().capacity_bytes, 60);
         // The lost one does not come back.
         let back = announce(&next, node, &found(&[(1, 100), (2, 60)], 0));
-        assert!(back.next.is_none() && back.notes[0].contains("does not come back"));
+        assert!(back.next.is_none() && back.notes[0].contains("cannot rejoin"));
     }
 
     #[test]

@@ -221,7 +221,7 @@ pub fn names_in(folder: &Path) -> Result<Option<Vec<OsString>>, FileError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         listed => listed.and_then(|names| names.map(|entry| Ok(entry?.file_name())).collect()),
     };
-    names.map(Some).map_err(io_error("look into", folder))
+    names.map(Some).map_err(io_error("list", folder))
 }
 
 /// Durably removes a file if it exists. Returns whether it did.
@@ -252,7 +252,7 @@ pub fn remove(path: &Path) -> Result<bool, FileError> {
     reason = "the one file of control that touches the file system"
 )]
 pub fn is_readable_by_others(path: &Path) -> Result<bool, FileError> {
-    let found = fs::metadata(path).map_err(io_error("look at", path))?;
+    let found = fs::metadata(path).map_err(io_error("inspect", path))?;
     Ok(found.permissions().mode() & 0o077 != 0)
 }
 
@@ -309,10 +309,10 @@ pub fn unseal(kind: Kind, bytes: &[u8]) -> Result<(u8, &[u8]), &'static str> {
     let head = bytes.get(..BODY_AT).ok_or("it is too short")?;
     let body = &bytes[BODY_AT..];
     if head[..KIND_AT] != MAGIC {
-        return Err("it does not start like such a file");
+        return Err("its magic number is wrong");
     }
     if head[KIND_AT] != kind as u8 {
-        return Err("it is a file of another kind");
+        return Err("it is the wrong kind of file");
     }
     let word = |at: usize| {
         let mut word = [0; 4];

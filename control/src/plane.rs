@@ -80,7 +80,7 @@ pub enum ControlError {
     #[error("{0}")]
     Refused(String),
     /// The change would break a rule of layouts; nothing was changed.
-    #[error("the layout cannot be changed like that: {0}")]
+    #[error("the layout cannot be changed that way: {0}")]
     Invalid(ringfort_ring::layout::LayoutError),
     /// A chosen layout cannot be stored here.
     #[error(transparent)]
@@ -412,7 +412,7 @@ impl ControlPlane {
                 && was_unsettled
                 && let Err(error) = self.read().await
             {
-                tracing::debug!(%error, "a layout stays undecided for now");
+                tracing::debug!(%error, "cannot settle a pending layout yet");
             }
             was_unsettled = is_unsettled;
         }
@@ -438,7 +438,7 @@ fn answered(
             return proposer.silent(node);
         }
     };
-    silent.insert(node, "has promised another change".to_owned());
+    silent.insert(node, "promised a competing change".to_owned());
     proposer.refused(node, refusal)
 }
 

@@ -108,7 +108,7 @@ impl RecoveryStore {
             *state = next;
             tracing::warn!(
                 era = request.layout.era.0,
-                "accepted a recovery: this node takes part in no other one of this era"
+                "accepted a recovery: this node will refuse any other for this era"
             );
         }
         Ok(Ok(!is_known))
@@ -173,11 +173,11 @@ fn judge(
     let base = same.map_or(request.base, |taken| taken.base.min(request.base));
     layout.check().map_err(|why| why.to_string())?;
     if layout.era == Era(0) {
-        return Err("a recovery begins a new era".to_owned());
+        return Err("a recovery must begin a new era".to_owned());
     }
     if let Some(current) = current {
         if current.cluster != layout.cluster {
-            return Err("the recovery is of another cluster".to_owned());
+            return Err("the recovery belongs to another cluster".to_owned());
         }
         if current == layout {
             return Ok(());

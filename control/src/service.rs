@@ -287,7 +287,7 @@ async fn answer(control: ControlDoor, request: Request) -> Result<Response, Node
         }
         Request::SeenHorizons(asked) => Ok(Response::SeenHorizons(control.claims.seen(&asked))),
         other => Err(unavailable(format!(
-            "{} is not of the control register",
+            "{} is not a request for the control register",
             other.name()
         ))),
     }

@@ -377,7 +377,7 @@ fn set_replicas(layout: &mut Layout, replicas: u8) -> Result<(), LayoutError> {
 fn set_level(layout: &mut Layout, level: Level) -> Result<(), LayoutError> {
     if level < layout.level {
         return Err(format!(
-            "the feature level cannot be lowered from {} to {level}: stored data could not be read any more",
+            "the feature level cannot be lowered from {} to {level}: stored data would become unreadable",
             layout.level
         )
         .into());

@@ -224,7 +224,7 @@ fn a_control_set_changes_by_way_of_both() {
     assert!(refusal(&next, &change).contains(UNCHANGED));
     // Who decided before still does: it cannot be removed.
     let remove = LayoutChange::RemoveNode { node: node(1) };
-    assert!(refusal(&next, &remove).contains("in a change of its own"));
+    assert!(refusal(&next, &remove).contains("in a separate change"));
     let mut out = layout;
     out.nodes[3].standing = NodeStanding::Out;
     assert!(refusal(&out, &change).contains("n4 is out"));

@@ -300,8 +300,7 @@ impl Layout {
     pub(crate) fn check_classes(&self) -> Result<(), LayoutError> {
         if !self.classes.is_empty() && (self.level < LEVEL || self.standard_partitions() == 0) {
             return Err(
-                "storage classes need feature level 2, and standard partitions beside their own"
-                    .into(),
+                "storage classes need feature level 2 and at least one standard partition".into(),
             );
         }
         for (at, class) in self.classes.iter().enumerate() {

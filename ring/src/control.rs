@@ -55,20 +55,20 @@ pub fn check_successor(base: &Layout, next: &Layout) -> Result<(), LayoutError> 
     next.check()?;
     let fail = |what: &'static str| Err(LayoutError::from(what));
     if next.cluster != base.cluster || next.era < base.era {
-        return fail("the next layout must be of the same cluster, and not of an older era");
+        return fail("the next layout must belong to the same cluster, and not to an older era");
     }
     if next.era > base.era {
         if next.version != first_version(next.era) {
-            return fail("a new era must begin with the first of its versions");
+            return fail("a new era must begin with its first version");
         }
     } else if base.version.checked_add(1) != Some(next.version) {
-        return fail("the version of the next layout must be higher by one");
+        return fail("the version of the next layout must be exactly one higher");
     }
     if !next.keeps_partitions_of(base) {
         return fail("the number of partitions cannot change, except by a new storage class");
     }
     if next.level < base.level {
-        return fail("the feature level cannot be lowered: stored data could not be read any more");
+        return fail("the feature level cannot be lowered: stored data would become unreadable");
     }
     let (was, was_before) = ControlSets::ids(base);
     let (is, is_before) = ControlSets::ids(next);
@@ -78,7 +78,7 @@ pub fn check_successor(base: &Layout, next: &Layout) -> Result<(), LayoutError> 
     let turns_back = !was_before.is_empty() && is == was_before && is_before == was;
     if !(is_same || begins || ends || turns_back) {
         return fail(
-            "the control set must change in two steps: first the new one beside the old one, then the new one alone",
+            "the control set must change in two steps: first the old and new sets together, then the new set alone",
         );
     }
     let epoch = if is == was {

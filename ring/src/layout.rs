@@ -508,7 +508,7 @@ impl Layout {
             for set in sets {
                 let distinct: BTreeSet<_> = set.iter().map(|member| member.disk).collect();
                 if set.is_empty() || set.len() > Self::MAX_REPLICAS || distinct.len() != set.len() {
-                    return fail("a row has no members, too many, or one twice");
+                    return fail("a row has no members, too many, or a duplicate");
                 }
                 for member in *set {
                     if usize::from(member.disk) >= self.disks.len() || member.joined > row.epoch {

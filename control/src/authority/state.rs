@@ -97,7 +97,7 @@ impl State {
         if self.nodes_joined().count() >= usize::from(self.nodes) {
             return refused(format!(
                 "all {} nodes that this cluster was created for have joined, but its layout has not formed yet: start the \
-                 first node, then join further ones",
+                 first node, then add more nodes",
                 self.nodes
             ));
         }

@@ -47,15 +47,15 @@ pub(super) fn next_step(layout: &Layout, facts: &Facts) -> Option<Step> {
         let mut next = layout.clone();
         next.version += 1;
         next.control_before.clear();
-        return Some(some(next, "the new control set decides alone"));
+        return Some(some(next, "the new control set has taken over"));
     }
     if let Some(next) = settle(layout, |partition| has_synced(layout, facts, partition)) {
-        return Some(some(next, "partitions belong to their new members"));
+        return Some(some(next, "partitions have moved to their new members"));
     }
     if let Some(next) = replace_control(layout, facts) {
         return Some(some(
             next,
-            "a member of the control set that is out is replaced",
+            "replacing a member of the control set that is out",
         ));
     }
     let limits = Limits {
@@ -67,7 +67,7 @@ pub(super) fn next_step(layout: &Layout, facts: &Facts) -> Option<Step> {
     let (next, moves) = advance(layout, &limits)?;
     Some(Step {
         layout: next,
-        what: format!("{} replicas are to be copied", moves.len()),
+        what: format!("copying {} replicas", moves.len()),
     })
 }
 

@@ -20,8 +20,8 @@ pub fn remove_node(layout: &Layout, node: NodeId) -> Result<Layout, LayoutError>
     let decides = |set: &[u16]| set.iter().any(|at| usize::from(*at) == index);
     if decides(&layout.control_before) && !decides(&layout.control) {
         return Err(format!(
-            "{name} is in the control set until another node has taken its place, which takes a few seconds: remove it \
-             then, in a change of its own"
+            "{name} is in the control set until another node replaces it, which takes a few seconds: wait, and remove it \
+             in a separate change"
         )
         .into());
     }

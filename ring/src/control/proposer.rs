@@ -179,7 +179,7 @@ impl Proposer {
     /// If it is not a valid successor.
     pub fn propose(&mut self, next: Layout) -> Result<Step, LayoutError> {
         if self.phase != Phase::Deciding {
-            return Err("a layout is proposed when it was asked for".into());
+            return Err("a layout can only be proposed in the deciding phase".into());
         }
         check_successor(&self.base, &next)?;
         self.proposal = Some(Arc::new(next));
