@@ -27,22 +27,23 @@ use tracing::warn;
 /// instead and fetch the chunk from their peers: a paused node must not fill the gateway's memory.
 pub(super) const STRAGGLING_BYTES: usize = 32 << 20;
 
-/// Why a replica did not give a chunk.
+/// How many attempts to read a chunk may find a damaged copy and no intact one. Waiting longer rarely helps.
+const DAMAGED_ATTEMPTS_MAX: u32 = 3;
+
+/// Why a replica did not return a chunk.
 struct NotFetched {
-    is_missing: bool,
-    /// The layout that it was asked by is not the newest.
-    is_stale: bool,
+    cause: Cause,
     why: String,
 }
 
-impl NotFetched {
-    const fn because(why: String) -> Self {
-        Self {
-            is_missing: false,
-            is_stale: false,
-            why,
-        }
-    }
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Cause {
+    Missing,
+    Damaged,
+    /// The request used an outdated layout.
+    Stale,
+    TimedOut,
+    Other,
 }
 
 impl Coordinator {
@@ -212,11 +213,10 @@ impl Coordinator {
         owner: Option<&ChunkOwner>,
     ) -> Result<Bytes, ReadError> {
         let without: Mutex<Vec<Replica>> = Mutex::default();
-        let mut errors: Vec<String> = Vec::new();
-        let mut is_missing_everywhere = true;
         let deadline = Instant::now() + self.inner.options.operation_timeout;
-        let mut attempt: u64 = 0;
-        while attempt < 3 {
+        let mut patience = Patience::until(deadline);
+        let mut damaged_attempts = 0;
+        loop {
             let place = self
                 .view()
                 .and_then(|view| view.place_chunk(chunk.id))
@@ -230,7 +230,7 @@ impl Coordinator {
             let asks = targets
                 .into_iter()
                 .map(|(to, node)| self.fetch_from(&place, (to, node), chunk, &range, &without));
-            match first_of(asks).await {
+            let failures = match first_of(asks).await {
                 Ok(data) => {
                     // Found elsewhere, so it was not deleted: with the next hints.
                     for replica in without.into_inner() {
@@ -240,43 +240,37 @@ impl Coordinator {
                     }
                     return Ok(data);
                 }
-                Err(failures) => {
-                    let is_stale = failures.iter().any(|failure| failure.is_stale);
-                    for failure in failures {
-                        is_missing_everywhere &= failure.is_missing;
-                        errors.push(failure.why);
-                    }
-                    // The partition moves: who holds the chunk now is in a layout that is on its way.
-                    if is_stale && Instant::now() < deadline {
-                        is_missing_everywhere = true;
-                        errors.clear();
-                        self.await_newer_layout(&place.view).await;
-                        continue;
-                    }
-                }
+                Err(failures) => failures,
+            };
+            let any = |cause: Cause| failures.iter().any(|failure| failure.cause == cause);
+            // The partition is moving: a newer layout says who holds the chunk now.
+            if any(Cause::Stale) && Instant::now() < deadline {
+                self.await_newer_layout(&place.view).await;
+                patience.note_answers();
+                continue;
             }
+            let errors: Vec<&str> = failures.iter().map(|it| it.why.as_str()).collect();
+            let why = format!("chunk {}: {}", chunk.id, errors.join("; "));
             if place.view.layout.lacks_class_of(chunk.id.0) {
                 // Another gateway wrote it by a newer layout, so these replicas were the wrong ones to ask.
-                is_missing_everywhere = false;
                 without.lock().clear();
                 self.await_newer_layout(&place.view).await;
+            } else if failures.iter().all(|it| it.cause == Cause::Missing) {
+                return Err(ReadError::Corrupt(why));
             }
-            if is_missing_everywhere {
-                break;
+            // As in `store_chunk`, a slow replica is not gone. One timeout would otherwise use up all the patience.
+            if any(Cause::TimedOut) {
+                patience.note_answers();
             }
-            attempt += 1;
-            let wait_ms = 50 * attempt + self.environment().random_below(50);
-            tokio::time::sleep(Duration::from_millis(wait_ms)).await;
-        }
-        let why = format!("chunk {}: {}", chunk.id, errors.join("; "));
-        if is_missing_everywhere {
-            Err(ReadError::Corrupt(why))
-        } else {
-            Err(ReadError::NotEnoughReplicas(why))
+            damaged_attempts += u32::from(any(Cause::Damaged));
+            if damaged_attempts == DAMAGED_ATTEMPTS_MAX || !self.may_try_again(&mut patience).await
+            {
+                return Err(ReadError::NotEnoughReplicas(why));
+            }
         }
     }
 
-    /// From one replica; else whether it said that it has no such chunk, and a word for the error's sentence.
+    /// Reads from one replica, and adds it to `without` if it lacks the chunk.
     async fn fetch_from(
         &self,
         place: &Place,
@@ -293,27 +287,36 @@ impl Coordinator {
             from: range.start,
             len: range.end - range.start,
         };
-        match self.call(node, Lane::Chunks, request, Bytes::new()).await {
+        let (cause, what) = match self.call(node, Lane::Chunks, request, Bytes::new()).await {
             Ok((FetchChunkReply::Found, data)) => match self.verified(chunk, range, data).await {
-                Some(data) => Ok(data),
+                Some(data) => return Ok(data),
                 None => {
                     warn!(chunk = %chunk.id, %node, "a replica sent a chunk with the wrong digest");
-                    Err(NotFetched::because(format!("{node}: wrong digest")))
+                    (Cause::Damaged, "wrong digest".to_owned())
                 }
             },
             Ok((FetchChunkReply::Missing, _)) => {
                 without.lock().push(to);
-                Err(NotFetched {
-                    is_missing: true,
-                    ..NotFetched::because(format!("{node}: missing"))
-                })
+                (Cause::Missing, "missing".to_owned())
             }
-            Ok((FetchChunkReply::Refused(refusal), _)) => Err(NotFetched {
-                is_stale: refusal.reason == Reason::Epoch,
-                ..NotFetched::because(format!("{node}: refused, {:?}", refusal.reason))
-            }),
-            Err(error) => Err(NotFetched::because(format!("{node}: {error}"))),
-        }
+            Ok((FetchChunkReply::Refused(refusal), _)) => {
+                let cause = match refusal.reason {
+                    Reason::Epoch => Cause::Stale,
+                    _ => Cause::Other,
+                };
+                (cause, format!("refused, {:?}", refusal.reason))
+            }
+            Err(error) => {
+                let cause = match &error {
+                    CallError::Refused(it) if it.code == NodeErrorCode::Corrupt => Cause::Damaged,
+                    CallError::TimedOut => Cause::TimedOut,
+                    _ => Cause::Other,
+                };
+                (cause, error.to_string())
+            }
+        };
+        let why = format!("{node}: {what}");
+        Err(NotFetched { cause, why })
     }
 
     async fn verified(&self, chunk: ChunkRef, range: &Range<u32>, data: Bytes) -> Option<Bytes> {

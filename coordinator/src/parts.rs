@@ -1,5 +1,6 @@
 //! The parts of an open upload, by rising number, every one judged like a read of its register.
 
+use super::patience::Patience;
 use super::{BucketRef, Coordinator, ListedPart, ReadError, UploadRef};
 use futures_util::stream::{self, StreamExt};
 use ringfort_ring::ballot::Ballot;
@@ -11,7 +12,6 @@ use ringfort_wire::manifest::PartState;
 use ringfort_wire::message::{ReadPartsReply, ReadPartsRequest};
 use ringfort_wire::transport::Lane;
 use std::collections::{BTreeMap, HashSet};
-use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
 /// Rows of one answer.
@@ -113,8 +113,7 @@ impl Coordinator {
         after: u16,
     ) -> Result<(Vec<Page>, super::view::Place), ReadError> {
         let row = RowKey::part(bucket.id, upload.key.clone(), upload.upload, after);
-        let deadline = Instant::now() + self.inner.options.operation_timeout;
-        let mut attempt: u64 = 0;
+        let mut patience = Patience::until(Instant::now() + self.inner.options.operation_timeout);
         loop {
             let place = self
                 .view()
@@ -167,13 +166,11 @@ impl Coordinator {
             }
             if is_stale {
                 self.await_newer_layout(&place.view).await;
+                patience.note_answers();
             }
-            attempt += 1;
-            let wait = Duration::from_millis(50 * attempt + self.environment().random_below(50));
-            if attempt > 3 || Instant::now() + wait >= deadline {
+            if !self.may_try_again(&mut patience).await {
                 return Err(ReadError::NotEnoughReplicas(errors.join("; ")));
             }
-            tokio::time::sleep(wait).await;
         }
     }
 }

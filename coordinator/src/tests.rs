@@ -8,6 +8,7 @@ mod layout_changes;
 mod listings;
 mod locks;
 mod repair;
+mod retries;
 mod versions;
 
 use super::fake::{FakeCluster, Reply, full};
