@@ -170,6 +170,11 @@ fn run_many(arguments: &Arguments) -> ExitCode {
 fn judge(binary: &Path, (seed, bias): (u64, &Bias), is_twice: bool, sums: &mut Sums) {
     let report = run_seed(binary, seed, bias);
     let mut is_broken = !report.violations.is_empty();
+    // Idle clients break no promise, so such a run would pass without testing anything.
+    if !is_broken && report.operations == 0 {
+        println!("seed {seed}: the clients performed no operations");
+        is_broken = true;
+    }
     if is_twice {
         sums.twice += 1;
         if run_seed(binary, seed, bias) != report {
