@@ -4,7 +4,7 @@
 use parking_lot::Mutex;
 use ringfort_ring::id::NodeId;
 use ringfort_wire::message::Caller;
-use ringfort_wire::transport::Met;
+use ringfort_wire::transport::ConnectedMember;
 use std::collections::HashMap;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -18,7 +18,7 @@ pub(crate) struct Callers(Mutex<HashMap<NodeId, Known>>);
 
 #[derive(Debug)]
 struct Known {
-    met: Met,
+    met: ConnectedMember,
     met_at: Instant,
     connections: usize,
     left_at: Instant,
@@ -26,7 +26,7 @@ struct Known {
 
 impl Callers {
     /// Notes that a connection begins or ends.
-    pub(crate) fn note(&self, met: &Met, is_there: bool, now: Instant) {
+    pub(crate) fn note(&self, met: &ConnectedMember, is_there: bool, now: Instant) {
         let mut callers = self.0.lock();
         if is_there {
             let known = callers.entry(met.name.id).or_insert_with(|| Known {
@@ -75,7 +75,7 @@ mod tests {
         let callers = Callers::default();
         let now = Instant::now();
         let at = |seconds| now + Duration::from_secs(seconds);
-        let met = |release| Met {
+        let met = |release| ConnectedMember {
             name: Name {
                 id: NodeId::from_u128(1),
                 role: Role::Gateway,

@@ -23,7 +23,7 @@ use ringfort_wire::message::{
     Response, Role, SurveyRecoveryReply, SurveyRecoveryRequest, TakeRecoveryReply,
 };
 use ringfort_wire::release::Release;
-use ringfort_wire::transport::{BoxFuture, Met, Peer, Service};
+use ringfort_wire::transport::{BoxFuture, ConnectedMember, Peer, Service};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -197,7 +197,7 @@ impl Service for ControlService {
         }
     }
 
-    fn met(&self, caller: &Met, is_there: bool) {
+    fn note_connection(&self, caller: &ConnectedMember, is_there: bool) {
         self.callers.note(caller, is_there, Instant::now());
     }
 }

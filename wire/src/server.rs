@@ -20,7 +20,7 @@ use crate::metrics;
 use crate::release::Release;
 use crate::socket::{BATCH_BYTES, Encrypted as _, ReadAhead, Stream};
 use crate::tls::{self, TlsError};
-use crate::transport::{Met, Service};
+use crate::transport::{ConnectedMember, Service};
 use bytes::Bytes;
 use limits::Limits;
 use std::sync::Arc;
@@ -118,23 +118,23 @@ async fn stopped(shutdown: &mut watch::Receiver<bool>) {
 
 /// Who is at the other end.
 enum Caller {
-    Member(Met, Accepted),
+    Member(ConnectedMember, Accepted),
     Stranger,
 }
 
 /// A member, while its connection is served.
-struct Present<'a>(&'a Shared, Met);
+struct Present<'a>(&'a Shared, ConnectedMember);
 
 impl<'a> Present<'a> {
-    fn new(shared: &'a Shared, met: Met) -> Self {
-        shared.service.met(&met, true);
-        Self(shared, met)
+    fn new(shared: &'a Shared, member: ConnectedMember) -> Self {
+        shared.service.note_connection(&member, true);
+        Self(shared, member)
     }
 }
 
 impl Drop for Present<'_> {
     fn drop(&mut self) {
-        self.0.service.met(&self.1, false);
+        self.0.service.note_connection(&self.1, false);
     }
 }
 
@@ -178,9 +178,9 @@ async fn connection(
         write,
     } = greeted;
     match caller {
-        Caller::Member(met, accepted) => {
-            let (name, lane) = (met.name, accepted.lane);
-            let _present = Present::new(shared, met);
+        Caller::Member(member, accepted) => {
+            let (name, lane) = (member.name, accepted.lane);
+            let _present = Present::new(shared, member);
             if let Err(error) = member::serve(shared, name, accepted, reader, write).await {
                 metrics::cut("broken");
                 tracing::debug!(peer = %name, lane = lane.name(), %error, "a connection ended");
@@ -254,12 +254,12 @@ async fn greet(
     let caller = match certified {
         Some(name) => {
             let release = accepted.release.clone();
-            let met = Met {
+            let member = ConnectedMember {
                 name,
                 address,
                 release,
             };
-            Caller::Member(met, accepted)
+            Caller::Member(member, accepted)
         }
         None => Caller::Stranger,
     };

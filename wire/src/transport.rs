@@ -83,13 +83,13 @@ pub trait Service: Send + Sync + 'static {
         payload: Payload,
     ) -> BoxFuture<Result<(Response, Payload), NodeError>>;
 
-    /// A member's connection over the network begins, or it ends (`is_there`). For whoever must know which releases take part.
-    fn met(&self, _caller: &Met, _is_there: bool) {}
+    /// Called when a member's network connection opens or closes, for services that track which releases take part.
+    fn note_connection(&self, _caller: &ConnectedMember, _is_open: bool) {}
 }
 
 /// A member at the other end of a connection, and what it said of itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Met {
+pub struct ConnectedMember {
     /// Who it is, by its certificate.
     pub name: Name,
     /// Where it calls from.

@@ -21,7 +21,7 @@ use ringfort_wire::identity::Name;
 use ringfort_wire::local::LocalTransport;
 use ringfort_wire::message::{ClaimAnswer, ClaimDisksRequest, DiskClaim, Request, Response, Role};
 use ringfort_wire::release::Release;
-use ringfort_wire::transport::{Met, Peer, Service};
+use ringfort_wire::transport::{ConnectedMember, Peer, Service};
 use tempfile::TempDir;
 
 fn id(number: u16) -> NodeId {
@@ -495,7 +495,7 @@ async fn the_feature_level_rises_only_where_every_process_can_do_it() {
     let told = raise().await.unwrap_err();
     assert!(told.contains("n4 does not answer"), "{told}");
     cluster.is_back(4);
-    let gateway = |release| Met {
+    let gateway = |release| ConnectedMember {
         name: Name {
             id: id(9),
             role: Role::Gateway,
@@ -505,14 +505,14 @@ async fn the_feature_level_rises_only_where_every_process_can_do_it() {
         release,
     };
     let node = &cluster.member(2).service;
-    node.met(&gateway(Release::default()), true);
+    node.note_connection(&gateway(Release::default()), true);
     let told = raise().await.unwrap_err();
     assert!(told.contains("gateway 00000000 at 127.0.0.1 is"), "{told}");
-    node.met(&gateway(Release::default()), false);
+    node.note_connection(&gateway(Release::default()), false);
     let told = raise().await.unwrap_err();
     assert!(told.contains("was connected 0 s ago"), "{told}");
     assert_eq!(cluster.version(1), 1);
-    node.met(&gateway(Release::own()), true);
+    node.note_connection(&gateway(Release::own()), true);
     assert_eq!(raise().await, Ok(2));
     let layout = cluster.plane(3).read().await.unwrap();
     assert_eq!(layout.level, Level::NEWEST);

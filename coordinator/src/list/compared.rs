@@ -9,7 +9,7 @@ use super::ask::{lacking, request};
 use super::merge::{
     Candidate, Kind, Merged, Name, NodePage, UpTo, bound_behind, compare_bounds, found_in, merge,
 };
-use super::plan::Asked;
+use super::plan::DiskRequest;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use ringfort_ring::id::Shard;
@@ -105,7 +105,7 @@ impl Coordinator {
         ))
     }
 
-    async fn answer<C: Call>(&self, asked: &Asked, request: C) -> Option<C::Reply> {
+    async fn answer<C: Call>(&self, asked: &DiskRequest, request: C) -> Option<C::Reply> {
         let reply = self.call(asked.node, Lane::Metadata, request, Bytes::new());
         let reply = reply.await;
         if let Err(CallError::Refused(_)) = &reply {
@@ -115,7 +115,7 @@ impl Coordinator {
     }
 
     /// A disk that has lost a replica is asked last. One that only knows another layout will soon answer.
-    fn note_refusal(&self, asked: &Asked, shard: Shard, refusal: &Refusal) {
+    fn note_refusal(&self, asked: &DiskRequest, shard: Shard, refusal: &Refusal) {
         if let Some((_, None)) = lacking(shard, refusal, &asked.claims) {
             self.inner.health.note_unlisted(asked.disk);
         }
@@ -170,7 +170,7 @@ fn shown_by_all(pages: Vec<(Vec<ListEntry>, UpTo)>) -> (Vec<ListEntry>, UpTo) {
 /// rows are merged. One who differs counts even where the rest are a majority: by a key of that shard it may have folded others.
 fn judged_by_shard(
     (bucket, query): (BucketRef, &ListQuery),
-    show: &[Asked],
+    show: &[DiskRequest],
     (rows, up_to): (Vec<ListEntry>, UpTo),
     compared: Vec<Compared>,
 ) -> (Merged, Vec<NodePage>) {

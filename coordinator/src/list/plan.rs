@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 /// What is asked of one disk.
 #[derive(Clone, Debug)]
-pub(super) struct Asked {
+pub(super) struct DiskRequest {
     pub(super) node: NodeId,
     pub(super) disk: DiskId,
     /// It is slow, or failed to answer or to list a moment ago.
@@ -22,9 +22,9 @@ pub(super) struct Asked {
 #[derive(Debug)]
 pub(super) struct Plan {
     /// Each shard of one.
-    pub(super) show: Vec<Asked>,
+    pub(super) show: Vec<DiskRequest>,
     /// As many more as make majorities.
-    pub(super) compare: Vec<Asked>,
+    pub(super) compare: Vec<DiskRequest>,
 }
 
 type Rules<'a> = BTreeMap<Shard, &'a QuorumRule>;
@@ -36,13 +36,13 @@ impl Coordinator {
         let rules: Rules<'_> = rules.collect();
         let health = &self.inner.health;
         let by_disk = claims_by_disk(shards).into_iter();
-        let mut disks: Vec<Asked> = by_disk
+        let mut disks: Vec<DiskRequest> = by_disk
             .map(|((node, disk), mut claims)| {
                 claims.retain(|claim| !is_spared(&rules, claim));
                 let mut all = claims.iter();
                 let is_last = health.is_unlisted(disk)
                     || all.any(|claim| health.is_asked_last(claim.to, node));
-                Asked {
+                DiskRequest {
                     node,
                     disk,
                     is_last,
@@ -68,7 +68,7 @@ fn is_spared(rules: &Rules<'_>, claim: &ShardClaim) -> bool {
 }
 
 /// Asks as few disks as may be. `None`: some shard has no majority.
-fn plan(rules: &Rules<'_>, disks: &[Asked]) -> Option<Plan> {
+fn plan(rules: &Rules<'_>, disks: &[DiskRequest]) -> Option<Plan> {
     let mut asked: BTreeMap<Shard, Vec<Replica>> = BTreeMap::new();
     let show = choose(disks, &mut asked, |_, asked| asked.is_empty());
     let has_majority = |shard: Shard, asked: &[Replica]| {
@@ -89,13 +89,13 @@ fn of_shard(asked: &BTreeMap<Shard, Vec<Replica>>, shard: Shard) -> &[Replica] {
 
 /// Takes disks, the one first of which most is wanted, until nothing more is.
 fn choose(
-    disks: &[Asked],
+    disks: &[DiskRequest],
     asked: &mut BTreeMap<Shard, Vec<Replica>>,
     is_wanted: impl Fn(&ShardClaim, &[Replica]) -> bool,
-) -> Vec<Asked> {
+) -> Vec<DiskRequest> {
     let mut chosen = Vec::new();
     loop {
-        let wanted_of = |disk: &Asked| {
+        let wanted_of = |disk: &DiskRequest| {
             let mut wanted = disk.clone();
             let claims = &mut wanted.claims;
             claims.retain(|claim| is_wanted(claim, of_shard(asked, claim.shard)));
@@ -127,14 +127,14 @@ pub(super) mod tests {
     }
 
     /// A disk that is asked for some shards.
-    pub(in super::super) fn asked(disk: u8, shards: &[Shard]) -> Asked {
+    pub(in super::super) fn asked(disk: u8, shards: &[Shard]) -> DiskRequest {
         let claim = |shard: &Shard| ShardClaim {
             shard: *shard,
             partition: PartitionId(0),
             to: replica(disk),
             epoch: Epoch(1),
         };
-        Asked {
+        DiskRequest {
             node: NodeId([disk; 16]),
             disk: DiskId([disk; 16]),
             is_last: false,
@@ -152,7 +152,7 @@ pub(super) mod tests {
 
     /// The numbers of the disks that show rows and of those that compare.
     fn numbers(plan: &Plan) -> (Vec<u8>, Vec<u8>) {
-        let numbers = |asked: &[Asked]| asked.iter().map(|it| it.disk.0[0]).collect();
+        let numbers = |asked: &[DiskRequest]| asked.iter().map(|it| it.disk.0[0]).collect();
         (numbers(&plan.show), numbers(&plan.compare))
     }
 

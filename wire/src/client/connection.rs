@@ -36,7 +36,7 @@ pub(crate) struct ConnectionOptions {
 /// A handle on a connection. The connection closes when the last handle is gone.
 #[derive(Clone)]
 pub(crate) struct Connection {
-    queue: mpsc::Sender<Outgoing<Asked>>,
+    queue: mpsc::Sender<Outgoing<QueuedRequest>>,
     shared: Arc<Shared>,
 }
 
@@ -65,9 +65,9 @@ struct Pending {
 type Answer = Result<(FrameType, u16, Era, Bytes, Payload), CallError>;
 
 /// A request in the queue: not worth sending when its caller has gone.
-pub(crate) struct Asked(Option<Arc<AtomicBool>>);
+pub(crate) struct QueuedRequest(Option<Arc<AtomicBool>>);
 
-impl Hold for Asked {
+impl Hold for QueuedRequest {
     fn is_wanted(&self) -> bool {
         self.0
             .as_ref()
@@ -203,7 +203,7 @@ impl Connection {
         }
         let outgoing = Outgoing {
             frame,
-            hold: Asked(Some(is_dropped)),
+            hold: QueuedRequest(Some(is_dropped)),
         };
         let exchange = async {
             // Where the queue is gone, the connection's end answers below.
@@ -253,7 +253,7 @@ impl Drop for OpenCall<'_> {
             // A full queue drops the cancellation: the request then ends there by its own deadline.
             let _ = self.connection.queue.try_send(Outgoing {
                 frame: Frame::bare(cancel),
-                hold: Asked(None),
+                hold: QueuedRequest(None),
             });
         }
     }
@@ -300,7 +300,7 @@ async fn run<R, W>(
     shared: Arc<Shared>,
     mut reader: FrameReader<R>,
     mut write: W,
-    mut queued: mpsc::Receiver<Outgoing<Asked>>,
+    mut queued: mpsc::Receiver<Outgoing<QueuedRequest>>,
     liveness: Liveness,
 ) where
     R: AsyncRead + Unpin,

@@ -114,8 +114,8 @@ impl InAll {
     }
 }
 
-/// Leave to read a request's body and payload and to work on it, kept until its answer was written.
-pub(super) struct Leave {
+/// Permission to read a request's body and payload and to work on it, kept until its answer was written.
+pub(super) struct RequestPermit {
     _on_connection: OwnedSemaphorePermit,
     _in_all: OwnedSemaphorePermit,
     _bytes: OwnedSemaphorePermit,
@@ -151,13 +151,13 @@ impl Limits {
         lane: Lane,
         on_connection: &Arc<Semaphore>,
         header: &Header,
-    ) -> Leave {
+    ) -> RequestPermit {
         let in_all = match lane {
             Lane::Metadata => &self.metadata,
             Lane::Chunks => &self.chunks,
             Lane::Repair => &self.repair,
         };
-        Leave {
+        RequestPermit {
             _on_connection: acquire(on_connection, 1).await,
             _in_all: acquire(&in_all.requests, 1).await,
             _bytes: acquire(&in_all.bytes, units(header.body_len, header.payload_len)).await,

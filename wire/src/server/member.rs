@@ -1,6 +1,6 @@
 //! A member's connection: many requests at once, answered in any order.
 
-use super::limits::{Leave, acquire, semaphore};
+use super::limits::{RequestPermit, acquire, semaphore};
 use super::{Shared, Stream, error_frame, expect, finish, stopped, unavailable};
 use crate::error::{NodeError, NodeErrorCode};
 use crate::frame::{Frame, FrameType, Header, Label, OF_CHUNKS};
@@ -25,9 +25,9 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout, timeout_at};
 
-type Queue = mpsc::Sender<Outgoing<Option<Leave>>>;
+type Queue = mpsc::Sender<Outgoing<Option<RequestPermit>>>;
 
-impl Hold for Option<Leave> {
+impl Hold for Option<RequestPermit> {
     fn is_wanted(&self) -> bool {
         true
     }
@@ -99,10 +99,10 @@ impl Connection {
             match header.frame_type {
                 FrameType::Request => {
                     let limits = &self.shared.limits;
-                    let leave = limits.request(self.lane, &self.permits, &header).await;
+                    let permit = limits.request(self.lane, &self.permits, &header).await;
                     let (body, payload) = reader.data(&header).await?;
                     self.traffic.received(body.len() + payload.len());
-                    self.start(header, body, payload, leave)?;
+                    self.start(header, body, payload, permit)?;
                 }
                 FrameType::Cancel => {
                     expect(&header, FrameType::Cancel, 0)?;
@@ -125,7 +125,7 @@ impl Connection {
         header: Header,
         body: Bytes,
         payload: Payload,
-        leave: Leave,
+        permit: RequestPermit,
     ) -> Result<(), LinkError> {
         // The lock is held until the task is known, so that its own removal comes after.
         let mut under_way = self.under_way.lock();
@@ -151,7 +151,7 @@ impl Connection {
             };
             connection.under_way.lock().remove(&header.id);
             if let Some(frame) = frame {
-                let hold = Some(leave);
+                let hold = Some(permit);
                 // Where the queue is gone, so is the peer.
                 let _ = connection.queue.send(Outgoing { frame, hold }).await;
             }
