@@ -364,8 +364,7 @@ impl Coordinator {
                         .call(node, Lane::Repair, request, Bytes::new())
                         .await;
                     if let Err(error) = reply {
-                        warn!(%node, %error, count = batch.len(), "cannot delete chunks on a node; it is told again when it \
-                                                                   is back");
+                        warn!(%node, %error, count = batch.len(), "cannot delete chunks on a node; retrying when it returns");
                         coordinator.inner.hints.deletions_missed(batch);
                     }
                 }

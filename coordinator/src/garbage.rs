@@ -93,7 +93,7 @@ impl Coordinator {
                 Some(next) => after = next,
                 None if page.is_truncated => {
                     return Err(ReadError::NotEnoughReplicas(
-                        "a page of buckets does not say where the next one begins".to_owned(),
+                        "a truncated page of buckets has no continuation marker".to_owned(),
                     ));
                 }
                 None => return Ok(ids),

@@ -280,7 +280,7 @@ impl Coordinator {
                 }
                 Err(error) => {
                     return Err(format!(
-                        "it is not known whether the layout was changed ({error}): check `ringfort layout show`"
+                        "the layout may or may not have changed ({error}): check `ringfort layout show`"
                     ));
                 }
             }

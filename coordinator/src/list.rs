@@ -305,7 +305,7 @@ fn agreed(
 fn found_or_done(page: ListPage) -> Result<ListPage, ReadError> {
     if page.entries.is_empty() && page.is_truncated {
         return Err(ReadError::NotEnoughReplicas(
-            "only deleted keys were found in time".to_owned(),
+            "the listing timed out after finding only deleted keys".to_owned(),
         ));
     }
     Ok(page)

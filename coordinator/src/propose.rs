@@ -433,7 +433,7 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
                 if body_len != next.inline_len() {
                     // Never to be written: no reader would take such a row for whole.
                     return Err(WriteError::Corrupt(
-                        "a new value and its inline body do not belong together".to_owned(),
+                        "a new value does not match its inline body".to_owned(),
                     ));
                 }
                 // Before an Accept leaves: what is refused now is definitely not written.

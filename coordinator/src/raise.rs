@@ -99,7 +99,7 @@ impl Coordinator {
                         }
                         Err(error) => tracing::warn!(
                             %error,
-                            "cannot delete the chunks of a replaced object; garbage collection will"
+                            "cannot delete the chunks of a replaced object; leaving them to garbage collection"
                         ),
                     }
                 });

@@ -75,7 +75,7 @@ impl Coordinator {
                         return Ok(row);
                     }
                     // The replicas moved on while the body was fetched, or those at hand cannot read it: read again.
-                    last = "no replica that answers has the body".to_owned();
+                    last = "no reachable replica has the body".to_owned();
                     self.pause(20).await;
                 }
                 // Mostly a write on its way, which an identity round would only hold up.

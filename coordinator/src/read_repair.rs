@@ -242,7 +242,7 @@ impl Coordinator {
     /// # Errors
     /// Where the replicas do not answer: try again later.
     pub async fn mend_row(&self, bucket: BucketRef, row: &RowKey) -> Result<Mended, ReadError> {
-        let lacking = || ReadError::NotEnoughReplicas("no majority answers".to_owned());
+        let lacking = || ReadError::NotEnoughReplicas("no majority answered".to_owned());
         let mut bucket = bucket;
         let (mut place, mut survey) = self.survey(bucket, row).await.ok_or_else(lacking)?;
         if let Some(newer) = survey.newer_generation {

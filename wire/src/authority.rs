@@ -248,7 +248,7 @@ fn check_pair(key: &KeyPair, certificate: &CertificateDer<'_>) -> Result<(), Ide
         return Ok(());
     }
     Err(IdentityError::Malformed(
-        "the authority's key and certificate do not belong together".to_owned(),
+        "the authority's key and certificate do not match".to_owned(),
     ))
 }
 

@@ -130,13 +130,13 @@ pub enum FrameError {
     #[error("not a Ringfort frame")]
     Magic,
     /// A newer release's frame.
-    #[error("frame version {0} is not known")]
+    #[error("unknown frame version {0}")]
     Version(u8),
     /// The header was damaged on its way.
     #[error("the header fails its checksum")]
     HeaderChecksum,
     /// A frame of a type that this release does not know.
-    #[error("frame type {0} is not known")]
+    #[error("unknown frame type {0}")]
     Type(u8),
     /// The body is longer than may be.
     #[error("a body of {0} bytes is too long")]
@@ -145,7 +145,7 @@ pub enum FrameError {
     #[error("a payload of {0} bytes is too long")]
     PayloadTooLong(u32),
     /// Body or payload were damaged on their way.
-    #[error("body or payload fail their checksum")]
+    #[error("the body or payload fails its checksum")]
     DataChecksum,
 }
 

@@ -81,7 +81,7 @@ pub fn judge(
         return Err(NodeError::new(
             NodeErrorCode::UnknownRequest,
             format!(
-                "this release speaks protocols {ours_min} to {ours_max}, the other {} to {}",
+                "this release speaks protocols {ours_min} to {ours_max}, but the peer speaks {} to {}",
                 hello.protocol_min, hello.protocol_max
             ),
         ));
@@ -89,7 +89,7 @@ pub fn judge(
     let lane = Lane::of_number(hello.lane).ok_or_else(|| {
         NodeError::new(
             NodeErrorCode::Malformed,
-            format!("lane {} is not known", hello.lane),
+            format!("unknown lane {}", hello.lane),
         )
     })?;
     if let Some(name) = certified {
@@ -106,7 +106,7 @@ pub fn judge(
             return Err(NodeError::new(
                 NodeErrorCode::Unauthorised,
                 format!(
-                    "the certificate is of {name}, the hello of {}",
+                    "the certificate names {name}, but the hello names {}",
                     hello.sender
                 ),
             ));

@@ -197,7 +197,7 @@ impl Identity {
     ) -> Result<Self, IdentityError> {
         let certificate = CertificateDer::from(certificate);
         let name = Name::of_certificate(&certificate).ok_or_else(|| {
-            IdentityError::Malformed("the certificate carries no name of a member".to_owned())
+            IdentityError::Malformed("the certificate has no member name".to_owned())
         })?;
         let identity = Self {
             name,

@@ -244,14 +244,14 @@ pub async fn join(
     let fingerprint = authority::fingerprint(&CertificateDer::from(authority.as_slice()));
     if !bool::from(fingerprint.ct_eq(&token.authority_fingerprint)) {
         return Err(malformed(
-            "the certificate authority in the answer is not the one of the token",
+            "the certificate authority in the answer does not match the join token",
         ));
     }
     let identity = Identity::new(key, certificate, authority)?;
     let name = identity.name();
     if (name.id, name.role, name.cluster) != (id, role, cluster) {
         return Err(malformed(
-            "the certificate has another name than the one that was asked for",
+            "the certificate does not have the requested name",
         ));
     }
     Ok(Joined {

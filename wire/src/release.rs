@@ -155,7 +155,7 @@ fn obstacle_of_node(
         // It holds nothing that counts; if it comes back with an old release, it is turned away.
         _ if node.standing == NodeStanding::Out => None,
         _ => Some(format!(
-            "{name} does not answer, so it is not known what it supports: start it, or give it up (`ringfort layout apply \
+            "{name} does not answer, so its feature levels are unknown: start it, or give it up (`ringfort layout apply \
              --out {name}`)"
         )),
     }

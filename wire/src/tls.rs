@@ -147,9 +147,8 @@ pub(crate) fn peer_name(
     certificates
         .and_then(|chain| chain.first())
         .map(|certificate| {
-            Name::of_certificate(certificate).ok_or_else(|| {
-                TlsError("the peer's certificate carries no member's name".to_owned())
-            })
+            Name::of_certificate(certificate)
+                .ok_or_else(|| TlsError("the peer's certificate has no member name".to_owned()))
         })
         .transpose()
 }

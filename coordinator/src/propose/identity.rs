@@ -115,7 +115,7 @@ impl<S: RegisterState, R: Send> Round<'_, S, R> {
         let replicas = usize::from(self.place.view.layout.replicas);
         let is_passed = self.proposer.pass_over(replicas);
         if is_passed {
-            tracing::warn!(key = %self.row.key, "gave up a write that was never acknowledged, because its body is lost");
+            tracing::warn!(key = %self.row.key, "discarded an unacknowledged write because its body is lost");
         }
         is_passed
     }

@@ -79,7 +79,7 @@ impl<S: RegisterState, R: Send> Round<'_, S, R> {
                 replaced: None,
             }),
             (_, _) => Err(WriteError::OutcomeUnknown(
-                "an earlier attempt may have been applied, but nothing is left to tell".to_owned(),
+                "an earlier attempt may have been applied, but no record of it remains".to_owned(),
             )),
         }
     }

@@ -103,7 +103,7 @@ impl Connection {
         let welcome = read_welcome(&mut greeting).await?;
         expect_cluster(&welcome, sender.cluster)?;
         if name.is_some_and(|name| name.id != welcome.node) {
-            return Err(broken("the node's certificate and its welcome differ"));
+            return Err(broken("the node's welcome does not match its certificate"));
         }
         let release = Release::of(&welcome.extensions)?;
         let is_unencrypted = options.is_unencrypted && welcome.extensions.contains(&UNENCRYPTED);
@@ -219,7 +219,10 @@ impl Connection {
         shared.traffic.received(body.len() + payload.len());
         let own_era = shared.era.get();
         if era < own_era && !message::may_answer_in_any_era(label.kind) {
-            let what = format!("answered in era {}, and this is era {}", era.0, own_era.0);
+            let what = format!(
+                "the answer is from era {}, but this is era {}",
+                era.0, own_era.0
+            );
             return Err(NodeError::new(NodeErrorCode::WrongCluster, what).into());
         }
         if frame_type == FrameType::Error {
@@ -292,7 +295,10 @@ fn expect_cluster(welcome: &Welcome, cluster: ClusterId) -> Result<(), CallError
     if welcome.cluster == cluster {
         return Ok(());
     }
-    let what = format!("the node is of cluster {}, not {cluster}", welcome.cluster);
+    let what = format!(
+        "the node belongs to cluster {}, not {cluster}",
+        welcome.cluster
+    );
     Err(NodeError::new(NodeErrorCode::WrongCluster, what).into())
 }
 
@@ -378,5 +384,5 @@ pub(crate) fn too_long(error: FrameError) -> CallError {
 /// The node that a handshake proved.
 pub(crate) fn node_of(name: Option<Name>) -> Result<NodeId, CallError> {
     name.map(|name| name.id)
-        .ok_or_else(|| broken("the node showed no certificate"))
+        .ok_or_else(|| broken("the node presented no certificate"))
 }

@@ -130,7 +130,7 @@ impl Connection {
         // The lock is held until the task is known, so that its own removal comes after.
         let mut under_way = self.under_way.lock();
         let Entry::Vacant(entry) = under_way.entry(header.id) else {
-            let what = format!("request {} is under way already", header.id);
+            let what = format!("request {} is already in progress", header.id);
             return Err(LinkError::Protocol(what));
         };
         let label = Label {
@@ -184,7 +184,7 @@ impl Connection {
         let (frame, outcome) = match outcome {
             Err(_) => (None, "expired"),
             Ok(Err(_)) => {
-                let error = unavailable("the service failed; what it did is not known");
+                let error = unavailable("the service failed; the outcome is unknown");
                 (Some(error_frame(label, &error)), "panicked")
             }
             Ok(Ok(Err(error))) => (Some(error_frame(label, &error)), "refused"),

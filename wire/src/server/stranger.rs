@@ -24,7 +24,7 @@ pub(super) async fn serve(
     let plain = Label::plain(FrameType::Error, shared.era.get());
     let Some(_visit) = shared.limits.stranger() else {
         let error =
-            unavailable("too many connections of processes that have not joined; try again");
+            unavailable("too many connections from processes that have not joined; try again");
         return refuse(&mut write, plain, &error, stall_max).await;
     };
     let header = reader.header().await?;
