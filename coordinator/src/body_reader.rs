@@ -13,7 +13,7 @@ use std::sync::Arc;
 pub type BodyStream = Pin<Box<dyn Stream<Item = Result<Bytes, ReadError>> + Send + 'static>>;
 
 impl Coordinator {
-    /// Bytes `range` of the body of the object in `row`. `inline` is what the read brought beside the state.
+    /// Bytes `range` of the body of the object in `row`. `inline` is what the read returned with the state.
     #[must_use]
     pub fn read_body(
         &self,

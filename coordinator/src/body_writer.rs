@@ -1,4 +1,4 @@
-//! Takes a body in as it arrives: a small one is kept for the Accept, a large one becomes chunks on their
+//! Accepts a body as it arrives: a small one is kept for the Accept, a large one becomes chunks on their
 //! majorities, a few in flight. Memory is bounded whatever the size, and a slow disk slows the sender.
 
 use super::{Coordinator, ReadError, StoredBody, WriteError};
@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 /// How many ids are drawn for a chunk of a storage class, in search of one whose replicas serve.
 const DRAWS_MAX: usize = 64;
 
-/// A body on its way in. Dropped before [`BodyWriter::finish`], it deletes what it stored.
+/// An incoming body. Dropped before [`BodyWriter::finish`], it deletes what it stored.
 pub struct BodyWriter {
     coordinator: Coordinator,
     owner: ChunkOwner,
@@ -35,7 +35,7 @@ pub struct Body {
     is_kept: bool,
 }
 
-/// Where a head says that its body is. The chunks of a list that is stored as chunks itself go the way of a [`Body`]'s:
+/// Where a head says that its body is. The chunks of a list that is stored as chunks itself are treated like a [`Body`]'s:
 /// dropped without [`PlacedBody::keep`], they are deleted.
 pub struct PlacedBody {
     place: BodyPlace,
@@ -124,11 +124,11 @@ impl BodyWriter {
         self.expected = usize::try_from(bytes).unwrap_or(usize::MAX);
     }
 
-    /// Takes bytes in. Waits while enough chunks are in flight. Not to be cancelled and called again: the bytes
+    /// Accepts bytes. Waits while enough chunks are in flight. Not to be cancelled and called again: the bytes
     /// given may be half taken.
     ///
     /// # Errors
-    /// Where a chunk could not be stored; the writer is then of no further use.
+    /// If a chunk could not be stored; the writer is then of no further use.
     pub async fn push(&mut self, mut data: Bytes) -> Result<(), WriteError> {
         let chunk_bytes = self.coordinator.inner.options.chunk_bytes;
         while !data.is_empty() {
@@ -152,7 +152,7 @@ impl BodyWriter {
         Ok(())
     }
 
-    /// Bytes taken in and not yet sent.
+    /// Bytes accepted and not yet sent.
     #[must_use]
     pub fn buffered(&self) -> usize {
         self.buffer.len()
@@ -161,7 +161,7 @@ impl BodyWriter {
     /// Ends the body: every chunk is on its majority when this returns.
     ///
     /// # Errors
-    /// Where a chunk could not be stored.
+    /// If a chunk could not be stored.
     pub async fn finish(mut self) -> Result<Body, WriteError> {
         let stored = if self.chunks.is_empty() && self.buffer.len() <= self.inline_max {
             StoredBody::Inline(std::mem::take(&mut self.buffer).freeze())

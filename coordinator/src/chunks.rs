@@ -23,7 +23,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
-/// How many bytes may be on their way to replicas that are slower than their majority. Beyond, the slow ones get a hint
+/// How many bytes may be in flight to replicas that are slower than their majority. Above this, the slow ones get a hint
 /// instead and fetch the chunk from their peers: a paused node must not fill the gateway's memory.
 pub(super) const STRAGGLING_BYTES: usize = 32 << 20;
 
@@ -50,7 +50,7 @@ impl Coordinator {
     /// Stores a chunk on a majority of its replicas (of each half, while its partition moves).
     ///
     /// # Errors
-    /// Where no majority took it within the operation's time. Replicas may then hold it: delete it.
+    /// If no majority took it within the operation's time. Replicas may then hold it: delete it.
     pub(super) async fn store_chunk(
         &self,
         chunk: ChunkRef,
@@ -152,7 +152,7 @@ impl Coordinator {
         }
     }
 
-    /// Whom to send a chunk to: everybody, unless too many bytes are on their way to slow replicas already; then not to
+    /// Whom to send a chunk to: everybody, unless too many bytes are in flight to slow replicas already; then not to
     /// those that have just failed to answer, where the others are enough.
     fn worth_asking(
         &self,
@@ -205,7 +205,7 @@ impl Coordinator {
 
     /// Reads a range of a chunk: from one replica, from the next where that fails or is slow. A whole chunk is verified
     /// against its digest here; a range was verified by the node against the disk's checksums, and by the transport. With
-    /// its owner known, a replica that should have it and has not is told so.
+    /// a known owner, a replica that lacks the chunk gets a hint.
     pub(super) async fn fetch_chunk(
         &self,
         chunk: ChunkRef,
@@ -330,7 +330,7 @@ impl Coordinator {
         (digest(data.clone()).await == chunk.blake3).then_some(data)
     }
 
-    /// Deletes chunks from all their replicas after `grace`. A replica that is away is told when it is back; what is
+    /// Deletes chunks from all their replicas after `grace`. An offline replica is retried when it returns; what is
     /// missed all the same (this process ends, a node crashes within the grace) is garbage that names its owner, and is
     /// found by that.
     pub fn delete_chunks(&self, chunks: Vec<ChunkRef>, grace: Duration) {

@@ -78,12 +78,12 @@ impl<R> Answers<R> {
         self.awaited
     }
 
-    /// An answer that is there already.
+    /// An answer that has already arrived.
     pub(super) fn ready(&mut self) -> Option<Answer<R>> {
         self.receiver.try_recv().ok().inspect(|_| self.awaited -= 1)
     }
 
-    /// Ends the calls that are still under way, unheard and unwatched.
+    /// Ends the calls that are still in progress, unheard and unwatched.
     pub(super) fn abort(self) {
         for call in self.calls {
             call.abort();
@@ -111,13 +111,13 @@ pub(super) const HEDGE: Duration = Duration::from_millis(250);
 
 /// How long a majority may take before the reserve is asked too.
 const RESERVE_AFTER: Duration = Duration::from_millis(20);
-/// So many rounds in a row go to the same majority, so that their requests travel together.
+/// How many rounds in a row go to the same majority, so that their requests travel together.
 const ROUNDS_PER_TURN: usize = 256;
 
 /// How busy a coordinator is.
 #[derive(Default)]
 pub(super) struct Load {
-    /// Has a clone for each operation under way.
+    /// Has a clone for each operation in progress.
     operations: Arc<()>,
     rounds: AtomicUsize,
 }
@@ -141,8 +141,8 @@ pub(super) enum Distance {
     SlowOrSilent,
 }
 
-/// Asks one after the other: the next where one has failed, and beside one that is slow. The first good answer wins,
-/// and the other questions are taken back.
+/// Asks one after the other: the next after one fails, or alongside one that is slow. The first good answer wins,
+/// and the other requests are cancelled.
 pub(super) async fn first_of<T, E, F>(asks: impl IntoIterator<Item = F>) -> Result<T, Vec<E>>
 where
     F: Future<Output = Result<T, E>>,

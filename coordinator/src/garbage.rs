@@ -1,4 +1,4 @@
-//! For the collection of garbage on nodes: emptying rows that nobody can reach any more, and which buckets there are.
+//! Support for garbage collection on nodes: emptying unreachable rows, and listing the buckets.
 
 use super::{
     BucketRef, Change, Coordinator, InlineBody, ListQuery, Listed, Proposed, ReadError, Seen,
@@ -61,7 +61,7 @@ impl Coordinator {
         Ok(!matches!(done, Proposed::Refused(())))
     }
 
-    /// The buckets that there are, those on their way out too: each register judged like a GET, from the moment of the
+    /// All buckets, including those being deleted: each register judged like a GET, from the moment of the
     /// call on. An id that a row or chunk named before the call and that is not among them is removed for good, for a
     /// bucket's register is chosen before anything names its id, and an id is never used again.
     ///

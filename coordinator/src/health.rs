@@ -28,7 +28,7 @@ const FULL: Duration = Duration::from_secs(30);
 const UNLISTED: Duration = Duration::from_secs(30);
 /// How often nodes are asked whether they are there.
 const PING_EVERY: Duration = Duration::from_millis(500);
-/// Of so many rounds of pings one asks a node of the control set which disks are slow.
+/// Once in this many rounds of pings, a control node is asked which disks are slow.
 const ASK_SLOW_EVERY: u64 = 10;
 
 /// Whether requests can be served.

@@ -1,7 +1,7 @@
 //! Hints: which rows and chunks a replica missed while this gateway wrote them, and which deletions, delivered when it
 //! answers again.
 //!
-//! In memory and bounded: a hint that is lost costs time, not truth, for the next reader and the sweep between
+//! In memory and bounded: a lost hint costs time, not correctness: the next reader and the sweep between
 //! replicas find the same; a deletion that is forgotten is found by the collection of orphans.
 
 use super::{BucketRef, Coordinator};
@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 const REMEMBERED_MAX: usize = 100_000;
 /// Rows mended at the same time.
 const ROWS_AT_ONCE: usize = 8;
-/// Hints handed over in one go, before the node is asked again whether it is there.
+/// Hints delivered in one batch, before the node is pinged again.
 const BATCH: usize = 500;
 
 #[derive(Default)]
@@ -156,7 +156,7 @@ impl Hints {
     }
 }
 
-/// Whether a disk takes no part any more: it or its node is out, or has left the layout.
+/// Whether a disk no longer takes part: it or its node is out, or has left the layout.
 fn is_out(layout: &Layout, disk: DiskId) -> bool {
     let Some((_, entry)) = layout.disk(disk) else {
         return true;

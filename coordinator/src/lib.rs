@@ -63,11 +63,11 @@ use view::ClusterView;
 /// How a coordinator behaves. Plain values; [`Default`] is what a cluster runs with.
 #[derive(Clone, Debug)]
 pub struct CoordinatorOptions {
-    /// Bodies up to so many bytes ride with the Accept.
+    /// Bodies up to this many bytes ride with the Accept.
     pub inline_max_bytes: usize,
-    /// A body is cut into chunks of so many bytes, at most [`ringfort_wire::manifest::ChunkRef::MAX_BYTES`].
+    /// A body is cut into chunks of this many bytes, at most [`ringfort_wire::manifest::ChunkRef::MAX_BYTES`].
     pub chunk_bytes: usize,
-    /// So many chunks of one body are on their way to replicas at once.
+    /// How many chunks of one body are in flight at once.
     pub chunks_in_flight: usize,
     /// How long an operation may take, from its proposal on.
     pub operation_timeout: Duration,
@@ -75,9 +75,9 @@ pub struct CoordinatorOptions {
     pub call_timeout: Duration,
     /// How long readers under way keep the chunks of a replaced object.
     pub delete_grace: Duration,
-    /// So many repairs found by reads run at once; beyond, they are left to the next reader.
+    /// How many read repairs run at once; any more are left to the next reader.
     pub repairs_max: usize,
-    /// With so many operations under way, Reads and Prepares go to a majority first instead of all replicas.
+    /// With this many operations in progress, Reads and Prepares go to a majority first instead of all replicas.
     pub busy_from: usize,
 }
 
@@ -105,7 +105,7 @@ pub struct Coordinator {
 struct Inner {
     transport: Arc<dyn Transport>,
     layout: watch::Receiver<Option<Arc<Layout>>>,
-    /// Told when a replica shows a newer epoch than ours, so that whoever fetches layouts hurries.
+    /// Notified when a replica shows a newer epoch than ours, so that the layout is fetched early.
     layout_wanted: Arc<Notify>,
     view: Mutex<Option<Arc<ClusterView>>>,
     environment: Environment,
@@ -169,7 +169,7 @@ impl Coordinator {
         self.inner.layout.borrow().clone()
     }
 
-    /// Waits until a version of the layout, or a later one, is known here; for so long at most. Whether it is.
+    /// Waits until a version of the layout, or a later one, is known here. Returns `false` on timeout.
     pub async fn await_layout(&self, version: u64, within: Duration) -> bool {
         self.inner.layout_wanted.notify_one();
         let mut layout = self.inner.layout.clone();
@@ -182,7 +182,7 @@ impl Coordinator {
         known.is_ok_and(|known| known.is_ok())
     }
 
-    /// Bodies up to so many bytes ride with the Accept.
+    /// Bodies up to this many bytes ride with the Accept.
     #[must_use]
     pub fn inline_max(&self) -> usize {
         self.inner.options.inline_max_bytes
@@ -235,7 +235,7 @@ impl Coordinator {
     /// Asks one node, as an operator does: about itself, not about rows or chunks.
     ///
     /// # Errors
-    /// Where it does not answer, or refuses.
+    /// If it does not answer, or refuses.
     pub async fn ask_node<C: Call>(&self, node: NodeId, request: C) -> Result<C::Reply, CallError> {
         let reply = self.call(node, Lane::Metadata, request, Bytes::new()).await;
         reply.map(|(reply, _)| reply)
@@ -291,7 +291,7 @@ impl Coordinator {
         ))
     }
 
-    /// Asks every node what it has collected; one that does not say, or is of an older release, is left out.
+    /// Asks every node what it has collected; one that does not answer, or runs an older release, is left out.
     pub async fn garbage_statuses(&self) -> Vec<(NodeId, GarbageStatusReply)> {
         let Some(layout) = self.layout() else {
             return Vec::new();

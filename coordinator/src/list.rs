@@ -1,9 +1,9 @@
 //! LIST (DESIGN 4.15): one request a disk for all the shards asked of it, every row judged like a GET.
 //!
 //! A page needs a majority of each shard's replicas: one shows its rows and the others [compare](compared) them, or [all](ask)
-//! show theirs. It counts only up to the smallest position that they examined. A row is what a majority agrees on; where they do not agree, a read of that one row decides,
-//! which settles it. A common prefix is shown for a witness: a live key under it, judged likewise; a dead witness
-//! means to look behind it.
+//! show theirs. It counts only up to the smallest position that they examined. A row is what a majority agrees on; if they
+//! disagree, a read of that one row decides, which settles it. A common prefix is shown if it has a witness: a live key under
+//! it, judged likewise. If the witness is dead, the search continues after it.
 
 mod ask;
 mod compared;

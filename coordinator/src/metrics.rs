@@ -1,4 +1,4 @@
-//! The names of what coordinators count, each with its sentence. No other file spells one.
+//! The names of what coordinators count, each with its description. No other file has them.
 
 use metrics::{describe_gauge, gauge};
 
@@ -8,7 +8,7 @@ pub const HINTS_WAITING: &str = "ringfort_hints_waiting";
 /// Partitions by `state`: `whole`, `degraded`, `without_quorum`; and, counted beside that, `moving`.
 pub const PARTITIONS: &str = "ringfort_partitions";
 
-/// Tells the recorder what each name means. Once a process, after the recorder is installed.
+/// Tells the recorder what each name means. Call it once, after the recorder is installed.
 pub fn describe() {
     describe_gauge!(
         HINTS_WAITING,
@@ -30,7 +30,7 @@ pub(crate) fn hints_waiting(rows: usize, chunks: usize) {
     gauge!(HINTS_WAITING, "kind" => "chunks").set(chunks as f64);
 }
 
-/// How many partitions have how much of what they need.
+/// Partition counts by state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PartitionCounts {
     pub(crate) whole: u32,

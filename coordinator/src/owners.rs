@@ -28,7 +28,7 @@ impl Coordinator {
     /// The bucket of a row, in the newest generation that its replicas show; `held` is one to begin with.
     ///
     /// # Errors
-    /// Where no replica answers, or the generation does not come to rest.
+    /// If no replica answers, or the generation keeps changing.
     pub async fn bucket_of_row(
         &self,
         bucket: BucketId,

@@ -21,12 +21,12 @@ const READS_AT_ONCE: usize = 16;
 struct Page {
     from: Replica,
     rows: BTreeMap<u16, (Ballot, bytes::Bytes)>,
-    /// Everything up to this number was looked at.
+    /// Everything up to this number was examined.
     up_to: u16,
 }
 
 impl Coordinator {
-    /// At most `limit` parts with a number above `after`; and whether there are more behind them.
+    /// At most `limit` parts with a number above `after`; and whether more follow.
     ///
     /// # Errors
     /// As [`Coordinator::read`].

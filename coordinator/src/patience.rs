@@ -1,7 +1,7 @@
-//! How long an operation tries again whose replicas do not answer, or refuse.
+//! How long an operation retries when its replicas are silent or refuse.
 //!
 //! Replicas that answer are asked until the operation's time is up. A majority that cannot be reached is tried again for
-//! [`NO_QUORUM_PATIENCE`]: a node that was restarted is there before the connection to it is, and another may have gone just
+//! [`NO_QUORUM_PATIENCE`]: a restarted node is up before its connection is restored, and another may have gone down just
 //! then. After that, an error helps the client more than waiting.
 
 use super::Coordinator;
@@ -21,7 +21,7 @@ pub(super) struct Patience {
 }
 
 impl Patience {
-    /// Of an operation that begins now.
+    /// For an operation that begins now.
     pub(super) fn until(deadline: Instant) -> Self {
         Self {
             deadline,
@@ -42,7 +42,7 @@ impl Patience {
 }
 
 impl Coordinator {
-    /// Waits before the next attempt, longer each time; `false` at once where there is to be none.
+    /// Waits before the next attempt, longer each time; returns `false` at once if there is none.
     pub(super) async fn may_try_again(&self, patience: &mut Patience) -> bool {
         patience.waits = (patience.waits + 1).min(10);
         let wait_ms = 20 * u64::from(patience.waits) + self.environment().random_below(50);

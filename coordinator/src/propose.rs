@@ -31,10 +31,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// How long the last answers are waited for where full disks may make a majority impossible, or a body is not to be had.
+/// How long the last answers are waited for where full disks may make a majority impossible, or a body is unavailable.
 const STRAGGLER: Duration = Duration::from_millis(250);
 
-/// A value on its way: the encoded state and the inline body.
+/// A value to send: the encoded state and the inline body.
 struct Encoded {
     state: Bytes,
     body: Bytes,
@@ -54,7 +54,7 @@ impl Coordinator {
     /// `decide` is called once an attempt, with the value that a majority's promises showed.
     ///
     /// # Errors
-    /// [`WriteError::OutcomeUnknown`] where an Accept has left and its fate cannot be told; every other variant
+    /// [`WriteError::OutcomeUnknown`] where an Accept was sent and its fate is unknown; every other variant
     /// says that nothing was, or will be, written.
     pub async fn propose<S, R, F>(
         &self,
@@ -87,7 +87,7 @@ impl Coordinator {
             }
         };
         if matches!(outcome, Err(WriteError::OutcomeUnknown(_))) {
-            // A maybe must not surface weeks later: it is settled soon, whoever missed the Accept.
+            // An undecided write must not surface weeks later: it is settled soon, whoever missed the Accept.
             self.look_again_later(bucket, row);
         }
         outcome

@@ -78,7 +78,7 @@ impl Coordinator {
                     last = "no reachable replica has the body".to_owned();
                     self.pause(20).await;
                 }
-                // Mostly a write on its way, which an identity round would only hold up.
+                // Usually a write in flight, which an identity round would only hold up.
                 Round::Split if !has_split => {
                     has_split = true;
                     self.pause(10).await;
@@ -103,7 +103,7 @@ impl Coordinator {
         Err(ReadError::NotEnoughReplicas(last))
     }
 
-    /// Waits for between once and twice so many milliseconds.
+    /// Waits between `ms` and twice `ms` milliseconds.
     async fn pause(&self, ms: u64) {
         let wait_ms = ms + self.environment().random_below(ms);
         tokio::time::sleep(Duration::from_millis(wait_ms)).await;

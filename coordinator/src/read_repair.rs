@@ -1,7 +1,7 @@
 //! Read-repair: a replica that a read found behind gets what the majority has (DESIGN 4.6).
 //!
 //! Off the reader's path, and bounded: what does not fit is left to the next reader. The original Accept is
-//! replayed; where promise, horizon or floor refuse it, an identity round writes the value anew.
+//! replayed; where promise, horizon or floor refuse it, an identity round rewrites the value.
 
 use super::fanout::{Answer, Answers};
 use super::view::Place;
@@ -22,14 +22,14 @@ use std::collections::HashSet;
 use std::time::Duration;
 use tracing::debug;
 
-/// How long a write that is above what a majority agrees on may be on its way before it is settled.
+/// How long a write that is above what a majority agrees on may be in flight before it is settled.
 const IN_FLIGHT: Duration = Duration::from_secs(2);
 /// How long a newer write, whose Prepare refuses a replay, has to reach the replica itself.
 const NEWER_WRITE: Duration = Duration::from_millis(500);
-/// Rows that wait to be looked at again; beyond, they are left to the next reader.
+/// Rows that wait for a recheck; any more are left to the next reader.
 const LOOKED_AT_AGAIN_MAX: usize = 1_000;
 
-/// Rows that are to be looked at again in a moment, each once.
+/// Rows to recheck shortly, each once.
 #[derive(Default)]
 pub(super) struct LookedAtAgain {
     rows: Mutex<HashSet<RowKey>>,
@@ -71,8 +71,8 @@ impl RepairRound {
         }
     }
 
-    /// Takes in what has come; whether all are heard and nobody is behind or ahead. New members of a partition that
-    /// moves do not count: they copy everything anyway, and until then each read would write its row anew for them.
+    /// Reads new answers; whether all are heard and nobody is behind or ahead. New members of a partition that
+    /// moves do not count: they copy everything anyway, and until then each read would rewrite its row for them.
     fn is_done(&mut self, newcomers: &[Replica]) -> bool {
         while let Some(answer) = self.answers.ready() {
             self.take_in(answer);
@@ -109,12 +109,12 @@ enum Replayed {
     Taken,
     /// Somebody refuses it by the register's rules and wants to be moved past this ballot, or nobody can hand it over.
     Refused(Ballot),
-    /// A full disk would not take it: writing it anew would not help.
+    /// A full disk would not take it: rewriting it would not help.
     NoRoom,
 }
 
 impl Coordinator {
-    /// Takes in the stragglers of an agreed read and repairs whoever is behind.
+    /// Awaits the stragglers of an agreed read and repairs lagging replicas.
     pub(super) fn repair_later(
         &self,
         bucket: BucketRef,
@@ -137,7 +137,7 @@ impl Coordinator {
                 round.take_in(answer);
             }
             if round.highest > Some(agreed) {
-                // Mostly a write on its way. One that was cut short must not surface weeks later.
+                // Usually a write in flight. One that was cut short must not surface weeks later.
                 drop(permit);
                 coordinator.look_again_later(bucket, &row);
                 return;
@@ -150,7 +150,7 @@ impl Coordinator {
         });
     }
 
-    /// Looks at the row again when a write on its way has had its time, and settles what is open then.
+    /// Rechecks the row once a write in flight has had time to finish, and settles what is undecided.
     pub(super) fn look_again_later(&self, bucket: BucketRef, row: &RowKey) {
         if !self.inner.looked_at_again.begin(row) {
             return;
@@ -178,7 +178,7 @@ impl Coordinator {
         });
     }
 
-    /// A replica holds the row and cannot read its body: written anew, it is whole there too. A replay would not help, for
+    /// A replica holds the row and cannot read its body: a rewrite repairs that copy too. A replay would not help, for
     /// the replica has that ballot already.
     pub(super) fn rewrite_later(&self, bucket: BucketRef, row: &RowKey) {
         let Ok(permit) = self.inner.repairs.clone().try_acquire_owned() else {
@@ -237,10 +237,10 @@ impl Coordinator {
         Some((place, survey))
     }
 
-    /// Reads a row from all its replicas and mends whoever is behind, or settles it.
+    /// Reads a row from all its replicas and repairs those that lag, or settles it.
     ///
     /// # Errors
-    /// Where the replicas do not answer: try again later.
+    /// If the replicas do not answer: try again later.
     pub async fn mend_row(&self, bucket: BucketRef, row: &RowKey) -> Result<Mended, ReadError> {
         let lacking = || ReadError::NotEnoughReplicas("no majority answered".to_owned());
         let mut bucket = bucket;
@@ -274,11 +274,11 @@ impl Coordinator {
         }
     }
 
-    /// Writes a row anew, as it is, on all its replicas: for one that holds it and cannot read its body any more. A replay
+    /// Rewrites a row, as it is, on all its replicas: for one that holds it and cannot read its body any more. A replay
     /// would not help that one, for it has the ballot already. `held` is a generation of the bucket to begin with.
     ///
     /// # Errors
-    /// Where no majority answers, or nobody who does can read the body: try again later.
+    /// If no majority answers, or nobody who does can read the body: try again later.
     pub async fn rewrite_row(
         &self,
         bucket: BucketId,
@@ -353,7 +353,7 @@ impl Coordinator {
         }
     }
 
-    /// Writes a row anew above what a replica wants to be moved past: one whose clock ran ahead before it started anew would
+    /// Rewrites a row above what a replica wants to be moved past: one whose clock ran ahead before it started anew would
     /// refuse everything until then, and the row be on one replica less.
     async fn rewrite_past(
         &self,

@@ -45,7 +45,7 @@ impl BucketRef {
     }
 }
 
-/// How a row is after it was mended.
+/// The state of a row after repair.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mended {
     /// Whoever answers has it.
@@ -72,7 +72,7 @@ pub trait RegisterState: Clone + Default + Send + Sync + 'static {
     /// Reads them.
     ///
     /// # Errors
-    /// Where they are not of a known version, or not whole.
+    /// If they are not of a known version, or not whole.
     fn decode_state(bytes: &[u8]) -> Result<Self, DecodeError>;
     /// Which operations made it.
     fn operations(&self) -> &RecentOperations;
@@ -182,7 +182,7 @@ impl<S> Seen<'_, S> {
     }
 }
 
-/// What a proposal makes of what it finds. Evaluated anew in each attempt.
+/// What a proposal makes of what it finds. Evaluated again in each attempt.
 #[derive(Debug)]
 pub enum Change<S, R> {
     /// Write this value. Its `operations` are filled in by the coordinator, which carries the seen value's on and
@@ -258,7 +258,7 @@ pub enum WriteError {
     /// Nothing was written: too few replicas answer.
     #[error("not enough replicas: {0}")]
     NotEnoughReplicas(String),
-    /// Nothing was written: other writers were always faster.
+    /// Nothing was written: concurrent writes kept winning.
     #[error("nothing was written: concurrent writes kept winning")]
     Conflict,
     /// Nothing was written, and nothing will be under this identity: the operation began so long ago that its chunks
@@ -325,7 +325,7 @@ pub struct ListQuery {
     pub after: ringfort_wire::message::After,
     /// Folds keys; `None` or not empty.
     pub delimiter: Option<String>,
-    /// At most so many entries, 1 to 1,000.
+    /// At most this many entries, 1 to 1,000.
     pub limit: usize,
     /// Objects or uploads.
     pub what: ringfort_wire::message::ListWhat,
@@ -387,7 +387,7 @@ pub struct VersionQuery {
     pub after: AfterVersion,
     /// Folds keys; `None` or not empty.
     pub delimiter: Option<String>,
-    /// At most so many entries, 1 to 1,000.
+    /// At most this many entries, 1 to 1,000.
     pub limit: usize,
 }
 

@@ -74,7 +74,7 @@ impl Coordinator {
     }
 }
 
-/// What a partition has of a bucket: the middle one of what its replicas say. One that is behind, or that has missed
+/// What a partition has of a bucket: the median of what its replicas report. One that is behind, or that has missed
 /// deletions, does not decide; and what is on a majority is counted.
 fn of_partition(bucket: BucketId, place: &Place, said: &Said) -> Option<Usage> {
     let layout = &place.view.layout;
@@ -86,7 +86,7 @@ fn of_partition(bucket: BucketId, place: &Place, said: &Said) -> Option<Usage> {
     middle(disks.map(|disk| disk.get(&key).copied().unwrap_or_default()))
 }
 
-/// The middle one, of each figure for itself; of two the higher.
+/// The median of each figure separately; of two, the higher.
 fn middle(all: impl Iterator<Item = Usage>) -> Option<Usage> {
     let (mut objects, mut bytes): (Vec<u64>, Vec<u64>) =
         all.map(|usage| (usage.objects, usage.bytes)).unzip();

@@ -12,7 +12,7 @@ use ringfort_wire::id::{ObjectKey, RowKey};
 use ringfort_wire::manifest::{BodyOwner, KeyState};
 use ringfort_wire::message::ObjectSummary;
 
-/// Mostly a version is made so soon after its operation began.
+/// A version is usually made this soon after its operation began.
 const SOON_MS: u64 = 60_000;
 /// Versions looked at in one answer.
 const PAGE: usize = 1_000;

@@ -94,7 +94,7 @@ impl Coordinator {
     /// Who owns the chunks of a body of a key.
     ///
     /// # Errors
-    /// Where the cluster has not formed yet.
+    /// If the cluster has not formed yet.
     pub fn chunk_owner(
         &self,
         bucket: BucketRef,

@@ -113,7 +113,7 @@ impl Grantee {
 /// The list among the extensions of an object, an upload or a bucket's record; `None`: it is the bucket owner's alone.
 ///
 /// # Errors
-/// Where it does not read back. That of a key's state has been read with the state.
+/// If it does not read back. That of a key's state has been read with the state.
 pub fn access_list(extensions: &Extensions) -> Result<Option<AccessList>, DecodeError> {
     read(extensions, Form::ACCESS_LIST)
 }

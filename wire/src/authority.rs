@@ -1,9 +1,9 @@
 //! The cluster's certificate authority: made once with the cluster, it attests who is a member.
 //!
 //! It signs a key under the name that its caller gives; what else a signing request asks for is ignored. Whether
-//! the asker may have that name is the caller's matter (a one-time token).
+//! the asker may have that name is up to the caller (a one-time token).
 //!
-//! Certificates do not run out: a store that stops at a date nobody remembers would break its promises, and who is a
+//! Certificates do not expire: a store that stops at a date nobody remembers would break its promises, and who is a
 //! member no more is known from the layout, not from a date.
 
 use crate::identity::{
@@ -53,7 +53,7 @@ impl Authority {
     /// A new authority for a cluster.
     ///
     /// # Errors
-    /// Where making or signing with the key fails.
+    /// If making or signing with the key fails.
     pub fn create(cluster: ClusterId) -> Result<Self, IdentityError> {
         let key = KeyPair::generate().map_err(refused)?;
         let mut params = params(&format!("{cluster}.ringfort"))?;
@@ -100,7 +100,7 @@ impl Authority {
     /// Signs the key of a request (PKCS #10, DER) under a name. DER.
     ///
     /// # Errors
-    /// Where the request is not one, or is not signed by its own key.
+    /// If the request is not one, or is not signed by its own key.
     pub fn issue(&self, request: &[u8], id: NodeId, role: Role) -> Result<Vec<u8>, IdentityError> {
         let request = read_request(request)?;
         let name = Name {
@@ -134,7 +134,7 @@ impl Authority {
     /// The authority of a key and a certificate that were handed on.
     ///
     /// # Errors
-    /// Where they are not what they should be, or do not belong together.
+    /// If they are not what they should be, or do not belong together.
     pub fn from_parts(key_pem: &str, certificate: &[u8]) -> Result<Self, IdentityError> {
         let key = KeyPair::from_pem(key_pem).map_err(refused)?;
         let certificate = CertificateDer::from(certificate.to_vec());
@@ -205,7 +205,7 @@ impl Authority {
     /// Keeps the authority in a folder, readable by its owner only.
     ///
     /// # Errors
-    /// Where a file cannot be written.
+    /// If a file cannot be written.
     pub fn save(&self, folder: &Path) -> Result<(), IdentityError> {
         let key = self.issuer.key().serialize_pem();
         write_private(&folder.join(KEY_FILE), key.as_bytes())?;
@@ -216,7 +216,7 @@ impl Authority {
     /// The authority kept in a folder; `None` where none lies there.
     ///
     /// # Errors
-    /// Where a file cannot be read, or is not what it should be.
+    /// If a file cannot be read, or is not what it should be.
     pub fn load(folder: &Path) -> Result<Option<Self>, IdentityError> {
         let path = folder.join(CERTIFICATE_FILE);
         let Some(pem) = read_if_any(&path)? else {
@@ -236,7 +236,7 @@ impl Authority {
     }
 }
 
-/// Whether a certificate is of that key: what the key signs must be trusted under it.
+/// Whether a certificate is for that key: what the key signs must be trusted under it.
 fn check_pair(key: &KeyPair, certificate: &CertificateDer<'_>) -> Result<(), IdentityError> {
     use rcgen::PublicKeyData as _;
     let public = key.der_bytes();
@@ -262,7 +262,7 @@ pub fn fingerprint(certificate: &CertificateDer<'_>) -> [u8; 32] {
 /// join is known for what it is.
 ///
 /// # Errors
-/// Where the request is not one, or is not signed by its own key.
+/// If the request is not one, or is not signed by its own key.
 pub fn request_key_digest(request: &[u8]) -> Result<[u8; 32], IdentityError> {
     use rcgen::PublicKeyData as _;
     let request = read_request(request)?;

@@ -41,13 +41,13 @@ use tokio_rustls::client::TlsStream;
 /// How the client behaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClientOptions {
-    /// An attempt to connect, with its handshake and hello, takes at most so long.
+    /// An attempt to connect, with its handshake and hello, takes at most this long.
     pub connect_max: Duration,
     /// Heartbeats.
     pub liveness: Liveness,
     /// Attempts to reach a lost node.
     pub reconnect: Reconnect,
-    /// Metadata: connections to each node, and calls under way on each; more wait.
+    /// Metadata: connections to each node, and calls in progress on each; more wait.
     pub metadata: PoolOptions,
     /// The same for chunks.
     pub chunks: PoolOptions,
@@ -62,7 +62,7 @@ pub struct ClientOptions {
 pub struct PoolOptions {
     /// Connections to one node.
     pub connections: usize,
-    /// Calls under way on one connection.
+    /// Calls in progress on one connection.
     pub in_flight_max: usize,
 }
 
@@ -127,7 +127,7 @@ impl TcpTransport {
     /// A transport for a member. Its address book is empty.
     ///
     /// # Errors
-    /// Where the identity does not serve for TLS.
+    /// If the identity is unusable for TLS.
     pub fn new(
         identity: &Identity,
         era: Arc<CurrentEra>,

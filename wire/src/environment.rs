@@ -1,4 +1,4 @@
-//! Time and randomness, handed in: what a simulation must control, nobody else may touch.
+//! Injected time and randomness: a simulation must control them, so nobody bypasses this.
 
 use parking_lot::Mutex;
 use ringfort_ring::ballot::Ballot;

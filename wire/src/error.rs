@@ -43,7 +43,7 @@ pub enum NodeErrorCode {
     Malformed = 6,
     /// The peer may not ask this.
     Unauthorised = 7,
-    /// The frame is of another cluster, or of an older era.
+    /// The frame belongs to another cluster or an older era.
     WrongCluster = 8,
     /// The node is starting or stopping.
     Unavailable = 9,

@@ -46,7 +46,7 @@ pub const LAYOUT_BODY_MAX_BYTES: u32 = 16 * 1024 * 1024;
 /// The longest payload.
 pub const PAYLOAD_MAX_BYTES: u32 = 8 * 1024 * 1024;
 
-/// Which payloads have a checksum, beside what TLS does for all bytes on their way.
+/// Which payloads have a checksum, on top of what TLS does for all bytes in transit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sums {
     /// All. The first release wants that.
@@ -81,7 +81,7 @@ pub enum FrameType {
     Response = 4,
     /// A refusal, of the request with this id, or (id 0) of the connection.
     Error = 5,
-    /// Whoever asked the request with this id does not wait for its answer any more.
+    /// The sender of the request with this id no longer waits for its answer.
     Cancel = 6,
     /// I live.
     Heartbeat = 7,
@@ -132,7 +132,7 @@ pub enum FrameError {
     /// A newer release's frame.
     #[error("unknown frame version {0}")]
     Version(u8),
-    /// The header was damaged on its way.
+    /// The header was damaged in transit.
     #[error("the header fails its checksum")]
     HeaderChecksum,
     /// A frame of a type that this release does not know.
@@ -144,7 +144,7 @@ pub enum FrameError {
     /// The payload is longer than may be.
     #[error("a payload of {0} bytes is too long")]
     PayloadTooLong(u32),
-    /// Body or payload were damaged on their way.
+    /// Body or payload were damaged in transit.
     #[error("the body or payload fails its checksum")]
     DataChecksum,
 }
@@ -264,7 +264,7 @@ impl Header {
     /// Reads a header.
     ///
     /// # Errors
-    /// Where it is not one, is damaged, or names a length above the limits.
+    /// If it is not one, is damaged, or names a length above the limits.
     pub fn decode(bytes: &[u8; HEADER_BYTES]) -> Result<Self, FrameError> {
         if bytes[..VERSION_AT] != MAGIC {
             return Err(FrameError::Magic);

@@ -1,4 +1,4 @@
-//! The first words on a connection: who asks, who answers, and which protocol they speak.
+//! The greeting on a connection: who asks, who answers, and which protocol they speak.
 //!
 //! A hello is judged by [`judge`]. What is claimed in it counts only as far as the certificate agrees.
 

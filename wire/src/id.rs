@@ -39,7 +39,7 @@ macro_rules! random_id {
 }
 
 random_id! {
-    /// One bucket's whole life. The same name made anew is a new id.
+    /// One bucket's whole life. A recreated bucket gets a new id.
     BucketId
 }
 random_id! {
@@ -165,7 +165,7 @@ pub struct OperationId {
 /// number, body, conditions, metadata and the SDK's invocation id.
 pub type InvocationDigest = [u8; 16];
 
-/// Bytes on their way: shared, not copied.
+/// Bytes in transit: shared, not copied.
 pub type Payload = Bytes;
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
-//! Who a process is, as its cluster's authority attests it: name, key and certificate, and the folder they lie in.
+//! Who a process is, as its cluster's authority attests it: name, key and certificate, and the folder holding them.
 //!
 //! A certificate carries one DNS name, `<id>.<role>.<cluster>.ringfort`, which says everything: TLS itself then
-//! refuses a node that is not the one meant, or that is of another cluster.
+//! refuses a node that is not the one meant, or that belongs to another cluster.
 //! Left out: who may do what (the service decides), and revocation (membership decides).
 
 use crate::message::Role;
@@ -123,7 +123,7 @@ impl NodeKey {
     /// A new key (ECDSA, P-256).
     ///
     /// # Errors
-    /// Where the system gives no randomness.
+    /// If the system gives no randomness.
     pub fn generate() -> Result<Self, IdentityError> {
         KeyPair::generate()
             .map(Self)
@@ -133,7 +133,7 @@ impl NodeKey {
     /// The folder's key, made and kept there if there is none: a join that is repeated after a crash shows the same.
     ///
     /// # Errors
-    /// Where the folder does not serve, or holds something else.
+    /// If the folder is unusable, or holds something else.
     pub fn load_or_create(folder: &Path) -> Result<Self, IdentityError> {
         let path = folder.join(KEY_FILE);
         if let Some(pem) = read_if_any(&path)? {
@@ -147,7 +147,7 @@ impl NodeKey {
     /// A request for a certificate: PKCS #10, DER, signed by this key.
     ///
     /// # Errors
-    /// Where signing fails.
+    /// If signing fails.
     pub fn signing_request(&self) -> Result<Vec<u8>, IdentityError> {
         // The names are the authority's to give: the request carries the key only.
         let request = CertificateParams::default()
@@ -171,7 +171,7 @@ impl NodeKey {
 
 /// A process's key and certificate, and the authority that it trusts.
 ///
-/// Invariants: the certificate is signed by the authority, is of the key, and carries exactly one well-formed name.
+/// Invariants: the certificate is signed by the authority, matches the key, and carries exactly one well-formed name.
 pub struct Identity {
     name: Name,
     key: NodeKey,
@@ -189,7 +189,7 @@ impl Identity {
     /// An identity of these parts (certificates as DER).
     ///
     /// # Errors
-    /// Where they do not belong together.
+    /// If they do not belong together.
     pub fn new(
         key: NodeKey,
         certificate: Vec<u8>,
@@ -234,7 +234,7 @@ impl Identity {
     /// Keeps the identity in a folder: the key readable by its owner only.
     ///
     /// # Errors
-    /// Where a file cannot be written.
+    /// If a file cannot be written.
     pub fn save(&self, folder: &Path) -> Result<(), IdentityError> {
         // The certificate last: where it lies, its key lies too.
         write_private(
@@ -248,7 +248,7 @@ impl Identity {
     /// The identity kept in a folder; `None` where no certificate lies there.
     ///
     /// # Errors
-    /// Where a file cannot be read, or the files do not belong together.
+    /// If a file cannot be read, or the files do not belong together.
     pub fn load(folder: &Path) -> Result<Option<Self>, IdentityError> {
         let path = folder.join(CERTIFICATE_FILE);
         let Some(pem) = read_if_any(&path)? else {
@@ -316,7 +316,7 @@ pub(crate) fn in_file(path: &Path, error: IdentityError) -> IdentityError {
     }
 }
 
-/// The file's text; `None` where there is no file.
+/// The file's text; `None` if there is no file.
 #[allow(
     clippy::disallowed_methods,
     reason = "keys and certificates are read at a process's start, beside the simulated disks"

@@ -3,7 +3,7 @@
 //!
 //! The token names an address, the authority by its fingerprint, and a secret that is good once. The joining process
 //! believes only a node whose certificate that authority signed; the cluster believes only who knows the secret, of
-//! which it keeps a digest alone. Whether a secret was used before is the authority's matter.
+//! which it keeps a digest alone. Whether a secret was used before is up to the authority.
 
 use crate::authority;
 use crate::client::{broken, connect, read_welcome, say_hello, too_long, unreachable};
@@ -86,7 +86,7 @@ impl JoinToken {
     /// Reads what [`Self::to_text`] wrote; white space around it is ignored.
     ///
     /// # Errors
-    /// Where it is not that.
+    /// If it is not that.
     pub fn parse(text: &str) -> Result<Self, TokenError> {
         let digits = text.trim().strip_prefix(PREFIX).ok_or(TokenError::Prefix)?;
         let bytes = hex::decode(digits).map_err(|_| TokenError::Malformed)?;

@@ -1,4 +1,4 @@
-//! The words two Ringfort processes exchange, and their bytes.
+//! The messages Ringfort processes exchange, and their encoding.
 
 pub mod access_list;
 pub mod authority;

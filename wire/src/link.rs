@@ -49,9 +49,9 @@ pub(crate) enum LinkError {
 pub struct Liveness {
     /// Between two heartbeats. After another frame, the next one may take a fifth longer.
     pub heartbeat: Duration,
-    /// The other end is taken for dead when nothing at all was received for so long.
+    /// The other end counts as dead when nothing at all was received for this long.
     pub silence_max: Duration,
-    /// The connection is cut when the other end takes nothing that is sent for so long.
+    /// The connection is cut when the other end takes nothing that is sent for this long.
     pub stall_max: Duration,
 }
 

@@ -1,5 +1,5 @@
 //! Object lock in what is stored: the retention and the legal hold of a version, the default of a bucket, and the time that a
-//! value has to wait for. What they allow is `ring`'s to say ([`ringfort_ring::register::lock`]).
+//! value has to wait for. `ring` decides what they allow ([`ringfort_ring::register::lock`]).
 
 use crate::form::Form;
 use crate::labels::{find, set};
@@ -26,9 +26,9 @@ pub struct DefaultRetention {
 /// A period as clients state it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Period {
-    /// So many days.
+    /// A number of days.
     Days(u32),
-    /// So many years.
+    /// A number of years.
     Years(u32),
 }
 
@@ -56,7 +56,7 @@ pub fn set_lock(extensions: &mut Extensions, lock: &Lock) {
 /// The object lock of a bucket, from the extensions of its record; `None`: it has none.
 ///
 /// # Errors
-/// Where it does not read back.
+/// If it does not read back.
 pub fn bucket_lock(extensions: &Extensions) -> Result<Option<BucketLock>, DecodeError> {
     read(extensions, Form::BUCKET_LOCK)
 }

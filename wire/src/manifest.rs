@@ -336,7 +336,7 @@ macro_rules! codec {
             /// Reads what [`Self::encode`] wrote.
             ///
             /// # Errors
-            /// Where the bytes are not of a known version, or not whole.
+            /// If the bytes are not of a known version, or not whole.
             pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
                 decode(bytes, Form::ALL)
             }

@@ -1,6 +1,6 @@
 //! Which release a process is, which feature levels it can do, and who keeps a level from being raised.
 //!
-//! Processes say it in the first words of every connection, as an extension that the first release passes over. That one
+//! Processes say it in the greeting of every connection, as an extension that the first release passes over. That one
 //! says nothing, and can do level 0.
 
 use crate::error::{CallError, NodeError, NodeErrorCode};

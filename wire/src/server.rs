@@ -34,7 +34,7 @@ use tokio_rustls::TlsAcceptor;
 
 /// A hello is not longer than this.
 const HELLO_MAX_BYTES: u32 = 4 * 1024;
-/// When the system gives no socket (too many files are open), the next try comes after so long.
+/// When the system gives no socket (too many files are open), the next try waits this long.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// What all connections share.
@@ -52,7 +52,7 @@ struct Shared {
 /// elsewhere, finishes what is under way, for at most [`ServerOptions::drain_max`], and returns.
 ///
 /// # Errors
-/// Where the identity does not serve for TLS: nothing was served then.
+/// If the identity is unusable for TLS: nothing was served then.
 pub async fn serve(
     listener: TcpListener,
     identity: &Identity,

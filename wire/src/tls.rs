@@ -1,6 +1,6 @@
 //! TLS between processes: rustls with aws-lc-rs, version 1.3 only, both ends certified by the cluster's authority.
 //!
-//! No process-wide default is read or set. No session is resumed: each handshake proves both ends anew.
+//! No process-wide default is read or set. No session is resumed: each handshake proves both ends again.
 
 use crate::authority::fingerprint;
 use crate::identity::{Identity, Name};
@@ -140,7 +140,7 @@ pub(crate) fn any_node() -> ServerName<'static> {
 /// What a handshake proved of the other end; `None`: it showed no certificate.
 ///
 /// # Errors
-/// Where a certificate of our own authority carries no well-formed name.
+/// If a certificate of our own authority carries no well-formed name.
 pub(crate) fn peer_name(
     certificates: Option<&[CertificateDer<'_>]>,
 ) -> Result<Option<Name>, TlsError> {

@@ -128,7 +128,7 @@ impl Coordinator {
         while let Ok(Some((node, claims, reply, behind))) =
             timeout_at(deadline, answers.recv()).await
         {
-            // It takes the newer layout in, and is asked again.
+            // It will adopt the newer layout, and is asked again.
             refused = refused.or(behind);
             if let Some((Shard(shard), _)) = shard_lacking(&reply, &claims) {
                 errors.push(format!("{node}: does not hold shard {shard}"));
@@ -236,7 +236,7 @@ fn is_enough<'a>(
 
 /// The shard that the answering disk holds no more (or not yet), although the asker's layout says so: the others may be
 /// listed without it. With the refusal, where the disk is behind the asker's layout. Where the disk knows a newer layout,
-/// all is asked anew in that one.
+/// the request is repeated with that one.
 fn shard_lacking(
     reply: &Result<(ListReply, Bytes), CallError>,
     claims: &[ShardClaim],

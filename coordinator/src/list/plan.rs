@@ -67,7 +67,7 @@ fn is_spared(rules: &Rules<'_>, claim: &ShardClaim) -> bool {
     newcomers.contains(&claim.to) && rule.holds(|replica| !newcomers.contains(&replica))
 }
 
-/// Asks as few disks as may be. `None`: some shard has no majority.
+/// Asks as few disks as possible. `None`: some shard has no majority.
 fn plan(rules: &Rules<'_>, disks: &[DiskRequest]) -> Option<Plan> {
     let mut asked: BTreeMap<Shard, Vec<Replica>> = BTreeMap::new();
     let show = choose(disks, &mut asked, |_, asked| asked.is_empty());
@@ -87,7 +87,7 @@ fn of_shard(asked: &BTreeMap<Shard, Vec<Replica>>, shard: Shard) -> &[Replica] {
     asked.get(&shard).map(Vec::as_slice).unwrap_or_default()
 }
 
-/// Takes disks, the one first of which most is wanted, until nothing more is.
+/// Picks disks, the most useful first, until no more are needed.
 fn choose(
     disks: &[DiskRequest],
     asked: &mut BTreeMap<Shard, Vec<Replica>>,

@@ -1,6 +1,6 @@
 //! Listing the versions of a bucket, or of one key: the newest of each key first, then its rows.
 //!
-//! Which rows count, their key alone says. A version is in its row before its key is told of the next one: so rows have to
+//! The key alone decides which rows count. A version is in its row before its key is told of the next one: so rows have to
 //! be looked at after their key, and a version that is there throughout is in one of both. In one answer of a node they
 //! are. Where a key has to be read by itself, the rows are looked at once more.
 
@@ -24,7 +24,7 @@ struct Key {
     versions: Versions,
 }
 
-/// A page on its way.
+/// A page being built.
 struct Page<'a> {
     query: &'a VersionQuery,
     key: Option<Key>,

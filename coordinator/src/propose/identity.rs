@@ -1,4 +1,4 @@
-//! Identity rounds: a register's value is made chosen, or written anew, without being changed.
+//! Identity rounds: a register's value is made chosen, or rewritten, without being changed.
 
 use super::super::{BucketRef, Change, Coordinator, RegisterState, Seen, WriteError};
 use super::Round;
@@ -11,7 +11,7 @@ use ringfort_wire::id::RowKey;
 use tokio::time::timeout_at;
 
 impl Coordinator {
-    /// Makes the highest value of the register chosen, and, where `must_write`, writes it anew even if it is.
+    /// Makes the highest value of the register chosen, and, where `must_write`, rewrites it even if it is.
     ///
     /// # Errors
     /// As [`Coordinator::propose`]; an identity write that is not known to have been applied is harmless, and is
@@ -31,7 +31,7 @@ impl Coordinator {
         written.await.map(|_| ())
     }
 
-    /// Writes the register's value anew, above a ballot that one of its replicas wants to be moved past.
+    /// Rewrites the register's value, above a ballot that one of its replicas wants to be moved past.
     ///
     /// # Errors
     /// As [`Coordinator::settle`].
@@ -45,7 +45,7 @@ impl Coordinator {
         written.await.map(|_| ())
     }
 
-    /// Writes the register's value anew, with a birth bound in the Prepare: from then on no operation on this partition
+    /// Rewrites the register's value, with a birth bound in the Prepare: from then on no operation on this partition
     /// that was born before it can begin a round. The value that was written: an operation born before the bound that
     /// this value does not name can never be chosen (DESIGN 4.13).
     ///
@@ -104,9 +104,9 @@ impl Coordinator {
 }
 
 impl<S: RegisterState, R: Send> Round<'_, S, R> {
-    /// The body of the value that an identity round was to write anew is not to be had: rotten on the only disk that has
+    /// The body of the value that an identity round was to rewrite is unavailable: rotten on the only disk that has
     /// it, say. Whether that value was never chosen, by all promises that come: then the one below it is decided on. Else
-    /// it would hold up for ever whoever has to settle the row.
+    /// it would block every attempt to settle the row for ever.
     pub(super) async fn pass_over(&mut self) -> bool {
         if self.identity.is_none() {
             return false;

@@ -12,7 +12,7 @@ use ringfort_ring::register::proposer::{Outcome, Step};
 use ringfort_wire::error::{CallError, NodeErrorCode};
 use std::time::Duration;
 
-/// So many attempts are remembered: more are made only where writers fight over a key.
+/// How many attempts are remembered: more are made only if writers fight over a key.
 const SENT_MAX: usize = 16;
 
 /// The new value of one attempt, whose Accept has left.
@@ -84,7 +84,7 @@ impl<S: RegisterState, R: Send> Round<'_, S, R> {
         }
     }
 
-    /// An attempt of this very operation that was applied after all is told as the write that it was: its caller
+    /// An attempt of this very operation that was applied after all is reported as a normal write: its caller
     /// deletes what it replaced.
     fn already_done(&mut self, record: OperationRecord, state: S) -> Proposed<S, R> {
         let own = self

@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout_at};
 pub(super) enum RowsFirst {
     /// They are on their majorities: go on with this step.
     Done(Step),
-    /// More promises have come: the value is to be judged anew.
+    /// More promises have arrived: judge the value again.
     JudgeAgain,
     /// The value that they follow from is not known to be chosen: it is made so with this step, and the attempt is over.
     Settle(Step),
@@ -39,7 +39,7 @@ impl<S: RegisterState, R: Send> Round<'_, S, R> {
         RowsFirst::Done(self.proposer.refuse_row(refusals))
     }
 
-    /// Takes in promises behind a majority's, until what they show is enough: mostly that the value is chosen. Whether any has
+    /// Reads promises beyond the majority, until what they show is enough: mostly that the value is chosen. Whether any has
     /// come.
     pub(super) async fn hear_late(&mut self, is_enough: impl Fn(View<'_, Bytes>) -> bool) -> bool {
         let Some(mut late) = self.late.take() else {

@@ -165,7 +165,7 @@ impl Connection {
         deadline: Instant,
     ) -> Result<(Response, Payload), CallError> {
         let shared = &self.shared;
-        // Whoever cannot read what is stored now has no part in it: as if it were not there.
+        // A node that cannot read what is stored now takes no part: it counts as absent.
         let admitted = shared.release.admit("the node", shared.era.level());
         admitted.map_err(|why| broken(&why.message))?;
         let permit = match shared.permits.try_acquire() {
@@ -236,7 +236,7 @@ impl Connection {
     }
 }
 
-/// A call under way; dropped before its answer, it is forgotten here and cancelled there.
+/// A call in progress; dropped before its answer, it is forgotten here and cancelled there.
 struct OpenCall<'a> {
     connection: &'a Connection,
     id: u64,

@@ -1,4 +1,4 @@
-//! One place for a connection to a node: it connects on the first call, and again whenever the connection is lost.
+//! A slot for one connection to a node: it connects on the first call, and again whenever the connection is lost.
 //!
 //! While a node cannot be reached, calls fail at once with the reason of the last attempt, and attempts go on in the
 //! background, spaced and jittered, for as long as somebody asks.
@@ -21,7 +21,7 @@ pub struct Reconnect {
     pub interval_min: Duration,
     /// It doubles up to this.
     pub interval_max: Duration,
-    /// Attempts end when nobody has asked for so long.
+    /// Attempts end when nobody has asked for this long.
     pub give_up_after: Duration,
 }
 
@@ -42,13 +42,13 @@ pub(crate) type Dial = Arc<dyn Fn() -> BoxFuture<Result<Connection, CallError>> 
 enum State {
     /// Nobody has asked, or not for long.
     Idle,
-    /// The first attempt is under way: it is worth waiting for.
+    /// The first attempt is in progress: it is worth waiting for.
     Connecting,
     Ready(Connection),
     Down(CallError),
 }
 
-/// The place. Dropping it ends its attempts; calls under way keep their connection to the end.
+/// The slot. Dropping it ends its attempts; calls in progress keep their connection to the end.
 pub(crate) struct Slot {
     shared: Arc<Shared>,
     /// Never sent: the driver sees it go.
@@ -114,7 +114,7 @@ impl Slot {
         None
     }
 
-    /// Waits for the connection while the first attempt is under way.
+    /// Waits for the connection while the first attempt is in progress.
     pub(crate) fn connection(
         &self,
         deadline: Instant,
@@ -182,7 +182,7 @@ async fn keep_connected(shared: &Shared) {
         sleep_until(earliest_next).await;
         let mut is_over = false;
         shared.state.send_if_modified(|state| {
-            // Under the state's lock: whoever asks after this starts anew.
+            // Under the state's lock: the next caller starts over.
             is_over = shared.asked_at.lock().elapsed() >= reconnect.give_up_after;
             if is_over {
                 *state = State::Idle;

@@ -62,7 +62,7 @@ pub enum FetchChunkReply {
 /// Delete chunks of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteChunksRequest {
-    /// Wait so long before it, for readers under way, in milliseconds.
+    /// The delay before deleting, for active readers, in milliseconds.
     pub grace_ms: u32,
     /// Replica, partition and chunk.
     pub chunks: Vec<(Replica, PartitionId, ChunkId)>,

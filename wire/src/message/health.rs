@@ -34,7 +34,7 @@ pub struct DiskHealth {
     pub sync_max_us: u64,
     /// Bytes free in its file system.
     pub free_bytes: u64,
-    /// Below so many free bytes it takes no more bodies.
+    /// Below this many free bytes it takes no more bodies.
     pub reserve_bytes: u64,
     /// Whether it takes no more bodies for that.
     pub is_full: bool,
@@ -163,7 +163,7 @@ pub struct RepairStatusRequest {}
 /// The answer to a RepairStatus.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RepairStatusReply {
-    /// The number of the comparison under way; `None`: none is.
+    /// The number of the comparison in progress; `None`: none is.
     pub current: Option<u64>,
     /// Replicas of partitions that it has done.
     pub replicas_done: u64,

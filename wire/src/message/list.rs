@@ -40,9 +40,9 @@ pub struct ListRequest {
     pub after: After,
     /// Keys that hold it behind the prefix are folded into one entry. Not empty.
     pub delimiter: Option<String>,
-    /// At most so many entries.
+    /// At most this many entries.
     pub limit: u32,
-    /// At most so many rows are looked at, found or not.
+    /// At most this many rows are looked at, found or not.
     pub examine_limit: u32,
     /// What counts as live.
     pub what: ListWhat,

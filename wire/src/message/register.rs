@@ -55,7 +55,7 @@ pub struct AcceptRequest {
 }
 
 impl AcceptRequest {
-    /// States without a body up to so many bytes are taken on a full disk too: deletes are among them.
+    /// States without a body up to this many bytes are taken on a full disk too: deletes are among them.
     pub const SMALL_STATE_BYTES: usize = 4 * 1024;
 
     /// Whether a full disk refuses these bytes where they are a new value. The system's own registers are small and
@@ -119,7 +119,7 @@ pub struct ReadPartsRequest {
     pub generation: Generation,
     /// The key's row; its `part` names the upload, and the number after which to begin.
     pub after: RowKey,
-    /// At most so many rows, 1 to 1,000.
+    /// At most this many rows, 1 to 1,000.
     pub limit: u32,
 }
 

@@ -61,7 +61,7 @@ pub struct ScanRowsRequest {
     pub wanted: Vec<LeafSet>,
     /// Begin behind this row.
     pub after: Option<RowKey>,
-    /// At most so many rows in the answer.
+    /// At most this many rows in the answer.
     pub limit: u16,
 }
 
@@ -84,7 +84,7 @@ pub struct ScanChunksRequest {
     pub wanted: Vec<LeafSet>,
     /// Begin behind this chunk.
     pub after: Option<ChunkId>,
-    /// At most so many chunks in the answer.
+    /// At most this many chunks in the answer.
     pub limit: u16,
 }
 

@@ -3,10 +3,10 @@
 use ringfort_ring::id::DiskId;
 use serde::{Deserialize, Serialize};
 
-/// Begin to read everything back on all disks of a node, one after the other. A pass under way is given up for it.
+/// Begin to read everything back on all disks of a node, one after the other. A pass in progress is given up for it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StartScrubRequest {
-    /// At most so many bytes a second; 0: as many as the node takes by itself.
+    /// At most this many bytes a second; 0: as many as the node takes by itself.
     pub bytes_per_s: u64,
     /// Whether what is rotten is mended; else it is only counted.
     pub is_mending: bool,
@@ -35,7 +35,7 @@ pub struct ScrubStatusReply {
 pub struct DiskScrub {
     /// The disk.
     pub disk: DiskId,
-    /// The pass under way, or interrupted for another disk's.
+    /// The pass in progress, or interrupted for another disk's.
     pub current: Option<ScrubPass>,
     /// The last pass that ended.
     pub last: Option<ScrubPass>,

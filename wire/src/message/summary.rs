@@ -1,7 +1,7 @@
 //! What a listing says of an object or an open upload, and its bytes.
 //!
 //! The first release sends both without a storage class, each with one option: whether there is an object, and whether an
-//! upload has a checksum. What has a storage class is sent under further numbers of the same option. Nobody is sent one who
+//! upload has a checksum. What has a storage class is sent under further numbers of the same option. Nobody receives one who
 //! cannot read it, for nothing has a storage class before every process can ([`crate::form::Form::STORAGE_CLASS`]).
 
 use crate::id::UploadId;

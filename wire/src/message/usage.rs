@@ -12,7 +12,7 @@ pub struct UsageRequest {
 }
 
 impl UsageRequest {
-    /// So many buckets are asked for at once: the answer has to fit a frame.
+    /// How many buckets are asked for at once: the answer has to fit a frame.
     pub const MAX: usize = 1_000;
 }
 

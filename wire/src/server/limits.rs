@@ -1,4 +1,4 @@
-//! How much at once: connections, requests and bytes, each lane by itself.
+//! Limits on concurrent connections, requests and bytes, for each lane.
 
 use crate::frame::{Header, LAYOUT_BODY_MAX_BYTES, PAYLOAD_MAX_BYTES};
 use crate::link::Liveness;
@@ -10,7 +10,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 /// How the server behaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ServerOptions {
-    /// TLS handshake and hello take at most so long.
+    /// TLS handshake and hello take at most this long.
     pub handshake_max: Duration,
     /// Heartbeats, and when a peer is given up.
     pub liveness: Liveness,
@@ -20,11 +20,11 @@ pub struct ServerOptions {
     pub unproved_max: usize,
     /// Connections of strangers at once; more are refused.
     pub strangers_max: usize,
-    /// A stranger's whole visit takes at most so long after its hello.
+    /// A stranger's whole visit takes at most this long after its hello.
     pub stranger_max: Duration,
     /// No request is worked on for longer, whatever deadline it names.
     pub deadline_max: Duration,
-    /// After the call to stop, what is under way may take so long.
+    /// After the call to stop, what is under way may take this long.
     pub drain_max: Duration,
     /// Limits of the metadata lane.
     pub metadata: LaneLimits,
@@ -37,9 +37,9 @@ pub struct ServerOptions {
 /// Limits of one lane. Whatever is above them is not read yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LaneLimits {
-    /// Requests under way on one connection.
+    /// Requests in progress on one connection.
     pub on_connection_max: usize,
-    /// Requests under way in all.
+    /// Requests in progress in all.
     pub in_all_max: usize,
     /// Bytes of requests in memory in all; at least the largest frame.
     pub bytes_max: usize,

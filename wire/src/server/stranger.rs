@@ -1,4 +1,4 @@
-//! A stranger's visit: one small `Join`, and out.
+//! A stranger's connection: one small `Join`, then it closes.
 
 use super::{Shared, Stream, error_frame, expect, finish, refuse, unavailable};
 use crate::error::{NodeError, NodeErrorCode};
