@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 use super::*;
-use crate::plane::tests::Cluster;
+use crate::plane::tests::cluster::Cluster;
 use parking_lot::Mutex;
 use ringfort_ring::id::{ClusterId, DiskId};
 use ringfort_wire::identity::NodeKey;
@@ -21,7 +21,7 @@ fn holder() -> Holder {
     let claims: Arc<Mutex<HashMap<[u8; 32], Claim>>> = Arc::default();
     let read = Arc::clone(&claims);
     let authority = Authority::create(ClusterId::from_u128(7)).unwrap();
-    let member = cluster.member(1);
+    let member = cluster.at(1);
     let admission = Admission {
         folder: PathBuf::new(),
         node: NodeId::from_u128(1),

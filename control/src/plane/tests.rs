@@ -1,49 +1,22 @@
-//! Some nodes in one process, each with its own folder, layout and acceptor.
+//! Changes of the layout among nodes in one process, some of which are away.
 #![allow(clippy::unwrap_used, reason = "test code")]
 
+pub(crate) mod cluster;
 mod disk_claims;
 
+use self::cluster::{Cluster, id, layout};
 use super::*;
 use crate::change::apply_changes;
-use crate::claims::Claims;
-use crate::horizons::Horizons;
 use crate::layout_store::tests::layout as one_node;
-use crate::recovery::RecoveryStore;
-use crate::service::{ControlDoor, ControlService, refuse_changes};
-use parking_lot::Mutex as PlainMutex;
 use ringfort_ring::change::{Change, LayoutChange};
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{BootId, ClusterId, Epoch, Era};
-use ringfort_ring::layout::NodeEntry;
 use ringfort_ring::level::Level;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::identity::Name;
-use ringfort_wire::local::LocalTransport;
 use ringfort_wire::message::{ClaimAnswer, ClaimDisksRequest, DiskClaim, Request, Response, Role};
 use ringfort_wire::release::Release;
 use ringfort_wire::transport::{ConnectedMember, Peer, Service};
-use tempfile::TempDir;
-
-fn id(number: u16) -> NodeId {
-    NodeId::from_u128(u128::from(number))
-}
-
-/// Nodes 1 to `count`, of which some decide.
-fn layout(version: u64, count: u16, control: &[u16]) -> Layout {
-    let mut layout = one_node(7, version, "a:1");
-    layout.nodes = (1..=count)
-        .map(|node| {
-            NodeEntry::new(
-                id(node),
-                format!("n{node}"),
-                format!("a:{node}"),
-                String::new(),
-            )
-        })
-        .collect();
-    layout.control = control.iter().map(|node| node - 1).collect();
-    layout
-}
 
 /// What a node answers beside the control register.
 struct Nothing;
@@ -57,21 +30,6 @@ impl Service for Nothing {
     ) -> BoxFuture<Result<(Response, Payload), NodeError>> {
         Box::pin(async { Err(NodeError::new(NodeErrorCode::UnknownRequest, "nothing")) })
     }
-}
-
-pub(crate) struct Member {
-    folder: TempDir,
-    pub(crate) layouts: Arc<LayoutStore>,
-    acceptor: Arc<ControlAcceptor>,
-    pub(crate) plane: ControlPlane,
-    horizons: Arc<Horizons>,
-    service: Arc<dyn Service>,
-}
-
-pub(crate) struct Cluster {
-    transport: Arc<LocalTransport>,
-    members: Vec<Member>,
-    introduced: Arc<PlainMutex<Vec<NodeId>>>,
 }
 
 fn patient() -> ControlOptions {
@@ -93,93 +51,11 @@ impl Cluster {
 
     /// Where the deadline is short the clock must stand still: a disk may take longer for one sync.
     fn with(count: u16, control: &[u16], options: ControlOptions) -> Self {
-        let mut cluster = Self {
-            transport: LocalTransport::new(),
-            members: Vec::new(),
-            introduced: Arc::default(),
-        };
-        for number in 1..=count {
-            let folder = tempfile::tempdir().unwrap();
-            let member = cluster.open(number, folder, options);
-            member.layouts.adopt(layout(1, count, control)).unwrap();
-            cluster.members.push(member);
-        }
-        cluster
-    }
-
-    fn open(&self, number: u16, folder: TempDir, options: ControlOptions) -> Member {
-        let environment = Environment::os();
-        let layouts = LayoutStore::open(folder.path(), ClusterId::from_u128(7)).unwrap();
-        let layouts = Arc::new(layouts);
-        let acceptor = ControlAcceptor::open(folder.path(), id(number), Arc::clone(&layouts));
-        let acceptor = Arc::new(acceptor.unwrap());
-        let introduced = Arc::clone(&self.introduced);
-        let plane = ControlPlane::new(
-            Arc::clone(&layouts),
-            vec![Arc::clone(&acceptor)],
-            Arc::clone(&self.transport) as Arc<dyn Transport>,
-            Arc::new(move |node, _| introduced.lock().push(node)),
-            environment,
-            options,
-        );
-        let horizons = Arc::new(Horizons::open(folder.path()).unwrap());
-        let claims = Claims::new(
-            id(number),
-            plane.clone(),
-            Arc::clone(&layouts),
-            Arc::clone(&self.transport) as Arc<dyn Transport>,
-            Arc::clone(&horizons),
-        );
-        let door = ControlDoor {
-            acceptor: Arc::clone(&acceptor),
-            layouts: Arc::clone(&layouts),
-            plane: plane.clone(),
-            changer: refuse_changes(),
-            claims,
-            recovery: Arc::new(RecoveryStore::open(folder.path(), Arc::clone(&layouts)).unwrap()),
-        };
-        let service = ControlService::new(Arc::new(Nothing), None).with_control(door);
-        let service: Arc<dyn Service> = Arc::new(service);
-        self.transport.insert(id(number), Arc::clone(&service));
-        Member {
-            folder,
-            layouts,
-            acceptor,
-            plane,
-            horizons,
-            service,
-        }
-    }
-
-    pub(crate) fn member(&self, number: u16) -> &Member {
-        &self.members[usize::from(number) - 1]
-    }
-
-    fn plane(&self, number: u16) -> &ControlPlane {
-        &self.member(number).plane
+        Self::start(&layout(1, count, control), options, |_| Arc::new(Nothing))
     }
 
     fn version(&self, number: u16) -> u64 {
-        self.member(number).layouts.current().unwrap().version
-    }
-
-    fn lose(&self, number: u16) {
-        self.transport.remove(id(number));
-    }
-
-    fn is_back(&self, number: u16) {
-        let service = Arc::clone(&self.member(number).service);
-        self.transport.insert(id(number), service);
-    }
-
-    /// The processes end and start again.
-    fn restart(&mut self) {
-        let numbers = 1_u16..;
-        let folders: Vec<TempDir> = self.members.drain(..).map(|member| member.folder).collect();
-        for (number, folder) in numbers.zip(folders) {
-            let member = self.open(number, folder, patient());
-            self.members.push(member);
-        }
+        self.at(number).layouts.current().unwrap().version
     }
 
     /// What a proposer leaves that stops after some Accepts.
@@ -189,7 +65,7 @@ impl Cluster {
             incarnation: Incarnation([9; 16]),
         };
         for number in numbers {
-            let acceptor = &self.member(*number).acceptor;
+            let acceptor = &self.at(*number).acceptor;
             acceptor.accept(ballot, layout).unwrap().unwrap();
         }
     }
@@ -227,7 +103,7 @@ fn set_control(
 #[tokio::test(flavor = "multi_thread")]
 async fn a_change_is_chosen_with_a_minority_lost_and_read_everywhere() {
     let cluster = Cluster::new(4, &[1, 2, 3]);
-    cluster.lose(3);
+    cluster.silence(&[3]);
     let layout = cluster.plane(4).update(rename("x")).await.unwrap();
     assert_eq!((layout.version, &*layout.nodes[0].name), (2, "x"));
     assert_eq!(cluster.version(4), 2);
@@ -235,8 +111,8 @@ async fn a_change_is_chosen_with_a_minority_lost_and_read_everywhere() {
     for number in [1, 2] {
         assert_eq!(cluster.plane(number).read().await.unwrap(), layout);
     }
-    cluster.is_back(3);
-    cluster.lose(1);
+    cluster.wake(3);
+    cluster.silence(&[1]);
     let layout = cluster.plane(3).update(rename("y")).await.unwrap();
     assert_eq!(layout.version, 3);
     // Nothing to change, nothing changed.
@@ -250,8 +126,7 @@ async fn without_a_majority_nothing_is_decided_and_it_is_said() {
         ..patient()
     };
     let cluster = Cluster::with(3, &[1, 2, 3], hasty);
-    cluster.lose(2);
-    cluster.lose(3);
+    cluster.silence(&[2, 3]);
     let refusal = cluster.plane(1).update(rename("x")).await.unwrap_err();
     assert!(matches!(refusal, ControlError::NoQuorum(_)), "{refusal}");
     assert!(
@@ -314,8 +189,10 @@ async fn what_a_dead_proposer_left_survives_restarts_and_is_settled_first() {
     let mut left = layout(2, 5, &[1, 2, 3]);
     left.nodes[0].name = "left".to_owned();
     cluster.leave_unsettled(&[1, 2], &left);
-    cluster.restart();
-    cluster.lose(1);
+    for number in 1..=4 {
+        cluster.restart(number);
+    }
+    cluster.silence(&[1]);
     let next = cluster.plane(4).update(rename("next")).await.unwrap();
     assert_eq!((next.version, next.nodes.len()), (3, 5));
     // A node that no chosen layout had named can be reached.
@@ -323,10 +200,10 @@ async fn what_a_dead_proposer_left_survives_restarts_and_is_settled_first() {
     // What only one had accepted and a majority did not show may be overwritten.
     let cluster = Cluster::new(3, &[1, 2, 3]);
     cluster.leave_unsettled(&[1], &layout(2, 5, &[1, 2, 3]));
-    cluster.lose(1);
+    cluster.silence(&[1]);
     let next = cluster.plane(2).update(rename("next")).await.unwrap();
     assert_eq!((next.version, next.nodes.len()), (2, 3));
-    cluster.is_back(1);
+    cluster.wake(1);
     assert_eq!(cluster.plane(1).read().await.unwrap(), next);
 }
 
@@ -341,9 +218,9 @@ async fn a_promise_from_a_clock_far_ahead_stops_nobody() {
         time: Timestamp::from_ms(tomorrow_ms),
         incarnation: Incarnation([9; 16]),
     };
-    let acceptor = &cluster.member(1).acceptor;
+    let acceptor = &cluster.at(1).acceptor;
     assert!(acceptor.prepare(far, (Era(0), 1)).unwrap().is_ok());
-    cluster.lose(3);
+    cluster.silence(&[3]);
     for name in ["x", "y"] {
         cluster.plane(2).update(rename(name)).await.unwrap();
     }
@@ -358,16 +235,15 @@ async fn the_control_set_moves_and_who_slept_finds_it() {
     let done = plane.update(set_control(&[], true)).await.unwrap();
     assert_eq!(done.control_epoch, Epoch(2));
     // The new set decides alone.
-    cluster.lose(1);
-    cluster.lose(2);
+    cluster.silence(&[1, 2]);
     let changed = plane.update(rename("moved")).await.unwrap();
     assert_eq!(changed.version, 4);
     // Node 1 has slept since the first version: the members that it knows point it on.
     for number in [1, 2] {
-        cluster.is_back(number);
+        cluster.wake(number);
         assert_eq!(cluster.version(number), 1);
     }
-    cluster.lose(3);
+    cluster.silence(&[3]);
     assert_eq!(cluster.plane(1).read().await.unwrap(), changed);
     assert_eq!(cluster.version(1), 4);
 }
@@ -381,14 +257,12 @@ async fn a_change_of_the_control_set_needs_both_while_it_lasts() {
     let cluster = Cluster::with(6, &[1, 2, 3], hasty);
     let plane = cluster.plane(6);
     plane.update(set_control(&[4, 5, 6], false)).await.unwrap();
-    cluster.lose(1);
-    cluster.lose(2);
+    cluster.silence(&[1, 2]);
     assert!(plane.update(rename("x")).await.is_err());
-    cluster.is_back(2);
-    cluster.lose(4);
-    cluster.lose(5);
+    cluster.wake(2);
+    cluster.silence(&[4, 5]);
     assert!(plane.update(rename("x")).await.is_err());
-    cluster.is_back(4);
+    cluster.wake(4);
     assert!(plane.update(set_control(&[], true)).await.is_ok());
 }
 
@@ -400,8 +274,7 @@ async fn a_control_set_that_is_not_there_closes_nothing() {
         ..patient()
     };
     let cluster = Cluster::with(6, &[1, 2, 3], hasty);
-    cluster.lose(5);
-    cluster.lose(6);
+    cluster.silence(&[5, 6]);
     let plane = cluster.plane(1);
     let refused = plane.update(set_control(&[4, 5, 6], false)).await;
     assert!(
@@ -417,10 +290,10 @@ async fn all_are_told_and_whoever_was_away_is_told_when_it_is_back() {
     let cluster = Cluster::new(4, &[1, 2, 3]);
     let (stop, stops) = watch::channel(false);
     let running = tokio::spawn(cluster.plane(1).clone().run(stops));
-    cluster.lose(4);
+    cluster.silence(&[4]);
     cluster.plane(1).update(rename("x")).await.unwrap();
     let reaches = async |number: u16, version: u64| {
-        let mut shown = cluster.member(number).layouts.subscribe();
+        let mut shown = cluster.at(number).layouts.subscribe();
         let newer = |layout: &Option<Arc<Layout>>| {
             layout
                 .as_ref()
@@ -434,7 +307,7 @@ async fn all_are_told_and_whoever_was_away_is_told_when_it_is_back() {
     assert!(cluster.plane(1).inner.push.owed().contains(&id(4)));
     cluster.plane(1).update(rename("y")).await.unwrap();
     reaches(3, 3).await;
-    cluster.is_back(4);
+    cluster.wake(4);
     reaches(4, 3).await;
     stop.send_replace(true);
     running.await.unwrap();
@@ -446,7 +319,7 @@ async fn what_nobody_settles_is_settled_in_the_background() {
     cluster.leave_unsettled(&[1, 2], &layout(2, 4, &[1, 2, 3]));
     let (stop, stops) = watch::channel(false);
     let running = tokio::spawn(cluster.plane(1).clone().run(stops));
-    let mut shown = cluster.member(3).layouts.subscribe();
+    let mut shown = cluster.at(3).layouts.subscribe();
     let newer = |layout: &Option<Arc<Layout>>| layout.as_ref().is_some_and(|one| one.version == 2);
     shown.wait_for(newer).await.unwrap();
     stop.send_replace(true);
@@ -457,12 +330,12 @@ async fn what_nobody_settles_is_settled_in_the_background() {
 async fn a_second_chosen_layout_of_a_version_is_an_alarm() {
     let cluster = Cluster::new(3, &[1, 2, 3]);
     let mut other = layout(2, 3, &[1, 2, 3]);
-    cluster.member(1).layouts.adopt(other.clone()).unwrap();
+    cluster.at(1).layouts.adopt(other.clone()).unwrap();
     other.nodes[0].name = "other".to_owned();
     cluster.leave_unsettled(&[2, 3], &other);
-    cluster.lose(1);
+    cluster.silence(&[1]);
     assert_eq!(cluster.plane(2).read().await.unwrap().version, 2);
-    cluster.is_back(1);
+    cluster.wake(1);
     let offered = ringfort_wire::transport::call(
         cluster.transport.as_ref(),
         id(1),
@@ -491,10 +364,10 @@ async fn the_feature_level_rises_only_where_every_process_can_do_it() {
     cluster.transport.insert(id(4), Arc::new(Nothing));
     let told = raise().await.unwrap_err();
     assert!(told.contains("n4 is an older release"), "{told}");
-    cluster.lose(4);
+    cluster.silence(&[4]);
     let told = raise().await.unwrap_err();
     assert!(told.contains("n4 does not answer"), "{told}");
-    cluster.is_back(4);
+    cluster.wake(4);
     let gateway = |release| ConnectedMember {
         name: Name {
             id: id(9),
@@ -504,7 +377,7 @@ async fn the_feature_level_rises_only_where_every_process_can_do_it() {
         address: "127.0.0.1".to_owned(),
         release,
     };
-    let node = &cluster.member(2).service;
+    let node = &cluster.at(2).service;
     node.note_connection(&gateway(Release::default()), true);
     let told = raise().await.unwrap_err();
     assert!(told.contains("gateway 00000000 at 127.0.0.1 is"), "{told}");

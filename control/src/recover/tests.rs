@@ -3,30 +3,20 @@
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "test code")]
 
 use super::*;
-use crate::acceptor::ControlAcceptor;
-use crate::claims::Claims;
-use crate::horizons::Horizons;
 use crate::plane::ControlOptions;
-use crate::recovery::RecoveryStore;
-use crate::service::{ControlDoor, ControlService, refuse_changes};
+use crate::plane::tests::cluster::{self, Cluster, id};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
-use ringfort_ring::id::{ClusterId, Epoch, Incarnation};
-use ringfort_ring::layout::{DiskEntry, Member, Members, NodeEntry, Row};
+use ringfort_ring::id::{Epoch, Incarnation};
+use ringfort_ring::layout::{DiskEntry, Member, Members, Row};
 use ringfort_wire::error::{NodeError, NodeErrorCode};
-use ringfort_wire::local::LocalTransport;
 use ringfort_wire::message::{
     ControlAcceptReply, ControlAcceptRequest, Request, Response, SurveyRecoveryReply,
 };
 use ringfort_wire::transport::{BoxFuture, Peer, Service};
 use std::convert::Infallible;
-use tempfile::TempDir;
 
 const NODES: u16 = 5;
-
-fn id(number: u16) -> NodeId {
-    NodeId::from_u128(u128::from(number))
-}
 
 fn disk(number: u16) -> DiskId {
     DiskId::from_u128(100 + u128::from(number))
@@ -34,7 +24,6 @@ fn disk(number: u16) -> DiskId {
 
 /// Nodes 1 to 5 with a disk each, of which 1 to 3 decide; partitions on 1, 2, 3 and on 3, 4, 5.
 fn layout(version: u64) -> Layout {
-    let nodes = 1..=NODES;
     let row = |disks: [u16; 3]| Row {
         epoch: Epoch(1),
         members: Members::Stable(
@@ -48,24 +37,12 @@ fn layout(version: u64) -> Layout {
         ),
     };
     Layout {
-        version,
-        control: vec![0, 1, 2],
-        nodes: nodes
-            .clone()
-            .map(|node| {
-                NodeEntry::new(
-                    id(node),
-                    format!("n{node}"),
-                    format!("a:{node}"),
-                    String::new(),
-                )
-            })
-            .collect(),
-        disks: nodes
+        replicas: 3,
+        disks: (1..=NODES)
             .map(|node| DiskEntry::new(disk(node), node - 1, 1 << 30))
             .collect(),
         rows: vec![row([1, 2, 3]), row([3, 4, 5])],
-        ..Layout::new(ClusterId::from_u128(7), 3)
+        ..cluster::layout(version, NODES, &[1, 2, 3])
     }
 }
 
@@ -99,109 +76,15 @@ impl Service for Behind {
     }
 }
 
-struct Running {
-    folder: TempDir,
-    layouts: Arc<LayoutStore>,
-    recoverer: Recoverer,
-    service: Arc<dyn Service>,
-}
-
-struct Cluster {
-    transport: Arc<LocalTransport>,
-    nodes: Vec<Running>,
+fn five_nodes() -> Cluster {
+    let options = ControlOptions {
+        deadline: Duration::from_secs(1),
+        ..ControlOptions::default()
+    };
+    Cluster::start(&layout(1), options, |number| Arc::new(Behind(number)))
 }
 
 impl Cluster {
-    fn new() -> Self {
-        let transport = LocalTransport::new();
-        let mut cluster = Self {
-            transport,
-            nodes: Vec::new(),
-        };
-        for number in 1..=NODES {
-            let folder = tempfile::tempdir().unwrap();
-            let node = cluster.open(number, folder);
-            node.layouts.adopt(layout(1)).unwrap();
-            cluster.nodes.push(node);
-        }
-        cluster
-    }
-
-    fn open(&self, number: u16, folder: TempDir) -> Running {
-        let environment = Environment::os();
-        let layouts = LayoutStore::open(folder.path(), ClusterId::from_u128(7)).unwrap();
-        let layouts = Arc::new(layouts);
-        let acceptor = ControlAcceptor::open(folder.path(), id(number), Arc::clone(&layouts));
-        let acceptor = Arc::new(acceptor.unwrap());
-        let options = ControlOptions {
-            deadline: Duration::from_secs(1),
-            ..ControlOptions::default()
-        };
-        let plane = ControlPlane::new(
-            Arc::clone(&layouts),
-            vec![Arc::clone(&acceptor)],
-            Arc::clone(&self.transport) as Arc<dyn Transport>,
-            Arc::new(|_, _| {}),
-            environment.clone(),
-            options,
-        );
-        let recovery = RecoveryStore::open(folder.path(), Arc::clone(&layouts)).unwrap();
-        let claims = Claims::new(
-            id(number),
-            plane.clone(),
-            Arc::clone(&layouts),
-            Arc::clone(&self.transport) as Arc<dyn Transport>,
-            Arc::new(Horizons::open(folder.path()).unwrap()),
-        );
-        let door = ControlDoor {
-            acceptor,
-            layouts: Arc::clone(&layouts),
-            plane: plane.clone(),
-            changer: refuse_changes(),
-            recovery: Arc::new(recovery),
-            claims,
-        };
-        let service = ControlService::new(Arc::new(Behind(number)), None).with_control(door);
-        let service: Arc<dyn Service> = Arc::new(service);
-        self.transport.insert(id(number), Arc::clone(&service));
-        Running {
-            recoverer: Recoverer {
-                layouts: Arc::clone(&layouts),
-                plane,
-                transport: Arc::clone(&self.transport) as Arc<dyn Transport>,
-                environment,
-            },
-            folder,
-            layouts,
-            service,
-        }
-    }
-
-    fn at(&self, number: u16) -> &Running {
-        &self.nodes[usize::from(number) - 1]
-    }
-
-    fn silence(&self, numbers: &[u16]) {
-        for number in numbers {
-            self.transport.remove(id(*number));
-        }
-    }
-
-    fn wake(&self, number: u16) {
-        let service = Arc::clone(&self.at(number).service);
-        self.transport.insert(id(number), service);
-    }
-
-    /// The node begins anew with what its folder holds.
-    fn restart(&mut self, number: u16) {
-        let at = usize::from(number) - 1;
-        let old = self.nodes.remove(at);
-        let folder = old.folder;
-        drop((old.layouts, old.recoverer, old.service));
-        let node = self.open(number, folder);
-        self.nodes.insert(at, node);
-    }
-
     /// The node's part in the control register rots, in both its copies, and it starts anew.
     fn forget_promises(&mut self, number: u16) {
         for copy in ["control", "control.new"] {
@@ -230,9 +113,9 @@ const FIRST: (u32, u64) = (1, 1_000_000_000);
 
 #[tokio::test(start_paused = true)]
 async fn without_a_control_majority_all_who_are_left_take_it_and_a_new_set_decides() {
-    let cluster = Cluster::new();
+    let cluster = five_nodes();
     cluster.silence(&[1, 2]);
-    let before = cluster.at(4).recoverer.plane.read().await;
+    let before = cluster.plane(4).read().await;
     assert!(before.is_err());
     let done = cluster.give_up(4, &[1, 2], false).await.unwrap();
     assert_eq!(done.told, [id(3), id(4), id(5)]);
@@ -242,7 +125,7 @@ async fn without_a_control_majority_all_who_are_left_take_it_and_a_new_set_decid
     let layout = cluster.at(3).layouts.current().unwrap();
     let (control, _) = layout.control_ids();
     assert_eq!(control, [id(3), id(4), id(5)]);
-    let pausing = cluster.at(5).recoverer.plane.update(|layout| {
+    let pausing = cluster.plane(5).update(|layout| {
         let mut next = layout.clone();
         next.version += 1;
         next.is_balancing_paused = true;
@@ -256,7 +139,7 @@ async fn without_a_control_majority_all_who_are_left_take_it_and_a_new_set_decid
 
 #[tokio::test(start_paused = true)]
 async fn with_a_control_majority_it_is_a_change_like_any_other() {
-    let cluster = Cluster::new();
+    let cluster = five_nodes();
     cluster.silence(&[4, 5]);
     // A node that is left and away for a moment does not hold it up.
     cluster.silence(&[2]);
@@ -276,7 +159,7 @@ async fn with_a_control_majority_it_is_a_change_like_any_other() {
 
 #[tokio::test(start_paused = true)]
 async fn what_answers_is_not_given_up_and_what_is_silent_holds_it_up() {
-    let cluster = Cluster::new();
+    let cluster = five_nodes();
     let why = cluster.give_up(1, &[4], false).await.unwrap_err();
     assert!(why.contains("n4 answers"), "{why}");
     let serving = Wanted {
@@ -300,7 +183,7 @@ async fn what_answers_is_not_given_up_and_what_is_silent_holds_it_up() {
 /// another node and after restarts, with the same outcome.
 #[tokio::test(start_paused = true)]
 async fn what_was_begun_is_finished_by_the_same_command() {
-    let mut cluster = Cluster::new();
+    let mut cluster = five_nodes();
     cluster.silence(&[1, 2]);
     let request = take(&cluster, &[1, 2]).await;
     for node in [3, 5] {
@@ -326,13 +209,13 @@ async fn what_was_begun_is_finished_by_the_same_command() {
 /// gives the same command. What was begun then knows nothing of what was decided since.
 #[tokio::test(start_paused = true)]
 async fn what_was_begun_is_not_finished_once_the_cluster_has_gone_on() {
-    let cluster = Cluster::new();
+    let cluster = five_nodes();
     cluster.silence(&[1, 2]);
     let request = take(&cluster, &[1, 2]).await;
     assert_eq!(send(&cluster, 3, &request).await, Ok(()));
     cluster.wake(1);
     cluster.wake(2);
-    let moving = cluster.at(1).recoverer.plane.update(|layout| {
+    let moving = cluster.plane(1).update(|layout| {
         let mut next = layout.clone();
         next.version += 1;
         next.nodes[4].zone = "attic".to_owned();
@@ -353,7 +236,7 @@ async fn what_was_begun_is_not_finished_once_the_cluster_has_gone_on() {
 /// Two operators see different nodes. Whoever is second meets what the first has begun.
 #[tokio::test(start_paused = true)]
 async fn of_two_operators_with_different_choices_one_wins() {
-    let cluster = Cluster::new();
+    let cluster = five_nodes();
     cluster.silence(&[1, 2]);
     let first = take(&cluster, &[1, 2]).await;
     let mut second = first.clone();
@@ -375,7 +258,7 @@ async fn of_two_operators_with_different_choices_one_wins() {
 /// any more, so a newer era takes all who are left.
 #[tokio::test(start_paused = true)]
 async fn what_was_begun_without_a_control_set_is_replaced_when_it_is_back() {
-    let cluster = Cluster::new();
+    let cluster = five_nodes();
     cluster.silence(&[1, 2]);
     let first = take(&cluster, &[1, 2]).await;
     assert_eq!(send(&cluster, 3, &first).await, Ok(()));
@@ -389,13 +272,13 @@ async fn what_was_begun_without_a_control_set_is_replaced_when_it_is_back() {
     for node in [1, 2, 3, 4] {
         assert_eq!(cluster.place_at(node), (2, 2_000_000_000));
     }
-    assert!(cluster.at(2).recoverer.plane.read().await.is_ok());
+    assert!(cluster.plane(2).read().await.is_ok());
 }
 
 /// The one who has not been heard may be the one at whom it is in effect.
 #[tokio::test(start_paused = true)]
 async fn what_may_be_in_effect_elsewhere_is_not_abandoned() {
-    let cluster = Cluster::new();
+    let cluster = five_nodes();
     cluster.silence(&[1, 2]);
     let first = take(&cluster, &[1, 2]).await;
     for node in [3, 4, 5] {
@@ -413,7 +296,7 @@ async fn what_may_be_in_effect_elsewhere_is_not_abandoned() {
 
 #[tokio::test(start_paused = true)]
 async fn a_newer_layout_that_somebody_left_knows_is_what_it_starts_from() {
-    let cluster = Cluster::new();
+    let cluster = five_nodes();
     cluster.silence(&[1, 2]);
     let mut newer = layout(2);
     newer.nodes[4].zone = "attic".to_owned();
@@ -429,10 +312,10 @@ async fn a_newer_layout_that_somebody_left_knows_is_what_it_starts_from() {
 /// It answers, and the log alone would say that it has no vote: with the next loss nobody decides any more.
 #[tokio::test(start_paused = true)]
 async fn a_member_that_has_lost_its_promises_is_no_part_of_a_majority() {
-    let mut cluster = Cluster::new();
+    let mut cluster = five_nodes();
     cluster.forget_promises(2);
     cluster.silence(&[1]);
-    let plane = &cluster.at(3).recoverer.plane;
+    let plane = cluster.plane(3);
     assert!(plane.read().await.is_err());
     let done = cluster.give_up(3, &[1], false).await.unwrap();
     assert_eq!(done.account.era, 1);
@@ -440,29 +323,29 @@ async fn a_member_that_has_lost_its_promises_is_no_part_of_a_majority() {
     let layout = cluster.at(3).layouts.current().unwrap();
     assert_eq!(layout.control_ids().0, [id(2), id(3), id(4)]);
     cluster.silence(&[4]);
-    assert!(cluster.at(3).recoverer.plane.read().await.is_ok());
+    assert!(cluster.plane(3).read().await.is_ok());
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_control_set_that_cannot_decide_is_freed_without_giving_anything_up() {
-    let mut cluster = Cluster::new();
+    let mut cluster = five_nodes();
     let why = cluster.give_up(3, &[], false).await.unwrap_err();
     assert!(why.contains("nothing is to be given up"), "{why}");
     cluster.forget_promises(1);
     cluster.forget_promises(2);
-    assert!(cluster.at(3).recoverer.plane.read().await.is_err());
+    assert!(cluster.plane(3).read().await.is_err());
     let done = cluster.give_up(3, &[], false).await.unwrap();
     assert_eq!(done.told.len(), usize::from(NODES));
     let layout = cluster.at(1).layouts.current().unwrap();
     assert_eq!(layout.rows, super::tests::layout(1).rows);
-    assert!(cluster.at(1).recoverer.plane.read().await.is_ok());
+    assert!(cluster.plane(1).read().await.is_ok());
 }
 
 /// One of two has accepted a recovery through the control register when the other one dies. The next recovery must not be
 /// of the same era: whoever accepted the first refuses another one.
 #[tokio::test(start_paused = true)]
 async fn a_recovery_that_was_accepted_and_not_chosen_does_not_stop_the_next() {
-    let cluster = Cluster::new();
+    let cluster = five_nodes();
     cluster.silence(&[3]);
     let wanted = Wanted {
         nodes: [id(3)].into(),
@@ -482,7 +365,7 @@ async fn a_recovery_that_was_accepted_and_not_chosen_does_not_stop_the_next() {
     cluster.silence(&[2]);
     let done = cluster.give_up(1, &[2, 3], false).await.unwrap();
     assert_eq!(done.account.era, 2);
-    assert!(cluster.at(1).recoverer.plane.read().await.is_ok());
+    assert!(cluster.plane(1).read().await.is_ok());
 }
 
 /// What giving these up would have everybody take.

@@ -19,7 +19,7 @@ impl Cluster {
             node: id(1),
             claims: vec![claim],
         });
-        let service = &self.member(at).service;
+        let service = &self.at(at).service;
         let answer = service.handle(Peer::Node(id(1)), request, Payload::new());
         match answer.await?.0 {
             Response::ClaimDisks(mut reply) => Ok(reply.answers.remove(0)),
@@ -61,17 +61,16 @@ async fn an_old_copy_of_a_disk_that_ran_on_is_told_by_its_horizon() {
     // One of the three was away and has seen nothing; it is asked.
     for number in [1, 3] {
         let disk = claim(5, &[], 0).disk;
-        cluster.member(number).horizons.see(disk, Timestamp(100));
+        cluster.at(number).horizons.see(disk, Timestamp(100));
     }
     let old = cluster.claim(2, claim(6, &[5], 99)).await.unwrap();
     assert!(matches!(old, ClaimAnswer::OldCopy { .. }), "{old:?}");
     // Where those that have seen it do not answer, nobody decides.
-    cluster.lose(1);
-    cluster.lose(3);
+    cluster.silence(&[1, 3]);
     assert!(cluster.claim(2, claim(7, &[5], 99)).await.is_err());
     let cluster = Cluster::new(3, &[1, 2, 3]);
     cluster
-        .member(1)
+        .at(1)
         .horizons
         .see(claim(5, &[], 0).disk, Timestamp(100));
     let same = cluster.claim(2, claim(6, &[], 100)).await.unwrap();
