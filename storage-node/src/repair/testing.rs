@@ -4,12 +4,13 @@
 use super::{GarbagePace, JoinPace, ScrubPace, SweepPace};
 use crate::engine::EngineOptions;
 use crate::node::{Node, NodeConfig};
+use crate::replica::DiskReplica;
+use ringfort_coordinator::{Coordinator, CoordinatorOptions};
 use ringfort_ring::id::{ClusterId, NodeId};
 use ringfort_ring::layout::{DiskEntry, Layout, NodeEntry, Row};
 use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::local::LocalTransport;
-use std::path::Path;
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -19,57 +20,100 @@ pub(super) fn node_id(index: u16) -> NodeId {
     NodeId::from_u128(u128::from(index) + 1)
 }
 
-/// Opens `count` nodes, with the disks `d0`, `d1`, ... in `folder`, and a transport that reaches them.
-pub(super) async fn open_nodes(
-    count: u16,
-    folder: &Path,
-    environment: &Environment,
-    layouts: &watch::Receiver<Option<Arc<Layout>>>,
-    configure: impl Fn(u16, &mut NodeConfig),
-) -> (Vec<Arc<Node>>, Arc<LocalTransport>) {
-    let transport = LocalTransport::new();
-    let mut nodes = Vec::new();
-    for index in 0..count {
-        let mut config = NodeConfig {
-            id: node_id(index),
-            name: format!("n{index}"),
-            cluster: CLUSTER,
-            disks: vec![folder.join(format!("d{index}"))],
-            max_clock_skew_ms: 500,
-            engine: EngineOptions {
-                reserve_bytes: 0,
-                ..EngineOptions::default()
-            },
-            sweep: SweepPace::default(),
-            join: JoinPace::default(),
-            scrub: ScrubPace::default(),
-            garbage: GarbagePace::default(),
-        };
-        configure(index, &mut config);
-        ringfort_control::file::create_folder(&config.disks[0]).unwrap();
-        let (environment, layouts) = (environment.clone(), layouts.clone());
-        let opened = spawn_blocking(|| Node::open(config, environment, layouts));
-        let node = opened.await.unwrap().unwrap();
-        node.take_disks_for_test();
-        transport.insert(node.id(), Arc::clone(&node) as _);
-        nodes.push(node);
-    }
-    (nodes, transport)
+pub(super) struct Cluster {
+    pub(super) nodes: Vec<Arc<Node>>,
+    pub(super) transport: Arc<LocalTransport>,
+    pub(super) layouts: watch::Sender<Option<Arc<Layout>>>,
+    pub(super) coordinator: Arc<Coordinator>,
+    /// Holds the disks `d0`, `d1`, ...
+    pub(super) folder: tempfile::TempDir,
 }
 
-/// A valid layout of these nodes, with three replicas.
-pub(super) fn layout_of(nodes: &[Arc<Node>], version: u64, rows: Vec<Row>) -> Arc<Layout> {
-    let mut layout = Layout {
-        version,
-        rows,
-        ..Layout::new(CLUSTER, 3)
-    };
-    for (index, node) in (0_u16..).zip(nodes) {
-        let entry = NodeEntry::new(node.id(), format!("n{index}"), String::new(), String::new());
-        layout.nodes.push(entry);
-        let disk = node.disks_open()[0].id();
-        layout.disks.push(DiskEntry::new(disk, index, 1));
+impl Cluster {
+    /// Opens `count` nodes and a coordinator that reaches them. They have no layout yet.
+    pub(super) async fn open(
+        count: u16,
+        environment: &Environment,
+        options: CoordinatorOptions,
+        configure: impl Fn(u16, &mut NodeConfig),
+    ) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let (layouts, shown) = watch::channel(None);
+        let transport = LocalTransport::new();
+        let mut nodes = Vec::new();
+        for index in 0..count {
+            let mut config = NodeConfig {
+                id: node_id(index),
+                name: format!("n{index}"),
+                cluster: CLUSTER,
+                disks: vec![folder.path().join(format!("d{index}"))],
+                max_clock_skew_ms: 500,
+                engine: EngineOptions {
+                    reserve_bytes: 0,
+                    ..EngineOptions::default()
+                },
+                sweep: SweepPace::default(),
+                join: JoinPace::default(),
+                scrub: ScrubPace::default(),
+                garbage: GarbagePace::default(),
+            };
+            configure(index, &mut config);
+            ringfort_control::file::create_folder(&config.disks[0]).unwrap();
+            let (environment, shown) = (environment.clone(), shown.clone());
+            let opened = spawn_blocking(|| Node::open(config, environment, shown));
+            let node = opened.await.unwrap().unwrap();
+            node.take_disks_for_test();
+            transport.insert(node.id(), Arc::clone(&node) as _);
+            nodes.push(node);
+        }
+        let coordinator = Coordinator::new(transport.clone(), shown, environment.clone(), options);
+        Self {
+            nodes,
+            transport,
+            layouts,
+            coordinator: Arc::new(coordinator),
+            folder,
+        }
     }
-    layout.check().unwrap();
-    Arc::new(layout)
+
+    pub(super) fn disk(&self, index: u16) -> &DiskReplica {
+        self.nodes[usize::from(index)].disks_open()[0]
+    }
+
+    pub(super) fn disks(&self) -> Vec<DiskReplica> {
+        let disks = self.nodes.iter().map(|node| node.disks_open()[0].clone());
+        disks.collect()
+    }
+
+    /// The node can be reached again.
+    pub(super) fn wake(&self, index: u16) {
+        let node = Arc::clone(&self.nodes[usize::from(index)]);
+        self.transport.insert(node_id(index), node as _);
+    }
+
+    /// A valid layout of these nodes, with three replicas.
+    pub(super) fn layout_of(&self, version: u64, rows: Vec<Row>) -> Arc<Layout> {
+        let mut layout = Layout {
+            version,
+            rows,
+            ..Layout::new(CLUSTER, 3)
+        };
+        for (index, node) in (0_u16..).zip(&self.nodes) {
+            let entry =
+                NodeEntry::new(node.id(), format!("n{index}"), String::new(), String::new());
+            layout.nodes.push(entry);
+            let disk = node.disks_open()[0].id();
+            layout.disks.push(DiskEntry::new(disk, index, 1));
+        }
+        layout.check().unwrap();
+        Arc::new(layout)
+    }
+
+    /// All disks take the layout in, and then the coordinator.
+    pub(super) async fn take_in_all(&self, layout: &Arc<Layout>) {
+        for disk in self.disks() {
+            disk.adopt_layout(layout).await.unwrap();
+        }
+        self.layouts.send_replace(Some(Arc::clone(layout)));
+    }
 }

@@ -6,8 +6,7 @@ mod orphans;
 mod tombstones;
 
 use super::{Collector, GarbagePace, GarbageReport, Memory, collect_disk};
-use crate::node::Node;
-use crate::repair::testing::{layout_of, node_id, open_nodes};
+use crate::repair::testing::{Cluster, node_id};
 use crate::replica::DiskReplica;
 use crate::service::as_service;
 use bytes::Bytes;
@@ -27,10 +26,10 @@ use ringfort_wire::manifest::{
 };
 use ringfort_wire::message::{Request, Response};
 use ringfort_wire::transport::{BoxFuture, Lane, Transport};
+use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::sync::watch;
 
 const AGE: Duration = Duration::from_secs(3_600);
 const BUCKET: BucketRef = BucketRef {
@@ -48,15 +47,21 @@ impl WallClock for HandClock {
     }
 }
 
-struct Cluster {
+/// A cluster of three, and what collects its garbage.
+struct Collected {
     clock: Arc<HandClock>,
-    transport: Arc<LocalTransport>,
-    nodes: Vec<Arc<Node>>,
     memories: Vec<Memory>,
     layout: Arc<Layout>,
     collector: Collector,
-    layouts: watch::Sender<Option<Arc<Layout>>>,
-    _folder: tempfile::TempDir,
+    cluster: Cluster,
+}
+
+impl Deref for Collected {
+    type Target = Cluster;
+
+    fn deref(&self) -> &Cluster {
+        &self.cluster
+    }
 }
 
 fn pace() -> GarbagePace {
@@ -85,60 +90,39 @@ fn rotated_rows() -> Vec<Row> {
     (0..4).map(row).collect()
 }
 
-impl Cluster {
+impl Collected {
     async fn new() -> Self {
-        let folder = tempfile::tempdir().unwrap();
         let clock = Arc::new(HandClock(AtomicU64::new(1_800_000_000_000)));
         let environment = Environment::new(clock.clone(), Arc::new(OsEntropy));
-        let (layouts, layout_seen) = watch::channel(None);
-        let (nodes, transport) =
-            open_nodes(3, folder.path(), &environment, &layout_seen, |_, config| {
-                config.engine.segment_bytes = 1 << 20;
-                config.engine.is_durable = false;
-                config.garbage = pace();
-            })
-            .await;
-        let layout = layout_of(&nodes, 1, rotated_rows());
-        layouts.send_replace(Some(layout.clone()));
         let options = CoordinatorOptions {
             inline_max_bytes: 100,
             chunk_bytes: 64 << 10,
             ..CoordinatorOptions::default()
         };
-        let coordinator = Coordinator::new(
-            transport.clone(),
-            layout_seen.clone(),
-            environment.clone(),
-            options,
-        );
-        let cluster = Self {
+        let cluster = Cluster::open(3, &environment, options, |_, config| {
+            config.engine.segment_bytes = 1 << 20;
+            config.engine.is_durable = false;
+            config.garbage = pace();
+        })
+        .await;
+        let layout = cluster.layout_of(1, rotated_rows());
+        cluster.take_in_all(&layout).await;
+        Self {
             collector: Collector {
-                transport: transport.clone(),
-                coordinator: Arc::new(coordinator),
+                transport: cluster.transport.clone(),
+                coordinator: Arc::clone(&cluster.coordinator),
                 environment,
                 pace: pace(),
             },
             memories: vec![Memory::default(), Memory::default(), Memory::default()],
             clock,
-            transport,
-            nodes,
             layout,
-            layouts,
-            _folder: folder,
-        };
-        for disk in cluster.disks() {
-            disk.adopt_layout(&cluster.layout).await.unwrap();
+            cluster,
         }
-        cluster
     }
 
     fn coordinator(&self) -> &Coordinator {
         &self.collector.coordinator
-    }
-
-    fn disks(&self) -> Vec<DiskReplica> {
-        let disks = self.nodes.iter().map(|node| node.disks_open()[0].clone());
-        disks.collect()
     }
 
     fn pass(&self, span: Duration) {
@@ -342,7 +326,7 @@ fn with_upload(upload: UploadId) -> KeyState {
 }
 
 /// What the first node's disk holds.
-fn rows(cluster: &Cluster) -> Vec<RowKey> {
+fn rows(cluster: &Collected) -> Vec<RowKey> {
     let all = (0..4).map(|partition| (PartitionId(partition), u32::MAX));
     let disk = &cluster.disks()[0];
     let rows = disk
@@ -354,7 +338,7 @@ fn rows(cluster: &Cluster) -> Vec<RowKey> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn space_comes_back() {
-    let mut cluster = Cluster::new().await;
+    let mut cluster = Collected::new().await;
     let body = vec![5; 90];
     for n in 0..300 {
         cluster.put(BUCKET, &format!("k{n}"), &body).await;
@@ -366,7 +350,7 @@ async fn space_comes_back() {
             .store(BUCKET, &format!("o{n}"), owner, 256 << 10)
             .await;
     }
-    let written = |cluster: &Cluster| {
+    let written = |cluster: &Collected| {
         let disks = cluster.disks();
         let status = disks.iter().map(DiskReplica::status);
         status

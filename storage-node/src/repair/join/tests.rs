@@ -11,9 +11,8 @@ mod stays;
 
 use super::*;
 use crate::engine::{Caching, Mutation};
-use crate::node::Node;
 use crate::repair::Leaver;
-use crate::repair::testing::{layout_of, node_id, open_nodes};
+use crate::repair::testing::{Cluster, node_id};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use ringfort_coordinator::{
@@ -42,14 +41,6 @@ const BUCKET: BucketRef = BucketRef {
     partition: None,
 };
 
-struct Cluster {
-    folders: tempfile::TempDir,
-    nodes: Vec<Arc<Node>>,
-    transport: Arc<LocalTransport>,
-    layouts: watch::Sender<Option<Arc<Layout>>>,
-    coordinator: Arc<Coordinator>,
-}
-
 /// Disks by index and the epochs at which they joined.
 fn members(of: &[(u16, u64)]) -> Vec<Member> {
     let member = |(disk, joined): &(u16, u64)| Member {
@@ -57,6 +48,17 @@ fn members(of: &[(u16, u64)]) -> Vec<Member> {
         joined: Epoch(*joined),
     };
     of.iter().map(member).collect()
+}
+
+fn stable_on(disks: &[(u16, u64)]) -> Members {
+    Members::Stable(members(disks))
+}
+
+fn moving_from(old: &[(u16, u64)], new: &[(u16, u64)]) -> Members {
+    Members::Joint {
+        old: members(old),
+        new: members(new),
+    }
 }
 
 impl Cluster {
@@ -67,38 +69,21 @@ impl Cluster {
 
     /// The same; the fourth keeps so much free.
     async fn with_reserve(reserve_bytes: u64) -> Self {
-        let folders = tempfile::tempdir().unwrap();
-        let (layouts, shown) = watch::channel(None);
-        let environment = Environment::os();
-        let (nodes, transport) =
-            open_nodes(4, folders.path(), &environment, &shown, |index, config| {
-                config.engine.segment_bytes = 4 << 20;
-                if index == 3 {
-                    config.engine.reserve_bytes = reserve_bytes;
-                }
-            })
-            .await;
         let options = CoordinatorOptions {
             inline_max_bytes: 1_000,
             chunk_bytes: 10_000,
             ..CoordinatorOptions::default()
         };
-        let carried: Arc<dyn Transport> = transport.clone();
-        let coordinator = Coordinator::new(carried, shown, environment, options);
-        let cluster = Self {
-            folders,
-            nodes,
-            transport,
-            layouts,
-            coordinator: Arc::new(coordinator),
-        };
-        let first = Members::Stable(members(&[(0, 1), (1, 1), (2, 1)]));
+        let cluster = Self::open(4, &Environment::os(), options, |index, config| {
+            config.engine.segment_bytes = 4 << 20;
+            if index == 3 {
+                config.engine.reserve_bytes = reserve_bytes;
+            }
+        })
+        .await;
+        let first = stable_on(&[(0, 1), (1, 1), (2, 1)]);
         cluster.take_in(1, first).await;
         cluster
-    }
-
-    fn disk(&self, index: u16) -> &DiskReplica {
-        self.nodes[usize::from(index)].disks_open()[0]
     }
 
     fn layout(&self, version: u64, row: Members) -> Arc<Layout> {
@@ -107,7 +92,7 @@ impl Cluster {
             members: row,
         };
         let rows = vec![row; usize::try_from(PARTITIONS).unwrap()];
-        layout_of(&self.nodes, version, rows)
+        self.layout_of(version, rows)
     }
 
     /// Every partition gets this row, on all disks and in the coordinator.
@@ -115,13 +100,6 @@ impl Cluster {
         let layout = self.layout(version, row);
         self.take_in_all(&layout).await;
         layout
-    }
-
-    async fn take_in_all(&self, layout: &Arc<Layout>) {
-        for index in 0..4 {
-            self.disk(index).adopt_layout(layout).await.unwrap();
-        }
-        self.layouts.send_replace(Some(Arc::clone(layout)));
     }
 
     fn joiner(&self) -> Joiner {
@@ -259,14 +237,11 @@ async fn check(cluster: &Cluster, numbers: std::ops::Range<usize>) {
 }
 
 fn joint() -> Members {
-    Members::Joint {
-        old: members(&[(0, 1), (1, 1), (2, 1)]),
-        new: members(&[(0, 1), (1, 1), (3, 2)]),
-    }
+    moving_from(&[(0, 1), (1, 1), (2, 1)], &[(0, 1), (1, 1), (3, 2)])
 }
 
 fn moved() -> Members {
-    Members::Stable(members(&[(0, 1), (1, 1), (3, 2)]))
+    stable_on(&[(0, 1), (1, 1), (3, 2)])
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -318,16 +293,13 @@ async fn a_member_that_lost_state_comes_back_empty_and_copies_again() {
     // A row that only the lost replica holds was never chosen, and must not come back with it.
     let layout = cluster.take_in(
         2,
-        Members::Joint {
-            old: members(&[(0, 1), (1, 1), (2, 1)]),
-            new: members(&[(0, 1), (1, 1), (2, 2)]),
-        },
+        moving_from(&[(0, 1), (1, 1), (2, 1)], &[(0, 1), (1, 1), (2, 2)]),
     );
     let layout = layout.await;
     let joined = cluster.joiner().join(cluster.disk(2), &layout).await;
     assert_eq!(joined, Joined::Idle);
     assert!(cluster.is_synced(2, &layout));
-    let stable = Members::Stable(members(&[(0, 1), (1, 1), (2, 2)]));
+    let stable = stable_on(&[(0, 1), (1, 1), (2, 2)]);
     cluster.take_in(3, stable).await;
     cluster.transport.remove(node_id(1));
     check(&cluster, 0..20).await;
@@ -340,24 +312,17 @@ async fn a_write_that_a_bare_majority_holds_is_not_lost_by_the_move() {
     let cluster = Cluster::new().await;
     cluster.transport.remove(node_id(2));
     fill(&cluster, 0..12).await;
-    cluster
-        .transport
-        .insert(node_id(2), Arc::clone(&cluster.nodes[2]) as _);
-    let row = Members::Joint {
-        old: members(&[(0, 1), (1, 1), (2, 1)]),
-        new: members(&[(0, 1), (2, 1), (3, 2)]),
-    };
+    cluster.wake(2);
+    let row = moving_from(&[(0, 1), (1, 1), (2, 1)], &[(0, 1), (2, 1), (3, 2)]);
     let layout = cluster.take_in(2, row).await;
     // With one holder away the others do not agree: nothing is guessed.
     cluster.transport.remove(node_id(1));
     cluster.joiner().join(cluster.disk(3), &layout).await;
-    cluster
-        .transport
-        .insert(node_id(1), Arc::clone(&cluster.nodes[1]) as _);
+    cluster.wake(1);
     while !cluster.is_synced(3, &layout) {
         cluster.joiner().join(cluster.disk(3), &layout).await;
     }
-    let stable = Members::Stable(members(&[(0, 1), (2, 1), (3, 2)]));
+    let stable = stable_on(&[(0, 1), (2, 1), (3, 2)]);
     cluster.take_in(3, stable).await;
     cluster.transport.remove(node_id(0));
     check(&cluster, 0..12).await;

@@ -5,7 +5,7 @@ use super::*;
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_bucket_leaves_nothing_and_one_that_is_there_loses_nothing() {
     const LEN: usize = 100 << 10;
-    let mut cluster = Cluster::new().await;
+    let mut cluster = Collected::new().await;
     let live = BucketRef {
         id: BucketId([4; 16]),
         generation: Generation(2),
@@ -62,7 +62,7 @@ async fn a_removed_bucket_leaves_nothing_and_one_that_is_there_loses_nothing() {
 /// A recovery goes on with replicas that have missed the removal of a bucket: it is back, with what clients then write.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bucket_that_comes_back_keeps_what_is_written_to_it() {
-    let mut cluster = Cluster::new().await;
+    let mut cluster = Collected::new().await;
     let name = "bucket/back";
     let record = [&[1][..], &BUCKET.id.0, b"record"].concat();
     cluster.put(BucketRef::SYSTEM, name, &record).await;
@@ -90,7 +90,7 @@ async fn a_bucket_that_comes_back_keeps_what_is_written_to_it() {
 /// A recovery has lost the system bucket's partition. Every bucket looks removed then, and nobody has removed one.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_lost_bucket_holds_is_kept_and_what_a_removed_one_held_is_not() {
-    let mut cluster = Cluster::new().await;
+    let mut cluster = Collected::new().await;
     let first = first_generation(Era(1)).0;
     let bucket = |id, generation| BucketRef {
         id: BucketId([id; 16]),

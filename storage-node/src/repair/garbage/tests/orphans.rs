@@ -6,7 +6,7 @@ use super::*;
 async fn what_a_write_left_behind_goes_when_it_is_old_and_can_never_happen() {
     const LEN: usize = 150 << 10;
     const LEN_BYTES: u64 = 150 << 10;
-    let mut cluster = Cluster::new().await;
+    let mut cluster = Collected::new().await;
     let straggler = cluster.coordinator().operation(None);
     let owner = BodyOwner::Operation(straggler.id);
     let left = cluster.store(BUCKET, "k", owner, LEN).await;
@@ -44,7 +44,7 @@ async fn what_a_write_left_behind_goes_when_it_is_old_and_can_never_happen() {
 /// Going through chunks costs a look at each of them, garbage or not; rows cost little, and have their turn each time.
 #[tokio::test(flavor = "multi_thread")]
 async fn chunks_rest_between_passes_and_rows_do_not() {
-    let mut cluster = Cluster::new().await;
+    let mut cluster = Collected::new().await;
     cluster.collector.pace.chunks_every = AGE;
     cluster.collect(1).await;
     for n in 0..3 {
@@ -89,7 +89,7 @@ impl Transport for Counting {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stored_list_is_fetched_once_for_many_chunks() {
     const CHUNKS: u8 = 20;
-    let mut cluster = Cluster::new().await;
+    let mut cluster = Collected::new().await;
     let owner = BodyOwner::Upload(UploadId([1; 16]));
     let len = usize::from(CHUNKS) * (64 << 10);
     let mut list = cluster.store(BUCKET, "k", owner, len).await;
@@ -127,7 +127,7 @@ async fn a_stored_list_is_fetched_once_for_many_chunks() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deletion_that_one_node_missed_is_made_good_by_that_node() {
     const LEN: usize = 200 << 10;
-    let mut cluster = Cluster::new().await;
+    let mut cluster = Collected::new().await;
     let operation = cluster.coordinator().operation(None);
     let owner = BodyOwner::Operation(operation.id);
     let list = cluster.store(BUCKET, "k", owner, LEN).await;
@@ -151,7 +151,7 @@ async fn a_deletion_that_one_node_missed_is_made_good_by_that_node() {
 #[tokio::test(flavor = "multi_thread")]
 async fn parts_of_an_ended_upload_go_and_those_of_an_open_one_stay() {
     const LEN: usize = 100 << 10;
-    let mut cluster = Cluster::new().await;
+    let mut cluster = Collected::new().await;
     let mut parts = Vec::new();
     for (n, key) in [(1, "ended"), (2, "open")] {
         parts.push(cluster.upload_part(n, key, LEN).await);
@@ -177,7 +177,7 @@ async fn parts_of_an_ended_upload_go_and_those_of_an_open_one_stay() {
 #[tokio::test(flavor = "multi_thread")]
 async fn chunks_that_are_too_many_for_one_pass_are_the_next_ones() {
     const AT_ONCE: usize = 5;
-    let mut cluster = Cluster::new().await;
+    let mut cluster = Collected::new().await;
     cluster.collector.pace.chunks_at_once = AT_ONCE;
     for n in 0..20 {
         let operation = cluster.coordinator().operation(None);

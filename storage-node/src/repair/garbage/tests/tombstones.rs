@@ -4,7 +4,7 @@ use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn old_tombstones_go_from_all_replicas_and_what_they_hid_stays_away() {
-    let mut cluster = Cluster::new().await;
+    let mut cluster = Collected::new().await;
     for n in 0..20 {
         cluster.put(BUCKET, &format!("k{n}"), b"value").await;
     }
@@ -66,7 +66,7 @@ async fn old_tombstones_go_from_all_replicas_and_what_they_hid_stays_away() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_is_away_or_missed_the_delete_keeps_the_tombstones() {
-    let mut cluster = Cluster::new().await;
+    let mut cluster = Collected::new().await;
     cluster.put(BUCKET, "k", b"value").await;
     cluster.transport.remove(node_id(2));
     cluster.delete(BUCKET, "k").await;
@@ -89,7 +89,7 @@ async fn a_member_that_is_away_or_missed_the_delete_keeps_the_tombstones() {
 /// Where more is deleted than one gathering holds, a pass goes on behind it: what came behind would have its turn never.
 #[tokio::test(flavor = "multi_thread")]
 async fn one_pass_drops_all_tombstones_however_many_there_are() {
-    let mut cluster = Cluster::new().await;
+    let mut cluster = Collected::new().await;
     cluster.collector.pace.tombstones_at_once = 3;
     for n in 0..20 {
         cluster.put(BUCKET, &format!("k{n}"), b"value").await;
@@ -104,7 +104,7 @@ async fn one_pass_drops_all_tombstones_however_many_there_are() {
 /// A node is in maintenance for days. The tombstones of its partitions have to stay; whatever lies behind them has not.
 #[tokio::test(flavor = "multi_thread")]
 async fn tombstones_that_have_to_stay_hold_nothing_else_up() {
-    let mut cluster = Cluster::new().await;
+    let mut cluster = Collected::new().await;
     cluster.collector.pace.tombstones_at_once = 3;
     for n in 0..20 {
         cluster.put(BUCKET, &format!("k{n}"), b"value").await;

@@ -40,7 +40,7 @@ async fn a_chunk_that_is_there_is_not_acknowledged_in_an_epoch_that_has_passed_m
         // Its digest is computed on another thread, and mostly is not there yet.
         let begun = futures_util::poll!(&mut stored);
         version += 1;
-        let row = Members::Stable(members(&[(0, 1), (1, 1), (2, 1)]));
+        let row = stable_on(&[(0, 1), (1, 1), (2, 1)]);
         cluster.take_in(version, row).await;
         if begun.is_pending() {
             let late = stored.await.unwrap();
@@ -70,15 +70,13 @@ async fn a_member_that_has_not_adopted_fetches_no_chunk() {
 async fn a_chunk_that_no_holder_can_read_does_not_hold_the_move_up() {
     let cluster = Cluster::new().await;
     let (chunk, _) = store_on_the_first(&cluster).await;
-    rot_nines(&cluster.folders.path().join("d0"));
+    rot_nines(&cluster.folder.path().join("d0"));
     let layout = cluster.take_in(2, joint()).await;
     // While a holder is not heard, it may be the one that can read it.
     cluster.transport.remove(node_id(2));
     cluster.joiner().join(cluster.disk(3), &layout).await;
     assert_eq!(cluster.disk(3).learning(&layout).len(), 1);
-    cluster
-        .transport
-        .insert(node_id(2), Arc::clone(&cluster.nodes[2]) as _);
+    cluster.wake(2);
     cluster.joiner().join(cluster.disk(3), &layout).await;
     assert!(cluster.is_synced(3, &layout));
     assert!(!cluster.disk(3).has_chunk(chunk.id));
@@ -89,7 +87,7 @@ async fn a_chunk_that_no_holder_can_read_does_not_hold_the_move_up() {
 async fn a_node_that_is_out_is_not_waited_for_to_read_what_no_other_can() {
     let cluster = Cluster::new().await;
     store_on_the_first(&cluster).await;
-    rot_nines(&cluster.folders.path().join("d0"));
+    rot_nines(&cluster.folder.path().join("d0"));
     cluster.transport.remove(node_id(2));
     let first = cluster.take_in(2, joint()).await;
     let mut layout = Layout::clone(&first);

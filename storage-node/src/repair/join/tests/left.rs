@@ -66,8 +66,7 @@ async fn nothing_goes_while_its_new_home_is_not_seen() {
     assert_eq!(left.await.unwrap().1, 0);
     assert_eq!(chunks_of(&cluster, 2).await.len(), 3);
     for index in [0, 1] {
-        let node = Arc::clone(&cluster.nodes[usize::from(index)]) as _;
-        cluster.transport.insert(node_id(index), node);
+        cluster.wake(index);
     }
     let left = leaver.leave(cluster.disk(2), &layout, &joiner);
     assert_eq!(left.await.unwrap().1, 3);

@@ -32,10 +32,7 @@ impl Cluster {
         layout.version += 1;
         for row in &mut layout.rows {
             row.epoch = Epoch(layout.version);
-            row.members = Members::Joint {
-                old: members(old),
-                new: members(new),
-            };
+            row.members = moving_from(old, new);
         }
         layout
     }
@@ -64,25 +61,20 @@ async fn what_only_one_of_two_survivors_holds_is_kept_and_copied() {
     // The last survivor misses some; the other one has them.
     cluster.transport.remove(node_id(2));
     fill(&cluster, 20..40).await;
-    cluster
-        .transport
-        .insert(node_id(2), Arc::clone(&cluster.nodes[2]) as _);
+    cluster.wake(2);
     // As a recovery leaves a row of five: two of them.
-    let pair = Members::Stable(members(&[(1, 1), (2, 1)]));
+    let pair = stable_on(&[(1, 1), (2, 1)]);
     cluster.take_in(FIRST, pair).await;
     cluster.transport.remove(node_id(0));
     check(&cluster, 0..40).await;
     // A third is made of them.
-    let growing = Members::Joint {
-        old: members(&[(1, 1), (2, 1)]),
-        new: members(&[(1, 1), (2, 1), (3, FIRST + 1)]),
-    };
+    let growing = moving_from(&[(1, 1), (2, 1)], &[(1, 1), (2, 1), (3, FIRST + 1)]);
     let layout = cluster.take_in(FIRST + 1, growing).await;
     for index in [1, 2, 3] {
         cluster.joiner().join(cluster.disk(index), &layout).await;
         assert!(cluster.is_synced(index, &layout), "{index}");
     }
-    let whole = Members::Stable(members(&[(1, 1), (2, 1), (3, FIRST + 1)]));
+    let whole = stable_on(&[(1, 1), (2, 1), (3, FIRST + 1)]);
     cluster.take_in(FIRST + 2, whole).await;
     cluster.transport.remove(node_id(1));
     check(&cluster, 0..40).await;
@@ -108,7 +100,7 @@ async fn who_gets_a_partition_with_nobody_left_begins_empty_whatever_it_once_had
     let layout = cluster.take_in(2, joint()).await;
     cluster.joiner().join(cluster.disk(3), &layout).await;
     cluster
-        .take_in(3, Members::Stable(members(&[(0, 1), (1, 1), (2, 1)])))
+        .take_in(3, stable_on(&[(0, 1), (1, 1), (2, 1)]))
         .await;
     let layout = cluster.give_up(&[0, 1, 2]).await;
     for row in &layout.rows {
@@ -177,9 +169,7 @@ async fn who_was_given_up_ends_in_rows_that_still_name_it_and_keeps_what_it_has(
     check(&cluster, 0..20).await;
     let returning = cluster.disk(0);
     returning.adopt_layout(&layout).await.unwrap();
-    cluster
-        .transport
-        .insert(node_id(0), Arc::clone(&cluster.nodes[0]) as _);
+    cluster.wake(0);
     let request = ReadRequest {
         to: Replica {
             disk: returning.id(),
@@ -193,7 +183,7 @@ async fn who_was_given_up_ends_in_rows_that_still_name_it_and_keeps_what_it_has(
     };
     assert!(returning.read(request).await.is_err());
     // Durably: not by a layout from before either.
-    let before = cluster.layout(1, Members::Stable(members(&[(0, 1), (1, 1), (2, 1)])));
+    let before = cluster.layout(1, stable_on(&[(0, 1), (1, 1), (2, 1)]));
     returning.adopt_layout(&before).await.unwrap();
     let lost = returning.engine().partition(PartitionId(0));
     assert!(lost.is_lost());
@@ -203,7 +193,7 @@ async fn who_was_given_up_ends_in_rows_that_still_name_it_and_keeps_what_it_has(
         layout.version += 1;
         for row in &mut layout.rows {
             row.epoch = Epoch(layout.version);
-            row.members = Members::Stable(members(&[(1, 1), (2, 1), (3, 1)]));
+            row.members = stable_on(&[(1, 1), (2, 1), (3, 1)]);
         }
         layout
     };
@@ -215,10 +205,7 @@ async fn who_was_given_up_ends_in_rows_that_still_name_it_and_keeps_what_it_has(
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_disk_was_before_it_fills_a_partition_anew_is_told_as_lost() {
     let cluster = Cluster::new().await;
-    let anew = Members::Joint {
-        old: members(&[(0, 1), (1, 1), (2, 1)]),
-        new: members(&[(0, 1), (1, 1), (2, 2)]),
-    };
+    let anew = moving_from(&[(0, 1), (1, 1), (2, 1)], &[(0, 1), (1, 1), (2, 2)]);
     cluster.take_in(2, anew).await;
     let status = async |index: u16| {
         let (transport, request) = (cluster.transport.as_ref(), SyncStatusRequest {});
@@ -248,14 +235,11 @@ async fn what_a_newcomer_has_of_an_earlier_membership_does_not_come_back_beside_
     fill(&cluster, 0..20).await;
     let layout = cluster.take_in(2, joint()).await;
     cluster.joiner().join(cluster.disk(3), &layout).await;
-    let back = Members::Stable(members(&[(0, 1), (1, 1), (2, 1)]));
+    let back = stable_on(&[(0, 1), (1, 1), (2, 1)]);
     cluster.take_in(3, back).await;
     let key = row("k001");
     assert!(cluster.disk(3).engine().row(&key).unwrap().is_some());
-    let again = Members::Joint {
-        old: members(&[(0, 1), (1, 1), (2, 1)]),
-        new: members(&[(0, 1), (1, 1), (3, 4)]),
-    };
+    let again = moving_from(&[(0, 1), (1, 1), (2, 1)], &[(0, 1), (1, 1), (3, 4)]);
     cluster.take_in(4, again).await;
     let layout = cluster.give_up(&[0, 1]).await;
     let both = members(&[(2, 1), (3, 4)]);

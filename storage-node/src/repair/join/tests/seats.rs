@@ -76,8 +76,7 @@ async fn a_disk_that_copies_votes_where_it_newly_sits() {
         }
         cluster.transport.remove(node_id(1));
         check(&cluster, 0..20).await;
-        let node = Arc::clone(&cluster.nodes[1]) as _;
-        cluster.transport.insert(node_id(1), node);
+        cluster.wake(1);
         go_on.send_replace(true);
         second
     };
@@ -92,15 +91,12 @@ async fn a_disk_that_copies_votes_where_it_newly_sits() {
 }
 
 fn joint_at(epoch: u64) -> Members {
-    Members::Joint {
-        old: members(&[(0, 1), (1, 1), (2, 1)]),
-        new: members(&[(0, 1), (1, 1), (3, epoch)]),
-    }
+    moving_from(&[(0, 1), (1, 1), (2, 1)], &[(0, 1), (1, 1), (3, epoch)])
 }
 
 /// Some partitions move to the fourth disk; the others stay as the first layout has them.
 fn move_some(cluster: &Cluster, version: u64, moves: impl Fn(PartitionId) -> bool) -> Arc<Layout> {
-    let stays = cluster.layout(1, Members::Stable(members(&[(0, 1), (1, 1), (2, 1)])));
+    let stays = cluster.layout(1, stable_on(&[(0, 1), (1, 1), (2, 1)]));
     let mut layout = Layout::clone(&cluster.layout(version, joint_at(version)));
     for (number, row) in (0_u32..).zip(&mut layout.rows) {
         if !moves(PartitionId(number)) {

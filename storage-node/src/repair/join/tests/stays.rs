@@ -17,20 +17,16 @@ async fn shrink_to(new: &[(u16, u64)]) -> Cluster {
             cluster.disk(index).submit_for_test(bound).await;
         }
     }
-    let node = Arc::clone(&cluster.nodes[2]) as _;
-    cluster.transport.insert(node_id(2), node);
+    cluster.wake(2);
     assert_eq!(cluster.disk(2).generation_of(BUCKET.id), Generation(0));
-    let joint = Members::Joint {
-        old: members(&[(0, 1), (1, 1), (2, 1)]),
-        new: members(new),
-    };
+    let joint = moving_from(&[(0, 1), (1, 1), (2, 1)], new);
     let layout = cluster.take_in(2, joint).await;
     for (disk, _) in new {
         let joined = cluster.joiner().join(cluster.disk(*disk), &layout).await;
         assert_eq!(joined, Joined::Idle);
         assert!(cluster.is_synced(*disk, &layout));
     }
-    cluster.take_in(3, Members::Stable(members(new))).await;
+    cluster.take_in(3, stable_on(new)).await;
     cluster
 }
 
@@ -65,10 +61,7 @@ async fn a_member_that_is_left_alone_knows_the_birth_bounds_that_it_missed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_stays_waits_for_a_majority_that_says_what_it_missed() {
     let cluster = Cluster::new().await;
-    let joint = Members::Joint {
-        old: members(&[(0, 1), (1, 1), (2, 1)]),
-        new: members(&[(2, 1)]),
-    };
+    let joint = moving_from(&[(0, 1), (1, 1), (2, 1)], &[(2, 1)]);
     let layout = cluster.take_in(2, joint).await;
     cluster.transport.remove(node_id(0));
     cluster.transport.remove(node_id(1));
