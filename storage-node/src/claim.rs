@@ -129,7 +129,7 @@ async fn ask(
     .await;
     let (reply, _) = reply.map_err(|error| error.to_string())?;
     let answer = reply.answers.into_iter().next();
-    let answer = answer.ok_or_else(|| "it does not answer".to_owned())?;
+    let answer = answer.ok_or_else(|| "its reply contains no answer".to_owned())?;
     Ok((reply.place, answer))
 }
 
@@ -159,15 +159,15 @@ async fn begin_anew(
 ) -> Option<Epoch> {
     tracing::error!(
         disk = %disk.id(),
-        "this is an old copy of a disk that has run since: its data is not used, and its partitions are copied from the \
-         others"
+        "this is an old copy of a disk that has run since the copy was made; ignoring its data and copying its partitions \
+         from the other disks"
     );
     let partitions = layout.partition_count();
     disk.start().note_old_copy();
     match disk.give_up(partitions, version, horizon).await {
         Ok(()) => Some(version),
         Err(error) => {
-            tracing::error!(%error, disk = %disk.id(), "cannot give up the data of an old copy of a disk");
+            tracing::error!(%error, disk = %disk.id(), "cannot discard the data of an old copy of a disk");
             disk.start().refuse(error.to_string());
             None
         }
@@ -176,8 +176,8 @@ async fn begin_anew(
 
 /// An old copy that the others could not do without.
 fn stand_aside(disk: &DiskReplica) {
-    const WHY: &str = "this is an old copy of a disk that has run since, and too few others hold its partitions to copy \
-                       them again: bring back its newer copy, or the other disks";
+    const WHY: &str = "this is an old copy of a disk that has run since the copy was made, and too few others hold \
+                       its partitions to restore them: bring back its newer copy, or the other disks";
     if disk.is_over().is_none() {
         tracing::error!(disk = %disk.id(), "{WHY}");
         disk.start().refuse(WHY.to_owned());

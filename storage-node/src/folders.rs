@@ -103,7 +103,7 @@ pub enum FoldersError {
     },
     /// A disk was exchanged before the last one was full again.
     #[error(
-        "disk {disk} of this node cannot be given up now: too few others hold its data. Put it back, and replace it when \
+        "disk {disk} of this node cannot be replaced now: too few others hold its data. Put it back, and replace it when \
          `ringfort status` says `replicated YES`. If it is lost, run `echo lost > {}/{NEW_DISK}` and start again",
         .folder.display()
     )]

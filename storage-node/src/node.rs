@@ -299,7 +299,7 @@ impl Node {
             .ok_or_else(|| {
                 NodeError::new(
                     NodeErrorCode::NotMember,
-                    format!("disk {id} is not of this node"),
+                    format!("disk {id} does not belong to this node"),
                 )
             })
     }

@@ -29,7 +29,7 @@ impl DirectFile {
         }
         let flags = OFlags::WRONLY | OFlags::DIRECT | OFlags::CLOEXEC;
         rustix::fs::open(path, flags, Mode::empty())
-            .inspect_err(|error| tracing::debug!(%error, "cannot write past the page cache"))
+            .inspect_err(|error| tracing::debug!(%error, "cannot bypass the page cache"))
             .map(|handle| Self(handle.into()))
             .ok()
     }

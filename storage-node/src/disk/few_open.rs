@@ -117,7 +117,7 @@ impl SeldomOpen {
 }
 
 fn is_read_only<T>() -> io::Result<T> {
-    let why = "a file that is opened for reading only is not written to";
+    let why = "the file is open for reading only";
     Err(io::Error::new(io::ErrorKind::Unsupported, why))
 }
 

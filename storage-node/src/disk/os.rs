@@ -96,7 +96,7 @@ impl OsDisk {
         if name.is_empty() || name.contains('/') || name.starts_with('.') {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidInput,
-                "a file's name in a data folder is flat",
+                "not a valid name for a file in a data folder",
             ));
         }
         Ok(self.folder.join(name))

@@ -26,7 +26,7 @@ fn is_of_a_creation(name: &str) -> bool {
 
 fn in_use(name: &str) -> EngineError {
     EngineError::Io {
-        what: "make a new disk".to_owned(),
+        what: "create a new disk".to_owned(),
         message: format!("its folder holds {name}: name an empty folder, or move that away"),
     }
 }
@@ -45,7 +45,7 @@ impl Engine {
         if Self::exists(&*disk)? {
             return Err(in_use("a disk"));
         }
-        let cannot = || io_failure("make a new disk");
+        let cannot = || io_failure("create a new disk");
         let names = disk.list().map_err(cannot())?;
         if let Some(name) = names.iter().find(|name| !is_of_a_creation(name)) {
             return Err(in_use(name));
@@ -75,7 +75,7 @@ impl Engine {
     /// # Errors
     /// `Io` where the system refuses.
     pub fn exists(disk: &dyn Disk) -> Result<bool, EngineError> {
-        let cannot = || io_failure("look into the data folder");
+        let cannot = || io_failure("inspect the data folder");
         let names = disk.list().map_err(cannot())?;
         let is_of_a_disk = |name: &String| {
             is_of_a_creation(name) || segment_number(name).is_some() || name == INDEX_NAME
@@ -141,7 +141,7 @@ impl Engine {
         disk: Arc<dyn Disk>,
         options: EngineOptions,
     ) -> Result<(Self, RecoveryReport), EngineError> {
-        let why = "it was asked for".to_owned();
+        let why = "a rebuild was requested".to_owned();
         Self::start(recovery::open(&disk, &options, Some(why))?)
     }
 

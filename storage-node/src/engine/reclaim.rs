@@ -355,7 +355,7 @@ fn remove_durably(disk: &dyn Disk, name: &str) -> io::Result<()> {
 
 fn read_whole(segment: &SegmentFile, record: &Record) -> Result<Bytes, EngineError> {
     let location = record.location;
-    let what = "a record to be copied on";
+    let what = "a record that compaction must copy";
     let payload = 0..location.payload_len;
     read_payload(&*segment.file, &segment.salt, &location, payload, what)
 }

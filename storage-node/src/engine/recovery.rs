@@ -430,7 +430,7 @@ impl Opening {
         self.removals = Removals::of(&survey.bad_payloads);
         let mut tail = Vec::new();
         for (done, segment) in segments.iter().enumerate() {
-            self.tell("its index is built", done, segments.len());
+            self.tell("replaying its segments", done, segments.len());
             let mut scanner = self.scanner(segment, false)?;
             while let Some(found) = scanner.next().map_err(io_failure("replay a segment"))? {
                 let Found::Record(record) = found else {

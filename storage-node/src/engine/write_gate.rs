@@ -47,7 +47,7 @@ impl WriteGate {
             is_first
         });
         if closed_now {
-            tracing::error!(why, "a disk takes no more writes");
+            tracing::error!(why, "a disk no longer accepts writes");
         }
         EngineError::WritesClosed {
             why: why.to_owned(),

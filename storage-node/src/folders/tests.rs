@@ -141,7 +141,7 @@ fn a_folder_that_held_a_disk_is_not_made_a_new_one_in_silence() {
     assert_eq!(chosen(&said, &[1, 2]).unwrap(), ["/mnt/a", "/mnt/b"]);
     // The disk before was exchanged too, and the new one is not full yet.
     let refusal = chosen(&said, &[3, 2]).unwrap_err().to_string();
-    assert!(refusal.contains("cannot be given up now"), "{refusal}");
+    assert!(refusal.contains("cannot be replaced now"), "{refusal}");
     let lost = Case {
         held: &[("/mnt/a", Held::NewDisk { is_lost: true }), ("/mnt/b", TWO)],
         ..case

@@ -143,7 +143,7 @@ impl Disks {
             .filter(|slot| slot.outcome.get().is_none())
         {
             let folder = slot.folder.display();
-            tracing::warn!(%folder, "a disk takes long to open; until then, the node serves without it");
+            tracing::warn!(%folder, "a disk is slow to open; serving without it until it is ready");
         }
     }
 
@@ -152,7 +152,7 @@ impl Disks {
             Ok(disk) => {
                 tracing::info!(disk = %disk.id(), folder = %slot.folder.display(), "opened a disk");
             }
-            Err(error) => tracing::error!(%error, "cannot open a disk; the others serve"),
+            Err(error) => tracing::error!(%error, "cannot open a disk; continuing with the others"),
         }
         // Each folder is opened once.
         drop(slot.outcome.set(outcome));

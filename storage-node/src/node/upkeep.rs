@@ -150,7 +150,7 @@ impl Node {
         let disks = self.inner.disks.iter().map(|disk| async {
             disk.deletions().run_due(true);
             if let Err(error) = disk.checkpoint().await {
-                tracing::warn!(%error, disk = %disk.id(), "no checkpoint at the end; the next start has to replay the log");
+                tracing::warn!(%error, disk = %disk.id(), "cannot write a checkpoint at shutdown; the next start has to replay the log");
             }
         });
         futures_util::future::join_all(disks).await;

@@ -74,7 +74,7 @@ impl Leaver {
         if !lacking.is_empty() {
             tracing::warn!(
                 partitions = lacking.len(), disk = %disk.id(),
-                "partitions have moved away, but not all of their chunks are at their new home yet; keeping them for now"
+                "partitions have moved away, but their new replicas still lack some chunks; keeping them for now"
             );
         }
         due.retain(|(partition, _)| !lacking.contains(partition));

@@ -189,7 +189,7 @@ impl Scrubber<'_> {
             return;
         };
         if let Err(error) = disk.engine().write_note(bytes).await {
-            tracing::debug!(%error, disk = %disk.id(), "cannot note the progress of a scrub");
+            tracing::debug!(%error, disk = %disk.id(), "cannot save the progress of a scrub");
         }
     }
 }
@@ -343,7 +343,7 @@ impl Pass<'_> {
                 segment = place.segment,
                 from = place.from,
                 to = place.to,
-                "a part of a segment is not a valid record"
+                "part of a segment is not a valid record"
             );
         }
         let rotten = self.engine().live_in(places.clone()).await?;
@@ -421,7 +421,7 @@ impl Pass<'_> {
                 (last, progress) = (left, Instant::now());
             }
             if left == self.mending.hopeless(self.disk) {
-                tracing::error!(disk = %self.id, left, "damaged chunks are on no other disk");
+                tracing::error!(disk = %self.id, left, "no other disk has a copy of some damaged chunks");
                 return Ok(());
             }
             if progress.elapsed() >= self.scrubber.pace.patience {

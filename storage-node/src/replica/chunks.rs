@@ -85,12 +85,17 @@ impl DiskReplica {
             .from
             .checked_add(request.len)
             .filter(|end| *end <= ChunkRef::MAX_BYTES)
-            .ok_or_else(|| NodeError::new(NodeErrorCode::Malformed, "a range beyond a chunk"))?;
+            .ok_or_else(|| {
+                NodeError::new(
+                    NodeErrorCode::Malformed,
+                    "the range exceeds the maximum chunk size",
+                )
+            })?;
         match self.inner.engine.chunk(request.id, request.from..end).await {
             Ok(Some(data)) => Ok((FetchChunkReply::Found, data)),
             Ok(None) => Ok((FetchChunkReply::Missing, Payload::new())),
             Err(error @ EngineError::Corrupt { .. }) => {
-                tracing::error!(%error, chunk = %request.id, "a chunk is damaged; it is fetched again from another replica");
+                tracing::error!(%error, chunk = %request.id, "a chunk is damaged; fetching it from another replica");
                 self.inner.missing.note_lost(request.id);
                 Err(node_error(error))
             }
@@ -101,7 +106,12 @@ impl DiskReplica {
 
 /// The bytes must be of the length and digest that the sender names.
 pub(super) async fn verify(chunk: &ChunkRef, data: &Payload) -> Result<(), NodeError> {
-    let mismatch = || NodeError::new(NodeErrorCode::DigestMismatch, "not the chunk that is named");
+    let mismatch = || {
+        NodeError::new(
+            NodeErrorCode::DigestMismatch,
+            "the data does not match the chunk's length or digest",
+        )
+    };
     let is_len_right = usize::try_from(chunk.len).is_ok_and(|len| len == data.len());
     if !is_len_right || chunk.len == 0 || chunk.len > ChunkRef::MAX_BYTES {
         return Err(mismatch());

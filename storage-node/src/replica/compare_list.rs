@@ -45,7 +45,7 @@ pub(crate) async fn compare_list(
     if request.shown.len() != request.list.shards.len() {
         return Err(NodeError::new(
             NodeErrorCode::Malformed,
-            "as many digests as shards are to be compared",
+            "the request needs one digest per shard",
         ));
     }
     let sources = match sources(disks, &request.list).await? {

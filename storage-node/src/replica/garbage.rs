@@ -158,7 +158,7 @@ impl DiskReplica {
         if prepare.claim.born.is_some() {
             return Err(NodeError::new(
                 NodeErrorCode::Malformed,
-                "only an identity write carries a birth bound",
+                "only an identity write may carry a birth bound",
             ));
         }
         let guard = self.guard(prepare.to, prepare.partition, prepare.key.bucket)?;

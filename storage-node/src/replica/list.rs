@@ -51,7 +51,7 @@ pub(super) async fn sources(
     if request.delimiter.as_deref() == Some("") {
         return Err(NodeError::new(
             NodeErrorCode::Malformed,
-            "an empty delimiter",
+            "the delimiter is empty",
         ));
     }
     let mut sources = Vec::new();
@@ -88,7 +88,7 @@ pub(super) async fn sources(
     {
         return Err(NodeError::new(
             NodeErrorCode::NotMember,
-            "a disk that is named is not of this node",
+            "a requested disk does not belong to this node",
         ));
     }
     Ok(Ok(sources))

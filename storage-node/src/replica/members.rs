@@ -66,10 +66,12 @@ impl Seats<'_> {
             ))
         };
         match self.0.get(&partition).filter(|seat| seat.replica == to) {
-            None => not_member("not a member by that identity"),
+            None => not_member("this disk is not a member with that identity"),
             Some(seat) => match seat.standing {
                 Standing::Votes => Ok(seat.epoch),
-                Standing::New => not_member("a new member that has not adopted its promises yet"),
+                Standing::New => {
+                    not_member("this disk is a new member and has not adopted its promises yet")
+                }
                 Standing::Closed => Err(NodeError::new(
                     NodeErrorCode::Unavailable,
                     format!("partition {partition}: a newer layout is being applied"),

@@ -259,7 +259,7 @@ impl DiskReplica {
                     self.inner.missing.note_nowhere(*chunk);
                 }
                 Fetched::NobodyHas => {
-                    tracing::debug!(%chunk, "a missing chunk no longer exists: it was deleted meanwhile");
+                    tracing::debug!(%chunk, "a missing chunk no longer exists: it has been deleted");
                     self.inner.missing.found(*chunk);
                 }
                 Fetched::NotYet => self.inner.missing.later(*chunk),

@@ -283,7 +283,8 @@ impl DiskReplica {
         let mut words = Vec::new();
         if self.inner.start.was_old_copy() {
             words.push(
-                "this was an old copy of the disk: its partitions are copied again".to_owned(),
+                "this was an old copy of the disk: its partitions are being copied again"
+                    .to_owned(),
             );
         }
         if let Some(why) = &report.index_rebuilt {
@@ -303,7 +304,7 @@ impl DiskReplica {
         }
         if !report.lost_chunks.is_empty() {
             words.push(format!(
-                "{} chunks were damaged and are fetched again",
+                "{} chunks were damaged and are being fetched again",
                 report.lost_chunks.len()
             ));
         }

@@ -25,10 +25,9 @@ impl DiskReplica {
         {
             return Ok(ReadPartsReply::Refused(refusal));
         }
-        let part = request
-            .after
-            .part
-            .ok_or_else(|| NodeError::new(NodeErrorCode::Malformed, "no upload is named"))?;
+        let part = request.after.part.ok_or_else(|| {
+            NodeError::new(NodeErrorCode::Malformed, "the request names no upload")
+        })?;
         let limit = usize::try_from(request.limit)
             .unwrap_or(ROWS_MAX)
             .clamp(1, ROWS_MAX);

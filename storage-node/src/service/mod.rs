@@ -187,7 +187,7 @@ async fn answer(node: &Node, peer: &Peer, request: Request, payload: Payload) ->
         | Request::FetchAuthority(_)
         | Request::Releases(_) => Err(NodeError::new(
             NodeErrorCode::Unavailable,
-            "the control register is answered in front of the node",
+            "this request is for the control service, not the storage node",
         )),
     }
 }
@@ -204,7 +204,8 @@ fn is_read_here(node: &Node, writer: &Peer, request: &StoreChunkRequest) -> bool
 }
 
 fn disk_named(node: &Node, disk: Option<DiskId>) -> Result<&DiskReplica, NodeError> {
-    let disk = disk.ok_or_else(|| NodeError::new(NodeErrorCode::Malformed, "nothing is asked"))?;
+    let disk =
+        disk.ok_or_else(|| NodeError::new(NodeErrorCode::Malformed, "the request is empty"))?;
     node.disk(disk)
 }
 
@@ -215,7 +216,7 @@ fn disk_of<'a>(node: &'a Node, wanted: &[LeafSet]) -> Result<&'a DiskReplica, No
         .ok_or_else(|| {
             NodeError::new(
                 NodeErrorCode::Malformed,
-                "a scan is for the replicas of one disk",
+                "a scan must name replicas of exactly one disk",
             )
         })
         .and_then(|disk| node.disk(disk))

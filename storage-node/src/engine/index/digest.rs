@@ -91,7 +91,7 @@ impl Digest {
     }
 
     pub(super) fn decode(key: &[u8], sealed: &[u8]) -> Result<(PartitionId, Self), IndexError> {
-        let broken = || doubt("a partition's digest has another length");
+        let broken = || doubt("a partition's digest has the wrong length");
         let number = key.try_into().map_err(|_| broken())?;
         let (sums, rest) = open_value(key, sealed)?.as_chunks::<8>();
         let sums: Vec<u64> = sums.iter().map(|sum| u64::from_le_bytes(*sum)).collect();

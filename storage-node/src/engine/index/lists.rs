@@ -128,11 +128,11 @@ pub(crate) struct Listed {
 
 impl Listed {
     pub(super) fn decode(key: &[u8], sealed: &[u8]) -> Result<Self, IndexError> {
-        let leaf = Leaf::of_entry(key).ok_or_else(|| doubt("an entry is of no leaf"))?;
+        let leaf = Leaf::of_entry(key).ok_or_else(|| doubt("an entry belongs to no leaf"))?;
         let (key, ballot) = decode(key, sealed)?;
         match Leaf::of(leaf.kind, &key, leaf.partition) == leaf {
             true => Ok(Self { leaf, key, ballot }),
-            false => Err(doubt("an entry is in another leaf")),
+            false => Err(doubt("an entry is in the wrong leaf")),
         }
     }
 }

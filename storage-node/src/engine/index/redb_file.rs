@@ -79,7 +79,7 @@ impl Hold {
     fn enter(&self, wanted: Access) -> io::Result<RwLockReadGuard<'_, Access>> {
         let access = self.access.read();
         if *access < wanted {
-            return Err(io::Error::other("the index was opened again"));
+            return Err(io::Error::other("the index was reopened"));
         }
         Ok(access)
     }

@@ -79,7 +79,7 @@ impl RedbIndex {
 
     fn handle_to_read(&self) -> Result<Arc<Handle>, IndexError> {
         let handle = self.handle.read().clone();
-        let closed = || IndexError::Passing("the index is to be opened again".to_owned());
+        let closed = || IndexError::Passing("the index must be reopened".to_owned());
         handle.ok_or_else(closed)
     }
 

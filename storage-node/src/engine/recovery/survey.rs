@@ -28,7 +28,7 @@ impl Opening {
             ..Survey::default()
         };
         for (done, segment) in segments.iter().enumerate() {
-            self.tell("its segments are read", done, segments.len());
+            self.tell("checking its segments", done, segments.len());
             let mut scanner = self.scanner(segment, true)?;
             while let Some(found) = scanner.next().map_err(io_failure("scan a segment"))? {
                 match found {

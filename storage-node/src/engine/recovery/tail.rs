@@ -87,7 +87,7 @@ impl Opening {
         items.extend(facts);
         writer.recover(items)?;
         if is_copied && let Err(error) = self.rewrite_in_place(tail) {
-            tracing::warn!(%error, disk = %self.store.disk_id, "copied the log's tail; its old place takes no writes");
+            tracing::warn!(%error, disk = %self.store.disk_id, "copied the log's tail, but cannot rewrite it in place");
         }
         Ok(())
     }
@@ -98,7 +98,7 @@ impl Opening {
     fn rewrite_in_place(&self, tail: &[Tail]) -> Result<(), EngineError> {
         let mut written = BTreeMap::new();
         for record in tail {
-            let cannot = || io_failure("write the log's tail again");
+            let cannot = || io_failure("rewrite the log's tail");
             let number = record.at.position.segment;
             let segment = match written.entry(number) {
                 Entry::Occupied(open) => open.into_mut(),
@@ -141,7 +141,7 @@ fn rewrite(segment: &SegmentFile, at: &Location) -> io::Result<()> {
 
 fn no_room() -> EngineError {
     EngineError::Io {
-        what: "begin a segment".to_owned(),
+        what: "start a segment".to_owned(),
         message: "the disk is full; nothing is lost: free some space and start the node again"
             .to_owned(),
     }

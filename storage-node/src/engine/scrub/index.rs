@@ -164,7 +164,9 @@ impl Walk {
         }
         match self.bare.is_empty() {
             true => Ok(Stage::Done),
-            false => Err(doubt("other rows name no object than are listed")),
+            false => Err(doubt(
+                "the list of rows without an object does not match the rows",
+            )),
         }
     }
 
@@ -172,12 +174,12 @@ impl Walk {
     fn sums(&mut self) -> Result<(), IndexError> {
         for (partition, kept) in self.snapshot.digests()? {
             if self.digests.remove(&partition).unwrap_or_default() != kept {
-                return Err(doubt("a partition's sums are not those of its entries"));
+                return Err(doubt("a partition's sums do not match its entries"));
             }
         }
         let is_empty = |digest: &Digest| *digest == Digest::default();
         if !self.digests.values().all(is_empty) {
-            return Err(doubt("a partition has entries and no sums"));
+            return Err(doubt("a partition has entries but no sums"));
         }
         Ok(())
     }
@@ -305,6 +307,6 @@ async fn give_way(bytes: u64, bytes_per_s: Option<u64>) {
 fn in_words(error: IndexError) -> String {
     match error {
         IndexError::Doubt(why) | IndexError::Sync(why) | IndexError::Passing(why) => why,
-        IndexError::Full => "there is no room".to_owned(),
+        IndexError::Full => "the disk is full".to_owned(),
     }
 }

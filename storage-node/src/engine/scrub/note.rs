@@ -57,7 +57,7 @@ impl Engine {
                 file.write_all_at(0, &[IoSlice::new(&head), IoSlice::new(&bytes)])?;
                 file.sync()
             };
-            write().map_err(io_failure("write down how far a scrub is"))
+            write().map_err(io_failure("save the progress of a scrub"))
         })
         .await
     }

@@ -120,7 +120,7 @@ impl Joiner {
             adoption.floor = adoption.floor.max(floor);
             adoption.bound = adoption.bound.max(bound);
         }
-        batch.require_majority(&answered, "says what is to be adopted");
+        batch.require_majority(&answered, "reported the state to adopt");
         let adoptions = learning.into_iter().filter_map(|one| {
             let adoption = *adoptions.get(&one.partition)?;
             (!batch.failed.contains_key(&one.partition)).then_some((one, adoption))

@@ -57,7 +57,7 @@ impl Joiner {
             }
             batch.fail(lacking.partition, format!("chunk {chunk}: {}", lacking.why));
         }
-        batch.require_majority(&answered, "shows its chunks to the end");
+        batch.require_majority(&answered, "listed all of its chunks");
     }
 
     async fn copy_chunks_of(
@@ -172,7 +172,7 @@ impl Joiner {
         let (Some(to), Some(learning)) =
             (source.of.get(&partition), batch.learning.get(&partition))
         else {
-            return Fetched::Failed("it is of a partition that is not copied".to_owned());
+            return Fetched::Failed("its partition is not being copied".to_owned());
         };
         if !batch.disk.has_room_for_copies() {
             return Fetched::NoRoom;
@@ -189,7 +189,7 @@ impl Joiner {
             Ok((FetchChunkReply::Found, data)) => data,
             Ok((FetchChunkReply::Missing, _)) => return Fetched::Gone,
             Ok((FetchChunkReply::Refused(_), _)) => {
-                return Fetched::Failed("the layout has changed meanwhile".to_owned());
+                return Fetched::Failed("the layout has changed".to_owned());
             }
             Err(CallError::Refused(why)) if why.code == NodeErrorCode::Corrupt => {
                 return Fetched::Rotten;

@@ -154,7 +154,7 @@ impl Joiner {
             );
         }
         if let Err(error) = disk.note_synced(&done).await {
-            tracing::error!(%error, disk = %disk.id(), "cannot note copied partitions");
+            tracing::error!(%error, disk = %disk.id(), "cannot mark partitions as copied");
             return Joined::Stuck;
         }
         if !done.is_empty() {

@@ -81,7 +81,7 @@ impl Joiner {
                     .map(|partition| (*partition, *disk))
             })
             .collect();
-        batch.require_majority(&answered, "shows its rows to the end");
+        batch.require_majority(&answered, "listed all of its rows");
     }
 
     /// Brings the next rows of every cursor that has run out.
@@ -289,7 +289,7 @@ fn consider(
         learning.old.len(),
         answers.iter().map(|(_, ballot)| *ballot),
     ) {
-        Judged::TooFew => batch.fail(partition, "no majority of its holders shows its rows"),
+        Judged::TooFew => batch.fail(partition, "no majority of its holders returned its rows"),
         Judged::Open => open.push((key, partition)),
         Judged::Chosen(ballot) => match batch.disk.holds_row(&key, ballot) {
             Ok(true) => {}

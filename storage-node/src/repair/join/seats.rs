@@ -35,7 +35,7 @@ impl Joiner {
         if begun > 0 {
             tracing::warn!(
                 partitions = begun, disk = %disk.id(),
-                "partitions start with what is left here: a recovery found no other copy"
+                "starting partitions from the data left on this disk: a recovery found no other copy"
             );
         }
         let mut new = disk.learning(layout);

@@ -46,9 +46,7 @@ impl Sweeper {
                 self.ask(node, request).await?
             };
             if !reply.refused.is_empty() {
-                return Err(CallError::Unreachable(
-                    "the layout has changed meanwhile".to_owned(),
-                ));
+                return Err(CallError::Unreachable("the layout has changed".to_owned()));
             }
             let entries = reply
                 .chunks

@@ -42,9 +42,7 @@ impl Sweeper {
             };
             if !reply.refused.is_empty() {
                 // The layout moved on: what one side leaves out must not look absent.
-                return Err(CallError::Unreachable(
-                    "the layout has changed meanwhile".to_owned(),
-                ));
+                return Err(CallError::Unreachable("the layout has changed".to_owned()));
             }
             let entries = reply.rows.into_iter().map(|(key, partition, ballot)| {
                 let order = row_order_key(&key);

@@ -65,8 +65,8 @@ impl Writer {
                 store.gate.close_until_restart(&why)
             }
             // The first attempt could not remove its file: the next roll does.
-            io::ErrorKind::AlreadyExists => io_failure("make a segment")(error),
-            _ => store.refuse("make a segment", &error),
+            io::ErrorKind::AlreadyExists => io_failure("create a segment")(error),
+            _ => store.refuse("create a segment", &error),
         })?;
         let room_end = made.file.len();
         let room_end = room_end.map_err(|error| store.refuse("measure a segment", &error))?;
