@@ -75,7 +75,7 @@ pub(crate) async fn claim_disk(
                 }
                 // An old copy's own layout may lack the partitions of newer storage classes.
                 let layout = layout_from(&mut layouts, judged_at).await;
-                given_up = begin_anew(disk, &layout, Epoch(version), horizon).await;
+                given_up = reset_old_copy(disk, &layout, Epoch(version), horizon).await;
                 if given_up.is_none() {
                     tokio::time::sleep(LONG_PAUSE).await;
                 }
@@ -151,7 +151,7 @@ async fn finish(disk: &DiskReplica, place: (Era, u64)) -> bool {
 }
 
 /// Ends what an old copy was, up to that version of the layout; `None`: it cannot.
-async fn begin_anew(
+async fn reset_old_copy(
     disk: &DiskReplica,
     layout: &Layout,
     version: Epoch,

@@ -3,7 +3,7 @@
 //! A file is opened by the first read that needs it. Beyond the bound the one goes that was not read for longest, about: each
 //! has a second chance if it was read again since its turn came last. Whoever is in the middle of a read keeps its file.
 
-use super::{Disk, DiskFile, is_passing};
+use super::{Disk, DiskFile, is_transient};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -101,7 +101,7 @@ impl SeldomOpen {
         }
         let disk = &self.others.disk;
         let opened = disk.open(&self.name).or_else(|error| {
-            if !is_passing(&error) {
+            if !is_transient(&error) {
                 return Err(error);
             }
             self.others.close_all();

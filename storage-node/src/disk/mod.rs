@@ -139,7 +139,7 @@ pub trait DiskFile: Send + Sync + Debug {
 /// Whether an error passes and says nothing of the disk: no memory, too many open files, a call that was interrupted. What
 /// was tried may be tried again. Never so of a sync ([`sync_failed`]).
 #[must_use]
-pub fn is_passing(error: &io::Error) -> bool {
+pub fn is_transient(error: &io::Error) -> bool {
     use rustix::io::Errno;
     matches!(
         error.kind(),
@@ -150,7 +150,7 @@ pub fn is_passing(error: &io::Error) -> bool {
     )
 }
 
-/// What a failed sync is to those who ask [`is_passing`]: the system may have dropped what it could not write and say
+/// What a failed sync is to those who ask [`is_transient`]: the system may have dropped what it could not write and say
 /// nothing the next time, so there is no trying again, whatever the reason was. No room stays what it is, so a caller
 /// that goes on after it must write the same place again before anything depends on it.
 #[must_use]
@@ -178,8 +178,8 @@ mod tests {
     #[test]
     fn a_failed_sync_never_counts_as_passing() {
         let no_memory = || io::Error::from(io::ErrorKind::OutOfMemory);
-        assert!(is_passing(&no_memory()));
-        assert!(!is_passing(&sync_failed(no_memory())));
+        assert!(is_transient(&no_memory()));
+        assert!(!is_transient(&sync_failed(no_memory())));
         assert!(is_full(&sync_failed(io::ErrorKind::StorageFull.into())));
     }
 }

@@ -20,7 +20,7 @@ use tokio::sync::Semaphore;
 const FIRST: u64 = 1;
 
 /// Whether a file may be what a creation has left that a crash cut short.
-fn is_of_a_creation(name: &str) -> bool {
+fn is_creation_file(name: &str) -> bool {
     name == ANCHOR_NAME || segment_number(name) == Some(FIRST)
 }
 
@@ -47,7 +47,7 @@ impl Engine {
         }
         let cannot = || io_failure("create a new disk");
         let names = disk.list().map_err(cannot())?;
-        if let Some(name) = names.iter().find(|name| !is_of_a_creation(name)) {
+        if let Some(name) = names.iter().find(|name| !is_creation_file(name)) {
             return Err(in_use(name));
         }
         for name in names {
@@ -78,12 +78,12 @@ impl Engine {
         let cannot = || io_failure("inspect the data folder");
         let names = disk.list().map_err(cannot())?;
         let is_of_a_disk = |name: &String| {
-            is_of_a_creation(name) || segment_number(name).is_some() || name == INDEX_NAME
+            is_creation_file(name) || segment_number(name).is_some() || name == INDEX_NAME
         };
         if !names.iter().any(is_of_a_disk) {
             return Ok(false);
         }
-        if !names.iter().all(|name| is_of_a_creation(name)) {
+        if !names.iter().all(|name| is_creation_file(name)) {
             return Ok(true);
         }
         if names.iter().any(|name| name == ANCHOR_NAME)

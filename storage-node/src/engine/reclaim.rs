@@ -155,7 +155,9 @@ impl Reclaimer {
                     None => has_lost.then(|| Work::Remove(Position::default())),
                 }
             }
-            Work::Remove(from) => self.remove_anew(at.segment, from, drive)?.map(Work::Remove),
+            Work::Remove(from) => self
+                .repeat_removals(at.segment, from, drive)?
+                .map(Work::Remove),
             Work::Unlink => None,
         };
         match next {

@@ -430,7 +430,7 @@ impl Opening {
         self.removals = Removals::of(&survey.bad_payloads);
         let mut tail = Vec::new();
         for (done, segment) in segments.iter().enumerate() {
-            self.tell("replaying its segments", done, segments.len());
+            self.log_progress("replaying its segments", done, segments.len());
             let mut scanner = self.scanner(segment, false)?;
             while let Some(found) = scanner.next().map_err(io_failure("replay a segment"))? {
                 let Found::Record(record) = found else {
@@ -506,7 +506,7 @@ impl Opening {
     }
 
     /// Says now and then how far a rebuild is: that of a large disk takes hours.
-    fn tell(&self, what: &str, done: usize, of: usize) {
+    fn log_progress(&self, what: &str, done: usize, of: usize) {
         const TIMES: usize = 50;
         if self.is_rebuild && done > 0 && done.is_multiple_of(of.div_ceil(TIMES).max(16)) {
             tracing::info!(disk = %self.store.disk_id, segments = done, of, "rebuilding a disk's index: {what}");

@@ -27,7 +27,7 @@ use super::types::{EngineError, EngineOptions};
 use super::usage::{Sum, Sums};
 use super::write_gate::WriteGate;
 use crate::disk::few_open::FewOpen;
-use crate::disk::{Disk, is_full, is_passing};
+use crate::disk::{Disk, is_full, is_transient};
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use ringfort_ring::ballot::Ballot;
@@ -503,7 +503,7 @@ impl Store {
     pub(crate) fn refuse(&self, what: &str, error: &std::io::Error) -> EngineError {
         if is_full(error) {
             EngineError::Full
-        } else if is_passing(error) {
+        } else if is_transient(error) {
             EngineError::Io {
                 what: what.to_owned(),
                 message: error.to_string(),

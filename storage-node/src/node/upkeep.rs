@@ -78,7 +78,7 @@ impl Node {
         };
         let disks = self.inner.disks.slots().iter().map(|slot| async {
             if let Some(disk) = self.inner.disks.when_open(slot).await {
-                self.look_after(&disk, transport.as_ref(), &joiner).await;
+                self.run_disk_jobs(&disk, transport.as_ref(), &joiner).await;
             }
         });
         let open = || self.inner.disks.iter().cloned().collect::<Vec<_>>();
@@ -99,7 +99,7 @@ impl Node {
     }
 
     /// The jobs of one disk.
-    async fn look_after(&self, disk: &DiskReplica, transport: &dyn Transport, joiner: &Joiner) {
+    async fn run_disk_jobs(&self, disk: &DiskReplica, transport: &dyn Transport, joiner: &Joiner) {
         let taken = Notify::new();
         // Boxed: each disk has them all.
         let jobs = Box::pin(async {
@@ -113,7 +113,7 @@ impl Node {
                 keep("missing chunks", || self.fetch_missing(disk, transport)),
                 keep("compaction", || compact(disk)),
                 keep("the index' lists", || list(disk)),
-                keep("joining and leaving", || self.change_places(disk, joiner)),
+                keep("joining and leaving", || self.join_and_leave(disk, joiner)),
             );
         });
         jobs.await;
@@ -245,7 +245,7 @@ impl Node {
 
     /// Copies what the disk newly holds, and lets go what it holds no more; one after the other, so that nothing goes that is
     /// just being copied.
-    async fn change_places(&self, disk: &DiskReplica, joiner: &Joiner) {
+    async fn join_and_leave(&self, disk: &DiskReplica, joiner: &Joiner) {
         const PAUSE_MIN: Duration = Duration::from_millis(500);
         const PAUSE_MAX: Duration = Duration::from_secs(30);
         let mut leaver = Leaver::new(LEAVE_GRACE);

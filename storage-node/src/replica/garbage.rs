@@ -37,7 +37,7 @@ impl DiskReplica {
             return Ok(SurveyTombstonesReply::Refused(refusal));
         }
         let replica = self.clone();
-        let held = off_the_async_threads(move || {
+        let held = on_blocking_thread(move || {
             let rows = request.rows.iter();
             rows.map(|(key, ballot)| replica.holding(key, *ballot))
                 .collect::<Result<Vec<Holding>, NodeError>>()
@@ -107,7 +107,7 @@ impl DiskReplica {
     ) -> Result<DropRowsReply, NodeError> {
         check_count(request.rows.len())?;
         let replica = self.clone();
-        let submitted = off_the_async_threads(move || replica.submit_drops(request)).await?;
+        let submitted = on_blocking_thread(move || replica.submit_drops(request)).await?;
         let commits = match submitted? {
             Ok(commits) => commits,
             Err(refusal) => return Ok(DropRowsReply::Refused(refusal)),
@@ -187,7 +187,7 @@ impl DiskReplica {
         whole: &Arc<BTreeSet<BucketId>>,
     ) -> Result<Scanned<WalkedRow, Place>, NodeError> {
         let (engine, whole) = (self.inner.engine.clone(), Arc::clone(whole));
-        let walked = off_the_async_threads(move || engine.walk_rows(after, examine, &whole));
+        let walked = on_blocking_thread(move || engine.walk_rows(after, examine, &whole));
         walked.await?.map_err(node_error)
     }
 
@@ -201,7 +201,7 @@ impl DiskReplica {
     ) -> Result<Scanned<(ChunkRef, ChunkOwner), ChunkId>, NodeError> {
         let engine = self.inner.engine.clone();
         let examine = examine.max(1);
-        let walked = off_the_async_threads(move || engine.scan_chunks(after, examine));
+        let walked = on_blocking_thread(move || engine.scan_chunks(after, examine));
         let walked = walked.await?.map_err(node_error)?;
         let last = walked.last().map(|(id, _)| *id);
         let examined = last.filter(|_| walked.len() == examine);
@@ -272,7 +272,7 @@ fn check_age(what: &str, at: Timestamp, guard: &Guard, age_ms: u64) -> Result<()
     ))
 }
 
-async fn off_the_async_threads<T: Send + 'static>(
+async fn on_blocking_thread<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, NodeError> {
     spawn_blocking(work)

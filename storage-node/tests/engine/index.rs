@@ -158,8 +158,8 @@ fn a_checkpoint_that_fails_disturbs_no_walk_and_no_copy() {
             lost += 1;
             continue;
         }
-        let is_passing = matches!(renewed, Err(EngineError::Full | EngineError::Io { .. }));
-        assert!(renewed.is_ok() || is_passing, "{after}: {renewed:?}");
+        let is_transient = matches!(renewed, Err(EngineError::Full | EngineError::Io { .. }));
+        assert!(renewed.is_ok() || is_transient, "{after}: {renewed:?}");
         assert_eq!(walked, Ok(None), "{after}");
         assert_eq!((stats.index_doubt, stats.writes_closed), (None, None));
         check_whole(&engine, &written);

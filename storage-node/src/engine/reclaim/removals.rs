@@ -20,7 +20,7 @@ const ROWS_A_PIECE: usize = 10_000;
 impl Reclaimer {
     /// Goes through the segments before `victim`, from a place on: at most one of them. Later ones hold nothing that was
     /// removed before they began. Answers where to go on, or `None` at the end.
-    pub(super) fn remove_anew(
+    pub(super) fn repeat_removals(
         &self,
         victim: u64,
         from: Position,

@@ -28,7 +28,7 @@ impl Opening {
             ..Survey::default()
         };
         for (done, segment) in segments.iter().enumerate() {
-            self.tell("checking its segments", done, segments.len());
+            self.log_progress("checking its segments", done, segments.len());
             let mut scanner = self.scanner(segment, true)?;
             while let Some(found) = scanner.next().map_err(io_failure("scan a segment"))? {
                 match found {

@@ -16,7 +16,7 @@ use super::record_format::{
     COMMIT_ALIGN, Encoded, Entry, HEAD_LEN, encode, frame_count, record_len,
 };
 use super::zeros::ZerosAhead;
-use crate::disk::{is_passing, sync_failed};
+use crate::disk::{is_transient, sync_failed};
 use crate::engine::checkpoint::Checkpointer;
 use crate::engine::index::rows::index_key;
 use crate::engine::queue::{Item, Origin, Queue, Wake};
@@ -397,7 +397,7 @@ impl Writer {
         let cut = cut.and_then(|()| segment.file.sync().map_err(sync_failed));
         if let Err(error) = cut {
             let why = format!("cannot cut off a failed write: {error}");
-            return match is_passing(&error) {
+            return match is_transient(&error) {
                 // What is left of it lies behind all that was acknowledged, as after a crash.
                 true => self.store.gate.close_until_restart(&why),
                 false => self.store.gate.close(&why),

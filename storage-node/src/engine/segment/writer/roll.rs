@@ -1,7 +1,7 @@
 //! Beginning a new segment and sealing the old one.
 
 use super::{SEAL_ROOM, Writer};
-use crate::disk::{is_full, is_passing, sync_failed};
+use crate::disk::{is_full, is_transient, sync_failed};
 use crate::engine::recovery::io_failure;
 use crate::engine::segment::file::{HEADER_LEN, SegmentFile, segment_name};
 use crate::engine::segment::location::Position;
@@ -52,7 +52,7 @@ impl Writer {
             if is_full(&error) && wanted > least {
                 return make(least);
             }
-            if is_passing(&error) {
+            if is_transient(&error) {
                 // Too many open files, perhaps: those of other segments can be opened again.
                 store.files.close_all();
                 return make(wanted);
