@@ -1,7 +1,7 @@
-//! Assembles the storage nodes of a process: from their folders to what others may ask of them, and the jobs that they do.
+//! Assembles the storage nodes of a process: opens their folders, sets up their services and starts their jobs.
 //!
-//! `ringfort node` has one node, `ringfort server` one or several, and the simulation of whole clusters one a machine.
-//! What differs is handed in: the network, the clock, by what members are admitted, and when the process ends.
+//! `ringfort node` has one node, `ringfort server` one or several, and the simulation of whole clusters one per machine. The
+//! caller supplies what differs: the network, the clock, how members are admitted, and when the process ends.
 
 use crate::node::{Node, NodeConfig, NodeStartError, OpenDisk};
 use ringfort_control::acceptor::ControlAcceptor;
@@ -40,7 +40,7 @@ pub enum OpenError {
     Disks(#[from] NodeStartError),
 }
 
-/// A node whose folder and disks are open. Nobody can reach it yet.
+/// A node whose folder and disks are open, but which is not reachable yet.
 #[derive(Debug)]
 pub struct OpenNode {
     node: Arc<Node>,
@@ -141,7 +141,7 @@ pub struct Others {
     pub is_watched: bool,
 }
 
-/// By what nodes admit members.
+/// How nodes admit members.
 pub struct Admitting {
     /// The bootstrap node's, for those who join before there is a layout.
     pub authority: Option<Arc<Authority>>,
@@ -230,7 +230,7 @@ impl Assembly {
         &self.coordinator
     }
 
-    /// What goes on without a majority, where an operator says so.
+    /// Recovers without a majority, if an operator asks for it.
     #[must_use]
     pub fn recoverer(&self) -> Recoverer {
         Recoverer {
@@ -241,7 +241,7 @@ impl Assembly {
         }
     }
 
-    /// Opens a node's doors within the process. `admitting`: where it admits members; `stops` turns true when the process
+    /// Makes a node reachable within the process. `admitting` is given if it admits members; `stops` turns true when the process
     /// ends.
     ///
     /// # Errors
@@ -275,7 +275,7 @@ impl Assembly {
         })
     }
 
-    /// Has the layout say where others reach a node of this process, which may have been elsewhere at the last start.
+    /// Updates a node's address in the layout, since it may have changed since the last start.
     #[must_use]
     pub fn announce_address(
         &self,

@@ -1,7 +1,7 @@
-//! At its start a disk asks the control set whether it is the newest copy of itself, and votes when that is confirmed.
+//! At startup, a disk asks the control set whether it is the newest copy of itself, and votes once that is confirmed.
 //!
-//! An old copy ends every identity that it had and begins anew: its partitions are copied from the others, chunks that it
-//! has stay. Where the others could not go on without it, it does nothing of itself, and says so.
+//! An old copy ends all its identities and starts over: it copies its partitions from the others and keeps its chunks. If the
+//! others cannot do without it, it takes no action and reports the problem.
 
 use crate::replica::DiskReplica;
 use ringfort_ring::control::place;
@@ -25,7 +25,7 @@ const QUIET_TRIES: usize = 6;
 /// After a refusal that an operator has to do something about.
 const LONG_PAUSE: Duration = Duration::from_secs(5);
 
-/// Asks until the disk, of that node, may vote. It may when this returns.
+/// Keeps asking, and returns once the node's disk may vote.
 pub(crate) async fn claim_disk(
     node: NodeId,
     disk: &DiskReplica,

@@ -1,10 +1,10 @@
-//! Which folders a node's disks are in, at a start of it. Folders inside the node's own one go wherever that goes.
+//! Decides at startup which folders hold a node's disks. Folders inside the node's own folder move with it.
 //!
-//! Promises: a folder that held a disk and is empty or missing now is never taken for a new disk, unless an operator says
-//! that it is one, by a file [`NEW_DISK`] in it. That file counts for one disk, until the layout names that, and only where it
-//! is seen: a file system that is not mounted shows none. Nor is a disk that the layout does not name taken for the one that is
-//! missing: it may have been made below a mount point, in a start that failed. Nor is a disk given up in silence that others cannot do without.
-//! Left out: what becomes of the layout when a disk is new (see `entries`).
+//! Guarantees: a folder that held a disk and is now empty or missing never counts as a new disk, unless an operator puts a file
+//! [`NEW_DISK`] in it. That file applies to one disk, until the layout names it, and only while it is visible: an unmounted file
+//! system shows none. A disk that is not in the layout is never mistaken for the missing one: a failed start may have created it
+//! under a mount point. A disk that others depend on is never given up silently. For what happens to the layout when a disk is
+//! new, see `entries`.
 
 use crate::disk::os::{NEW_DISK, NOT_OF_A_DISK, OsDisk};
 use crate::engine::Engine;
@@ -14,7 +14,7 @@ use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout};
 use std::path::{Path, PathBuf};
 
-/// What lies in a folder.
+/// What a folder holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Held {
     /// A disk.
@@ -134,7 +134,7 @@ impl DiskFolders<'_> {
     /// The folders to open: those that the node had come first.
     ///
     /// # Errors
-    /// Where a disk would be thrown away by it.
+    /// If the choice would discard a disk.
     pub fn choose(&self) -> Result<Vec<PathBuf>, FoldersError> {
         let mut had = Vec::new();
         for folder in self.remembered {
@@ -236,7 +236,7 @@ impl DiskFolders<'_> {
     }
 }
 
-/// The disks of a node that a layout counts on: whoever empties one of them takes a copy away.
+/// The node's disks that a layout depends on: emptying one of them removes a copy.
 #[must_use]
 pub fn counted_on(layout: Option<&Layout>, node: NodeId) -> Vec<CountedOn> {
     let Some((layout, (index, _))) = layout.and_then(|layout| Some((layout, layout.node(node)?)))
@@ -255,7 +255,7 @@ pub fn counted_on(layout: Option<&Layout>, node: NodeId) -> Vec<CountedOn> {
     disks.map(counted_on).collect()
 }
 
-/// Looks into a folder without making anything there. Blocks.
+/// Inspects a folder without creating anything in it. Blocks.
 #[must_use]
 pub fn look_into(folder: &Path) -> Held {
     let Ok(names) = file::names_in(folder) else {
@@ -296,7 +296,7 @@ fn says_lost(new_disk: &Path) -> bool {
     said.is_some_and(|said| said.trim_ascii() == b"lost")
 }
 
-/// Once the layout names a folder's disk: it is a new one no more. Blocks.
+/// Called once the layout names a folder's disk, which is then no longer new. Blocks.
 pub(crate) fn forget_new_disk(folder: &Path) {
     if let Err(error) = file::remove(&folder.join(NEW_DISK)) {
         // The disk is well, and serves.

@@ -1,6 +1,6 @@
-//! Jobs that last as long as their node: one that panics begins anew, and the others go on meanwhile.
+//! Jobs that run as long as their node. One that panics is restarted, while the others continue.
 //!
-//! A panic is a bug all the same, and told as one. But a node whose repairs have ended in silence looks well and is not.
+//! A panic is still a bug, and is logged as one. But a node whose repairs had stopped silently would only look healthy.
 
 use futures_util::FutureExt as _;
 use std::future::Future;
@@ -12,8 +12,8 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// The pause doubles with each panic, up to this.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// Runs a job to its end, beginning it anew after each panic. What the job keeps outside of itself must bear that it stops
-/// at any `await`, as it must when the node ends.
+/// Runs a job to completion, restarting it after each panic. The job's external state must tolerate it stopping at any `await`,
+/// as it already must for shutdown.
 pub(crate) async fn keep<F: Future<Output = ()>>(job: &'static str, begin: impl Fn() -> F) {
     let mut pause = PAUSE_MIN;
     while AssertUnwindSafe(begin()).catch_unwind().await.is_err() {

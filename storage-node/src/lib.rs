@@ -1,4 +1,4 @@
-//! Keeps and repairs: the storage engine, its services and jobs.
+//! Stores and repairs data: the storage engine, its services and jobs.
 
 pub mod assembly;
 mod claim;

@@ -1,4 +1,4 @@
-//! A storage node: its disks, and the jobs that keep them well. Cheap to clone.
+//! A storage node: its disks, and the jobs that maintain them. Cheap to clone.
 
 mod disks;
 mod late_writes;
@@ -124,8 +124,8 @@ impl std::fmt::Debug for Node {
 }
 
 impl Node {
-    /// Opens its disks side by side, making new those whose folder is empty. Blocking: recovery reads the log. A disk that
-    /// takes long is not waited for, if others, or the layout, can do without it meanwhile: it serves from when it is open.
+    /// Opens its disks in parallel, creating those whose folder is empty. Blocks: recovery reads the log. Does not wait for a
+    /// slow disk if the others, or the layout, can do without it for now: it serves once it is open.
     ///
     /// # Errors
     /// Where no disk can be opened, or one is somebody else's. One bad disk among good ones is reported by
@@ -201,7 +201,7 @@ impl Node {
         disks.map(|disk| disk.engine().clone()).collect()
     }
 
-    /// How many of its folders hold a disk that is not open: it cannot be opened, or takes long.
+    /// How many of its folders hold a disk that is not open, because opening failed or is slow.
     #[must_use]
     pub fn failed_folders(&self) -> usize {
         let slots = self.inner.disks.slots().iter();
@@ -214,7 +214,7 @@ impl Node {
         self.inner.config.id
     }
 
-    /// How the disks are, those that could not be opened too.
+    /// The status of all disks, including those that could not be opened.
     #[must_use]
     pub fn disk_statuses(&self) -> Vec<DiskStatus> {
         let open = self.inner.disks.iter().map(DiskReplica::status);
@@ -240,7 +240,7 @@ impl Node {
         *self.inner.sweeps.lock()
     }
 
-    /// The sweep under way, and those that are ordered.
+    /// The sweep in progress, and those that are ordered.
     pub(crate) fn sweep_board(&self) -> &SweepBoard {
         &self.inner.sweep_board
     }

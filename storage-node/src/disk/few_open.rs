@@ -1,7 +1,7 @@
-//! Files that are only read, of which few are open at a time: a large disk has more segments than a process may open files.
+//! Read-only files, few of which are open at a time: a large disk has more segments than a process may have open files.
 //!
-//! A file is opened by the first read that needs it. Beyond the bound the one goes that was not read for longest, about: each
-//! has a second chance if it was read again since its turn came last. Whoever is in the middle of a read keeps its file.
+//! A file is opened by the first read that needs it. Above the limit, roughly the least recently read file is closed: each gets a
+//! second chance if it was read since its last turn. A read in progress keeps its file open.
 
 use super::{Disk, DiskFile, is_transient};
 use parking_lot::Mutex;
@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::sync::{Arc, Weak};
 
-/// The files of one disk that are read so.
+/// The files of one disk that are opened on demand.
 #[derive(Debug)]
 pub(crate) struct FewOpen {
     disk: Arc<dyn Disk>,
@@ -52,7 +52,7 @@ impl FewOpen {
         })
     }
 
-    /// Closes all that nobody reads at the moment: the process has no files left.
+    /// Closes all files that are not being read, because the process has run out of file descriptors.
     pub(crate) fn close_all(&self) {
         self.close_down_to(0);
     }

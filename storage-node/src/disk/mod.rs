@@ -136,8 +136,8 @@ pub trait DiskFile: Send + Sync + Debug {
     }
 }
 
-/// Whether an error passes and says nothing of the disk: no memory, too many open files, a call that was interrupted. What
-/// was tried may be tried again. Never so of a sync ([`sync_failed`]).
+/// Whether an error is transient and says nothing about the disk: out of memory, too many open files, an interrupted call. The
+/// call may be retried. Never true for a sync ([`sync_failed`]).
 #[must_use]
 pub fn is_transient(error: &io::Error) -> bool {
     use rustix::io::Errno;
@@ -150,9 +150,9 @@ pub fn is_transient(error: &io::Error) -> bool {
     )
 }
 
-/// What a failed sync is to those who ask [`is_transient`]: the system may have dropped what it could not write and say
-/// nothing the next time, so there is no trying again, whatever the reason was. No room stays what it is, so a caller
-/// that goes on after it must write the same place again before anything depends on it.
+/// Makes a sync error permanent for [`is_transient`]: the system may have dropped what it could not write and report nothing next
+/// time, so a sync is never retried. An out-of-space error is left as it is, so a caller that continues after one must rewrite
+/// the same place before anything depends on it.
 #[must_use]
 pub fn sync_failed(error: io::Error) -> io::Error {
     match is_full(&error) {

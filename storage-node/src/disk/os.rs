@@ -28,8 +28,8 @@ pub const NEW_DISK: &str = "new-disk";
 /// Names in a folder that are no disk's: `lost+found` is in the root of most file systems.
 pub const NOT_OF_A_DISK: [&str; 3] = [LOCK_FILE, NEW_DISK, "lost+found"];
 
-/// Lets this process open as many files and sockets as its hard limit allows: most systems give 1,024 to whoever does not
-/// ask. Where the system refuses, the limit stays as it is.
+/// Raises this process's limit on open files and sockets to the hard limit: most systems default to 1,024. If the system refuses,
+/// the limit stays as it is.
 pub fn raise_files_max() {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit {
@@ -54,7 +54,7 @@ impl OsDisk {
     /// Makes the folder if it is absent (its parent must be there), and locks it.
     ///
     /// # Errors
-    /// `WouldBlock` where another process holds the folder, or whatever the system says.
+    /// `WouldBlock` if another process holds the folder, or whatever the system says.
     pub fn open(folder: &Path) -> io::Result<Self> {
         if !folder.is_dir() {
             std::fs::create_dir(folder)?;

@@ -1,4 +1,4 @@
-//! A disk in memory, for tests: it keeps what was synced, and under a seed loses what was not.
+//! An in-memory disk for tests: it keeps what was synced, and a seed decides which unsynced data it loses.
 //!
 //! Faults that it injects, each of which the engine must survive as stated:
 //! - power loss ([`SimulatedDisk::crash`], at once or after a number of operations): of each unsynced 512-byte block
@@ -294,7 +294,7 @@ impl SimulatedDisk {
         self.world.lock().end_life();
     }
 
-    /// Every sync of files whose name begins so fails from now on, until the next crash.
+    /// Every sync of a file with this name prefix fails from now on, until the next crash.
     pub fn fail_syncs(&self, name_begins: &str) {
         self.world
             .lock()
@@ -302,12 +302,12 @@ impl SimulatedDisk {
             .insert(name_begins.to_owned());
     }
 
-    /// The next write to a file whose name begins so says that there is no room, after all its bytes were taken.
+    /// The next write to a file with this name prefix reports a full disk, after all its bytes were written.
     pub fn fail_next_write(&self, name_begins: &str) {
         self.refuse_next_write(name_begins, io::ErrorKind::StorageFull);
     }
 
-    /// The next write to a file whose name begins so fails with that, after all its bytes were taken.
+    /// The next write to a file with this name prefix fails with the given error, after all its bytes were written.
     pub fn refuse_next_write(&self, name_begins: &str, why: io::ErrorKind) {
         let mut world = self.world.lock();
         world.refused_writes.insert(name_begins.to_owned(), why);
@@ -343,7 +343,7 @@ impl SimulatedDisk {
         self.world.lock().reads
     }
 
-    /// A process may have so many files open at a time; `None`: any number.
+    /// Limits how many files a process may have open at once; `None`: no limit.
     pub fn set_files_max(&self, most: Option<usize>) {
         self.world.lock().files_max = most;
     }
@@ -371,7 +371,7 @@ impl SimulatedDisk {
         self.world.lock().used()
     }
 
-    /// Turns one bit of a file, durably; whether there was such a byte.
+    /// Flips one bit of a file, durably. Returns whether the byte exists.
     pub fn flip_bit(&self, name: &str, offset: u64, bit: u8) -> bool {
         self.damage(name, |content| {
             let Ok(offset) = usize::try_from(offset) else {

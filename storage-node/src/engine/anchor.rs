@@ -12,8 +12,8 @@
 //!           76  4  crc32c of the bytes before
 //! ```
 //!
-//! Both slots bad: nobody knows what this disk promised, so its identity is lost. One bad slot takes nothing away: nothing is
-//! promised up to a horizon, and nobody is told of it, before both slots have it.
+//! If both slots are bad, the disk's promises are unknown, so its identity is lost. One bad slot loses nothing: a horizon is
+//! neither used for promises nor reported until both slots hold it.
 
 use super::segment::location::Position;
 use super::segment::record_format::Fields;
@@ -63,7 +63,7 @@ impl Anchor {
         disk.sync_directory()
     }
 
-    /// Reads the file; `None` where neither slot reads back.
+    /// Reads the file; `None` if neither slot reads back.
     pub(crate) fn open(disk: &dyn Disk) -> io::Result<Option<Self>> {
         let file = disk.open(ANCHOR_NAME)?;
         let slots = SLOTS_AT.map(|at| {
@@ -92,7 +92,7 @@ impl Anchor {
         slots.iter().all(Option::is_some) && newest == Some(&self.facts)
     }
 
-    /// Writes both slots anew, one after the other: at any moment one of them is good, or the memory of this process is.
+    /// Rewrites both slots in turn, so that at any moment one of them, or this process's memory, is good.
     pub(crate) fn write_both(&mut self) -> io::Result<()> {
         for _ in SLOTS_AT {
             self.write(self.facts.horizon, self.facts.synced)?;
@@ -100,7 +100,7 @@ impl Anchor {
         Ok(())
     }
 
-    /// Whether either slot may go without taking that horizon with it.
+    /// Whether that horizon would survive the loss of either slot.
     pub(crate) fn holds_twice(&self, horizon: Timestamp) -> bool {
         let mut held = self.horizons.iter();
         held.all(|held| held.is_some_and(|held| held >= horizon))

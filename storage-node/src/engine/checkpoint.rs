@@ -1,4 +1,4 @@
-//! Checkpoints: what came since the last one moves from memory to the index file, in the background.
+//! Checkpoints move the changes since the last one from memory to the index file, in the background.
 //!
 //! The table is frozen in a moment; reads go through both tables and the file. Nothing waits for the slow part, except
 //! a writer that has run four tables ahead.
@@ -23,7 +23,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// How many due tables the writer may be ahead.
 const OVERRUN: usize = 4;
 
-/// All of one moment that a checkpoint writes.
+/// The snapshot of changes that a checkpoint writes.
 pub(super) struct Frozen {
     table: Arc<Table>,
     facts: Vec<(FactKey, FactEntry)>,
@@ -72,7 +72,7 @@ impl Checkpointer {
         }
     }
 
-    /// Orders a checkpoint where enough has come together.
+    /// Requests a checkpoint if enough changes have accumulated.
     pub(crate) fn note_appended(&self, bytes: u64) {
         let since = self.bytes_since.fetch_add(bytes, Ordering::Relaxed) + bytes;
         let options = &self.store.options;
@@ -103,7 +103,7 @@ impl Checkpointer {
         self.finished.notify_all();
     }
 
-    /// Whether so much waits for its checkpoint that memory is at stake.
+    /// Whether so many changes await a checkpoint that memory is at risk.
     pub(crate) fn is_overrun(&self) -> bool {
         let options = &self.store.options;
         let state = self.store.state.read();

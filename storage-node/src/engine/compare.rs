@@ -1,7 +1,7 @@
 //! What replicas compare: the sums of a partition, and the rows and chunks of given leaves.
 //!
-//! Sums are read from memory. The rows of a few leaves are sought by the index' lists of them (`leaves.rs`); of many, or where
-//! the lists are not made yet, by going through the whole index in key order, a bounded piece at a time.
+//! Sums are read from memory. The rows of a few leaves are found through the index's lists (`leaves.rs`). For many leaves, or if
+//! the lists are not built yet, the whole index is scanned in key order, a bounded piece at a time.
 
 use super::index::digest::{Digest, leaf, term};
 use super::index::lists::Kind;
@@ -36,11 +36,11 @@ impl Engine {
         self.inner.store.state.read().digests.of(partition)
     }
 
-    /// Sums up everything anew, with pages of `page` entries, and names the partitions whose kept sums are not that:
-    /// none, or the index is wrong. Nothing may be written meanwhile.
+    /// Recomputes all sums, in pages of `page` entries, and returns the partitions whose stored sums differ. Any such partition
+    /// means that the index is wrong. Nothing may be written meanwhile.
     ///
     /// # Errors
-    /// `Corrupt` where the index does not read back.
+    /// `Corrupt` if the index does not read back.
     pub fn wrong_digests(&self, page: usize) -> Result<Vec<PartitionId>, EngineError> {
         let store = &self.inner.store;
         let kept = store.state.read().digests.clone();
@@ -81,11 +81,11 @@ impl Engine {
         Ok(partitions)
     }
 
-    /// Rows in the given leaves with their durable ballots, in the order of [`row_order_key`], from behind `after`.
-    /// Looks at `examine` rows at most; where it need not look at others, it names about `limit`.
+    /// Rows in the given leaves with their durable ballots, in the order of [`row_order_key`], starting after `after`. Examines
+    /// at most `examine` rows; if it can skip the other leaves, it returns about `limit`.
     ///
     /// # Errors
-    /// `Corrupt` where the index does not read back.
+    /// `Corrupt` if the index does not read back.
     pub(crate) fn scan_row_leaves(
         &self,
         wanted: &LeafMasks,
@@ -178,11 +178,11 @@ impl Engine {
         are_few(wanted, partitions)
     }
 
-    /// Chunks in the given leaves, in order of ids, from behind `after`. Looks at `examine` chunks at most; where it need not
-    /// look at others, it names about `limit`.
+    /// Chunks in the given leaves, in id order, starting after `after`. Examines at most `examine` chunks; if it can skip the
+    /// other leaves, it returns about `limit`.
     ///
     /// # Errors
-    /// `Corrupt` where the index does not read back.
+    /// `Corrupt` if the index does not read back.
     pub(crate) fn scan_chunk_leaves(
         &self,
         wanted: &LeafMasks,

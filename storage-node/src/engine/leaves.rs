@@ -1,4 +1,4 @@
-//! What lies in leaves of partitions' trees, by the index' lists of them: it costs what is there, not what is stored.
+//! Reads the leaves of partitions' trees through the index's lists. The cost depends on those leaves, not on all stored data.
 
 use super::EngineError;
 use super::compare::LeafMasks;

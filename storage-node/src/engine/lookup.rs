@@ -1,8 +1,8 @@
-//! Looks a register up for whoever decides under a lock: the index file is read before, and under the lock memory alone
-//! says whether the row is still that.
+//! Looks up a register for a caller that decides under a lock. The index file is read first; under the lock, memory alone shows
+//! whether the row has changed.
 //!
-//! What changes after a look is in memory until a checkpoint has brought it to the file, so a row that was found stands
-//! for as long as none has ended.
+//! Changes after a lookup stay in memory until a checkpoint writes them to the file, so the row that was found is valid until a
+//! checkpoint finishes.
 
 use super::Engine;
 use super::index::rows::{RowTable, index_key};
@@ -33,7 +33,7 @@ impl Engine {
     /// What is stored for a register, for [`Engine::row_now`]. May wait for the disk.
     ///
     /// # Errors
-    /// `Corrupt` where the index does not read back.
+    /// `Corrupt` if the index does not read back.
     pub fn find_row(&self, key: &RowKey) -> Result<FoundRow, EngineError> {
         let (store, at) = (&self.inner.store, index_key(key));
         // Counted before the file is read: a checkpoint that ends meanwhile makes the row one too old, never one too new.

@@ -1,8 +1,8 @@
 //! The storage engine of one disk: [`Engine`] is the whole public surface of storage.
 //!
-//! It keeps rows (accepted states of registers, the highest ballot counts), chunks and small facts, durable before it
-//! says so. It does not know what a promise, a tombstone or a manifest is, but for a glance at whether a row names an object
-//! (`index/lists.rs`). DESIGN section 5.
+//! It stores rows (accepted states of registers; the highest ballot wins), chunks and small facts, and acknowledges them only
+//! when they are durable. It knows nothing of promises, tombstones or manifests, except that it checks whether a row holds an
+//! object (`index/lists.rs`). DESIGN section 5.
 
 pub(crate) mod anchor;
 mod checkpoint;
@@ -61,8 +61,8 @@ pub use types::{
     PartitionFacts, RecoveryReport, Rot, StoredRow,
 };
 
-/// The engine of one disk. Cheap to clone. When the last clone goes, what is queued is written and the folder is let
-/// go; that blocks for about one sync.
+/// The engine of one disk. Cheap to clone. Dropping the last clone writes what is queued and releases the folder, which blocks
+/// for about one sync.
 #[derive(Clone, Debug)]
 pub struct Engine {
     inner: Arc<Inner>,
@@ -199,7 +199,7 @@ impl Engine {
         partition_facts(&self.inner.store, partition)
     }
 
-    /// Goes up whenever what is stored besides rows and chunks changes.
+    /// Increases whenever anything stored other than rows and chunks changes.
     #[must_use]
     pub fn fact_changes(&self) -> u64 {
         self.inner.store.state.read().fact_changes
@@ -219,7 +219,7 @@ impl Engine {
         Generation(self.inner.store.fact(FactKey::Generation(bucket)).time.0)
     }
 
-    /// The generations stored for buckets behind `after`, in the order of their ids, at most `limit`.
+    /// The stored generations of buckets after `after`, in id order, at most `limit`.
     #[must_use]
     pub fn generations(
         &self,
@@ -272,8 +272,8 @@ impl Engine {
             .await
     }
 
-    /// Whether so little room is left that clients' bodies are to be refused. Asks the disk where it was so before:
-    /// nothing else might, while nothing is written.
+    /// Whether space is so low that clients' bodies must be refused. If it was before, checks the disk again: while nothing is
+    /// written, nothing else may do so.
     #[must_use]
     pub fn is_full(&self) -> bool {
         let store = &self.inner.store;
@@ -282,8 +282,8 @@ impl Engine {
             && store.ask_free_bytes() < reserve
     }
 
-    /// Whether a copy of a chunk or body would be taken: repair may use the upper half of the reserve. To be asked before
-    /// anybody is asked for the bytes. Asks the disk where there was no room before.
+    /// Whether a copy of a chunk or body would be accepted: repair may use the upper half of the reserve. Call this before
+    /// fetching the bytes. Checks the disk again if it was full before.
     #[must_use]
     pub fn has_room_for_copies(&self) -> bool {
         let store = &self.inner.store;
@@ -299,7 +299,7 @@ impl Engine {
         self.inner.store.ask_free_bytes()
     }
 
-    /// Below so many free bytes clients' bodies are refused.
+    /// Clients' bodies are refused below this many free bytes.
     #[must_use]
     pub fn reserve_bytes(&self) -> u64 {
         self.inner.store.options.reserve_bytes
@@ -322,7 +322,7 @@ impl Engine {
         self.inner.store.gate.check().is_ok()
     }
 
-    /// Figures.
+    /// Statistics.
     #[must_use]
     pub fn stats(&self) -> EngineStats {
         let store = &self.inner.store;
@@ -372,8 +372,8 @@ impl Engine {
         done.await.unwrap_or_else(|_| Err(stopped()))
     }
 
-    /// Makes one piece of the index' lists, by which others seek instead of going through everything: where a release that does
-    /// not know them wrote last, the disk was full, or the index was copied. Whether there is more to do.
+    /// Builds one piece of the index's lists, which spare others a full scan. Needed if a release without lists wrote last, the
+    /// disk was full, or the index was copied. Returns whether there is more to do.
     ///
     /// # Errors
     /// `Full`, `WritesClosed`, `Corrupt`, `Io`.

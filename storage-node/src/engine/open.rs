@@ -1,4 +1,4 @@
-//! Making a disk, and opening one.
+//! Creating and opening a disk.
 
 use super::anchor::{ANCHOR_NAME, Anchor, AnchorFacts};
 use super::index::redb_index::INDEX_NAME;
@@ -32,10 +32,10 @@ fn in_use(name: &str) -> EngineError {
 }
 
 impl Engine {
-    /// Makes a new disk in an empty folder, and opens it. Blocks. A creation that a crash cut short is taken up again.
+    /// Creates a disk in an empty folder, and opens it. Blocks. Resumes a creation that a crash interrupted.
     ///
     /// # Errors
-    /// `Io` where the folder holds anything else, or the system refuses.
+    /// `Io` if the folder holds anything else, or the system refuses.
     pub fn create(
         disk: Arc<dyn Disk>,
         disk_id: DiskId,
@@ -69,11 +69,11 @@ impl Engine {
         Self::open(disk, options).map(|(engine, _)| engine)
     }
 
-    /// Whether the folder holds a disk (or what is left of one): then it must be opened, never made anew. Files that no disk
-    /// has make none. Blocks.
+    /// Whether the folder holds a disk, or the remains of one: then it must be opened, never recreated. Unrelated files do not
+    /// count. Blocks.
     ///
     /// # Errors
-    /// `Io` where the system refuses.
+    /// `Io` if the system refuses.
     pub fn exists(disk: &dyn Disk) -> Result<bool, EngineError> {
         let cannot = || io_failure("inspect the data folder");
         let names = disk.list().map_err(cannot())?;
@@ -104,16 +104,16 @@ impl Engine {
         Ok(false)
     }
 
-    /// The disk that a folder holds, without opening it; `None` where there is none, or where it cannot say. Blocks.
+    /// The disk that a folder holds, without opening it; `None` if there is none, or where it cannot say. Blocks.
     pub fn id_in(disk: &dyn Disk) -> Option<DiskId> {
         let anchor = Anchor::open(disk).ok().flatten();
         anchor.map(|anchor| anchor.facts.disk_id)
     }
 
-    /// Whose disk a folder holds, by its anchor; `None` where that does not say it any more. Blocks.
+    /// Whose disk a folder holds, according to its anchor; `None` if the anchor no longer tells. Blocks.
     ///
     /// # Errors
-    /// `Io` where the system refuses.
+    /// `Io` if the system refuses.
     pub fn ids_of(disk: &dyn Disk) -> Result<Option<(DiskId, ClusterId)>, EngineError> {
         match Anchor::open(disk) {
             Ok(anchor) => Ok(anchor.map(|it| (it.facts.disk_id, it.facts.cluster))),
@@ -125,7 +125,7 @@ impl Engine {
     /// Opens a disk: recovery, replay. Blocks.
     ///
     /// # Errors
-    /// `Corrupt` where the disk's identity is lost; `Io` where the system refuses.
+    /// `Corrupt` if the disk's identity is lost; `Io` if the system refuses.
     pub fn open(
         disk: Arc<dyn Disk>,
         options: EngineOptions,
@@ -133,7 +133,7 @@ impl Engine {
         Self::start(recovery::open(&disk, &options, None)?)
     }
 
-    /// Opens a disk with an index built anew from the segments alone. Blocks, for as long as reading the disk takes.
+    /// Opens a disk and rebuilds its index from the segments alone. Blocks while it reads the whole disk.
     ///
     /// # Errors
     /// As [`Engine::open`].

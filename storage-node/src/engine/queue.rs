@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 
-/// A record on its way: its payload comes in two pieces (a row's state and body).
+/// A queued record. Its payload comes in two pieces (a row's state and body).
 #[derive(Debug)]
 pub(crate) struct Item {
     pub(crate) entry: Entry,
@@ -96,8 +96,8 @@ impl Queue {
         }
     }
 
-    /// The next item if `fits` says so. All copies come first: they are judged against what is applied, so nothing that
-    /// could overtake them may stand before them in their commit.
+    /// The next item, if `fits` accepts it. All copies come first: they are checked against what is applied, so nothing that
+    /// could supersede them may precede them in their commit.
     pub(crate) fn pop_if(&self, fits: impl FnOnce(&Item) -> bool) -> Option<Item> {
         let mut waiting = self.waiting.lock();
         let from_copies = !waiting.copies.is_empty();

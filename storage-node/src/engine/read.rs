@@ -30,7 +30,7 @@ impl Engine {
     /// What is stored for a register: durable state only. From memory or the index file, without reading segments.
     ///
     /// # Errors
-    /// `Corrupt` where the index does not read back.
+    /// `Corrupt` if the index does not read back.
     pub fn row(&self, key: &RowKey) -> Result<Option<StoredRow>, EngineError> {
         let (store, at) = (&self.inner.store, index_key(key));
         let found = store.with_segment(|| store.row(&at), |row| row.location.position)?;
@@ -40,7 +40,7 @@ impl Engine {
     /// A row's inline body, its checksums verified.
     ///
     /// # Errors
-    /// `Corrupt` where it does not read back.
+    /// `Corrupt` if it does not read back.
     pub async fn body(&self, row: &StoredRow) -> Result<Bytes, EngineError> {
         let Some(at) = row.body.at.clone() else {
             return Ok(Bytes::new());
@@ -69,7 +69,7 @@ impl Engine {
     /// Registers of keys of one bucket, in byte order of the keys; parts are not among them.
     ///
     /// # Errors
-    /// `Corrupt` where the index does not read back.
+    /// `Corrupt` if the index does not read back.
     pub fn scan_objects(
         &self,
         bucket: BucketId,
@@ -88,7 +88,7 @@ impl Engine {
     /// The same as a listing needs them: without their bodies, and only those before `to`.
     ///
     /// # Errors
-    /// `Corrupt` where the index does not read back.
+    /// `Corrupt` if the index does not read back.
     pub(crate) fn list_objects(
         &self,
         bucket: BucketId,
@@ -121,7 +121,7 @@ impl Engine {
     /// Registers of parts of one upload with numbers above `after_number`, in order of numbers.
     ///
     /// # Errors
-    /// `Corrupt` where the index does not read back.
+    /// `Corrupt` if the index does not read back.
     pub fn scan_parts(
         &self,
         bucket: BucketId,
@@ -165,10 +165,10 @@ impl Engine {
         Ok(found)
     }
 
-    /// Chunks in order of their ids, from behind `after`.
+    /// Chunks in order of their ids, starting after `after`.
     ///
     /// # Errors
-    /// `Corrupt` where the index does not read back.
+    /// `Corrupt` if the index does not read back.
     pub fn scan_chunks(
         &self,
         after: Option<ChunkId>,
@@ -182,7 +182,7 @@ impl Engine {
     /// Whether a chunk is here, durably. Its bytes are not looked at.
     ///
     /// # Errors
-    /// `Corrupt` where the index does not read back.
+    /// `Corrupt` if the index does not read back.
     pub fn has_chunk(&self, id: ChunkId) -> Result<bool, EngineError> {
         Ok(self.inner.store.chunk(id)?.is_some())
     }
@@ -191,7 +191,7 @@ impl Engine {
     /// the chunk is not here.
     ///
     /// # Errors
-    /// `Corrupt` where it does not read back.
+    /// `Corrupt` if it does not read back.
     pub async fn chunk(
         &self,
         id: ChunkId,
@@ -211,10 +211,10 @@ impl Engine {
         .await
     }
 
-    /// What is written beside a chunk's bytes. `None` where the chunk is not here.
+    /// What is written beside a chunk's bytes. `None` if the chunk is not here.
     ///
     /// # Errors
-    /// `Corrupt` where it does not read back.
+    /// `Corrupt` if it does not read back.
     pub async fn chunk_facts(&self, id: ChunkId) -> Result<Option<ChunkFacts>, EngineError> {
         self.blocking(move |inner| {
             inner.with_chunk(id, |segment, chunk| {

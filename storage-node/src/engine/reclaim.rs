@@ -1,12 +1,12 @@
-//! Compaction: gives back the room of segments that hold more than 40 % garbage.
+//! Compaction: frees the space of segments that hold more than 40 % garbage.
 //!
-//! Copy what counts to the end of the log, sync, make a durable checkpoint, only then unlink. A kill in between costs
-//! nothing but doing it again. Copies keep their sequence and go through the one writer, which drops those that stopped
-//! counting on the way.
+//! It copies the live records to the end of the log, syncs, writes a durable checkpoint, and only then unlinks. After a crash in
+//! between, the work is simply repeated. Copies keep their sequence and go through the single writer, which drops those that are
+//! no longer live.
 //!
-//! A removal's record is copied on for as long as another segment may hold what it removed: one that was begun before
-//! the removal. Without it a rebuild would bring the removed back. So that cold segments do not keep removals for ever,
-//! the oldest segment is copied on, whatever its garbage, where removals have become many.
+//! A removal's record is copied forward as long as a segment started before the removal may hold what it removed. Without it, a
+//! rebuild would bring the removed data back. So that cold segments do not keep removals alive forever, the oldest segment is
+//! compacted, however little garbage it has, once there are many removals.
 
 mod removals;
 
@@ -65,7 +65,7 @@ pub(crate) struct Reclaimer {
     cursor: Mutex<Option<Cursor>>,
 }
 
-/// Copies on their way.
+/// Copies in flight.
 #[derive(Default)]
 struct InFlight {
     items: Vec<Item>,
@@ -108,8 +108,8 @@ impl Reclaimer {
         }
     }
 
-    /// One piece of work: copies about `max_bytes`, or ends a segment. Blocks; `drive` makes the writer go on where it
-    /// has no thread of its own.
+    /// One piece of work: copies about `max_bytes`, or finishes a segment. Blocks; `drive` runs the writer if it has no thread of
+    /// its own.
     pub(crate) fn run_once(
         &self,
         max_bytes: u64,

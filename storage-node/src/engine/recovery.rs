@@ -2,16 +2,16 @@
 //!
 //! 1. The anchor names disk, horizon and a known-synced position; checkpoint and records may prove a later one, since
 //!    each record names the position synced before its commit.
-//! 2. Every record above the checkpoint is read and judged. Bad bytes below the known-synced position are *rot*; above
-//!    it they are a *tear*, and the log is cut there. (One commit is on its way at a time, so a record behind bad bytes
-//!    that does not prove them synced belongs to the same commit, and was not acknowledged either.)
-//! 3. The old segments are cut and sealed. What lies above the known-synced position and was not cut is appended anew to
-//!    a fresh segment and synced before it enters the index: it may have been in the page cache only. Where the disk has no
-//!    room for that it is written once more where it lies (`tail.rs`).
-//! 4. Rot is named: by the record's own fields, or by the index. What cannot be named ends the disk.
+//! 2. Every record above the checkpoint is read and checked. Bad bytes below the known-synced position are *rot*; above it they
+//!    are a *tear*, and the log is cut there. (Only one commit is in flight at a time, so a record after bad bytes that does not
+//!    prove them synced belongs to the same commit, and was not acknowledged either.)
+//! 3. The old segments are cut and sealed. What remains above the known-synced position is appended to a fresh segment and synced
+//!    before it enters the index: it may have been only in the page cache. If the disk has no space for that, it is rewritten in
+//!    place (`tail.rs`).
+//! 4. Rotten records are identified by their own fields or by the index. If one cannot be, the disk's identity is lost.
 //!
-//! A crash anywhere in here leaves a disk for which the same steps hold. A rebuild is the same from the first segment
-//! on; what compaction has done to the order of removals is looked after at its end (`removals.rs`).
+//! After a crash at any point, the same steps still work. A rebuild does the same from the first segment on, and at its end
+//! corrects for removals that compaction has reordered (`removals.rs`).
 
 mod missing;
 mod removals;
@@ -73,7 +73,7 @@ fn lost(what: String, place: String) -> EngineError {
     }
 }
 
-/// Opens a disk; `rebuild` says why the index is to be built anew, if it is.
+/// Opens a disk. If the index must be rebuilt, `rebuild` says why.
 pub(crate) fn open(
     disk: &Arc<dyn Disk>,
     options: &EngineOptions,
@@ -380,7 +380,7 @@ impl Opening {
                 .unwrap_or((HEADER_LEN, false));
             if is_sealed && segment.number >= survey.known.segment {
                 // Nothing proves this seal synced: a process that was killed may have left it in the page cache only,
-                // and what is appended next will rely on it. It is written anew.
+                // and what is appended next will rely on it. It is rewritten.
                 (end, is_sealed) = (end - record_len(0, 0), false);
             }
             if let Some(cut) = cut.filter(|cut| cut.segment <= segment.number) {

@@ -1,14 +1,13 @@
-//! Scrub: everything on the disk is read back in bounded pieces, whether anybody asks for it or not.
+//! Scrub: reads back everything on the disk in bounded pieces, even data that nobody requests.
 //!
-//! Segments are read in the order of their bytes, up to what is applied: heads, fields, payloads, BLAKE3 of chunks. Only
-//! a record that the index still points at can be *rotten*; what compaction or a newer write has superseded meanwhile is
-//! not. Bytes that are no record at all are a [`BadPlace`]: what they held is named by the index ([`Engine::live_in`]).
-//! Such a segment is left ([`Engine::leave_segments`]): what counts in it is copied on and the file removed, for an index
-//! that were ever built anew from it would meet bytes that nobody can name. The index file and the anchor have checks of
-//! their own.
+//! Segments are read in byte order, up to what is applied: heads, fields, payloads, BLAKE3 of chunks. Only a record that the
+//! index still points at can be *rotten*, not one that compaction or a newer write has superseded. Bytes that are not a record at
+//! all are a [`BadPlace`]; the index tells what they held ([`Engine::live_in`]). Such a segment is abandoned
+//! ([`Engine::leave_segments`]): its live records are copied and the file is removed, because a later rebuild of the index could
+//! not identify those bytes. The index file and the anchor have their own checks.
 //!
-//! Nothing here waits for writers or holds them up: a piece reads files, and looks the index up for what seems rotten.
-//! What to do about rot is the caller's; [`Engine::restate`] is the part that needs no other replica.
+//! Nothing here waits for writers or blocks them: each piece reads files, and looks up suspect records in the index. The caller
+//! decides what to do about rot; [`Engine::restate`] is the part that needs no other replica.
 
 mod index;
 mod live;
@@ -55,7 +54,7 @@ impl BadPlace {
     }
 }
 
-/// A record that counts and does not read back.
+/// A live record that cannot be read back.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Rotten {
     /// What it is of.
@@ -72,7 +71,7 @@ impl Rotten {
     }
 }
 
-/// What a rotten record is of.
+/// What a rotten record held.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RottenRecord {
     /// A register. Its state is known from the index.
@@ -116,7 +115,7 @@ impl Engine {
         state.segments.last_key_value().map_or(0, |(n, _)| *n)
     }
 
-    /// Bytes written in segments from a place on: what a scrub has before it, if nothing is written meanwhile.
+    /// Bytes in segments from a position on: what a scrub has left to read, if nothing is written meanwhile.
     #[must_use]
     pub fn bytes_from(&self, from: ScrubCursor) -> u64 {
         let state = self.inner.store.state.read();
@@ -136,7 +135,7 @@ impl Engine {
     /// Reads about `max_bytes`, at least one record, from a place on; nothing of segments above `until`.
     ///
     /// # Errors
-    /// `Io` where the disk does not answer at all; `Corrupt` where the index does not read back.
+    /// `Io` if the disk does not answer at all; `Corrupt` if the index does not read back.
     pub async fn scrub_piece(
         &self,
         from: ScrubCursor,
@@ -147,16 +146,16 @@ impl Engine {
             .await
     }
 
-    /// Whether the index still points at a record that was found rotten: `false` where it was written anew since, or is not
+    /// Whether the index still points at a record that was found rotten: `false` where it was rewritten since, or is not
     /// wanted any more.
     ///
     /// # Errors
-    /// `Corrupt` where the index does not read back.
+    /// `Corrupt` if the index does not read back.
     pub fn still_counts(&self, rotten: &Rotten) -> Result<bool, EngineError> {
         Ok(self.inner.location_now(rotten)? == Some(rotten.at))
     }
 
-    /// Whether the anchor was bad, in one slot or both. If it `mends`, both are written anew.
+    /// Whether one or both slots of the anchor were bad. With `mends`, both are rewritten.
     ///
     /// # Errors
     /// `Full`, `WritesClosed`.

@@ -4,7 +4,7 @@ use super::store::SegmentState;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 
-/// Reads like the map that it is; whatever changes a segment goes through a method that notes it.
+/// Can be read like a map. Every change to a segment goes through a method that records it.
 #[derive(Debug, Default)]
 pub(crate) struct Segments {
     all: BTreeMap<u64, SegmentState>,

@@ -1,6 +1,6 @@
 //! The state that everything of one engine shares: the tables, the segments, what is applied, and how to read it.
 //!
-//! Only durable records come in here ([`Store::apply`]), so whatever is read here may be answered from.
+//! Only durable records enter it ([`Store::apply`]), so anything read here may be used in an answer.
 //! Locks, in the order in which they may be taken: `apply_gate`, `state`. Neither is held over an fsync, nor over a
 //! read of the index file.
 
@@ -37,7 +37,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// The file whose presence says that the index must be built anew at the next start.
+/// The file whose presence says that the index must be rebuilt at the next start.
 pub(crate) const DOUBT_NAME: &str = "index-doubt";
 
 /// One segment, as the engine keeps it.
@@ -283,8 +283,7 @@ impl Store {
         }
     }
 
-    /// Reads the index. One call that fails, anybody's, ends everything that is read of it just then; the same is found
-    /// in the next moment.
+    /// Reads the index. Any failed call, by any caller, ends all reads in progress; the next snapshot has the same data.
     pub(crate) fn reading<T>(
         &self,
         read: impl Fn() -> Result<T, IndexError>,
@@ -353,9 +352,8 @@ impl Store {
         state.segments.get(&number).map(|it| Arc::clone(&it.file))
     }
 
-    /// What `look_up` finds, with the segment that it lies in. Compaction may take a segment away between the two looks: then
-    /// the next look-up finds another place. One that finds the same place again names a segment that is gone, and nothing
-    /// is to be waited for.
+    /// What `look_up` finds, with its segment. Compaction may delete a segment between the two lookups; a retry then finds
+    /// another location. If it finds the same one again, the segment is gone and there is no point in waiting.
     pub(crate) fn with_segment<T>(
         &self,
         look_up: impl Fn() -> Result<Option<T>, EngineError>,
@@ -373,7 +371,7 @@ impl Store {
         Ok(None)
     }
 
-    /// Takes a durable record into the index: the highest ballot counts, never the later position.
+    /// Adds a durable record to the index. The highest ballot wins, not the later position.
     pub(crate) fn apply(&self, record: &Durable<'_>) -> Result<Applied, EngineError> {
         let location = record.location;
         let mut applied = Applied::InOrder;
@@ -498,8 +496,8 @@ impl Store {
         }
     }
 
-    /// What a failed write means where nothing that was acknowledged is touched by it: no room and what passes refuse this
-    /// change alone, anything else closes the disk.
+    /// Handles a failed write that touched no acknowledged data: a full disk or a transient error refuses only this change, and
+    /// anything else closes the disk.
     pub(crate) fn refuse(&self, what: &str, error: &std::io::Error) -> EngineError {
         if is_full(error) {
             EngineError::Full
@@ -513,7 +511,7 @@ impl Store {
         }
     }
 
-    /// Free bytes of the disk, asked anew.
+    /// Queries the disk for its free bytes.
     pub(crate) fn ask_free_bytes(&self) -> u64 {
         // A disk that cannot say counts as roomy: the write itself will tell.
         let free = self.disk.free_bytes().unwrap_or(u64::MAX);

@@ -1,7 +1,7 @@
-//! How long the syncs of one disk take: what tells a slow disk from a busy one.
+//! How long the syncs of one disk take, which distinguishes a slow disk from a busy one.
 //!
-//! The median of the last seconds, so that one long sync among quick ones says nothing. What is older is forgotten: a
-//! disk to which nothing is written says nothing either.
+//! Uses the median of the last few seconds, so one long sync among quick ones has no effect. Older syncs are forgotten, so an
+//! idle disk reports nothing.
 
 use parking_lot::Mutex;
 use std::collections::VecDeque;

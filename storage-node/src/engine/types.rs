@@ -1,4 +1,4 @@
-//! The words of the engine's public surface: what goes in, what comes out, what can go wrong.
+//! The engine's public types: inputs, outputs and errors.
 
 use crate::engine::segment::location::BodyLocation;
 use bytes::Bytes;
@@ -220,8 +220,8 @@ impl EngineOptions {
         self.reserve_bytes / 2
     }
 
-    /// What deletes and other small rows leave free: compaction copies up to a segment before it gives one back. Where it
-    /// has found nothing to do, only more deletes can help it, and they leave what it would.
+    /// What deletes and other small rows leave free: compaction copies up to a segment before it frees one. If it has found
+    /// nothing to do, only more deletes can help, so they leave only what it would.
     pub(crate) fn left_by_small_rows(&self, is_reclaiming: bool) -> u64 {
         match is_reclaiming {
             true => self.reserve_bytes / 8 * 3,
@@ -361,7 +361,7 @@ pub struct RecoveryReport {
     pub records_moved: u64,
     /// Bytes of a torn tail that were cut; never acknowledged.
     pub bytes_cut: u64,
-    /// Why the index was built anew from the segments, if it was.
+    /// Why the index was rebuilt from the segments, if it was.
     pub index_rebuilt: Option<String>,
     /// One of the two anchor slots did not read back. A crash in the middle of its write does this, and so does rot
     /// of it, which would hide a higher horizon: let the horizon count from now.
@@ -376,7 +376,7 @@ pub struct RecoveryReport {
     pub lost_chunks: Vec<ChunkId>,
 }
 
-/// Figures of one engine, for metrics and `status`.
+/// Statistics of one engine, for metrics and `status`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EngineStats {
     /// Registers of keys.
@@ -414,7 +414,7 @@ pub struct EngineStats {
     /// Whether they are for good: a write or a sync failed, and the disk must not come back as what it was. Else the next
     /// start opens them again.
     pub is_lost: bool,
-    /// Why the index will be built anew at the next start, if it will.
+    /// Why the index will be rebuilt at the next start, if it will.
     pub index_doubt: Option<String>,
 }
 

@@ -1,10 +1,10 @@
 //! How much the rows of each bucket hold, partition by partition.
 //!
-//! The sums follow from the rows alone, and change with them: whatever brings a row, a client or a repair, is counted as it
-//! enters the index, and nothing else is. So they are never wrong for long, whatever fails. They are in memory only. A disk
-//! begins to count when it is asked for the first time after its start, and goes through its index once, a piece at a time.
+//! The sums are derived from the rows and change with them: a row is counted when it enters the index, whether from a client or a
+//! repair, and nothing else is. So no failure leaves them wrong for long. They are kept only in memory. A disk starts counting at
+//! the first request after it starts, and scans its index once, a piece at a time.
 //!
-//! What counts of a key, its own row decides: its object, the rows of its older versions, and the parts of its open uploads.
+//! A key's own row decides what is counted: its object, the rows of its older versions, and the parts of its open uploads.
 
 use super::index::doubt;
 use super::index::rows::{RowEntry, RowTable, object_key, part_key, row_key};
@@ -304,7 +304,7 @@ impl Engine {
     /// Counts a piece of what the rows hold, as long as not all of it is counted. Whether there is more to count.
     ///
     /// # Errors
-    /// `Corrupt` where the index does not read back.
+    /// `Corrupt` if the index does not read back.
     pub(crate) async fn count_once(&self) -> Result<bool, EngineError> {
         let is_counted = |sums: &Sums| sums.reached.is_none();
         if self

@@ -21,7 +21,7 @@ pub(crate) struct WalkedRow {
     pub(crate) state: Bytes,
 }
 
-/// How far a pass is: behind this key.
+/// A pass's position: it continues after this key.
 #[derive(Clone, Debug)]
 pub(crate) struct Place {
     table: RowTable,
@@ -35,12 +35,12 @@ struct Stretch {
 }
 
 impl Engine {
-    /// Rows of objects that name no object, all rows of the buckets `whole`, and those of parts, from behind `after`: at most
+    /// Rows of objects that name no object, all rows of the buckets `whole`, and those of parts, starting after `after`: at most
     /// `examine`. Objects come before parts, each in the order of its index key. Where the index has no lists yet, other rows of
     /// objects are among them.
     ///
     /// # Errors
-    /// `Corrupt` where the index does not read back.
+    /// `Corrupt` if the index does not read back.
     pub(crate) fn walk_rows(
         &self,
         after: Option<Place>,

@@ -1,7 +1,7 @@
-//! The gate that closes a disk for writes, once and until the process ends, with a reason that everybody can read.
+//! The gate that closes a disk for writes until the process ends, and records why.
 //!
-//! Two kinds of reasons: after a failed write or sync nobody knows what the disk holds, so it must not come back as what it
-//! was. Anything else, the next start makes good: everything acknowledged is there.
+//! There are two kinds of reason. After a failed write or sync, the disk's contents are unknown, so it must not return with the
+//! same identity. A restart fixes anything else: all acknowledged data is still there.
 
 use super::types::EngineError;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,7 +22,7 @@ impl WriteGate {
         }
     }
 
-    /// Closes for ever: what was written may not be there. The first reason stays. Answers the error for whoever was writing.
+    /// Closes permanently: written data may be lost. The first reason is kept. Returns the error for the writer.
     pub(crate) fn close(&self, why: &str) -> EngineError {
         self.is_lost.store(true, Ordering::Release);
         self.shut(why)
@@ -33,7 +33,7 @@ impl WriteGate {
         self.shut(&format!("{why}; nothing is lost: restart the node"))
     }
 
-    /// Whether it was closed for ever.
+    /// Whether it was closed forever.
     pub(crate) fn is_lost(&self) -> bool {
         self.is_lost.load(Ordering::Acquire)
     }

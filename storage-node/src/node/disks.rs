@@ -1,8 +1,7 @@
-//! The disks of a node: opened side by side, and each served from when it is open.
+//! The disks of a node. They are opened in parallel, and each serves as soon as it is open.
 //!
-//! Opening may take hours, where an index is built anew, or for ever, where a disk hangs. Only a node that no layout names
-//! yet waits for all: it is about to say which disks it has. Disks that are driven by their caller are opened one after the
-//! other, on its thread.
+//! Opening may take hours if an index is rebuilt, or forever if a disk hangs. Only a node that is not in a layout yet waits for
+//! all of them, because it is about to announce its disks. Caller-driven disks are opened one at a time, on the caller's thread.
 
 use super::{NodeConfig, NodeStartError, OpenDisk};
 use crate::engine::{Engine, RecoveryReport};

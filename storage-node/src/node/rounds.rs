@@ -1,7 +1,6 @@
-//! Rounds of work over all disks of a node, side by side.
+//! Rounds of work over all disks of a node, in parallel.
 //!
-//! A disk that hangs holds up itself alone: the round ends without it, and later ones leave it out until it has come to its
-//! end.
+//! A hung disk blocks only itself: the round ends without it, and later rounds skip it until it has finished.
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
@@ -18,7 +17,7 @@ const PATIENCE: Duration = Duration::from_secs(3_600);
 
 type Work<'a, T> = Pin<Box<dyn Future<Output = (DiskId, T)> + Send + 'a>>;
 
-/// The work that is under way.
+/// The work that is in progress.
 pub(super) struct Rounds<'a, T> {
     running: FuturesUnordered<Work<'a, T>>,
     /// Whose it is, of this round and of earlier ones.
@@ -93,7 +92,7 @@ mod tests {
             ended.push((done.len(), left));
         }
         assert_eq!(ended, [(2, 1), (2, 0), (2, 0)]);
-        // It comes back, and its work counts in the round that is under way.
+        // It comes back, and its work counts in the round that is in progress.
         drop(answer);
         rounds.begin(disks[0], async {});
         let (mut done, _) = rounds.end().await;

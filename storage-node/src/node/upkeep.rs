@@ -1,7 +1,7 @@
-//! What a node does by itself, for as long as it runs: the one list of its jobs.
+//! The complete list of a node's background jobs.
 //!
-//! Each disk has jobs of its own, from when it is open: a disk that hangs holds up itself alone. What goes by rounds over all
-//! disks (sweeps, garbage) leaves such a disk behind; scrubs go one disk at a time.
+//! Each disk has its own jobs once it is open, so a hung disk blocks only itself. Jobs that run in rounds over all disks (sweeps,
+//! garbage collection) skip such a disk; scrubs go one disk at a time.
 
 use super::Node;
 use super::late_writes::LateWrites;
@@ -30,8 +30,8 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
 impl Node {
-    /// Follows the layout and keeps the disks well, until `shutdown` turns true. Run it once. `coordinator` is what its
-    /// repairs propose through. Boxed: it is compiled here, once, and not in each program that runs a node.
+    /// Follows the layout and maintains the disks until `shutdown` turns true. Run it once. Repairs propose through
+    /// `coordinator`. Boxed so that it is compiled once, here, and not in each program that runs a node.
     pub fn run(
         &self,
         transport: Arc<dyn Transport>,
@@ -119,8 +119,8 @@ impl Node {
         jobs.await;
     }
 
-    /// Tells the layout which disks the node has, when each folder has been looked into: before that nobody knows whose place
-    /// a new disk takes.
+    /// Adds the node's disks to the layout once every folder has been inspected: until then it is unknown which disk a new one
+    /// replaces.
     pub async fn announce_disks(
         self: Arc<Self>,
         plane: ControlPlane,
@@ -145,7 +145,7 @@ impl Node {
         }
     }
 
-    /// Finishes what is queued and writes the index down, so that the next start is quick.
+    /// Finishes what is queued and writes a checkpoint, so that the next start is quick.
     pub async fn shutdown(&self) {
         let disks = self.inner.disks.iter().map(|disk| async {
             disk.deletions().run_due(true);
@@ -200,7 +200,7 @@ impl Node {
     }
 
     async fn sweep(&self, sweeper: &Sweeper) {
-        /// Of so many sweeps one goes through whatever differs, also what writes under way may explain.
+        /// Of so many sweeps one goes through whatever differs, also what writes in progress may explain.
         const TAKES_ALL_EVERY: u64 = 10;
         let mut rounds = Rounds::new();
         for count in 1_u64.. {
@@ -287,7 +287,7 @@ impl Node {
             pause = match joined {
                 Joined::More => continue,
                 Joined::Idle => PAUSE_MIN,
-                // Each try goes through all that the holders have: not every half second for ever.
+                // Each try goes through all that the holders have: not every half second forever.
                 Joined::Stuck => (pause * 2).min(PAUSE_MAX),
             };
             let paused = match joined {

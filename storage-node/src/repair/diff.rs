@@ -1,7 +1,7 @@
 //! Where two ordered listings differ, while both arrive in pieces. Pure.
 //!
-//! A difference is told only where both listings have been looked at: what one side has not named yet is not missing
-//! there.
+//! A difference is reported only in the range that both listings have covered: an entry that one side has not reached yet is not
+//! missing.
 
 use std::collections::VecDeque;
 
@@ -97,7 +97,7 @@ impl<K: Ord + Clone, V: PartialEq> Diff<K, V> {
         self.theirs.feed(entries, examined);
     }
 
-    /// The differences known by now, in order; each is told once.
+    /// The differences found so far, in order. Each is returned once.
     pub(crate) fn take(&mut self) -> Vec<Difference<K, V>> {
         let mut differences = Vec::new();
         loop {

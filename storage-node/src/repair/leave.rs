@@ -1,7 +1,7 @@
-//! What a disk lets go when its partitions are others' for good: first its identity there, durably, then rows and chunks.
+//! Drops partitions that have moved to other disks for good: first the disk's identity in them, durably, then rows and chunks.
 //!
-//! A row becomes `Stable` without this disk only when whoever took its place has synced. Before anything goes its chunks
-//! are looked for at their new home all the same (see [`Homes`]). Readers under way by the old layout get some time.
+//! A row becomes `Stable` without this disk only when its replacement has synced. Even so, nothing is deleted until the chunks
+//! are found on their new replicas (see [`Homes`]). Readers that still use the old layout get a grace period.
 
 mod homes;
 
@@ -18,7 +18,7 @@ use tokio::time::Instant;
 /// How long readers by an older layout keep finding what a disk held.
 pub(crate) const LEAVE_GRACE: Duration = Duration::from_secs(30);
 
-/// Remembers since when partitions are left.
+/// Remembers when the disk left each partition.
 pub(crate) struct Leaver {
     grace: Duration,
     since: BTreeMap<PartitionId, Instant>,
@@ -32,12 +32,12 @@ impl Leaver {
         }
     }
 
-    /// Whether something was left, and has its time yet.
+    /// Whether a partition that was left is still in its grace period.
     pub(crate) fn is_waiting(&self) -> bool {
         !self.since.is_empty()
     }
 
-    /// Lets go what was left long enough ago and is at its new home: rows and chunks that went. `joiner` reaches others.
+    /// Deletes what is past its grace period and on its new replicas; counts the rows and chunks. `joiner` reaches others.
     ///
     /// # Errors
     /// The engine's; what is left over goes the next time.

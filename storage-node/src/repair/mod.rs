@@ -1,4 +1,4 @@
-//! What a node mends by itself, beside what readers and writers mend on their way.
+//! The repairs that a node makes by itself, in addition to those made during reads and writes.
 
 mod diff;
 mod garbage;

@@ -1,4 +1,4 @@
-//! Limits the bytes per second of all that copy for the same purpose.
+//! Limits the combined bytes per second of all tasks that copy for the same purpose.
 
 use parking_lot::Mutex;
 use ringfort_ring::rate::{Meter, Rate};
@@ -8,7 +8,7 @@ use tokio::time::Instant;
 /// How far ahead of the rate a burst after a pause may be.
 const BURST: Duration = Duration::from_millis(250);
 
-/// Lets so many bytes per second through.
+/// Limits bytes per second.
 #[derive(Debug)]
 pub(crate) struct RateLimiter {
     rate: Rate,

@@ -1,9 +1,9 @@
 //! Scrub: a node reads everything on its disks back, one disk at a time, and mends what has rotted before anyone asks for
 //! it (DESIGN 5).
 //!
-//! A pass: the segments in the order of their bytes, each rotten record mended as it is found (`mend.rs`); the anchor;
-//! the index; then the segments with bytes that are no record any more are emptied and removed. By itself a pass is
-//! spread over the time between two passes; how far it is lies on the disk, so that a restart costs a pass nothing.
+//! A pass reads the segments in byte order, repairing each rotten record as it is found (`mend.rs`), then the anchor, then the
+//! index. Finally, segments with bytes that are no longer a record are emptied and removed. A scheduled pass is spread over the
+//! interval between passes. Its progress is saved on the disk, so it survives a restart.
 
 #[cfg(test)]
 mod alone;
@@ -27,7 +27,7 @@ use tokio::time::Instant;
 
 pub(crate) use board::Board;
 
-/// How a scrub treads.
+/// The pace of a scrub.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ScrubPace {
     /// From the begin of a disk's pass to the begin of its next. A pass takes about three quarters of it.
@@ -91,7 +91,7 @@ pub(crate) fn kept_on(engine: &Engine) -> Kept {
 }
 
 impl Scrubber<'_> {
-    /// Scrubs for ever.
+    /// Scrubs forever.
     pub(crate) async fn run(&self, disks: &(dyn Fn() -> Vec<DiskReplica> + Sync)) {
         /// The wall clock may be set: it is asked again after so long at the latest.
         const LOOK_MS: u64 = 60_000;

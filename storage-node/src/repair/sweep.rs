@@ -1,11 +1,11 @@
 //! Anti-entropy: a disk compares what it holds with the replicas next to it, and differences are mended (DESIGN 4.6).
 //!
-//! In each partition a disk compares with the member after it in the layout's row, so that the comparisons of all
-//! members go round: what differs anywhere is found by somebody, and two disks that have lost the others still compare.
+//! In each partition, a disk compares with the next member in the layout's row, so the comparisons form a ring: some member finds
+//! every difference, and two disks that have lost the others still compare.
 //! Rows are mended by the coordinator's own rules (a replay of the original Accept, else an identity round). A chunk
 //! that one side lacks is fetched only if its owner still names it: what was deleted does not come back.
 //!
-//! Left out: what neither side can read (the scrub's), and chunks that nobody names (the orphan rule's).
+//! Data that neither side can read is left to the scrub, and unreferenced chunks to the orphan rule.
 
 mod chunks;
 mod rows;
@@ -33,7 +33,7 @@ const PIECE: u16 = 1_000;
 /// Partitions that one scan looks for.
 const LEAF_SETS_MAX: usize = 4_096;
 
-/// How a sweep treads.
+/// The pace of a sweep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SweepPace {
     /// Between the end of a disk's sweep and the begin of its next.
@@ -42,7 +42,7 @@ pub struct SweepPace {
     pub rows_at_once: usize,
     /// A row written within this time is left alone: it may be on its way.
     pub settled_after: Duration,
-    /// Between the two looks that tell a lasting difference from writes under way.
+    /// Between the two looks that tell a lasting difference from writes in progress.
     pub second_look: Duration,
     /// Between two pieces of a scan, so that clients have their turn.
     pub pause: Duration,
@@ -140,7 +140,7 @@ struct Excess {
 }
 
 impl Excess {
-    /// `None` where a side's answer makes no sense.
+    /// `None` if a side's answer makes no sense.
     fn of(mine: &PartitionDigest, theirs: &PartitionDigest) -> Option<Self> {
         let less = |mine: &[u64], theirs: &[u64]| {
             Some(Leaves::from_sums(mine)?.less(&Leaves::from_sums(theirs)?))
@@ -179,8 +179,8 @@ pub(crate) fn expect_of(
     Comparisons(pairs)
 }
 
-/// One sweep of a disk: all partitions, each with the neighbour. Ordinarily only leaves are gone through that differ by
-/// the same at two looks; `takes_all`: also those that writes under way may explain.
+/// One sweep of a disk: compares each partition with the neighbour. Normally it scans only leaves that show the same difference
+/// twice; with `takes_all`, also those that writes in progress may explain.
 pub(crate) async fn sweep_disk(
     sweeper: &Sweeper,
     disk: &DiskReplica,

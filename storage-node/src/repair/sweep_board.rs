@@ -1,4 +1,4 @@
-//! Sweeps: which one is under way, how far it is, what the last ones found, and whether one is wanted now.
+//! The status of sweeps: the current one and its progress, what the last ones found, and whether one is requested.
 
 use super::sweep::SweepReport;
 use parking_lot::Mutex;
@@ -14,7 +14,7 @@ pub(crate) struct SweepBoard {
     progress: SweepProgress,
 }
 
-/// How far the sweep under way is, in replicas of partitions.
+/// How far the sweep in progress is, in replicas of partitions.
 #[derive(Debug, Default)]
 pub(crate) struct SweepProgress {
     done: AtomicU64,
@@ -41,7 +41,7 @@ struct State {
     begun: u64,
     /// Whether one is ordered that has not begun.
     is_ordered: bool,
-    /// The number of the ordered sweep under way.
+    /// The number of the ordered sweep in progress.
     current: Option<u64>,
     started_ms: u64,
     /// The last ordered one that has ended.
@@ -52,7 +52,7 @@ struct State {
 }
 
 impl SweepBoard {
-    /// Orders a sweep; its number. Whoever orders before it has begun shares it.
+    /// Orders a sweep and returns its number. Orders placed before it begins share it.
     pub(crate) fn order(&self) -> u64 {
         let mut state = self.state.lock();
         state.is_ordered = true;
@@ -102,7 +102,7 @@ impl SweepBoard {
         }
     }
 
-    /// How far the sweep under way is.
+    /// How far the sweep in progress is.
     pub(crate) fn progress(&self) -> &SweepProgress {
         &self.progress
     }

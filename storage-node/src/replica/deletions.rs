@@ -1,6 +1,6 @@
-//! Chunks whose end is decided, waiting for the readers under way.
+//! Chunks that will be deleted once reads in progress have had time to finish.
 //!
-//! In memory: what a crash forgets is garbage that names its owner, and is found by that.
+//! Kept only in memory: a chunk forgotten in a crash is garbage that names its owner, which is how it is found.
 
 use crate::engine::{Engine, Mutation};
 use parking_lot::Mutex;

@@ -72,8 +72,8 @@ impl DiskReplica {
         }
     }
 
-    /// Raises the floor of a partition, durably; not to where its own clock less `age_ms` has not come yet, for that
-    /// would shut out the living.
+    /// Durably raises the floor of a partition, but never beyond its own clock minus `age_ms`, because that would reject live
+    /// writes.
     pub(crate) async fn raise_floor(
         &self,
         request: RaiseFloorRequest,
@@ -99,8 +99,8 @@ impl DiskReplica {
         })
     }
 
-    /// Removes rows that hold exactly the ballots named. The asker has seen the floor durable on all members; here it
-    /// is held against this disk's own, so that no asker can do without.
+    /// Removes rows that hold exactly the given ballots. The caller has seen the floor durable on all members; it is also checked
+    /// against this disk's own, so that no caller can skip that step.
     pub(crate) async fn drop_rows(
         &self,
         request: DropRowsRequest,
@@ -148,7 +148,7 @@ impl DiskReplica {
         Ok(Ok(commits))
     }
 
-    /// Adopts a birth bound, durably, and then promises as ever.
+    /// Durably adopts a birth bound, then promises as usual.
     pub(crate) async fn prepare_bound(
         &self,
         request: PrepareBoundRequest,
@@ -221,7 +221,7 @@ impl DiskReplica {
         Ok(Scanned { found, examined })
     }
 
-    /// A key's state as this disk durably holds it, chosen or not; `None` where it holds none that reads back.
+    /// A key's state as this disk durably holds it, chosen or not; `None` if it holds none that reads back.
     pub(crate) fn own_state(&self, row: &RowKey) -> Option<KeyState> {
         let row = self.inner.engine.row(row).ok().flatten()?;
         KeyState::decode(&row.state).ok()

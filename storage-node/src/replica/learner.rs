@@ -1,5 +1,5 @@
-//! A disk's side of a move: what a new member adopts and copies, what an old one shows it, what a former one lets go
-//! (DESIGN 4.11).
+//! A disk's side of a move: what a new member adopts and copies, what an old one shows it, and what a former one deletes (DESIGN
+//! 4.11).
 //!
 //! Every step is durable before the next, and each may be done again after a crash: identity last of what is adopted,
 //! "synced" last of all.
@@ -160,8 +160,8 @@ impl DiskReplica {
         Ok((FetchRowsReply { rows }, bodies.into()))
     }
 
-    /// What is left of earlier memberships in these partitions goes: a replica that returns starts empty, whatever it
-    /// was shown meanwhile by nobody. Its chunks stay, for a chunk is what it is.
+    /// Deletes the rows left from earlier memberships in these partitions: a returning replica always starts empty. Its chunks
+    /// stay, because chunks never change.
     pub(crate) async fn discard_rows(
         &self,
         partitions: &[PartitionId],
@@ -199,7 +199,7 @@ impl DiskReplica {
         }
     }
 
-    /// What this disk holds in leaves of partitions, whether it is a member there or not: a piece of the whole.
+    /// One page of what this disk holds in leaves of partitions, whether or not it is a member of them.
     pub(crate) async fn chunks_in(
         &self,
         leaves: &LeafMasks,
@@ -209,7 +209,7 @@ impl DiskReplica {
         blocking(move || engine.scan_chunk_leaves(&wanted, after, (EXAMINE, EXAMINE))).await
     }
 
-    /// The chunks of partitions that this disk holds no more go.
+    /// Deletes the chunks of partitions that this disk no longer holds.
     pub(crate) async fn discard_chunks(
         &self,
         partitions: &[PartitionId],
@@ -234,9 +234,9 @@ impl DiskReplica {
         }
     }
 
-    /// Makes durable what new members adopt, then their identities; from then on this disk votes there. The floors are above
-    /// everything that the old members may have promised, for this disk refuses whatever they might have had to refuse. Only
-    /// copies go in below them.
+    /// Durably stores what new members adopt, then their identities; from then on this disk votes there. The floors are above
+    /// anything that the old members may have promised, so this disk refuses whatever they might have had to refuse. Only copies
+    /// are stored below them.
     pub(crate) async fn adopt_as_new(
         &self,
         adoptions: &[(Learning, Adoption)],
@@ -264,7 +264,7 @@ impl DiskReplica {
         Ok(())
     }
 
-    /// Makes durable what a member adopts that votes already: until then it must not count as having copied.
+    /// Durably stores what an already voting member adopts. Until then it must not count as having copied.
     pub(crate) async fn adopt_as_stayer(
         &self,
         adoptions: &[(Learning, Adoption)],

@@ -206,7 +206,7 @@ pub(super) struct Walk {
     examined: u32,
 }
 
-/// What a listing comes by: a row; or the first live one under a common prefix, which stands for all behind it.
+/// What a listing finds: a row, or the first live row under a common prefix, which stands for all the rest.
 pub(super) struct Seen {
     pub(super) row: ListedRow,
     pub(super) shard: Shard,

@@ -1,9 +1,9 @@
-//! In which partitions this disk sits, as which replica, in which epoch, and whether it votes there.
+//! The partitions that this disk is a member of: as which replica, in which epoch, and whether it votes.
 //!
 //! An epoch is durable before anything is answered in it, and nothing is ever answered in an older one (DESIGN 4.11).
-//! While a newer epoch is on its way to disk the seat is closed: its record stands in the log behind all that was
-//! admitted before, so that whoever is answered in the new epoch is shown all of that, durable. A sync that read
-//! beside a queued Accept of the old epoch would lose it.
+//! While a newer epoch is being written, the seat is closed. The epoch's record follows everything admitted earlier in the log,
+//! so answers in the new epoch include all of that, durably. A sync that read while an Accept of the old epoch was still queued
+//! would miss it.
 
 use crate::engine::{Commit, Engine, EngineError, Mutation, PartitionFacts};
 use parking_lot::{RwLock, RwLockReadGuard};
@@ -53,7 +53,7 @@ enum Standing {
     New,
 }
 
-/// Held across a decision and its record's place in the log: no epoch changes in between.
+/// Held from a decision until its record has a place in the log, so that no epoch changes in between.
 pub(super) struct Seats<'a>(RwLockReadGuard<'a, HashMap<PartitionId, Seat>>);
 
 impl Seats<'_> {
@@ -255,7 +255,7 @@ impl Members {
         self.seats().epoch_of(to, partition)
     }
 
-    /// The epoch and identity by which this disk sits in a partition, voting or new; `None` where it does not, or while
+    /// The epoch and identity by which this disk sits in a partition, voting or new; `None` if it does not, or while
     /// the seat is closed.
     pub(super) fn seat_in(&self, partition: PartitionId) -> Option<(Epoch, Replica)> {
         let seats = self.seats.read();
@@ -309,7 +309,7 @@ impl Members {
     }
 }
 
-/// What decides a disk's part in its partitions: while it is the same, so is that.
+/// What determines a disk's role in its partitions: the role changes only if this does.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Basis {
     layout: (Era, u64),

@@ -1,5 +1,5 @@
-//! Chunks that an accepted manifest names and this disk should have, and has not: fetched from the other replicas,
-//! ahead of all other repair (DESIGN 4.4).
+//! Chunks that an accepted manifest refers to and that this disk should have but lacks. They are fetched from the other replicas
+//! before any other repair (DESIGN 4.4).
 
 use super::DiskReplica;
 use super::chunks::verify;
@@ -237,8 +237,8 @@ impl DiskReplica {
         count
     }
 
-    /// Fetches some of what is due; whether there was any. Nothing is, while there is no room for it: a full disk would
-    /// have the others read all that it misses again and again.
+    /// Fetches some of the chunks that are due, and returns whether there were any. None are due while there is no space: a full
+    /// disk would make the others read all its missing chunks again and again.
     pub(crate) async fn fetch_missing(&self, transport: &dyn Transport, layout: &Layout) -> bool {
         if !self.has_room_for_copies() {
             return false;

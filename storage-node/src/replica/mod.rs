@@ -1,8 +1,8 @@
 //! One disk as a replica: the acceptor of the registers it holds, and the keeper of chunks.
 //!
-//! Thinking is `ring`'s acceptor; storing is the engine's. This layer joins them, in the order that the protocol
-//! needs: a promise is covered by the horizon on disk before it is given, an Accept is fsynced before it is
-//! acknowledged, and nothing is shown that is not durable.
+//! `ring`'s acceptor decides, and the engine stores. This layer joins them in the order that the protocol needs: a promise is
+//! covered by the horizon on disk before it is given, an Accept is fsynced before it is acknowledged, and only durable state is
+//! shown.
 
 mod chunks;
 mod compare;
@@ -111,7 +111,7 @@ impl DiskReplica {
         &self.inner.engine
     }
 
-    /// A chunk of this disk does not read back: it is fetched anew.
+    /// Notes that a chunk of this disk is unreadable, so that it is fetched again.
     pub(crate) fn note_rotten_chunk(&self, chunk: ChunkId) {
         self.inner.missing.note_lost(chunk);
     }
@@ -120,8 +120,8 @@ impl DiskReplica {
         &self.inner.deletions
     }
 
-    /// Takes a layout in: adopts the epochs of this disk's rows durably, then answers in them. Nothing happens where this
-    /// start has not been taken; and where another copy of the disk has started since, nothing is answered any more.
+    /// Applies a layout: durably adopts the epochs of this disk's rows, then answers in them. Does nothing until this start is
+    /// confirmed. If another copy of the disk has started since, this one stops answering.
     pub(crate) async fn adopt_layout(&self, layout: &Layout) -> Result<(), EngineError> {
         if !self.is_taken() {
             return Ok(());
@@ -142,7 +142,7 @@ impl DiskReplica {
         &self.inner.start
     }
 
-    /// Whether the control set has taken this start: else the disk may be an old copy, and nothing that it holds counts.
+    /// Whether the control set has confirmed this start. Until then the disk may be an old copy, and its data does not count.
     pub(crate) fn is_taken(&self) -> bool {
         self.inner.start.standing() == StartStanding::Taken
     }
@@ -155,8 +155,8 @@ impl DiskReplica {
         }
     }
 
-    /// Whether the disk must not come back as what it was: what it acknowledged may be gone. Whatever else
-    /// [`DiskReplica::is_over`] tells, a restart or other disks may cure.
+    /// Whether the disk must not return with the same identity, because acknowledged data may be lost. Anything else that
+    /// [`DiskReplica::is_over`] reports may be fixed by a restart or by other disks.
     pub(crate) fn is_lost(&self) -> bool {
         self.inner.engine.stats().is_lost
     }
@@ -177,8 +177,8 @@ impl DiskReplica {
         }
     }
 
-    /// Ends, durably, every identity that the disk has or may have had in a layout up to that version, and moves past the
-    /// horizon that was seen of it: else its next start would be taken for an old copy too.
+    /// Durably ends every identity that the disk has or may have had in a layout up to that version. Also moves past the horizon
+    /// that was seen from it; otherwise its next start would look like an old copy too.
     pub(crate) async fn give_up(
         &self,
         partitions: u32,
@@ -240,7 +240,7 @@ impl DiskReplica {
         self.inner.engine.checkpoint().await
     }
 
-    /// Whether clients' bodies are refused for want of room.
+    /// Whether clients' bodies are refused for lack of space.
     pub(crate) fn is_full(&self) -> bool {
         self.inner.engine.is_full()
     }
@@ -359,7 +359,7 @@ impl DiskReplica {
     }
 }
 
-/// What a caller is told of the engine's trouble.
+/// Converts an engine error into the error that the caller sees.
 pub(crate) fn node_error(error: EngineError) -> NodeError {
     let code = match &error {
         EngineError::Corrupt { .. } => NodeErrorCode::Corrupt,

@@ -19,7 +19,7 @@ use tokio::sync::futures::OwnedNotified;
 use tokio::sync::watch;
 
 /// How long a competing Prepare is held while a promise awaits its Accept, in milliseconds: about as long as an
-/// Accept takes. It keeps two proposers from killing each other's rounds for ever.
+/// Accept takes. It keeps two proposers from killing each other's rounds forever.
 const HOLD_MS: u64 = 20;
 
 impl DiskReplica {
@@ -288,7 +288,7 @@ impl DiskReplica {
         self.inner.engine.find_row(key).map_err(node_error)
     }
 
-    /// The same now, without waiting; `None` where it has to be found again.
+    /// The same now, without waiting; `None` if it has to be found again.
     pub(super) fn row_now(&self, found: &FoundRow) -> Option<Option<StoredRow>> {
         match self.inner.engine.row_now(found) {
             RowNow::Is(row) => Some(row),

@@ -1,4 +1,4 @@
-//! What is not on disk of a register: promises, and Accepts on their way there.
+//! The state of a register that is not on disk: promises, and Accepts that are being written.
 //!
 //! A promise may be forgotten only upwards: an entry that is dropped leaves its ballot in a mark that stands for
 //! every register without an entry. So memory is bounded, and a forgotten promise costs a refusal at worst.

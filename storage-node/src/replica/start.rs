@@ -1,12 +1,12 @@
-//! A disk's starts: each is noted on the disk before anything else, and only one that the control set has taken may vote
-//! (DESIGN 5).
+//! Each start of a disk is first recorded on the disk, and the disk may vote only once the control set has confirmed it (DESIGN
+//! 5).
 //!
-//! So an old copy of a disk (a snapshot brought back, a clone started twice) is told apart from the disk itself: it does
-//! not know the start that the control set took last. What is noted, and when:
-//! 1. the id of this start, beside those of earlier starts that were never taken, before the control set is asked;
-//! 2. when it has been taken, that id alone, before the disk votes.
+//! This exposes an old copy of a disk (a restored snapshot, a clone started twice): it does not know the start that the control
+//! set confirmed last. What is recorded, and when:
+//! 1. before the control set is asked: the id of this start, along with those of earlier unconfirmed starts;
+//! 2. after confirmation and before the disk votes: that id alone.
 //!
-//! A crash between the two leaves the id among the unfinished ones, so the next start names it and is taken.
+//! A crash between the two leaves the id among the unfinished ones, so the next start includes it and is confirmed.
 
 use parking_lot::Mutex;
 use ringfort_control::file::{self, FileError, Kind, Secrecy};
@@ -52,8 +52,8 @@ struct Noted {
 }
 
 impl Start {
-    /// Notes a start durably in the disk's folder. Blocks. A file that does not read back names no start: the control set
-    /// then takes the disk for an old copy, for nobody knows what it is.
+    /// Durably records a start in the disk's folder. Blocks. An unreadable file names no start: the control set then treats the
+    /// disk as an old copy, because its history is unknown.
     ///
     /// # Errors
     /// The system's.

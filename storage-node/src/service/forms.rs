@@ -1,4 +1,4 @@
-//! Which stored forms a node takes: those that every process can read, by the feature level of the layout that it knows.
+//! Which stored formats a node accepts: those that every process can read, according to its layout's feature level.
 
 use ringfort_ring::layout::Layout;
 use ringfort_ring::level::Level;

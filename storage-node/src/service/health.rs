@@ -1,4 +1,4 @@
-//! What a node says of itself, of the cluster, and of comparisons on demand.
+//! What a node reports about itself, the cluster, and on-demand comparisons.
 
 use crate::node::Node;
 use crate::replica::DiskReplica;

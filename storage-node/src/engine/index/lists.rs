@@ -1,9 +1,9 @@
-//! Lists beside the tables of rows and chunks: what lies in each leaf of a partition's trees, and the objects' rows that name
-//! no object. By them a comparison and a pass for garbage seek what they are after, and do not go through everything.
+//! Lists kept alongside the tables of rows and chunks: the contents of each leaf of a partition's trees, and the object rows that
+//! hold no object. They let comparisons and garbage collection find what they need without a full scan.
 //!
-//! They follow from the tables alone, and change with them in one commit. They name the checkpoint that they were written with:
-//! whoever writes one without them, as the first release does, leaves them as they are. Then they say nothing, and are removed
-//! and made anew, piece by piece.
+//! They are derived from the tables and change in the same commit. They record the checkpoint that they were written with. If a
+//! checkpoint is written without them, as the first release does, they are stale: they are then ignored, removed and rebuilt
+//! piece by piece.
 //!
 //! ```text
 //! leaves: key := partition 4 (big-endian), leaf 1, kind 1 (0 object, 1 part, 2 chunk) ‖ key in that table
@@ -137,13 +137,13 @@ impl Listed {
     }
 }
 
-/// Whether a row of an object is listed as one that names no object: a glance at its encoded `KeyState`, which begins with its
-/// version and that option.
+/// Whether an object's row is listed as holding no object. Checks only the start of its encoded `KeyState`: the version, then
+/// that option.
 pub(crate) fn is_bare(state: &[u8]) -> bool {
     matches!(state, [_, 0, ..])
 }
 
-/// How far the lists are.
+/// How far the lists have been built.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Progress {
     /// The checkpoint that they were written with; empty: none yet.

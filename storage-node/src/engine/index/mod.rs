@@ -1,7 +1,7 @@
-//! What is where: the state as of the last checkpoint, behind a trait; [`table`] holds what came since, in memory.
+//! The index: where everything was at the last checkpoint, behind a trait. [`table`] holds later changes in memory.
 //!
-//! Nothing here is the truth: the segments are. Whatever looks wrong is a [`Doubt`], and a doubt ends in an index built
-//! anew from the segments alone.
+//! The segments are the source of truth, not the index. Anything that looks wrong is a [`Doubt`], which leads to a rebuild of the
+//! index from the segments alone.
 
 pub(crate) mod chunks;
 pub(crate) mod digest;
@@ -59,7 +59,7 @@ pub(crate) const LISTED_AT_ONCE: usize = 20_000;
 /// A range of rows in key order.
 pub(crate) type RowRange<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 
-/// One moment of the index.
+/// A snapshot of the index.
 pub(crate) trait Snapshot: Send {
     fn rows(
         &self,
@@ -112,7 +112,7 @@ pub(crate) struct Changes<'a> {
     pub(crate) with_lists: bool,
 }
 
-/// An index that survives.
+/// A durable index.
 pub(crate) trait Index: Send + Sync + Debug {
     /// Waits for nobody.
     fn snapshot(&self) -> Result<Box<dyn Snapshot>, IndexError>;

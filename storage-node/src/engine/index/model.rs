@@ -1,8 +1,7 @@
-//! Random checkpoints, moments that somebody holds for long, and a copy in the making, on a disk on which any call may fail
-//! and the power may go.
+//! Tests random checkpoints, long-lived snapshots and a copy in progress, on a disk that may fail any call or lose power.
 //!
-//! A held moment says what it said, or that it is over. A new one says all of the last checkpoint that was taken, or all of
-//! one that failed after it. And nothing that passes is a doubt.
+//! A held snapshot returns the same data or reports that it has ended. A new one shows all of the last successful checkpoint, or
+//! all of one that failed after it. A transient error is never a doubt.
 
 #![allow(clippy::unwrap_used, reason = "test code")]
 

@@ -32,7 +32,7 @@ pub(super) enum Access {
     Writes,
 }
 
-/// One redb's hold of a file: whoever opened it ends it here, and reads why a call failed, beyond what redb passes on.
+/// One redb instance's hold on a file. Its opener ends it here, and learns more about a failed call than redb reports.
 #[derive(Debug)]
 pub(super) struct Hold {
     access: RwLock<Access>,
@@ -262,7 +262,7 @@ impl StorageBackend for RedbFile {
     }
 }
 
-/// The file for a second redb, which has nothing in memory: it meets what is on the disk, and what it writes stays here.
+/// The file for a second redb with an empty cache: it reads what is on the disk, and its writes never reach it.
 #[derive(Debug)]
 pub(super) struct RedbFileReread {
     file: RedbFile,

@@ -1,5 +1,5 @@
-//! One opening of the index file by redb. It ends with the first call that fails: redb gives up on the file then, and
-//! whoever was reading finds what it wants in the next one.
+//! One open redb instance on the index file. It ends with the first failed call: redb then gives up on the file, and readers
+//! continue with the next instance.
 //!
 //! redb does not check what it reads and panics on some damage: every value carries our checksum, and every call is
 //! fenced, so that damage becomes a doubt and never takes the process down.

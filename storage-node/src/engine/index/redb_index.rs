@@ -1,4 +1,4 @@
-//! The index on disk: redb's file, opened anew whenever redb has given up on it, and copied to a new one while it is used.
+//! The index on disk: redb's file, reopened whenever redb gives up on it, and copied to a new file while in use.
 
 use super::chunks::ChunkEntry;
 use super::redb_handle::{Handle, failed};

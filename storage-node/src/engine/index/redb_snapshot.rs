@@ -1,4 +1,4 @@
-//! One moment of redb's file, as the engine reads it.
+//! A snapshot of redb's file, as the engine reads it.
 
 use super::chunks::ChunkEntry;
 use super::digest::Digest;
@@ -21,7 +21,7 @@ use std::sync::Arc;
 pub(super) struct RedbSnapshot {
     transaction: ReadTransaction,
     handle: Arc<Handle>,
-    /// The same moment as the one who writes the file has it. While that is held, its pages are not written anew.
+    /// The same moment as the one who writes the file has it. While that is held, its pages are not rewritten.
     held: Option<Box<Self>>,
 }
 

@@ -1,8 +1,7 @@
-//! A copy of the index in the making, piece by piece, while checkpoints go on.
+//! Copies the index piece by piece while checkpoints continue.
 //!
-//! Each piece is read from a moment of its own, and each checkpoint since the copy began is written to the copy as well,
-//! after the piece that is on its way. So nothing that a piece has copied is older than the last checkpoint for long, and
-//! at the end the copy holds what the index holds.
+//! Each piece is read from its own snapshot. Every checkpoint since the copy began is also written to the copy, after the piece
+//! in flight. So copied data never lags the last checkpoint for long, and the finished copy equals the index.
 
 use super::redb_handle::Handle;
 use super::redb_snapshot::RedbSnapshot;
@@ -13,7 +12,7 @@ use std::sync::Arc;
 
 pub(super) struct Renewal {
     to: Handle,
-    /// What is still to be copied, the table under way first.
+    /// What is still to be copied, the table in progress first.
     tables: &'static [Definition],
     /// The last key of that table that is copied.
     after: Option<Vec<u8>>,

@@ -1,9 +1,8 @@
-//! Removals of rows whose records rot may have taken, made anew before their segment goes.
+//! Repeats removals of rows whose records may have been lost to rot, before their segment is deleted.
 //!
-//! A removal's record alone keeps a rebuild of the index from bringing back what it removed, for as long as an older
-//! segment holds that. Bytes that do not read back may have been such records, and nothing names them. So every row that
-//! an older segment holds and the index does not is removed once more. Left out are chunks: one that comes back is
-//! garbage that names its owner, and is found by that.
+//! While an older segment holds a removed row, only the removal's record keeps an index rebuild from bringing it back. Unreadable
+//! bytes may have been such records, and nothing identifies them. So every row that is in an older segment but not in the index
+//! is removed again. Chunks are skipped: one that comes back is garbage that names its owner, which is how it is found.
 
 use super::{InFlight, Reclaimer};
 use crate::engine::recovery::io_failure;

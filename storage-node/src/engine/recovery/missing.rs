@@ -1,11 +1,11 @@
-//! Before an index is built anew: whether all segments are there that it is to be built from.
+//! Checks that no segment is missing before the index is rebuilt.
 //!
-//! Compaction takes segments away, so those that are left do not show that one is missing. The old index does. What a
-//! missing one held is lost to a rebuild: rows, and also removals, without which older segments bring back what was removed.
-//! So, before the old index goes, the disk gives up durably what it was in every partition, and facts that only the index
-//! has left are written anew: it becomes a new member everywhere, and copies what it lacks.
+//! Compaction deletes segments, so only the old index can show that one is missing. A rebuild loses what that segment held: rows,
+//! and also removals, without which older segments bring back removed data. So before the old index is deleted, the disk durably
+//! gives up its identity in every partition, and rewrites the facts that survive only in the index. It becomes a new member
+//! everywhere, and copies what it lacks.
 //!
-//! Left out is an index that does not even say which segments there were. Nobody can tell then, and the rebuild goes on.
+//! If the old index cannot even list the segments, there is no way to tell, and the rebuild proceeds.
 
 use super::super::index::facts::{CheckpointFacts, SegmentEntry};
 use super::super::index::redb_index::{INDEX_NAME, RedbIndex};

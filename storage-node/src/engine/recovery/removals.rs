@@ -1,11 +1,10 @@
-//! What removals mean to a log that is read from its beginning, in memory that does not grow with them.
+//! Handles removals when the log is replayed from its start, in memory that does not grow with their number.
 //!
-//! Records are applied in the order of the log. Compaction copies removals on, so one may lie behind what was written after
-//! it; its sequence tells that it does not mean that. One case is left: a row was removed and written again with a lower
-//! ballot, as on a disk that left a partition and came back. Until the removal is met, the removed row hides the new one, for
-//! the higher ballot counts. Such keys are *contested*. They are noted by their hash in a fixed number of bits, which may
-//! name some more, and decided once more at the end, when their removals are known: so many at a time, in as many passes
-//! over the log as that takes.
+//! Records are applied in log order. Compaction copies removals forward, so one may come after a newer write; its sequence shows
+//! that it does not apply to that write. One case remains: a row was removed and rewritten with a lower ballot, as on a disk that
+//! left a partition and came back. Until the removal is reached, the removed row hides the new one, because the higher ballot
+//! wins. Such keys are *contested*. Their hashes are recorded in a fixed number of bits, which may give false positives. They are
+//! decided again at the end, when their removals are known: in batches, with as many passes over the log as needed.
 
 use super::super::index::rows::{RowTable, index_key};
 use super::super::segment::file::SegmentFile;
@@ -18,7 +17,7 @@ use ringfort_wire::id::{ChunkId, RowKey};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-/// The removals of some records, by their sequences: of those whose payloads are rotten.
+/// The sequences of the removals of records whose payloads are rotten.
 #[derive(Debug, Default)]
 pub(super) struct Removals {
     rows: HashMap<(RowTable, Vec<u8>), u64>,

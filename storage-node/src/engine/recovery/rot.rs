@@ -1,4 +1,4 @@
-//! What rot held: named by the records' own fields, or by the index; and the partitions whose replica ends with it.
+//! Identifies rotten records by their own fields or by the index, and finds the partitions whose replica is lost with them.
 
 use super::super::index::facts::SegmentEntry;
 use super::super::index::rows::{RowTable, row_key};
@@ -61,7 +61,7 @@ impl Opening {
     }
 
     /// Names, by the index, what segments held whose files are gone. Answers the facts among it: the index still knows them,
-    /// and they are written anew.
+    /// and they are rewritten.
     pub(super) fn name_missing(&mut self) -> Result<Vec<Item>, EngineError> {
         const PAGE: usize = 10_000;
         let missing: HashMap<u64, SegmentEntry> = self.missing.drain(..).collect();

@@ -1,9 +1,9 @@
-//! What lies above the known-synced position: readers see it, and it may be in the page cache only.
+//! The log above the known-synced position: readers see it, but it may be only in the page cache.
 //!
-//! It is appended anew to a fresh segment, with what recovery has to note beside, and then the same bytes are written once
-//! more where they lie: a sync brings them to the disk, whatever became of the last one. A power loss in between leaves each
-//! block as it was, which is the same. The copy comes first, for hardware may spoil the sector that it is writing, and what
-//! was acknowledged with it. Only a disk without room for a copy has to do without one.
+//! It is appended to a fresh segment, along with recovery's own records. Then the same bytes are rewritten in place, so that a
+//! sync brings them to disk whatever happened to the last one. A power loss in between leaves each block with the same content.
+//! The copy comes first because hardware may corrupt the sector that it is writing, including acknowledged data. Only a disk with
+//! no space for a copy goes without one.
 
 use super::super::queue::{Item, Origin};
 use super::super::segment::file::SegmentFile;

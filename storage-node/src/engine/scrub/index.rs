@@ -1,9 +1,9 @@
-//! The index' part of a scrub: everything that it says, read back from the disk.
+//! Scrubs the index: reads all of it back from the disk.
 //!
-//! A rotten block need not have been met yet: redb keeps pages in memory. So the walk begins with nothing in memory, and
-//! meets the blocks that a restart would. Others do not matter: what a power loss tore was free, and stays so until it is
-//! written anew. While everything can still be read, from memory or from whole blocks, the index is copied to a new file;
-//! else it is in doubt, and is built anew from the segments at the next start.
+//! A rotten block may have gone unnoticed, because redb caches pages. So the walk starts with an empty cache, and reads the
+//! blocks that a restart would. Others do not matter: a block torn by a power loss was free, and stays free until it is
+//! rewritten. If everything can still be read, from memory or from intact blocks, the index is copied to a new file. Otherwise it
+//! is in doubt, and is rebuilt from the segments at the next start.
 
 use crate::engine::index::digest::{Digest, term};
 use crate::engine::index::facts::Counts;
@@ -24,7 +24,7 @@ const PAGE: usize = 4_000;
 /// About what an entry takes in the file, beside its key and state.
 const ENTRY_BYTES: usize = 100;
 
-/// A walk through all that one moment of the index says.
+/// A walk through one whole snapshot of the index.
 struct Walk {
     snapshot: Box<dyn Snapshot>,
     stage: Stage,
@@ -185,7 +185,7 @@ impl Walk {
     }
 }
 
-/// A copy in the making; given up where nobody goes on with it.
+/// A copy in progress; abandoned if nobody continues it.
 struct Renewing<'a>(&'a dyn Index);
 
 impl Drop for Renewing<'_> {
@@ -195,12 +195,12 @@ impl Drop for Renewing<'_> {
 }
 
 impl Engine {
-    /// Goes through everything that the index file says, as the disk has it: each block's and value's checksum, order,
-    /// counts, sums. What is wrong, in words; `None`: nothing. Reads about so many bytes a second, if that is given. The file
-    /// grows meanwhile by what checkpoints replace.
+    /// Checks the whole index file as it is on disk: block and value checksums, order, counts and sums. Returns a description of
+    /// what is wrong, or `None`. Keeps roughly to the given bytes per second, if any. Meanwhile the file grows by what
+    /// checkpoints replace.
     ///
     /// # Errors
-    /// `Io` where the disk does not answer. `WritesClosed` where the engine stops.
+    /// `Io` if the disk does not answer. `WritesClosed` if the engine stops.
     pub async fn walk_index(
         &self,
         bytes_per_s: Option<u64>,
@@ -248,12 +248,12 @@ impl Engine {
         Ok(Ok(()))
     }
 
-    /// Copies the index to a new file, which takes the place of the old one; about so many bytes a second, if that is given.
-    /// Checkpoints go on meanwhile.
+    /// Copies the index to a new file, which replaces the old one, at roughly the given bytes per second, if any. Checkpoints
+    /// continue meanwhile.
     ///
     /// # Errors
-    /// `Corrupt` where it does not read back: the old one stays, and nothing is closed yet ([`Engine::doubt_index`]).
-    /// `Full` where there is no room for a copy. `Io` where the disk does not answer. `WritesClosed`.
+    /// `Corrupt` if it does not read back: the old one stays, and nothing is closed yet ([`Engine::doubt_index`]).
+    /// `Full` if there is no room for a copy. `Io` if the disk does not answer. `WritesClosed`.
     pub async fn renew_index(&self, bytes_per_s: Option<u64>) -> Result<(), EngineError> {
         let store = &self.inner.store;
         let _renewing = Renewing(&*store.index);
@@ -273,8 +273,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Says that the index cannot be trusted: the disk takes no writes any more, and the index is built anew at the next
-    /// start.
+    /// Marks the index as untrustworthy: the disk stops accepting writes, and the index is rebuilt at the next start.
     pub fn doubt_index(&self, why: &str) {
         self.inner.store.doubt(doubt(why));
     }

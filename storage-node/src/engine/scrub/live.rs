@@ -38,7 +38,7 @@ impl Engine {
     /// The records that count and lie in bad places, or in segments that are not there.
     ///
     /// # Errors
-    /// `Corrupt` where the index does not read back.
+    /// `Corrupt` if the index does not read back.
     pub async fn live_in(&self, places: Vec<BadPlace>) -> Result<Vec<Rotten>, EngineError> {
         self.blocking(move |inner| {
             let is_in = |at: &Location| {

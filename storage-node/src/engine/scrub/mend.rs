@@ -1,4 +1,4 @@
-//! What a disk can do about rot without another replica: write a record anew, and leave a segment.
+//! What a disk can do about rot without another replica: rewrite a record, and abandon a segment.
 
 use super::{Rotten, RottenRecord};
 use crate::engine::queue::{Item, Origin};
@@ -9,11 +9,11 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 
 impl Engine {
-    /// Writes a rotten record anew from what the index holds of it, if that is all of it. `None` where it takes another
-    /// replica: a chunk, a row with an inline body.
+    /// Rewrites a rotten record from the index, if the index holds all of it. `None` if another replica is needed: for a chunk,
+    /// or a row with an inline body.
     ///
     /// # Errors
-    /// `Corrupt` where the index does not read back.
+    /// `Corrupt` if the index does not read back.
     pub fn restate(&self, rotten: &Rotten) -> Result<Option<Commit>, EngineError> {
         let store = &self.inner.store;
         let (entry, state, sequence) = match (&rotten.record, rotten.fact) {

@@ -1,10 +1,10 @@
-//! A small file beside the segments, for whoever scrubs to keep its place in.
+//! A small file next to the segments, in which a scrub saves its progress.
 //!
 //! ```text
 //! scrub := magic "RFSCRUB1" 8, length 4, crc32c of the bytes 4, the bytes
 //! ```
 //!
-//! Nothing depends on it: a torn or rotten one is none.
+//! Nothing depends on it: a torn or rotten file counts as missing.
 
 use crate::engine::Engine;
 use crate::engine::recovery::io_failure;

@@ -28,7 +28,7 @@ const MAGIC: [u8; 8] = *b"RFSEGMNT";
 const VERSION: u32 = 1;
 const PREFIX: &str = "segment-";
 
-/// A segment file and what its header says. Only that of the newest segment is open to be written, and all the time.
+/// A segment file and its header. Only the newest segment's file is open for writing, and it stays open.
 #[derive(Debug)]
 pub(crate) struct SegmentFile {
     pub(crate) number: u64,
@@ -64,7 +64,7 @@ pub(crate) fn salt(disk: DiskId, cluster: ClusterId, number: u64) -> [u8; 16] {
 }
 
 impl SegmentFile {
-    /// Makes the file, durably; on failure it is gone again as far as the disk lets it.
+    /// Creates the file, durably. On failure, removes it again if the disk allows.
     pub(crate) fn create(
         disk: &dyn Disk,
         (disk_id, cluster): (DiskId, ClusterId),
@@ -119,7 +119,7 @@ impl SegmentFile {
         })
     }
 
-    /// A segment below a checkpoint, which says what the header does: its file is not touched before it is read.
+    /// A segment below a checkpoint, which has the header's data: the file is not touched until it is read.
     pub(crate) fn listed(
         files: &Arc<FewOpen>,
         (disk_id, cluster): (DiskId, ClusterId),

@@ -1,4 +1,4 @@
-//! Reads payloads back, each 64 KiB frame judged by its checksum before a byte of it is handed on.
+//! Reads payloads back, verifying each 64 KiB frame's checksum before returning any of its bytes.
 
 use super::location::Location;
 use super::record_format::{

@@ -78,7 +78,7 @@ pub(crate) struct Head {
 }
 
 impl Head {
-    /// Reads a head's numbers; `None` where the magic or a length cannot be. The checksum is not judged here.
+    /// Reads a head's numbers; `None` if the magic or a length cannot be. The checksum is not judged here.
     pub(crate) fn decode(bytes: &[u8; HEAD_LEN]) -> Option<Self> {
         let mut from = Fields(bytes);
         if from.array::<4>()? != MAGIC {
@@ -238,7 +238,7 @@ impl Entry {
         to
     }
 
-    /// Reads the fields of a kind; `None` where they are no such thing.
+    /// Reads the fields of a kind; `None` if they are no such thing.
     pub(crate) fn decode(kind: u8, fields: &[u8]) -> Option<Self> {
         let mut from = Fields(fields);
         let from = &mut from;
@@ -384,7 +384,7 @@ fn put_owner(to: &mut Vec<u8>, owner: &ChunkOwner) {
     }
 }
 
-/// Reads fields from the front; every reader answers `None` where bytes run out.
+/// Reads fields from the front; every reader answers `None` if bytes run out.
 pub(crate) struct Fields<'a>(pub(crate) &'a [u8]);
 
 impl Fields<'_> {

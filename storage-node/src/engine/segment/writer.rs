@@ -1,8 +1,8 @@
 //! The one writer of the log: group commit.
 //!
-//! Whatever queued while the last commit was syncing goes out in the next: one large write, one `fdatasync`, then the
-//! records enter the index, then their submitters are told. No timer. A commit lies in one segment; only one is ever
-//! on its way, so a record that names position P as synced proves everything before P.
+//! Whatever was queued during the last commit's sync goes into the next: one large write, one `fdatasync`, then the records enter
+//! the index, then their submitters are notified. There is no timer. A commit stays within one segment, and only one is in flight
+//! at a time, so a record that names position P as synced proves everything before P.
 
 mod recover;
 mod roll;

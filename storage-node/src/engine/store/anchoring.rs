@@ -19,7 +19,7 @@ impl Store {
         Ok(())
     }
 
-    /// Whether the anchor was bad, in one slot or both; if it `mends`, both are written anew.
+    /// Whether the anchor was bad, in one slot or both; if it `mends`, both are rewritten.
     pub(crate) fn check_anchor(&self, mends: bool) -> Result<bool, EngineError> {
         let mut anchor = self.anchor.lock();
         if anchor.is_good() {

@@ -95,7 +95,7 @@ impl Store {
         Ok(found)
     }
 
-    /// Chunks in order of their ids, from behind `after`, at most `limit`.
+    /// Chunks in order of their ids, starting after `after`, at most `limit`.
     pub(crate) fn chunks(
         &self,
         after: Option<ChunkId>,

@@ -1,12 +1,12 @@
-//! Garbage of registers and chunks (DESIGN 4.10, 4.12, 4.13): tombstones that all replicas hold, parts of uploads that
-//! have ended, chunks that nobody names and nobody will, and whatever a removed bucket has left behind.
+//! Garbage collection (DESIGN 4.10, 4.12, 4.13): tombstones that all replicas hold, parts of finished uploads, chunks that
+//! nothing refers to or ever will, and whatever a removed bucket left behind.
 //!
-//! A pass goes through those of a disk's rows that may be garbage, and then its chunks, a bounded piece at a time; chunks that
-//! are too many for one pass are the next one's. What all members hold alike is the first member's business; what only one of
-//! them may hold (a chunk whose deletion it missed) is looked at by the members in turn, one a pass. Two that act at once do no
-//! harm: each step is safe by itself, whoever else takes it.
+//! A pass scans the disk's rows that may be garbage, then its chunks, a bounded piece at a time; chunks that do not fit into one
+//! pass are left for the next. The first member handles what all members hold. What only one may hold (a chunk whose deletion it
+//! missed) is checked by the members in turn, one per pass. Two may act at once: each step is safe on its own, whoever else takes
+//! it.
 //!
-//! Left out: partitions that move, which are left alone, and the space itself, which compaction gives back.
+//! It skips moving partitions, and leaves freeing the space to compaction.
 
 mod orphans;
 mod pass;
@@ -33,7 +33,7 @@ pub struct GarbagePace {
     /// An operation that began so long ago is not let begin a round any more, and what it left behind goes. Longer than
     /// the longest upload of one body.
     pub orphan_age: Duration,
-    /// How long readers under way keep chunks that nobody names any more.
+    /// How long readers in progress keep chunks that nobody names any more.
     pub delete_grace: Duration,
     /// Between two pieces, and between two owners that others are asked about.
     pub pause: Duration,

@@ -1,9 +1,8 @@
-//! Chunks that nothing names and nothing will (DESIGN 4.13): found by a pass over a disk's chunks, each of which says whose
-//! it is.
+//! Chunks that nothing refers to or ever will (DESIGN 4.13). A pass over a disk's chunks finds them: each records its owner.
 //!
-//! The living are filtered out by reads: of this disk's own rows, then of the others'. A read is never enough to delete
-//! by, for a straggler may yet come and name what it wrote: only after an identity write that carried a birth bound is
-//! an owner that nothing names dead.
+//! Reads filter out the live ones: first of this disk's rows, then of the others'. A read never justifies a deletion, because a
+//! late writer may still refer to what it wrote. An unreferenced owner is dead only after an identity write that carried a birth
+//! bound.
 
 use super::pass::Pass;
 use super::rules::{is_named_here, is_spared, is_young};

@@ -31,7 +31,7 @@ const ROWS_A_STEP: usize = 1_000;
 const CHUNKS_A_STEP: usize = 500;
 /// How far behind this node's clock those of other members may be, beside the ages.
 const SKEW_MS: u64 = 1_000;
-/// Chunks whose deletion is under way, remembered at most.
+/// Chunks whose deletion is in progress, remembered at most.
 const CONDEMNED_MAX: usize = 500_000;
 
 /// What passes work with.
@@ -55,7 +55,7 @@ impl Collector {
     }
 }
 
-/// What passes over a node's disks remember from one to the next. Lost without harm.
+/// What passes over a node's disks remember from one to the next. Safe to lose.
 #[derive(Debug, Default)]
 pub(crate) struct Memory {
     /// How many passes there were: whose turn it is follows from that.
@@ -120,7 +120,7 @@ enum Stage {
     Done,
 }
 
-/// A pass under way.
+/// A pass in progress.
 pub(super) struct Pass<'a> {
     pub(super) collector: &'a Collector,
     pub(super) memory: &'a mut Memory,

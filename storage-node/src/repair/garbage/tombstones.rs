@@ -1,5 +1,5 @@
-//! Drops the old tombstones of one partition: a look at all members, one floor, then the drops (DESIGN 4.10). What may be
-//! dropped is `ring`'s to say ([`collect`]); here it is asked for and carried out.
+//! Drops the old tombstones of one partition: surveys all members, raises the floor once, then drops (DESIGN 4.10). `ring`
+//! decides what may be dropped ([`collect`]); this module asks it and carries that out.
 
 use super::pass::Collector;
 use futures_util::future::join_all;

@@ -1,8 +1,8 @@
-//! What a member takes over from the old ones before it counts: the highest floor, birth bound and generations of a
-//! majority of them, in the epoch of the move. One that does not vote yet takes their promises over too, and votes then.
+//! What a member adopts from the old members before it counts: the highest floor, birth bound and generations of a majority of
+//! them, in the epoch of the move. A member that does not vote yet also adopts their promises, and then votes.
 //!
-//! Members that stay take part as well. They may have been away when a majority of the old set raised something, and
-//! where the two sets differ in size they may be a majority of the new one without any of those.
+//! Members that stay do this too. They may have been down when a majority of the old set raised a value, and if the two sets
+//! differ in size, they may form a majority of the new set that includes none of that majority.
 
 use super::{Batch, Joiner};
 use crate::replica::{Adoption, Learning};
@@ -131,7 +131,7 @@ impl Joiner {
         }
     }
 
-    /// What one disk says, with the generations of all buckets; `None` where it does not say all.
+    /// What one disk says, with the generations of all buckets; `None` if it does not say all.
     async fn facts_of(
         &self,
         node: NodeId,

@@ -50,7 +50,7 @@ impl Joiner {
                 continue;
             }
             // Every holder was heard, and those that have it cannot read it: there is nothing to copy, and to wait for it
-            // would hold the partition up for ever. Who may still need it hears that it is rotten.
+            // would hold the partition up forever. Who may still need it hears that it is rotten.
             if lacking.is_rotten && batch.all_heard(lacking.partition, &answered) {
                 tracing::error!(%chunk, partition = %lacking.partition, "no replica can read a chunk; it is not copied");
                 continue;

@@ -96,7 +96,7 @@ struct Source {
     of: BTreeMap<PartitionId, Replica>,
 }
 
-/// Partitions under way in one pass.
+/// Partitions in progress in one pass.
 struct Batch<'a> {
     disk: &'a DiskReplica,
     learning: BTreeMap<PartitionId, Learning>,
@@ -109,8 +109,8 @@ struct Batch<'a> {
 }
 
 impl Joiner {
-    /// Copies one batch of what the disk has to copy, of partitions in which it votes; and has it vote wherever it can,
-    /// before that and meanwhile.
+    /// Copies one batch of the partitions that the disk must copy and votes in. Before and during that, lets it vote wherever it
+    /// can.
     pub(crate) async fn join(&self, disk: &DiskReplica, layout: &Layout) -> Joined {
         if let Err(error) = self.take_seats(disk, layout, &BTreeSet::new()).await {
             tracing::error!(%error, disk = %disk.id(), "cannot start recovered partitions");
@@ -274,7 +274,7 @@ impl<'a> Batch<'a> {
             .all(|old| answered.contains(&(partition, old.disk)))
     }
 
-    /// The leaves to scan on a source: all of each partition that it holds and that is under way.
+    /// The leaves to scan on a source: all of each partition that it holds and that is in progress.
     fn leaf_sets(&self, source: &Source) -> Vec<LeafSet> {
         let under_way = self.under_way();
         under_way

@@ -1,8 +1,7 @@
-//! Has the disk vote wherever it newly sits: before a batch is copied, and beside the copying.
+//! Lets the disk vote in every partition that it has newly joined, both before and while a batch is copied.
 //!
-//! A new member that does not vote leaves its partition without room for a fault, and a batch may take hours while the
-//! layout goes on and gives the disk more. Letting go of what others hold ([`Leaver`](crate::repair::Leaver)) must not
-//! run beside this: what is accepted here would go with it.
+//! Until a new member votes, its partition cannot tolerate a fault, and a batch may take hours while newer layouts give the disk
+//! more partitions. [`Leaver`](crate::repair::Leaver) must not run concurrently with this: it would delete what is accepted here.
 
 use super::{Batch, Joiner};
 use crate::engine::EngineError;

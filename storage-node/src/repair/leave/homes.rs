@@ -1,8 +1,8 @@
-//! Whether the chunks of partitions that have moved are at their new home (DESIGN 3).
+//! Checks that the chunks of moved partitions have reached their new replicas (DESIGN 3).
 //!
-//! New members copied what a majority of the old ones showed them. A chunk that one of these could not read and the other
-//! had missed is with the third alone, and that may be the one that leaves. So sums are compared, and where they differ
-//! each chunk is looked for; one that is wanted is handed over to every member that has it not.
+//! New members copied what a majority of the old ones reported. If one of those could not read a chunk and the other had missed
+//! it, only the third has it, and that may be the one leaving. So sums are compared, and if they differ, each chunk is checked. A
+//! chunk that is still needed is sent to every member that lacks it.
 
 use crate::engine::EngineError;
 use crate::engine::compare::LeafMasks;
@@ -37,7 +37,7 @@ struct Home {
     epoch: Epoch,
 }
 
-/// Looks for what a disk is about to let go.
+/// Checks the new replicas for what a disk is about to delete.
 pub(super) struct Homes<'a> {
     joiner: &'a Joiner,
     disk: &'a DiskReplica,
@@ -212,7 +212,7 @@ impl<'a> Homes<'a> {
         holders >= least
     }
 
-    /// Whether a chunk's owner still names it; `None` where that cannot be found out now.
+    /// Whether a chunk's owner still names it; `None` if that cannot be found out now.
     async fn is_wanted(&mut self, chunk: ChunkId, owner: &ChunkOwner) -> Option<bool> {
         if !self.owners.contains_key(owner) {
             if self.owners.len() >= OWNERS_MAX {

@@ -1,7 +1,7 @@
-//! Which disk is scrubbed next, and what is known of the passes. Pure: time comes in.
+//! Which disk is scrubbed next, and the status of the passes. Pure: the caller supplies the time.
 //!
-//! Orders come before passes that are due, and a pass that is due gives way to another disk's order and goes on later.
-//! What a disk must not forget over a restart ([`Kept`]) lies on the disk itself.
+//! Ordered passes come before scheduled ones; a scheduled pass yields to another disk's order and resumes later. State that must
+//! survive a restart ([`Kept`]) is stored on the disk itself.
 
 use crate::engine::scrub::{Rotten, ScrubCursor};
 use ringfort_ring::id::DiskId;
@@ -91,7 +91,7 @@ pub(crate) struct Board {
 }
 
 impl Board {
-    /// Takes up what a disk kept; before anything else of that disk.
+    /// Loads a disk's saved state. Must be the first call for that disk.
     pub(crate) fn take_up(&mut self, disk: DiskId, kept: Kept, every_ms: u64) {
         let entry = self.disks.entry(disk).or_default();
         let last = kept.last.as_ref();
@@ -179,7 +179,7 @@ impl Board {
         self.disks.entry(disk).or_default().current = Some(pass.clone());
     }
 
-    /// What is to be kept of a disk whose pass is under way.
+    /// What is to be kept of a disk whose pass is in progress.
     pub(crate) fn kept_with(&self, disk: DiskId, under_way: &UnderWay) -> Kept {
         let kept = self.disks.get(&disk).map(|it| it.kept.clone());
         Kept {

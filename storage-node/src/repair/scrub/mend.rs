@@ -1,12 +1,12 @@
-//! What a scrub found rotten, until it is well again.
+//! Tracks the rotten records that a scrub found until they are repaired.
 //!
-//! A fact, and a row without an inline body, are written anew from the index. A row with one is written anew by an
-//! identity round, which takes the body from a replica that can read its own. A chunk is fetched from another replica
-//! (`replica/missing.rs`). What was rotten is garbage as soon as the index points at another record.
+//! Facts and rows without an inline body are rewritten from the index. A row with one is rewritten by an identity round, which
+//! takes the body from a replica that can read its copy. A chunk is fetched from another replica (`replica/missing.rs`). The
+//! rotten record is garbage as soon as the index points at another one.
 //!
-//! Nothing here ends a replica: the index names all that rot took, so no accepted state, floor, bound or generation is
-//! lost. A body or chunk that nobody else has either stays as it is, counted as not mended: its register's state and
-//! ballot still count, and one key that cannot be read is less than a partition without a vote.
+//! Nothing here ends a replica: the index identifies every rotten record, so no accepted state, floor, bound or generation is
+//! lost. A body or chunk that no other replica has stays as it is, counted as unrepaired. Its register's state and ballot still
+//! count, and one unreadable key is better than a partition that loses a vote.
 
 use crate::engine::EngineError;
 use crate::engine::scrub::{Rotten, RottenRecord};
@@ -15,7 +15,7 @@ use futures_util::stream::{self, StreamExt};
 use ringfort_coordinator::Coordinator;
 use ringfort_wire::message::ScrubCounts;
 
-/// Rows written anew at the same time.
+/// Rows rewritten at the same time.
 const ROWS_AT_ONCE: usize = 8;
 
 /// What is to be mended on one disk.

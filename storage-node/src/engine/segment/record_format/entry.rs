@@ -60,7 +60,7 @@ pub(crate) fn number(value: u64) -> Ballot {
     }
 }
 
-/// A mutation as an entry and its payload's two pieces; `None` where a length does not fit the format.
+/// A mutation as an entry and its payload's two pieces; `None` if a length does not fit the format.
 pub(crate) fn split(mutation: Mutation) -> Option<(Entry, Bytes, Bytes)> {
     let fact = |key, value| (Entry::Fact { key, value }, Bytes::new(), Bytes::new());
     Some(match mutation {

@@ -25,9 +25,9 @@ impl Writer {
         self.roll(needed)
     }
 
-    /// Appends what recovery found above the known-synced position, and what it has to note, before anything else: all of
-    /// it, or the disk does not open. Until the end no record says that any of it is synced, so that after a crash in
-    /// between all is appended once more.
+    /// Appends what recovery found above the known-synced position, and recovery's own records, before anything else. If any of
+    /// it fails, the disk does not open. No record marks it as synced until the end, so after a crash in between it is all
+    /// appended again.
     pub(crate) fn recover(&mut self, items: Vec<Item>) -> Result<(), EngineError> {
         let mut commits = Vec::with_capacity(items.len());
         for mut item in items {

@@ -117,7 +117,7 @@ impl Writer {
     }
 }
 
-/// Writes a seal at `offset`, cuts the file behind it and syncs; answers where the segment ends.
+/// Writes a seal at `offset`, truncates the file after it and syncs. Returns where the segment ends.
 pub(crate) fn write_seal(
     segment: &SegmentFile,
     offset: u64,
