@@ -1,8 +1,8 @@
 //! AWS's query APIs, IAM and STS, on the S3 listener: `POST /` with the form `Action=…&Version=…`, signed for the service that
 //! is meant (<https://docs.aws.amazon.com/IAM/latest/UserGuide/programming.html>).
 //!
-//! Here are the form, the answers and the errors that both share, and who of them gets a request. [`crate::server`] has read
-//! the form and checked its signature before. What an action does, and who may ask for it, is up to its service.
+//! This module has the form, the replies and the errors that both share. [`crate::server`] reads the form, checks its
+//! signature and picks the service. What an action does, and who may ask for it, is up to its service.
 
 mod error;
 mod form;
@@ -14,12 +14,10 @@ pub(crate) use reply::{Reply, answer, refusal};
 
 use crate::authorization::Facts;
 use crate::catalog::AccessKey;
-use crate::iam;
 use crate::origin::Origin;
 use crate::s3::query::Query;
-use crate::s3::sigv4::{Service, Signing};
+use crate::s3::sigv4::Signing;
 use crate::state::Gateway;
-use crate::sts;
 use http::HeaderMap;
 use std::sync::Arc;
 
@@ -59,37 +57,5 @@ impl QueryCall {
             now_ms: self.now_ms(),
             region: &self.gateway.config().region,
         }
-    }
-}
-
-/// The actions of a service, by AWS's names.
-const fn actions(service: Service) -> &'static [&'static str] {
-    match service {
-        Service::Iam => iam::ACTIONS,
-        Service::Sts => sts::ACTIONS,
-        Service::S3 => &[],
-    }
-}
-
-/// The name of the action that a form asks for, if the service has it.
-pub(crate) fn action_of(service: Service, form: &Form) -> Option<&'static str> {
-    let asked = form.get("Action")?;
-    let mut actions = actions(service).iter().copied();
-    actions.find(|action| *action == asked)
-}
-
-/// Does what the form asks; `action` is from [`action_of`].
-///
-/// # Errors
-/// What the client is told.
-pub(crate) async fn run(
-    service: Service,
-    action: &'static str,
-    call: &QueryCall,
-) -> Result<Reply, QueryError> {
-    match service {
-        Service::Iam => iam::run(action, call).await,
-        Service::Sts => sts::run(action, call).await,
-        Service::S3 => Err(QueryError::no_such_action(&call.form)),
     }
 }

@@ -1,13 +1,15 @@
-//! Requests to AWS's query APIs: recognised, read, their signature checked. [`crate::query_api`] does the rest.
+//! Recognises requests to AWS's query APIs, reads the form, checks the signature, and calls [`crate::iam`] or [`crate::sts`].
 
 use super::audit::Audit;
 use super::guard::ConnectionState;
 use super::request::prove;
 use crate::exchange::{Answer, Incoming};
+use crate::iam;
 use crate::query_api::{self, FORM_BYTES_MAX, Form, QueryCall, QueryError, Reply};
 use crate::s3::route::bucket_of;
 use crate::s3::sigv4::{self, Service};
 use crate::state::Gateway;
+use crate::sts;
 use http::Method;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::request::Parts;
@@ -80,7 +82,7 @@ async fn run(
         let why = "Request is missing a signature";
         return Err(QueryError::new(403, "MissingAuthenticationToken", why));
     }
-    let action = query_api::action_of(service, &form);
+    let action = action_of(service, &form);
     let action = action.ok_or_else(|| QueryError::no_such_action(&form))?;
     audit.operation = action;
     let call = QueryCall {
@@ -92,6 +94,35 @@ async fn run(
         request_id: audit.request_id.clone(),
     };
     // Boxed: the futures of all actions are in it.
-    let reply = Box::pin(query_api::run(service, action, &call)).await?;
+    let reply = Box::pin(dispatch(service, action, &call)).await?;
     Ok((action, reply))
+}
+
+/// The actions of a service, by AWS's names.
+const fn actions(service: Service) -> &'static [&'static str] {
+    match service {
+        Service::Iam => iam::ACTIONS,
+        Service::Sts => sts::ACTIONS,
+        Service::S3 => &[],
+    }
+}
+
+/// The name of the action that a form asks for, if the service has it.
+fn action_of(service: Service, form: &Form) -> Option<&'static str> {
+    let asked = form.get("Action")?;
+    let mut actions = actions(service).iter().copied();
+    actions.find(|action| *action == asked)
+}
+
+/// Passes the call to its service. `action` comes from [`action_of`].
+async fn dispatch(
+    service: Service,
+    action: &'static str,
+    call: &QueryCall,
+) -> Result<Reply, QueryError> {
+    match service {
+        Service::Iam => iam::run(action, call).await,
+        Service::Sts => sts::run(action, call).await,
+        Service::S3 => Err(QueryError::no_such_action(&call.form)),
+    }
 }
