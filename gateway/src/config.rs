@@ -1,8 +1,11 @@
 //! The gateway's settings: plain values, each with its unit and effect.
 
+mod issuer;
+
+pub use issuer::Issuer;
+
 use crate::origin::Network;
 use crate::s3::ownership::ObjectOwnership;
-use crate::sts::Issuer;
 use std::time::Duration;
 
 /// How a gateway speaks S3. Components are passed to constructors, never kept here.

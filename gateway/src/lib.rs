@@ -11,6 +11,7 @@ mod fuzz;
 mod iam;
 mod lifecycle;
 pub mod metrics;
+mod oidc;
 pub mod ops;
 pub mod origin;
 mod query_api;
@@ -19,7 +20,7 @@ mod rate_limits;
 pub mod s3;
 pub mod server;
 mod state;
-pub mod sts;
+mod sts;
 
 pub use ringfort_coordinator as coordinator;
 pub use state::Gateway;

@@ -1,15 +1,22 @@
 //! What the requests of a gateway share.
 
-use crate::catalog::Catalog;
+use crate::catalog::{AccessKey, Catalog, Turn};
 use crate::config::GatewayConfig;
 use crate::coordinator::Coordinator;
 use crate::exchange::Works;
+use crate::oidc::Providers;
 use crate::quota::Quotas;
 use crate::rate_limits::RateLimits;
 use crate::s3::sigv4::Verifier;
-use crate::sts::Sts;
+use quick_cache::sync::Cache;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, watch};
+
+/// How many sessions a gateway caches.
+const SESSIONS_CACHED: usize = 10_000;
+
+/// Sessions of temporary credentials, by the hash of their token. An entry is valid for as long as a cached access key.
+pub(crate) type SessionCache = Cache<[u8; 32], (Turn, Arc<AccessKey>)>;
 
 /// A gateway: speaks S3 to clients, coordinates quorums behind.
 pub struct Gateway {
@@ -17,7 +24,8 @@ pub struct Gateway {
     catalog: Catalog,
     quotas: Arc<Quotas>,
     rate_limits: Arc<RateLimits>,
-    sts: Arc<Sts>,
+    sessions: Arc<SessionCache>,
+    oidc_providers: Arc<Providers>,
     config: GatewayConfig,
     pub(crate) verifier: Verifier,
     pub(crate) requests: Arc<Semaphore>,
@@ -43,7 +51,8 @@ impl Gateway {
         Arc::new(Self {
             quotas: Quotas::new(catalog.clone()),
             rate_limits: Arc::new(RateLimits::new(config.requests_max)),
-            sts: Arc::new(Sts::new(&config)),
+            sessions: Arc::new(Cache::new(SESSIONS_CACHED)),
+            oidc_providers: Arc::new(Providers::new(&config.oidc_issuers, &config.oidc_audiences)),
             catalog,
             verifier,
             requests: Arc::new(Semaphore::new(config.requests_max)),
@@ -64,7 +73,8 @@ impl Gateway {
             catalog: self.catalog.clone(),
             quotas: Arc::clone(&self.quotas),
             rate_limits: Arc::clone(&self.rate_limits),
-            sts: Arc::clone(&self.sts),
+            sessions: Arc::clone(&self.sessions),
+            oidc_providers: Arc::clone(&self.oidc_providers),
             config: GatewayConfig {
                 base_domains: domains,
                 is_website: true,
@@ -115,9 +125,14 @@ impl Gateway {
         &self.rate_limits
     }
 
-    /// Temporary credentials.
-    pub(crate) fn sts(&self) -> &Sts {
-        &self.sts
+    /// The cached sessions of temporary credentials.
+    pub(crate) fn sessions(&self) -> &SessionCache {
+        &self.sessions
+    }
+
+    /// The configured OpenID Connect providers.
+    pub(crate) fn oidc_providers(&self) -> &Providers {
+        &self.oidc_providers
     }
 
     /// Its settings.

@@ -3,21 +3,17 @@
 //! A session token carries all that a gateway must know of a session, sealed with a key of the cluster: there is nothing to
 //! store, and every gateway takes it at once ([`token`]). What can change, the role or the access key behind it, is looked up
 //! and kept in mind as access keys are ([`requester`]). Roles are assumed by whom their trust policy lets ([`assume`]), also by
-//! people and programs that an OpenID Connect provider knows ([`web_identity`], [`oidc`]).
+//! people and programs that an OpenID Connect provider knows ([`web_identity`], [`crate::oidc`]).
 
 mod assume;
-mod oidc;
 mod requester;
 mod token;
 mod web_identity;
 
-pub use oidc::Issuer;
-pub(crate) use requester::{Sessions, signer};
+pub(crate) use requester::signer;
 
 use crate::catalog::AccessKey;
-use crate::config::GatewayConfig;
 use crate::query_api::{QueryCall, QueryError, Reply};
-use oidc::Providers;
 use ringfort_policy::account_id;
 
 /// The actions, by AWS's names.
@@ -27,21 +23,6 @@ pub(crate) const ACTIONS: &[&str] = &[
     "GetCallerIdentity",
     "GetSessionToken",
 ];
-
-/// What a gateway keeps for temporary credentials.
-pub(crate) struct Sts {
-    pub(crate) sessions: Sessions,
-    providers: Providers,
-}
-
-impl Sts {
-    pub(crate) fn new(config: &GatewayConfig) -> Self {
-        Self {
-            sessions: Sessions::default(),
-            providers: Providers::new(&config.oidc_issuers, &config.oidc_audiences),
-        }
-    }
-}
 
 /// Does what is asked.
 ///

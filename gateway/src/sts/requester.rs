@@ -3,25 +3,12 @@
 use super::token::{self, Opened, RoleSource, Source};
 use crate::catalog::{
     AccessKey, Catalog, KeyTerms, Link, Principal, RateLimit, Role, Session, SessionRole,
-    SessionSeed, Turn,
+    SessionSeed,
 };
 use crate::exchange::refusal;
 use crate::s3::error::{ErrorCode, S3Error};
 use crate::state::Gateway;
-use quick_cache::sync::Cache;
 use std::sync::Arc;
-
-/// Sessions that a gateway keeps in mind.
-const SESSIONS_CACHED: usize = 10_000;
-
-/// Sessions that were looked up, by the hash of their token. They count as long as access keys that are kept in mind.
-pub(crate) struct Sessions(Cache<[u8; 32], (Turn, Arc<AccessKey>)>);
-
-impl Default for Sessions {
-    fn default() -> Self {
-        Self(Cache::new(SESSIONS_CACHED))
-    }
-}
 
 /// The access key that a request names, or the session where it brings a token.
 ///
@@ -37,7 +24,7 @@ pub(crate) async fn signer(
         return access_key(catalog, key_id, key_id).await;
     };
     let now_ms = gateway.coordinator().environment().now_ms();
-    let sessions = &gateway.sts().sessions.0;
+    let sessions = gateway.sessions();
     let hash = *blake3::hash(token.as_bytes()).as_bytes();
     if let Some((turn, key)) = sessions.get(&hash)
         && catalog.still_holds(turn)

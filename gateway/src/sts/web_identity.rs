@@ -2,8 +2,8 @@
 //! a token of an OpenID Connect provider needs no access key.
 
 use super::assume::{Requester, Wanted, context};
-use super::oidc::{Identity, Refusal};
 use crate::catalog::Kind;
+use crate::oidc::{Identity, Refusal};
 use crate::query_api::{QueryCall, QueryError, Reply};
 use ringfort_policy::{Caller, Grant, Request, Verdict, Who};
 
@@ -27,7 +27,7 @@ pub(super) async fn assume_role(call: &QueryCall) -> Result<Reply, QueryError> {
         ));
     }
     let token = call.form.require("WebIdentityToken")?;
-    let providers = &call.gateway.sts().providers;
+    let providers = call.gateway.oidc_providers();
     let Identity { provider, claims } = &providers.identify(token, call.now_ms()).await?;
     let denied = || QueryError::denied("Not authorized to perform sts:AssumeRoleWithWebIdentity");
     let role = wanted.role(call).await?.ok_or_else(denied)?;

@@ -1,7 +1,7 @@
 //! Fetches a provider's keys: two small documents, one connection each, bounded in size and time. Redirects are not followed.
 
-use super::issuer::Issuer;
 use super::jwt::{ProviderKey, read_keys};
+use crate::config::Issuer;
 use bytes::Bytes;
 use http::header::{ACCEPT, HOST};
 use http::{Request, StatusCode, Uri};

@@ -5,12 +5,10 @@
 //! are kept ([`keys`]) and fetched within bounds ([`fetch`]); what a token says is judged in [`jwt`].
 
 mod fetch;
-mod issuer;
 mod jwt;
 mod keys;
 
-pub use issuer::Issuer;
-
+use crate::config::Issuer;
 use jwt::{Hint, ProviderKey};
 use keys::{Found, Keys};
 use parking_lot::Mutex;
@@ -22,16 +20,16 @@ const WAITING_MAX: usize = 64;
 
 /// Somebody whom a provider knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Identity {
+pub(crate) struct Identity {
     /// The provider's URL without the scheme.
-    pub(super) provider: String,
+    pub(crate) provider: String,
     /// What it says, by name; a list has an entry for each value.
-    pub(super) claims: Vec<(String, String)>,
+    pub(crate) claims: Vec<(String, String)>,
 }
 
 /// Why a token proves nothing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Refusal {
+pub(crate) enum Refusal {
     #[error("Token expired")]
     Expired,
     #[error(
@@ -43,7 +41,7 @@ pub(super) enum Refusal {
 }
 
 /// The configured providers.
-pub(super) struct Providers {
+pub(crate) struct Providers {
     providers: Vec<Provider>,
     audiences: Vec<String>,
 }
@@ -57,7 +55,7 @@ struct Provider {
 }
 
 impl Providers {
-    pub(super) fn new(issuers: &[Issuer], audiences: &[String]) -> Self {
+    pub(crate) fn new(issuers: &[Issuer], audiences: &[String]) -> Self {
         Self {
             providers: issuers.iter().map(Provider::new).collect(),
             audiences: audiences.to_vec(),
@@ -68,7 +66,7 @@ impl Providers {
     ///
     /// # Errors
     /// See [`Refusal`].
-    pub(super) async fn identify(&self, token: &str, now_ms: u64) -> Result<Identity, Refusal> {
+    pub(crate) async fn identify(&self, token: &str, now_ms: u64) -> Result<Identity, Refusal> {
         let hint = Hint::read(token)?;
         let mut providers = self.providers.iter();
         let provider = providers.find(|provider| provider.issuer.is(&hint.issuer));

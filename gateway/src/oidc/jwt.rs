@@ -3,7 +3,7 @@
 //! The key decides which algorithm counts, never the token: RS256 for RSA keys, ES256 for those on P-256, and nothing else.
 
 use super::Refusal;
-use super::issuer::Issuer;
+use crate::config::Issuer;
 use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, PublicKeyUse};
 use jsonwebtoken::{Algorithm, DecodingKey, Validation, dangerous, decode};
 use serde::Deserialize;

@@ -61,19 +61,19 @@ impl Issuer {
     }
 
     /// Whether a token or a document means this one.
-    pub(super) fn is(&self, url: &str) -> bool {
+    pub(crate) fn is(&self, url: &str) -> bool {
         url.strip_suffix('/').unwrap_or(url) == self.url
     }
 
     /// Whether its documents may come from there. Only a provider on this machine can send the gateway to something on this
     /// machine that has no certificate.
-    pub(super) fn may_have_keys_at(&self, uri: &Uri) -> bool {
+    pub(crate) fn may_have_keys_at(&self, uri: &Uri) -> bool {
         let scheme = self.url.split(':').next().unwrap_or_default();
         is_safe(uri) && (uri.scheme_str() == Some("https") || scheme.eq_ignore_ascii_case("http"))
     }
 
     /// Where it says where its keys are.
-    pub(super) fn discovery(&self) -> String {
+    pub(crate) fn discovery(&self) -> String {
         format!("{}/.well-known/openid-configuration", self.url)
     }
 }
