@@ -6,14 +6,9 @@
 //! Without a limit, a request passes with a look at a flag.
 
 use crate::catalog::{AccessKey, Bucket, RateLimit};
-use crate::coordinator::BodyStream;
-use crate::exchange::{Answer, AnswerBody};
 use crate::metrics;
 use crate::s3::error::{ErrorCode, S3Error};
 use crate::s3::operation::Operation;
-use bytes::Bytes;
-use futures_util::StreamExt as _;
-use futures_util::stream;
 use parking_lot::Mutex;
 use ringfort_ring::rate::{Meter, Rate, Turn};
 use ringfort_wire::id::BucketId;
@@ -27,8 +22,6 @@ use tokio::time::Instant;
 const BURST: Duration = Duration::from_secs(1);
 /// Of the places for requests, a holder whose bytes are limited gets one of so many for its transfers.
 const SHARE: usize = 4;
-/// What is sent in one go: so that a slow answer never pauses for long.
-const PIECE_BYTES: usize = 64 * 1024;
 /// Whoever waits looks so often whether the limit has changed.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// Holders that are remembered.
@@ -275,45 +268,10 @@ impl Pace {
         }
     }
 
-    /// Sends an answer's body at this pace.
-    pub(crate) async fn slow_down(self, mut answer: Answer) -> Answer {
-        if self.0.is_empty() {
-            return answer;
-        }
-        match answer.body_mut() {
-            AnswerBody::Empty | AnswerBody::Lasting(_) => {}
-            AnswerBody::Full(bytes) => self.take(bytes.len()).await,
-            AnswerBody::Stream { stream, .. } => {
-                let whole = std::mem::replace(stream, Box::pin(stream::empty()));
-                *stream = self.slowed(whole);
-            }
-        }
-        answer
+    /// Whether no limit applies to the request.
+    pub(crate) fn is_unlimited(&self) -> bool {
+        self.0.is_empty()
     }
-
-    fn slowed(self, whole: BodyStream) -> BodyStream {
-        let pieces = whole.flat_map(|piece| {
-            let pieces: Vec<_> = match piece {
-                Ok(bytes) => split(bytes).map(Ok).collect(),
-                Err(error) => vec![Err(error)],
-            };
-            stream::iter(pieces)
-        });
-        Box::pin(pieces.then(move |piece| {
-            let (pace, bytes) = (self.clone(), piece.as_ref().map_or(0, Bytes::len));
-            async move {
-                pace.take(bytes).await;
-                piece
-            }
-        }))
-    }
-}
-
-fn split(mut bytes: Bytes) -> impl Iterator<Item = Bytes> {
-    std::iter::from_fn(move || {
-        let piece = bytes.split_to(bytes.len().min(PIECE_BYTES));
-        (!piece.is_empty()).then_some(piece)
-    })
 }
 
 #[cfg(test)]

@@ -3,9 +3,7 @@
 use super::*;
 use crate::authorization::identity::tests::{bucket, key};
 use crate::catalog::{Role, Session};
-use crate::exchange::empty;
 use futures_util::FutureExt as _;
-use http::StatusCode;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -89,35 +87,6 @@ async fn bytes_wait_for_their_turn_and_go_on_when_the_limit_is_lifted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_answer_is_sent_at_the_pace_of_its_bucket_and_its_key() {
-    let limits = RateLimits::new(1024);
-    let mut pace = enter(&limits, limit(None, Some(1_000_000)), Operation::GetObject).unwrap();
-    let mut slower = bucket("slower", "a");
-    slower.rate_limit = limit(None, Some(100_000));
-    let entered = limits.enter_bucket(&mut pace, &slower, Operation::GetObject);
-    entered.unwrap();
-    let mut answer = empty(StatusCode::OK);
-    let whole = Bytes::from(vec![7; 1_100_000]);
-    *answer.body_mut() = AnswerBody::Stream {
-        stream: Box::pin(stream::iter([Ok(whole.clone())])),
-        left: whole.len() as u64,
-    };
-    let began = Instant::now();
-    let mut answer = pace.slow_down(answer).await;
-    let AnswerBody::Stream { stream, .. } = answer.body_mut() else {
-        panic!("its form has changed");
-    };
-    let mut sent = Vec::new();
-    while let Some(piece) = stream.next().await {
-        let piece = piece.unwrap();
-        assert!(piece.len() <= PIECE_BYTES);
-        sent.extend_from_slice(&piece);
-    }
-    assert_eq!(sent, whole);
-    assert!((10_000..10_100).contains(&began.elapsed().as_millis()));
-}
-
-#[tokio::test(start_paused = true)]
 async fn slow_transfers_leave_most_places_to_others_and_each_of_them_moves() {
     for (bytes, most) in [(1 << 30, 25), (5 * RateLimit::BYTES_MIN, 5), (1, 1)] {
         let limits = RateLimits::new(100);
@@ -137,6 +106,6 @@ async fn slow_transfers_leave_most_places_to_others_and_each_of_them_moves() {
 fn without_limits_nothing_is_remembered() {
     let limits = RateLimits::new(100);
     let pace = enter(&limits, RateLimit::default(), Operation::GetObject).unwrap();
-    assert!(pace.0.is_empty());
+    assert!(pace.is_unlimited());
     assert!(!limits.is_used.load(Ordering::Relaxed));
 }

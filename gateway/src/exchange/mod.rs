@@ -7,10 +7,12 @@ mod body;
 mod failure;
 mod form;
 mod lasting;
+mod throttle;
 mod work;
 
 pub(crate) use answer::{Answer, AnswerBody, empty, xml};
 pub(crate) use body::{Copied, Incoming, Progress, Stored, pump};
 pub(crate) use failure::{Failure, refusal};
 pub(crate) use lasting::Lasting;
+pub(crate) use throttle::throttle;
 pub(crate) use work::{Made, Waiting, Work, Works, caught, outcome};

@@ -62,7 +62,7 @@ pub(crate) use expire::Expiry;
 
 use crate::catalog::{AccessKey, Bucket};
 use crate::coordinator::Coordinator;
-use crate::exchange::{Answer, Failure, Incoming, Work, refusal};
+use crate::exchange::{Answer, Failure, Incoming, Work, refusal, throttle};
 use crate::origin::Origin;
 use crate::rate_limits::Pace;
 use crate::s3::error::{ErrorCode, S3Error};
@@ -218,7 +218,7 @@ pub(crate) async fn run(call: Call, mut incoming: Incoming) -> Result<Answer, S3
     }
     let done = run_inner(&call, incoming, &mut pace).await;
     let answer = done.map_err(|failure| told(&call, &failure))?;
-    Ok(pace.slow_down(answer).await)
+    Ok(throttle(answer, pace).await)
 }
 
 /// Reads an object for a request that has no body.
@@ -237,7 +237,7 @@ pub(crate) async fn read(call: Call) -> Result<Answer, S3Error> {
     };
     let done = read.await;
     let answer = done.map_err(|failure| told(&call, &failure))?;
-    Ok(pace.slow_down(answer).await)
+    Ok(throttle(answer, pace).await)
 }
 
 /// What the client is told of a failure, whose reason goes into the log.

@@ -1,0 +1,97 @@
+//! Slows an answer's body down to the rate limits of its request.
+
+use super::{Answer, AnswerBody};
+use crate::coordinator::BodyStream;
+use crate::rate_limits::Pace;
+use bytes::Bytes;
+use futures_util::StreamExt as _;
+use futures_util::stream;
+
+/// The most that is sent at once, so that a throttled answer never pauses for long.
+const PIECE_BYTES: usize = 64 * 1024;
+
+/// Sends an answer's body at this pace.
+pub(crate) async fn throttle(mut answer: Answer, pace: Pace) -> Answer {
+    if pace.is_unlimited() {
+        return answer;
+    }
+    match answer.body_mut() {
+        AnswerBody::Empty | AnswerBody::Lasting(_) => {}
+        AnswerBody::Full(bytes) => pace.take(bytes.len()).await,
+        AnswerBody::Stream { stream, .. } => {
+            let whole = std::mem::replace(stream, Box::pin(stream::empty()));
+            *stream = throttled(whole, pace);
+        }
+    }
+    answer
+}
+
+fn throttled(whole: BodyStream, pace: Pace) -> BodyStream {
+    let pieces = whole.flat_map(|piece| {
+        let pieces: Vec<_> = match piece {
+            Ok(bytes) => split(bytes).map(Ok).collect(),
+            Err(error) => vec![Err(error)],
+        };
+        stream::iter(pieces)
+    });
+    Box::pin(pieces.then(move |piece| {
+        let (pace, bytes) = (pace.clone(), piece.as_ref().map_or(0, Bytes::len));
+        async move {
+            pace.take(bytes).await;
+            piece
+        }
+    }))
+}
+
+fn split(mut bytes: Bytes) -> impl Iterator<Item = Bytes> {
+    std::iter::from_fn(move || {
+        let piece = bytes.split_to(bytes.len().min(PIECE_BYTES));
+        (!piece.is_empty()).then_some(piece)
+    })
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+    use crate::authorization::identity::tests::{bucket, key};
+    use crate::catalog::Role;
+    use crate::exchange::empty;
+    use crate::rate_limits::RateLimits;
+    use crate::s3::operation::Operation;
+    use http::StatusCode;
+    use tokio::time::Instant;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_answer_is_sent_at_the_pace_of_its_bucket_and_its_key() {
+        let limits = RateLimits::new(1024);
+        let mut pace = Pace::default();
+        let mut faster = key("a", Role::Admin, None);
+        faster.rate_limit.bytes = Some(1_000_000);
+        let entered = limits.enter_key(&mut pace, &faster, Operation::GetObject);
+        entered.unwrap();
+        let mut slower = bucket("slower", "a");
+        slower.rate_limit.bytes = Some(100_000);
+        let entered = limits.enter_bucket(&mut pace, &slower, Operation::GetObject);
+        entered.unwrap();
+        let mut answer = empty(StatusCode::OK);
+        let whole = Bytes::from(vec![7; 1_100_000]);
+        *answer.body_mut() = AnswerBody::Stream {
+            stream: Box::pin(stream::iter([Ok(whole.clone())])),
+            left: whole.len() as u64,
+        };
+        let began = Instant::now();
+        let mut answer = throttle(answer, pace).await;
+        let AnswerBody::Stream { stream, .. } = answer.body_mut() else {
+            panic!("its form has changed");
+        };
+        let mut sent = Vec::new();
+        while let Some(piece) = stream.next().await {
+            let piece = piece.unwrap();
+            assert!(piece.len() <= PIECE_BYTES);
+            sent.extend_from_slice(&piece);
+        }
+        assert_eq!(sent, whole);
+        assert!((10_000..10_100).contains(&began.elapsed().as_millis()));
+    }
+}
