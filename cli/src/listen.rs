@@ -15,7 +15,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use ringfort_admin::message::{Problem, STARTING};
 use ringfort_gateway::admin::AdminPeer;
-use ringfort_gateway::server::{Place, Places};
+use ringfort_gateway::slots::{Slot, Slots};
 use ringfort_tls::{Acceptor, Greeted, refuse_http};
 use std::io;
 use std::net::SocketAddr;
@@ -27,7 +27,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
-/// Operators, load balancers and Prometheus together are far below. One more takes the place of another ([`Places`]).
+/// Operators, load balancers and Prometheus together are far below. One more takes the slot of another ([`Slots`]).
 const CONNECTIONS_MAX: usize = 128;
 const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// hyper's least is 8 KiB.
@@ -192,7 +192,7 @@ async fn serve(
     routes: watch::Receiver<Router>,
     mut shutdown: watch::Receiver<bool>,
 ) {
-    let places = Places::new(CONNECTIONS_MAX);
+    let slots = Slots::new(CONNECTIONS_MAX);
     loop {
         let accepted = tokio::select! {
             _ = shutdown.wait_for(|is_over| *is_over) => return,
@@ -206,20 +206,20 @@ async fn serve(
                 continue;
             }
         };
-        let place = tokio::select! {
+        let slot = tokio::select! {
             _ = shutdown.wait_for(|is_over| *is_over) => return,
-            place = places.take() => place,
+            slot = slots.take() => slot,
         };
         let (routes, tls) = (routes.borrow().clone(), tls.clone());
         tokio::spawn(async move {
-            let conversation = greet(stream, tls, routes, Arc::clone(&place));
+            let conversation = greet(stream, tls, routes, Arc::clone(&slot));
             tokio::select! {
                 served = tokio::time::timeout(CONNECTION_MAX, conversation) => {
                     if let Ok(Err(error)) = served {
                         tracing::debug!(%error, "an admin connection broke");
                     }
                 }
-                () = place.taken() => {}
+                () = slot.taken() => {}
             }
         });
     }
@@ -230,14 +230,14 @@ async fn greet(
     stream: TcpStream,
     tls: Option<Acceptor>,
     routes: Router,
-    place: Arc<Place>,
+    slot: Arc<Slot>,
 ) -> io::Result<()> {
     let peer = AdminPeer(stream.peer_addr().ok());
     let Some(tls) = tls else {
-        return converse(stream, routes, place, peer).await;
+        return converse(stream, routes, slot, peer).await;
     };
     match tokio::time::timeout(HEAD_TIMEOUT, tls.greet(stream)).await?? {
-        Greeted::Tls(stream) => converse(*stream, routes, place, peer).await,
+        Greeted::Tls(stream) => converse(*stream, routes, slot, peer).await,
         Greeted::Http(stream) => {
             let problem = Problem {
                 code: "NeedsTls".to_owned(),
@@ -251,20 +251,15 @@ async fn greet(
     }
 }
 
-async fn converse<S>(
-    stream: S,
-    routes: Router,
-    place: Arc<Place>,
-    peer: AdminPeer,
-) -> io::Result<()>
+async fn converse<S>(stream: S, routes: Router, slot: Arc<Slot>, peer: AdminPeer) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let routes = TowerToHyperService::new(routes);
     let service = service_fn(move |mut request: Request<Incoming>| {
-        let busy = place.busy();
+        let busy = slot.busy();
         // For whoever judges the token.
-        request.extensions_mut().insert(Arc::clone(&place));
+        request.extensions_mut().insert(Arc::clone(&slot));
         request.extensions_mut().insert(peer);
         let answering = routes.call(request);
         async move {

@@ -19,6 +19,7 @@ mod quota;
 mod rate_limits;
 pub mod s3;
 pub mod server;
+pub mod slots;
 mod state;
 mod sts;
 

@@ -1,7 +1,7 @@
 //! The admin token: known to processes only as its hash, compared in constant time.
 
 use super::problem::ProblemAnswer;
-use crate::server::Place;
+use crate::slots::Slot;
 use axum::extract::{Request, State};
 use axum::http::header::AUTHORIZATION;
 use axum::middleware::Next;
@@ -22,8 +22,8 @@ pub(super) async fn check_token(
     next: Next,
 ) -> Response {
     if is_authorised(&request, &hash) {
-        if let Some(place) = request.extensions().get::<Arc<Place>>() {
-            place.prove();
+        if let Some(slot) = request.extensions().get::<Arc<Slot>>() {
+            slot.prove();
         }
         next.run(request).await
     } else {

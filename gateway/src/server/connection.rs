@@ -1,10 +1,10 @@
 //! One client connection, from accept to close.
 
 use super::guard::{ConnectionState, Crowd, Guard, Timeouts};
-use super::places::Place;
 use super::request;
 use crate::metrics::InHand;
 use crate::origin::Peer;
+use crate::slots::Slot;
 use crate::state::Gateway;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -20,13 +20,13 @@ const LINGER_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// See [`LINGER_BYTES_MAX`].
 pub(super) const LINGER_MAX: Duration = Duration::from_secs(5);
 
-/// A client of a listener: who it is, and its connection's place among the others.
+/// A client of a listener: who it is, and its connection's slot among the others.
 pub(super) struct Client {
     pub(super) peer: Peer,
-    pub(super) place: Arc<Place>,
+    pub(super) slot: Arc<Slot>,
 }
 
-/// Serves the connection until it ends, or another one takes its place, or until shutdown and the end of the request under
+/// Serves the connection until it ends, or another one takes its slot, or until shutdown and the end of the request under
 /// way.
 pub(super) async fn serve<S>(
     gateway: Arc<Gateway>,
@@ -37,13 +37,13 @@ pub(super) async fn serve<S>(
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let _in_hand = InHand::connection();
-    let Some(Client { peer, place }) = client else {
+    let Some(Client { peer, slot }) = client else {
         return converse(gateway, stream, Peer::default(), None, shutdown).await;
     };
-    let conversation = converse(gateway, stream, peer, Some(Arc::clone(&place)), shutdown);
+    let conversation = converse(gateway, stream, peer, Some(Arc::clone(&slot)), shutdown);
     tokio::select! {
         () = conversation => {}
-        () = place.taken() => tracing::debug!(?peer, "closed a connection to make room for another"),
+        () = slot.taken() => tracing::debug!(?peer, "closed a connection to make room for another"),
     }
 }
 
@@ -51,13 +51,13 @@ async fn converse<S>(
     gateway: Arc<Gateway>,
     stream: S,
     peer: Peer,
-    place: Option<Arc<Place>>,
+    slot: Option<Arc<Slot>>,
     mut shutdown: watch::Receiver<bool>,
 ) where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let token = hex::encode(gateway.coordinator().environment().random_id());
-    let state = ConnectionState::new(token, place);
+    let state = ConnectionState::new(token, slot);
     let crowd = Crowd {
         requests: Arc::clone(&gateway.requests),
         requests_max: gateway.config().requests_max,

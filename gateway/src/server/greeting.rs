@@ -4,10 +4,10 @@
 //! for others as such.
 
 use super::connection::{self, Client, LINGER_MAX};
-use super::places::Place;
 use crate::metrics;
 use crate::origin::Peer;
 use crate::s3::error::{ErrorCode, S3Error};
+use crate::slots::Slot;
 use crate::state::Gateway;
 use ringfort_tls::{Acceptor, Greeted, refuse_http};
 use std::net::SocketAddr;
@@ -19,7 +19,7 @@ use tokio::sync::watch;
 pub(super) struct Newcomer {
     pub(super) stream: TcpStream,
     pub(super) peer: SocketAddr,
-    pub(super) place: Arc<Place>,
+    pub(super) slot: Arc<Slot>,
 }
 
 impl Newcomer {
@@ -30,27 +30,23 @@ impl Newcomer {
         tls: Option<Acceptor>,
         mut shutdown: watch::Receiver<bool>,
     ) {
-        let Self {
-            stream,
-            peer,
-            place,
-        } = self;
-        let client = |place, is_tls| {
+        let Self { stream, peer, slot } = self;
+        let client = |slot, is_tls| {
             let address = Some(peer);
             let peer = Peer { address, is_tls };
-            Some(Client { peer, place })
+            Some(Client { peer, slot })
         };
         let Some(tls) = tls else {
-            return connection::serve(gateway, stream, client(place, false), shutdown).await;
+            return connection::serve(gateway, stream, client(slot, false), shutdown).await;
         };
         let greeted = tokio::select! {
             greeted = tokio::time::timeout(gateway.config().head_timeout, tls.greet(stream)) => greeted,
-            () = place.taken() => return,
+            () = slot.taken() => return,
             _ = shutdown.wait_for(|is_over| *is_over) => return,
         };
         match greeted {
             Ok(Ok(Greeted::Tls(stream))) => {
-                connection::serve(gateway, *stream, client(place, true), shutdown).await;
+                connection::serve(gateway, *stream, client(slot, true), shutdown).await;
             }
             Ok(Ok(Greeted::Http(stream))) => {
                 metrics::handshake_failed();
@@ -59,7 +55,7 @@ impl Newcomer {
                 tokio::select! {
                     // Whoever does not read it has had its time.
                     _ = tokio::time::timeout(LINGER_MAX, refused) => {}
-                    () = place.taken() => {}
+                    () = slot.taken() => {}
                 }
             }
             Ok(Err(error)) => {

@@ -6,9 +6,9 @@
 //! fourth, a stalled body, is for whoever reads the body: only it knows that it waits.
 
 use super::framing::{Broken, Framing};
-use super::places::{Busy, Place};
 use crate::config::GatewayConfig;
 use crate::s3::error::{ErrorCode, S3Error};
+use crate::slots::{Busy, Slot};
 use bytes::{Buf as _, BytesMut};
 use parking_lot::Mutex;
 use std::io;
@@ -32,8 +32,8 @@ const IDLE_READ_BYTES: usize = 8 * 1024;
 pub(super) struct ConnectionState {
     /// Proves that a request is the guard's own.
     pub(super) token: String,
-    /// Its place among the listener's connections; `None`: it is none of a listener's.
-    place: Option<Arc<Place>>,
+    /// Its slot among the listener's connections; `None`: it is none of a listener's.
+    slot: Option<Arc<Slot>>,
     /// Requests whose answers are not at their end.
     under_way: AtomicUsize,
     /// When the last answer ended.
@@ -43,10 +43,10 @@ pub(super) struct ConnectionState {
 }
 
 impl ConnectionState {
-    pub(super) fn new(token: String, place: Option<Arc<Place>>) -> Arc<Self> {
+    pub(super) fn new(token: String, slot: Option<Arc<Slot>>) -> Arc<Self> {
         Arc::new(Self {
             token,
-            place,
+            slot,
             under_way: AtomicUsize::new(0),
             answered: Mutex::new(None),
             refusal: Mutex::new(None),
@@ -67,14 +67,14 @@ impl ConnectionState {
         self.under_way.fetch_add(1, Ordering::Relaxed);
         UnderWay {
             connection: Arc::clone(self),
-            _busy: self.place.as_ref().map(Place::busy),
+            _busy: self.slot.as_ref().map(Slot::busy),
         }
     }
 
     /// The client has signed a request with a key that there is.
     pub(super) fn prove(&self) {
-        if let Some(place) = &self.place {
-            place.prove();
+        if let Some(slot) = &self.slot {
+            slot.prove();
         }
     }
 }

@@ -14,14 +14,12 @@ mod health;
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod lasting_tests;
 mod outgoing;
-mod places;
 mod query;
 mod request;
 mod website;
 
-pub use places::{Busy, Place, Places};
-
 use crate::lifecycle::apply_rules;
+use crate::slots::Slots;
 use crate::state::Gateway;
 use ringfort_tls::Acceptor;
 use ringfort_wire::transport::BoxFuture;
@@ -94,7 +92,7 @@ impl Gateway {
         connection::serve(self, stream, None, shutdown).await;
     }
 
-    /// Takes connections for ever. Cancelled between two of them, or while one waits for a place: it is closed.
+    /// Takes connections for ever. Cancelled between two of them, or while one waits for a slot: it is closed.
     async fn accept_all(
         self: &Arc<Self>,
         listener: &TcpListener,
@@ -102,20 +100,16 @@ impl Gateway {
         closing: &watch::Sender<bool>,
         tasks: &mut JoinSet<()>,
     ) {
-        let places = Places::new(self.config().connections_max);
+        let slots = Slots::new(self.config().connections_max);
         loop {
             // Reaped here, or finished connections would be kept until shutdown.
             while tasks.try_join_next().is_some() {}
             let Some((stream, peer)) = accept(listener).await else {
                 continue;
             };
-            let place = places.take().await;
+            let slot = slots.take().await;
             let (gateway, until) = (Arc::clone(self), closing.subscribe());
-            let newcomer = greeting::Newcomer {
-                stream,
-                peer,
-                place,
-            };
+            let newcomer = greeting::Newcomer { stream, peer, slot };
             tasks.spawn(newcomer.serve(gateway, tls.cloned(), until));
         }
     }

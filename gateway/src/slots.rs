@@ -1,8 +1,8 @@
 //! Room for connections, and whose it is where there is too little.
 //!
-//! One connection too many takes the place of another, so that a health check or a client with a key is not kept out by
+//! One connection too many takes the slot of another, so that a health check or a client with a key is not kept out by
 //! whoever holds connections open. Strangers, who have proved nothing yet, go first: the one that has been there for
-//! longest. Only while they have less than an eighth of all places, which is for newcomers to prove themselves in, a known
+//! longest. Only while they have less than an eighth of all slots, which is for newcomers to prove themselves in, a known
 //! client's connection goes instead: the one that has been idle for longest.
 
 use parking_lot::Mutex;
@@ -10,24 +10,24 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::Notify;
 
-/// The places of a listener.
-pub struct Places {
+/// The slots of a listener.
+pub struct Slots {
     table: Mutex<Table>,
     freed: Notify,
 }
 
-/// A connection's place, given back when it is dropped.
-pub struct Place {
-    places: Arc<Places>,
+/// A connection's slot, given back when it is dropped.
+pub struct Slot {
+    slots: Arc<Slots>,
     number: u64,
     taken: Arc<Notify>,
 }
 
 /// A request under way: its connection is not idle.
-pub struct Busy(Arc<Place>);
+pub struct Busy(Arc<Slot>);
 
 struct Table {
-    places_max: usize,
+    slots_max: usize,
     /// Counts what happens: order is all that matters of time here.
     clock: u64,
     /// By when they came.
@@ -42,13 +42,13 @@ struct Holder {
     taken: Arc<Notify>,
 }
 
-impl Places {
-    /// So many places.
+impl Slots {
+    /// So many slots.
     #[must_use]
-    pub fn new(places_max: usize) -> Arc<Self> {
+    pub fn new(slots_max: usize) -> Arc<Self> {
         Arc::new(Self {
             table: Mutex::new(Table {
-                places_max,
+                slots_max,
                 clock: 0,
                 holders: BTreeMap::new(),
                 strangers: 0,
@@ -57,13 +57,13 @@ impl Places {
         })
     }
 
-    /// A place for a stranger. Waits only while known clients are busy on all of them. For one caller at a time.
-    pub async fn take(self: &Arc<Self>) -> Arc<Place> {
+    /// A slot for a stranger. Waits only while known clients are busy on all of them. For one caller at a time.
+    pub async fn take(self: &Arc<Self>) -> Arc<Slot> {
         loop {
             let taken = self.table.lock().take();
             if let Some((number, taken)) = taken {
-                return Arc::new(Place {
-                    places: Arc::clone(self),
+                return Arc::new(Slot {
+                    slots: Arc::clone(self),
                     number,
                     taken,
                 });
@@ -84,10 +84,10 @@ impl Places {
     }
 }
 
-impl Place {
+impl Slot {
     /// Whoever is there has shown that it holds a key.
     pub fn prove(&self) {
-        let mut table = self.places.table.lock();
+        let mut table = self.slots.table.lock();
         if let Some(holder) = table.holders.get_mut(&self.number)
             && !holder.is_known
         {
@@ -99,12 +99,12 @@ impl Place {
     /// Marks a request as under way for as long as the mark lives.
     #[must_use]
     pub fn busy(self: &Arc<Self>) -> Busy {
-        self.places
+        self.slots
             .change(self.number, |holder, _| holder.under_way += 1);
         Busy(Arc::clone(self))
     }
 
-    /// Returns when another connection has taken the place: this one is over.
+    /// Returns when another connection has taken the slot: this one is over.
     pub async fn taken(&self) {
         self.taken.notified().await;
     }
@@ -112,24 +112,24 @@ impl Place {
 
 impl Drop for Busy {
     fn drop(&mut self) {
-        self.0.places.change(self.0.number, |holder, now| {
+        self.0.slots.change(self.0.number, |holder, now| {
             holder.under_way -= 1;
             holder.idle_since = now;
         });
     }
 }
 
-impl Drop for Place {
+impl Drop for Slot {
     fn drop(&mut self) {
-        self.places.table.lock().remove(self.number);
-        self.places.freed.notify_one();
+        self.slots.table.lock().remove(self.number);
+        self.slots.freed.notify_one();
     }
 }
 
 impl Table {
-    /// A place, free or another's; `None`: nobody can give one up.
+    /// A slot, free or another's; `None`: nobody can give one up.
     fn take(&mut self) -> Option<(u64, Arc<Notify>)> {
-        if self.holders.len() >= self.places_max {
+        if self.holders.len() >= self.slots_max {
             let number = self.who_goes()?;
             let holder = self.remove(number)?;
             // Kept for it where it does not listen yet.
@@ -162,7 +162,7 @@ impl Table {
                 .min_by_key(|(_, it)| it.idle_since)
                 .map(|(number, _)| *number)
         };
-        match self.strangers > self.places_max / 8 {
+        match self.strangers > self.slots_max / 8 {
             true => stranger(),
             false => idle().or_else(stranger),
         }
@@ -183,54 +183,54 @@ mod tests {
     use super::*;
     use futures_util::FutureExt as _;
 
-    async fn take(places: &Arc<Places>, count: usize) -> Vec<Arc<Place>> {
+    async fn take(slots: &Arc<Slots>, count: usize) -> Vec<Arc<Slot>> {
         let mut taken = Vec::new();
         for _ in 0..count {
-            taken.push(places.take().await);
+            taken.push(slots.take().await);
         }
         taken
     }
 
-    /// Which of them have lost their place.
-    fn gone(held: &[Arc<Place>]) -> Vec<usize> {
-        let is_gone = |place: &Arc<Place>| place.taken().now_or_never().is_some();
+    /// Which of them have lost their slot.
+    fn gone(held: &[Arc<Slot>]) -> Vec<usize> {
+        let is_gone = |slot: &Arc<Slot>| slot.taken().now_or_never().is_some();
         (0..held.len()).filter(|n| is_gone(&held[*n])).collect()
     }
 
     #[tokio::test]
     async fn strangers_make_room_and_never_a_client_that_is_known() {
-        let places = Places::new(16);
-        let known = take(&places, 8).await;
-        known.iter().for_each(|place| place.prove());
-        let strangers = take(&places, 8).await;
-        let newcomers = take(&places, 3).await;
+        let slots = Slots::new(16);
+        let known = take(&slots, 8).await;
+        known.iter().for_each(|slot| slot.prove());
+        let strangers = take(&slots, 8).await;
+        let newcomers = take(&slots, 3).await;
         assert_eq!(gone(&strangers), [0, 1, 2]);
         assert!(gone(&known).is_empty() && gone(&newcomers).is_empty());
     }
 
     #[tokio::test]
     async fn newcomers_do_not_chase_each_other_out_before_they_can_prove_themselves() {
-        let places = Places::new(16);
-        let known = take(&places, 16).await;
-        known.iter().for_each(|place| place.prove());
+        let slots = Slots::new(16);
+        let known = take(&slots, 16).await;
+        known.iter().for_each(|slot| slot.prove());
         // The first is busy, the second was lately.
         let _busy = known[0].busy();
         drop(known[1].busy());
-        let newcomers = take(&places, 3).await;
+        let newcomers = take(&slots, 3).await;
         assert_eq!(gone(&known), [2, 3, 4]);
         assert!(gone(&newcomers).is_empty());
-        let more = take(&places, 2).await;
+        let more = take(&slots, 2).await;
         assert_eq!(gone(&newcomers), [0, 1]);
         assert!(gone(&more).is_empty());
     }
 
     #[tokio::test]
     async fn where_all_are_busy_a_newcomer_waits_for_the_first_that_is_not() {
-        let places = Places::new(2);
-        let known = take(&places, 2).await;
-        known.iter().for_each(|place| place.prove());
-        let busy: Vec<Busy> = known.iter().map(|place| place.busy()).collect();
-        let late = places.take();
+        let slots = Slots::new(2);
+        let known = take(&slots, 2).await;
+        known.iter().for_each(|slot| slot.prove());
+        let busy: Vec<Busy> = known.iter().map(|slot| slot.busy()).collect();
+        let late = slots.take();
         tokio::pin!(late);
         assert!(futures_util::poll!(&mut late).is_pending());
         drop(busy);
@@ -240,14 +240,14 @@ mod tests {
 
     #[tokio::test]
     async fn a_place_is_given_back() {
-        let places = Places::new(1);
-        drop(places.take().await);
-        let first = places.take().await;
-        let second = places.take().await;
+        let slots = Slots::new(1);
+        drop(slots.take().await);
+        let first = slots.take().await;
+        let second = slots.take().await;
         assert_eq!(gone(&[Arc::clone(&first)]), [0]);
-        // It has no place any more that it could give back.
+        // It has no slot any more that it could give back.
         drop(first);
-        assert_eq!(places.table.lock().holders.len(), 1);
+        assert_eq!(slots.table.lock().holders.len(), 1);
         assert!(gone(&[second]).is_empty());
     }
 }
