@@ -15,36 +15,36 @@ pub struct GatewayConfig {
     pub region: String,
     /// Domains under which `<bucket>.<domain>` names a bucket. Empty: only path style.
     pub base_domains: Vec<String>,
-    /// Whether it shows websites, and no S3. The domains above are then those of websites.
+    /// Whether it serves websites instead of S3. The domains above are then website domains.
     pub is_website: bool,
-    /// Whether Signature Version 2 is taken as well.
+    /// Whether Signature Version 2 is accepted as well.
     pub allow_signature_v2: bool,
-    /// Proxies whose word on a client's address and scheme counts.
+    /// Proxies that are trusted to report a client's address and scheme.
     pub trusted_proxies: Vec<Network>,
-    /// Whose the objects of new buckets are, where CreateBucket does not say.
+    /// The object ownership of new buckets, unless CreateBucket sets it.
     pub default_object_ownership: ObjectOwnership,
     /// OpenID Connect providers whose tokens can be exchanged for credentials.
     pub oidc_issuers: Vec<Issuer>,
-    /// Whom their tokens must be for: one of these.
+    /// Their tokens must name one of these audiences.
     pub oidc_audiences: Vec<String>,
-    /// Connections served at once. One more takes the place of a stranger's or of an idle one.
+    /// Connections served at once. One more evicts an unauthenticated or idle one.
     pub connections_max: usize,
     /// Requests handled at once; further ones get 503 SlowDown.
     pub requests_max: usize,
-    /// A request's head must be whole so long after its first byte.
+    /// How long a request's head may take, from its first byte.
     pub head_timeout: Duration,
-    /// A connection without a request is closed after so long. Longer than clients keep one (AWS' SDK for Go: 90 s): who
-    /// sends a request at the very moment of the end gets no answer.
+    /// How long an idle connection stays open. Longer than clients keep one (AWS' SDK for Go: 90 s): a request that
+    /// is sent just as the connection closes gets no answer.
     pub idle_timeout: Duration,
     /// A body must deliver [`GatewayConfig::body_window_min_bytes`] in each such span of waiting for the client.
     pub body_timeout: Duration,
     /// See [`GatewayConfig::body_timeout`].
     pub body_window_min_bytes: u64,
-    /// A client must take some of its answer in each such span, or its connection is cut. Long, for programs work on what
-    /// they have read before they read on.
+    /// A client must read some of its answer in each such span, or its connection is cut. Long, because programs process
+    /// what they have read before they read on.
     pub download_stall_timeout: Duration,
-    /// The same while more than a sixteenth of [`GatewayConfig::requests_max`] are in hand: an answer that nobody takes
-    /// holds its place among them, and up to 12 MiB.
+    /// The same while more than a sixteenth of [`GatewayConfig::requests_max`] are in flight: an unread answer
+    /// still counts as one of them, and holds up to 12 MiB.
     pub crowded_stall_timeout: Duration,
     /// How long a day of lifecycle rules lasts. Only tests make it shorter than 24 hours; the same on every gateway.
     pub lifecycle_day: Duration,
@@ -85,7 +85,7 @@ impl Default for GatewayConfig {
 mod tests {
     use super::*;
 
-    /// A request that meets the end of its connection is lost, and not every one can be sent again.
+    /// A request sent just as its connection closes is lost, and not every request can be retried.
     #[test]
     fn clients_give_up_idle_connections_before_the_gateway_does() {
         // aws-sdk-go-v2: DefaultHTTPTransportIdleConnTimeout.

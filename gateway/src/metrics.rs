@@ -1,4 +1,4 @@
-//! The names of the gateway's metrics, each with its sentence. No other file spells one.
+//! The names and descriptions of the gateway's metrics. No other file spells a name.
 
 use crate::s3::operation::Operation;
 use metrics::{
@@ -14,9 +14,9 @@ use std::time::Duration;
 pub const REQUESTS: &str = "ringfort_s3_requests_total";
 /// Seconds from a request's head to the end of its answer's head, by operation.
 pub const REQUEST_SECONDS: &str = "ringfort_s3_request_seconds";
-/// Requests in hand.
+/// Requests in flight.
 pub const REQUESTS_IN_FLIGHT: &str = "ringfort_s3_requests_in_flight";
-/// Bytes of request bodies taken in, by operation.
+/// Bytes of request bodies read, by operation.
 pub const BYTES_RECEIVED: &str = "ringfort_s3_received_bytes_total";
 /// Bytes of answers' bodies handed to connections, by operation.
 pub const BYTES_SENT: &str = "ringfort_s3_sent_bytes_total";
@@ -28,24 +28,24 @@ pub const PANICS: &str = "ringfort_s3_panics_total";
 pub const HEADS_REFUSED: &str = "ringfort_s3_heads_refused_total";
 /// Connections to a TLS port without a completed handshake.
 pub const HANDSHAKES_FAILED: &str = "ringfort_s3_handshakes_failed_total";
-/// Answers whose body broke off: the connection was cut.
+/// Answers whose body was cut short by closing the connection.
 pub const ANSWERS_CUT: &str = "ringfort_s3_answers_cut_total";
 /// What lifecycle rules have removed, by kind.
 pub const LIFECYCLE_REMOVED: &str = "ringfort_lifecycle_removed_total";
 /// Bytes of the objects and versions among it.
 pub const LIFECYCLE_REMOVED_BYTES: &str = "ringfort_lifecycle_removed_bytes_total";
-/// Keys that lifecycle rules passed over, and buckets whose work was interrupted.
+/// Keys that lifecycle rules skipped, and buckets whose work was interrupted.
 pub const LIFECYCLE_FAILED: &str = "ringfort_lifecycle_failed_total";
-/// Writes refused because they exceed a quota, by whose it is.
+/// Writes refused because they exceed a quota, by kind of holder.
 pub const QUOTA_EXCEEDED: &str = "ringfort_quota_exceeded_total";
 
-/// Requests refused or slowed down by a rate limit, by whose it is.
+/// Requests refused or slowed down by a rate limit, by kind of holder.
 pub const RATE_LIMITED: &str = "ringfort_rate_limited_total";
 
 /// What any request may be answered with. Statuses that only a broken client meets come with their first answer.
 const STATUSES_OF_ALL: [u16; 6] = [400, 403, 404, 500, 501, 503];
 
-/// Tells the recorder what each name means. Once a process, after the recorder is installed.
+/// Describes each metric to the recorder. Call once per process, after the recorder is installed.
 pub fn describe() {
     describe_counter!(REQUESTS, "Answered requests, by operation and status.");
     describe_histogram!(
@@ -236,7 +236,7 @@ pub fn handshake_failed() {
     counter!(HANDSHAKES_FAILED).increment(1);
 }
 
-/// An answer's body broke off.
+/// An answer's body was cut short.
 pub fn answer_cut() {
     counter!(ANSWERS_CUT).increment(1);
 }
@@ -249,7 +249,7 @@ pub fn lifecycle_removed(counts: [(&'static str, u64); 4], bytes: u64) {
     counter!(LIFECYCLE_REMOVED_BYTES).increment(bytes);
 }
 
-/// Lifecycle rules passed over a key, or were interrupted.
+/// Lifecycle rules skipped a key, or were interrupted.
 pub fn lifecycle_failed() {
     counter!(LIFECYCLE_FAILED).increment(1);
 }

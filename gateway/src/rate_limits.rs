@@ -1,9 +1,9 @@
-//! Keeps the rate limits of access keys and buckets, each gateway for itself.
+//! Enforces the rate limits of access keys and buckets, on each gateway separately.
 //!
-//! A request too many is refused before it does anything. Bytes are never refused: bodies are slowed down, in both directions. What
-//! is slowed down holds a place among the gateway's requests for longer, so only some of them may be a limited holder's.
+//! An excess request is refused before it does anything. Bytes are never refused: bodies are slowed down, in both directions. A
+//! slowed request holds its permit for longer, so a limited holder gets only a share of the permits.
 //!
-//! Without a limit, a request passes with a look at a flag.
+//! Without a limit, a request only checks a flag.
 
 use crate::catalog::{AccessKey, Bucket, RateLimit};
 use crate::metrics;
@@ -18,13 +18,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// After a pause, what passes in so long may pass at once.
+/// After a pause, this much time's allowance may be used at once.
 const BURST: Duration = Duration::from_secs(1);
-/// Of the places for requests, a holder whose bytes are limited gets one of so many for its transfers.
+/// The transfers of a holder with a byte limit get at most 1/`SHARE` of all request permits.
 const SHARE: usize = 4;
-/// Whoever waits looks so often whether the limit has changed.
+/// How often a waiting transfer checks whether the limit has changed.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Holders that are remembered.
+/// How many holders are remembered.
 const REMEMBERED: usize = 10_000;
 
 /// Who has a limit.
@@ -49,13 +49,13 @@ impl Holder {
     }
 }
 
-/// What has passed of a holder.
+/// A holder's recent usage.
 #[derive(Debug)]
 struct Flow {
     limit: RateLimit,
     requests: Meter,
     bytes: Meter,
-    /// Transfers under way.
+    /// Transfers in progress.
     transfers: usize,
 }
 
@@ -69,7 +69,7 @@ impl Flow {
         }
     }
 
-    /// One more request, and transfer. `false`: that is more than the limit allows.
+    /// Admits one more request or transfer. `false`: it would exceed the limit.
     fn enter(&mut self, now: Duration, is_transfer: bool, transfers_max: usize) -> bool {
         if let Some(bytes) = self.limit.bytes.filter(|_| is_transfer) {
             // So many that none of them stands still for long.
@@ -92,7 +92,7 @@ impl Flow {
         Some(self.bytes.take(rate, now, bytes))
     }
 
-    /// How much longer a turn has to wait, by the limit that there is now.
+    /// How much longer a turn has to wait under the current limit.
     fn wait(&mut self, now: Duration, turn: Turn) -> Duration {
         let rate = self.limit.bytes.map(|limit| Rate::new(limit, BURST));
         rate.map_or(Duration::ZERO, |rate| self.bytes.wait(turn, rate, now))
@@ -109,7 +109,7 @@ pub(crate) struct RateLimits {
 }
 
 impl RateLimits {
-    /// For a gateway that handles so many requests at once.
+    /// For a gateway that handles `requests_max` requests at once.
     pub(crate) fn new(requests_max: usize) -> Self {
         Self {
             flows: Mutex::default(),
@@ -119,7 +119,7 @@ impl RateLimits {
         }
     }
 
-    /// Lets a request of an access key, or of its temporary credentials, in.
+    /// Admits a request of an access key, or of its temporary credentials.
     ///
     /// # Errors
     /// `SlowDown`.
@@ -134,7 +134,7 @@ impl RateLimits {
         })
     }
 
-    /// Lets a request for IAM or STS in.
+    /// Admits a request to IAM or STS.
     ///
     /// # Errors
     /// `SlowDown`.
@@ -143,7 +143,7 @@ impl RateLimits {
         self.enter(&mut pace, key.rate_limit, false, || Holder::of_key(key))
     }
 
-    /// Lets a request to a bucket in.
+    /// Admits a request to a bucket.
     ///
     /// # Errors
     /// `SlowDown`.
@@ -192,7 +192,7 @@ impl RateLimits {
         Ok(())
     }
 
-    /// The flow of a holder, by its present limit; `None`: it has none any more.
+    /// A holder's flow, with its current limit; `None`: it no longer has a limit.
     fn flow(&self, holder: &Holder, limit: RateLimit) -> Option<Arc<Mutex<Flow>>> {
         let mut flows = self.flows.lock();
         if limit.is_none() {
@@ -215,7 +215,7 @@ impl RateLimits {
     }
 }
 
-/// Whether a request may move the body of an object: such requests last, and the others do not have to wait for a place.
+/// Whether a request may transfer an object's body. Only such long requests are limited in number.
 fn moves_object(operation: Operation) -> bool {
     matches!(
         operation,
@@ -223,7 +223,7 @@ fn moves_object(operation: Operation) -> bool {
     )
 }
 
-/// A request that was let in.
+/// An admitted request.
 struct Entry {
     flow: Arc<Mutex<Flow>>,
     kind: &'static str,
@@ -261,7 +261,7 @@ impl Drop for Entry {
 pub(crate) struct Pace(Vec<Arc<Entry>>);
 
 impl Pace {
-    /// Takes bytes that have come or are to go, and waits until they are within the limits.
+    /// Counts bytes received or about to be sent, and waits until they are within the limits.
     pub(crate) async fn take(&self, bytes: usize) {
         for entry in &self.0 {
             entry.take(u64::try_from(bytes).unwrap_or(u64::MAX)).await;

@@ -1,9 +1,8 @@
-//! Room for connections, and whose it is where there is too little.
+//! Connection slots, and which connection is evicted when they run out.
 //!
-//! One connection too many takes the slot of another, so that a health check or a client with a key is not kept out by
-//! whoever holds connections open. Strangers, who have proved nothing yet, go first: the one that has been there for
-//! longest. Only while they have less than an eighth of all slots, which is for newcomers to prove themselves in, a known
-//! client's connection goes instead: the one that has been idle for longest.
+//! One connection too many evicts another, so that holding connections open cannot lock out a health check or a client with a
+//! key. Strangers, who have not authenticated yet, go first, oldest first. But an eighth of the slots is left for newcomers to
+//! authenticate in: while strangers hold no more than that, the longest idle connection of a known client goes instead.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -16,21 +15,21 @@ pub struct Slots {
     freed: Notify,
 }
 
-/// A connection's slot, given back when it is dropped.
+/// A connection's slot, released on drop.
 pub struct Slot {
     slots: Arc<Slots>,
     number: u64,
     taken: Arc<Notify>,
 }
 
-/// A request under way: its connection is not idle.
+/// A request in progress: its connection is not idle.
 pub struct Busy(Arc<Slot>);
 
 struct Table {
     slots_max: usize,
-    /// Counts what happens: order is all that matters of time here.
+    /// A logical clock: only the order of events matters here.
     clock: u64,
-    /// By when they came.
+    /// In order of arrival.
     holders: BTreeMap<u64, Holder>,
     strangers: usize,
 }
@@ -43,7 +42,7 @@ struct Holder {
 }
 
 impl Slots {
-    /// So many slots.
+    /// Creates a listener's slots, all free.
     #[must_use]
     pub fn new(slots_max: usize) -> Arc<Self> {
         Arc::new(Self {
@@ -57,7 +56,7 @@ impl Slots {
         })
     }
 
-    /// A slot for a stranger. Waits only while known clients are busy on all of them. For one caller at a time.
+    /// A slot for a stranger. Waits only while known clients are busy on all slots. One caller at a time.
     pub async fn take(self: &Arc<Self>) -> Arc<Slot> {
         loop {
             let taken = self.table.lock().take();
@@ -85,7 +84,7 @@ impl Slots {
 }
 
 impl Slot {
-    /// Whoever is there has shown that it holds a key.
+    /// Records that the client has proved that it holds a key.
     pub fn prove(&self) {
         let mut table = self.slots.table.lock();
         if let Some(holder) = table.holders.get_mut(&self.number)
@@ -96,7 +95,7 @@ impl Slot {
         }
     }
 
-    /// Marks a request as under way for as long as the mark lives.
+    /// Marks a request as in progress until the result is dropped.
     #[must_use]
     pub fn busy(self: &Arc<Self>) -> Busy {
         self.slots
@@ -127,12 +126,12 @@ impl Drop for Slot {
 }
 
 impl Table {
-    /// A slot, free or another's; `None`: nobody can give one up.
+    /// Takes a free slot or evicts a connection; `None`: none can be evicted.
     fn take(&mut self) -> Option<(u64, Arc<Notify>)> {
         if self.holders.len() >= self.slots_max {
             let number = self.who_goes()?;
             let holder = self.remove(number)?;
-            // Kept for it where it does not listen yet.
+            // The notification is kept if it is not waiting yet.
             holder.taken.notify_one();
         }
         self.clock += 1;

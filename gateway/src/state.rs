@@ -18,7 +18,7 @@ const SESSIONS_CACHED: usize = 10_000;
 /// Sessions of temporary credentials, by the hash of their token. An entry is valid for as long as a cached access key.
 pub(crate) type SessionCache = Cache<[u8; 32], (Turn, Arc<AccessKey>)>;
 
-/// A gateway: speaks S3 to clients, coordinates quorums behind.
+/// A gateway: speaks S3 to clients, and coordinates quorums of storage nodes.
 pub struct Gateway {
     coordinator: Arc<Coordinator>,
     catalog: Catalog,
@@ -30,9 +30,9 @@ pub struct Gateway {
     pub(crate) verifier: Verifier,
     pub(crate) requests: Arc<Semaphore>,
     works: Arc<Works>,
-    /// Which process this is.
+    /// Identifies this process.
     id: [u8; 16],
-    /// The same in answers: the second half of a request's name.
+    /// The id as answers show it: the second half of a request's name.
     host_id: String,
     pub(crate) is_draining: watch::Sender<bool>,
 }
@@ -89,13 +89,13 @@ impl Gateway {
         })
     }
 
-    /// What coordinates its quorums.
+    /// The coordinator of its quorums.
     #[must_use]
     pub fn coordinator(&self) -> &Arc<Coordinator> {
         &self.coordinator
     }
 
-    /// What takes long.
+    /// Long-running requests.
     pub(crate) fn works(&self) -> &Arc<Works> {
         &self.works
     }
@@ -120,7 +120,7 @@ impl Gateway {
         &self.quotas
     }
 
-    /// How much may pass in a second.
+    /// The limits on requests and bytes per second.
     pub(crate) fn rate_limits(&self) -> &RateLimits {
         &self.rate_limits
     }
@@ -147,7 +147,7 @@ impl Gateway {
         *self.is_draining.borrow()
     }
 
-    /// `/health/ready` says 503 from here on, while requests are still served: a load balancer gets time to look away.
+    /// Makes `/health/ready` answer 503 while requests are still served, so a load balancer has time to react.
     pub fn begin_drain(&self) {
         self.is_draining.send_replace(true);
     }

@@ -1,5 +1,4 @@
-//! What a backup of metadata is made of, and what is brought back of it. Every value is read as a client would read it:
-//! from a quorum.
+//! Backs up and restores metadata. Every value is read from a quorum, as a client would read it.
 
 use super::origin::AdminPeer;
 use super::problem::{Body, ProblemAnswer};

@@ -1,4 +1,4 @@
-//! The cluster's truth about itself, gathered: what the conductor sees, what nodes measure, and what follows.
+//! The cluster's health: what the conductor sees, what nodes measure, and what follows.
 
 use super::Context;
 use super::bad_disks::bad_disks;

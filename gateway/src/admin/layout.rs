@@ -1,4 +1,4 @@
-//! The layout: what it is, what a change comes to, and changes.
+//! Shows the layout, previews changes and applies them.
 
 use super::Context;
 use super::problem::{Body, ProblemAnswer};

@@ -1,4 +1,4 @@
-//! How much may pass in a second: of an access key, and of a bucket.
+//! The rate limits of access keys and buckets.
 
 use super::Context;
 use super::origin::AdminPeer;

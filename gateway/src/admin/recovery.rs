@@ -1,4 +1,4 @@
-//! Giving up for ever what is lost. Who carries it out is handed in: only a storage node can.
+//! Gives up lost data for good. The implementation is passed in: only a storage node can do it.
 
 use super::access;
 use super::problem::{Body, ProblemAnswer};

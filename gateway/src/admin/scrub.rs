@@ -1,4 +1,4 @@
-//! Scrubs: every node reads its disks back; this begins it at once, and shows how far it is.
+//! Starts a scrub, in which every node reads its disks back, and shows its progress.
 
 use super::Context;
 use super::problem::{Body, ProblemAnswer};

@@ -1,4 +1,4 @@
-//! What access control lists grant whoever asks.
+//! What access control lists grant the requester.
 
 use crate::catalog::{AccessKey, Bucket};
 use crate::s3::access_list::allows::{Asker, granted_by_bucket, granted_by_object};

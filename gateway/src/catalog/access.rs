@@ -1,5 +1,5 @@
-//! A bucket's policy and its public access block, in its record. Each change raises the generation: when it is made, nobody is
-//! let in by what was before.
+//! A bucket's policy and its public access block, in its record. Each change raises the generation: once it is done, the old
+//! settings admit nobody.
 
 use super::Catalog;
 use super::bucket_register::raising;

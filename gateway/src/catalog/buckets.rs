@@ -1,4 +1,4 @@
-//! Buckets: found, made, removed, listed.
+//! Finds, creates, removes and lists buckets.
 
 use super::Catalog;
 use super::access::BucketPolicy;

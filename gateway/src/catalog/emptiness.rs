@@ -1,8 +1,8 @@
-//! Whether a bucket holds an object.
+//! Checks whether a bucket holds an object.
 //!
-//! Deleted keys keep their rows for a day, and millions of them take longer to look through than a request may wait. So
-//! it is done in pieces, and while a bucket is being removed whoever looks next goes on where the last piece ended: nothing
-//! can be written behind it any more.
+//! Deleted keys keep their rows for a day, and scanning millions of them takes longer than a request may wait. So the scan runs
+//! in pieces. While a bucket is being removed, the next caller resumes after the last piece: nothing can be written to the
+//! scanned part any more.
 
 use super::Catalog;
 use super::bucket_register::reference;

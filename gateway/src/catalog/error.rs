@@ -1,9 +1,9 @@
-//! Why the catalog has no answer.
+//! The catalog's errors.
 
 use super::record::RecordError;
 use crate::coordinator::{ReadError, WriteError};
 
-/// Why the catalog has no answer, or says no.
+/// Why a catalog operation failed or was refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CatalogError {
     /// A register of the system bucket could not be read.
@@ -20,7 +20,7 @@ pub enum CatalogError {
         /// Why.
         source: RecordError,
     },
-    /// Somebody else is changing the same thing all the time. Nothing was changed by this request.
+    /// Concurrent changes kept winning. This request changed nothing.
     #[error("nothing was changed: concurrent changes kept winning; try again")]
     Busy,
     /// The bucket does not exist.
@@ -32,10 +32,10 @@ pub enum CatalogError {
     /// The bucket's versioning or object lock does not allow it.
     #[error("{0}")]
     InvalidState(&'static str),
-    /// The bucket's access control list grants others something, so it has to count.
+    /// The bucket's access control list grants access to others, so it cannot be disabled.
     #[error("the bucket's access control list grants others something")]
     ListIsShared,
-    /// Access control lists do not count in the bucket.
+    /// Access control lists are disabled for the bucket.
     #[error("access control lists do not count in the bucket")]
     ListsDoNotCount,
     /// The access key does not exist.
@@ -44,7 +44,7 @@ pub enum CatalogError {
     /// An access key of this id exists, with another secret or other rights.
     #[error("an access key with this id already exists, with another secret or other rights")]
     KeyExists,
-    /// What was asked for cannot be.
+    /// The request is invalid.
     #[error("{0}")]
     Invalid(String),
 }

@@ -1,4 +1,4 @@
-//! Who has used a join token: one register a token, so that it admits once, whichever node is asked.
+//! Who has used a join token: one register per token, so it works only once, whichever node is asked.
 
 use super::Catalog;
 use super::error::CatalogError;

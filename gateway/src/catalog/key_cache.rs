@@ -1,8 +1,8 @@
-//! Access keys kept in mind (DESIGN 4.14).
+//! The cache of access keys (DESIGN 4.14).
 //!
-//! They hold while the register that is changed after each change of a key stands as it stood, and no longer than a
-//! second beyond the start of the last good look at it. Time is what the steady clock or the wall clock counted,
-//! whichever is more: a suspended machine must not wake up with old rights. Absent keys are not kept.
+//! Entries are valid while the epoch register, which every change of a key updates, is unchanged, and for at most a second
+//! after its last successful check began. Elapsed time is the greater of the steady clock's and the wall clock's: a suspended
+//! machine must not wake up with old rights. Missing keys are not cached.
 
 use super::access_keys::AccessKey;
 use parking_lot::Mutex;

@@ -1,5 +1,5 @@
-//! The lifecycle rules of a bucket, in its record. Each change raises the generation: when it is made, nothing is removed by
-//! the rules before it.
+//! The lifecycle rules of a bucket, in its record. Each change raises the generation: once it is done, the old rules remove
+//! nothing.
 
 use super::Catalog;
 use super::bucket_register::raising;

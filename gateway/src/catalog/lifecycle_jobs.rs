@@ -1,6 +1,6 @@
-//! Who applies a bucket's lifecycle rules, and how far that is: one register for each bucket with rules.
+//! Who applies a bucket's lifecycle rules, and the progress: one register for each bucket with rules.
 //!
-//! A claim saves work, and nothing depends on it: two gateways that apply the same rules remove the same.
+//! A claim only saves work: two gateways that apply the same rules remove the same things.
 
 use super::Catalog;
 use super::buckets::Bucket;

@@ -1,5 +1,5 @@
-//! Whose the objects of a bucket are, and the bucket's own access control list, in its record. Each change raises the
-//! generation: when it is made, nobody is let in by what was before.
+//! A bucket's object ownership and access control list, in its record. Each change raises the generation: once it is done, the
+//! old settings admit nobody.
 
 use super::Catalog;
 use super::bucket_register::raising;

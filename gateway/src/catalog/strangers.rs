@@ -1,8 +1,8 @@
-//! A bound on what unknown access keys cost.
+//! Bounds what unknown access keys cost.
 //!
-//! Each needs a read of its register by a quorum, for a key that was made a moment ago works at once: whoever makes names
-//! up could have as many reads as requests. So few are read at once, few wait, and all others are told to slow down.
-//! Keys that were there before are not held up by it.
+//! Each needs a quorum read of its register, because a new key must work at once. So made-up ids could cause one read per
+//! request. Hence few are read at once, few wait, and all others are told to slow down. Keys that were seen before are not
+//! delayed.
 
 use super::error::CatalogError;
 use std::time::Duration;

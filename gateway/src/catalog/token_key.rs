@@ -1,4 +1,4 @@
-//! The keys that seal what clients bring back: the same at every gateway, each made by the first that needs it.
+//! The keys that seal tokens for clients: shared by all gateways, and created by the first that needs them.
 
 use super::Catalog;
 use super::error::CatalogError;

@@ -1,5 +1,5 @@
-//! Whether a bucket's objects have versions. It is in the bucket's record, and each change raises the generation: when it is
-//! made, nobody acts by what was before.
+//! A bucket's versioning state, in its record. Each change raises the generation: once it is done, nobody acts on the old
+//! state.
 
 use super::Catalog;
 use super::bucket_register::{raising, register_name};

@@ -1,5 +1,5 @@
-//! What a bucket says to web pages, in its record. Each change raises the generation: when it is made, no gateway judges a
-//! request by what was before.
+//! A bucket's CORS rules and website, in its record. Each change raises the generation: once it is done, no gateway uses the
+//! old settings.
 
 use super::bucket_register::raising;
 use super::buckets::Bucket;

@@ -5,10 +5,10 @@ use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
-/// A provider's URL. Invariants: it is `https://`, or `http://` on this very machine; there is nothing behind the path.
+/// A provider's URL. Invariants: it is `https://`, or `http://` on this machine; nothing follows the path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Issuer {
-    /// Without a slash at its end.
+    /// Without a trailing slash.
     url: String,
 }
 
@@ -41,7 +41,7 @@ impl FromStr for Issuer {
     }
 }
 
-/// Whether nobody on the way can change what comes from there.
+/// Whether responses from this URL are safe from tampering in transit.
 fn is_safe(uri: &Uri) -> bool {
     let host = uri.host().unwrap_or_default();
     let bare = host.trim_start_matches('[').trim_end_matches(']');
@@ -60,7 +60,7 @@ impl Issuer {
         self.url.split_once("://").map_or("", |(_, name)| name)
     }
 
-    /// Whether a token or a document means this one.
+    /// Whether a URL from a token or a document names this issuer.
     pub(crate) fn is(&self, url: &str) -> bool {
         url.strip_suffix('/').unwrap_or(url) == self.url
     }
@@ -72,7 +72,7 @@ impl Issuer {
         is_safe(uri) && (uri.scheme_str() == Some("https") || scheme.eq_ignore_ascii_case("http"))
     }
 
-    /// Where it says where its keys are.
+    /// The URL of its discovery document.
     pub(crate) fn discovery(&self) -> String {
         format!("{}/.well-known/openid-configuration", self.url)
     }

@@ -1,4 +1,4 @@
-//! A request's body: read with a bound on silence, verified off the async threads, stored with backpressure.
+//! A request's body: read with a timeout, verified off the async threads, stored with backpressure.
 
 use super::Failure;
 use super::form::FormFile;
@@ -20,9 +20,9 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-/// Bodies up to so many bytes are hashed where they are read; longer ones on other threads.
+/// Bodies up to this size are hashed where they are read; longer ones on other threads.
 const HASHED_HERE_MAX: u64 = 256 * 1024;
-/// What is hashed in one go on another thread.
+/// How much another thread hashes in one call.
 const PIECE_BYTES: usize = 512 * 1024;
 
 /// How far a body has been read, for whoever answers.
@@ -38,7 +38,7 @@ impl Progress {
         self.is_at_end.load(Ordering::Relaxed)
     }
 
-    /// Bytes read, as they came.
+    /// Raw bytes read.
     pub(crate) fn received(&self) -> u64 {
         self.received.load(Ordering::Relaxed)
     }
@@ -50,7 +50,7 @@ pub(crate) struct Incoming {
     progress: Arc<Progress>,
     patience: Patience,
     pace: Pace,
-    /// Of a form, only this is the body.
+    /// For a form, the file: only that is the body.
     pub(super) file: Option<FormFile>,
 }
 
@@ -59,7 +59,7 @@ pub(crate) struct Incoming {
 struct Patience {
     window: Duration,
     window_min_bytes: u64,
-    /// Waited for the client in this window, but for the wait under way.
+    /// Time spent waiting for the client in this window, excluding the current wait.
     waited: Duration,
     window_bytes: u64,
 }
@@ -110,7 +110,7 @@ impl Incoming {
         (incoming, progress)
     }
 
-    /// Bytes read so far, as they came.
+    /// Raw bytes read so far.
     pub(crate) fn received(&self) -> u64 {
         self.progress.received()
     }
@@ -129,7 +129,7 @@ impl Incoming {
     /// (`Expect: 100-continue`).
     ///
     /// # Errors
-    /// `RequestTimeout` where the client sends too little for too long, `IncompleteBody` where it goes away.
+    /// `RequestTimeout` if the client sends too little for too long, `IncompleteBody` if it disconnects.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, S3Error> {
         let began = Instant::now();
         loop {
@@ -164,7 +164,7 @@ impl Incoming {
         }
     }
 
-    /// The whole of a small body as it comes, for whoever verifies it afterwards.
+    /// Reads a small body whole. The caller verifies it.
     ///
     /// # Errors
     /// `MaxMessageLengthExceeded`; else as reading.
@@ -217,7 +217,7 @@ impl Source for Incoming {
     }
 }
 
-/// An object's bytes as another one's source.
+/// An object's bytes as the source of a copy.
 pub(crate) struct Stored(pub(crate) BodyStream);
 
 impl Source for Stored {
@@ -226,13 +226,13 @@ impl Source for Stored {
     }
 }
 
-/// What bytes become data and digests in.
+/// Turns raw bytes into data and digests.
 pub(crate) trait Digester: Send + 'static {
     /// How many bytes of data are to come.
     fn length(&self) -> u64;
-    /// Takes in raw bytes, and appends the data in them.
+    /// Accepts raw bytes, and appends the data in them.
     fn push(&mut self, raw: Bytes, data: &mut Vec<Bytes>) -> Result<(), S3Error>;
-    /// Judges the whole.
+    /// Verifies the whole body.
     fn finish(self) -> Result<BodyDigests, S3Error>;
 }
 
@@ -288,7 +288,7 @@ impl Digester for Copied {
     }
 }
 
-/// Reads a body to its end into the writer, verifying it on the way. Nothing counts before this says yes.
+/// Reads a body to its end into the writer, verifying it on the way. Nothing counts until this succeeds.
 ///
 /// # Errors
 /// As reading, verifying and storing. What was stored goes with the writer.
@@ -320,7 +320,7 @@ async fn pump_here(
     Ok(digester.finish()?)
 }
 
-/// Several next bytes, at least [`PIECE_BYTES`] but for the last; empty at the end.
+/// The next pieces: at least [`PIECE_BYTES`] except for the last; empty at the end.
 async fn next_piece(source: &mut impl Source) -> Result<Vec<Bytes>, Failure> {
     let mut piece = Vec::new();
     let mut bytes = 0;
@@ -393,7 +393,7 @@ mod tests {
         }
     }
 
-    /// How long a client that sends nothing any more is waited for.
+    /// How long the reader waits for a client that has stopped sending.
     fn silence_borne(patience: &mut Patience) -> Duration {
         let mut silence = Duration::ZERO;
         loop {

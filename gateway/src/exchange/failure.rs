@@ -1,5 +1,5 @@
-//! Why an operation has no good answer, and what the client is told: the one place where the coordinator's and the
-//! catalog's errors become S3's.
+//! Why an operation failed, and what the client is told: the one place where the coordinator's and the catalog's errors become
+//! S3's.
 
 use crate::catalog::CatalogError;
 use crate::coordinator::{ReadError, WriteError};

@@ -1,4 +1,4 @@
-//! Work that may take minutes: a task of its own, which an SDK's next try of the same call meets again.
+//! Work that may take minutes: it runs as its own task, which an SDK's retry of the same call joins.
 
 use super::{Answer, AnswerBody, Failure};
 use crate::metrics;
@@ -17,15 +17,15 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 /// How long an answer may take and still have the status of its outcome.
 const MOMENT: Duration = Duration::from_secs(5);
-/// The same while the request may be refused yet: less than any SDK waits (AWS' for Java: 30 s).
+/// The same while the request may still be refused: less than any SDK waits (AWS' for Java: 30 s).
 const JUDGED_WITHIN: Duration = Duration::from_secs(20);
-/// How long a success that took more than a moment is kept for a client that has given up meanwhile and asks again.
+/// How long a slow success is kept for a client that has timed out and retries.
 const KEPT: Duration = Duration::from_secs(60);
 
-/// How far a request's work is.
+/// The progress of a request's work.
 #[derive(Clone, Debug, Default)]
 pub(crate) enum Stage {
-    /// It may be refused yet.
+    /// It may still be refused.
     #[default]
     Judged,
     Working,
@@ -99,7 +99,7 @@ impl Work {
     }
 }
 
-/// One that waits for an outcome.
+/// A caller waiting for an outcome.
 #[derive(Clone)]
 pub(crate) struct Waiting {
     pub(crate) stage: watch::Receiver<Stage>,
@@ -107,7 +107,7 @@ pub(crate) struct Waiting {
 }
 
 impl Waiting {
-    /// The outcome, where it is there before the client must hear something.
+    /// The outcome, if it is ready before the client must hear something.
     pub(crate) async fn for_a_moment(&mut self, began: Instant) -> Option<Result<Made, S3Error>> {
         let is_begun = |stage: &Stage| !matches!(stage, Stage::Judged);
         let begun = timeout_at(began + JUDGED_WITHIN, self.stage.wait_for(is_begun)).await;
@@ -131,7 +131,7 @@ pub(crate) async fn outcome(mut stage: watch::Receiver<Stage>) -> Result<Made, S
     }
 }
 
-/// Work under way, and successes of late, by the call that asked for them.
+/// Work in progress and recent successes, by the call that asked for them.
 #[derive(Default)]
 pub(crate) struct Works(Mutex<HashMap<InvocationDigest, Waiting>>);
 
@@ -182,7 +182,7 @@ impl Works {
     }
 }
 
-/// A panic in a handler is a bug, told to the log and not to the client.
+/// A panic in a handler is a bug: it is logged, not shown to the client.
 pub(crate) async fn caught<T>(
     request_id: &str,
     work: impl Future<Output = Result<T, S3Error>>,

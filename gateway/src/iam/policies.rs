@@ -1,4 +1,4 @@
-//! Policies: those of users and groups by themselves, and managed ones with who has them.
+//! Inline policies, managed policies and their attachments.
 
 use super::Answered;
 use super::access::{arn, require, require_new, signer, subject, whose};

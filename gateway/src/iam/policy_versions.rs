@@ -1,4 +1,4 @@
-//! Versions of managed policies: one of them counts.
+//! Versions of managed policies, of which one is in effect.
 
 use super::paging::page;
 use super::policies::{own_policy, policy};

@@ -1,18 +1,17 @@
-//! The keys of a provider as they are kept. Pure: the time is handed in.
+//! The cached keys of a provider. Pure: the time is passed in.
 //!
-//! A key that is not known may be new, so the provider is asked; but whoever makes key ids up cannot have it asked as often as he
-//! sends tokens.
+//! An unknown key may be new, so the provider is asked. But made-up key ids must not cause one fetch per token.
 
 use super::jwt::ProviderKey;
 use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Then the provider is asked again: a key that it has withdrawn must not count for long.
+/// After this the keys are fetched again: a withdrawn key must not stay valid for long.
 pub(super) const FRESH_FOR: Duration = Duration::from_mins(15);
-/// For so long keys count where the provider does not answer.
+/// How long keys stay valid if the provider does not answer.
 const GOOD_FOR: Duration = Duration::from_hours(6);
-/// The provider is asked so often at most in each span.
+/// The most fetches in each span.
 const ASKED_MAX: usize = 5;
 const SPAN: Duration = Duration::from_mins(1);
 
@@ -21,13 +20,13 @@ pub(super) struct Keys {
     known: Option<(Instant, Vec<ProviderKey>)>,
     /// When the provider was asked last.
     asked: VecDeque<Instant>,
-    /// When the last question began that has come to an end, with keys or without.
+    /// When the last finished fetch began, successful or not.
     answered: Option<Instant>,
 }
 
 pub(super) enum Found {
     Fresh(ProviderKey),
-    /// It counts where the provider cannot be asked.
+    /// Valid only if the provider cannot be asked.
     Old(ProviderKey),
     Nothing,
 }
@@ -78,17 +77,17 @@ impl Keys {
         may
     }
 
-    /// A question that began at this time has come to an end.
+    /// Records that a fetch which began at this time has finished.
     pub(super) fn note_answer(&mut self, began: Instant) {
         self.answered = Some(began);
     }
 
-    /// Whether a question that began at this time or later has come to an end.
+    /// Whether a fetch that began at this time or later has finished.
     pub(super) fn is_answered_since(&self, moment: Instant) -> bool {
         self.answered.is_some_and(|began| began >= moment)
     }
 
-    /// The provider has these keys, and no others.
+    /// Replaces the known keys.
     pub(super) fn learn(&mut self, keys: Vec<ProviderKey>, now: Instant) {
         self.known = Some((now, keys));
     }

@@ -15,19 +15,19 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-/// Requests that wait for what a provider answers: a small part of all that a gateway has in hand. Nobody has proven anything yet.
+/// How many requests may wait for a provider. A small share of the gateway's requests: they are still unauthenticated.
 const WAITING_MAX: usize = 64;
 
-/// Somebody whom a provider knows.
+/// A user whom a provider vouches for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Identity {
     /// The provider's URL without the scheme.
     pub(crate) provider: String,
-    /// What it says, by name; a list has an entry for each value.
+    /// The claims by name; a list has an entry for each value.
     pub(crate) claims: Vec<(String, String)>,
 }
 
-/// Why a token proves nothing.
+/// Why a token is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Refusal {
     #[error("Token expired")]
@@ -49,7 +49,7 @@ pub(crate) struct Providers {
 struct Provider {
     issuer: Issuer,
     keys: Mutex<Keys>,
-    /// Held by whoever asks the provider: others wait for what it learns.
+    /// Held while the provider is queried: other callers wait for the result.
     asking: tokio::sync::Mutex<()>,
     waiting: Semaphore,
 }
@@ -62,7 +62,7 @@ impl Providers {
         }
     }
 
-    /// Who has this token.
+    /// Verifies a token and returns its identity.
     ///
     /// # Errors
     /// See [`Refusal`].

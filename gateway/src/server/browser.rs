@@ -12,7 +12,7 @@ use http::header::HOST;
 use http::request::Parts;
 use http::{Method, StatusCode};
 
-/// Answers the question whether a request may follow. Browsers ask it without credentials.
+/// Answers a CORS preflight request. Browsers send it without credentials.
 ///
 /// # Errors
 /// `AccessForbidden` where no rule of the bucket allows it.
@@ -41,15 +41,15 @@ fn named_bucket(parts: &Parts, gateway: &Gateway) -> Result<Option<BucketName>, 
     website_bucket(host.unwrap_or_default(), &config.base_domains).map(Some)
 }
 
-/// A request whose answer a page may get, or a cache.
+/// A request whose answer may reach a web page or a cache.
 pub(super) struct Page {
     bucket: BucketName,
-    /// `None`: it comes from no page of another origin.
+    /// `None`: it is not a cross-origin request.
     asked: Option<Asked>,
 }
 
 impl Page {
-    /// `None` where nothing is to be said to pages.
+    /// `None` if the answer needs no CORS headers.
     pub(super) fn of(parts: &Parts, gateway: &Gateway) -> Option<Self> {
         let asked = Asked::of(&parts.method, &parts.headers);
         let may_be_kept = [Method::GET, Method::HEAD].contains(&parts.method);
@@ -60,7 +60,7 @@ impl Page {
         Some(Self { bucket, asked })
     }
 
-    /// Puts into an answer, an error too, what the bucket's rules say of the page.
+    /// Adds the headers that the bucket's CORS rules call for, to errors too.
     pub(super) async fn tell(self, gateway: &Gateway, answer: &mut Answer) {
         let catalog = gateway.catalog();
         let status = answer.status();

@@ -26,8 +26,8 @@ pub(super) struct Client {
     pub(super) slot: Arc<Slot>,
 }
 
-/// Serves the connection until it ends, or another one takes its slot, or until shutdown and the end of the request under
-/// way.
+/// Serves the connection until it ends, or another one takes its slot, or until shutdown and the end of the current
+/// request.
 pub(super) async fn serve<S>(
     gateway: Arc<Gateway>,
     stream: S,

@@ -1,7 +1,7 @@
-//! What comes before the first request of a connection: TLS, where the listener speaks it.
+//! The TLS handshake before a connection's first request, if the listener uses TLS.
 //!
-//! A handshake may take as long as the head of a request. Until it is done, the connection is a stranger's, and makes room
-//! for others as such.
+//! A handshake may take as long as the head of a request. Until it is done, the connection is a stranger's, and can be evicted
+//! as such.
 
 use super::connection::{self, Client, LINGER_MAX};
 use crate::metrics;

@@ -1,9 +1,9 @@
-//! A connection's bytes between the socket and the HTTP library: framing checked, silence bounded.
+//! Sits between the socket and the HTTP library: checks framing and enforces timeouts.
 //!
-//! A refused head reaches the library as a small request of our own that carries an unguessable token, so that the
-//! answer takes the ordinary way, behind the answers to the requests before it. Three kinds of silence end a
-//! connection: no request for a while, a head that does not get finished, a client that does not take its answer. The
-//! fourth, a stalled body, is for whoever reads the body: only it knows that it waits.
+//! A refused head reaches the library as a small request of our own with an unguessable token, so its answer takes the ordinary
+//! path, after the answers to earlier requests. Three timeouts end a connection: no request for a while, an unfinished head,
+//! and a client that does not read its answer. The fourth, a stalled body, is up to the body's reader: only it knows that it is
+//! waiting.
 
 use super::framing::{Broken, Framing};
 use crate::config::GatewayConfig;
@@ -21,7 +21,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, Sleep};
 
-/// The header that marks a request of our own. A client that sends it without the token gets nothing by it.
+/// The header that marks the guard's own requests. Without the token it has no effect.
 pub(super) const REFUSAL_HEADER: &str = "x-ringfort-refusal";
 
 const READ_BYTES: usize = 64 * 1024;
@@ -32,9 +32,9 @@ const IDLE_READ_BYTES: usize = 8 * 1024;
 pub(super) struct ConnectionState {
     /// Proves that a request is the guard's own.
     pub(super) token: String,
-    /// Its slot among the listener's connections; `None`: it is none of a listener's.
+    /// Its slot among the listener's connections; `None`: it did not come from a listener.
     slot: Option<Arc<Slot>>,
-    /// Requests whose answers are not at their end.
+    /// Requests whose answers are unfinished.
     under_way: AtomicUsize,
     /// When the last answer ended.
     answered: Mutex<Option<Instant>>,
@@ -62,7 +62,7 @@ impl ConnectionState {
             .unwrap_or_else(|| ErrorCode::BadRequest.into())
     }
 
-    /// Marks a request as under way for as long as the mark lives.
+    /// Marks a request as in progress until the result is dropped.
     pub(super) fn mark(self: &Arc<Self>) -> UnderWay {
         self.under_way.fetch_add(1, Ordering::Relaxed);
         UnderWay {
@@ -71,7 +71,7 @@ impl ConnectionState {
         }
     }
 
-    /// The client has signed a request with a key that there is.
+    /// The client has signed a request with an existing key.
     pub(super) fn prove(&self) {
         if let Some(slot) = &self.slot {
             slot.prove();
@@ -79,7 +79,7 @@ impl ConnectionState {
     }
 }
 
-/// A request under way: the connection is not idle.
+/// A request in progress: the connection is not idle.
 pub(super) struct UnderWay {
     connection: Arc<ConnectionState>,
     _busy: Option<Busy>,
@@ -112,11 +112,11 @@ impl From<&GatewayConfig> for Timeouts {
     }
 }
 
-/// Whether there are so many requests in hand that a client's leisure is others' loss.
+/// Tells whether so many requests are in flight that a slow client hurts others.
 pub(super) struct Crowd {
     /// A permit for each further request.
     pub(super) requests: Arc<Semaphore>,
-    /// As many as there are permits at all.
+    /// The total number of permits.
     pub(super) requests_max: usize,
 }
 
@@ -142,14 +142,14 @@ pub(super) struct Guard<S> {
     timeouts: Timeouts,
     crowd: Crowd,
     framing: Framing,
-    /// Checked bytes that the library has not taken.
+    /// Checked bytes that the library has not read yet.
     checked: BytesMut,
     buffer: Vec<u8>,
     read_timer: Pin<Box<Sleep>>,
     /// Whether the timer bounds a head that has begun, rather than idleness.
     times_head: bool,
     stall: Option<Stall>,
-    /// The same for a flush: TLS keeps what the client has not taken.
+    /// The same for a flush: TLS buffers what the client has not read.
     flush_stall: Option<Stall>,
     is_refused: bool,
 }
@@ -178,7 +178,7 @@ impl<S> Guard<S> {
         }
     }
 
-    /// The stream back, and whether the client may still be sending what nobody wants.
+    /// Returns the stream, and whether the client may still be sending unwanted bytes.
     pub(super) fn into_inner(self) -> (S, bool) {
         let is_sending = self.is_refused || !self.framing.is_idle() || !self.checked.is_empty();
         (self.stream, is_sending)
@@ -200,7 +200,7 @@ impl<S> Guard<S> {
         self.read_timer.as_mut().reset(Instant::now() + after);
     }
 
-    /// Called when bytes have come: which silence the timer bounds from now on.
+    /// Called when bytes arrive: picks the timeout that applies from now on.
     fn note_progress(&mut self) {
         let in_head = self.framing.is_in_head();
         match (in_head, self.times_head) {
@@ -217,7 +217,7 @@ impl<S> Guard<S> {
         }
     }
 
-    /// Looks at the timer while nothing comes. `true`: the connection is over.
+    /// Checks the timer while nothing arrives. `true`: the connection is over.
     fn poll_silence(&mut self, cx: &mut Context<'_>) -> Poll<bool> {
         loop {
             ready!(self.read_timer.as_mut().poll(cx));
@@ -318,7 +318,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Guard<S> {
     }
 }
 
-/// A write or flush that waits for the client: for so long at most, and not as long in a crowd.
+/// Times out a write or flush that waits for the client, sooner under high load.
 fn poll_stall<T>(
     stall: &mut Option<Stall>,
     timeouts: Timeouts,

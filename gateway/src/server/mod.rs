@@ -32,7 +32,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 impl Gateway {
-    /// Starts what runs beside requests, until `shutdown` turns true: this is the whole list.
+    /// Starts all background tasks. They run until `shutdown` turns true.
     pub fn start_background(self: &Arc<Self>, shutdown: &watch::Receiver<bool>) {
         let (catalog, until) = (self.catalog().clone(), shutdown.clone());
         tokio::spawn(async move { catalog.watch_keys(until).await });
@@ -83,7 +83,7 @@ impl Gateway {
         }
     }
 
-    /// Serves one connection that is none of a listener's, until it ends, or until `shutdown` turns true and its request is
+    /// Serves one connection without a listener, until it ends, or until `shutdown` turns true and its request is
     /// answered.
     pub async fn serve_connection<S>(self: Arc<Self>, stream: S, shutdown: watch::Receiver<bool>)
     where
@@ -92,7 +92,7 @@ impl Gateway {
         connection::serve(self, stream, None, shutdown).await;
     }
 
-    /// Takes connections for ever. Cancelled between two of them, or while one waits for a slot: it is closed.
+    /// Accepts connections forever. If cancelled while a connection waits for a slot, it closes that connection.
     async fn accept_all(
         self: &Arc<Self>,
         listener: &TcpListener,

@@ -1,4 +1,4 @@
-//! A body on its way to a client: whole, or visibly broken off.
+//! A body being sent to a client: complete, or visibly cut short.
 
 use super::guard::UnderWay;
 use crate::exchange::AnswerBody;
@@ -10,7 +10,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-/// Why an answer's body broke off. The connection is cut: a short body must not look complete.
+/// Why an answer's body was cut short. The connection is closed: a short body must not look complete.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum BrokenOff {
     #[error("cannot read the object: {0}")]
@@ -21,7 +21,7 @@ pub(super) enum BrokenOff {
     Failed,
 }
 
-/// A body on its way to a client: counted, and its request under way until it ends.
+/// A body being sent to a client. Its bytes are counted, and its request is in progress until it ends.
 pub(super) struct Outgoing {
     body: AnswerBody,
     operation: &'static str,

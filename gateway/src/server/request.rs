@@ -1,4 +1,4 @@
-//! One request: named, judged, handled, answered, noted.
+//! Identifies, checks, handles, answers and logs one request.
 //!
 //! A handler always runs to its end: a client that goes away in the middle of a commit must not stop it halfway.
 
@@ -183,7 +183,7 @@ fn note(
     }
 }
 
-/// HTTP/1.0 knows no chunks: a body without a length ends with its connection, which must not be said to stay.
+/// HTTP/1.0 has no chunks: a body without a length ends with its connection, so no keep-alive may be promised.
 pub(super) fn end_with_connection(answer: &mut Answer, version: Version) {
     if version == Version::HTTP_10 {
         // Or the library adds a "keep-alive" of its own.
@@ -284,7 +284,7 @@ async fn handle(
 /// Whose signature the request has.
 ///
 /// # Errors
-/// What S3 answers to a signature that is not right.
+/// S3's errors for a wrong signature.
 pub(super) async fn prove(
     gateway: &Gateway,
     auth: &AuthRequest,

@@ -1,9 +1,9 @@
 //! STS: temporary credentials (<https://docs.aws.amazon.com/STS/latest/APIReference/>).
 //!
-//! A session token carries all that a gateway must know of a session, sealed with a key of the cluster: there is nothing to
-//! store, and every gateway takes it at once ([`token`]). What can change, the role or the access key behind it, is looked up
-//! and kept in mind as access keys are ([`requester`]). Roles are assumed by whom their trust policy lets ([`assume`]), also by
-//! people and programs that an OpenID Connect provider knows ([`web_identity`], [`crate::oidc`]).
+//! A session token carries all that a gateway must know of a session, sealed with a key of the cluster: nothing is stored, and
+//! every gateway accepts it at once ([`token`]). What can change, the role or the access key behind it, is looked up and cached
+//! like access keys ([`requester`]). A role's trust policy says who may assume it ([`assume`]), including people and programs
+//! that an OpenID Connect provider knows ([`web_identity`], [`crate::oidc`]).
 
 mod assume;
 mod requester;

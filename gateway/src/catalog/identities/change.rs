@@ -1,5 +1,5 @@
-//! Changes of users and groups, of their policies, and of tags. Each that takes or gives rights is answered once every
-//! gateway goes by it. One whose answer was lost can be repeated.
+//! Changes users, groups, their policies and tags. A change of rights is answered once every gateway enforces it. A change
+//! whose answer was lost can be repeated.
 
 use super::error::IdentityError;
 use super::managed;

@@ -1,4 +1,4 @@
-//! Users and groups are deleted.
+//! Deletes users and groups.
 
 use super::error::IdentityError;
 use super::record::{Identity, Kind};

@@ -1,4 +1,4 @@
-//! Why a user, a group or a policy is not changed. The kinds are those that IAM tells apart.
+//! Why a change to a user, a group or a policy failed. The kinds are those of IAM.
 
 use crate::catalog::CatalogError;
 

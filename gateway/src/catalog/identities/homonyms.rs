@@ -1,4 +1,4 @@
-//! Access keys that are no user's, but are called like one: policies know both as `user/NAME`.
+//! Access keys that belong to no user but share a name with one: policies see both as `user/NAME`.
 
 use super::error::IdentityError;
 use super::record::Kind;

@@ -1,4 +1,4 @@
-//! The managed policies of AWS that mean something here. They belong to every account, and never change.
+//! The AWS managed policies that apply to Ringfort. Every account has them, and they never change.
 
 use super::record::{Link, ManagedPolicy, PolicyVersion};
 use ringfort_wire::manifest::Extensions;

@@ -1,4 +1,4 @@
-//! What policies say of whoever uses an access key: read with the key, and kept as long as it.
+//! The policies that apply to the user of an access key: read and cached with the key.
 
 use super::error::IdentityError;
 use super::managed;
@@ -38,7 +38,7 @@ pub struct Principal {
 }
 
 impl Catalog {
-    /// The key with what its policies say. `None`: it is a user's that is there no more.
+    /// The key with what its policies say. `None`: its user no longer exists.
     pub(in crate::catalog) async fn with_principal(
         &self,
         mut key: AccessKey,

@@ -1,8 +1,8 @@
-//! Users and groups get another name.
+//! Renames users and groups.
 //!
-//! The name is part of the register's, so the record is copied to a new register and removed from the old one. While both are there,
-//! the old one counts: keys and members still name it. It is removed only as it was copied, so no change that was made meanwhile is
-//! lost. Each try raises [`Identity::renames`] first, by which it knows its own copy.
+//! The name is part of the register's name, so the record is copied to a new register and removed from the old one. While both
+//! exist, the old one counts: keys and members still name it. It is removed only if unchanged since the copy, so no concurrent
+//! change is lost. Each attempt first raises [`Identity::renames`], by which it recognises its own copy.
 
 use super::error::IdentityError;
 use super::record::{Identity, Kind};

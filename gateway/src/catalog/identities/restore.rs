@@ -1,4 +1,4 @@
-//! Users, groups and managed policies of a backup are brought back. What is there stays as it is.
+//! Restores users, groups and managed policies from a backup. Existing ones stay as they are.
 
 use super::error::IdentityError;
 use super::record::{Identity, Kind, ManagedPolicy};

@@ -1,4 +1,4 @@
-//! What names, paths, tags and documents can be, and how many there are. The limits are IAM's or wider.
+//! Limits on the form and number of names, paths, tags and documents. They are IAM's or wider.
 
 use super::error::IdentityError;
 use super::record::{Identity, Kind};
