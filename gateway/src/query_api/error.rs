@@ -83,3 +83,14 @@ impl From<CatalogError> for QueryError {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_key_is_no_such_entity() {
+        let error = QueryError::from(CatalogError::NoSuchKey);
+        assert_eq!((error.status, error.code), (404, "NoSuchEntity"));
+    }
+}
