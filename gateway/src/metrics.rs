@@ -254,10 +254,10 @@ pub fn lifecycle_failed() {
     counter!(LIFECYCLE_FAILED).increment(1);
 }
 
-/// Counts something for as long as it lives.
-pub struct InHand(Gauge);
+/// Raises a gauge by one until it is dropped.
+pub struct InFlight(Gauge);
 
-impl InHand {
+impl InFlight {
     /// One more of [`REQUESTS_IN_FLIGHT`].
     #[must_use]
     pub fn request() -> Self {
@@ -277,7 +277,7 @@ impl InHand {
     }
 }
 
-impl Drop for InHand {
+impl Drop for InFlight {
     fn drop(&mut self) {
         self.0.decrement(1.0);
     }

@@ -23,7 +23,7 @@ const BURST: Duration = Duration::from_secs(1);
 /// The transfers of a holder with a byte limit get at most 1/`SHARE` of all request permits.
 const SHARE: usize = 4;
 /// How often a waiting transfer checks whether the limit has changed.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const RECHECK_EVERY: Duration = Duration::from_secs(1);
 /// How many holders are remembered.
 const REMEMBERED: usize = 10_000;
 
@@ -245,7 +245,7 @@ impl Entry {
             if !self.is_slowed.swap(true, Ordering::Relaxed) {
                 metrics::rate_limited(self.kind, "slowed");
             }
-            tokio::time::sleep(wait.min(LOOK_EVERY)).await;
+            tokio::time::sleep(wait.min(RECHECK_EVERY)).await;
         }
     }
 }

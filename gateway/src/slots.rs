@@ -129,7 +129,7 @@ impl Table {
     /// Takes a free slot or evicts a connection; `None`: none can be evicted.
     fn take(&mut self) -> Option<(u64, Arc<Notify>)> {
         if self.holders.len() >= self.slots_max {
-            let number = self.who_goes()?;
+            let number = self.pick_victim()?;
             let holder = self.remove(number)?;
             // The notification is kept if it is not waiting yet.
             holder.taken.notify_one();
@@ -149,7 +149,7 @@ impl Table {
         Some((self.clock, taken))
     }
 
-    fn who_goes(&self) -> Option<u64> {
+    fn pick_victim(&self) -> Option<u64> {
         let stranger = || {
             let mut strangers = self.holders.iter().filter(|(_, it)| !it.is_known);
             strangers.next().map(|(number, _)| *number)

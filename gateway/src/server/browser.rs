@@ -61,7 +61,7 @@ impl Page {
     }
 
     /// Adds the headers that the bucket's CORS rules call for, to errors too.
-    pub(super) async fn tell(self, gateway: &Gateway, answer: &mut Answer) {
+    pub(super) async fn add_cors_headers(self, gateway: &Gateway, answer: &mut Answer) {
         let catalog = gateway.catalog();
         let status = answer.status();
         let found = match (&self.asked, status.as_u16()) {

@@ -1,8 +1,8 @@
 //! One client connection, from accept to close.
 
-use super::guard::{ConnectionState, Crowd, Guard, Timeouts};
+use super::guard::{ConnectionState, Guard, Load, Timeouts};
 use super::request;
-use crate::metrics::InHand;
+use crate::metrics::InFlight;
 use crate::origin::Peer;
 use crate::slots::Slot;
 use crate::state::Gateway;
@@ -36,7 +36,7 @@ pub(super) async fn serve<S>(
 ) where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let _in_hand = InHand::connection();
+    let _in_flight = InFlight::connection();
     let Some(Client { peer, slot }) = client else {
         return converse(gateway, stream, Peer::default(), None, shutdown).await;
     };
@@ -58,12 +58,12 @@ async fn converse<S>(
 {
     let token = hex::encode(gateway.coordinator().environment().random_id());
     let state = ConnectionState::new(token, slot);
-    let crowd = Crowd {
+    let load = Load {
         requests: Arc::clone(&gateway.requests),
         requests_max: gateway.config().requests_max,
     };
     let timeouts = Timeouts::from(gateway.config());
-    let guard = Guard::new(stream, Arc::clone(&state), timeouts, crowd);
+    let guard = Guard::new(stream, Arc::clone(&state), timeouts, load);
     let service_gateway = Arc::clone(&gateway);
     let service = service_fn(move |http_request| {
         let (gateway, state) = (Arc::clone(&service_gateway), Arc::clone(&state));

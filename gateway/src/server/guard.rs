@@ -113,19 +113,19 @@ impl From<&GatewayConfig> for Timeouts {
 }
 
 /// Tells whether so many requests are in flight that a slow client hurts others.
-pub(super) struct Crowd {
+pub(super) struct Load {
     /// A permit for each further request.
     pub(super) requests: Arc<Semaphore>,
     /// The total number of permits.
     pub(super) requests_max: usize,
 }
 
-impl Crowd {
-    fn is_there(&self) -> bool {
-        let in_hand = self
+impl Load {
+    fn is_high(&self) -> bool {
+        let in_flight = self
             .requests_max
             .saturating_sub(self.requests.available_permits());
-        in_hand > self.requests_max / 16
+        in_flight > self.requests_max / 16
     }
 }
 
@@ -140,7 +140,7 @@ pub(super) struct Guard<S> {
     stream: S,
     state: Arc<ConnectionState>,
     timeouts: Timeouts,
-    crowd: Crowd,
+    load: Load,
     framing: Framing,
     /// Checked bytes that the library has not read yet.
     checked: BytesMut,
@@ -159,13 +159,13 @@ impl<S> Guard<S> {
         stream: S,
         state: Arc<ConnectionState>,
         timeouts: Timeouts,
-        crowd: Crowd,
+        load: Load,
     ) -> Self {
         Self {
             stream,
             state,
             timeouts,
-            crowd,
+            load,
             framing: Framing::default(),
             checked: BytesMut::new(),
             buffer: Vec::new(),
@@ -322,7 +322,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Guard<S> {
 fn poll_stall<T>(
     stall: &mut Option<Stall>,
     timeouts: Timeouts,
-    crowd: &Crowd,
+    load: &Load,
     cx: &mut Context<'_>,
     done: Poll<io::Result<T>>,
 ) -> Poll<io::Result<T>> {
@@ -342,7 +342,7 @@ fn poll_stall<T>(
     loop {
         ready!(stall.timer.as_mut().poll(cx));
         let waited = stall.since.elapsed();
-        if waited >= longest || crowd.is_there() {
+        if waited >= longest || load.is_high() {
             return Poll::Ready(Err(io::Error::new(
                 io::ErrorKind::TimedOut,
                 "the client does not read the answer",
@@ -361,7 +361,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Guard<S> {
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
         let written = Pin::new(&mut this.stream).poll_write(cx, data);
-        poll_stall(&mut this.stall, this.timeouts, &this.crowd, cx, written)
+        poll_stall(&mut this.stall, this.timeouts, &this.load, cx, written)
     }
 
     fn poll_write_vectored(
@@ -371,7 +371,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Guard<S> {
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
         let written = Pin::new(&mut this.stream).poll_write_vectored(cx, data);
-        poll_stall(&mut this.stall, this.timeouts, &this.crowd, cx, written)
+        poll_stall(&mut this.stall, this.timeouts, &this.load, cx, written)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -384,7 +384,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Guard<S> {
         poll_stall(
             &mut this.flush_stall,
             this.timeouts,
-            &this.crowd,
+            &this.load,
             cx,
             flushed,
         )

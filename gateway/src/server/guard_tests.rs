@@ -26,14 +26,14 @@ impl Connection {
     fn new() -> Self {
         let (client, server) = duplex(1024);
         let requests = Arc::new(Semaphore::new(REQUESTS_MAX));
-        let crowd = Crowd {
+        let load = Load {
             requests: Arc::clone(&requests),
             requests_max: REQUESTS_MAX,
         };
         let state = ConnectionState::new(String::new(), None);
         Self {
             client,
-            guard: Guard::new(server, Arc::clone(&state), TIMEOUTS, crowd),
+            guard: Guard::new(server, Arc::clone(&state), TIMEOUTS, load),
             state,
             requests,
         }
@@ -92,10 +92,10 @@ async fn a_client_may_leave_its_answer_for_minutes_and_go_on() {
 
 #[tokio::test(start_paused = true)]
 async fn row_173_in_a_crowd_an_answer_that_nobody_takes_is_cut_soon() {
-    for (in_hand, expected) in [(2, TIMEOUTS.stall), (3, TIMEOUTS.crowded_stall)] {
+    for (in_flight, expected) in [(2, TIMEOUTS.stall), (3, TIMEOUTS.crowded_stall)] {
         let mut connection = Connection::new();
         let requests = Arc::clone(&connection.requests);
-        let _held = requests.acquire_many(in_hand).await.unwrap();
+        let _held = requests.acquire_many(in_flight).await.unwrap();
         check_about(connection.stall().await, expected);
     }
 }

@@ -4,7 +4,7 @@ use super::guard::ConnectionState;
 use super::outgoing::Outgoing;
 use super::request::end_with_connection;
 use crate::exchange::{AnswerBody, Lasting};
-use crate::metrics::InHand;
+use crate::metrics::InFlight;
 use crate::s3::error::{ErrorCode, S3Error};
 use crate::s3::xml::write::DECLARATION;
 use crate::s3::xml::write_object::copy_object;
@@ -31,7 +31,7 @@ async fn answer(version: &str, document: Option<String>) -> String {
         let mut answer = Response::new(AnswerBody::Lasting(lasting));
         end_with_connection(&mut answer, request.version());
         let mark = ConnectionState::new(String::new(), None).mark();
-        let held = (mark, InHand::request(), None);
+        let held = (mark, InFlight::request(), None);
         let answer = answer.map(|body| Outgoing::new(body, "CopyObject", String::new(), held));
         std::future::ready(Ok::<_, Infallible>(answer))
     });

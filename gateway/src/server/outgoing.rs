@@ -34,7 +34,7 @@ pub(super) struct Outgoing {
 /// What a request holds until its answer has ended.
 pub(super) type Held = (
     UnderWay,
-    metrics::InHand,
+    metrics::InFlight,
     Option<Arc<tokio::sync::OwnedSemaphorePermit>>,
 );
 
@@ -160,7 +160,7 @@ mod tests {
         let stream: BodyStream = Box::pin(stream::iter(pieces));
         let held = (
             ConnectionState::new(String::new(), None).mark(),
-            metrics::InHand::request(),
+            metrics::InFlight::request(),
             None,
         );
         Outgoing::new(

@@ -11,7 +11,7 @@ use super::outgoing::{Held, Outgoing};
 use super::{query, website};
 use crate::catalog::AccessKey;
 use crate::exchange::{Answer, AnswerBody, Incoming, Progress, caught};
-use crate::metrics::{self, InHand};
+use crate::metrics::{self, InFlight};
 use crate::ops;
 use crate::origin::{Origin, Peer};
 use crate::s3::error::{ErrorCode, S3Error};
@@ -59,11 +59,11 @@ pub(super) async fn answer(
         ..Audit::default()
     };
     let mark = connection.mark();
-    let in_hand = InHand::request();
+    let in_flight = InFlight::request();
     let request_id = audit.request_id.clone();
     // The library sends no 100 where there is no body to ask for. botocore then misreads the *next* answer on the
     // connection, and waits for a body without end: such a connection gets no next answer.
-    let has_waited_in_vain =
+    let expects_continue_without_body =
         request.headers().contains_key(EXPECT) && request.body().is_end_stream();
     let length = request.body().size_hint().exact();
     let work = Box::pin(respond(
@@ -72,7 +72,7 @@ pub(super) async fn answer(
         request,
         audit,
         origin.err(),
-        (mark, in_hand),
+        (mark, in_flight),
     ));
     let responded = if length.is_some_and(|length| length <= IN_PLACE_BYTES_MAX) {
         let done = AssertUnwindSafe(Unstoppable::new(work))
@@ -83,7 +83,7 @@ pub(super) async fn answer(
         tokio::spawn(work).await.map_err(|error| error.to_string())
     };
     let answered = responded.map(|mut response| {
-        if has_waited_in_vain {
+        if expects_continue_without_body {
             let close = HeaderValue::from_static("close");
             response.headers_mut().insert(CONNECTION, close);
         }
@@ -105,7 +105,7 @@ async fn respond(
     request: Request<hyper::body::Incoming>,
     mut audit: Audit,
     odd_origin: Option<S3Error>,
-    (mark, in_hand): (super::guard::UnderWay, InHand),
+    (mark, in_flight): (super::guard::UnderWay, InFlight),
 ) -> Response<Outgoing> {
     let began = Instant::now();
     let (parts, body) = request.into_parts();
@@ -142,7 +142,7 @@ async fn respond(
     let must_close = audit.operation == "Refused" || gateway.is_draining();
     let mut answer = finish(&gateway, handled, is_head, must_close, &progress, &audit);
     if let Some(page) = page {
-        page.tell(&gateway, &mut answer).await;
+        page.add_cors_headers(&gateway, &mut answer).await;
     }
     let (operation, request_id) = (audit.operation(), audit.request_id.clone());
     let status = answer.status().as_u16();
@@ -162,7 +162,7 @@ async fn respond(
             });
         }
     }
-    let held: Held = (mark, in_hand, permit);
+    let held: Held = (mark, in_flight, permit);
     answer.map(|body| Outgoing::new(body, operation, request_id, held))
 }
 
