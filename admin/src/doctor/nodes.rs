@@ -95,7 +95,7 @@ fn presence(node: &NodeState, can_spare: bool, findings: &mut Vec<Finding>) {
     ) {
         (Some(held), _) => format!(" Its data is not rebuilt elsewhere: {held}."),
         (None, Some(due_ms)) => format!(
-            " If it stays down, its data is rebuilt elsewhere from {} on.",
+            " If it stays down, its data is rebuilt elsewhere starting at {}.",
             moment(due_ms)
         ),
         (None, None) => String::new(),

@@ -169,7 +169,7 @@ fn nodes_that_are_not_there_are_named_with_what_follows() {
         &[
             "is down (since 2023-11-14T22:13:20Z)",
             "connection refused",
-            "elsewhere from 2023-11-14T22:14:20Z",
+            "elsewhere starting at 2023-11-14T22:14:20Z",
             "add another node",
         ],
     );

@@ -100,7 +100,7 @@ pub(super) async fn change(
             StatusCode::NOT_FOUND,
             "NoSuchAccount",
             format!(
-                "there is no account {account:?}: an account begins with its first access key (`ringfort key create --owner`) or its first role (`ringfort role create --account`)"
+                "there is no account {account:?}: an account is created with its first access key (`ringfort key create --owner`) or its first role (`ringfort role create --account`)"
             ),
         ));
     }

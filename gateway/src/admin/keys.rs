@@ -35,7 +35,7 @@ pub(super) async fn create(
     let key = match (wanted.user, wanted.role) {
         (None, KeyRole::ByPolicy) => {
             return Err(invalid(
-                "a key with the role by-policy is a user's: name the user",
+                "a key with the role by-policy must belong to a user: name the user",
             ));
         }
         (None, _) => {

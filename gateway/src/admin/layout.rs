@@ -69,7 +69,7 @@ pub(super) async fn plan(
         let warnings = present.iter().map(|name| {
             format!(
                 "{name} still works: if you give it up, its partitions lack a replica until they are rebuilt, and a node \
-                 comes back in by itself. `--drain {name}` empties it without that"
+                 comes back in by itself. To avoid that, empty it with `--drain {name}`"
             )
         });
         plan.warnings.splice(0..0, warnings);

@@ -41,7 +41,7 @@ impl Catalog {
         others.push(ROOT_ACCOUNT.to_owned());
         match others.iter().any(|other| account_id(other) == id) {
             true => Err(CatalogError::Invalid(format!(
-                "{name:?} cannot be an account: its number in ARNs, {id}, is another one's; choose another name"
+                "{name:?} cannot be an account: another account has the same number in ARNs, {id}; choose another name"
             ))),
             false => Ok(()),
         }

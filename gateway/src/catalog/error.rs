@@ -33,10 +33,10 @@ pub enum CatalogError {
     #[error("{0}")]
     InvalidState(&'static str),
     /// The bucket's access control list grants access to others, so it cannot be disabled.
-    #[error("the bucket's access control list grants others something")]
+    #[error("the bucket's access control list grants access to others")]
     ListIsShared,
     /// Access control lists are disabled for the bucket.
-    #[error("access control lists do not count in the bucket")]
+    #[error("access control lists are disabled for the bucket")]
     ListsDoNotCount,
     /// The access key does not exist.
     #[error("no such access key")]

@@ -43,7 +43,7 @@ impl RateLimit {
         }
         if self.bytes.is_some_and(|bytes| bytes < Self::BYTES_MIN) {
             return invalid(format!(
-                "the limit must be at least {} bytes per second: clients give up slower transfers",
+                "the limit must be at least {} bytes per second: clients abandon slower transfers",
                 Self::BYTES_MIN
             ));
         }

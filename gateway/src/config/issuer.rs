@@ -18,7 +18,7 @@ impl FromStr for Issuer {
     fn from_str(text: &str) -> Result<Self, String> {
         let wrong = || {
             format!(
-                "{text:?} is no issuer: give the provider's URL, such as https://idp.example.com/realm"
+                "{text:?} is not a valid issuer: give the provider's URL, such as https://idp.example.com/realm"
             )
         };
         let url = text.trim_end_matches('/');

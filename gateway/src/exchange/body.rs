@@ -145,7 +145,7 @@ impl Incoming {
                     Ok(None)
                 }
                 Some(Err(error)) => {
-                    tracing::debug!(%error, "a request's body broke off");
+                    tracing::debug!(%error, "a request body was cut short");
                     Err(ErrorCode::IncompleteBody.into())
                 }
                 Some(Ok(frame)) => match frame.into_data() {

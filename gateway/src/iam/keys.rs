@@ -68,7 +68,7 @@ pub(super) async fn update(call: &QueryCall) -> Answered {
     let is_active = match call.form.require("Status")? {
         "Active" => true,
         "Inactive" => false,
-        _ => return Err(QueryError::invalid("Status is Active or Inactive")),
+        _ => return Err(QueryError::invalid("Status must be Active or Inactive")),
     };
     let catalog = call.gateway.catalog();
     if catalog.key_of(&user, id).await?.is_none() {

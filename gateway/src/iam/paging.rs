@@ -23,7 +23,7 @@ pub(super) fn page<T>(
 ) -> Result<Page<T>, QueryError> {
     let items_max = form.number("MaxItems")?.unwrap_or(ITEMS);
     if !(1..=ITEMS_MAX).contains(&items_max) {
-        let why = format!("MaxItems is a number from 1 to {ITEMS_MAX}");
+        let why = format!("MaxItems must be a number from 1 to {ITEMS_MAX}");
         return Err(QueryError::invalid(why));
     }
     items.sort_by(|a, b| name(a).cmp(name(b)));

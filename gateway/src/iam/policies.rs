@@ -42,7 +42,7 @@ pub(super) async fn policy(call: &QueryCall) -> Result<ManagedPolicy, QueryError
 pub(super) async fn own_policy(call: &QueryCall) -> Result<ManagedPolicy, QueryError> {
     let policy = policy(call).await?;
     match policy.account.is_empty() {
-        true => Err(QueryError::denied("Policies of AWS cannot be changed")),
+        true => Err(QueryError::denied("AWS managed policies cannot be changed")),
         false => Ok(policy),
     }
 }
@@ -100,7 +100,7 @@ pub(super) async fn list(call: &QueryCall) -> Answered {
     let catalog = call.gateway.catalog();
     let scope = form.get("Scope").unwrap_or("All");
     if !["All", "AWS", "Local"].contains(&scope) {
-        return Err(QueryError::invalid("Scope is All, AWS or Local"));
+        return Err(QueryError::invalid("Scope must be All, AWS or Local"));
     }
     let mut policies = Vec::new();
     if scope != "AWS" {
@@ -152,7 +152,7 @@ pub(super) async fn list_entities(call: &QueryCall) -> Answered {
     let (key, link) = (signer(call)?, link_to(&policy));
     let filter = call.form.get("EntityFilter");
     if filter.is_some_and(|filter| !ENTITIES.contains(&filter)) {
-        let why = format!("EntityFilter is one of {}", ENTITIES.join(", "));
+        let why = format!("EntityFilter must be one of {}", ENTITIES.join(", "));
         return Err(QueryError::invalid(why));
     }
     // There are no permissions boundaries.

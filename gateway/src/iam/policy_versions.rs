@@ -9,7 +9,8 @@ use crate::query_api::{QueryCall, QueryError, Reply};
 fn number(call: &QueryCall) -> Result<u32, QueryError> {
     let text = call.form.require("VersionId")?;
     let number = text.strip_prefix('v').and_then(|it| it.parse().ok());
-    number.ok_or_else(|| QueryError::invalid("VersionId is v and a number, such as v1"))
+    number
+        .ok_or_else(|| QueryError::invalid("VersionId must be v followed by a number, such as v1"))
 }
 
 pub(super) async fn create(call: &QueryCall) -> Answered {

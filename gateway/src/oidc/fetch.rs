@@ -31,7 +31,11 @@ pub(super) async fn keys(issuer: &Issuer) -> Result<Vec<ProviderKey>, Failed> {
     let about = document(issuer, &issuer.discovery()).await?;
     let about: Discovery = serde_json::from_slice(&about)?;
     if !issuer.is(&about.issuer) {
-        return Err(format!("its configuration is that of {:?}", about.issuer).into());
+        return Err(format!(
+            "its discovery document names another issuer, {:?}",
+            about.issuer
+        )
+        .into());
     }
     let keys = read_keys(&document(issuer, &about.jwks_uri).await?)?;
     match keys.is_empty() {
@@ -44,7 +48,7 @@ async fn document(issuer: &Issuer, url: &str) -> Result<Bytes, Failed> {
     let failed = |why: Failed| -> Failed { format!("{url}: {why}").into() };
     match timeout(TAKES_MAX, get(issuer, url)).await {
         Ok(read) => read.map_err(failed),
-        Err(_) => Err(failed("it takes too long".into())),
+        Err(_) => Err(failed("the request timed out".into())),
     }
 }
 

@@ -75,7 +75,7 @@ impl Providers {
         ))?;
         let key = provider.key(hint.key_id.as_deref()).await?;
         let key = key.ok_or(Refusal::Invalid(
-            "The identity provider has no key of the token's kid",
+            "The identity provider has no key with the token's kid",
         ))?;
         let claims = jwt::verify(token, &key)?;
         jwt::judge(&claims, &provider.issuer, &self.audiences, now_ms / 1_000)?;

@@ -74,7 +74,7 @@ impl Page {
             Ok(bucket) => bucket,
             Err(CatalogError::Busy) => None,
             Err(error) => {
-                tracing::warn!(bucket = %self.bucket, %error, "a browser was not told of CORS rules");
+                tracing::warn!(bucket = %self.bucket, %error, "cannot read the CORS rules; answering without CORS headers");
                 None
             }
         };

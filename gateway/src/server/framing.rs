@@ -212,7 +212,7 @@ impl Framing {
             Chunk::DataEnd => match self.line(input, 2, out)? {
                 None => return Ok(()),
                 Some(line) if line.is_empty() => Chunk::SizeLine,
-                Some(_) => return Err("a chunk is longer than it says"),
+                Some(_) => return Err("a chunk is longer than its declared size"),
             },
             Chunk::Trailer => match self.line(input, TRAILER_BYTES_MAX, out)? {
                 None => return Ok(()),

@@ -123,7 +123,7 @@ impl Body for Outgoing {
             }
             Some(Err(error)) => {
                 metrics::answer_cut();
-                tracing::error!(request_id = %this.request_id, operation = this.operation, %error, "an answer broke off");
+                tracing::error!(request_id = %this.request_id, operation = this.operation, %error, "an answer was cut short");
                 this.body = AnswerBody::Empty;
                 Some(Err(error))
             }

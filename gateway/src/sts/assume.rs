@@ -78,7 +78,7 @@ impl<'a> Wanted<'a> {
     /// The role; `None`: there is none. Who may not assume it learns no difference.
     pub(super) async fn role(&self, call: &QueryCall) -> Result<Option<Identity>, QueryError> {
         if read_role_arn(self.arn).is_none() {
-            let why = format!("{:?} is no role's ARN", self.arn);
+            let why = format!("{:?} is not a role ARN", self.arn);
             return Err(QueryError::invalid(why));
         }
         let asker = call.key.as_ref().map(|key| key.owner.as_str());

@@ -246,7 +246,7 @@ fn link_in(links: &mut Vec<Link>, name: &str, id: &str) -> Done<()> {
     links.sort_by(|a, b| (&a.name, &a.id).cmp(&(&b.name, &b.id)));
     match links.len() > LINKS_MAX {
         true => Err(IdentityError::LimitExceeded(format!(
-            "There can be {LINKS_MAX} at most"
+            "The limit of {LINKS_MAX} has been reached"
         ))),
         false => Ok(()),
     }

@@ -55,7 +55,7 @@ impl Catalog {
         match keys.iter().find(is_other) {
             None => Ok(()),
             Some(key) => Err(IdentityError::AlreadyExists(format!(
-                "Policies know the access key {} as user/{name}, and the user would get its rights: choose another name, or delete the key first",
+                "Policies see the access key {} as user/{name}, and the user would get its rights: choose another name, or delete the key first",
                 key.id
             ))),
         }

@@ -25,7 +25,7 @@ impl Catalog {
         check_tags(&new.tags)?;
         check_document(document)?;
         if description.len() > 1000 {
-            let why = "A description has at most 1000 bytes";
+            let why = "A description can have at most 1000 bytes";
             return Err(IdentityError::Invalid(why.to_owned()));
         }
         let now_ms = self.coordinator.environment().now_ms();
@@ -74,7 +74,7 @@ impl Catalog {
             }
             if policy.versions.len() >= VERSIONS_MAX {
                 let why = format!(
-                    "A managed policy can have {VERSIONS_MAX} versions at most: delete one first"
+                    "A managed policy can have at most {VERSIONS_MAX} versions: delete one first"
                 );
                 return Err(IdentityError::LimitExceeded(why));
             }

@@ -39,12 +39,12 @@ impl RoleTerms {
         if !SESSION_S.contains(&self.session_max_s) {
             let (least, most) = (SESSION_S.start(), SESSION_S.end());
             return invalid(format!(
-                "The longest session of a role is {least} to {most} seconds"
+                "The maximum session duration of a role must be {least} to {most} seconds"
             ));
         }
         if self.description.len() > DESCRIPTION_BYTES_MAX {
             return invalid(format!(
-                "A description has at most {DESCRIPTION_BYTES_MAX} bytes"
+                "A description can have at most {DESCRIPTION_BYTES_MAX} bytes"
             ));
         }
         let read = Policy::parse_trust(&self.trust);

@@ -33,7 +33,7 @@ pub(super) fn check_name(what: &str, name: &str, bytes_max: usize) -> Result<(),
         return Ok(());
     }
     Err(IdentityError::Invalid(format!(
-        "The name of a {what} has 1 to {bytes_max} letters, digits and characters of _+=,.@-"
+        "The name of a {what} must have 1 to {bytes_max} letters, digits or characters of _+=,.@-"
     )))
 }
 
@@ -59,7 +59,7 @@ pub(super) fn check_path(path: &str) -> Result<(), IdentityError> {
     {
         return Ok(());
     }
-    let why = "A path begins and ends with a slash, and has no spaces";
+    let why = "A path must begin and end with a slash, and have no spaces";
     Err(IdentityError::Invalid(why.to_owned()))
 }
 
@@ -71,7 +71,7 @@ pub(super) fn is_same_tag(key: &str, other: &str) -> bool {
 
 pub(super) fn check_tags(tags: &[(String, String)]) -> Result<(), IdentityError> {
     if tags.len() > TAGS_MAX {
-        let why = format!("There can be {TAGS_MAX} tags at most");
+        let why = format!("There can be at most {TAGS_MAX} tags");
         return Err(IdentityError::LimitExceeded(why));
     }
     let is_good = |(key, value): &(String, String)| {
@@ -84,14 +84,14 @@ pub(super) fn check_tags(tags: &[(String, String)]) -> Result<(), IdentityError>
     if tags.iter().all(is_good) && !tags.iter().enumerate().any(comes_again) {
         return Ok(());
     }
-    let why = "The key of a tag has 1 to 128 characters and comes once, whatever its case; its value has at most 256";
+    let why = "A tag key must have 1 to 128 characters and be unique, ignoring case; a value can have at most 256";
     Err(IdentityError::Invalid(why.to_owned()))
 }
 
 /// Checks a document, and says where it is wrong.
 pub(super) fn check_document(document: &str) -> Result<(), IdentityError> {
     if document.len() > POLICY_BYTES_MAX {
-        let why = format!("A policy has at most {POLICY_BYTES_MAX} bytes");
+        let why = format!("A policy can have at most {POLICY_BYTES_MAX} bytes");
         return Err(IdentityError::LimitExceeded(why));
     }
     let read = Policy::parse_of_identity(document);
@@ -107,7 +107,7 @@ pub(super) fn check_inline(identity: &Identity) -> Result<(), IdentityError> {
         return Ok(());
     }
     let why = format!(
-        "The inline policies of {} would have more than {POLICY_BYTES_MAX} bytes together: use managed ones",
+        "The inline policies of {} would exceed {POLICY_BYTES_MAX} bytes in total: use managed policies",
         identity.name
     );
     Err(IdentityError::LimitExceeded(why))

@@ -72,7 +72,7 @@ impl Catalog {
     }
 
     pub(super) fn require_identities(&self) -> Result<(), IdentityError> {
-        let why = "users, groups, managed policies and keys with terms need feature level 1: ringfort layout apply --level 1";
+        let why = "users, groups, managed policies and users' keys need feature level 1: ringfort layout apply --level 1";
         match self.may_have_identities() {
             true => Ok(()),
             false => Err(IdentityError::Invalid(why.to_owned())),
@@ -222,7 +222,7 @@ impl Catalog {
             POLICY => "managed policies".to_owned(),
             kind => format!("{kind}s"),
         };
-        let why = format!("An account can have {count_max} {what} at most");
+        let why = format!("An account can have at most {count_max} {what}");
         Err(IdentityError::LimitExceeded(why))
     }
 

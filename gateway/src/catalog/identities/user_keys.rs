@@ -26,7 +26,7 @@ impl Catalog {
             }
             match user.keys.len() > KEYS_MAX {
                 true => Err(IdentityError::LimitExceeded(format!(
-                    "A user can have {KEYS_MAX} access keys at most"
+                    "A user can have at most {KEYS_MAX} access keys"
                 ))),
                 false => Ok(()),
             }
