@@ -23,12 +23,12 @@ pub(crate) struct Condition {
     pub(crate) values: Vec<Template>,
 }
 
-/// An operator, with what stands before and behind its name.
+/// An operator, with the prefix and suffix of its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Operator {
     pub(crate) test: Test,
     pub(crate) is_negated: bool,
-    /// Also true where the request does not have the key.
+    /// Also true if the request does not have the key.
     pub(crate) if_exists: bool,
     pub(crate) set: Option<Set>,
 }
@@ -131,12 +131,12 @@ impl Operator {
         Some(operator).filter(|it| !is_null || !it.if_exists)
     }
 
-    /// Whether `*` and `?` stand for other characters in its values.
+    /// Whether `*` and `?` are wildcards in its values.
     pub(crate) const fn has_wildcards(self) -> bool {
         matches!(self.test, Test::Like | Test::Arn)
     }
 
-    /// What its values have to be; `None`: this one will do.
+    /// What its values must be; `None`: this value is valid.
     pub(crate) fn refuse(self, value: &str) -> Option<&'static str> {
         match self.test {
             Test::Text | Test::TextInAnyCase | Test::Like | Test::Arn => None,
@@ -164,7 +164,7 @@ impl Condition {
     pub(crate) fn holds(&self, context: &Context, effect: Effect) -> bool {
         let (operator, values) = (self.operator, context.get(&self.key));
         if operator.test == Test::Null {
-            // Sets know nothing of absence: with one, the answer is always the same.
+            // A set operator ignores absence, so the answer is always the same.
             if let Some(set) = operator.set {
                 return set == Set::All;
             }
@@ -180,12 +180,12 @@ impl Condition {
         }
         let passes = |value: &String| match self.has_match(value, operator.test, context) {
             Some(is_match) => is_match != operator.is_negated,
-            // What a variable without a value would say is not known: nothing is allowed by it.
+            // A variable without a value is unknown, so it allows nothing.
             None => operator.is_negated && effect == Effect::Deny,
         };
         match operator.set {
             Some(Set::Any) => values.iter().any(passes),
-            // An empty text is no value.
+            // An empty string counts as no value.
             Some(Set::All) => values.iter().all(|value| value.is_empty() || passes(value)),
             None => values.iter().all(passes),
         }
@@ -196,7 +196,7 @@ impl Condition {
         self.key.starts_with(prefix) || values.any(|value| value.asks_for(prefix))
     }
 
-    /// Whether a value of the request matches one of the policy's; `None`: none that is known, and one is not.
+    /// Whether a request value matches one of the policy's; `None`: no known value matches, and one is unknown.
     fn has_match(&self, given: &str, test: Test, context: &Context) -> Option<bool> {
         let numbered = with_account_number(&self.key, given);
         let spellings = || std::iter::once(given).chain(numbered.as_deref());
@@ -269,7 +269,7 @@ fn with_account_number(key: &str, value: &str) -> Option<String> {
     }
 }
 
-/// Each of an ARN's six fields by itself: no wildcard reaches into the next.
+/// Matches each of an ARN's six fields separately: no wildcard extends into the next.
 fn matches_arn(wanted: &[Part], given: &str) -> bool {
     let mut wanted = wanted.splitn(6, |part| *part == Part::Char(':'));
     let mut given = given.splitn(6, ':');
@@ -286,7 +286,7 @@ fn number(text: &str) -> Option<f64> {
     text.parse().ok().filter(|number: &f64| number.is_finite())
 }
 
-/// Nanoseconds since 1970, of ISO 8601 as far as W3C has it for the web, or of seconds since 1970.
+/// Nanoseconds since 1970, parsed from the W3C profile of ISO 8601 or from seconds since 1970.
 fn date(text: &str) -> Option<i128> {
     if let Ok(seconds) = text.parse::<i64>() {
         return Some(i128::from(seconds) * 1_000_000_000);
@@ -308,7 +308,7 @@ fn truth(text: &str) -> Option<bool> {
     text.to_ascii_lowercase().parse().ok()
 }
 
-/// A range of addresses, or one: its begin, and how many bits of it count.
+/// An address range, or a single address: its start and its prefix length.
 pub(crate) fn network(text: &str) -> Option<(IpAddr, u32)> {
     let (address, bits) = match text.split_once('/') {
         None => (text, None),

@@ -1,11 +1,11 @@
-//! What is known of a request beyond who asks for what: the values of condition keys.
+//! What is known about a request beyond who asks for what: the values of condition keys.
 
 use std::collections::HashMap;
 
-/// Condition keys that go on with the key of an object's tag.
+/// Condition keys that are followed by the key of an object tag.
 const OF_OBJECT_TAGS: [&str; 2] = ["s3:existingobjecttag/", "s3:requestobjecttag/"];
 
-/// A condition key as it is looked up. Its case does not count, but that of an object's tag does: `Team` and `team` are two.
+/// A condition key in lookup form. It is case-insensitive, but an object's tag key is not: `Team` and `team` differ.
 pub(crate) fn folded(key: &str) -> String {
     let lower = key.to_ascii_lowercase();
     let mut prefixes = OF_OBJECT_TAGS.iter();
@@ -15,7 +15,7 @@ pub(crate) fn folded(key: &str) -> String {
     }
 }
 
-/// Values by condition key. The case of a key does not count, except in the keys of objects' tags.
+/// Values by condition key. Keys are case-insensitive, except for the keys of object tags.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Context(HashMap<String, Vec<String>>);
 
@@ -26,7 +26,7 @@ impl Context {
         values.push(value.into());
     }
 
-    /// Takes all values of a key away.
+    /// Removes all values of a key.
     pub fn remove(&mut self, key: &str) {
         self.0.remove(&folded(key));
     }
@@ -38,7 +38,7 @@ impl Context {
         self
     }
 
-    /// The values of a key in lower case, but for that of an object's tag; none: the request does not have it.
+    /// The values of a key, given in lower case except for an object's tag key; empty if the request does not have it.
     #[must_use]
     pub fn get(&self, key: &str) -> &[String] {
         self.0.get(key).map_or(&[], Vec::as_slice)

@@ -1,6 +1,6 @@
 //! JSON that knows where each value begins, so that a message can say where a policy is wrong.
 
-/// Deeper than any policy: beyond it, a document is only there to exhaust the stack.
+/// Deeper than any real policy: a deeper document only serves to exhaust the stack.
 const DEPTH_MAX: usize = 16;
 
 /// What is wrong with a policy, and where.
@@ -15,7 +15,7 @@ pub struct PolicyError {
     pub message: String,
 }
 
-/// The same, by the byte where it is.
+/// The same, located by byte offset.
 #[derive(Debug)]
 pub(crate) struct Wrong {
     pub(crate) at: usize,

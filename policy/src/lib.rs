@@ -1,8 +1,8 @@
-//! Policies of AWS's language (<https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_policies_grammar.html>): reads
-//! them, says where one is wrong, and decides requests by them. Pure: no IO, no clock.
+//! AWS's policy language (<https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_policies_grammar.html>): parses policies,
+//! locates their errors, and decides requests with them. Pure: no IO, no clock.
 //!
-//! Promises: what a statement does not say for certain allows nothing; a decision names its statement; the time that one
-//! takes grows with the product of policy and request at most, whatever wildcards are in it.
+//! Promises: an uncertain statement allows nothing; a decision names its statement; its time grows at most with the product of
+//! the sizes of policy and request, whatever the wildcards.
 //!
 //! Left out: who owns what, and what else allows a request. That is up to the caller.
 

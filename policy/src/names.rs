@@ -1,10 +1,10 @@
 //! What policies can name: S3's permissions, and condition keys
-//! (<https://docs.aws.amazon.com/service-authorization/latest/reference/list_amazons3.html>). A name that is none would be a
-//! rule without effect.
+//! (<https://docs.aws.amazon.com/service-authorization/latest/reference/list_amazons3.html>). An unknown name would make a rule
+//! without effect.
 
 use crate::pattern::{Part, matches};
 
-/// Permissions for buckets and objects, in lower case, behind `s3:`.
+/// Permissions for buckets and objects, in lower case, after `s3:`.
 const ACTIONS: [&str; 105] = [
     "abortmultipartupload",
     "bypassgovernanceretention",
@@ -122,7 +122,7 @@ const ASSUMPTIONS: [&str; 5] = [
     "sts:tagsession",
 ];
 
-/// Condition keys in lower case; those that end with a slash go on with the key of a tag.
+/// Condition keys in lower case; those that end with a slash are followed by a tag key.
 const KEYS: [&str; 86] = [
     "aws:assumedroot",
     "aws:calledvia",
@@ -212,13 +212,13 @@ const KEYS: [&str; 86] = [
     "s3:x-amz-grant-full-control",
 ];
 
-/// Whether a pattern in lower case is for at least one permission of S3.
+/// Whether a lower-case pattern matches at least one S3 permission.
 pub(crate) fn names_an_action(pattern: &[Part]) -> bool {
     let mut actions = ACTIONS.iter();
     actions.any(|action| matches(pattern, &format!("s3:{action}")))
 }
 
-/// Parts of the names of S3's permissions for what is no bucket and no object: people write them into policies of users.
+/// Parts of the names of S3 permissions for things other than buckets and objects: people put them in user policies.
 const OF_ACCOUNTS: [&str; 7] = [
     "accesspoint",
     "accessgrant",
@@ -229,7 +229,7 @@ const OF_ACCOUNTS: [&str; 7] = [
     "storagelens",
 ];
 
-/// Whether a text in lower case is a permission of another service, or of S3 for what Ringfort does not have.
+/// Whether a lower-case string is a permission of another service, or of an S3 feature that Ringfort lacks.
 pub(crate) fn names_elsewhere(text: &str) -> bool {
     let Some((service, action)) = text.split_once(':') else {
         return false;
@@ -255,7 +255,7 @@ pub(crate) fn is_key(key: &str) -> bool {
     is_grant || KEYS.contains(&with_tag.unwrap_or(key))
 }
 
-/// Whether a pattern in lower case is for at least one permission to assume a role.
+/// Whether a lower-case pattern matches at least one permission to assume a role.
 pub(crate) fn names_an_assumption(pattern: &[Part]) -> bool {
     let mut actions = ASSUMPTIONS.iter();
     actions.any(|action| matches(pattern, action))

@@ -1,15 +1,15 @@
-//! Texts of a policy: with variables, and with wildcards where they count.
+//! Strings in a policy, with variables and, where they apply, wildcards.
 //!
-//! Matching does not go back: the pieces between two `*` are looked for one after the other, each in one pass over the text,
-//! 64 characters of the piece at a time.
+//! Matching never backtracks: the pieces between two `*` are searched for in order, each in one pass over the text, 64 characters
+//! of the piece at a time.
 
 use crate::context::{Context, folded};
 use std::borrow::Cow;
 use std::collections::HashMap;
 
-/// Each may stand for a long text, and a policy for many requests.
+/// Each may expand to a long string, and a policy serves many requests.
 const VARIABLES_MAX: usize = 8;
-/// Shorter pieces are looked for at every place: that is quicker than a table.
+/// Shorter pieces are tried at every position, which is faster than building a table.
 const SHORT: usize = 8;
 
 /// A part of a text.
@@ -21,10 +21,10 @@ pub(crate) enum Part {
     One,
     /// `*`: any characters, or none.
     Many,
-    /// `${name}`: what the request has for it.
+    /// `${name}`: the request's value for it.
     Variable {
         name: String,
-        /// What stands for it where the request has nothing.
+        /// The default if the request has no value.
         default: Option<String>,
     },
 }
@@ -41,12 +41,12 @@ impl Part {
     }
 }
 
-/// A text of a policy.
+/// A string in a policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Template(Vec<Part>);
 
 impl Template {
-    /// Reads a text. `has_variables`: its policy's version knows them. `has_wildcards`: `*` and `?` stand for others.
+    /// Parses a string. `has_variables`: the policy's version supports them. `has_wildcards`: `*` and `?` are wildcards.
     ///
     /// # Errors
     /// What is wrong with a variable.
@@ -86,7 +86,7 @@ impl Template {
         &self.0
     }
 
-    /// Whether it says the same for every request, without wildcards.
+    /// Whether it is the same for every request, and has no wildcards.
     pub(crate) fn is_fixed(&self) -> bool {
         self.0.iter().all(|part| matches!(part, Part::Char(_)))
     }
@@ -102,7 +102,7 @@ impl Template {
                 resolved.push(part.clone());
                 continue;
             };
-            // Of several values, none is the one that is meant.
+            // With several values, the variable is ambiguous.
             let value = match context.get(name) {
                 [value] => value,
                 _ => default.as_ref()?,
@@ -118,7 +118,7 @@ impl Template {
         Some(resolved.iter().filter_map(Part::as_char).collect())
     }
 
-    /// Whether a variable asks for keys that begin so.
+    /// Whether a variable refers to a key with this prefix.
     pub(crate) fn asks_for(&self, prefix: &str) -> bool {
         self.0.iter().any(|part| match part {
             Part::Variable { name, .. } => name.starts_with(prefix),
@@ -132,7 +132,7 @@ impl Template {
     }
 }
 
-/// What stands between `${` and `}`.
+/// Parses what is between `${` and `}`.
 fn variable(inner: &str) -> Result<Part, String> {
     if let "*" | "?" | "$" = inner {
         return Ok(Part::Char(inner.chars().next().unwrap_or('$')));
@@ -156,7 +156,7 @@ fn variable(inner: &str) -> Result<Part, String> {
     })
 }
 
-/// Whether the whole text matches. Without variables: those are resolved.
+/// Whether the whole text matches. Variables must already be resolved.
 pub(crate) fn matches(pattern: &[Part], text: &str) -> bool {
     let text: Vec<char> = text.chars().collect();
     let mut pieces = pattern.split(|part| *part == Part::Many);
@@ -189,8 +189,8 @@ fn fits(piece: &[Part], text: &[char]) -> bool {
     })
 }
 
-/// Where the first place ends at which the piece is found. Bit i of the state says that the piece's first i + 1 characters
-/// end here (Baeza-Yates and Gonnet's Shift-And).
+/// Where the first occurrence of the piece ends. Bit i of the state says that the piece's first i + 1 characters end here
+/// (Baeza-Yates and Gonnet's Shift-And).
 fn end_of_first(piece: &[Part], text: &[char]) -> Option<usize> {
     let Some(last) = piece.len().checked_sub(1) else {
         return Some(0);

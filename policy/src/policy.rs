@@ -1,4 +1,4 @@
-//! A policy, and what it says of a request.
+//! A policy, and its decision on a request.
 
 use crate::condition::Condition;
 use crate::context::Context;
@@ -28,7 +28,7 @@ pub struct Statement {
     pub(crate) conditions: Vec<Condition>,
 }
 
-/// What a statement does with the requests that it is for.
+/// What a statement does with the requests that it applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Allows them.
@@ -47,7 +47,7 @@ pub(crate) struct Patterns {
 /// A request for one permission.
 #[derive(Clone, Copy, Debug)]
 pub struct Request<'a> {
-    /// Who asks; `None`: nobody who is known.
+    /// Who asks; `None`: anonymous.
     pub caller: Option<Caller<'a>>,
     /// The permission, such as `s3:GetObject`.
     pub action: &'a str,
@@ -57,21 +57,21 @@ pub struct Request<'a> {
     pub context: &'a Context,
 }
 
-/// What a policy says of a request. Statements are counted from 0.
+/// A policy's decision on a request. Statements are counted from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// This statement denies it.
     Denied(usize),
     /// This statement allows it, and none denies it.
     Allowed(usize, Grant),
-    /// No statement is for it.
+    /// No statement applies.
     Silent,
 }
 
-/// By what a statement means whoever asks. The later, the more precisely.
+/// How a statement names the caller, from least to most specific.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Grant {
-    /// The account: it decides itself what its users may do with that.
+    /// The account, which decides for itself what its users may do with the grant.
     Account,
     /// Everyone.
     Everyone,
@@ -79,10 +79,10 @@ pub enum Grant {
     User,
 }
 
-/// Why a statement is not for a request.
+/// Why a statement does not apply to a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Mismatch {
-    /// It is for others.
+    /// It is for other principals.
     Principal,
     /// It is for other permissions.
     Action,
@@ -104,7 +104,7 @@ impl fmt::Display for Mismatch {
 }
 
 impl Policy {
-    /// Decides a request: a statement that denies it counts before all others.
+    /// Decides a request: a statement that denies it overrides all others.
     #[must_use]
     pub fn judge(&self, request: &Request<'_>) -> Verdict {
         let mut allowed: Option<(Grant, usize)> = None;
@@ -125,7 +125,7 @@ impl Policy {
         })
     }
 
-    /// Whether a condition or a variable asks for keys that begin so, in lower case: what costs a look need not be known else.
+    /// Whether a condition or variable uses a key with this lower-case prefix. If not, a costly lookup can be skipped.
     #[must_use]
     pub fn asks_for(&self, prefix: &str) -> bool {
         self.statements.iter().any(|statement| {
@@ -138,10 +138,10 @@ impl Policy {
 }
 
 impl Statement {
-    /// Whether the statement is for a request, and by what it means the caller.
+    /// Whether the statement applies to a request, and how it names the caller.
     ///
     /// # Errors
-    /// Why it is not.
+    /// Why it does not apply.
     pub fn test(&self, request: &Request<'_>) -> Result<Grant, Mismatch> {
         let grant = self.principals.grant(request.caller);
         let grant = grant.ok_or(Mismatch::Principal)?;

@@ -1,4 +1,4 @@
-//! Whom a statement is for.
+//! The principals that a statement applies to.
 
 use crate::json::{Data, Member, Value, Wrong};
 use crate::policy::Grant;
@@ -24,7 +24,7 @@ pub enum Who<'a> {
         /// What the session is called.
         name: &'a str,
     },
-    /// Somebody whom a provider of identities knows: its URL without the scheme.
+    /// A user of an identity provider: its URL without the scheme.
     Federated(&'a str),
 }
 
@@ -45,9 +45,9 @@ pub(crate) enum Principal {
         role: String,
         name: String,
     },
-    /// Whoever this provider of identities knows: its URL without the scheme.
+    /// Any user of this identity provider: its URL without the scheme.
     Federated(String),
-    /// A service of AWS: nobody who sends requests here.
+    /// An AWS service. None sends requests here.
     Nobody,
 }
 
@@ -78,19 +78,19 @@ fn is_account_id(text: &str) -> bool {
 }
 
 impl Caller<'_> {
-    /// Whether a policy means the caller's account, by name or by number.
+    /// Whether a policy names the caller's account, by name or by number.
     fn is_of(&self, account: &str) -> bool {
         self.account == account || is_account_id(account) && account_id(self.account) == account
     }
 }
 
 impl Principals {
-    /// Whoever asks.
+    /// Anyone.
     pub(crate) fn everyone() -> Self {
         Self::Named(vec![Principal::Everyone])
     }
 
-    /// How the caller is meant, most precisely; `None`: not at all.
+    /// The most specific way in which the caller is named; `None`: not at all.
     pub(crate) fn grant(&self, caller: Option<Caller<'_>>) -> Option<Grant> {
         match self {
             Self::Named(named) => named.iter().filter_map(|one| one.grant(caller)).max(),
@@ -110,7 +110,7 @@ impl Principals {
         }
     }
 
-    /// Whether anybody may be meant.
+    /// Whether it may apply to anyone.
     pub(crate) fn has_everyone(&self) -> bool {
         match self {
             Self::Named(named) => named.contains(&Principal::Everyone),
@@ -253,7 +253,7 @@ fn of_aws(text: &str) -> Result<Principal, String> {
     }
 }
 
-/// A provider of identities, by its URL without the scheme: as policies name it, as an ARN or a URL.
+/// An identity provider's URL without the scheme, from the ARN or URL that a policy names it by.
 fn provider(text: &str) -> &str {
     let of_arn = text.split_once(":oidc-provider/").map(|(_, url)| url);
     let url = of_arn.unwrap_or(text);

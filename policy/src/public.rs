@@ -6,7 +6,7 @@ use crate::context::Context;
 use crate::pattern::Template;
 use crate::policy::{Effect, Policy, Statement};
 
-/// Keys that name somebody: a fixed value of one of them leaves out the public.
+/// Keys that identify a requester: a fixed value for one of them excludes the public.
 const NAMING: [&str; 14] = [
     "aws:principalaccount",
     "aws:principalarn",
@@ -58,7 +58,7 @@ fn names_somebody(condition: &Condition) -> bool {
     }
 }
 
-/// A range that is half the internet leaves out nobody.
+/// A range that is half the internet excludes nobody.
 fn is_narrow(range: &Template) -> bool {
     let text = range.text(&Context::default());
     let network = text.and_then(|text| network(&text));

@@ -1,4 +1,4 @@
-//! From a document to a policy. Whatever is not understood is refused: a rule that is passed over would be a false promise.
+//! Parses a document into a policy. Anything not understood is refused: an ignored rule would be a false promise.
 
 use crate::condition::{Condition, Operator};
 use crate::context::folded;
@@ -20,12 +20,12 @@ impl Policy {
     /// Reads the policy of a bucket.
     ///
     /// # Errors
-    /// What is wrong first, and where.
+    /// The first error, and its position.
     pub fn parse(text: &str, bucket: &str) -> Result<Self, PolicyError> {
         read(text, Holder::Bucket(bucket)).map_err(|wrong| wrong.in_text(text))
     }
 
-    /// Reads the policy of a user, a group or a role: it names no principal, and may speak of other services.
+    /// Reads the policy of a user, a group or a role: it names no principal, and may refer to other services.
     ///
     /// # Errors
     /// As [`Policy::parse`].
@@ -47,9 +47,9 @@ impl Policy {
 enum Holder<'a> {
     /// The bucket of this name.
     Bucket(&'a str),
-    /// Whoever asks.
+    /// The requester.
     Identity,
-    /// A role: it says who may assume that.
+    /// A role: the policy says who may assume it.
     Trust,
 }
 
@@ -264,7 +264,7 @@ impl Reader<'_> {
                     return Err(Wrong::new(key.at, message));
                 }
                 names.push(name.clone());
-                // A trust policy asks for what providers of identities say: `idp.example.com/path:sub`.
+                // A trust policy tests the claims of identity providers: `idp.example.com/path:sub`.
                 let may_be_elsewhere = !matches!(self.holder, Holder::Bucket(_));
                 let is_elsewhere = may_be_elsewhere && is_key_elsewhere(&name);
                 if !is_elsewhere && !is_key(&name) {

@@ -11,7 +11,7 @@ use http::StatusCode;
 use ringfort_wire::manifest::{EndedUpload, KeyState, UploadEnd};
 use std::collections::HashSet;
 
-/// Ends the upload. Whoever completes it at the same time wins or loses the same round.
+/// Ends the upload. A concurrent Complete competes in the same round.
 pub(super) async fn abort_multipart_upload(
     call: &Call,
     bucket: &Bucket,
@@ -53,7 +53,7 @@ pub(super) async fn abort_multipart_upload(
         Proposed::Written { .. } | Proposed::AlreadyDone { .. } => {}
         Proposed::Refused(error) => return Err(error.into()),
     }
-    // The upload is aborted whatever comes of this.
+    // The upload stays aborted even if this fails.
     clear_parts(call, bucket, id, HashSet::new());
     Ok(empty(StatusCode::NO_CONTENT))
 }

@@ -1,8 +1,8 @@
 //! GetBucketAcl, PutBucketAcl (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketAcl.html>), GetObjectAcl and
-//! PutObjectAcl; and the lists that other requests bring with them.
+//! PutObjectAcl; and the ACLs that other requests carry.
 //!
-//! Where the bucket's owner owns everything, there is one list, the owner's full control. Asking for that one is a success,
-//! and any other is refused as S3 refuses it.
+//! If the bucket owner owns everything, the only ACL is full control for the owner. Asking for that ACL succeeds; any other is
+//! refused, as on S3.
 
 use super::Call;
 use super::invocation::Invocation;
@@ -102,7 +102,7 @@ fn check_owners_alone(
     }
 }
 
-/// The bucket's public access block may forbid lists that let strangers in.
+/// The bucket's public access block may forbid public ACLs.
 pub(super) fn refuse_public(bucket: &Bucket, asked: &Asked) -> Result<(), S3Error> {
     let is_blocked = bucket.access_block.is_some_and(|block| block.block_acls);
     match is_blocked && asked.is_public() {
@@ -111,7 +111,7 @@ pub(super) fn refuse_public(bucket: &Bucket, asked: &Asked) -> Result<(), S3Erro
     }
 }
 
-/// Nothing changes its owner by a list.
+/// An ACL cannot change the owner.
 fn check_owner(named: Option<&str>, owner: &str) -> Result<(), S3Error> {
     match named.is_none_or(|named| named == owner) {
         true => Ok(()),
@@ -120,8 +120,8 @@ fn check_owner(named: Option<&str>, owner: &str) -> Result<(), S3Error> {
 }
 
 impl Call {
-    /// The list that the request sets, and the owner if it names one; `None`: lists do not count here, and it asks for what
-    /// holds anyway.
+    /// The ACL that the request sets, and the owner if it names one; `None`: ACLs are disabled, and the request asks for what
+    /// already applies.
     async fn asked_to_set(
         &self,
         bucket: &Bucket,
@@ -140,13 +140,13 @@ impl Call {
         Ok(Some((owner, asked)))
     }
 
-    /// Refuses a list that the bucket does not allow, or that grants something to nobody.
+    /// Refuses an ACL that the bucket does not allow, or that names an unknown grantee.
     async fn check_asked(&self, bucket: &Bucket, asked: &Asked) -> Result<(), Failure> {
         refuse_public(bucket, asked)?;
         self.check_accounts(asked, &bucket.owner).await
     }
 
-    /// Refuses grants to accounts that do not exist. Those of the request and of the bucket do.
+    /// Refuses grants to accounts that do not exist. The requester's and the bucket's are known to exist.
     pub(super) async fn check_accounts(
         &self,
         asked: &Asked,
@@ -169,7 +169,7 @@ impl Call {
         }
     }
 
-    /// Refuses the list that the headers give an object to come, where it grants something to nobody.
+    /// Refuses the ACL that the headers give a new object if it names an unknown grantee.
     pub(super) async fn check_list(&self, bucket: &Bucket) -> Result<(), Failure> {
         if !takes_list(self.routed.operation) {
             return Ok(());
@@ -200,11 +200,11 @@ impl Call {
             }
     }
 
-    /// Adds whose the object to come is, and who else may use it.
+    /// Adds the new object's owner, and who else may use it.
     pub(super) fn add_list(&self, bucket: &Bucket, labels: &mut Extensions) -> Result<(), S3Error> {
         let asked = Asked::from_headers(self.headers())?;
         if !bucket.sharing.has_lists() {
-            // It may have had one until its bucket changed.
+            // It may have been given an ACL before its bucket changed.
             set_access_list(labels, &AccessList::private(&bucket.owner), &bucket.owner);
             return match asked {
                 Some(asked) if !asked.is_owners_alone(&bucket.owner) => {
@@ -217,7 +217,7 @@ impl Call {
             refuse_public(bucket, asked)?;
         }
         let ownership = bucket.sharing.ownership;
-        // What nobody has signed is the bucket owner's.
+        // An anonymous upload belongs to the bucket owner.
         let writer = self.key.as_ref().map_or(&bucket.owner, |key| &key.owner);
         let list = of_new_object(ownership, asked.as_ref(), writer, &bucket.owner)?;
         set_access_list(labels, &list, &bucket.owner);

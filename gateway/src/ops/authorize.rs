@@ -1,4 +1,4 @@
-//! The bucket of a request, once the request is allowed: collects what [`crate::authorization`] decides by.
+//! Finds a request's bucket and authorizes the request: collects the inputs for [`crate::authorization`].
 
 use super::Call;
 use super::versions::find_version;
@@ -28,13 +28,13 @@ use ringfort_wire::labels::tags;
 use ringfort_wire::manifest::ObjectHead;
 use std::sync::Arc;
 
-/// What S3 shows as the account of requests that nobody has signed.
+/// The account that S3 shows for anonymous requests.
 const ANONYMOUS: &str = "65a011a29cdf8ec533ec3d1ccaae921c";
 
 const EXISTING_TAG: &str = "s3:existingobjecttag/";
 const REQUEST_TAG: &str = "s3:requestobjecttag/";
 
-/// What is to be done, and to what: a bucket, or an object where a key is named.
+/// An action and its target: a bucket, or an object if a key is named.
 pub(super) struct Target<'a> {
     pub(super) permissions: Vec<Permission>,
     pub(super) key: Option<&'a ObjectKey>,
@@ -53,7 +53,7 @@ impl Call {
         self.key.as_ref().map_or(ANONYMOUS, |key| &key.owner)
     }
 
-    /// The access key, for what nobody can do without one.
+    /// The access key, for operations that require one.
     ///
     /// # Errors
     /// `AccessDenied`.
@@ -100,7 +100,7 @@ impl Call {
         self.authorize(bucket, &list).await.is_ok()
     }
 
-    /// What is told of an object that is not there: only who may list the bucket learns that.
+    /// The error for a missing object: only a requester who may list the bucket learns that it is missing.
     pub(super) async fn conceal(
         &self,
         bucket: &Bucket,
@@ -113,7 +113,7 @@ impl Call {
         }
     }
 
-    /// What is told of an object that the requester may not read: who may list the bucket learns that it is not there.
+    /// The error for an object that the requester may not read: one who may list the bucket learns if it is missing.
     async fn reveal(&self, bucket: &Bucket, refused: Failure) -> Failure {
         let reads = matches!(
             self.routed.operation,
@@ -131,8 +131,8 @@ impl Call {
         }
     }
 
-    /// The bucket of this name, if it exists and the request may do this with it. `is_fresh`: read from its register now,
-    /// for answers that no storage node vouches for.
+    /// The named bucket, if it exists and the request is allowed. `is_fresh`: read it from its register now, for answers that no
+    /// storage node vouches for.
     pub(super) async fn judge(
         &self,
         name: &BucketName,
@@ -153,7 +153,7 @@ impl Call {
         }
         match self.authorize(&bucket, target).await {
             Ok(()) => Ok(bucket),
-            // What was cached may be older than a policy that allows it.
+            // The cached bucket may predate a policy that allows the request.
             Err(Failure::Refused(_) | Failure::BucketChanged) if !is_fresh => {
                 Box::pin(self.judge(name, target, true)).await
             }
@@ -164,7 +164,7 @@ impl Call {
     /// Refuses what the requester may not do.
     ///
     /// # Errors
-    /// `AccessDenied`; or where what it depends on could not be read.
+    /// `AccessDenied`, or a failure to read what the decision depends on.
     pub(super) async fn authorize(
         &self,
         bucket: &Bucket,
@@ -173,7 +173,7 @@ impl Call {
         let deletes = |permission: &Permission| permission.name == "DeleteObject";
         let has_policies = bucket.policy.is_some() || self.has_policies();
         if target.key.is_none() && has_policies && target.permissions.iter().any(deletes) {
-            // DeleteObjects: each of its entries is decided by itself.
+            // DeleteObjects: each entry is authorized separately.
             return Ok(());
         }
         let context = self.context(bucket, target, None).await?;
@@ -183,7 +183,7 @@ impl Call {
         }
     }
 
-    /// The same where it is known whose the target is and with whom it is shared, and what the bucket's policy can ask.
+    /// The same, when the target's owner and ACL and the context for the bucket policy are already known.
     pub(super) fn permit(
         &self,
         bucket: &Bucket,
@@ -232,14 +232,13 @@ impl Call {
         }
     }
 
-    /// Whether the requester acts by policies, or is held back by one.
+    /// Whether policies grant or restrict what the requester may do.
     fn has_policies(&self) -> bool {
         let key = self.key.as_deref();
         key.is_some_and(|key| key.role == Role::ByPolicy || identity::principal_of(key).is_some())
     }
 
-    /// What the policies of the requester say of something that is in no bucket: all buckets of its account, or one that is to
-    /// be made.
+    /// What the requester's policies say about an action outside any bucket: on all buckets of its account, or on a new bucket.
     pub(super) fn ask_in_account(&self, key: &AccessKey, action: &str, bucket: &str) -> Own {
         if !self.has_policies() {
             return Own::ByRole;
@@ -253,7 +252,7 @@ impl Call {
         identity::ask(key, &asked)
     }
 
-    /// What policies can ask about the request, if there are any. `found`: the target's object, where it was read already.
+    /// The request's context for policies, if there are any. `found`: the target's object, if it has already been read.
     pub(super) async fn context(
         &self,
         bucket: &Bucket,
@@ -282,7 +281,7 @@ impl Call {
             add_lock(&mut context, &lock, self.now_ms());
         }
         if let Some(name) = target.listed {
-            // The request's own prefix says nothing of this listing.
+            // The request's own prefix does not apply to this listing.
             context.remove("s3:prefix");
             context.add("s3:prefix", name);
         }
@@ -295,7 +294,7 @@ impl Call {
             let found = find_version(self, bucket, key, target.version, false);
             match found.boxed().await {
                 Ok(found) => add_tags(&mut context, EXISTING_TAG, &tags(&found.head.extensions)),
-                // There is no object whose tags could count.
+                // There is no object, so there are no tags to check.
                 Err(Failure::Refused(_)) => {}
                 Err(failure) => return Err(failure),
             }
@@ -303,7 +302,7 @@ impl Call {
         Ok(context)
     }
 
-    /// Whether a policy that decides goes by the tags of an object that is there.
+    /// Whether a relevant policy depends on the tags of an existing object.
     pub(super) fn asks_for_tags(&self, bucket: &Bucket) -> bool {
         let own = self.key.as_deref().and_then(identity::principal_of);
         let by_own = own.is_some_and(|own| {
@@ -364,7 +363,7 @@ impl Call {
         }
     }
 
-    /// `NoSuchBucket`. Where the Host begins with a bucket that is there, the client may well mean that one.
+    /// `NoSuchBucket`. If the Host starts with the name of an existing bucket, the client probably means that one.
     async fn no_such_bucket(&self, name: &BucketName) -> S3Error {
         let refused = S3Error::new(ErrorCode::NoSuchBucket).with_extra("BucketName", name.as_str());
         let host = self.headers().get(HOST).and_then(|host| host.to_str().ok());
@@ -384,18 +383,18 @@ impl Call {
         }
     }
 
-    /// Makes sure that the bucket is still there, for an answer without a look at what it holds: no storage node has
-    /// vouched for the cached bucket that the request was judged by.
+    /// Checks that the bucket still exists, for an answer that does not read its contents: no storage node has vouched for the
+    /// cached bucket that authorized the request.
     pub(super) async fn confirm(&self, bucket: &Bucket) -> Result<(), Failure> {
         self.look_again(&bucket.name).await.map(drop)
     }
 
-    /// The request's bucket once more, after a node has said that it has changed, if it still allows the same. What was
-    /// stored meanwhile belongs to the bucket's id, and is nothing to another bucket of the same name.
+    /// Reloads the request's bucket after a node reported a change, and authorizes the request again. Anything stored so far
+    /// belongs to the bucket's id, not to another bucket with the same name.
     ///
     /// # Errors
-    /// `BucketChanged` for such another one: it may have been there before the request came, so the request has to begin
-    /// anew, and must not be told that there is no bucket.
+    /// `BucketChanged` if the name now belongs to another bucket. That one may predate the request, so the request must start
+    /// over rather than report a missing bucket.
     pub(super) async fn rejudge(
         &self,
         bucket: &Bucket,
@@ -419,7 +418,7 @@ impl Call {
         target: &Target<'_>,
     ) -> Result<Arc<Bucket>, Failure> {
         let bucket = self.judge(name, target, true).await?;
-        // It may be another account's by now.
+        // It may belong to another account by now.
         check_expected_owner(self.headers(), &bucket.owner, None)?;
         Ok(bucket)
     }

@@ -1,4 +1,4 @@
-//! GetBucketLocation, and the settings that nothing can have: what is fixed for every bucket.
+//! GetBucketLocation, and the settings that are fixed for every bucket.
 
 use super::Call;
 use crate::catalog::Bucket;
@@ -13,7 +13,7 @@ pub(super) fn get_bucket_location(bucket: &Bucket) -> Answer {
     xml(location(&bucket.region))
 }
 
-/// Says that there is no such setting, of a bucket or an object that exists.
+/// Reports that an existing bucket or object has no such setting.
 pub(super) async fn get_configuration(
     call: &Call,
     bucket: &Bucket,
@@ -27,7 +27,7 @@ pub(super) async fn get_configuration(
     })?))
 }
 
-/// Sets what is the case already.
+/// Accepts a setting that is already in effect.
 pub(super) async fn put_configuration(
     call: &Call,
     bucket: &Bucket,
@@ -41,7 +41,7 @@ pub(super) async fn put_configuration(
     Ok(answer)
 }
 
-/// Removes what is not there, which is a success in S3 but for settings that have ids.
+/// Removes a setting that does not exist. In S3 that succeeds, except for settings with ids.
 pub(super) async fn delete_configuration(
     call: &Call,
     bucket: &Bucket,
@@ -56,7 +56,7 @@ pub(super) async fn delete_configuration(
     Ok(answer)
 }
 
-/// The bucket was judged before; an object has to be there.
+/// The bucket has already been checked; an object must exist.
 async fn require(call: &Call, bucket: &Bucket, of: Owner) -> Result<(), Failure> {
     if of == Owner::Bucket {
         return Ok(());

@@ -18,7 +18,7 @@ pub(super) fn get_bucket_cors(bucket: &Bucket) -> Result<Answer, Failure> {
     Ok(xml(write_cors(cors)))
 }
 
-/// Replaces all rules. When it is answered, every gateway follows them.
+/// Replaces all rules. Once this returns, every gateway follows them.
 pub(super) async fn put_bucket_cors(
     call: &Call,
     bucket: &Bucket,
@@ -31,7 +31,7 @@ pub(super) async fn put_bucket_cors(
     Ok(empty(StatusCode::OK))
 }
 
-/// Removes all rules; where there are none, it is a success too.
+/// Removes all rules. Succeeds even if there are none.
 pub(super) async fn delete_bucket_cors(call: &Call, bucket: &Bucket) -> Result<Answer, Failure> {
     call.gateway.catalog().set_cors(bucket, None).await?;
     Ok(empty(StatusCode::NO_CONTENT))

@@ -25,7 +25,7 @@ pub(super) fn get_bucket_lifecycle(bucket: &Bucket) -> Result<Answer, Failure> {
     Ok(answer)
 }
 
-/// Replaces all rules. When it is answered, nothing is removed by those before.
+/// Replaces all rules. Once this returns, the old rules remove nothing.
 pub(super) async fn put_bucket_lifecycle(
     call: &Call,
     bucket: &Bucket,
@@ -33,7 +33,7 @@ pub(super) async fn put_bucket_lifecycle(
 ) -> Result<Answer, Failure> {
     let smallest = smallest_of(call.headers())?;
     let mut made = BTreeSet::new();
-    // As long as those that S3 makes.
+    // The same length as S3's ids.
     let new_id = || {
         let mut id = [0; 24];
         call.coordinator().environment().fill(&mut id);
@@ -53,7 +53,7 @@ pub(super) async fn put_bucket_lifecycle(
     Ok(answer)
 }
 
-/// Removes all rules; where there are none, it is a success too.
+/// Removes all rules. Succeeds even if there are none.
 pub(super) async fn delete_bucket_lifecycle(
     call: &Call,
     bucket: &Bucket,

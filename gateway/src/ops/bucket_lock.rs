@@ -10,7 +10,7 @@ use crate::s3::xml::object_lock::{read_configuration, write_configuration};
 use bytes::Bytes;
 use http::StatusCode;
 
-/// Shows what a bucket's object lock says of new versions.
+/// Shows a bucket's object lock settings for new versions.
 pub(super) fn get_object_lock_configuration(bucket: &Bucket) -> Result<Answer, Failure> {
     let lock = bucket.lock.as_ref().ok_or_else(|| {
         S3Error::new(ErrorCode::ObjectLockConfigurationNotFoundError)
@@ -19,7 +19,7 @@ pub(super) fn get_object_lock_configuration(bucket: &Bucket) -> Result<Answer, F
     Ok(xml(write_configuration(lock)))
 }
 
-/// Gives a bucket object lock, for good, or changes its default retention. Versions that there are stay as they are.
+/// Enables object lock permanently, or changes the bucket's default retention. Existing versions are unaffected.
 pub(super) async fn put_object_lock_configuration(
     call: &Call,
     bucket: &Bucket,
@@ -33,7 +33,7 @@ pub(super) async fn put_object_lock_configuration(
     Ok(empty(StatusCode::OK))
 }
 
-/// Refuses locks before they may be stored.
+/// Refuses locks until the cluster can store them.
 pub(super) fn require_locks(catalog: &Catalog) -> Result<(), S3Error> {
     match catalog.may_have_locks() {
         true => Ok(()),

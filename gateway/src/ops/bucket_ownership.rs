@@ -15,13 +15,13 @@ use bytes::Bytes;
 use http::StatusCode;
 use ringfort_wire::form::Form;
 
-/// Shows whose the objects of the bucket are.
+/// Shows who owns the bucket's objects.
 pub(super) fn get_bucket_ownership_controls(bucket: &Bucket) -> Result<Answer, Failure> {
     let ownership = bucket.sharing.ownership.ok_or_else(|| missing(bucket))?;
     Ok(xml(write_ownership(ownership)))
 }
 
-/// Changes whose new objects are, and whether access control lists count.
+/// Changes who owns new objects, and whether ACLs apply.
 pub(super) async fn put_bucket_ownership_controls(
     call: &Call,
     bucket: &Bucket,
@@ -36,15 +36,14 @@ pub(super) async fn put_bucket_ownership_controls(
     Ok(empty(StatusCode::OK))
 }
 
-/// Removes the controls. As on S3, objects then belong to whoever writes them, and lists count. Where there are none, it is a
-/// success too.
+/// Removes the controls. As on S3, objects then belong to their writer, and ACLs apply. Succeeds even if there are none.
 pub(super) async fn delete_bucket_ownership_controls(
     call: &Call,
     bucket: &Bucket,
 ) -> Result<Answer, Failure> {
     let may_be_stored = call.require_form(Form::OBJECT_OWNERSHIP, "ownershipControls");
     if may_be_stored.is_err() {
-        // Terraform takes this code for a removal.
+        // Terraform treats this code as confirming the removal.
         return Err(missing(bucket).into());
     }
     let catalog = call.gateway.catalog();
@@ -58,7 +57,7 @@ fn missing(bucket: &Bucket) -> S3Error {
 }
 
 impl Call {
-    /// How the bucket that the request makes is shared.
+    /// The sharing settings of the bucket that the request creates.
     pub(super) async fn new_sharing(&self) -> Result<Sharing, Failure> {
         let owner = &self.signer()?.owner;
         let chosen = ObjectOwnership::from_headers(self.headers())?;
@@ -81,8 +80,8 @@ impl Call {
         Ok(sharing)
     }
 
-    /// What making a bucket again does to the one that is there. S3 gives it the access control list that the request asks for.
-    /// `false`: it is not what the client takes it for.
+    /// Handles CreateBucket for an existing bucket: as on S3, it gets the ACL that the request asks for. `false`: the bucket
+    /// differs from what the client expects.
     pub(super) async fn share_again(
         &self,
         there: &Bucket,

@@ -1,6 +1,6 @@
 //! GetBucketPolicy, PutBucketPolicy
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketPolicy.html>), DeleteBucketPolicy, GetBucketPolicyStatus, and
-//! the same of the public access block
+//! the corresponding operations on the public access block
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutPublicAccessBlock.html>).
 
 use super::Call;
@@ -31,7 +31,7 @@ pub(super) fn get_bucket_policy(bucket: &Bucket) -> Result<Answer, Failure> {
     Ok(answer)
 }
 
-/// Replaces the policy. When it is answered, every request is judged by it.
+/// Replaces the policy. Once this returns, it applies to every request.
 pub(super) async fn put_bucket_policy(
     call: &Call,
     bucket: &Bucket,
@@ -59,7 +59,7 @@ pub(super) async fn put_bucket_policy(
     Ok(empty(StatusCode::NO_CONTENT))
 }
 
-/// Removes the policy; where there is none, it is a success too.
+/// Removes the policy. Succeeds even if there is none.
 pub(super) async fn delete_bucket_policy(call: &Call, bucket: &Bucket) -> Result<Answer, Failure> {
     call.gateway.catalog().set_policy(bucket, None).await?;
     call.note_change(bucket, "none");
@@ -102,7 +102,7 @@ pub(super) async fn put_public_access_block(
     Ok(empty(StatusCode::OK))
 }
 
-/// Removes the public access block; where there is none, it is a success too.
+/// Removes the public access block. Succeeds even if there is none.
 pub(super) async fn delete_public_access_block(
     call: &Call,
     bucket: &Bucket,

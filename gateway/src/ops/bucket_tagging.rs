@@ -11,7 +11,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use ringfort_wire::labels::Tags;
 
-/// Shows the tags. To have none is an error, unlike for an object.
+/// Shows the tags. Unlike for an object, having none is an error.
 pub(super) async fn get_bucket_tagging(call: &Call, bucket: &Bucket) -> Result<Answer, Failure> {
     let tags = call.gateway.catalog().bucket_tags(bucket).await?;
     if tags.is_empty() {
@@ -34,7 +34,7 @@ pub(super) async fn put_bucket_tagging(
     set(call, bucket, &tags).await
 }
 
-/// Removes all tags; where there are none, it is a success too.
+/// Removes all tags. Succeeds even if there are none.
 pub(super) async fn delete_bucket_tagging(call: &Call, bucket: &Bucket) -> Result<Answer, Failure> {
     set(call, bucket, &Tags::new()).await
 }

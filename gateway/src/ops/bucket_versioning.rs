@@ -15,7 +15,7 @@ pub(super) fn get_bucket_versioning(bucket: &Bucket) -> Answer {
     xml(versioning(bucket.versioning.status()))
 }
 
-/// Enables or suspends versions. When it is answered, every write through any gateway goes by it.
+/// Enables or suspends versioning. Once this returns, it applies to every write through any gateway.
 pub(super) async fn put_bucket_versioning(
     call: &Call,
     bucket: &Bucket,

@@ -19,7 +19,7 @@ pub(super) fn get_bucket_website(bucket: &Bucket) -> Result<Answer, Failure> {
     Ok(xml(write_website(website)))
 }
 
-/// Makes a website of a bucket. Who may read it is not decided here.
+/// Turns a bucket into a website. This does not decide who may read it.
 pub(super) async fn put_bucket_website(
     call: &Call,
     bucket: &Bucket,
@@ -32,7 +32,7 @@ pub(super) async fn put_bucket_website(
     Ok(empty(StatusCode::OK))
 }
 
-/// Removes the settings; where there are none, it is a success too.
+/// Removes the settings. Succeeds even if there are none.
 pub(super) async fn delete_bucket_website(call: &Call, bucket: &Bucket) -> Result<Answer, Failure> {
     call.gateway.catalog().set_website(bucket, None).await?;
     Ok(empty(StatusCode::NO_CONTENT))

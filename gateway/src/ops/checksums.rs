@@ -1,4 +1,4 @@
-//! Checksums between their three forms: as stored, as computed, as answered.
+//! Converts checksums between their stored, computed and response forms.
 
 use crate::s3::checksum::{ChecksumAlgorithm, ChecksumType, ChecksumValue};
 use crate::s3::xml::write::Checksums;
@@ -43,7 +43,7 @@ pub(super) const fn to_type(is_composite: bool) -> ChecksumType {
     }
 }
 
-/// A checksum over all bytes, for keeping.
+/// The stored form of a full-object checksum.
 pub(super) fn to_stored(value: &ChecksumValue) -> StoredChecksum {
     StoredChecksum {
         algorithm: to_kind(value.algorithm()),
@@ -52,7 +52,7 @@ pub(super) fn to_stored(value: &ChecksumValue) -> StoredChecksum {
     }
 }
 
-/// A kept checksum; `None` where what is kept is not one.
+/// Decodes a stored checksum; `None` if it is invalid.
 pub(super) fn to_value(stored: &StoredChecksum) -> Option<ChecksumValue> {
     ChecksumValue::from_bytes(to_algorithm(stored.algorithm), stored.value.clone())
 }
@@ -83,8 +83,7 @@ pub(super) fn to_document(stored: &[StoredChecksum], part_count: u16) -> Checksu
     }
 }
 
-/// As documents show those of an upload's part: not where nobody has asked for any. The type belongs to objects; a part has
-/// none.
+/// A part's checksums as documents show them: omitted if none were requested. Only objects have a checksum type, parts do not.
 pub(super) fn of_part(upload: &OpenUpload, stored: &[StoredChecksum]) -> Checksums {
     match upload.checksum {
         Some(_) => Checksums {

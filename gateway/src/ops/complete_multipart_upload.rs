@@ -1,7 +1,7 @@
 //! CompleteMultipartUpload (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_CompleteMultipartUpload.html>).
 //!
-//! One proposal sets the object and ends the upload, its condition judged in the same round: there is no second step
-//! to crash before, of two Completes one wins, and a failed condition leaves the upload open. No data moves.
+//! One proposal checks the condition, sets the object and ends the upload. So a crash cannot fall between two steps, only one of
+//! two Completes wins, and a failed condition leaves the upload open. No data moves.
 
 use super::complete_parts::{Assembled, assemble};
 use super::complete_promises::{check_mode, check_promises};
@@ -33,7 +33,7 @@ use ringfort_wire::manifest::{
 };
 use std::future::ready;
 
-/// Makes the parts named the object of the key.
+/// Assembles the listed parts into the key's object.
 pub(super) async fn complete_multipart_upload(
     call: &Call,
     bucket: &Bucket,
@@ -51,7 +51,7 @@ pub(super) async fn complete_multipart_upload(
         .read::<KeyState>(bucket.reference, &call.row(bucket)?, false)
         .await?;
     let Some(upload) = find_open(read.state.as_ref(), id).cloned() else {
-        // Before anything else is judged: a retry must not fail on its own success.
+        // Checked first: a retry must not fail because an earlier try succeeded.
         return respond(
             call,
             bucket,
@@ -63,8 +63,8 @@ pub(super) async fn complete_multipart_upload(
     let made = match assemble(&upload, &asked, there) {
         Ok(made) => made,
         Err(error) => {
-            // Parts are emptied once their upload has ended, by this very list perhaps: what was met may be such
-            // remains. An upload that is still open was so while its parts were read, and the verdict holds.
+            // Parts are cleared once their upload ends, perhaps with this same list, so we may have read leftovers. If the upload
+            // is still open, it was open while its parts were read, and the verdict holds.
             let again = call
                 .coordinator()
                 .read::<KeyState>(bucket.reference, &call.row(bucket)?, false)
@@ -77,8 +77,7 @@ pub(super) async fn complete_multipart_upload(
         }
     };
     check_promises(call.headers(), &made)?;
-    // The round judges it again. Here it can still be told by a status of its own, which SDKs do not take for a passing
-    // fault.
+    // The round checks it again. Here it can still get its own status, which SDKs do not mistake for a transient fault.
     check_condition(&condition, read.state.as_ref(), call.object_key()?)?;
     let growth = growth_of_parts(bucket, read.state.as_ref(), made.size);
     let most = Growth::of_object(0);
@@ -98,14 +97,14 @@ pub(super) async fn complete_multipart_upload(
     respond(call, bucket, &placed)
 }
 
-/// By how much the end of an upload changes what its bucket holds: its parts count already.
+/// How much ending an upload changes its bucket's usage: its parts are already counted.
 fn growth_of_parts(bucket: &Bucket, there: Option<&KeyState>, size: u64) -> Growth {
     let mut growth = growth_of(bucket.versioning, there, size);
     growth += -Growth::of_bytes(size);
     growth
 }
 
-/// Takes away the headers that promise a checksum: of the object to come, not of the document.
+/// Removes the checksum headers, which describe the new object and not the document.
 pub(super) fn remove_object_checksums(headers: &mut HeaderMap) {
     for algorithm in ChecksumAlgorithm::ALL {
         headers.remove(algorithm.header_name());
@@ -125,7 +124,7 @@ fn digest_of(asked: &[CompletePart]) -> [u8; 16] {
     digest
 }
 
-/// What was told when the upload was completed with this list.
+/// The answer that was given when the upload was completed with this list.
 fn ended_as(
     state: Option<&KeyState>,
     id: UploadId,
@@ -153,7 +152,7 @@ fn ended_as(
     }
 }
 
-/// What a Complete with this list is told of an upload that is not open.
+/// The answer to a Complete with this list if the upload is not open.
 fn placed_by_end(
     bucket: &Bucket,
     state: Option<&KeyState>,
@@ -182,13 +181,13 @@ struct Completion {
 }
 
 enum No {
-    /// It was completed with this very list: by an earlier try, or by another client at the same time.
+    /// Already completed with this same list, by an earlier try or a concurrent client.
     Already(WriteReceipt, Ballot),
     Refused(S3Error),
 }
 
 impl Completion {
-    /// What is told.
+    /// Returns the answer for the client.
     async fn propose(self, call: &Call, bucket: &Bucket) -> Result<Placed, Failure> {
         let coordinator = call.coordinator();
         let key = call.object_key()?;
@@ -258,7 +257,7 @@ impl Completion {
         };
         room.keep_if(&proposed);
         if !is_ours {
-            // The list's own chunks: nothing names them. Those of the parts belong to the upload, which goes on.
+            // Nothing refers to the list's own chunks. The parts' chunks belong to the upload, which stays open.
             placed.give_up();
         }
         match proposed {
@@ -268,7 +267,7 @@ impl Completion {
                 replaced,
             }) => {
                 delete_gone(call, bucket, key, &state, replaced);
-                // Whoever else completes it with the same list may have met other chunks of the same bytes.
+                // A concurrent Complete with the same list may have found other chunks with the same bytes.
                 let used = self.made.list.chunks.iter().map(|chunk| chunk.id).collect();
                 clear_parts(call, bucket, self.id, used);
                 Ok(as_placed(bucket, self.receipt(ballot.time.ms()), ballot))

@@ -1,4 +1,4 @@
-//! From the parts that a client lists and the parts that there are to the object they make. Pure.
+//! Builds an object from the parts that a client lists and the parts that are stored. Pure.
 
 use super::OBJECT_BYTES_MAX;
 use super::checksums::{to_algorithm, to_kind, to_type, to_value};
@@ -10,7 +10,7 @@ use crate::s3::xml::read_complete::CompletePart;
 use ringfort_wire::manifest::{BodyList, OpenUpload, PartHead, PartSummary, StoredChecksum};
 use std::collections::BTreeMap;
 
-/// What every part but the last has at least
+/// The minimum size of every part but the last
 /// (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/qfacts.html>).
 const PART_BYTES_MIN: u64 = 5 * 1024 * 1024;
 
@@ -24,7 +24,7 @@ pub(super) struct Assembled {
     pub(super) list: BodyList,
 }
 
-/// Judges the client's list against the parts that there are.
+/// Checks the client's list against the stored parts.
 ///
 /// # Errors
 /// `InvalidPart`, `EntityTooSmall`, `EntityTooLarge`; `BadDigest` and `InvalidRequest` for checksums that are not those of the
@@ -80,7 +80,7 @@ fn to_list(used: Vec<(u16, PartHead)>) -> BodyList {
 }
 
 fn invalid_part(upload: &OpenUpload, part: &CompletePart) -> S3Error {
-    // An entity tag has some 40 characters; what is longer is none, and is not worth repeating.
+    // An entity tag has about 40 characters; anything longer is invalid and not worth echoing.
     let etag: String = part.etag.chars().take(64).collect();
     S3Error::new(ErrorCode::InvalidPart)
         .with_extra("UploadId", upload.id.to_string())
@@ -116,7 +116,7 @@ fn check_named(upload: &OpenUpload, part: &CompletePart, head: &PartHead) -> Res
     }
 }
 
-/// A checksum of checksums needs those that the client has of its parts.
+/// A composite checksum needs the client's checksum for each part.
 fn check_unnamed(upload: &OpenUpload, number: u16) -> Result<(), S3Error> {
     let Some((kind, true)) = upload.checksum else {
         return Ok(());
@@ -148,7 +148,7 @@ fn check_sizes(used: &[(u16, PartHead)]) -> Result<(), S3Error> {
     }
 }
 
-/// The whole object's checksum: as the upload was begun, else over all bytes where the parts' algorithm allows it.
+/// The object's checksum: as chosen when the upload began, else over all bytes if the parts' algorithm allows it.
 fn object_checksum(
     upload: &OpenUpload,
     used: &[(u16, PartHead)],

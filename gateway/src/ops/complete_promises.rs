@@ -1,4 +1,4 @@
-//! What the headers of CompleteMultipartUpload say of the object to come: its size and its checksum.
+//! What the headers of CompleteMultipartUpload promise about the new object: its size and its checksum.
 
 use super::checksums;
 use super::complete_parts::Assembled;
@@ -8,7 +8,7 @@ use crate::s3::error::{ErrorCode, S3Error};
 use http::HeaderMap;
 use ringfort_wire::manifest::OpenUpload;
 
-/// Refuses another type of checksum than the upload was begun with.
+/// Refuses a checksum type other than the one the upload began with.
 pub(super) fn check_mode(headers: &HeaderMap, upload: &OpenUpload) -> Result<(), S3Error> {
     let Some(kind) = multipart_checksum_type(headers)? else {
         return Ok(());

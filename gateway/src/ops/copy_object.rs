@@ -1,7 +1,6 @@
 //! CopyObject (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_CopyObject.html>).
 //!
-//! The copy has chunks of its own: chunks are never shared between keys (DESIGN 4.13), so deleting one object never
-//! has to ask about another.
+//! The copy has its own chunks. Keys never share chunks (DESIGN 4.13), so deleting one object never has to check another.
 
 use super::copy_source::{Source, put_source_version};
 use super::expiration::put_expiration;
@@ -25,7 +24,7 @@ use ringfort_wire::labels::{set_tags, tags as tags_of};
 use ringfort_wire::manifest::{ObjectHead, StoredChecksum};
 use std::sync::Arc;
 
-/// Reads the source, stores it anew, then makes it the object.
+/// Reads the source, stores a copy, then makes that the object.
 pub(super) async fn copy_object(call: &Call, bucket: &Arc<Bucket>) -> Result<Answer, Failure> {
     let named = CopySource::from_headers(call.headers())?.ok_or(ErrorCode::InvalidArgument)?;
     let directive = MetadataDirective::from_headers(call.headers())?;
@@ -34,7 +33,7 @@ pub(super) async fn copy_object(call: &Call, bucket: &Arc<Bucket>) -> Result<Ans
         named.refuse_onto_itself(&bucket.name, call.object_key()?, call.headers())?;
     }
     let algorithm = asked_algorithm(call.headers())?;
-    // Of the source's labels, neither its storage class nor its lock is copied.
+    // The source's storage class and lock are not copied.
     let mut labels = call.labels(bucket)?;
     let copies_tags = tags::are_copied(call.headers())?;
     let replacement = match directive {

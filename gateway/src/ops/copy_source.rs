@@ -22,17 +22,17 @@ use ringfort_wire::labels::tags;
 use ringfort_wire::manifest::ObjectHead;
 use std::ops::Range;
 
-/// A source that may be copied: found, permitted, its conditions held.
+/// A source that may be copied: it exists, access is allowed, and its conditions hold.
 pub(super) struct Source {
     pub(super) head: Box<ObjectHead>,
-    /// Which version it is, where its bucket has some.
+    /// Its version, if its bucket is versioned.
     pub(super) version: Option<VersionId>,
     bucket: BucketRef,
     row: RowKey,
     inline: Bytes,
 }
 
-/// A delete marker that the source names is no object to copy, and the client's mistake.
+/// A delete marker cannot be copied: naming one as the source is a client error.
 fn refuse_marker(failure: Failure) -> Failure {
     match failure {
         Failure::Refused(error) if error.code == ErrorCode::MethodNotAllowed => {
@@ -46,7 +46,7 @@ fn refuse_marker(failure: Failure) -> Failure {
     }
 }
 
-/// Names the version that was copied, where the source's bucket has some.
+/// Adds the header that names the copied version, if the source bucket is versioned.
 pub(super) fn put_source_version(version: Option<&VersionId>, headers: &mut HeaderMap) {
     if let Some(version) = version {
         put_header(headers, "x-amz-copy-source-version-id", version.as_str());
@@ -63,7 +63,7 @@ impl Source {
         let mut attempts = 0;
         loop {
             match Self::open_once(call, target, named, attempts > 0).await {
-                // The source's bucket has changed, which is not the request's own: it is looked up again here.
+                // The source bucket changed. It is not the request's own bucket, so it is reloaded here.
                 Err(Failure::BucketChanged) if attempts < super::ATTEMPTS_MAX => {
                     call.gateway.catalog().forget_bucket(&named.bucket);
                     attempts += 1;
@@ -99,7 +99,7 @@ impl Source {
         if is_copy && are_copied(call.headers())? && !tags(&found.head.extensions).is_empty() {
             let read = call.target_of(Operation::GetObjectTagging, Some(&named.key), version);
             let context = call.context(&bucket, &read, Some(&found.head)).await?;
-            // Lists of objects say nothing of their tags.
+            // An object's ACL does not cover its tags.
             call.permit(&bucket, &read, &bucket.sharing.list, &context)?;
         }
         let is_versioned = bucket.versioning != Versioning::Unversioned;
@@ -117,7 +117,7 @@ impl Source {
         })
     }
 
-    /// Refuses more than one copy may move.
+    /// Refuses a size above the limit for one copy.
     pub(super) fn check_size(size: u64) -> Result<(), S3Error> {
         if size <= PUT_BYTES_MAX {
             return Ok(());

@@ -17,8 +17,8 @@ use ringfort_wire::locks::BucketLock;
 /// In this region S3 answers a second creation by the same owner with 200, elsewhere with 409.
 const LENIENT_REGION: &str = "us-east-1";
 
-/// What the headers of the request ask for beside the bucket itself, for those who act by policies: the header, the value that
-/// asks for nothing, and the action.
+/// Headers that need an extra permission from requesters governed by policies: the header, the value that asks for nothing, and
+/// the action.
 const BY_HEADER: [(&str, &str, &str); 4] = [
     ("x-amz-acl", "private", "s3:PutBucketAcl"),
     (
@@ -58,8 +58,8 @@ fn may_create(call: &Call, key: &AccessKey, name: &str) -> bool {
     may("s3:CreateBucket") && asked_by(call.headers()).all(may)
 }
 
-/// Makes the bucket. One that its owner makes again stays as it is, but for its access control list; where that cannot be
-/// what the client asks for, it is refused.
+/// Creates the bucket. If its owner creates it again, only its ACL changes; if the result would differ from what the client asks
+/// for, the request is refused.
 pub(super) async fn create_bucket(call: &Call, document: &Bytes) -> Result<Answer, Failure> {
     let name = call
         .routed
@@ -92,7 +92,7 @@ pub(super) async fn create_bucket(call: &Call, document: &Bytes) -> Result<Answe
     {
         Created::New(_) => {}
         Created::AlreadyYours(there) => {
-            // One with other tags, or without the object lock that is asked for, is not what the client takes it for.
+            // A bucket with other tags, or without the requested object lock, is not what the client expects.
             let is_meant = region == LENIENT_REGION
                 && asked.tags.is_empty()
                 && (lock.is_none() || there.lock.is_some())

@@ -7,7 +7,7 @@ use crate::s3::error::{ErrorCode, S3Error};
 use crate::s3::versioning::Versioning;
 use http::StatusCode;
 
-/// Removes the bucket if it holds no object, also under concurrent writes.
+/// Removes the bucket if it holds no object. Safe under concurrent writes.
 pub(super) async fn delete_bucket(call: &Call, bucket: &Bucket) -> Result<Answer, Failure> {
     match call.gateway.catalog().delete_bucket(bucket).await {
         Ok(()) => Ok(empty(StatusCode::NO_CONTENT)),
@@ -19,7 +19,7 @@ pub(super) async fn delete_bucket(call: &Call, bucket: &Bucket) -> Result<Answer
 fn not_empty(bucket: &Bucket) -> S3Error {
     let refused = match bucket.versioning {
         Versioning::Unversioned => S3Error::new(ErrorCode::BucketNotEmpty),
-        // A listing of its objects may well show none.
+        // An object listing may well be empty.
         Versioning::Enabled | Versioning::Suspended => S3Error::with_message(
             ErrorCode::BucketNotEmpty,
             "The bucket you tried to delete is not empty. You must delete all versions in the bucket.",

@@ -20,7 +20,7 @@ use ringfort_wire::id::{InvocationDigest, ObjectKey, RowKey};
 use ringfort_wire::manifest::KeyState;
 use std::sync::Arc;
 
-/// Removes the object. Removing what is not there is a success too.
+/// Removes the object. Succeeds even if it does not exist.
 pub(super) async fn delete_object(call: &Call, bucket: &Arc<Bucket>) -> Result<Answer, Failure> {
     let condition = WriteCondition::parse(call.headers())?;
     let key = call.object_key()?;
@@ -76,11 +76,11 @@ pub(super) async fn delete(
     Ok(deleted)
 }
 
-/// Whether the version, in a bucket without versions, is one that never was: removing it is a success, like removing a key
-/// that is not there, and leaves the object alone.
+/// Whether the named version of an unversioned bucket never existed. Removing it succeeds, like removing a missing key, and
+/// leaves the object alone.
 ///
 /// # Errors
-/// As [`VersionId::unknown`], where a condition asks something of it or no version ever had its id.
+/// As [`VersionId::unknown`], if a condition applies to it or no version ever had its id.
 fn is_gone(
     version: &VersionId,
     condition: &WriteCondition,
@@ -94,13 +94,13 @@ fn is_gone(
 }
 
 enum No {
-    /// There is no object, and no condition that minds: nothing to write.
+    /// There is no object and no condition requires one: nothing to write.
     NothingThere,
     Refused(S3Error),
 }
 
-/// Writes that the key has no object, if the condition holds: in a bucket with versions by a delete marker. Its open uploads
-/// stay.
+/// Records that the key has no object, if the condition holds; a versioned bucket gets a delete marker. The key's open uploads
+/// remain.
 async fn delete_key(
     call: &Call,
     bucket: &Arc<Bucket>,
@@ -156,7 +156,7 @@ async fn delete_key(
     Err(ErrorCode::SlowDown.into())
 }
 
-/// The delete marker that was made at a ballot, where the bucket has versions.
+/// The delete marker created at a ballot, if the bucket is versioned.
 fn marked(bucket: &Bucket, ballot: Ballot) -> Deleted {
     let version = made(bucket, ballot);
     Deleted {

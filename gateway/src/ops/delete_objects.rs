@@ -1,6 +1,6 @@
 //! DeleteObjects (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_DeleteObjects.html>).
 //!
-//! Every entry is a deletion of its own, with its own condition and its own outcome; one that fails stops no other.
+//! Each entry is a separate deletion with its own condition and outcome; a failure does not stop the others.
 
 use super::delete_object::{Deleted, delete};
 use super::{ATTEMPTS_MAX, Call};
@@ -22,7 +22,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use tokio::sync::OnceCell;
 
-/// How many entries are under way at once. Their requests to a node travel together, and are committed together.
+/// How many entries are in flight at once. Their requests to a node are sent and committed together.
 const AT_ONCE: usize = 100;
 
 /// Removes every object named.
@@ -31,7 +31,7 @@ pub(super) async fn delete_objects(
     bucket: &Arc<Bucket>,
     document: &Bytes,
 ) -> Result<Answer, Failure> {
-    // A flipped bit in a list of deletions would delete what nobody named.
+    // A flipped bit in the list would delete the wrong object.
     let is_signed = matches!(call.verified.payload(), PayloadMode::Hash(_));
     if !is_signed && !RequestChecksums::parse(call.headers())?.is_some() {
         return Err(S3Error::with_message(
@@ -60,10 +60,10 @@ pub(super) async fn delete_objects(
     Ok(xml(write_outcomes(&outcomes, is_quiet)))
 }
 
-/// The bucket as it is now, looked up once for all entries that it refuses as it was known.
+/// The current bucket, looked up once for all entries that the cached one refuses.
 type Fresh = OnceCell<Arc<Bucket>>;
 
-/// Versions of one key are removed one after the other: each removal changes what the key says.
+/// Versions of one key are removed one at a time, because each removal changes the key's value.
 #[derive(Default)]
 struct Turns(Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>);
 
@@ -74,10 +74,10 @@ impl Turns {
     }
 }
 
-/// What became of an entry.
+/// The outcome of an entry.
 ///
 /// # Errors
-/// The bucket is gone, or another one now: that is no entry's own, but the whole request's.
+/// The bucket was deleted or replaced. That fails the whole request, not just this entry.
 async fn outcome(
     call: &Call,
     bucket: &Arc<Bucket>,
@@ -113,7 +113,7 @@ async fn delete_entry(
     entry: &DeleteEntry,
 ) -> Result<Deleted, Failure> {
     let key = entry.object_key()?;
-    // S3 has these two on directory buckets only; passing over them would delete what the client wants kept.
+    // S3 has these two on directory buckets only; ignoring them would delete what the client wants kept.
     if entry.last_modified_ms.is_some() || entry.size_bytes.is_some() {
         return Err(ErrorCode::NotImplemented.into());
     }
@@ -135,7 +135,7 @@ async fn delete_entry(
     for _ in 0..ATTEMPTS_MAX {
         // Without an entry number of the client's own, two entries of one invocation could not be told apart.
         match delete(call, &bucket, &key, version.as_ref(), &condition, None).await {
-            // Other entries are done, and are not to be done twice.
+            // Other entries are done and must not be repeated.
             Err(Failure::BucketChanged) => bucket = call.rejudge(&bucket, &target).await?,
             Err(Failure::Refused(error))
                 if error.code == ErrorCode::InvalidArgument

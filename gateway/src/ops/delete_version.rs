@@ -1,4 +1,4 @@
-//! Removing one version for good. Where it is the newest, the version before it takes its place in the same proposal.
+//! Permanently removes one version. If it is the newest, the previous version takes its place in the same proposal.
 
 use super::object_lock::end_governance;
 use super::store_object::check_condition;
@@ -29,15 +29,15 @@ pub(super) struct Removed {
     pub(super) is_marker: bool,
 }
 
-/// A version that is to go, and what was found when it was looked for.
+/// A version to remove, and what its lookup found.
 struct Target {
     id: Ballot,
-    /// The key's value then.
+    /// The key's value at the lookup.
     key_state: KeyState,
-    /// The object that goes; `None`: a delete marker.
+    /// The object to remove; `None`: a delete marker.
     head: Option<Box<ObjectHead>>,
     predecessor: Option<Predecessor>,
-    /// The version that takes its place, where it is the newest: its row's value, and its inline body.
+    /// The version that replaces it if it is the newest: its row's value and its inline body.
     before: Option<(KeyState, Bytes)>,
 }
 
@@ -52,22 +52,22 @@ impl Target {
     }
 }
 
-/// What came of looking for a version.
+/// The result of looking up a version.
 enum Look {
     There(Box<Target>),
     Gone,
-    /// Another null version has taken the place of the one that was looked for.
+    /// Another null version has replaced the one being looked up.
     Changed,
 }
 
 enum No {
-    /// The key has changed since the version was looked for.
+    /// The key has changed since the version was looked up.
     Changed,
     Held(Held),
     Refused(S3Error),
 }
 
-/// Removes a version of a key in a bucket with versions. One that is not there is gone already.
+/// Removes a version of a key in a versioned bucket. A missing version counts as removed.
 pub(super) async fn delete_version(
     call: &Call,
     bucket: &Bucket,
@@ -80,7 +80,7 @@ pub(super) async fn delete_version(
     for _ in 0..ATTEMPTS_MAX {
         let began = tokio::time::Instant::now();
         let look = find_target(call, bucket, key, named).await?;
-        // A search through many deleted versions must leave the proposal its time.
+        // A search through many deleted versions must not use up the proposal's time.
         operation.deadline += began.elapsed();
         let target = match look {
             Look::There(target) => target,
@@ -114,7 +114,7 @@ pub(super) async fn delete_version(
     })
 }
 
-/// A condition on a version that is gone: it held if this very request has removed the version before.
+/// A condition on a missing version: it held if this same request removed the version earlier.
 async fn was_removed(
     call: &Call,
     bucket: &Bucket,
@@ -195,8 +195,8 @@ async fn propose(
         let mut state = seen.state.cloned().unwrap_or_default();
         let versions = state.versions();
         let is_newest_now = versions.newest.map(|newest| newest.id) == Some(target.id);
-        // The version before the newest was looked for over that very value, and so was the lock of an older one. Where there
-        // are no locks, nothing else counts of that.
+        // The version before the newest, and the lock of an older one, were looked up against that exact value. Without locks,
+        // nothing else in it matters.
         let must_be_same = is_newest || bucket.lock.is_some();
         if is_newest_now != is_newest || (must_be_same && state != target.key_state) {
             return Change::Refuse(No::Changed);
@@ -261,7 +261,7 @@ async fn propose(
     }
 }
 
-/// A key without versions still names the one that was removed last.
+/// A key without versions still names the last one removed.
 fn tidy_later(call: &Call, bucket: &Bucket, row: &RowKey, state: &KeyState) {
     if !is_untidy(&state.versions()) {
         return;

@@ -1,4 +1,4 @@
-//! What an ended upload leaves behind, and its removal.
+//! Cleans up after an ended upload.
 
 use super::Call;
 use crate::catalog::Bucket;
@@ -15,12 +15,12 @@ use std::time::Duration;
 
 /// Parts asked for at once.
 const PARTS_A_PAGE: usize = 1_000;
-/// Registers of parts that are emptied at once: other clients go first.
+/// How many part registers are cleared at once; few, so that other clients go first.
 const CLEARED_AT_ONCE: usize = 4;
-/// Readers of the object that used these chunks before may still be under way.
+/// Readers of the object that used these chunks may still be running.
 const GRACE: Duration = Duration::from_secs(60);
 
-/// Every part of the upload, by rising number.
+/// Every part of the upload, in ascending order.
 pub(super) async fn all_parts(
     call: &Call,
     bucket: &Bucket,
@@ -52,10 +52,9 @@ async fn parts_of(
     }
 }
 
-/// Deletes the chunks of the ended upload's parts, replaced ones too, but for those that its object uses, and empties
-/// the parts' registers: in the background, and once its end is chosen. The parts are read anew, for one may have been
-/// replaced while the end was on its way. What fails is left to the collection of orphans: it is garbage by DESIGN
-/// 4.12, and harmless.
+/// Deletes the chunks of the ended upload's parts, including replaced ones, except those that its object uses, and clears the
+/// parts' registers. Runs in the background once the end is chosen. Rereads the parts, because one may have been replaced while
+/// the end was in flight. Failures are left to orphan collection: the remains are garbage by DESIGN 4.12, and harmless.
 pub(super) fn clear_parts(call: &Call, bucket: &Bucket, id: UploadId, used: HashSet<ChunkId>) {
     if let Ok(key) = call.object_key() {
         clear_parts_of(call.coordinator(), bucket.reference, key, id, used);

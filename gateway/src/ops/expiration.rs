@@ -1,4 +1,4 @@
-//! The headers that say when lifecycle rules take an object or an upload.
+//! The headers that say when lifecycle rules remove an object or an upload.
 
 use super::{Call, put_header};
 use crate::catalog::Bucket;
@@ -14,7 +14,7 @@ impl Call {
         Day::lasting(self.gateway.config().lifecycle_day)
     }
 
-    /// When an object that is the newest version of the request's key expires, as clients are told; `None`: no rule says so.
+    /// The expiration header for the newest version of the request's key; `None`: no rule expires it.
     pub(super) fn expiration(
         &self,
         bucket: &Bucket,
@@ -63,7 +63,7 @@ fn told(fate: Fate<'_>) -> String {
     format!(r#"expiry-date="{date}", rule-id="{}""#, id_of(fate))
 }
 
-/// The id of the rule. Only what no header can hold is encoded: S3 leaves spaces as they are.
+/// The rule's id. Only characters that a header cannot hold are encoded: S3 leaves spaces as they are.
 fn id_of(fate: Fate<'_>) -> String {
     const QUOTES: AsciiSet = CONTROLS.add(b'"');
     utf8_percent_encode(&fate.rule.id, &QUOTES).to_string()

@@ -1,8 +1,8 @@
-//! Removing what lifecycle rules say: objects, older versions, delete markers, uploads.
+//! Removes what lifecycle rules expire: objects, older versions, delete markers, uploads.
 //!
-//! Promises: every removal is one proposal that judges what it finds in the same round. What was written, tagged or replaced
-//! since it was looked at stays, unless the rules say otherwise. The time by which it is judged is that of the ballot, which
-//! replicas compare with their own clocks: a gateway whose clock is ahead removes nothing early.
+//! Promises: every removal is one proposal that checks what it finds in the same round. Anything written, tagged or replaced
+//! since it was inspected stays, unless the rules say otherwise. Expiry is decided by the ballot's time, which replicas compare
+//! with their own clocks, so a gateway whose clock is ahead removes nothing early.
 
 use super::end_upload::clear_parts_of;
 use super::versions::{delete_gone_of, put_in_front};
@@ -28,7 +28,7 @@ use std::sync::Arc;
 /// Versions asked for at once.
 const VERSIONS_A_PAGE: usize = 1_000;
 
-/// Whose rules apply to what.
+/// A bucket and the rules that apply to it.
 #[derive(Clone, Copy)]
 pub(crate) struct Expiry<'a> {
     pub(crate) coordinator: &'a Arc<Coordinator>,
@@ -37,7 +37,7 @@ pub(crate) struct Expiry<'a> {
     pub(crate) day: Day,
 }
 
-/// What came of removing one older version.
+/// The result of removing one older version.
 enum Older {
     /// The key's value now.
     Removed(Box<KeyState>),
@@ -46,13 +46,13 @@ enum Older {
     Changed,
 }
 
-/// Whether the time has come, by the ballot of a proposal. One that replicas have asked for has no clock's time: then
-/// another day will do.
+/// Whether it is due, by the time of a proposal's ballot. A ballot that replicas asked for carries no clock time, so the removal
+/// waits for another day.
 fn is_due(fate: Option<Fate<'_>>, ballot: Ballot) -> bool {
     fate.is_some_and(|fate| !ballot.is_asked() && fate.at_ms <= ballot.time.ms())
 }
 
-/// Whether a removal is worth a proposal: the time has come, and no lock holds the version.
+/// Whether a removal is worth a proposal: it is due, and the version is not locked.
 fn may_go(fate: Option<Fate<'_>>, lock: &Lock, now_ms: u64) -> bool {
     fate.is_some_and(|fate| fate.at_ms <= now_ms) && lock.removal(now_ms).is_ok()
 }
@@ -129,7 +129,7 @@ impl Expiry<'_> {
             .object_expires(self.day, object, head.modified_ms)
     }
 
-    /// Removes the older versions of a key whose time has come, and a delete marker that is all there is.
+    /// Removes a key's expired older versions, and a delete marker that is its only version.
     pub(crate) async fn expire_versions(&self, key: &ObjectKey) -> Result<Removed, Failure> {
         let (mut removed, mut judged) = (Removed::default(), None);
         let mut attempts = 0;
@@ -139,14 +139,14 @@ impl Expiry<'_> {
             if once.await? {
                 return Ok(removed);
             }
-            // A key that is written all the time comes to its end step by step.
+            // Progress resets the count, so even a key that is written constantly gets finished.
             attempts = if judged == before { attempts + 1 } else { 0 };
         }
         Err(WriteError::Conflict.into())
     }
 
-    /// `false`: the key has changed on the way. Versions down to `judged` have had their turn: those that are there stay, and
-    /// count for what is below them.
+    /// `false`: the key changed meanwhile. Versions down to `judged` have been checked: those that remain stay, and count for the
+    /// versions below them.
     async fn expire_versions_once(
         &self,
         key: &ObjectKey,
@@ -212,7 +212,7 @@ impl Expiry<'_> {
         Ok(true)
     }
 
-    /// Removes an older version, if its time has come.
+    /// Removes an older version if it has expired.
     async fn remove_older(
         &self,
         key: &ObjectKey,
@@ -232,7 +232,7 @@ impl Expiry<'_> {
             let unlocked = Lock::default();
             return self.remove(key, key_state, *version, fate, unlocked).await;
         };
-        // Nobody's tags make more of it.
+        // Not due, whatever tags it has.
         if judge(size, None).is_none_or(|fate| fate.at_ms > self.now_ms()) {
             return Ok(Older::Stays);
         }
@@ -253,8 +253,8 @@ impl Expiry<'_> {
         Ok(removed)
     }
 
-    /// Removes a version that no other takes the place of and that is not locked, over the very value of the key that it was
-    /// judged by: so no version was made, removed, tagged or locked in between.
+    /// Removes an unlocked version that no other replaces, but only if the key still has the exact value that it was checked
+    /// against. So no version was created, removed, tagged or locked in between.
     async fn remove(
         &self,
         key: &ObjectKey,
@@ -305,7 +305,7 @@ impl Expiry<'_> {
         }
     }
 
-    /// Aborts the uploads of a key whose time has come.
+    /// Aborts the expired uploads of a key.
     pub(crate) async fn abort_uploads(&self, key: &ObjectKey) -> Result<Removed, Failure> {
         let (row, now_ms) = (self.row(key.clone()), self.now_ms());
         let mut aborted = Vec::new();

@@ -1,7 +1,7 @@
 //! GetObject and HeadObject (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_GetObject.html>).
 //!
-//! The first bytes are there before the answer begins: a body that cannot be read is a 5xx where that can still be
-//! said, and a cut connection where it cannot.
+//! The first bytes are read before the answer starts. An unreadable body gives a 5xx while that is still possible, and a closed
+//! connection after that.
 
 use super::expiration::put_expiration;
 use super::object_answer::{modified, write_checksums, write_not_modified, write_object};
@@ -26,19 +26,19 @@ const CHECKSUM_TYPE: &str = "x-amz-checksum-type";
 /// Room for the headers of most answers, with those that every answer gets.
 const HEADERS_USUAL: usize = 12;
 
-/// Which bytes are answered, and as what.
+/// Which bytes to return, and how to describe them.
 #[derive(Debug, PartialEq, Eq)]
 struct Selected {
     bytes: Range<u64>,
     is_partial: bool,
-    /// Of exactly these bytes; none where there is none.
+    /// Checksums of exactly these bytes, if there are any.
     checksums: Vec<StoredChecksum>,
     /// Parts of the object, for the composite checksum's text and `x-amz-mp-parts-count`.
     part_count: u16,
     names_part_count: bool,
 }
 
-/// Answers the object, or what the conditions say of it.
+/// Returns the object, or the result of its conditions.
 pub(super) async fn get_object(call: &Call, bucket: &Bucket) -> Result<Answer, Failure> {
     let is_get = call.routed.operation == Operation::GetObject;
     let overrides = ResponseOverrides::from_query(&call.routed.query)?;
@@ -93,7 +93,7 @@ pub(super) async fn get_object(call: &Call, bucket: &Bucket) -> Result<Answer, F
     };
     let mut answer = respond(call, head, &overrides, &selected, body);
     call.put_found_version(bucket, &found, answer.headers_mut());
-    // As on S3, not where a version is named, even if that is the newest.
+    // As on S3, omitted if a version is named, even the newest.
     if call.routed.version.is_none() {
         let head = &found.head;
         let expiration = call.expiration(bucket, (head.size, &head.extensions), head.modified_ms);
@@ -111,7 +111,7 @@ fn respond(
 ) -> Answer {
     let mut answer = Answer::new(body);
     let length = selected.bytes.end - selected.bytes.start;
-    // A 206 says which bytes it has (RFC 9110, 15.3.7.1), and of none nothing can be said.
+    // A 206 states its byte range (RFC 9110, 15.3.7.1), and an empty range cannot be expressed.
     let is_partial = selected.is_partial && length > 0;
     if is_partial {
         *answer.status_mut() = StatusCode::PARTIAL_CONTENT;
@@ -156,7 +156,7 @@ fn respond(
     answer
 }
 
-/// The range that the client asks for of this very object.
+/// The range that the client asks for, if it applies to this object.
 fn range_of<'a>(headers: &'a HeaderMap, head: &ObjectHead) -> Option<&'a [u8]> {
     range_counts(headers, &ETag::from_text(&head.etag))
         .then(|| headers.get(RANGE).map(HeaderValue::as_bytes))
@@ -175,7 +175,7 @@ fn select_range(head: &ObjectHead, header: Option<&[u8]>) -> Result<Selected, S3
         Extent::Part(range) => Selected {
             bytes: range.first()..range.last() + 1,
             is_partial: true,
-            // The object's checksum says nothing of some of its bytes, and an SDK would check it against them.
+            // The object's checksum does not cover a range, but an SDK would check the range against it.
             checksums: if range.len() == head.size {
                 head.checksums.clone()
             } else {
@@ -226,7 +226,7 @@ fn out_of_reach(head: &ObjectHead, number: u16) -> S3Error {
         .with_extra("ActualPartCount", head.part_count.max(1).to_string())
 }
 
-/// The stream once its first bytes are there.
+/// Waits for the first bytes, then returns the stream.
 pub(super) async fn begun(mut body: BodyStream) -> Result<BodyStream, Failure> {
     match body.next().await {
         Some(Ok(first)) => Ok(Box::pin(stream::iter([Ok(first)]).chain(body))),

@@ -13,7 +13,7 @@ use http::HeaderMap;
 use ringfort_wire::labels;
 use ringfort_wire::manifest::{ObjectHead, PartSummary};
 
-/// Shows what the client asks of the object, without its bytes.
+/// Shows the requested attributes of the object, without its body.
 pub(super) async fn get_object_attributes(call: &Call, bucket: &Bucket) -> Result<Answer, Failure> {
     let wanted = WantedAttributes::from_headers(call.headers())?;
     let parts_max = number(call.headers(), "x-amz-max-parts")?
@@ -35,7 +35,7 @@ pub(super) async fn get_object_attributes(call: &Call, bucket: &Bucket) -> Resul
     };
     let attributes = ObjectAttributes {
         etag: head.etag.clone(),
-        // S3 counts the parts of a composite one everywhere but here.
+        // S3 appends the part count to a composite checksum everywhere but here.
         checksums: checksums::to_document(&head.checksums, 0),
         parts,
         storage_class: labels::storage_class(&head.extensions).map(str::to_owned),

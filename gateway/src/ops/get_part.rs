@@ -35,7 +35,7 @@ struct Part {
     status: &'static str,
 }
 
-/// Answers some or all bytes of the part.
+/// Returns all or a range of the part.
 pub(super) async fn get_part(call: &Call, bucket: &Bucket) -> Result<Answer, Failure> {
     let part = find(call, bucket).await?;
     let size = part.bytes.end - part.bytes.start;
@@ -79,7 +79,7 @@ pub(super) async fn get_part(call: &Call, bucket: &Bucket) -> Result<Answer, Fai
     }
     match content_range {
         Some(range) => put_header(headers, CONTENT_RANGE.as_str(), &range),
-        // A checksum says nothing of some of the bytes.
+        // The checksum does not cover a range.
         None => write_checksums(call.headers(), &part.checksums, 0, headers),
     }
     Ok(answer)
@@ -95,7 +95,7 @@ async fn find(call: &Call, bucket: &Bucket) -> Result<Part, Failure> {
             .await?;
         let open = find_open(read.state.as_ref(), id);
         if let Some(open) = open {
-            // Whose the object is that there is says nothing of the one to come.
+            // The owner of the current object says nothing about the new one.
             let target = call.target();
             let context = call.context(bucket, &target, None).await?;
             let list = bucket.list_of(&open.extensions);
@@ -120,10 +120,10 @@ async fn find(call: &Call, bucket: &Bucket) -> Result<Part, Failure> {
             .await?;
         match read.state.and_then(|state| state.part) {
             Some(part) => return Ok(uploaded(part, id)),
-            // Parts are emptied once their upload has ended: of one that is still open, there is no such part.
+            // Parts are cleared once their upload ends. If it is still open, the part does not exist.
             None => match call.open_upload(bucket).await {
                 Ok(_) => return Err(ErrorCode::NoSuchPart.into()),
-                // It has ended meanwhile: in an object, perhaps.
+                // It has ended meanwhile, and may be an object now.
                 Err(Failure::Refused(_)) => {}
                 Err(failure) => return Err(failure),
             },

@@ -8,7 +8,7 @@ use http::StatusCode;
 /// Names the bucket as policies do.
 pub(super) const BUCKET_ARN: &str = "x-amz-bucket-arn";
 
-/// That it exists, and where.
+/// Confirms that the bucket exists, and says where.
 pub(super) fn head_bucket(bucket: &Bucket) -> Answer {
     let mut answer = empty(StatusCode::OK);
     put_header(answer.headers_mut(), "content-type", "application/xml");

@@ -1,4 +1,4 @@
-//! What makes an SDK's retry of the same invocation known (DESIGN 4.8).
+//! Recognises an SDK's retry of the same invocation (DESIGN 4.8).
 //!
 //! SDKs send the same `amz-sdk-invocation-id` with each try of one call. It counts only together with everything that
 //! the request asks: a client that reuses an id must not be told of another request's success. Without the header
@@ -22,7 +22,7 @@ impl Invocation {
         Self::begin(call, bucket).with(key.as_bytes())
     }
 
-    /// All of a request, but for what each try has anew: for tries that are under way at once.
+    /// Covers the whole request except what changes with each try. Matches tries that run concurrently.
     pub(super) fn of_request(call: &Call, bucket: &Bucket, document: &[u8]) -> Self {
         let headers = call.headers().iter();
         let mut asked: Vec<(&str, &[u8])> = headers
@@ -51,7 +51,7 @@ impl Invocation {
             .with(&bucket.reference.id.0)
     }
 
-    /// One more field. Its length goes in front, so that two fields never run into other two.
+    /// Adds a field, prefixed with its length so that field boundaries are unambiguous.
     pub(super) fn with(mut self, field: &[u8]) -> Self {
         if let Some(hasher) = &mut self.0 {
             hasher.update(&(field.len() as u64).to_le_bytes());
@@ -71,11 +71,11 @@ impl Invocation {
         for (name, value) in pairs {
             self = self.with(name.as_bytes()).with(value.as_bytes());
         }
-        // Ends the list: the next field is no pair of it.
+        // Ends the list, so that the next field is not read as one of its pairs.
         self.with(&[])
     }
 
-    /// The last of all fields. Without labels the digest is what a release makes of it that knows none.
+    /// Must be the last field. Without labels, the digest matches that of a release that predates labels.
     pub(super) fn with_labels(self, labels: &Extensions) -> Self {
         labels.iter().fold(self, |digest, (tag, bytes)| {
             digest.with(&tag.to_le_bytes()).with(bytes)
@@ -90,7 +90,7 @@ impl Invocation {
     }
 }
 
-/// Whether a header says what is asked for, rather than when, by which way, or by which try.
+/// Whether a header says what is requested, rather than when, by which route, or in which try.
 fn is_asked(name: &str) -> bool {
     const OF_EACH_TRY: [&str; 3] = ["x-amz-date", "x-amz-security-token", "x-amz-user-agent"];
     let is_of_s3 = name.starts_with("x-amz-") && !OF_EACH_TRY.contains(&name);

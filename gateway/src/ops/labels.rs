@@ -1,6 +1,6 @@
-//! What a request labels the object to come with: its storage class, tags, a lock, and an access control list.
+//! The labels that a request gives a new object: its storage class, tags, a lock, and an access control list.
 //!
-//! Promises: nothing is labelled before every process of the cluster can read labels; what has none is stored as ever.
+//! Promises: nothing is labelled until every process in the cluster can read labels; unlabelled objects keep their format.
 
 use super::Call;
 use crate::catalog::Bucket;
@@ -35,7 +35,7 @@ impl Call {
         Ok(extensions)
     }
 
-    /// Refuses tags before they may be stored.
+    /// Refuses tags until the cluster can store them.
     pub(super) fn require_tags(&self, tags: &Tags) -> Result<(), S3Error> {
         match tags.is_empty() {
             true => Ok(()),
@@ -43,7 +43,7 @@ impl Call {
         }
     }
 
-    /// Refuses checksums before they may be stored.
+    /// Refuses checksums until the cluster can store them.
     pub(super) fn check_checksums(&self) -> Result<(), S3Error> {
         match newer_algorithm(self.headers()) {
             Some(header) => self.require_level(Level(1), header),

@@ -1,12 +1,12 @@
 //! Requests that may take minutes: copies, CompleteMultipartUpload, DeleteObjects.
 //!
-//! A client that hears nothing for half a minute gives up and asks again. So S3 answers these with status 200 while the
-//! work goes on, and puts an error that comes later into the document, where SDKs look for it
-//! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_CopyObject.html>, "Response and special errors"). What is refused
-//! before the work begins, and what is done within a moment, has its own status.
+//! A client that hears nothing for half a minute gives up and retries. So S3 answers these with status 200 while the work
+//! continues, and puts any later error into the document, where SDKs look for it
+//! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_CopyObject.html>, "Response and special errors"). A request that is
+//! refused before the work begins, or finishes quickly, gets its real status.
 //!
-//! The work is a task of its own. An SDK that asks again for the same call, by its invocation id, waits for that same work;
-//! where no id says so, work for a client that is gone ends, for it would be asked for anew.
+//! The work runs in its own task. An SDK's retry with the same invocation id waits for that same work. Without an id, the work
+//! stops when its client disconnects, because a retry would start it over.
 
 use super::invocation::Invocation;
 use super::{Call, act_on, told};
@@ -19,12 +19,12 @@ use http::HeaderValue;
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// Whether the operation is answered so.
+/// Whether the operation is answered this way.
 pub(super) fn lasts(operation: Operation) -> bool {
     has_errors_inside(operation) || operation == Operation::DeleteObjects
 }
 
-/// Whether SDKs look for an error inside a 200. Where they do not, such an answer breaks off.
+/// Whether SDKs look for an error inside a 200. If they do not, an error aborts the answer.
 fn has_errors_inside(operation: Operation) -> bool {
     matches!(
         operation,
@@ -63,7 +63,7 @@ pub(super) async fn answer(
     }
 }
 
-/// Status 200, and the document when it is there. `inside`: an error as a document, where clients look for one.
+/// Status 200 now, and the document when it is ready. `inside`: renders an error as a document, if clients look for one.
 fn answer_meanwhile(
     waiting: Waiting,
     inside: impl FnOnce(S3Error) -> Option<String> + Send + 'static,
@@ -75,11 +75,11 @@ fn answer_meanwhile(
             Err(error) => inside(error).map(Bytes::from),
         }
     };
-    // Not one that waits: whoever notes the outcome does not want it.
+    // Does not count as a waiter: recording the outcome is no reason to keep working.
     let error = async move { outcome(stage).await.err().map(|error| error.code) };
     let mut answer = xml(String::new());
     *answer.body_mut() = AnswerBody::Lasting(Lasting::new(document, error));
-    // nginx keeps small answers back until they are whole, and takes this header out.
+    // nginx buffers small answers until they are complete, and strips this header.
     answer
         .headers_mut()
         .insert("x-accel-buffering", HeaderValue::from_static("no"));

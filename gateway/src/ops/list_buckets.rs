@@ -11,7 +11,7 @@ use crate::s3::token;
 use crate::s3::xml::write_bucket::{ListBuckets, ListedBucket, list_buckets as write_buckets};
 use std::sync::Arc;
 
-/// Each of these makes the answer one of pages, with the region of every bucket.
+/// Any of these makes the answer paginated, and adds the region of every bucket.
 const PAGED: [&str; 4] = [
     "bucket-region",
     "continuation-token",
@@ -19,12 +19,12 @@ const PAGED: [&str; 4] = [
     "prefix",
 ];
 
-/// Tokens are bound to the listing and to whose buckets it shows.
+/// Tokens are bound to the listing and to the account whose buckets it shows.
 fn scope(account: &str) -> String {
     format!("buckets of {account}")
 }
 
-/// Shows the buckets that the key is good for.
+/// Shows the buckets that the key is valid for.
 pub(super) async fn list_buckets(call: &Call) -> Result<Answer, Failure> {
     let (signer, query) = (call.signer()?, &call.routed.query);
     match call.ask_in_account(signer, "s3:ListAllMyBuckets", "*") {
@@ -91,7 +91,7 @@ async fn read_token(call: &Call, text: &str) -> Result<String, Failure> {
     })?)
 }
 
-/// By rising name.
+/// Sorted by name.
 async fn visible(call: &Call, signer: &AccessKey) -> Result<Vec<Arc<Bucket>>, Failure> {
     let catalog = call.gateway.catalog();
     let Some(named) = &signer.buckets else {

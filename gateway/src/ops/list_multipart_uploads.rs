@@ -44,7 +44,7 @@ pub(super) async fn list_multipart_uploads(
         return Ok(xml(write_uploads(&answer)));
     }
     let after = match after_marker(key_marker, prefix, delimiter) {
-        // The marker's key is shown again, for its uploads behind the marker.
+        // The marker's key is listed again, for its uploads after the marker.
         After::Key(key) if id_marker.is_some() => After::At(key),
         after => after,
     };
@@ -79,7 +79,7 @@ pub(super) async fn list_multipart_uploads(
     Ok(xml(write_uploads(&answer)))
 }
 
-/// S3 ignores an upload's marker that comes without a key's.
+/// S3 ignores an upload id marker without a key marker.
 fn id_marker(key_marker: &str, text: Option<&str>) -> Result<Option<UploadId>, S3Error> {
     match text {
         Some(text) if !key_marker.is_empty() && !text.is_empty() => {

@@ -97,7 +97,7 @@ async fn add_versions(
         .coordinator()
         .list_versions(bucket.reference, &query)
         .await?;
-    // The id as it is stored, of a null version too: that may have moved when the next page is asked for.
+    // The stored id, even for a null version, which may have moved by the time the next page is requested.
     page.next = found.next.map(|(key, id)| (key, id.map(id_text)));
     for entry in found.entries {
         match entry {
@@ -124,7 +124,7 @@ async fn add_versions(
     Ok(())
 }
 
-/// The version behind which the page begins, where one is named. `has_ids`: whether the bucket has versions other than `null`.
+/// The version after which the page begins, if one is named. `has_ids`: whether the bucket has versions other than `null`.
 fn marked_version(
     key_marker: &str,
     marker: Option<&str>,
@@ -147,7 +147,7 @@ fn marked_version(
             };
             let version = version.filter(is_one);
             let version = version.ok_or_else(|| refuse("Invalid version id specified"))?;
-            // No key is so long: what lies behind it lies behind its versions.
+            // No key is this long, so the position after it is also after its versions.
             Ok(ObjectKey::parse(key_marker).map(|key| (key, version)))
         }
     }
@@ -174,7 +174,7 @@ async fn behind_version(
     })
 }
 
-/// Behind a key is behind all of its versions.
+/// The position after a key is after all of its versions.
 fn behind_key(after: After) -> AfterVersion {
     AfterVersion::Key(match after {
         After::Key(key) => After::Prefix(format!("{key}\0")),

@@ -33,7 +33,7 @@ pub(super) async fn list_objects_v2(call: &Call, bucket: &Bucket) -> Result<Answ
             let key = call.gateway.catalog().token_key().await?;
             from_payload(token::open(&key, &scope, text)?)?
         }
-        // An empty token is none, as clients that begin their loops with one expect; it is echoed all the same.
+        // An empty token counts as absent, as clients that start their loops with one expect; it is still echoed.
         _ => match query.get("start-after") {
             None | Some("") => After::Start,
             Some(key) => after_key(key, &asked.prefix, asked.delimiter.as_deref()),
@@ -83,7 +83,7 @@ impl Asked {
         })
     }
 
-    /// One page, and the position behind its last entry.
+    /// One page, and the position after its last entry.
     async fn page(
         self,
         call: &Call,
@@ -93,7 +93,7 @@ impl Asked {
         self.page_or_piece(call, bucket, after, false).await
     }
 
-    /// As [`Asked::page`]; where it may be a piece, one that shows nothing has a position too.
+    /// As [`Asked::page`]; if a partial page is allowed, even an empty one has a position.
     async fn page_or_piece(
         self,
         call: &Call,
@@ -109,7 +109,7 @@ impl Asked {
             encodes_url: self.encodes_url,
             ..ListPage::default()
         };
-        // An empty page is asked for and given; saying "truncated" would send some clients round for ever.
+        // An empty page was requested; saying "truncated" would make some clients loop forever.
         if self.max_keys == 0 {
             call.confirm(bucket).await?;
             return Ok((page, None));

@@ -29,7 +29,7 @@ pub(super) async fn list_parts(call: &Call, bucket: &Bucket) -> Result<Answer, F
         }
         _ => (Vec::new(), false),
     };
-    // Parts are emptied once their upload has ended: those of one that is still open are all there.
+    // Parts are cleared once their upload ends. If it is still open, none were missing.
     let upload = call.open_upload(bucket).await?;
     let named = upload.checksum.map(|(kind, is_composite)| {
         (

@@ -1,9 +1,9 @@
-//! Where a page of a listing begins: the one meaning of markers and tokens.
+//! Where a page of a listing begins: the one place that interprets markers and tokens.
 
 use crate::s3::error::S3Error;
 use ringfort_wire::message::After;
 
-/// Behind this marker. One that is a folded prefix, or lies under one, stands for all keys under it: S3 goes on behind them.
+/// After this marker. A marker that is a folded prefix, or lies under one, stands for all keys under it: S3 skips them.
 pub(super) fn after_marker(marker: &str, prefix: &str, delimiter: Option<&str>) -> After {
     match folded(marker, prefix, delimiter) {
         _ if marker.is_empty() => After::Start,
@@ -12,8 +12,7 @@ pub(super) fn after_marker(marker: &str, prefix: &str, delimiter: Option<&str>) 
     }
 }
 
-/// Behind the `start-after` of ListObjectsV2, which names a key: the prefix that it lies under is shown for the keys
-/// behind it.
+/// After the `start-after` of ListObjectsV2, which names a key: the prefix above it is still shown for the keys that follow.
 pub(super) fn after_key(key: &str, prefix: &str, delimiter: Option<&str>) -> After {
     match after_marker(key, prefix, delimiter) {
         After::Prefix(folded) if folded != key => After::Key(key.to_owned()),
@@ -32,7 +31,7 @@ const KEY: u8 = b'k';
 const AT: u8 = b'a';
 const PREFIX: u8 = b'p';
 
-/// A token's payload for the position behind the last entry of a page.
+/// A token's payload for the position after the last entry of a page.
 pub(super) fn to_payload(after: &After) -> Vec<u8> {
     let (tag, text) = match after {
         After::Prefix(text) => (PREFIX, text.as_str()),

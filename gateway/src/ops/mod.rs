@@ -1,7 +1,7 @@
-//! S3's operations: one file each, with AWS's name: parse, act, respond.
+//! S3's operations, one per file under AWS's name. Each parses, acts and responds.
 //!
-//! Promises: an operation answers from what its bucket's generation vouched for; one that meets a changed bucket looks
-//! it up and is judged again. Everything about a key changes by one proposal on its register.
+//! Promises: an operation answers from what its bucket's generation vouched for; if the bucket has changed, it is reloaded and
+//! the operation is authorized again. Every change to a key is one proposal on its register.
 
 mod abort_multipart_upload;
 mod access_control;
@@ -85,7 +85,7 @@ use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::sync::OwnedSemaphorePermit;
 
-/// How often an operation is judged again because its bucket has changed under it.
+/// How many times an operation is authorized again because its bucket changed under it.
 const ATTEMPTS_MAX: usize = 6;
 
 /// The largest body of one PUT or one part
@@ -100,10 +100,10 @@ pub(crate) struct Call {
     pub(crate) parts: Parts,
     pub(crate) routed: Routed,
     pub(crate) verified: Verified,
-    /// Whose signature it has; `None`: nobody's.
+    /// The key that signed it; `None`: anonymous.
     pub(crate) key: Option<Arc<AccessKey>>,
     pub(crate) origin: Origin,
-    /// The tags that the request's document brings, once it is read.
+    /// The tags in the request's document, once it is read.
     pub(crate) new_tags: OnceLock<Tags>,
     /// The same for a retention or a legal hold.
     pub(crate) new_lock: OnceLock<Lock>,
@@ -143,7 +143,7 @@ impl Call {
         ))
     }
 
-    /// Names the version in the answer, where the client named it.
+    /// Names the version in the answer, if the client named it.
     fn put_version(&self, headers: &mut HeaderMap) {
         if self.routed.version.is_some() {
             headers.insert("x-amz-version-id", HeaderValue::from_static("null"));
@@ -163,7 +163,7 @@ fn owner(account: &str) -> Owner {
     }
 }
 
-/// Whether the answer tells of the bucket itself, so that a cached one would not do.
+/// Whether the answer describes the bucket itself, so that a cached one would not do.
 fn answers_from_catalog(operation: Operation) -> bool {
     matches!(
         operation,
@@ -207,7 +207,7 @@ fn answers_from_catalog(operation: Operation) -> bool {
 /// Does what the request asks.
 ///
 /// # Errors
-/// What the client is told.
+/// The error for the client.
 pub(crate) async fn run(call: Call, mut incoming: Incoming) -> Result<Answer, S3Error> {
     let call = Arc::new(call);
     let mut pace = Pace::default();
@@ -224,7 +224,7 @@ pub(crate) async fn run(call: Call, mut incoming: Incoming) -> Result<Answer, S3
 /// Reads an object for a request that has no body.
 ///
 /// # Errors
-/// What the client is told.
+/// The error for the client.
 pub(crate) async fn read(call: Call) -> Result<Answer, S3Error> {
     let mut pace = Pace::default();
     let read = async {
@@ -240,7 +240,7 @@ pub(crate) async fn read(call: Call) -> Result<Answer, S3Error> {
     Ok(throttle(answer, pace).await)
 }
 
-/// What the client is told of a failure, whose reason goes into the log.
+/// Turns a failure into the error for the client, and logs its cause.
 fn told(call: &Call, failure: &Failure) -> S3Error {
     if let Some(why) = failure.to_log() {
         tracing::warn!(request_id = %call.request_id, operation = call.routed.operation.name(), %why, "a request failed");
@@ -315,12 +315,12 @@ async fn judged(call: &Call, pace: &mut Pace) -> Result<Arc<Bucket>, Failure> {
     Ok(bucket)
 }
 
-/// Acts on the bucket as it is: one that changes meanwhile is looked up again.
+/// Acts on the current bucket, reloading it if it changes meanwhile.
 async fn act_on(call: &Call, mut bucket: Arc<Bucket>, document: &Bytes) -> Result<Answer, Failure> {
     for _ in 0..ATTEMPTS_MAX {
         match dispatch::act(call, &bucket, document).await {
             Err(Failure::BucketChanged) => bucket = call.look_again(&bucket.name).await?,
-            // Of a copy, that may be its source, which is in another bucket.
+            // For a copy, the failure may concern its source, which is in another bucket.
             Err(failure) if !call.routed.operation.is_copy() => {
                 return Err(match &call.routed.key {
                     Some(key) => call.conceal(&bucket, key, failure).await,
@@ -343,7 +343,7 @@ async fn document(call: &Call, incoming: Incoming) -> Result<Bytes, Failure> {
     }
     let mut headers = call.headers().clone();
     if operation == Operation::CompleteMultipartUpload {
-        // Here they speak of the object to come, not of the document.
+        // Here they describe the new object, not the document.
         complete_multipart_upload::remove_object_checksums(&mut headers);
     }
     if incoming.is_empty() && !headers.contains_key(CONTENT_LENGTH) {
@@ -357,7 +357,7 @@ async fn document(call: &Call, incoming: Incoming) -> Result<Bytes, Failure> {
 fn refuse_content(call: &Call, incoming: &Incoming) -> Result<(), S3Error> {
     match call.routed.operation {
         _ if incoming.is_empty() => Ok(()),
-        // S3 passes over what comes with a read. It is left on the connection, which ends with the answer.
+        // S3 ignores the body of a read. It is left on the connection, which closes after the answer.
         _ if [Method::GET, Method::HEAD].contains(&call.parts.method) => Ok(()),
         Operation::CopyObject | Operation::UploadPartCopy => Err(S3Error::with_message(
             ErrorCode::InvalidRequest,
@@ -367,7 +367,7 @@ fn refuse_content(call: &Call, incoming: &Incoming) -> Result<(), S3Error> {
     }
 }
 
-/// Puts a header whose value we have made ourselves.
+/// Sets a header whose value we generated ourselves.
 fn put_header(headers: &mut HeaderMap, name: &'static str, value: &str) {
     if let Ok(value) = HeaderValue::from_str(value) {
         headers.insert(name, value);

@@ -1,4 +1,4 @@
-//! Changes that S3's requests make to who may do what, and to what is locked, for the audit log.
+//! Records in the audit log the changes that S3 requests make to permissions and locks.
 
 use super::Call;
 use crate::audit::{Changed, object_name};

@@ -1,4 +1,4 @@
-//! What GET and HEAD say of an object in headers.
+//! The headers that describe an object in answers to GET and HEAD.
 
 use super::{checksums, put_header};
 use crate::s3::etag::ETag;
@@ -13,8 +13,8 @@ use ringfort_wire::locks::lock;
 use ringfort_wire::manifest::{ObjectHead, StoredChecksum};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// What a 304 tells of the 200 that it stands for (RFC 9110, 15.4.5): a copy onto itself may have changed how long caches
-/// keep an object, and left its tag.
+/// The headers that a 304 repeats from the 200 it stands for (RFC 9110, 15.4.5): a copy onto itself may have changed how long
+/// caches keep an object without changing its ETag.
 pub(super) fn write_not_modified(
     head: &ObjectHead,
     overrides: &ResponseOverrides,
@@ -29,7 +29,7 @@ pub(super) fn write_not_modified(
     }
 }
 
-/// Tag and time.
+/// ETag and Last-Modified.
 fn write_validators(head: &ObjectHead, headers: &mut HeaderMap) {
     put_header(headers, "etag", &ETag::from_text(&head.etag).quoted());
     put_header(headers, "last-modified", &http_date(head.modified_ms));
@@ -55,7 +55,7 @@ pub(super) fn write_object(
     overrides.apply(headers);
 }
 
-/// Checksums, where the client asked for them.
+/// Checksums, if the client asked for them.
 pub(super) fn write_checksums(
     request: &HeaderMap,
     stored: &[StoredChecksum],

@@ -1,6 +1,6 @@
 //! GetObjectRetention, PutObjectRetention
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutObjectRetention.html>), GetObjectLegalHold and
-//! PutObjectLegalHold; and the locks that other requests bring with them.
+//! PutObjectLegalHold; and the locks that other requests carry.
 
 use super::Call;
 use super::invocation::Invocation;
@@ -114,7 +114,7 @@ async fn change(
     Ok(empty(StatusCode::OK))
 }
 
-/// Takes the retention of a version away, for somebody who may, so that it can be removed. One that is gone needs nothing.
+/// Lifts a version's retention for an authorized requester, so that it can be removed. Does nothing if it is gone.
 pub(super) async fn end_governance(
     call: &Call,
     bucket: &Bucket,
@@ -148,7 +148,7 @@ fn require_lock(bucket: &Bucket) -> Result<(), S3Error> {
 }
 
 impl Call {
-    /// Adds the lock that the request gives the object to come.
+    /// Adds the lock that the request gives the new object.
     pub(super) fn add_lock(&self, bucket: &Bucket, labels: &mut Extensions) -> Result<(), S3Error> {
         let asked = from_headers(self.headers(), self.now_ms())?;
         if asked != Lock::default() {
@@ -158,7 +158,7 @@ impl Call {
         Ok(())
     }
 
-    /// Whether the request ends governance early. That it may was decided with its other permissions.
+    /// Whether the request bypasses governance. The permission for that was checked along with the others.
     ///
     /// # Errors
     /// `InvalidArgument`.
@@ -166,7 +166,7 @@ impl Call {
         is_on(self.headers(), BYPASS)
     }
 
-    /// Refuses the header that ends governance early where there is none, whatever it says.
+    /// Refuses the bypass header, whatever its value, on a bucket without object lock.
     pub(super) fn check_bypass(&self, bucket: &Bucket) -> Result<(), S3Error> {
         self.bypasses_governance()?;
         // Programs that empty buckets, such as ceph/s3-tests, send it with DeleteObjects to every bucket.
@@ -182,7 +182,7 @@ impl Call {
     }
 }
 
-/// The labels of a new version, with the bucket's default retention where they name none.
+/// The labels of a new version, with the bucket's default retention if they name none.
 pub(super) fn retained(bucket: &Bucket, mut labels: Extensions, made_ms: u64) -> Extensions {
     if let Some(default) = bucket.lock.and_then(|lock| lock.default) {
         let mut locked = lock(&labels);

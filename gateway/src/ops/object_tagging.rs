@@ -17,7 +17,7 @@ use http::StatusCode;
 use ringfort_wire::labels::{self, Tags};
 use ringfort_wire::manifest::ObjectHead;
 
-/// Shows the tags of an object, none too.
+/// Shows the tags of an object, even if it has none.
 pub(super) async fn get_object_tagging(call: &Call, bucket: &Bucket) -> Result<Answer, Failure> {
     let found = call.find(bucket, false).await?;
     let mut answer = xml(write_tagging(&labels::tags(&found.head.extensions)));
@@ -36,7 +36,7 @@ pub(super) async fn put_object_tagging(
     set(call, bucket, &tags, StatusCode::OK).await
 }
 
-/// Removes all tags of an object; where there are none, it is a success too.
+/// Removes all tags of an object. Succeeds even if there are none.
 pub(super) async fn delete_object_tagging(call: &Call, bucket: &Bucket) -> Result<Answer, Failure> {
     set(call, bucket, &Tags::new(), StatusCode::NO_CONTENT).await
 }
@@ -63,7 +63,7 @@ async fn set(
     Ok(answer)
 }
 
-/// Gives an object these tags, and changes nothing else. Whether it had others.
+/// Gives an object these tags, and changes nothing else. Returns whether they changed.
 fn tag(head: &mut ObjectHead, tags: &Tags) -> bool {
     if labels::tags(&head.extensions) == *tags {
         return false;

@@ -15,7 +15,7 @@ use crate::s3::sigv4::PayloadMode;
 use http::StatusCode;
 use std::sync::Arc;
 
-/// What a form may have around its file.
+/// How many bytes a form may have besides its file.
 const FIELDS_BYTES_MAX: u64 = 40 * 1024;
 
 /// Stores the body, then makes it the object.
@@ -34,7 +34,7 @@ pub(super) async fn put_object(
     check_size(reader.length())?;
     let storing = ObjectWrite::begin(call, &bucket)?;
     storing.refuse_early().await?;
-    // The length of a form's file is known at its end: until then, that of the form without its fields.
+    // The length of a form's file is only known at its end; until then, use the form's length minus its fields.
     let around = match call.verified.payload() {
         PayloadMode::File(_) => FIELDS_BYTES_MAX,
         _ => 0,
@@ -69,7 +69,7 @@ pub(super) async fn put_object(
     Ok(answer)
 }
 
-/// Refuses a body above the limit by its headers alone, before any of it is asked for.
+/// Refuses an oversized body by its headers alone, before any of it is requested.
 pub(super) fn check_size(size: u64) -> Result<(), S3Error> {
     if size <= PUT_BYTES_MAX {
         return Ok(());

@@ -1,8 +1,8 @@
-//! Changing what is noted of an object without writing a new version: its tags and its lock.
+//! Changes an object's tags and lock without writing a new version.
 //!
-//! All of it is one proposal on the key's register, whichever version is meant. That of an older version writes the row first,
-//! and only over the value that the row was looked up by: so a version that is removed or becomes the newest in between is
-//! never changed by what was true before.
+//! Each change is one proposal on the key's register, whichever version it targets. For an older version it writes the row first,
+//! and only if the key still has the value that the row was looked up by. So a version that is removed or becomes the newest in
+//! between is never changed based on stale data.
 
 use super::store_object::check_condition;
 use super::versions::refuse_missing;
@@ -22,13 +22,13 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_wire::id::{InvocationDigest, ObjectKey, RowKey};
 use ringfort_wire::manifest::{KeyState, ObjectHead};
 
-/// What a change makes of an object: whether anything is to be written, or why it is refused.
+/// The result of changing an object: whether there is anything to write, or why the change is refused.
 pub(super) type Changed = Result<bool, S3Error>;
 
 /// An older version as it was looked up.
 struct Older {
     id: Ballot,
-    /// The key's value then.
+    /// The key's value at the lookup.
     key_state: KeyState,
     /// The row's value and its inline body.
     row: KeyState,
@@ -36,14 +36,14 @@ struct Older {
 }
 
 enum No {
-    /// This version is so already: nothing to write.
+    /// This version needs no change: nothing to write.
     Same(VersionId),
-    /// An older version is meant, and it has to be looked up over this value of the key.
+    /// The target is an older version, which must be looked up against this value of the key.
     LookUp,
     Refused(S3Error),
 }
 
-/// Changes the object that the request names, its newest version or another, if the condition holds. The version changed.
+/// Changes the object version that the request names, newest or older, if the condition holds. Returns that version.
 pub(super) async fn relabel(
     call: &Call,
     bucket: &Bucket,
@@ -128,7 +128,7 @@ async fn propose<F: Fn(&mut ObjectHead) -> Changed + Send + Sync>(
     Ok(Ok(VersionId::parse(&String::from_utf8_lossy(&answer))?))
 }
 
-/// Reads the key and the row of the version that is named; `None`: it has none, for it is the newest or gone.
+/// Reads the key and the named version's row; `None`: it has no row, because it is the newest or gone.
 async fn look_up(
     call: &Call,
     bucket: &Bucket,
@@ -154,7 +154,7 @@ async fn look_up(
     }))
 }
 
-/// Which object is meant, and what is to become of it.
+/// Which object to change, and how.
 struct Wanted<'a, F> {
     operation: Operation,
     bucket: BucketRef,
@@ -165,7 +165,7 @@ struct Wanted<'a, F> {
 }
 
 impl<F: Fn(&mut ObjectHead) -> Changed> Wanted<'_, F> {
-    /// Changes the object in a value of the key or of a row. Which version it is.
+    /// Changes the object in a value of the key or of a row. Returns its version.
     fn apply(&self, state: &mut KeyState) -> Result<VersionId, No> {
         let newest = state.versions().newest;
         let Some((head, version)) = state.head.as_mut().zip(newest) else {
@@ -212,12 +212,12 @@ impl<F: Fn(&mut ObjectHead) -> Changed> Wanted<'_, F> {
             let older = older.ok_or(No::LookUp)?;
             check_condition(self.condition, Some(&older.row), self.key).map_err(No::Refused)?;
             let mut row = older.row.clone();
-            // Where the row says so already, its key may not have been told yet: whoever wrote the row may have died.
+            // Even if the row has the change already, its key may not: the row's writer may have died.
             let version = match self.apply(&mut row) {
                 Ok(version) | Err(No::Same(version)) => version,
                 Err(no) => return Err(no),
             };
-            // Of the newest, this is looked at with the key's own value.
+            // For the newest version, this is checked with the key's own value.
             row.keep_lock(&older.row, now_ms)
                 .map_err(|held| No::Refused(refuse_held(held)))?;
             rows.push(RowWrite {

@@ -1,4 +1,4 @@
-//! Refusing bodies that exceed a quota before they are taken in. It decides nothing for the others: the register's round does.
+//! Refuses bodies that exceed a quota before they are read. Passing here decides nothing: the register's round does.
 
 use super::Call;
 use crate::catalog::Bucket;
@@ -6,8 +6,8 @@ use crate::exchange::Failure;
 use crate::quota::Growth;
 
 impl Call {
-    /// Refuses a write that exceeds a quota. `most` is by how much it can change what the bucket holds; only near the limit
-    /// `growth` looks at what it replaces, for a write that makes nothing larger always fits.
+    /// Refuses a write that exceeds a quota. `most` is the most it can add to the bucket's usage. Only near the limit does
+    /// `growth` check what it replaces, because a write that makes nothing larger always fits.
     pub(super) async fn check_room(
         &self,
         bucket: &Bucket,

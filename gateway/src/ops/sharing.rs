@@ -1,7 +1,7 @@
-//! What access control lists add to a decision: whose an object is, and what its list or the bucket's grants the requester.
+//! What ACLs add to a decision: who owns an object, and what its ACL or the bucket's grants the requester.
 //!
-//! Where lists or an object's tags count, a read of an object is judged once the object is found, by the very value that is
-//! answered. Whatever else needs an object's list or tags looks them up first.
+//! If ACLs or an object's tags matter, a read is authorized once the object is found, against the exact value that is returned.
+//! Other operations that need an object's ACL or tags look them up first.
 
 use super::Call;
 use super::authorize::Target;
@@ -17,7 +17,7 @@ use ringfort_wire::access_list::AccessList;
 use std::borrow::Cow;
 
 impl Call {
-    /// Whether the request is judged by [`Call::check_found`].
+    /// Whether the request is authorized by [`Call::check_found`].
     pub(super) fn is_judged_once_found(&self, bucket: &Bucket) -> bool {
         match self.routed.operation {
             Operation::GetObject
@@ -31,7 +31,7 @@ impl Call {
         }
     }
 
-    /// Judges a read by what was found for it.
+    /// Authorizes a read against the object that was found.
     pub(super) async fn check_found(
         &self,
         bucket: &Bucket,
@@ -60,7 +60,7 @@ impl Call {
         }
     }
 
-    /// The list that a target is judged by; `None`: the object that has it is not there.
+    /// The ACL that applies to a target; `None`: the object that would have it does not exist.
     pub(super) async fn list_of_target<'a>(
         &self,
         bucket: &'a Bucket,
@@ -79,7 +79,7 @@ impl Call {
         }
     }
 
-    /// Whoever may not list a bucket is not told which keys it lacks.
+    /// A requester who may not list a bucket does not learn which keys are missing.
     pub(super) async fn permit_missing(
         &self,
         bucket: &Bucket,
@@ -88,7 +88,7 @@ impl Call {
     ) -> Result<(), Failure> {
         let of_owner = AccessList::private(&bucket.owner);
         let permitted = self.permit(bucket, target, &of_owner, context);
-        // The part may be that of an upload, and there.
+        // The part may exist in an upload.
         if permitted.is_ok() || self.routed.operation == Operation::GetPart {
             return Ok(permitted?);
         }
@@ -97,7 +97,7 @@ impl Call {
         Ok(self.permit(bucket, &look, &bucket.sharing.list, &context)?)
     }
 
-    /// The permissions that the requester has by the list of the target, as policies name them.
+    /// The permissions that the target's ACL gives the requester, as policies name them.
     pub(super) fn granted(
         &self,
         bucket: &Bucket,

@@ -27,7 +27,7 @@ use ringfort_wire::manifest::{
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// An object to be, but for its body.
+/// A new object, without its body.
 pub(super) struct Draft {
     pub(super) size: u64,
     pub(super) etag: String,
@@ -37,7 +37,7 @@ pub(super) struct Draft {
     pub(super) labels: Extensions,
 }
 
-/// What the client is told of a stored object; kept with the operation, so that a retry is told the same.
+/// The answer for a stored object; kept with the operation, so that a retry gets the same one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct WriteReceipt {
     pub(super) etag: String,
@@ -46,7 +46,7 @@ pub(super) struct WriteReceipt {
     pub(super) part_count: u16,
 }
 
-/// An object that was stored: what the client is told, and which version it is where the bucket has some.
+/// A stored object: the answer for the client, and its version if the bucket is versioned.
 pub(super) struct Placed {
     pub(super) receipt: WriteReceipt,
     pub(super) version: Option<VersionId>,
@@ -103,7 +103,7 @@ impl<'a> ObjectWrite<'a> {
         Ok(writer.in_class(storage_class(labels)))
     }
 
-    /// Refuses a body of `size` bytes that exceeds a quota, before it is taken in.
+    /// Refuses a body of `size` bytes that exceeds a quota, before it is read.
     pub(super) async fn check_room(&self, size: u64) -> Result<(), Failure> {
         let (call, bucket) = (self.call, &self.bucket);
         if call.headers().contains_key(INVOCATION_ID) && !is_first_try(call.headers()) {
@@ -122,8 +122,8 @@ impl<'a> ObjectWrite<'a> {
             .await
     }
 
-    /// Spares a client that waits for `100 Continue` its body, where a linearizable read shows the condition false
-    /// already. It decides nothing for the others: where it has no answer, the register's round has.
+    /// Saves a client that waits for `100 Continue` from sending its body, if a linearizable read shows that the condition is
+    /// already false. Otherwise the register's round decides.
     pub(super) async fn refuse_early(&self) -> Result<(), Failure> {
         let headers = self.call.headers();
         if self.condition == WriteCondition::None || !may_refuse_early(headers) {
@@ -150,8 +150,8 @@ impl<'a> ObjectWrite<'a> {
         )?)
     }
 
-    /// What can be told before a copy of `size` bytes is made: that an earlier try of the same call has stored it, or that
-    /// its condition is false. It decides nothing for the others: where it has no answer, the register's round has.
+    /// Checks, before copying `size` bytes, whether an earlier try of the same call stored the copy, or its condition is false.
+    /// Otherwise the register's round decides.
     pub(super) async fn look_before_copy(
         &self,
         size: u64,
@@ -171,8 +171,7 @@ impl<'a> ObjectWrite<'a> {
         if let Some(state) = &read.state
             && let Some(head) = &state.head
         {
-            // The copy's entity tag is not known before it is made. If this call has made the object that there is, it is
-            // that one's.
+            // The copy's entity tag is not known in advance. If this call created the current object, it is that object's tag.
             let draft = Draft {
                 size,
                 etag: head.etag.clone(),
@@ -201,11 +200,11 @@ impl<'a> ObjectWrite<'a> {
     /// Makes the body the object of the key, if the condition holds.
     pub(super) async fn store(mut self, draft: Draft, mut body: Body) -> Result<Placed, Failure> {
         let fresh = self.call.coordinator().operation(self.invocation(&draft));
-        // The identity is as old as the chunks; the time to answer in begins only now that the body is in.
+        // The identity is as old as the chunks, but the deadline starts only now that the body has arrived.
         self.operation.invocation = fresh.invocation;
         self.operation.deadline = fresh.deadline;
         let (mut place, inline) = self.place(&body).await?;
-        // From here on an Accept that names the body may leave, and whoever drops this task must not take the chunks.
+        // From here on an Accept that names the body may be sent, so dropping this task must not delete the chunks.
         body.keep();
         place.keep();
         let stored = self.propose(&draft, place.place(), &inline).await;
@@ -313,12 +312,12 @@ impl<'a> ObjectWrite<'a> {
                         Ok(bucket) => self.bucket = bucket,
                         Err(failure) => return Stored::No(failure),
                     }
-                    // Whose the object is may have changed with it.
+                    // The object's owner may have changed with it.
                     if let Err(refused) = self.call.add_list(&self.bucket, &mut labels) {
                         return Stored::No(refused.into());
                     }
                 }
-                // What is known of the bucket may be outdated.
+                // The cached bucket may be outdated.
                 Ok(Proposed::Refused(error))
                     if error.code == ErrorCode::QuotaExceeded && !has_counted =>
                 {
@@ -384,12 +383,12 @@ impl<'a> ObjectWrite<'a> {
     }
 }
 
-/// The signed bytes of a request are good for 15 minutes before and after their time. What is older than twice that
-/// was not written by an earlier sending of them.
+/// A signed request is valid for 15 minutes before and after its time. An object older than twice that was not written by an
+/// earlier delivery of the same request.
 const SENT_AGAIN_MAX_MS: u64 = 31 * 60 * 1000;
 const INVOCATION_ID: &str = "amz-sdk-invocation-id";
 
-/// Whether the client holds its body back, and this is no later try of a call, which may find its own success.
+/// Whether the client holds its body back, and this is not a retry, which might find its own earlier success.
 fn may_refuse_early(headers: &HeaderMap) -> bool {
     let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
     let waits = text("expect").is_some_and(|value| value.eq_ignore_ascii_case("100-continue"));
@@ -408,7 +407,7 @@ fn is_first_try(headers: &HeaderMap) -> bool {
     })
 }
 
-/// Whether the object cannot be what this very call has written already: a proxy may have sent a first try twice.
+/// Whether this same call cannot have written the object already: a proxy may have sent a first try twice.
 fn is_by_another(headers: &HeaderMap, modified_ms: u64, now_ms: u64) -> bool {
     !headers.contains_key(INVOCATION_ID) || now_ms.saturating_sub(modified_ms) > SENT_AGAIN_MAX_MS
 }
@@ -432,7 +431,7 @@ fn receipt_of(head: &ObjectHead) -> WriteReceipt {
     }
 }
 
-/// Judges a write's condition over what the register holds.
+/// Checks a write's condition against the register's value.
 pub(super) fn check_condition(
     condition: &WriteCondition,
     state: Option<&KeyState>,

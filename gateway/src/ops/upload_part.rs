@@ -30,7 +30,7 @@ pub(super) async fn upload_part(
     incoming: Incoming,
 ) -> Result<Answer, Failure> {
     let number = require_number(call)?;
-    // The form of the body is judged before anything is read, its length too.
+    // The body's format and length are checked before anything is read.
     check_size(PayloadReader::new(&call.verified, call.headers(), None)?.length())?;
     let (bucket, upload) = open_upload(call, bucket).await?;
     let wanted = algorithm_of(&upload);
@@ -73,7 +73,7 @@ pub(super) fn require_number(call: &Call) -> Result<u16, Failure> {
     })?)
 }
 
-/// The open upload; looks the bucket up again where it has changed, for nothing of the body has been read.
+/// The open upload. Reloads the bucket if it changed, which is safe because none of the body has been read.
 async fn open_upload(
     call: &Call,
     mut bucket: Arc<Bucket>,
@@ -100,7 +100,7 @@ pub(super) fn chunk_owner(
         .chunk_owner(bucket.reference, key, owner)?)
 }
 
-/// The checksum that a part gets where the client sends none.
+/// The checksum that a part gets if the client sends none.
 pub(super) fn algorithm_of(upload: &OpenUpload) -> ChecksumAlgorithm {
     upload
         .checksum
@@ -109,7 +109,7 @@ pub(super) fn algorithm_of(upload: &OpenUpload) -> ChecksumAlgorithm {
         })
 }
 
-/// A part's checksum must be of the algorithm that its upload was begun with.
+/// A part's checksum must use the algorithm that its upload began with.
 fn check_algorithm(upload: &OpenUpload, sent: Option<ChecksumAlgorithm>) -> Result<(), S3Error> {
     match (upload.checksum, sent) {
         (Some((kind, _)), Some(sent)) if checksums::to_algorithm(kind) != sent => {
@@ -126,7 +126,7 @@ fn check_algorithm(upload: &OpenUpload, sent: Option<ChecksumAlgorithm>) -> Resu
     }
 }
 
-/// Refuses a part of `size` bytes that exceeds a quota, before it is taken in.
+/// Refuses a part of `size` bytes that exceeds a quota, before it is read.
 pub(super) async fn check_room(
     call: &Call,
     bucket: &Bucket,
@@ -146,7 +146,7 @@ pub(super) async fn check_room(
         .await
 }
 
-/// By how much a part changes what its bucket holds.
+/// How much a part changes its bucket's usage.
 fn growth_of(there: Option<&PartState>, size: u64) -> Growth {
     let mut growth = Growth::of_bytes(size);
     if let Some(part) = there.and_then(|state| state.part.as_ref()) {
@@ -166,7 +166,7 @@ pub(super) async fn store_part(
 ) -> Result<PartHead, Failure> {
     let chunks = match body.stored() {
         StoredBody::Chunks(chunks) => chunks.clone(),
-        // An empty part: the writer keeps nothing in memory but that.
+        // An empty part: the only kind that the writer keeps in memory.
         StoredBody::Inline(_) => Vec::new(),
     };
     let part = PartHead {
@@ -182,7 +182,7 @@ pub(super) async fn store_part(
         extensions: Vec::new(),
     };
     let operation = call.coordinator().operation(None);
-    // From here on an Accept that names the chunks may leave.
+    // From here on an Accept that names the chunks may be sent.
     body.keep();
     for _ in 0..ATTEMPTS_MAX {
         let row = RowKey::part(
@@ -230,7 +230,7 @@ pub(super) async fn store_part(
                 }
                 Err(failure) => failure,
             },
-            // It may be the part now: its chunks stay.
+            // The write may have taken effect, so its chunks stay.
             Err(error @ WriteError::OutcomeUnknown(_)) => return Err(error.into()),
             Err(error) => error.into(),
         };

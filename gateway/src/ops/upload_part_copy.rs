@@ -13,7 +13,7 @@ use crate::s3::xml::write_object::copy_part;
 use ringfort_wire::labels::storage_class;
 use std::sync::Arc;
 
-/// Stores some bytes of another object as one part.
+/// Stores a range of another object as one part.
 pub(super) async fn upload_part_copy(call: &Call, bucket: &Arc<Bucket>) -> Result<Answer, Failure> {
     let number = require_number(call)?;
     let named = CopySource::from_headers(call.headers())?.ok_or(ErrorCode::InvalidArgument)?;

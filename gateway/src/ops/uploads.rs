@@ -8,8 +8,8 @@ use crate::s3::error::{ErrorCode, S3Error};
 use ringfort_wire::id::UploadId;
 use ringfort_wire::manifest::{EndedUpload, KeyState, OpenUpload};
 
-/// What the open uploads of one key may add to its value: every write of the key writes them anew, on each replica. Room
-/// for some 300 without metadata, or for three of the largest.
+/// How much a key's open uploads may add to its value: every write of the key rewrites them, on each replica. Enough for about
+/// 300 without metadata, or three of the largest.
 const OPEN_BYTES_MAX: usize = 32 << 10;
 /// How long an ended upload is remembered, for the answers to retries.
 const ENDED_KEPT_MS: u64 = EndedUpload::KEPT_MS;
@@ -25,7 +25,7 @@ pub(super) fn trim_ended(state: &mut KeyState, now_ms: u64) {
     state.ended.drain(..surplus);
 }
 
-/// Whether a key may have these open uploads, of which the last is new. Those that there are go on, however many.
+/// Whether a key may have these open uploads, the last of which is new. Existing ones continue, however many there are.
 pub(super) fn has_room(with_one_more: &[OpenUpload]) -> bool {
     let alone = KeyState {
         uploads: with_one_more.to_vec(),
@@ -34,7 +34,7 @@ pub(super) fn has_room(with_one_more: &[OpenUpload]) -> bool {
     alone.encode().len() <= OPEN_BYTES_MAX
 }
 
-/// The inline body of a head that stays what it is; a key without an object has none to keep.
+/// The inline body for an unchanged head; a key without an object has none to keep.
 pub(super) fn body_kept(state: &KeyState) -> InlineBody {
     if state.head.is_some() {
         InlineBody::Keep
@@ -57,7 +57,7 @@ pub(super) fn no_such_upload(id: &str) -> S3Error {
 }
 
 impl Call {
-    /// The upload that the query names. A text that no upload ever had names none.
+    /// The upload that the query names. A malformed id names no upload.
     pub(super) fn upload_id(&self) -> Result<UploadId, Failure> {
         let text = self.routed.query.get("uploadId").unwrap_or("");
         Ok(UploadId::parse(text).ok_or_else(|| no_such_upload(text))?)

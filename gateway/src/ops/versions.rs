@@ -1,6 +1,7 @@
 //! The versions of a key: which one a request reads, and what a write does to those before it.
 //!
-//! What a change does to versions, [`Versions`](ringfort_ring::register::versions::Versions) decides; here is what belongs to it: states, bodies and chunks.
+//! [`Versions`](ringfort_ring::register::versions::Versions) decides what a change does to versions; this module handles its
+//! states, bodies and chunks.
 
 use super::{ATTEMPTS_MAX, Call, no_such_key, put_header};
 use crate::catalog::Bucket;
@@ -27,7 +28,7 @@ pub(super) struct Found {
     pub(super) head: Box<ObjectHead>,
     /// The register that holds it.
     pub(super) row: RowKey,
-    /// Its inline body, where it was wanted.
+    /// Its inline body, if requested.
     pub(super) body: Bytes,
     /// As clients name it.
     pub(super) version: VersionId,
@@ -41,7 +42,7 @@ impl Call {
         self.check_found(bucket, found).await
     }
 
-    /// Names the version in the answer, where the bucket has some or the client named it.
+    /// Names the version in the answer, if the bucket is versioned or the client named it.
     pub(super) fn put_found_version(
         &self,
         bucket: &Bucket,
@@ -59,7 +60,7 @@ pub(super) fn put_version_id(version: &VersionId, headers: &mut HeaderMap) {
     put_header(headers, VERSION_ID, version.as_str());
 }
 
-/// Says that what the answer is about is a delete marker.
+/// Marks the answer as being about a delete marker.
 pub(super) fn put_is_marker(headers: &mut HeaderMap) {
     put_header(headers, DELETE_MARKER, "true");
 }
@@ -67,7 +68,7 @@ pub(super) fn put_is_marker(headers: &mut HeaderMap) {
 /// Finds an object: the newest version of its key, or the one that is named.
 ///
 /// # Errors
-/// `NoSuchKey`, `NoSuchVersion`; where there is a delete marker, with the headers that say so.
+/// `NoSuchKey`, `NoSuchVersion`; for a delete marker, with the headers that say so.
 pub(super) async fn find_version(
     call: &Call,
     bucket: &Bucket,
@@ -83,7 +84,7 @@ pub(super) async fn find_version(
     Err(ErrorCode::SlowDown.into())
 }
 
-/// As [`find_version`]; `None`: another null version has taken the place of the one that was looked for.
+/// As [`find_version`]; `None`: another null version has replaced the one being looked up.
 async fn look_for(
     call: &Call,
     bucket: &Bucket,
@@ -102,7 +103,7 @@ async fn look_for(
         let id = named.find(&versions);
         let is_newest = id.is_some() && id == versions.newest.map(|newest| newest.id);
         match id {
-            // As ever of a key that is not there at all.
+            // The same answer as for any missing key.
             None if *named == VersionId::Null && versions.is_empty() => {
                 return Err(no_such_key(key).into());
             }
@@ -132,7 +133,7 @@ async fn look_for(
     }
 }
 
-/// What is said where no object is found: there is nothing, or a delete marker.
+/// The error if no object is found: there is nothing, or a delete marker.
 pub(super) fn refuse_missing(
     operation: Operation,
     key: &ObjectKey,
@@ -154,7 +155,7 @@ pub(super) fn refuse_missing(
     marked(refused, marker)
 }
 
-/// The method of a request about something that objects have and delete markers have not. To S3, GetObjectAcl is a read of the
+/// The method of a request for a sub-resource that objects have and delete markers lack. S3 treats GetObjectAcl as a read of the
 /// object itself.
 const fn method_on_part(operation: Operation) -> Option<&'static str> {
     match operation {
@@ -185,8 +186,8 @@ pub(super) fn newest_ms(seen: &Seen<'_, KeyState>) -> u64 {
     newest.map_or(0, |newest| newest.made_ms)
 }
 
-/// A write that puts `state` in front of what the key holds: its head is the new object, or none for a delete marker. What
-/// becomes of the versions before it, the bucket says.
+/// A write that makes `state` the key's newest version: its head is the new object, or none for a delete marker. The bucket
+/// decides what happens to the earlier versions.
 pub(super) fn put_in_front<R>(
     bucket: &Bucket,
     key: &ObjectKey,
@@ -228,7 +229,7 @@ pub(super) fn put_in_front<R>(
     }
 }
 
-/// After a write: deletes the chunks of the version that is gone by it, once readers under way have had their time.
+/// After a write: deletes the chunks of the version it displaced, once current readers have had time to finish.
 pub(super) fn delete_gone(
     call: &Call,
     bucket: &Bucket,
@@ -281,7 +282,7 @@ pub(super) fn delete_gone_of(
     });
 }
 
-/// Which version a write has made, where the bucket has versions.
+/// The version that a write created, if the bucket is versioned.
 pub(super) fn made(bucket: &Bucket, id: Ballot) -> Option<VersionId> {
     match bucket.versioning {
         Versioning::Unversioned => None,

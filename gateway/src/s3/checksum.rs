@@ -55,7 +55,7 @@ impl ChecksumAlgorithm {
     /// What S3 computes and keeps when the client names none.
     pub const DEFAULT: Self = Self::Crc64Nvme;
 
-    /// The name in headers and documents, and of the XML element behind `Checksum`.
+    /// The name in headers and documents, and in the XML element's name after `Checksum`.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -173,7 +173,7 @@ impl ChecksumAlgorithm {
     }
 }
 
-/// Over what a multipart object's checksum goes.
+/// What a multipart object's checksum covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ChecksumType {
     /// The checksum of the parts' checksums.
@@ -408,7 +408,7 @@ impl Hasher {
         }
     }
 
-    /// The checksum of all bytes taken in.
+    /// The checksum of all bytes fed in.
     #[must_use]
     pub fn finish(self) -> ChecksumValue {
         let bytes = match self.state {

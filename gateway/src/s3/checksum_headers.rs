@@ -1,7 +1,7 @@
 //! What a request's headers say about checksums: `Content-MD5`, `x-amz-checksum-*`, `x-amz-trailer`,
 //! `x-amz-sdk-checksum-algorithm`, and a multipart upload's `x-amz-checksum-algorithm` and `-type`.
 //!
-//! Everything named is understood or refused; nothing is passed over. Leaves out comparing (`payload`).
+//! Every header listed is understood or refused, never ignored. Leaves out comparing (`payload`).
 
 use super::checksum::{
     ChecksumAlgorithm, ChecksumType, ChecksumValue, MultipartChecksum, unsupported_type,
@@ -19,7 +19,7 @@ const ALGORITHM: &str = "x-amz-checksum-algorithm";
 const TYPE: &str = "x-amz-checksum-type";
 const MODE: &str = "x-amz-checksum-mode";
 
-/// What a request promises about its body. Invariant: at most one of `declared` and `trailer` is there.
+/// What a request promises about its body. Invariant: at most one of `declared` and `trailer` is set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequestChecksums {
     content_md5: Option<[u8; 16]>,
@@ -48,7 +48,7 @@ impl RequestChecksums {
         })
     }
 
-    /// Reads `Content-MD5` alone, for a request whose checksum headers do not speak of its body.
+    /// Reads only `Content-MD5`, for a request whose checksum headers do not describe its body.
     ///
     /// # Errors
     /// `InvalidDigest`.

@@ -1,4 +1,4 @@
-//! Conditional requests: what a client demands of the object that is there, and the verdict.
+//! Conditional requests: what a client demands of the current object, and the verdict.
 //!
 //! Reads follow S3's precedence (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/conditional-reads.html>);
 //! writes know `If-Match` and `If-None-Match: *` only
@@ -129,7 +129,7 @@ pub fn range_counts(headers: &HeaderMap, etag: &ETag) -> bool {
     let Some(value) = headers.get(IF_RANGE) else {
         return true;
     };
-    // One tag, and no list of them. What is no tag is no object's.
+    // One tag, not a list. An invalid tag matches no object.
     let wanted = ETagMatch::parse(value.as_bytes());
     matches!(&wanted, ETagMatch::OneOf(tags) if tags.len() == 1) && wanted.matches_strongly(etag)
 }
@@ -220,7 +220,7 @@ impl WriteCondition {
     }
 }
 
-/// Judges a write over `current`, the tag of the object that is there, if any. A delete marker is no object.
+/// Checks a write against `current`, the tag of the current object, if any. A delete marker is not an object.
 #[must_use]
 pub fn evaluate_write(condition: &WriteCondition, current: Option<&ETag>) -> WriteVerdict {
     match (condition, current) {

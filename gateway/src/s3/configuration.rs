@@ -1,8 +1,8 @@
-//! Settings of buckets and objects that nothing can have: what S3 answers for a bucket that has none.
+//! Bucket and object settings that Ringfort does not have, and what S3 answers when they are unset.
 //!
-//! Terraform, rclone and `mc` read them all before they do anything. Each answer is a true statement about a store in
-//! which nothing of the kind can be in force. So is a success to whoever removes such a setting, or sets what a read
-//! shows anyway; the requests that would set another one are [`super::operation`]'s 501.
+//! Terraform, rclone and `mc` read them all before they do anything. Each answer is true of a store in which no such setting can
+//! be in force. So is the success of removing one, or of setting what a read shows anyway; requests that would set anything else
+//! get [`super::operation`]'s 501.
 
 use super::error::{ErrorCode, S3Error};
 use super::operation::not_implemented;
@@ -17,18 +17,18 @@ pub struct Configuration {
     pub sub_resource: &'static str,
     /// AWS's name of the read.
     pub operation: &'static str,
-    /// AWS's name of the removal, where there is one.
+    /// AWS's name for the removal, if there is one.
     pub delete: Option<&'static str>,
-    /// What S3 says to a removal that finds nothing, where that is no success.
+    /// S3's error for a removal that finds nothing, if that fails.
     pub delete_refusal: Option<ErrorCode>,
-    /// AWS's name of the write, where a write can state what is the case.
+    /// AWS's name for the write, if a write can restate the current value.
     pub put: Option<&'static str>,
-    /// Whose it is.
+    /// What it belongs to.
     pub of: Owner,
     absence: Absence,
 }
 
-/// What has the setting.
+/// What a setting belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Owner {
     /// A bucket.
@@ -64,7 +64,7 @@ impl Configuration {
     /// The document that says there is none.
     ///
     /// # Errors
-    /// Where S3 says it by an error.
+    /// If S3 reports it with an error.
     pub fn absent(&self, query: &Query) -> Result<String, S3Error> {
         let written = |root, inner| {
             let mut document = Document::new(root);
@@ -90,7 +90,7 @@ impl Configuration {
     /// Accepts a document that states what a read shows anyway.
     ///
     /// # Errors
-    /// `NotImplemented` for every other one, `MalformedXML` for what is none.
+    /// `NotImplemented` for any other setting, `MalformedXML` for an invalid document.
     pub fn check_same(&self, document: &[u8]) -> Result<(), S3Error> {
         match self.absence {
             Absence::Document(root, inner) if is_same_setting(document, root, inner)? => Ok(()),

@@ -79,8 +79,8 @@ impl CopySource {
         Ok(())
     }
 
-    /// The source that the headers name. `None` where the request is no copy; an empty or repeated header is refused,
-    /// for a copy taken for a plain PUT would empty the object.
+    /// The source that the headers name; `None` if the request is not a copy. An empty or repeated header is refused, because a
+    /// copy mistaken for a plain PUT would empty the object.
     pub fn from_headers(headers: &HeaderMap) -> Result<Option<Self>, S3Error> {
         let mut values = headers.get_all(COPY_SOURCE).iter();
         let Some(value) = values.next() else {

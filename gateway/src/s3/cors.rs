@@ -1,7 +1,7 @@
 //! Cross-origin resource sharing: which web pages may have a browser send requests to a bucket, and read the answers
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/cors.html>).
 //!
-//! Pure. Promises: without a rule for it, no origin is ever allowed; a rule for all origins allows no credentials.
+//! Pure. Promises: no origin is allowed without a rule for it; a rule for all origins allows no credentials.
 
 use super::error::{ErrorCode, S3Error};
 use http::header::{
@@ -50,7 +50,7 @@ pub struct Asked {
 const HEADERS_ASKED_MAX: usize = 100;
 
 impl Asked {
-    /// `None` where the request is not that of a page of another origin.
+    /// `None` if the request is not cross-origin.
     #[must_use]
     pub fn of(method: &Method, headers: &HeaderMap) -> Option<Self> {
         let method = text(headers, &ACCESS_CONTROL_REQUEST_METHOD).unwrap_or(method.as_str());
@@ -125,7 +125,7 @@ impl Cors {
     }
 }
 
-/// Keeps caches from answering one page with what another one was told.
+/// Keeps caches from serving one page the answer meant for another.
 pub fn put_vary(answer: &mut HeaderMap) {
     let value = "Origin, Access-Control-Request-Headers, Access-Control-Request-Method";
     answer.insert(VARY, HeaderValue::from_static(value));

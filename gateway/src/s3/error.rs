@@ -1,7 +1,7 @@
 //! S3's errors: code, status, message, and the elements some codes carry.
 //!
-//! Only this file knows how an error looks on the wire. Whatever stands in a message, a resource or a further
-//! element, the document is well-formed XML 1.0 and no client byte becomes markup.
+//! Only this file knows an error's wire format. Whatever a message, a resource or an extra element contains, the document is
+//! well-formed XML 1.0 and no client byte becomes markup.
 
 use super::xml::escape;
 use http::HeaderName;
@@ -19,7 +19,7 @@ pub struct S3Error {
     pub message: Cow<'static, str>,
     /// Further elements inside `<Error>`, name and text, in order (`Region`, `HeadersNotSigned`, …).
     pub extra: Vec<(&'static str, String)>,
-    /// Headers that HTTP wants beside the status.
+    /// Headers that HTTP requires with the status.
     pub headers: Vec<(HeaderName, String)>,
 }
 
@@ -53,7 +53,7 @@ impl S3Error {
         self
     }
 
-    /// The same error with one more header beside it.
+    /// The same error with one more header.
     #[must_use]
     pub fn with_header(mut self, name: HeaderName, value: impl Into<String>) -> Self {
         self.headers.push((name, value.into()));

@@ -1,6 +1,6 @@
 //! Entity tags: how S3 makes them, quotes them, and reads them back in conditions.
 //!
-//! A tag is the MD5 of the body in hex, or for a multipart object the MD5 of the parts' MD5s with `-N` behind it
+//! A tag is the MD5 of the body in hex, or for a multipart object the MD5 of the parts' MD5s followed by `-N`
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_Object.html>). Stored and compared without quotes.
 //! Leaves out what a matching tag means: that is `condition`'s.
 

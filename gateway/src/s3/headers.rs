@@ -53,7 +53,7 @@ impl ObjectHeaders {
         })
     }
 
-    /// Those of a copy that keeps its source's. Where visitors are sent is not copied; the request can say it anew.
+    /// The headers of a copy that keeps its source's. The website redirect is not copied; the request can set it again.
     #[must_use]
     pub fn copied(mut self, request: &HeaderMap) -> Self {
         self.headers.retain(|(name, _)| name != REDIRECT);

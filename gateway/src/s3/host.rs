@@ -1,8 +1,8 @@
-//! What the Host of a request says: the bucket, where a base domain stands behind it.
+//! The bucket in a request's Host, if a base domain follows it.
 //!
-//! A Host that is none of ours is no reason to refuse: clients reach a gateway by address, by a proxy's name or through a
-//! tunnel, and name the bucket in the path. But a client that puts the bucket into such a Host would write to another
-//! place than it means; where a request shows that it comes from one, the refusal says what to set.
+//! An unknown Host is no reason to refuse: clients reach a gateway by address, by a proxy's name or through a tunnel, and name
+//! the bucket in the path. But a client that puts the bucket into such a Host would write to the wrong place; if a request shows
+//! signs of that, the error says what to set.
 
 use super::error::{ErrorCode, S3Error};
 use super::names::BucketName;
@@ -57,7 +57,7 @@ impl UnknownHost {
         })
     }
 
-    /// What to do, for whoever reads the refusal.
+    /// Advice for the reader of the error.
     #[must_use]
     pub fn advice(&self) -> String {
         let Self { label, domain } = self;
@@ -67,7 +67,7 @@ impl UnknownHost {
         )
     }
 
-    /// The same error with the advice behind it: the path's first name may be none of a bucket.
+    /// The same error with the advice appended: the path's first segment may not be a bucket name.
     #[must_use]
     pub fn explain(&self, error: S3Error) -> S3Error {
         S3Error {

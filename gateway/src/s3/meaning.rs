@@ -1,4 +1,4 @@
-//! What a request means: its operation, and the headers that say how it is to be done. Pure, and no proof of who asks.
+//! What a request means: its operation, and the headers that say how to perform it. Pure; does not authenticate.
 
 use super::error::S3Error;
 use super::headers::check_section_size;
@@ -15,7 +15,7 @@ use http::request::Parts;
 pub struct Meaning {
     /// What is asked for.
     pub routed: Routed,
-    /// The headers with those in the query and without those that say nothing; `None` where they are those that were sent.
+    /// The headers, plus those in the query and minus empty ones; `None` if they are the same as those sent.
     pub headers: Option<HeaderMap>,
 }
 
@@ -23,8 +23,7 @@ impl Meaning {
     /// Reads a request.
     ///
     /// # Errors
-    /// What S3 answers to a request that means nothing, or two things. Nothing of it may be told before the signature was
-    /// judged.
+    /// S3's error for a meaningless or ambiguous request. It must not be revealed before the signature is checked.
     pub fn of(parts: &Parts, base_domains: &[String]) -> Result<Self, S3Error> {
         let query = Query::parse(parts.uri.query().unwrap_or(""))?;
         let merged = with_query_headers(&parts.headers, &query)?;

@@ -1,4 +1,4 @@
-//! The names a request brings: buckets, keys, version ids, and the percent-encoding they travel in.
+//! The names in a request: buckets, keys, version ids, and their percent-encoding.
 //!
 //! Promises: a name is decoded exactly once and never normalised, so that `a`, `a/`, `a//b`, `/a`, `./a` and `//` are
 //! all different keys; keys from every source (path, copy source, XML) pass [`object_key`]. Leaves out whether the

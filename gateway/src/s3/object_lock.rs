@@ -1,4 +1,4 @@
-//! Object lock as clients ask for it and are told of it, in headers
+//! Object lock in request and response headers
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/object-lock.html>).
 
 use super::error::{ErrorCode, S3Error};
@@ -132,7 +132,7 @@ pub fn check_future(until_ms: u64, now_ms: u64) -> Result<(), S3Error> {
     }
 }
 
-/// What GET and HEAD tell of an object's lock.
+/// What GET and HEAD report about an object's lock.
 pub fn write_headers(lock: &Lock, headers: &mut HeaderMap) {
     if let Some(retention) = &lock.retention {
         headers.insert(MODE, HeaderValue::from_static(mode_name(retention.mode)));
@@ -168,7 +168,7 @@ pub fn refuse_held(_: Held) -> S3Error {
     )
 }
 
-/// What S3 says of locks in a bucket that has no object lock.
+/// S3's error for locks in a bucket without object lock.
 #[must_use]
 pub fn refuse_unlocked_bucket() -> S3Error {
     S3Error::with_message(

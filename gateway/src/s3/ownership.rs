@@ -1,4 +1,4 @@
-//! Whose the objects of a bucket are, and with it whether access control lists count
+//! Who owns a bucket's objects, and therefore whether access control lists apply
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/about-object-ownership.html>).
 
 use super::error::S3Error;
@@ -13,9 +13,9 @@ pub enum ObjectOwnership {
     /// The bucket's owner owns everything, and no list counts.
     #[default]
     BucketOwnerEnforced,
-    /// Whoever writes an object owns it, unless the request gives the bucket's owner full control by a canned list.
+    /// The writer owns an object, unless the request gives the bucket owner full control with a canned ACL.
     BucketOwnerPreferred,
-    /// Whoever writes an object owns it.
+    /// The writer owns an object.
     ObjectWriter,
 }
 
@@ -43,7 +43,7 @@ impl ObjectOwnership {
         Self::ALL.into_iter().find(|known| known.name() == name)
     }
 
-    /// What a request chooses for the bucket to come.
+    /// What a request chooses for a new bucket.
     ///
     /// # Errors
     /// `InvalidArgument`.

@@ -90,7 +90,7 @@ pub fn fetches_owner(query: &Query) -> bool {
         .is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
 
-/// The delimiter; an empty one is none.
+/// The delimiter; an empty one counts as absent.
 #[must_use]
 pub fn delimiter(query: &Query) -> Option<&str> {
     query.get_spoken("delimiter")

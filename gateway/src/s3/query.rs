@@ -1,4 +1,4 @@
-//! The query string, parsed once: bounded, decoded, and without a parameter that comes twice.
+//! The query string, parsed once: bounded, decoded, and without repeated parameters.
 
 use super::error::{ErrorCode, S3Error};
 use super::names;
@@ -83,7 +83,7 @@ fn decode(raw: &str) -> Result<String, S3Error> {
     names::decode_text(&raw.replace('+', "%20"))
 }
 
-/// A broken encoding makes the URI one that nobody can read; bytes that are no text are a wrong argument.
+/// A broken encoding makes the URI unreadable; bytes that are not text are an invalid argument.
 fn decode_value(name: &str, raw: &str) -> Result<String, S3Error> {
     let spaced = raw.replace('+', "%20");
     match names::percent_decode(&spaced).map(String::from_utf8) {

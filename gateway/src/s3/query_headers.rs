@@ -1,15 +1,15 @@
-//! Headers that stand in the query: presigners move them there, so that whoever holds the URL need not send them, and S3
-//! reads them as headers: `x-amz-*` (metadata, access list, storage class, encryption, copy source, …), and conditions.
+//! Headers in the query. Presigners move them there, so that the URL's holder need not send them, and S3 reads them as headers:
+//! `x-amz-*` (metadata, access list, storage class, encryption, copy source, …), and conditions.
 //!
-//! Promises: none is passed over, so one that asks for what Ringfort does not offer is refused like the header; a
-//! header and a parameter never contradict each other. Leaves out the fields of the signature itself.
+//! Promises: none is ignored, so one that asks for what Ringfort does not offer is refused like the header; a header and a
+//! parameter never contradict each other. Leaves out the fields of the signature itself.
 
 use super::checksum::{ChecksumAlgorithm, ChecksumValue, Hasher};
 use super::error::S3Error;
 use super::query::Query;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
-/// Fields of the signature, read where signatures are judged.
+/// Fields of the signature, read by signature verification.
 const SIGNATURE_FIELDS: [&str; 8] = [
     "x-amz-algorithm",
     "x-amz-content-sha256",

@@ -67,7 +67,7 @@ impl ByteRange {
 }
 
 impl RangeSpec {
-    /// Reads a `Range` header; `None` where S3 ignores it, as one with blanks in it.
+    /// Reads a `Range` header; `None` if S3 would ignore it, such as one that contains blanks.
     #[must_use]
     pub fn parse(value: &[u8]) -> Option<Self> {
         let text = std::str::from_utf8(value).ok()?.trim();

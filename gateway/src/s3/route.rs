@@ -199,7 +199,7 @@ fn method_not_allowed(method: &Method, resource: &'static str) -> S3Error {
         .with_header(ALLOW, allowed(resource))
 }
 
-/// What S3 has for a resource (RFC 9110, 15.5.6, wants it told).
+/// The methods that S3 allows on a resource (RFC 9110, 15.5.6, requires listing them).
 fn allowed(resource: &str) -> &'static str {
     match resource {
         "SERVICE" | "LOCATION" | "VERSIONS" | "ATTRIBUTES" => "GET",

@@ -1,11 +1,11 @@
-//! Headers without a value. SDKs send optional ones so where the program has left a field empty, and S3 passes over them.
+//! Empty headers. SDKs send optional headers empty if the program left a field empty, and S3 ignores them.
 //!
-//! Promises: an empty header changes nothing on any operation. Leaves out those that must say something where they stand:
-//! what vouches for a body, and what names the bytes of a copy. Passed over, they would store other bytes than were meant.
+//! Promises: an empty header changes nothing on any operation. Leaves out those that must have a value if present: headers that
+//! vouch for a body or name the bytes of a copy. Ignoring them would store the wrong bytes.
 
 use http::{HeaderMap, HeaderName};
 
-/// Conditions and the like, beside the headers that begin with `x-amz-`.
+/// Conditions and the like, besides the headers that begin with `x-amz-`.
 const OPTIONAL: [&str; 5] = [
     "if-match",
     "if-modified-since",
@@ -14,7 +14,7 @@ const OPTIONAL: [&str; 5] = [
     "range",
 ];
 
-/// The request's headers without those that say nothing; `None` where each says something.
+/// The request's headers without the empty ones; `None` if there is nothing to remove.
 #[must_use]
 pub fn without_silent_headers(headers: &HeaderMap) -> Option<HeaderMap> {
     if !headers.values().any(|value| value.is_empty()) {

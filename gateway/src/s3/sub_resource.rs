@@ -1,7 +1,6 @@
 //! The names in a query that say which part of a bucket or an object is meant: `?acl`, `?uploads`, `?policy`.
 //!
-//! Promises: two of them in one request are refused; one that is not known here is seen as such, for it never means the
-//! plain operation.
+//! Promises: two in one request are refused; an unknown one is recognised as unknown, because it never means the plain operation.
 
 use super::error::S3Error;
 use super::operation::Operation;

@@ -1,4 +1,4 @@
-//! Tags of objects and buckets: what S3 takes for one
+//! Tags of objects and buckets: what S3 accepts as a tag
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/object-tagging.html>).
 
 use super::error::{ErrorCode, S3Error};
@@ -14,7 +14,7 @@ const DIRECTIVE: &str = "x-amz-tagging-directive";
 const KEY_MAX: usize = 128;
 const VALUE_MAX: usize = 256;
 
-/// What has the tags.
+/// What the tags belong to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tagged {
     /// At most 10.
@@ -26,7 +26,7 @@ pub enum Tagged {
 /// Makes a set of what a client has sent.
 ///
 /// # Errors
-/// `BadRequest` where there are too many, `InvalidTag` where one is none or a key comes twice.
+/// `BadRequest` if there are too many, `InvalidTag` if one is invalid or a key is repeated.
 pub fn to_set(tagged: Tagged, mut tags: Tags) -> Result<Tags, S3Error> {
     let (count_max, too_many, reserved) = match tagged {
         Tagged::Object => (
@@ -83,7 +83,7 @@ fn is_text(text: &str, units_max: usize) -> bool {
 /// The tags that a request names for the object to come.
 ///
 /// # Errors
-/// `InvalidArgument` where the header is no list of parameters or names a key twice; as [`to_set`].
+/// `InvalidArgument` if the header is not a parameter list or repeats a key; as [`to_set`].
 pub fn from_headers(headers: &HeaderMap) -> Result<Tags, S3Error> {
     let Some(value) = headers.get(TAGGING) else {
         return Ok(Tags::new());

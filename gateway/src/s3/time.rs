@@ -70,7 +70,7 @@ const fn days_of_month(year: u64, month: u64) -> u64 {
     }
 }
 
-/// The same day and time, so many years later; from a 29th of February on, the 1st of March where there is none.
+/// The same day and time, that many years later; 29 February becomes 1 March outside leap years.
 #[must_use]
 pub fn years_after(time_ms: u64, years: u64) -> u64 {
     let t = Civil::of(time_ms);

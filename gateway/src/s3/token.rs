@@ -1,4 +1,4 @@
-//! Continuation tokens: where a listing goes on, sealed so that only this cluster can have written them.
+//! Continuation tokens: where a listing resumes, sealed so that only this cluster can have written them.
 //!
 //! A token is bound to the bucket (or other scope) it was made for. It hides nothing: the payload is authenticated, not
 //! encrypted, and holds only what the client has seen.

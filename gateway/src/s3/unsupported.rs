@@ -1,7 +1,7 @@
 //! Request headers that ask for features which Ringfort does not offer.
 //!
-//! A silent drop would be a false promise of secrecy, retention or access, so each is refused, on every operation; a
-//! value that asks for what is the case anyway (`private`) is taken.
+//! Ignoring one would be a false promise of secrecy, retention or access, so each is refused, on every operation; a value that
+//! asks for what already applies (`private`) is accepted.
 
 use super::access_list::{Canned, no_access_list, takes_list};
 use super::error::{ErrorCode, S3Error};

@@ -11,16 +11,16 @@ use ringfort_wire::id::ObjectKey;
 /// No version is made after the year 2200.
 const MADE_MS_MAX: u64 = 7_258_118_400_000;
 
-/// What becomes of an object when another takes its place
+/// What happens to an object when another replaces it
 /// (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/Versioning.html>).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Versioning {
-    /// It goes. So it is until versions are enabled, and never again afterwards.
+    /// It is removed. This holds until versioning is enabled, and never again afterwards.
     #[default]
     Unversioned,
     /// It stays, as an older version.
     Enabled,
-    /// The null version goes, every other stays.
+    /// The null version is removed; all others stay.
     Suspended,
 }
 
@@ -74,7 +74,7 @@ impl VersionId {
         }
     }
 
-    /// What is said where the key has no such version: `NoSuchVersion`, or `InvalidArgument` for a foreign id.
+    /// The error if the key has no such version: `NoSuchVersion`, or `InvalidArgument` for a foreign id.
     #[must_use]
     pub fn unknown(&self, key: &ObjectKey) -> S3Error {
         if self.is_foreign() {

@@ -1,4 +1,4 @@
-//! A bucket as a website: which object answers a path, and what a visitor is sent to instead
+//! A bucket as a website: which object answers a path, and where visitors are redirected
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/WebsiteHosting.html>). Pure.
 
 use super::form::encoded_key;
@@ -102,7 +102,7 @@ impl Website {
         }
     }
 
-    /// Where a visitor is sent who would get this error.
+    /// The redirect for a visitor who would get this error.
     #[must_use]
     pub fn instead_of(&self, visit: Visit<'_>, status: u16) -> Option<Redirect> {
         match self {

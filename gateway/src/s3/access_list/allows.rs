@@ -13,7 +13,7 @@ pub enum Asker<'a> {
     Anybody,
 }
 
-/// What each permission of a bucket's list means in the words of policies.
+/// The policy actions that each permission in a bucket's ACL stands for.
 const BY_BUCKET: [(Permission, &[&str]); 4] = [
     (
         Permission::Read,

@@ -1,4 +1,4 @@
-//! How requests name those whom they grant something.
+//! How requests name grantees.
 
 use crate::s3::error::{ErrorCode, S3Error};
 use ringfort_wire::access_list::Grantee;

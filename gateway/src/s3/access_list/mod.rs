@@ -1,4 +1,4 @@
-//! Access control lists: what a request asks for, and which list that makes
+//! Access control lists: what a request asks for, and the resulting list
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/acl-overview.html>).
 
 pub mod allows;
@@ -37,7 +37,7 @@ pub enum Canned {
     PublicRead,
     /// Everybody may read and write.
     PublicReadWrite,
-    /// Whoever has an access key may read.
+    /// Anyone with an access key may read.
     AuthenticatedRead,
     /// For images of Amazon's virtual machines.
     AwsExecRead,
@@ -74,7 +74,7 @@ impl Canned {
         })
     }
 
-    /// What it grants beside full control for the owner.
+    /// What it grants besides full control for the owner.
     fn grants(self, bucket_owner: &str) -> Result<Vec<(Grantee, Permission)>, S3Error> {
         let owner = || Grantee::Account(bucket_owner.to_owned());
         Ok(match self {
@@ -138,7 +138,7 @@ impl Asked {
         }
     }
 
-    /// Whether this is what holds where the bucket's owner owns everything.
+    /// Whether this is the ACL that applies when the bucket owner owns everything.
     #[must_use]
     pub fn is_owners_alone(&self, owner: &str) -> bool {
         match self {
@@ -202,7 +202,7 @@ impl Asked {
     }
 }
 
-/// The list of an object that `writer` puts into a bucket where lists count.
+/// The ACL of an object that `writer` puts into a bucket with ACLs enabled.
 ///
 /// # Errors
 /// As [`Asked::list`].

@@ -11,7 +11,7 @@ use bytes::{Buf, Bytes};
 /// In what form the chunks come.
 #[derive(Clone, Debug)]
 pub enum ChunkFraming {
-    /// Signed chunks, and nothing behind the last.
+    /// Signed chunks, and nothing after the last.
     Signed(ChunkSigner),
     /// Signed chunks and a signed trailer with this checksum.
     SignedWithTrailer(ChunkSigner, Option<ChecksumAlgorithm>),
@@ -88,7 +88,7 @@ impl ChunkedDecoder {
     /// Takes in raw bytes and appends the data in them to `data`, without copying it.
     ///
     /// # Errors
-    /// What S3 answers to a body that is not as announced; the same again on every later call.
+    /// S3's error for a body that is not as announced; every later call returns it again.
     pub fn push(&mut self, mut input: Bytes, data: &mut Vec<Bytes>) -> Result<(), S3Error> {
         if let State::Refused(error) = &self.state {
             return Err(error.clone());
@@ -166,7 +166,7 @@ impl ChunkedDecoder {
             }
             State::Trailer => self.push_trailer(byte)?,
             State::Done { rest, .. } if rest.first() == Some(&byte) => *rest = &rest[1..],
-            // Bytes behind the end are as wrong as bytes out of place.
+            // Bytes after the end are as wrong as bytes out of place.
             _ => return Err(malformed()),
         }
         Ok(())

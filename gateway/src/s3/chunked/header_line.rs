@@ -1,4 +1,4 @@
-//! The line in front of a chunk: its size in hex, and in signed bodies its signature.
+//! The line before a chunk: its size in hex, and in signed bodies its signature.
 
 use crate::s3::error::{ErrorCode, S3Error};
 
@@ -51,7 +51,7 @@ fn hex_value(digit: u8) -> u8 {
     }
 }
 
-/// The refusal of everything that is no chunk.
+/// The error for anything that is not a chunk.
 pub(super) fn malformed() -> S3Error {
     S3Error::with_message(
         ErrorCode::IncompleteBody,

@@ -1,9 +1,9 @@
-//! The trailer: lines behind the last chunk, of which S3 knows a checksum and the signature over it.
+//! The trailer: the lines after the last chunk. S3 defines a checksum and the signature over it.
 
 use crate::s3::checksum::{ChecksumAlgorithm, ChecksumValue};
 use crate::s3::error::{ErrorCode, S3Error};
 
-/// What the trailer brought.
+/// The contents of the trailer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Trailers {
     /// The checksum that `x-amz-trailer` announced, and no other.

@@ -1,5 +1,4 @@
-//! What the fields of a form ask for. Each counts as the header of the same meaning, so that an upload by a form is an upload
-//! like any other.
+//! What the fields of a form ask for. Each is treated as the equivalent header, so that a form upload works like any other.
 
 use super::{malformed, missing};
 use crate::s3::error::{ErrorCode, S3Error};
@@ -45,7 +44,7 @@ pub struct Form {
     fields: Vec<(String, String)>,
 }
 
-/// What a browser is told of a stored file.
+/// The answer that a browser gets for a stored file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Success {
     /// It is sent to this address.
@@ -145,7 +144,7 @@ impl Form {
         Ok(headers)
     }
 
-    /// What the browser is to be told. An address that is none counts as absent, as on S3.
+    /// The answer that the browser should get. An invalid address counts as absent, as on S3.
     #[must_use]
     pub fn success(&self, bucket: &str, key: &str, etag: &str) -> Success {
         let address = self

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use memchr::memmem::Finder;
 use memchr::memrchr;
 
-/// What may come behind the file: fields that S3 ignores, such as the form's button.
+/// What may follow the file: fields that S3 ignores, such as the form's button.
 pub const BEHIND_BYTES_MAX: usize = 20 * 1024;
 
 /// Takes in what follows the fields.
@@ -15,7 +15,7 @@ pub struct FileReader {
     delimiter: Finder<'static>,
     /// The bytes so far end with so many of the delimiter's. They are the file's if the rest of it does not follow.
     held: usize,
-    /// What came behind the delimiter; `None`: it has not come yet.
+    /// What followed the delimiter; `None`: it has not arrived yet.
     behind: Option<Behind>,
 }
 
@@ -86,7 +86,7 @@ impl FileReader {
     /// Judges the end of the body.
     ///
     /// # Errors
-    /// `MalformedPOSTRequest` where the file has not ended. Nothing of it may be kept then.
+    /// `MalformedPOSTRequest` if the file has not ended. None of it may be kept then.
     pub fn finish(&self) -> Result<(), S3Error> {
         match &self.behind {
             Some(behind) if behind.first.len() == 2 => Ok(()),

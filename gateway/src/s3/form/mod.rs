@@ -1,7 +1,7 @@
 //! Uploads by an HTML form (<https://docs.aws.amazon.com/AmazonS3/latest/API/RESTObjectPOST.html>).
 //!
-//! Pure. `reader` takes the fields out of the front of the body, `file` finds the end of the file behind them, `fields` says
-//! what they ask for, and `policy` whether the policy that was signed allows it. Each looks at a byte once.
+//! Pure. `reader` parses the fields at the start of the body, `file` finds the end of the file after them, `fields` says what
+//! they ask for, and `policy` whether the signed policy allows it. Each reads a byte once.
 
 mod fields;
 mod file;

@@ -1,6 +1,6 @@
-//! Parameters behind the value of a header: `; name="text"; other=text` (RFC 9110, 5.6.6).
+//! Parameters after a header's value: `; name="text"; other=text` (RFC 9110, 5.6.6).
 
-/// Reads them, names in lower case; `None` where the text is something else.
+/// Parses them, with names in lower case; `None` if the text is malformed.
 pub(super) fn parameters(mut rest: &str) -> Option<Vec<(String, String)>> {
     let mut found = Vec::new();
     while let Some(next) = rest.trim_start().strip_prefix(';') {
@@ -22,7 +22,7 @@ pub(super) fn parameters(mut rest: &str) -> Option<Vec<(String, String)>> {
     rest.trim().is_empty().then_some(found)
 }
 
-/// The text up to the closing quote, and what is behind that.
+/// The text up to the closing quote, and the rest.
 fn unquoted(quoted: &str) -> Option<(String, &str)> {
     let mut text = String::new();
     let mut chars = quoted.char_indices().peekable();

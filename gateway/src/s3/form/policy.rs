@@ -1,4 +1,4 @@
-//! The policy of a form: until when it holds, and what the fields may be
+//! The policy of a form: when it expires, and what the fields may be
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/sigv4-HTTPPOSTConstructPolicy.html>).
 
 use super::fields::Form;
@@ -36,7 +36,7 @@ struct Document {
     conditions: Option<Vec<Value>>,
 }
 
-/// Fields that no condition has to name, beside checksums, which can only have a file refused.
+/// Fields that need no condition, besides checksums, which can only get a file refused.
 const FREE: [&str; 4] = ["awsaccesskeyid", "policy", "signature", "x-amz-signature"];
 /// Fields whose value is a list where a condition names its beginning.
 const LISTS: &str = "content-type";

@@ -17,7 +17,7 @@ const BOUNDARY_BYTES_MAX: usize = 70;
 /// What separates the parts of a form, by its Content-Type.
 ///
 /// # Errors
-/// `PreconditionFailed` for a body that is no form, `MalformedPOSTRequest` for one without a boundary.
+/// `PreconditionFailed` for a body that is not a form, `MalformedPOSTRequest` for one without a boundary.
 pub fn boundary(headers: &HeaderMap) -> Result<String, S3Error> {
     let value = headers.get(CONTENT_TYPE).map(|value| value.to_str());
     let text = value.and_then(Result::ok).unwrap_or_default();
@@ -44,17 +44,17 @@ fn no_file() -> S3Error {
     )
 }
 
-/// What separates two parts. A line end belongs to it, and stands nowhere else in it.
+/// What separates two parts. It includes one line end and no other.
 pub(super) fn delimiter(boundary: &str) -> Vec<u8> {
     format!("\r\n--{boundary}").into_bytes()
 }
 
-/// Takes in the body until the file begins.
+/// Consumes the body until the file begins.
 pub struct FormReader {
     delimiter: Vec<u8>,
-    /// What is not understood yet.
+    /// Input that is not parsed yet.
     buffer: BytesMut,
-    /// So many bytes of the buffer do not hold the start of what is looked for.
+    /// How many bytes of the buffer are known not to hold the start of a match.
     searched: usize,
     /// So many bytes were understood.
     taken: usize,
@@ -66,7 +66,7 @@ pub struct FormReader {
 enum Next {
     /// The first delimiter.
     Start,
-    /// A line end, or the two hyphens behind the last part.
+    /// A line end, or the two hyphens after the last part.
     Part,
     /// The headers of a part.
     Head,

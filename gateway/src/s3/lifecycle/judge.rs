@@ -1,4 +1,4 @@
-//! When something expires, and by which rule. Of several rules the earliest counts; of those with the same time, the first.
+//! When something expires, and by which rule. The earliest rule wins; on a tie, the first.
 
 use super::{Expiration, Filter, Lifecycle, Rule};
 use ringfort_wire::labels::Tags;
@@ -33,7 +33,7 @@ impl Day {
     }
 }
 
-/// What a rule may be for.
+/// What a rule can apply to.
 #[derive(Clone, Copy, Debug)]
 pub struct Subject<'a> {
     /// Its key.
@@ -57,7 +57,7 @@ impl<'a> Subject<'a> {
     }
 }
 
-/// What an older version stands behind.
+/// An older version's position relative to the newer ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Behind {
     /// When the version before it was made, and this one became an older one.
@@ -67,7 +67,7 @@ pub struct Behind {
 }
 
 impl Behind {
-    /// The place behind the newest version, which was made then.
+    /// The position after the newest version, which was created at that time.
     #[must_use]
     pub const fn newest(made_ms: u64) -> Self {
         Self {
@@ -76,7 +76,7 @@ impl Behind {
         }
     }
 
-    /// The place behind an older version that stands here.
+    /// The position after an older version at this position.
     #[must_use]
     pub fn next(self, made_ms: u64, stays: bool) -> Self {
         Self {

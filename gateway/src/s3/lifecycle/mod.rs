@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 pub struct Lifecycle {
     /// In the order of the document.
     pub rules: Vec<Rule>,
-    /// Which objects are too small for transitions: returned as it was set, for there are no transitions.
+    /// Which objects are too small for transitions: only echoed, because there are no transitions.
     pub smallest: Smallest,
 }
 

@@ -10,7 +10,7 @@ const DECODED_LENGTH: &str = "x-amz-decoded-content-length";
 /// before any of the body is read, so that one too large is refused early.
 ///
 /// # Errors
-/// `MissingContentLength` (411) if there is none, `InvalidArgument` if it is no plain decimal number.
+/// `MissingContentLength` (411) if there is none, `InvalidArgument` if it is not a plain decimal number.
 pub fn body_length(headers: &HeaderMap, is_streaming: bool) -> Result<u64, S3Error> {
     let name = if is_streaming {
         DECODED_LENGTH

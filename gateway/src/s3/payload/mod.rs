@@ -1,8 +1,8 @@
 //! From the raw bytes of a request's body to verified data and its digests, in whatever mode the body comes.
 //!
-//! Promises: data goes through in the order it came, without a copy; nothing counts before `finish` has said yes, and
-//! `finish` says yes only if length, signatures, SHA-256, `Content-MD5` and checksum are all as promised. Bounded
-//! memory. Leaves out reading from the network, and moving the digests to another thread: a reader is `Send`.
+//! Promises: data passes through in order, without a copy; nothing counts until `finish` succeeds, which it does only if length,
+//! signatures, SHA-256, `Content-MD5` and checksum are all as promised. Bounded memory. Leaves out reading from the network, and
+//! moving the digests to another thread: a reader is `Send`.
 
 mod length;
 mod reader;

@@ -16,13 +16,13 @@ pub struct PayloadReader {
     checksums: RequestChecksums,
     decoder: Option<ChunkedDecoder>,
     verifier: BodyVerifier,
-    /// For the file of a form, whose length nobody announces.
+    /// For the file of a form, whose length is not announced.
     file: Option<FileSize>,
     refusal: Option<S3Error>,
 }
 
 impl PayloadReader {
-    /// A reader for the body of a verified request, judged by its headers before any of the body is read.
+    /// A reader for the body of a verified request. Checks the headers before any of the body is read.
     /// `default_checksum` is computed if the client chose none.
     ///
     /// # Errors
@@ -156,7 +156,7 @@ impl PayloadReader {
         }
     }
 
-    /// Ends the body and judges it.
+    /// Ends the body and verifies it.
     ///
     /// # Errors
     /// What S3 answers to a body that is not as promised. Nothing of it may be kept then.

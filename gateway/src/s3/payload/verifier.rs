@@ -31,7 +31,7 @@ pub struct BodyDigests {
     pub checksum: Option<ChecksumValue>,
 }
 
-/// Takes in data and judges it. Computes the MD5 always, everything else only where it is wanted.
+/// Consumes data and verifies it. Always computes the MD5, everything else only on request.
 pub struct BodyVerifier {
     expectation: BodyExpectation,
     size: u64,
@@ -90,7 +90,7 @@ impl BodyVerifier {
         self.expectation.length = self.size;
     }
 
-    /// Judges the whole; `trailing` is the checksum that came behind the data.
+    /// Verifies the whole body; `trailing` is the checksum that followed the data.
     ///
     /// # Errors
     /// `IncompleteBody`, `XAmzContentSHA256Mismatch` or `BadDigest`; `MalformedTrailerError` for an announced checksum

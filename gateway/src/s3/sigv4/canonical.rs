@@ -8,7 +8,7 @@ use http::HeaderMap;
 use http::header::HeaderName;
 use std::fmt::Write as _;
 
-/// Undoes percent encoding; `None` for a `%` without two hex digits behind it.
+/// Undoes percent encoding; `None` for a `%` that is not followed by two hex digits.
 pub(super) fn decode(raw: &[u8], plus_is_space: bool) -> Option<Vec<u8>> {
     let mut decoded = Vec::with_capacity(raw.len());
     let mut rest = raw;

@@ -37,7 +37,7 @@ impl FileSize {
 }
 
 impl FormAuth {
-    /// Reads the fields of a form; `None`: nobody has signed it.
+    /// Reads the fields of a form; `None`: it is unsigned.
     ///
     /// # Errors
     /// `InvalidArgument` where a field is missing or malformed.
@@ -164,7 +164,7 @@ impl Verifier {
     }
 }
 
-/// Lets a form in that nobody has signed, as far as the bucket's owner will.
+/// Admits an unsigned form, as far as the bucket owner allows.
 #[must_use]
 pub fn admit_anonymous_form() -> Verified {
     Verified::of_form(None, Signing::default())

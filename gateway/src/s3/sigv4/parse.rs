@@ -193,7 +193,7 @@ fn parse_header(
     })))
 }
 
-/// The three fields behind the scheme; each stands there once, in any order, and nothing else does.
+/// The three fields after the scheme: each exactly once, in any order, and nothing else.
 struct HeaderFields<'a> {
     credential: &'a str,
     signed_headers: &'a str,
@@ -225,7 +225,7 @@ impl<'a> HeaderFields<'a> {
 }
 
 fn parse_presigned(query: &Query, parts: &Parts) -> Result<PresignedAuth, S3Error> {
-    // Of two expiries one could revive the URL, depending on who reads which: none is taken.
+    // With two expiries, one could revive the URL, depending on who reads which: neither is accepted.
     if query.has_repeated_amz_parameter() {
         return Err(S3Error::new(ErrorCode::SignatureDoesNotMatch));
     }

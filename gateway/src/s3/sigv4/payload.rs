@@ -71,7 +71,7 @@ impl PayloadClaim {
     /// Reads the header's or the parameter's value.
     ///
     /// # Errors
-    /// `NotImplemented` for Signature Version 4A's keywords, `InvalidArgument` for all that is no keyword or hash.
+    /// `NotImplemented` for Signature Version 4A's keywords, `InvalidArgument` for anything but a keyword or hash.
     pub(super) fn parse(value: &[u8]) -> Result<Self, S3Error> {
         let text = String::from_utf8_lossy(value);
         let kind = match &*text {

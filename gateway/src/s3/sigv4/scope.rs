@@ -32,7 +32,7 @@ pub(super) struct Credential {
     pub(super) service: Service,
 }
 
-/// Longer ids are nobody's, and would only fill logs.
+/// No key has a longer id, and one would only fill logs.
 const ACCESS_KEY_ID_CHARS_MAX: usize = 128;
 
 impl Credential {

@@ -1,4 +1,4 @@
-//! The token that requests with temporary credentials bring.
+//! The token in requests with temporary credentials.
 
 use super::query::Query;
 use crate::s3::error::{ErrorCode, S3Error};
@@ -10,7 +10,7 @@ pub(super) const HEADER: &str = "x-amz-security-token";
 /// environment has.
 ///
 /// # Errors
-/// `InvalidToken` where there are two, or one that is no text.
+/// `InvalidToken` if there are two, or one that is not text.
 pub fn session_token(parts: &Parts) -> Result<Option<String>, S3Error> {
     let query = Query::parse(parts.uri.query().unwrap_or_default())?;
     let headers = parts.headers.get_all(HEADER).iter();

@@ -63,7 +63,7 @@ impl Verified {
         self.signing
     }
 
-    /// Whose signature it is; `None`: nobody's, the request is anonymous.
+    /// Who signed it; `None`: the request is anonymous.
     #[must_use]
     pub fn access_key_id(&self) -> Option<&str> {
         self.access_key_id.as_deref()
@@ -147,7 +147,7 @@ impl Verifier {
         }
     }
 
-    /// Refuses what is not allowed, before anybody looks for its key.
+    /// Refuses what is not allowed, before its key is looked up.
     ///
     /// # Errors
     /// `InvalidRequest`.
@@ -178,7 +178,7 @@ impl Verifier {
             signing: Signing::VERSION_2,
             access_key_id: Some(auth.access_key_id.clone()),
             is_presigned: auth.is_presigned(),
-            // It says no more of a body than nobody's request does.
+            // It says no more about the body than an anonymous request does.
             ..admit_anonymous(parts)?
         })
     }
@@ -186,7 +186,7 @@ impl Verifier {
     /// Proves what [`super::parse`] read from the same request, with the secret of the access key id it named.
     ///
     /// # Errors
-    /// What S3 answers to a claim that is false, late, or for another region, and to headers that nobody signed.
+    /// S3's error for a claim that is false, late, or for another region, and for unsigned headers.
     pub fn verify(
         &self,
         auth: &AuthRequest,

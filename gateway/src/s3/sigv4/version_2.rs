@@ -1,8 +1,8 @@
 //! Signature Version 2, for clients that still use it: boto3 presigns URLs with it, and s3cmd
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/RESTAuthentication.html>).
 //!
-//! It covers neither the body nor most parameters, so the gateway has to be told to take it. Promises: whoever holds a
-//! presigned URL cannot make another operation of it, nor add an `x-amz-*` header.
+//! It covers neither the body nor most parameters, so it must be enabled on the gateway. Promises: the holder of a presigned URL
+//! cannot turn it into another operation, nor add an `x-amz-*` header.
 
 use super::MAX_SKEW_S;
 use super::parse::invalid_authorization;
@@ -76,7 +76,7 @@ pub struct Version2Auth {
 }
 
 impl Version2Auth {
-    /// Reads what stands behind the scheme in the header.
+    /// Reads what follows the scheme in the header.
     pub(super) fn of_header(credentials: &str) -> Result<Self, S3Error> {
         let (access_key_id, signature) = credentials.split_once(':').ok_or_else(|| {
             invalid_authorization(
@@ -208,7 +208,7 @@ fn signed_parameters(raw_query: &str) -> Result<Vec<u8>, S3Error> {
             None => (pair, None),
             Some((name, value)) => (name, Some(value)),
         };
-        // As whoever acts on it reads it: `%61cl` is `acl`.
+        // Decoded as the handler reads it: `%61cl` is `acl`.
         let name = decode(name)?;
         if SIGNED.iter().any(|known| known.as_bytes() == &name[..]) {
             signed.push((name, value));

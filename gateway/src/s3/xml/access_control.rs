@@ -1,4 +1,4 @@
-//! The document of access control lists, which is read and written alike
+//! Reads and writes the document of access control lists
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketAcl.html>).
 
 use super::OTHER_BYTES_MAX;
@@ -20,7 +20,7 @@ const PERMISSIONS: [(Permission, &str); 5] = [
 /// Reads the body of PutBucketAcl or PutObjectAcl: the owner and the grants.
 ///
 /// # Errors
-/// `MalformedACLError`; `InvalidArgument`, `UnresolvableGrantByEmailAddress` where a grantee is nobody.
+/// `MalformedACLError`; `InvalidArgument`, `UnresolvableGrantByEmailAddress` for an invalid grantee.
 pub fn read_access_control(document: &[u8]) -> Result<(String, Asked), S3Error> {
     let malformed = || S3Error::new(ErrorCode::MalformedACLError);
     let (mut owner, mut list) = (None, None);

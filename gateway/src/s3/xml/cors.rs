@@ -1,4 +1,4 @@
-//! The document of CORS rules, which is read and written alike
+//! Reads and writes the document of CORS rules
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketCors.html>).
 
 use super::OTHER_BYTES_MAX;
@@ -77,7 +77,7 @@ fn take(rule: &mut CorsRule, name: &str, text: &str) -> Result<(), S3Error> {
     }
 }
 
-/// What may name a header (RFC 9110, 5.6.2), which has `*` too.
+/// The characters allowed in a header name (RFC 9110, 5.6.2), which include `*`.
 fn is_name(text: &str) -> bool {
     let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
     !text.is_empty() && text.bytes().all(is_token)

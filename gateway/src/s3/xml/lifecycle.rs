@@ -1,4 +1,4 @@
-//! The document of lifecycle rules, which is read and written alike
+//! Reads and writes the document of lifecycle rules
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketLifecycleConfiguration.html>).
 
 use super::lifecycle_rule::Draft;
@@ -16,7 +16,7 @@ const RULES_MAX: usize = 1_000;
 /// Reads the body of a request that sets rules. One that comes without an id gets it from `new_id`.
 ///
 /// # Errors
-/// What S3 says to a document that is none, or whose rules cannot be; `NotImplemented` for transitions.
+/// S3's error for a malformed document or invalid rules; `NotImplemented` for transitions.
 pub fn read_lifecycle(
     body: &[u8],
     smallest: Smallest,

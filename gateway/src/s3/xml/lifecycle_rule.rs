@@ -1,4 +1,4 @@
-//! One lifecycle rule on its way from the document: what S3 takes for a rule, and what it says to others.
+//! Parses one lifecycle rule: what S3 accepts as a rule, and its errors for anything else.
 
 use super::read::{malformed, set_once};
 use super::tagging::TagList;

@@ -1,4 +1,4 @@
-//! The documents of object lock, which are read and written alike: a bucket's configuration, a retention, a legal hold
+//! Reads and writes the documents of object lock: a bucket's configuration, a retention, a legal hold
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutObjectLockConfiguration.html>).
 
 use super::OTHER_BYTES_MAX;

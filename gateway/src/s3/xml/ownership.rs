@@ -1,4 +1,4 @@
-//! The document of ownership controls, which is read and written alike
+//! Reads and writes the document of ownership controls
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketOwnershipControls.html>).
 
 use super::OTHER_BYTES_MAX;

@@ -110,7 +110,7 @@ impl Walk<'_> {
             }
             None => return Err(malformed()),
             Some((text, has_children)) => {
-                // Text beside elements means nothing in any of S3's documents.
+                // Text next to elements means nothing in any of S3's documents.
                 if !is_blank(text) {
                     return Err(malformed());
                 }
@@ -158,7 +158,7 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// Text that may not stand outside the root even where it is blank.
+    /// Text that must not appear outside the root, even if it is blank.
     fn cdata(&mut self, piece: &str) -> Result<(), S3Error> {
         let (text, _) = self.open.last_mut().ok_or_else(malformed)?;
         text.push_str(piece);
@@ -171,7 +171,7 @@ fn is_blank(text: &str) -> bool {
         .all(|b| matches!(b, b' ' | b'\t' | b'\r' | b'\n'))
 }
 
-/// Sets a value that a document may give once; "the last one wins" is no answer.
+/// Sets a value that a document may give only once; the last one does not win.
 pub(super) fn set_once<T>(slot: &mut Option<T>, value: T) -> Result<(), S3Error> {
     if slot.replace(value).is_some() {
         Err(malformed())

@@ -1,7 +1,7 @@
 //! The body of CompleteMultipartUpload
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_CompleteMultipartUpload.html>).
 //!
-//! The list is checked for form and order; whether the parts exist is judged by who holds them.
+//! The list is checked for form and order; the caller checks whether the parts exist.
 
 use super::COMPLETE_BYTES_MAX;
 use super::read::{Step, malformed, set_once, walk};

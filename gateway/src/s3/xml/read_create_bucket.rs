@@ -7,7 +7,7 @@ use crate::s3::error::{ErrorCode, S3Error};
 use crate::s3::tags::{Tagged, to_set};
 use ringfort_wire::labels::Tags;
 
-/// What a client asks of a bucket to come. No body at all asks for nothing.
+/// What a client asks for in a new bucket. An empty body asks for nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewBucket {
     /// Where it is to be.

@@ -27,7 +27,7 @@ pub struct DeleteRequest {
 pub struct DeleteEntry {
     /// The key as sent, to be echoed; not empty.
     pub key: String,
-    /// The version id as sent; an empty one is none.
+    /// The version id as sent; an empty one counts as absent.
     pub version_id: Option<String>,
     /// Delete only if the ETag is this one (or `*`); as sent, with or without quotes.
     pub etag: Option<String>,
@@ -49,7 +49,7 @@ impl DeleteEntry {
         version.transpose().map_err(|_| self.no_such_version())
     }
 
-    /// What is said of an id that nobody gave out, too.
+    /// Also the error for an id that was never issued.
     #[must_use]
     pub fn no_such_version(&self) -> S3Error {
         S3Error::new(ErrorCode::NoSuchVersion)

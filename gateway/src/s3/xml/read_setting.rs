@@ -1,4 +1,4 @@
-//! The body of a request that sets something of a bucket or an object, compared with what is the case.
+//! The body of a request that changes a bucket or object setting, compared with the current value.
 
 use super::OTHER_BYTES_MAX;
 use super::read::{Step, malformed, walk};

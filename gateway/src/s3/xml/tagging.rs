@@ -1,4 +1,4 @@
-//! The document of tags, which is read and written alike
+//! Reads and writes the document of tags
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutObjectTagging.html>).
 
 use super::OTHER_BYTES_MAX;

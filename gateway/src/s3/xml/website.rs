@@ -1,4 +1,4 @@
-//! The document of a website, which is read and written alike
+//! Reads and writes the document of a website
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketWebsite.html>).
 
 use super::OTHER_BYTES_MAX;
@@ -158,7 +158,7 @@ fn status(text: &str) -> Result<u16, S3Error> {
     text.trim().parse().map_err(|_| malformed())
 }
 
-/// A host, with its port perhaps: it goes into the answers' headers.
+/// A host, optionally with a port: it goes into response headers.
 fn host_name(text: &str) -> Result<String, S3Error> {
     let text = text.trim();
     let is_of_a_host = |byte: u8| byte.is_ascii_alphanumeric() || b"-._:[]".contains(&byte);

@@ -1,4 +1,4 @@
-//! The pen that every answer is written with: one root, S3's namespace, text always escaped.
+//! The XML writer for every answer: one root, S3's namespace, text always escaped.
 
 use super::escape;
 use crate::s3::storage_class::STANDARD;
@@ -10,7 +10,7 @@ pub const DECLARATION: &str = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n";
 /// S3's namespace.
 pub const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
 
-/// Whose a bucket, object or upload is.
+/// The owner of a bucket, object or upload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Owner {
     /// The canonical id.

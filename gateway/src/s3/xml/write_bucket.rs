@@ -17,7 +17,7 @@ pub struct ListedBucket {
 /// The answer of ListBuckets (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListBuckets.html>).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListBuckets {
-    /// Whose buckets.
+    /// The owner of the buckets.
     pub owner: Owner,
     /// One page, in the order of names.
     pub buckets: Vec<ListedBucket>,

@@ -56,7 +56,7 @@ pub struct ListParts {
     pub upload_id: String,
     /// Who began the upload.
     pub initiator: Owner,
-    /// Whose the object will be.
+    /// Who will own the object.
     pub owner: Owner,
     /// Echo.
     pub part_number_marker: u16,
@@ -125,7 +125,7 @@ pub struct ListedUpload {
     pub upload_id: String,
     /// Who began it.
     pub initiator: Owner,
-    /// Whose the object will be.
+    /// Who will own the object.
     pub owner: Owner,
     /// When it was begun.
     pub initiated_ms: u64,

@@ -28,7 +28,7 @@ pub fn copy_part(etag: &str, last_modified_ms: u64, checksums: &Checksums) -> St
     copy_result("CopyPartResult", etag, last_modified_ms, checksums)
 }
 
-/// What became of one entry of a DeleteObjects.
+/// The outcome of one DeleteObjects entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeleteOutcome {
     /// The key as sent.
@@ -148,7 +148,7 @@ pub struct AttributesParts {
     pub parts: Vec<AttributesPart>,
 }
 
-/// What there is to answer; what was not asked for is left out by the writer.
+/// The available attributes; the writer leaves out those that were not requested.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObjectAttributes {
     /// Without quotes, and written without: this answer alone has them bare.
