@@ -38,7 +38,7 @@ pub(super) async fn put_bucket_acl(
     bucket: &Bucket,
     document: &Bytes,
 ) -> Result<Answer, Failure> {
-    let Some((owner, asked)) = call.asked_to_set(bucket, document).await? else {
+    let Some((owner, asked)) = call.requested_acl(bucket, document).await? else {
         return Ok(empty(StatusCode::OK));
     };
     check_owner(owner.as_deref(), &bucket.owner)?;
@@ -53,7 +53,7 @@ pub(super) async fn put_object_acl(
     bucket: &Bucket,
     document: &Bytes,
 ) -> Result<Answer, Failure> {
-    let Some((owner, asked)) = call.asked_to_set(bucket, document).await? else {
+    let Some((owner, asked)) = call.requested_acl(bucket, document).await? else {
         call.find(bucket, false).await?;
         return Ok(empty(StatusCode::OK));
     };
@@ -122,7 +122,7 @@ fn check_owner(named: Option<&str>, owner: &str) -> Result<(), S3Error> {
 impl Call {
     /// The ACL that the request sets, and the owner if it names one; `None`: ACLs are disabled, and the request asks for what
     /// already applies.
-    async fn asked_to_set(
+    async fn requested_acl(
         &self,
         bucket: &Bucket,
         document: &Bytes,

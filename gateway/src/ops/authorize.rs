@@ -386,7 +386,7 @@ impl Call {
     /// Checks that the bucket still exists, for an answer that does not read its contents: no storage node has vouched for the
     /// cached bucket that authorized the request.
     pub(super) async fn confirm(&self, bucket: &Bucket) -> Result<(), Failure> {
-        self.look_again(&bucket.name).await.map(drop)
+        self.reload_bucket(&bucket.name).await.map(drop)
     }
 
     /// Reloads the request's bucket after a node reported a change, and authorizes the request again. Anything stored so far
@@ -400,7 +400,7 @@ impl Call {
         bucket: &Bucket,
         target: &Target<'_>,
     ) -> Result<Arc<Bucket>, Failure> {
-        let again = self.look_again_at(&bucket.name, target).await?;
+        let again = self.reload_bucket_for(&bucket.name, target).await?;
         match again.reference.id == bucket.reference.id {
             true => Ok(again),
             false => Err(Failure::BucketChanged),
@@ -408,11 +408,11 @@ impl Call {
     }
 
     /// The bucket that has this name now.
-    pub(super) async fn look_again(&self, name: &BucketName) -> Result<Arc<Bucket>, Failure> {
-        self.look_again_at(name, &self.target()).await
+    pub(super) async fn reload_bucket(&self, name: &BucketName) -> Result<Arc<Bucket>, Failure> {
+        self.reload_bucket_for(name, &self.target()).await
     }
 
-    async fn look_again_at(
+    async fn reload_bucket_for(
         &self,
         name: &BucketName,
         target: &Target<'_>,

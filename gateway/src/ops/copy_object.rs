@@ -58,7 +58,7 @@ pub(super) async fn copy_object(call: &Call, bucket: &Arc<Bucket>) -> Result<Ans
     }
     let object = replacement.unwrap_or_else(|| headers_of(&source.head).copied(call.headers()));
     let of_source = source.version.clone();
-    if let Some(placed) = storing.look_before_copy(size, &object, &labels).await? {
+    if let Some(placed) = storing.check_before_copy(size, &object, &labels).await? {
         return Ok(respond(&placed, of_source.as_ref()));
     }
     storing.check_room(size).await?;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Parts asked for at once.
-const PARTS_A_PAGE: usize = 1_000;
+const PARTS_PER_PAGE: usize = 1_000;
 /// How many part registers are cleared at once; few, so that other clients go first.
 const CLEARED_AT_ONCE: usize = 4;
 /// Readers of the object that used these chunks may still be running.
@@ -42,7 +42,7 @@ async fn parts_of(
     loop {
         let after = parts.last().map_or(0, |part| part.number);
         let (page, is_truncated) = coordinator
-            .parts(bucket, upload, after, PARTS_A_PAGE)
+            .parts(bucket, upload, after, PARTS_PER_PAGE)
             .await?;
         let is_empty = page.is_empty();
         parts.extend(page);

@@ -30,7 +30,7 @@ impl Call {
         };
         lifecycle
             .object_expires(self.day(), object, made_ms)
-            .map(told)
+            .map(expiration_text)
     }
 
     /// Says when an upload of the request's key is aborted, if a rule does so.
@@ -58,7 +58,7 @@ pub(super) fn put_expiration(expiration: Option<&str>, headers: &mut HeaderMap) 
     }
 }
 
-fn told(fate: Fate<'_>) -> String {
+fn expiration_text(fate: Fate<'_>) -> String {
     let date = http_date(fate.at_ms);
     format!(r#"expiry-date="{date}", rule-id="{}""#, id_of(fate))
 }
@@ -89,7 +89,7 @@ mod tests {
             rule: &rule,
         };
         assert_eq!(
-            told(fate),
+            expiration_text(fate),
             r#"expiry-date="Fri, 21 Dec 2012 00:00:00 GMT", rule-id="after %2214%22 days %C3%A9""#
         );
     }

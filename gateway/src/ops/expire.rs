@@ -26,7 +26,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 /// Versions asked for at once.
-const VERSIONS_A_PAGE: usize = 1_000;
+const VERSIONS_PER_PAGE: usize = 1_000;
 
 /// A bucket and the rules that apply to it.
 #[derive(Clone, Copy)]
@@ -53,7 +53,7 @@ fn is_due(fate: Option<Fate<'_>>, ballot: Ballot) -> bool {
 }
 
 /// Whether a removal is worth a proposal: it is due, and the version is not locked.
-fn may_go(fate: Option<Fate<'_>>, lock: &Lock, now_ms: u64) -> bool {
+fn is_removable(fate: Option<Fate<'_>>, lock: &Lock, now_ms: u64) -> bool {
     fate.is_some_and(|fate| fate.at_ms <= now_ms) && lock.removal(now_ms).is_ok()
 }
 
@@ -131,16 +131,20 @@ impl Expiry<'_> {
 
     /// Removes a key's expired older versions, and a delete marker that is its only version.
     pub(crate) async fn expire_versions(&self, key: &ObjectKey) -> Result<Removed, Failure> {
-        let (mut removed, mut judged) = (Removed::default(), None);
+        let (mut removed, mut checked_to) = (Removed::default(), None);
         let mut attempts = 0;
         while attempts < ATTEMPTS_MAX {
-            let before = judged;
-            let once = self.expire_versions_once(key, &mut judged, &mut removed);
+            let before = checked_to;
+            let once = self.expire_versions_once(key, &mut checked_to, &mut removed);
             if once.await? {
                 return Ok(removed);
             }
             // Progress resets the count, so even a key that is written constantly gets finished.
-            attempts = if judged == before { attempts + 1 } else { 0 };
+            attempts = if checked_to == before {
+                attempts + 1
+            } else {
+                0
+            };
         }
         Err(WriteError::Conflict.into())
     }
@@ -150,7 +154,7 @@ impl Expiry<'_> {
     async fn expire_versions_once(
         &self,
         key: &ObjectKey,
-        judged: &mut Option<Ballot>,
+        checked_to: &mut Option<Ballot>,
         removed: &mut Removed,
     ) -> Result<bool, Failure> {
         let reference = self.bucket.reference;
@@ -168,12 +172,12 @@ impl Expiry<'_> {
         loop {
             let page = self
                 .coordinator
-                .older_versions(reference, key, last, VERSIONS_A_PAGE)
+                .older_versions(reference, key, last, VERSIONS_PER_PAGE)
                 .await?;
             for (version, object) in &page {
                 let size = object.as_ref().map(|(summary, _)| summary.size);
                 let (next_since_ms, mut stays) = (since_ms(*version).await?, true);
-                if judged.is_none_or(|judged| version.id < judged) {
+                if checked_to.is_none_or(|checked_to| version.id < checked_to) {
                     let older = self.remove_older(key, &state, version, size, behind);
                     match older.await? {
                         Older::Changed => return Ok(false),
@@ -185,11 +189,11 @@ impl Expiry<'_> {
                             stays = false;
                         }
                     }
-                    *judged = Some(version.id);
+                    *checked_to = Some(version.id);
                 }
                 (last, behind) = (version.id, behind.next(next_since_ms, stays));
             }
-            if page.len() < VERSIONS_A_PAGE {
+            if page.len() < VERSIONS_PER_PAGE {
                 break;
             }
         }
@@ -264,7 +268,7 @@ impl Expiry<'_> {
         lock: Lock,
     ) -> Result<Older, Failure> {
         let (row, now_ms) = (self.row(key.clone()), self.now_ms());
-        if !may_go(fate, &lock, now_ms) {
+        if !is_removable(fate, &lock, now_ms) {
             return Ok(Older::Stays);
         }
         let decide = |seen: Seen<'_, KeyState>| {
@@ -387,9 +391,9 @@ mod tests {
         });
         let (mut lock, free) = (Lock::default(), Lock::default());
         lock.legal_hold = Some(true);
-        assert!(may_go(fate, &free, 10));
-        assert!(!may_go(fate, &free, 9));
-        assert!(!may_go(None, &free, 10));
-        assert!(!may_go(fate, &lock, 10));
+        assert!(is_removable(fate, &free, 10));
+        assert!(!is_removable(fate, &free, 9));
+        assert!(!is_removable(None, &free, 10));
+        assert!(!is_removable(fate, &lock, 10));
     }
 }

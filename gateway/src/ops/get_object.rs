@@ -85,7 +85,7 @@ pub(super) async fn get_object(call: &Call, bucket: &Bucket) -> Result<Answer, F
             selected.bytes.clone(),
         );
         AnswerBody::Stream {
-            stream: begun(body).await?,
+            stream: await_first_bytes(body).await?,
             left: length,
         }
     } else {
@@ -190,7 +190,7 @@ fn select_range(head: &ObjectHead, header: Option<&[u8]>) -> Result<Selected, S3
 /// An object put in one piece is its own first part.
 fn select_only_part(head: &ObjectHead, number: u16) -> Result<Selected, S3Error> {
     if number > 1 {
-        return Err(out_of_reach(head, number));
+        return Err(part_out_of_range(head, number));
     }
     Ok(Selected {
         bytes: 0..head.size,
@@ -207,7 +207,7 @@ fn select_part(head: &ObjectHead, parts: &[PartSummary], number: u16) -> Result<
     let before = usize::from(number).saturating_sub(1);
     let part = parts
         .get(before)
-        .ok_or_else(|| out_of_reach(head, number))?;
+        .ok_or_else(|| part_out_of_range(head, number))?;
     let start = parts[..before]
         .iter()
         .fold(0_u64, |sum, part| sum.saturating_add(part.size));
@@ -220,14 +220,14 @@ fn select_part(head: &ObjectHead, parts: &[PartSummary], number: u16) -> Result<
     })
 }
 
-fn out_of_reach(head: &ObjectHead, number: u16) -> S3Error {
+fn part_out_of_range(head: &ObjectHead, number: u16) -> S3Error {
     S3Error::new(ErrorCode::InvalidPartNumber)
         .with_extra("PartNumberRequested", number.to_string())
         .with_extra("ActualPartCount", head.part_count.max(1).to_string())
 }
 
 /// Waits for the first bytes, then returns the stream.
-pub(super) async fn begun(mut body: BodyStream) -> Result<BodyStream, Failure> {
+pub(super) async fn await_first_bytes(mut body: BodyStream) -> Result<BodyStream, Failure> {
     match body.next().await {
         Some(Ok(first)) => Ok(Box::pin(stream::iter([Ok(first)]).chain(body))),
         Some(Err(error)) => Err(error.into()),

@@ -1,7 +1,7 @@
 //! GetPart: one part of an upload, open or completed, by the number that it was uploaded with
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_GetPart.html>).
 
-use super::get_object::begun;
+use super::get_object::await_first_bytes;
 use super::object_answer::write_checksums;
 use super::upload_part::require_number;
 use super::uploads::{find_open, no_such_upload};
@@ -60,7 +60,7 @@ pub(super) async fn get_part(call: &Call, bucket: &Bucket) -> Result<Answer, Fai
                 bytes,
             );
             AnswerBody::Stream {
-                stream: begun(body).await?,
+                stream: await_first_bytes(body).await?,
                 left: length,
             }
         }

@@ -92,8 +92,8 @@ impl Invocation {
 
 /// Whether a header says what is requested, rather than when, by which route, or in which try.
 fn is_asked(name: &str) -> bool {
-    const OF_EACH_TRY: [&str; 3] = ["x-amz-date", "x-amz-security-token", "x-amz-user-agent"];
-    let is_of_s3 = name.starts_with("x-amz-") && !OF_EACH_TRY.contains(&name);
+    const PER_TRY: [&str; 3] = ["x-amz-date", "x-amz-security-token", "x-amz-user-agent"];
+    let is_of_s3 = name.starts_with("x-amz-") && !PER_TRY.contains(&name);
     is_of_s3
         || name.starts_with("if-")
         || name.starts_with("content-")

@@ -9,7 +9,7 @@
 //! stops when its client disconnects, because a retry would start it over.
 
 use super::invocation::Invocation;
-use super::{Call, act_on, told};
+use super::{Call, act_on, client_error};
 use crate::catalog::Bucket;
 use crate::exchange::{Answer, AnswerBody, Lasting, Made, Waiting, caught, outcome, xml};
 use crate::s3::error::S3Error;
@@ -20,7 +20,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 /// Whether the operation is answered this way.
-pub(super) fn lasts(operation: Operation) -> bool {
+pub(super) fn is_long_running(operation: Operation) -> bool {
     has_errors_inside(operation) || operation == Operation::DeleteObjects
 }
 
@@ -44,7 +44,7 @@ pub(super) async fn answer(
     let run = async move {
         caught(&own.request_id, async {
             let done = act_on(&own, bucket, &document).await;
-            done.map_err(|failure| told(&own, &failure))
+            done.map_err(|failure| client_error(&own, &failure))
                 .and_then(Made::of)
         })
         .await

@@ -36,8 +36,8 @@ pub(super) async fn list_object_versions(call: &Call, bucket: &Bucket) -> Result
         call.confirm(bucket).await?;
     } else if has_ids {
         let after = match marker {
-            Some((key, version)) => behind_version(call, bucket, key, &version).await?,
-            None => behind_key(after),
+            Some((key, version)) => after_version(call, bucket, key, &version).await?,
+            None => after_versions_of(after),
         };
         add_versions(call, bucket, after, &mut page).await?;
     } else {
@@ -153,7 +153,7 @@ fn marked_version(
     }
 }
 
-async fn behind_version(
+async fn after_version(
     call: &Call,
     bucket: &Bucket,
     key: ObjectKey,
@@ -170,12 +170,12 @@ async fn behind_version(
     let null = read.state.and_then(|state| state.versions().null_version());
     Ok(match null {
         Some(id) => AfterVersion::Version(key, id),
-        None => behind_key(After::Key(key.as_str().to_owned())),
+        None => after_versions_of(After::Key(key.as_str().to_owned())),
     })
 }
 
 /// The position after a key is after all of its versions.
-fn behind_key(after: After) -> AfterVersion {
+fn after_versions_of(after: After) -> AfterVersion {
     AfterVersion::Key(match after {
         After::Key(key) => After::Prefix(format!("{key}\0")),
         after => after,

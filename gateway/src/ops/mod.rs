@@ -217,7 +217,7 @@ pub(crate) async fn run(call: Call, mut incoming: Incoming) -> Result<Answer, S3
         incoming.slow_down(&pace);
     }
     let done = run_inner(&call, incoming, &mut pace).await;
-    let answer = done.map_err(|failure| told(&call, &failure))?;
+    let answer = done.map_err(|failure| client_error(&call, &failure))?;
     Ok(throttle(answer, pace).await)
 }
 
@@ -236,12 +236,12 @@ pub(crate) async fn read(call: Call) -> Result<Answer, S3Error> {
         act_on(&call, bucket, &Bytes::new()).await
     };
     let done = read.await;
-    let answer = done.map_err(|failure| told(&call, &failure))?;
+    let answer = done.map_err(|failure| client_error(&call, &failure))?;
     Ok(throttle(answer, pace).await)
 }
 
 /// Turns a failure into the error for the client, and logs its cause.
-fn told(call: &Call, failure: &Failure) -> S3Error {
+fn client_error(call: &Call, failure: &Failure) -> S3Error {
     if let Some(why) = failure.to_log() {
         tracing::warn!(request_id = %call.request_id, operation = call.routed.operation.name(), %why, "a request failed");
     }
@@ -273,12 +273,12 @@ async fn run_inner(
             // A policy may have conditions on what the document sets.
             let document = document(call, incoming).await?;
             call.note_document(&document);
-            let bucket = judged(call, pace).await?;
+            let bucket = authorized_bucket(call, pace).await?;
             return act_on(call, bucket, &document).await;
         }
         _ => {}
     }
-    let bucket = judged(call, pace).await?;
+    let bucket = authorized_bucket(call, pace).await?;
     incoming.slow_down(pace);
     match operation {
         Operation::PutObject => {
@@ -292,14 +292,14 @@ async fn run_inner(
         _ => {}
     }
     let document = document(call, incoming).await?;
-    if lasting::lasts(operation) {
+    if lasting::is_long_running(operation) {
         return Ok(Box::pin(lasting::answer(call, bucket, document)).await?);
     }
     act_on(call, bucket, &document).await
 }
 
 /// The request's bucket, once the request is allowed and within the bucket's rate limit.
-async fn judged(call: &Call, pace: &mut Pace) -> Result<Arc<Bucket>, Failure> {
+async fn authorized_bucket(call: &Call, pace: &mut Pace) -> Result<Arc<Bucket>, Failure> {
     let operation = call.routed.operation;
     let name = call.routed.bucket.as_ref();
     let name = name.ok_or(ErrorCode::InvalidRequest)?;
@@ -319,7 +319,7 @@ async fn judged(call: &Call, pace: &mut Pace) -> Result<Arc<Bucket>, Failure> {
 async fn act_on(call: &Call, mut bucket: Arc<Bucket>, document: &Bytes) -> Result<Answer, Failure> {
     for _ in 0..ATTEMPTS_MAX {
         match dispatch::act(call, &bucket, document).await {
-            Err(Failure::BucketChanged) => bucket = call.look_again(&bucket.name).await?,
+            Err(Failure::BucketChanged) => bucket = call.reload_bucket(&bucket.name).await?,
             // For a copy, the failure may concern its source, which is in another bucket.
             Err(failure) if !call.routed.operation.is_copy() => {
                 return Err(match &call.routed.key {

@@ -140,7 +140,7 @@ impl<'a> ObjectWrite<'a> {
         let Some(head) = read.state.as_ref().and_then(|state| state.head.as_ref()) else {
             return Ok(());
         };
-        if !is_by_another(headers, head.modified_ms, self.call.now_ms()) {
+        if !is_from_another_call(headers, head.modified_ms, self.call.now_ms()) {
             return Ok(());
         }
         Ok(check_condition(
@@ -152,7 +152,7 @@ impl<'a> ObjectWrite<'a> {
 
     /// Checks, before copying `size` bytes, whether an earlier try of the same call stored the copy, or its condition is false.
     /// Otherwise the register's round decides.
-    pub(super) async fn look_before_copy(
+    pub(super) async fn check_before_copy(
         &self,
         size: u64,
         object: &ObjectHeaders,
@@ -385,7 +385,7 @@ impl<'a> ObjectWrite<'a> {
 
 /// A signed request is valid for 15 minutes before and after its time. An object older than twice that was not written by an
 /// earlier delivery of the same request.
-const SENT_AGAIN_MAX_MS: u64 = 31 * 60 * 1000;
+const RESEND_WINDOW_MS: u64 = 31 * 60 * 1000;
 const INVOCATION_ID: &str = "amz-sdk-invocation-id";
 
 /// Whether the client holds its body back, and this is not a retry, which might find its own earlier success.
@@ -408,8 +408,8 @@ fn is_first_try(headers: &HeaderMap) -> bool {
 }
 
 /// Whether this same call cannot have written the object already: a proxy may have sent a first try twice.
-fn is_by_another(headers: &HeaderMap, modified_ms: u64, now_ms: u64) -> bool {
-    !headers.contains_key(INVOCATION_ID) || now_ms.saturating_sub(modified_ms) > SENT_AGAIN_MAX_MS
+fn is_from_another_call(headers: &HeaderMap, modified_ms: u64, now_ms: u64) -> bool {
+    !headers.contains_key(INVOCATION_ID) || now_ms.saturating_sub(modified_ms) > RESEND_WINDOW_MS
 }
 
 enum Stored {

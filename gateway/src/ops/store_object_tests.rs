@@ -41,8 +41,12 @@ fn only_a_first_try_that_waits_is_refused_early_and_never_for_its_own_success() 
         ])));
     }
     let half_an_hour_ms = 30 * 60 * 1000;
-    assert!(is_by_another(&map(&[]), 5, 5));
-    assert!(!is_by_another(&map(&[id]), 0, half_an_hour_ms));
-    assert!(!is_by_another(&map(&[id]), 9, 0));
-    assert!(is_by_another(&map(&[id]), 0, half_an_hour_ms + 60_001));
+    assert!(is_from_another_call(&map(&[]), 5, 5));
+    assert!(!is_from_another_call(&map(&[id]), 0, half_an_hour_ms));
+    assert!(!is_from_another_call(&map(&[id]), 9, 0));
+    assert!(is_from_another_call(
+        &map(&[id]),
+        0,
+        half_an_hour_ms + 60_001
+    ));
 }

@@ -80,7 +80,7 @@ async fn open_upload(
 ) -> Result<(Arc<Bucket>, OpenUpload), Failure> {
     for _ in 0..ATTEMPTS_MAX {
         match call.open_upload(&bucket).await {
-            Err(Failure::BucketChanged) => bucket = call.look_again(&bucket.name).await?,
+            Err(Failure::BucketChanged) => bucket = call.reload_bucket(&bucket.name).await?,
             Ok(upload) => return Ok((bucket, upload)),
             Err(failure) => return Err(failure),
         }

@@ -143,21 +143,21 @@ pub(super) fn refuse_missing(
     let Some(marker) = marker else {
         return named.map_or_else(|| no_such_key(key), |named| named.unknown(key));
     };
-    let method = method_on_part(operation);
+    let method = sub_resource_method(operation);
     if named.is_none() && method.is_none() {
-        return marked(no_such_key(key), marker);
+        return with_marker_headers(no_such_key(key), marker);
     }
     let refused = S3Error::new(ErrorCode::MethodNotAllowed)
         .with_extra("Method", method.unwrap_or("GET"))
         .with_extra("ResourceType", "DeleteMarker")
         .with_header(ALLOW, "DELETE")
         .with_header(LAST_MODIFIED, http_date(marker.made_ms));
-    marked(refused, marker)
+    with_marker_headers(refused, marker)
 }
 
 /// The method of a request for a sub-resource that objects have and delete markers lack. S3 treats GetObjectAcl as a read of the
 /// object itself.
-const fn method_on_part(operation: Operation) -> Option<&'static str> {
+const fn sub_resource_method(operation: Operation) -> Option<&'static str> {
     match operation {
         Operation::GetObjectTagging
         | Operation::GetObjectRetention
@@ -171,7 +171,7 @@ const fn method_on_part(operation: Operation) -> Option<&'static str> {
     }
 }
 
-fn marked(error: S3Error, marker: Version) -> S3Error {
+fn with_marker_headers(error: S3Error, marker: Version) -> S3Error {
     error
         .with_header(HeaderName::from_static(DELETE_MARKER), "true")
         .with_header(
