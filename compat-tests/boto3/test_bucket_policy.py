@@ -199,7 +199,7 @@ def test_a_wrong_policy_changes_nothing(s3, nobody, bucket):
     for wrong, place in (
         ('{"Version": "2012-10-17",\n "Statement": []}', "line 2, column 15"),
         (json.dumps({"Statement": statement(bucket, "s3:GetObjct")}), "s3:GetObjct"),
-        (json.dumps({"Statement": statement("another", "s3:*")}), "no resource of this bucket"),
+        (json.dumps({"Statement": statement("another", "s3:*")}), "not a resource of this bucket"),
         (json.dumps({"Statement": statement(bucket, "s3:*"), "Id": "x" * 20_480}), "20480 bytes"),
     ):
         with pytest.raises(s3.exceptions.ClientError) as refused:

@@ -72,13 +72,16 @@ pub(crate) fn parse(text: &str) -> Result<Value, Wrong> {
     let mut reader = Reader { text, at: 0 };
     reader.skip_space();
     if reader.peek() != Some(b'{') {
-        return Err(Wrong::new(reader.at, "a policy begins with '{'"));
+        return Err(Wrong::new(reader.at, "a policy must begin with '{'"));
     }
     let value = reader.value(0)?;
     reader.skip_space();
     match reader.peek() {
         None => Ok(value),
-        Some(_) => Err(Wrong::new(reader.at, "something follows the policy's end")),
+        Some(_) => Err(Wrong::new(
+            reader.at,
+            "unexpected text after the end of the policy",
+        )),
     }
 }
 
@@ -106,7 +109,7 @@ impl Reader<'_> {
 
     fn wrong<T>(&self, message: &str) -> Result<T, Wrong> {
         let message = match self.peek() {
-            None => format!("the policy ends here; {message}"),
+            None => format!("unexpected end of the policy; {message}"),
             Some(_) => message.to_owned(),
         };
         Err(Wrong::new(self.at, message))
@@ -114,7 +117,7 @@ impl Reader<'_> {
 
     fn value(&mut self, depth: usize) -> Result<Value, Wrong> {
         if depth == DEPTH_MAX {
-            return self.wrong("this is nested too deeply for a policy");
+            return self.wrong("the policy is nested too deeply");
         }
         let at = self.at;
         let data = match self.peek() {
@@ -138,15 +141,15 @@ impl Reader<'_> {
             self.skip_space();
             let at = self.at;
             if self.peek() != Some(b'"') {
-                return self.wrong("a name in quotes is expected");
+                return self.wrong("expected a quoted name");
             }
             let name = self.string()?;
             if members.iter().any(|member| member.name == name) {
-                return Err(Wrong::new(at, format!("{name:?} is there twice")));
+                return Err(Wrong::new(at, format!("{name:?} appears twice")));
             }
             self.skip_space();
             if !self.take(b':') {
-                return self.wrong("a ':' is expected");
+                return self.wrong("expected ':'");
             }
             self.skip_space();
             let value = self.value(depth + 1)?;
@@ -156,7 +159,7 @@ impl Reader<'_> {
                 return Ok(Data::Object(members));
             }
             if !self.take(b',') {
-                return self.wrong("a ',' or '}' is expected");
+                return self.wrong("expected ',' or '}'");
             }
         }
     }
@@ -176,7 +179,7 @@ impl Reader<'_> {
                 return Ok(Data::List(values));
             }
             if !self.take(b',') {
-                return self.wrong("a ',' or ']' is expected");
+                return self.wrong("expected ',' or ']'");
             }
         }
     }
@@ -189,7 +192,7 @@ impl Reader<'_> {
             let plain = rest.find(|c: char| matches!(c, '"' | '\\') || c < ' ');
             let Some(plain) = plain else {
                 self.at = self.text.len();
-                return self.wrong("a '\"' is expected");
+                return self.wrong("expected '\"'");
             };
             read.push_str(&rest[..plain]);
             self.at += plain;
@@ -197,7 +200,7 @@ impl Reader<'_> {
                 return Ok(read);
             }
             if !self.take(b'\\') {
-                return self.wrong("a control character in a text has to be escaped");
+                return self.wrong("control characters in a string must be escaped");
             }
             read.push(self.escaped()?);
         }
@@ -229,10 +232,10 @@ impl Reader<'_> {
                 let mut read = char::decode_utf16(units);
                 match (read.next(), read.next()) {
                     (Some(Ok(character)), None) => character,
-                    _ => return Err(Wrong::new(at, "this is no character")),
+                    _ => return Err(Wrong::new(at, "invalid Unicode escape")),
                 }
             }
-            _ => return Err(Wrong::new(at, "JSON has no such escape")),
+            _ => return Err(Wrong::new(at, "invalid escape sequence")),
         })
     }
 
@@ -255,7 +258,7 @@ impl Reader<'_> {
         let written = &self.text[begins..self.at];
         match written.parse::<f64>() {
             Ok(number) if number.is_finite() => Ok(Data::Number(written.to_owned())),
-            _ => Err(Wrong::new(begins, "this is no number")),
+            _ => Err(Wrong::new(begins, "invalid number")),
         }
     }
 
@@ -271,7 +274,7 @@ impl Reader<'_> {
                 return Ok(data);
             }
         }
-        self.wrong("a value is expected")
+        self.wrong("expected a value")
     }
 }
 

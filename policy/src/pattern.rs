@@ -60,7 +60,7 @@ impl Template {
         while let Some(character) = rest.chars().next() {
             if has_variables && let Some(begun) = rest.strip_prefix("${") {
                 let Some((inner, behind)) = begun.split_once('}') else {
-                    return Err("a variable has no '}'".to_owned());
+                    return Err("a variable is missing its closing '}'".to_owned());
                 };
                 parts.push(variable(inner)?);
                 rest = behind;
@@ -77,7 +77,9 @@ impl Template {
             .iter()
             .filter(|part| matches!(part, Part::Variable { .. }));
         match variables.count() > VARIABLES_MAX {
-            true => Err(format!("a text has at most {VARIABLES_MAX} variables")),
+            true => Err(format!(
+                "a string can have at most {VARIABLES_MAX} variables"
+            )),
             false => Ok(Self(parts)),
         }
     }
@@ -142,13 +144,15 @@ fn variable(inner: &str) -> Result<Part, String> {
         Some((name, default)) => {
             let quoted = default.trim().strip_prefix('\'');
             let Some(default) = quoted.and_then(|text| text.strip_suffix('\'')) else {
-                return Err("the default of a variable stands in single quotes".to_owned());
+                return Err("a variable's default must be in single quotes".to_owned());
             };
             (name, Some(default.to_owned()))
         }
     };
     if !name.contains(':') || name.contains(char::is_whitespace) {
-        return Err(format!("{name:?} is no variable: they are condition keys"));
+        return Err(format!(
+            "{name:?} is not a valid variable: use a condition key"
+        ));
     }
     Ok(Part::Variable {
         name: folded(name),

@@ -124,7 +124,7 @@ impl Principals {
             Data::Text(text) if text == "*" => return Ok(vec![Principal::Everyone]),
             Data::Object(members) if !members.is_empty() => members,
             _ => {
-                let message = "a principal is \"*\", or {\"AWS\": …} with accounts and users";
+                let message = "a principal must be \"*\", or {\"AWS\": …} with accounts and users";
                 return Err(Wrong::new(value.at, message));
             }
         };
@@ -201,7 +201,7 @@ fn read_one(kind: &Member, at: usize, text: &str) -> Result<Principal, Wrong> {
         "AWS" | "CanonicalUser" | "Federated" | "Service" if !is_name => Err(Wrong::new(
             at,
             format!(
-                "{text:?} is no principal: names have no wildcards and no variables, and \"*\" alone stands for everyone"
+                "{text:?} is not a valid principal: names cannot contain wildcards or variables; \"*\" alone stands for everyone"
             ),
         )),
         "AWS" => of_aws(text).map_err(|message| Wrong::new(at, message)),
@@ -211,7 +211,7 @@ fn read_one(kind: &Member, at: usize, text: &str) -> Result<Principal, Wrong> {
         other => Err(Wrong::new(
             kind.at,
             format!(
-                "{other:?} is no kind of principal: AWS, CanonicalUser, Federated and Service are"
+                "{other:?} is not a principal type: use AWS, CanonicalUser, Federated or Service"
             ),
         )),
     }
@@ -263,6 +263,7 @@ fn provider(text: &str) -> &str {
 
 fn no_arn(text: &str) -> String {
     format!(
-        "{text:?} is no principal: write arn:aws:iam::ACCOUNT:root, arn:aws:iam::ACCOUNT:user/NAME or arn:aws:iam::ACCOUNT:role/NAME"
+        "{text:?} is not a valid principal: use arn:aws:iam::ACCOUNT:root, arn:aws:iam::ACCOUNT:user/NAME or \
+         arn:aws:iam::ACCOUNT:role/NAME"
     )
 }

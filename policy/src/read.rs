@@ -55,7 +55,7 @@ enum Holder<'a> {
 
 fn read(text: &str, holder: Holder<'_>) -> Result<Policy, Wrong> {
     if text.len() > POLICY_BYTES_MAX {
-        let message = format!("a policy has at most {POLICY_BYTES_MAX} bytes");
+        let message = format!("a policy can have at most {POLICY_BYTES_MAX} bytes");
         return Err(Wrong::new(POLICY_BYTES_MAX, message));
     }
     let document = parse(text)?;
@@ -68,7 +68,7 @@ fn read(text: &str, holder: Holder<'_>) -> Result<Policy, Wrong> {
             _ => {
                 return Err(Wrong::new(
                     version.value.at,
-                    "a version is 2012-10-17 or 2008-10-17",
+                    "Version must be 2012-10-17 or 2008-10-17",
                 ));
             }
         },
@@ -87,7 +87,7 @@ fn read(text: &str, holder: Holder<'_>) -> Result<Policy, Wrong> {
         Data::List(list) if list.is_empty() => {
             return Err(Wrong::new(
                 statements.value.at,
-                "a policy has at least one statement",
+                "a policy needs at least one statement",
             ));
         }
         Data::List(list) => list.iter().map(|value| reader.statement(value)).collect(),
@@ -113,7 +113,7 @@ impl Reader<'_> {
         let effect = match as_text(&effect.value)? {
             "Allow" => Effect::Allow,
             "Deny" => Effect::Deny,
-            _ => return Err(Wrong::new(effect.value.at, "an effect is Allow or Deny")),
+            _ => return Err(Wrong::new(effect.value.at, "Effect must be Allow or Deny")),
         };
         let principals = self.principals(&mut members, effect)?;
         let (action, is_negated) = members.either("Action", "NotAction")?;
@@ -144,15 +144,14 @@ impl Reader<'_> {
             return match named.or_else(|| members.take("NotPrincipal")) {
                 None => Ok(Principals::everyone()),
                 Some(member) => {
-                    let message =
-                        "only policies of buckets name principals: this one is for whoever has it";
+                    let message = "this policy cannot name principals: it applies to the identity it is attached to";
                     Err(Wrong::new(member.at, message))
                 }
             };
         }
         let (principal, is_negated) = members.either("Principal", "NotPrincipal")?;
         if is_negated && matches!(self.holder, Holder::Trust) {
-            let message = "a trust policy has no NotPrincipal: name those who may assume the role";
+            let message = "a trust policy cannot use NotPrincipal: list who may assume the role";
             return Err(Wrong::new(principal.at, message));
         }
         if is_negated && effect == Effect::Allow {
@@ -205,7 +204,8 @@ impl Reader<'_> {
         let pattern = Template::parse(&text.to_ascii_lowercase(), false, true)
             .map_err(|message| Wrong::new(at, message))?;
         if let Holder::Trust = self.holder {
-            let message = format!("{text:?} does not assume a role: sts:AssumeRole does");
+            let message =
+                format!("{text:?} is not an action that assumes a role: use sts:AssumeRole");
             return match names_an_assumption(pattern.parts()) {
                 true => Ok(pattern),
                 false => Err(Wrong::new(at, message)),
@@ -225,18 +225,19 @@ impl Reader<'_> {
         let fields: Vec<&str> = text.splitn(6, ':').collect();
         let mut before = fields.iter().take(5);
         if self.has_variables && before.any(|field| field.contains("${")) {
-            let message = "in an ARN, variables can only stand behind the fifth colon";
+            let message = "in an ARN, variables are only allowed after the fifth colon";
             return Err(Wrong::new(at, message));
         }
         if fields.get(2).is_some_and(|it| it.contains(['*', '?'])) {
-            let message = "in an ARN, no wildcard can stand for the service";
+            let message = "in an ARN, the service cannot contain a wildcard";
             return Err(Wrong::new(at, message));
         }
         let pattern = self.template(at, text, true)?;
         let Holder::Bucket(bucket) = self.holder else {
             let is_arn = text == "*" || text.starts_with("arn:");
-            let message =
-                format!("{text:?} is no resource: write \"*\", or an ARN such as {ARN}bucket/*");
+            let message = format!(
+                "{text:?} is not a valid resource: use \"*\", or an ARN such as {ARN}bucket/*"
+            );
             return is_arn.then_some(pattern).ok_or(Wrong::new(at, message));
         };
         let own = format!("{ARN}{bucket}");
@@ -244,7 +245,7 @@ impl Reader<'_> {
             true => Ok(pattern),
             false => Err(Wrong::new(
                 at,
-                format!("{text:?} is no resource of this bucket: those are {own} and {own}/*"),
+                format!("{text:?} is not a resource of this bucket: use {own} or {own}/*"),
             )),
         }
     }
@@ -260,7 +261,7 @@ impl Reader<'_> {
             for key in object(&operator.value)? {
                 let name = folded(&key.name);
                 if names.contains(&name) {
-                    let message = format!("{:?} is there twice, in another case", key.name);
+                    let message = format!("{:?} appears twice (keys ignore case)", key.name);
                     return Err(Wrong::new(key.at, message));
                 }
                 names.push(name.clone());
@@ -329,7 +330,7 @@ impl<'a> Members<'a> {
     fn require(&mut self, name: &str) -> Result<&'a Member, Wrong> {
         let at = self.at;
         self.take(name)
-            .ok_or_else(|| Wrong::new(at, format!("{name} is missing here")))
+            .ok_or_else(|| Wrong::new(at, format!("{name} is missing")))
     }
 
     /// One of two elements, and whether it is the second.
@@ -337,9 +338,9 @@ impl<'a> Members<'a> {
         match (self.take(name), self.take(negated)) {
             (Some(member), None) => Ok((member, false)),
             (None, Some(member)) => Ok((member, true)),
-            (None, None) => Err(Wrong::new(self.at, format!("{name} is missing here"))),
+            (None, None) => Err(Wrong::new(self.at, format!("{name} is missing"))),
             (Some(_), Some(second)) => {
-                let message = format!("{name} and {negated} exclude each other");
+                let message = format!("{name} and {negated} are mutually exclusive");
                 Err(Wrong::new(second.at, message))
             }
         }
@@ -349,7 +350,7 @@ impl<'a> Members<'a> {
         match self.left.first() {
             None => Ok(()),
             Some(member) => {
-                let message = format!("policies have no element {:?} here", member.name);
+                let message = format!("unexpected element {:?}", member.name);
                 Err(Wrong::new(member.at, message))
             }
         }
@@ -359,14 +360,14 @@ impl<'a> Members<'a> {
 fn object(value: &Value) -> Result<&[Member], Wrong> {
     match &value.data {
         Data::Object(members) => Ok(members),
-        _ => Err(Wrong::new(value.at, "an object is expected, in { }")),
+        _ => Err(Wrong::new(value.at, "expected a JSON object")),
     }
 }
 
 fn as_text(value: &Value) -> Result<&str, Wrong> {
     match &value.data {
         Data::Text(text) => Ok(text),
-        _ => Err(Wrong::new(value.at, "a text in quotes is expected")),
+        _ => Err(Wrong::new(value.at, "expected a quoted string")),
     }
 }
 
@@ -375,7 +376,7 @@ pub(crate) fn texts(value: &Value) -> Result<Vec<(usize, String)>, Wrong> {
     let one = |value: &Value| match &value.data {
         Data::Text(text) | Data::Number(text) => Ok((value.at, text.clone())),
         Data::Bool(truth) => Ok((value.at, truth.to_string())),
-        _ => Err(Wrong::new(value.at, "a text in quotes is expected")),
+        _ => Err(Wrong::new(value.at, "expected a quoted string")),
     };
     match &value.data {
         Data::List(list) if list.is_empty() => Err(Wrong::new(value.at, "this list is empty")),

@@ -39,7 +39,7 @@ pub(super) fn require_locks(catalog: &Catalog) -> Result<(), S3Error> {
         true => Ok(()),
         false => Err(S3Error::with_message(
             ErrorCode::NotImplemented,
-            "Object lock needs feature level 1 of the cluster: `ringfort layout apply --level 1` raises it",
+            "Object lock needs feature level 1: raise the cluster's level with `ringfort layout apply --level 1`",
         )),
     }
 }

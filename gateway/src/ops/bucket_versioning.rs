@@ -26,7 +26,7 @@ pub(super) async fn put_bucket_versioning(
     if !catalog.may_have_versions() {
         return Err(S3Error::with_message(
             ErrorCode::NotImplemented,
-            "Versions need feature level 1 of the cluster: `ringfort layout apply --level 1` raises it",
+            "Versioning needs feature level 1: raise the cluster's level with `ringfort layout apply --level 1`",
         )
         .into());
     }

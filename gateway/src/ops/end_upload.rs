@@ -106,7 +106,7 @@ pub(super) fn clear_parts_of(
                         .propose(reference, &row, &operation, decide)
                         .await
                     {
-                        tracing::debug!(%error, "cannot empty the record of a part");
+                        tracing::debug!(%error, "cannot clear the record of a part");
                     }
                 }
             })

@@ -65,7 +65,7 @@ impl Call {
         Err(S3Error::with_message(
             ErrorCode::NotImplemented,
             format!(
-                "This needs feature level {level} of the cluster. An operator can raise it when all processes support it: \
+                "This needs feature level {level}. An operator can raise the cluster's level once all processes support it: \
                  ringfort layout apply --level {level}"
             ),
         )

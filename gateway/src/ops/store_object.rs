@@ -69,7 +69,7 @@ impl WriteReceipt {
         }
         .ok_or_else(|| {
             Failure::Write(WriteError::Corrupt(
-                "the answer kept for a retry cannot be read".to_owned(),
+                "cannot decode the answer stored for a retry".to_owned(),
             ))
         })
     }

@@ -93,7 +93,7 @@ fn refuse_header(
         // Never a silent part of a whole copy, never a plain PUT that was meant to be a copy.
         "copy-source-range" if operation != Operation::UploadPartCopy => {
             Err(S3Error::invalid_argument(
-                "The copy source range is only for copies of a part",
+                "A copy source range is only allowed when copying a part",
                 name,
                 value,
             ))

@@ -6,17 +6,17 @@ use super::*;
 fn a_policy_is_refused_with_the_place_of_the_mistake() {
     let with = |more: &str| format!("{{\n\"Statement\":\n {}}}", statement("Allow", more));
     for (text, wanted) in [
-        ("", "line 1, column 1: a policy begins with"),
+        ("", "line 1, column 1: a policy must begin with"),
         ("{}", "line 1, column 1: Statement is missing"),
         (
             r#"{"Version": "2013-01-01", "Statement": []}"#,
-            "column 13: a version is",
+            "column 13: Version must be",
         ),
         (r#"{"Statement": []}"#, "at least one statement"),
-        (r#"{"Statement": [7]}"#, "column 16: an object is expected"),
+        (r#"{"Statement": [7]}"#, "column 16: expected a JSON object"),
         (
             r#"{"Statement": {"Effect": "allow"}}"#,
-            "column 26: an effect is",
+            "column 26: Effect must be",
         ),
         (&with(r#""Resources": 1"#), "line 3"),
         (
@@ -27,19 +27,19 @@ fn a_policy_is_refused_with_the_place_of_the_mistake() {
         (&with(r#""Action": []"#), "this list is empty"),
         (
             &with(r#""Action": "s3:*", "NotAction": "s3:*""#),
-            "exclude each other",
+            "mutually exclusive",
         ),
         (
             &with(r#""Resource": "arn:aws:s3:::other/*""#),
-            "no resource of this bucket",
+            "not a resource of this bucket",
         ),
         (
             &with(r#""Resource": "arn:aws:s3:::photo""#),
-            "no resource of this bucket",
+            "not a resource of this bucket",
         ),
         (
             &with(r#""Resource": "arn:aws:s3:::photos2/*""#),
-            "no resource of this bucket",
+            "not a resource of this bucket",
         ),
         (
             &with(r#""NotPrincipal": {"AWS": "alice"}"#),
@@ -47,13 +47,13 @@ fn a_policy_is_refused_with_the_place_of_the_mistake() {
         ),
         (
             &with(r#""Principal": {"AWS": "arn:aws:iam::*:root"}"#),
-            "no principal",
+            "not a valid principal",
         ),
         (
             &with(r#""Principal": {"aws": "*"}"#),
-            "no kind of principal",
+            "not a principal type",
         ),
-        (&with(r#""Principal": "alice""#), "a principal is"),
+        (&with(r#""Principal": "alice""#), "a principal must be"),
         (
             &with(r#""Condition": {"StringEqual": {"s3:prefix": "a"}}"#),
             "no condition operator",
@@ -85,19 +85,19 @@ fn a_policy_is_refused_with_the_place_of_the_mistake() {
         // The names of condition keys are not case-sensitive.
         (
             &with(r#""Condition": {"StringEquals": {"s3:prefix": "a", "S3:Prefix": "b"}}"#),
-            "there twice",
+            "appears twice",
         ),
         (
             &with(r#""Principal": {"Service": "*"}"#),
-            "no wildcards and no variables",
+            "cannot contain wildcards or variables",
         ),
         (
             &with(r#""Principal": {"AWS": "arn:aws:iam::alice:user/${aws:username}"}"#),
-            "no wildcards and no variables",
+            "cannot contain wildcards or variables",
         ),
         (
             &with(r#""Resource": "arn:aws:*:::photos/*""#),
-            "no wildcard can stand",
+            "service cannot contain a wildcard",
         ),
     ] {
         let refused = refused(text);
@@ -107,17 +107,17 @@ fn a_policy_is_refused_with_the_place_of_the_mistake() {
     assert!(refused(&long).contains("at most 20480 bytes"));
 }
 
-/// "Where you can use policy variables" in AWS's guide: behind the fifth colon of a resource, and in texts and ARNs of conditions.
+/// "Where you can use policy variables" in AWS's guide: after the fifth colon of a resource, and in texts and ARNs of conditions.
 #[test]
 fn variables_are_refused_where_they_cannot_stand() {
     for (more, wanted) in [
         (
             r#""Resource": "arn:${aws:username}:s3:::photos/*""#,
-            "behind the fifth colon",
+            "after the fifth colon",
         ),
         (
             r#""Resource": "arn:aws:s3:::photos/${ aws:username}""#,
-            "no variable",
+            "not a valid variable",
         ),
         (
             r#""Condition": {"Bool": {"aws:SecureTransport": "${aws:PrincipalTag/tls, 'true'}"}}"#,

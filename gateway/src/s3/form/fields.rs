@@ -128,13 +128,13 @@ impl Form {
                     continue;
                 }
                 "x-amz-content-sha256" | "x-amz-copy-source" | "x-amz-decoded-content-length" => {
-                    return Err(refused("The field means nothing in a form"));
+                    return Err(refused("This field is not allowed in a form"));
                 }
                 "content-md5" => name,
                 _ if STORED.contains(&name) || name.starts_with("x-amz-") => name,
                 _ => continue,
             };
-            let cannot = || refused("The field cannot be taken as a header");
+            let cannot = || refused("This field cannot be used as a header");
             let field = HeaderName::from_bytes(header.as_bytes()).map_err(|_| cannot())?;
             let value = HeaderValue::from_bytes(value.as_bytes()).map_err(|_| cannot())?;
             if !value.is_empty() || header.starts_with(METADATA_PREFIX) {

@@ -309,7 +309,7 @@ fn signed_headers(text: &str) -> Result<Vec<HeaderName>, &'static str> {
             return Err("SignedHeaders must name headers in lower case.");
         }
         let name = HeaderName::from_bytes(name.as_bytes())
-            .map_err(|_| "SignedHeaders must name headers.")?;
+            .map_err(|_| "SignedHeaders must list valid header names.")?;
         if names
             .last()
             .is_some_and(|last| last.as_str() >= name.as_str())
