@@ -131,30 +131,26 @@ impl Expiry<'_> {
 
     /// Removes a key's expired older versions, and a delete marker that is its only version.
     pub(crate) async fn expire_versions(&self, key: &ObjectKey) -> Result<Removed, Failure> {
-        let (mut removed, mut checked_to) = (Removed::default(), None);
+        let (mut removed, mut cursor) = (Removed::default(), None);
         let mut attempts = 0;
         while attempts < ATTEMPTS_MAX {
-            let before = checked_to;
-            let once = self.expire_versions_once(key, &mut checked_to, &mut removed);
+            let before = cursor;
+            let once = self.expire_versions_once(key, &mut cursor, &mut removed);
             if once.await? {
                 return Ok(removed);
             }
             // Progress resets the count, so even a key that is written constantly gets finished.
-            attempts = if checked_to == before {
-                attempts + 1
-            } else {
-                0
-            };
+            attempts = if cursor == before { attempts + 1 } else { 0 };
         }
         Err(WriteError::Conflict.into())
     }
 
-    /// `false`: the key changed meanwhile. Versions down to `judged` have been checked: those that remain stay, and count for the
+    /// `false`: the key changed meanwhile. Versions down to `cursor` have been checked: those that remain stay, and count for the
     /// versions below them.
     async fn expire_versions_once(
         &self,
         key: &ObjectKey,
-        checked_to: &mut Option<Ballot>,
+        cursor: &mut Option<Ballot>,
         removed: &mut Removed,
     ) -> Result<bool, Failure> {
         let reference = self.bucket.reference;
@@ -177,7 +173,7 @@ impl Expiry<'_> {
             for (version, object) in &page {
                 let size = object.as_ref().map(|(summary, _)| summary.size);
                 let (next_since_ms, mut stays) = (since_ms(*version).await?, true);
-                if checked_to.is_none_or(|checked_to| version.id < checked_to) {
+                if cursor.is_none_or(|cursor| version.id < cursor) {
                     let older = self.remove_older(key, &state, version, size, behind);
                     match older.await? {
                         Older::Changed => return Ok(false),
@@ -189,7 +185,7 @@ impl Expiry<'_> {
                             stays = false;
                         }
                     }
-                    *checked_to = Some(version.id);
+                    *cursor = Some(version.id);
                 }
                 (last, behind) = (version.id, behind.next(next_since_ms, stays));
             }
