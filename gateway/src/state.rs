@@ -3,7 +3,7 @@
 use crate::catalog::{AccessKey, Catalog, Turn};
 use crate::config::GatewayConfig;
 use crate::coordinator::Coordinator;
-use crate::exchange::Works;
+use crate::exchange::WorkRegistry;
 use crate::oidc::Providers;
 use crate::quota::Quotas;
 use crate::rate_limits::RateLimits;
@@ -29,7 +29,7 @@ pub struct Gateway {
     config: GatewayConfig,
     pub(crate) verifier: Verifier,
     pub(crate) requests: Arc<Semaphore>,
-    works: Arc<Works>,
+    works: Arc<WorkRegistry>,
     /// Identifies this process.
     id: [u8; 16],
     /// The id as answers show it: the second half of a request's name.
@@ -96,7 +96,7 @@ impl Gateway {
     }
 
     /// Long-running requests.
-    pub(crate) fn works(&self) -> &Arc<Works> {
+    pub(crate) fn works(&self) -> &Arc<WorkRegistry> {
         &self.works
     }
 

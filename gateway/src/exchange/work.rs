@@ -133,9 +133,9 @@ pub(crate) async fn outcome(mut stage: watch::Receiver<Stage>) -> Result<Made, S
 
 /// Work in progress and recent successes, by the call that asked for them.
 #[derive(Default)]
-pub(crate) struct Works(Mutex<HashMap<InvocationDigest, Waiting>>);
+pub(crate) struct WorkRegistry(Mutex<HashMap<InvocationDigest, Waiting>>);
 
-impl Works {
+impl WorkRegistry {
     /// Begins the work, unless an earlier try of the same call has.
     pub(crate) fn enter(
         self: &Arc<Self>,

@@ -36,7 +36,7 @@ async fn what_ends_within_a_moment_has_its_own_status_and_what_lasts_is_begun_wi
     for (takes, is_told) in [(MOMENT / 2, true), (2 * MOMENT, false)] {
         let (works, own, runs) = (Arc::default(), Arc::default(), Arc::default());
         let work = run(&runs, &own, takes, refused.clone());
-        let mut waiting = Works::enter(&works, None, &own, work);
+        let mut waiting = WorkRegistry::enter(&works, None, &own, work);
         let began = Instant::now();
         let outcome = waiting.for_a_moment(began).await;
         assert_eq!(outcome.is_some(), is_told);
@@ -52,14 +52,14 @@ async fn a_refusal_that_is_found_late_still_has_its_own_status() {
         sleep(3 * MOMENT).await;
         Err(ErrorCode::PreconditionFailed.into())
     };
-    let mut waiting = Works::enter(&works, None, &own, judging);
+    let mut waiting = WorkRegistry::enter(&works, None, &own, judging);
     let outcome = waiting.for_a_moment(Instant::now()).await.unwrap();
     assert_eq!(outcome.unwrap_err().code, ErrorCode::PreconditionFailed);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_later_try_of_the_same_call_meets_the_first_or_its_success() {
-    let works: Arc<Works> = Arc::default();
+    let works: Arc<WorkRegistry> = Arc::default();
     let runs = Arc::default();
     let ask = |call, document| {
         let own = Arc::default();
@@ -83,7 +83,7 @@ async fn a_later_try_of_the_same_call_meets_the_first_or_its_success() {
 
 #[tokio::test(start_paused = true)]
 async fn a_try_behind_a_failure_begins_anew() {
-    let works: Arc<Works> = Arc::default();
+    let works: Arc<WorkRegistry> = Arc::default();
     let runs = Arc::default();
     for _ in 0..2 {
         let own = Arc::default();
@@ -98,7 +98,7 @@ async fn a_try_behind_a_failure_begins_anew() {
 #[tokio::test(start_paused = true)]
 async fn work_that_nobody_can_come_back_for_ends_with_its_client() {
     for (call, goes_on) in [(None, false), (CALL, true)] {
-        let works: Arc<Works> = Arc::default();
+        let works: Arc<WorkRegistry> = Arc::default();
         let own: Arc<Work> = Arc::default();
         let copied = Arc::new(AtomicUsize::new(0));
         let (work, count) = (Arc::clone(&own), Arc::clone(&copied));

@@ -90,12 +90,12 @@ fn answer_meanwhile(
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
-    use crate::exchange::{Failure, Work, Works};
+    use crate::exchange::{Failure, Work, WorkRegistry};
     use crate::s3::error::ErrorCode;
 
     #[tokio::test(start_paused = true)]
     async fn whoever_notes_the_outcome_does_not_keep_the_work_alive() {
-        let (works, own): (Arc<Works>, Arc<Work>) = (Arc::default(), Arc::default());
+        let (works, own): (Arc<WorkRegistry>, Arc<Work>) = (Arc::default(), Arc::default());
         let work = Arc::clone(&own);
         let copying = async move {
             let copied = work

@@ -196,13 +196,13 @@ impl Checkpointer {
                 drop(state);
                 *self.reached.lock() = frozen.checkpoint.position;
             }
-            Err(IndexError::Passing(why)) => {
+            Err(IndexError::Transient(why)) => {
                 // The last state of the file is whole, and memory holds the rest, as long as that may grow.
                 if self.failed.fetch_add(1, Ordering::Relaxed) + 1 >= TRIES {
                     let why = format!("the index cannot be written: {why}");
                     return Err(store.gate.close_until_restart(&why));
                 }
-                return Err(store.doubt(IndexError::Passing(why)));
+                return Err(store.doubt(IndexError::Transient(why)));
             }
             Err(error) => return Err(store.doubt(error)),
         }

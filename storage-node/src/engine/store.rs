@@ -252,7 +252,7 @@ impl Store {
                     .close(&format!("a sync of the index failed: {why}"));
                 why
             }
-            IndexError::Passing(message) => {
+            IndexError::Transient(message) => {
                 return EngineError::Io {
                     what: "use the index".to_owned(),
                     message,
@@ -290,7 +290,7 @@ impl Store {
     ) -> Result<T, EngineError> {
         let mut result = read();
         for _ in 1..TRIES {
-            if !matches!(result, Err(IndexError::Passing(_))) {
+            if !matches!(result, Err(IndexError::Transient(_))) {
                 break;
             }
             result = self.index.revive().and_then(|()| read());

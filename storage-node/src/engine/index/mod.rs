@@ -45,7 +45,7 @@ pub(crate) enum IndexError {
     Sync(String),
     /// The disk did not answer, or the moment that was read is over, for the file was opened anew. Nothing is wrong with the
     /// index: ask a new moment of it ([`Index::revive`]).
-    Passing(String),
+    Transient(String),
 }
 
 /// How often something that may pass is tried.
@@ -120,7 +120,7 @@ pub(crate) trait Index: Send + Sync + Debug {
     fn row(&self, table: RowTable, key: &[u8]) -> Result<Option<RowEntry>, IndexError>;
     /// The same of a chunk.
     fn chunk(&self, id: ChunkId) -> Result<Option<ChunkEntry>, IndexError>;
-    /// After a [passing](IndexError::Passing) error: opens the file anew, if that is needed.
+    /// After a [transient](IndexError::Transient) error: opens the file anew, if that is needed.
     fn revive(&self) -> Result<(), IndexError>;
     /// The newest moment as it is on the disk, past everything that is in memory.
     fn reread(&self) -> Result<Box<dyn Snapshot>, IndexError>;

@@ -240,7 +240,7 @@ impl Run {
                     assert_eq!(found, *said, "seed {seed}: a moment has changed");
                     true
                 }
-                Err(IndexError::Passing(_)) => {
+                Err(IndexError::Transient(_)) => {
                     happened.over += 1;
                     false
                 }

@@ -41,8 +41,8 @@ pub(super) fn failed<E: Into<redb::Error>>(what: &str) -> impl Fn(E) -> IndexErr
         let why = format!("redb cannot {what}: {error}");
         match error {
             // Another call failed before, or the file was opened anew.
-            redb::Error::PreviousIo | redb::Error::DatabaseClosed => IndexError::Passing(why),
-            redb::Error::Io(cause) if !is_damage(&cause) => IndexError::Passing(why),
+            redb::Error::PreviousIo | redb::Error::DatabaseClosed => IndexError::Transient(why),
+            redb::Error::Io(cause) if !is_damage(&cause) => IndexError::Transient(why),
             _ => IndexError::Doubt(why),
         }
     }

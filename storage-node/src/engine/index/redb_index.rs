@@ -79,7 +79,7 @@ impl RedbIndex {
 
     fn handle_to_read(&self) -> Result<Arc<Handle>, IndexError> {
         let handle = self.handle.read().clone();
-        let closed = || IndexError::Passing("the index must be reopened".to_owned());
+        let closed = || IndexError::Transient("the index must be reopened".to_owned());
         handle.ok_or_else(closed)
     }
 
@@ -154,7 +154,7 @@ impl Index for RedbIndex {
             self.give_up(&handle);
         }
         match self.handle_to_write() {
-            Err(IndexError::Full) => Err(IndexError::Passing(
+            Err(IndexError::Full) => Err(IndexError::Transient(
                 "the disk is full: free some space".to_owned(),
             )),
             opened => opened.map(drop),
@@ -206,7 +206,7 @@ impl Index for RedbIndex {
         drop(slot);
         match copied {
             Ok(false) => {}
-            Err(IndexError::Passing(_)) if may_go_on => {
+            Err(IndexError::Transient(_)) if may_go_on => {
                 self.revive()?;
                 return Ok(true);
             }

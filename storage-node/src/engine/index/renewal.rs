@@ -92,8 +92,8 @@ impl Renewal {
 fn of_the_copy(error: IndexError) -> IndexError {
     match error {
         IndexError::Full => IndexError::Full,
-        IndexError::Doubt(why) | IndexError::Sync(why) | IndexError::Passing(why) => {
-            IndexError::Passing(format!("its copy failed: {why}"))
+        IndexError::Doubt(why) | IndexError::Sync(why) | IndexError::Transient(why) => {
+            IndexError::Transient(format!("its copy failed: {why}"))
         }
     }
 }

@@ -209,7 +209,7 @@ impl Engine {
         for _ in 0..TRIES {
             match self.walk_index_once(bytes_per_s).await? {
                 Ok(()) => return Ok(None),
-                Err(IndexError::Passing(why)) => passing = why,
+                Err(IndexError::Transient(why)) => passing = why,
                 Err(error) => return Ok(Some(in_words(error))),
             }
         }
@@ -238,7 +238,7 @@ impl Engine {
             if let Err(error) = step {
                 // The index may have been opened anew meanwhile, and have written over what was still to be read.
                 return Ok(Err(match back.snapshot.is_over() {
-                    true => IndexError::Passing(in_words(error)),
+                    true => IndexError::Transient(in_words(error)),
                     false => error,
                 }));
             }
@@ -305,7 +305,7 @@ async fn give_way(bytes: u64, bytes_per_s: Option<u64>) {
 
 fn in_words(error: IndexError) -> String {
     match error {
-        IndexError::Doubt(why) | IndexError::Sync(why) | IndexError::Passing(why) => why,
+        IndexError::Doubt(why) | IndexError::Sync(why) | IndexError::Transient(why) => why,
         IndexError::Full => "the disk is full".to_owned(),
     }
 }
