@@ -78,7 +78,7 @@ impl std::fmt::Debug for ControlService {
 impl ControlService {
     /// A door; `authority` is the bootstrap node's.
     #[must_use]
-    pub fn new<S: Service>(inner: Arc<S>, authority: Option<Arc<Authority>>) -> Self {
+    pub fn new(inner: Arc<dyn Service>, authority: Option<Arc<Authority>>) -> Self {
         Self {
             inner,
             authority,

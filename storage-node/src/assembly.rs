@@ -256,7 +256,7 @@ impl Assembly {
         let recovery = Arc::new(recovery);
         let mut jobs = self.jobs_of(&open.node, stops);
         let authority = admitting.as_ref().and_then(|by| by.authority.clone());
-        let mut service = ControlService::new(Arc::clone(&open.node), authority)
+        let mut service = ControlService::new(open.node.clone(), authority)
             .with_control(self.door(&open, &recovery));
         let admission = admitting.map(|by| Arc::new(self.admission(&open, by)));
         if let Some(admission) = &admission {
