@@ -189,11 +189,9 @@ impl Writer {
                     Entry::Seal => false,
                     _ => true,
                 };
-                // Copies too are judged against what is applied, and stand before all others.
-                let is_in_turn = !matches!(item.origin, Origin::Copied { .. })
-                    || commit
-                        .iter()
-                        .all(|it| matches!(it.item.origin, Origin::Copied { .. }));
+                // Copies too are judged against what is applied, so a copy follows only another copy.
+                let is_copy = |item: &Item| matches!(item.origin, Origin::Copied { .. });
+                let is_in_turn = !is_copy(item) || commit.last().is_none_or(|it| is_copy(&it.item));
                 is_settled && is_in_turn && at + self.item_len(item) <= limit
             });
         }
