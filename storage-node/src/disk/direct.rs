@@ -1,4 +1,4 @@
-//! Writes past the page cache, with `O_DIRECT`.
+//! Writes that bypass the page cache, using `O_DIRECT`.
 //!
 //! The kernel spends more time on allocating, filling and writing back pages than on anything else in a large write. Only whole
 //! pages go directly. The partial pages at both ends go through the cache, so no page is ever written both ways at once.
@@ -12,7 +12,7 @@ use std::path::Path;
 
 /// Offsets, lengths and buffers are multiples of this, which suits disks with sectors of 512 and of 4,096 bytes.
 const PAGE_BYTES: usize = 4096;
-/// A direct write waits for the device, which does not pay for less than this.
+/// A direct write waits for the device, which is not worthwhile below this size.
 const WRITE_MIN_BYTES: usize = 512 << 10;
 /// The size of the buffer, and so the most that one system call writes.
 const PIECE_BYTES: usize = 4 << 20;

@@ -14,7 +14,7 @@ use std::sync::{Arc, Weak};
 pub(crate) struct FewOpen {
     disk: Arc<dyn Disk>,
     most: usize,
-    /// Those that are open, in the order of their turns to be closed.
+    /// The open files, in eviction order.
     open: Mutex<VecDeque<Weak<Mutex<Slot>>>>,
 }
 
@@ -22,7 +22,7 @@ pub(crate) struct FewOpen {
 struct Slot {
     file: Option<Arc<dyn DiskFile>>,
     was_read: bool,
-    /// Its name is about to go: it could not be opened again.
+    /// The file is about to be unlinked, so it could not be reopened.
     stays_open: bool,
 }
 
@@ -34,7 +34,7 @@ struct SeldomOpen {
 }
 
 impl FewOpen {
-    /// At most `most` files of this disk at a time, and one at least.
+    /// Keeps at most `most` of this disk's files open, but at least one.
     pub(crate) fn new(disk: Arc<dyn Disk>, most: usize) -> Arc<Self> {
         Arc::new(Self {
             disk,
@@ -43,7 +43,7 @@ impl FewOpen {
         })
     }
 
-    /// A file that is there and will be opened when it is read.
+    /// A handle to an existing file, which is opened on the first read.
     pub(crate) fn file(self: &Arc<Self>, name: String) -> Arc<dyn DiskFile> {
         Arc::new(SeldomOpen {
             name,
@@ -65,14 +65,14 @@ impl FewOpen {
     fn close_down_to(&self, most: usize) {
         let mut closed = Vec::new();
         let mut open = self.open.lock();
-        // Twice: each may have its second chance first.
+        // Two passes, because each file may get a second chance.
         for _ in 0..2 * open.len() {
             if open.len() <= most {
                 break;
             }
             let Some(next) = open.pop_front() else { break };
             let Some(slot) = next.upgrade() else { continue };
-            // Whoever holds it is opening it, which may take long: it is not waited for.
+            // The lock holder is opening the file, which may be slow, so do not wait.
             let Some(mut slot) = slot.try_lock() else {
                 open.push_back(next);
                 continue;
@@ -87,7 +87,7 @@ impl FewOpen {
             }
         }
         drop(open);
-        // Here, for closing may take a moment.
+        // Close outside the lock, because closing can be slow.
         drop(closed);
     }
 }
@@ -131,7 +131,7 @@ impl DiskFile for SeldomOpen {
     }
 
     fn read_cached_at(&self, offset: u64, into: &mut [u8]) -> bool {
-        // Opening it may wait for the disk, and so may whoever holds the lock.
+        // Both opening the file and taking the lock could mean waiting for the disk.
         let open = self.slot.try_lock().and_then(|mut slot| {
             slot.was_read = true;
             slot.file.clone()
@@ -159,7 +159,7 @@ impl DiskFile for SeldomOpen {
         self.file()?;
         let mut slot = self.slot.lock();
         if slot.file.is_none() {
-            // Closed for others in between.
+            // It was evicted in the meantime.
             slot.file = Some(self.others.disk.open(&self.name)?);
         }
         slot.stays_open = true;

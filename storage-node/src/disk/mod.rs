@@ -1,7 +1,7 @@
-//! What the engine asks of a disk: one flat folder of files, and a way to know that bytes are on it.
+//! What the engine needs from a disk: one flat folder of files, and a way to make writes durable.
 //!
-//! [`os::OsDisk`] is a folder of the operating system; [`simulated::SimulatedDisk`] is one in memory that loses what
-//! was not synced. Nothing else in the engine touches a file.
+//! [`os::OsDisk`] is a real folder; [`simulated::SimulatedDisk`] is an in-memory one that loses unsynced data. Nothing else in
+//! the engine touches a file.
 
 use std::fmt::Debug;
 use std::io::{self, IoSlice};
@@ -14,52 +14,52 @@ pub mod simulated;
 
 /// One data folder, held by one process at a time. Names are flat: no separators.
 pub trait Disk: Send + Sync + Debug {
-    /// Makes a file with `len_bytes` of zeros, its room reserved where the file system can.
+    /// Creates a file of `len_bytes` zeros, preallocated if the file system supports it.
     ///
     /// # Errors
-    /// `AlreadyExists`, `StorageFull`, or whatever the system says.
+    /// `AlreadyExists`, `StorageFull`, or any other system error.
     fn create(&self, name: &str, len_bytes: u64) -> io::Result<Arc<dyn DiskFile>>;
 
     /// Opens a file for reading and writing.
     ///
     /// # Errors
-    /// `NotFound`, or whatever the system says.
+    /// `NotFound`, or any other system error.
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>>;
 
-    /// The names of all files. What else lies in the folder, the file system's own folders for one, is not named.
+    /// The names of all files. Omits other entries, such as the file system's own folders.
     ///
     /// # Errors
-    /// Whatever the system says.
+    /// Any system error.
     fn list(&self) -> io::Result<Vec<String>>;
 
-    /// Removes a file; who has it open goes on reading it.
+    /// Removes a file. Open handles can still read it.
     ///
     /// # Errors
-    /// `NotFound`, or whatever the system says.
+    /// `NotFound`, or any other system error.
     fn remove(&self, name: &str) -> io::Result<()>;
 
-    /// Gives a file another name, in place of the file that has it: at any moment one of the two has the name.
+    /// Renames a file, atomically replacing any file named `to`.
     ///
     /// # Errors
-    /// `NotFound`, or whatever the system says.
+    /// `NotFound`, or any other system error.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 
     /// Makes creations and removals durable.
     ///
     /// # Errors
-    /// Whatever the system says; the folder is not to be trusted afterwards.
+    /// Any system error. The folder cannot be trusted afterwards.
     fn sync_directory(&self) -> io::Result<()>;
 
     /// Bytes that may still be written.
     ///
     /// # Errors
-    /// Whatever the system says.
+    /// Any system error.
     fn free_bytes(&self) -> io::Result<u64>;
 
-    /// Bytes that it has in all, written or not.
+    /// Total capacity in bytes.
     ///
     /// # Errors
-    /// Whatever the system says.
+    /// Any system error.
     fn total_bytes(&self) -> io::Result<u64>;
 }
 
@@ -68,10 +68,10 @@ pub trait DiskFile: Send + Sync + Debug {
     /// Fills the buffer from `offset`.
     ///
     /// # Errors
-    /// `UnexpectedEof` where the file ends before, or whatever the system says.
+    /// `UnexpectedEof` if the file is too short, or any other system error.
     fn read_exact_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()>;
 
-    /// Appends `len` bytes from `offset`. After an error, what was appended means nothing.
+    /// Appends `len` bytes from `offset` to `to`. After an error, the appended bytes are meaningless.
     ///
     /// # Errors
     /// As [`Self::read_exact_at`].
@@ -81,19 +81,19 @@ pub trait DiskFile: Send + Sync + Debug {
         self.read_exact_at(offset, &mut to[start..])
     }
 
-    /// Fills the buffer from `offset` if that takes no waiting for the disk, and says whether it did. What fails is left to
-    /// [`Self::read_exact_at`].
+    /// Fills the buffer from `offset` if that is possible without waiting for the disk, and returns whether it did. Errors are
+    /// left to [`Self::read_exact_at`].
     fn read_cached_at(&self, _offset: u64, _into: &mut [u8]) -> bool {
         false
     }
 
-    /// Writes all parts, one behind the other, from `offset`; the file grows as needed.
+    /// Writes all parts in order, starting at `offset`. The file grows as needed.
     ///
     /// # Errors
-    /// `StorageFull` or `QuotaExceeded`, or whatever the system says. Some bytes may be written all the same.
+    /// `StorageFull`, `QuotaExceeded` or any other system error. Some bytes may still have been written.
     fn write_all_at(&self, offset: u64, parts: &[IoSlice<'_>]) -> io::Result<()>;
 
-    /// As [`Self::write_all_at`], for bytes that nobody is likely to read soon: they need not enter the page cache.
+    /// Like [`Self::write_all_at`], for bytes that are unlikely to be read soon and may bypass the page cache.
     ///
     /// # Errors
     /// As [`Self::write_all_at`].
@@ -104,33 +104,33 @@ pub trait DiskFile: Send + Sync + Debug {
     /// Returns when every byte written before is on stable storage.
     ///
     /// # Errors
-    /// Whatever the system says; then nothing written since the last success can be trusted.
+    /// Any system error. Nothing written since the last successful sync can then be trusted.
     fn sync(&self) -> io::Result<()>;
 
     /// The file's length.
     ///
     /// # Errors
-    /// Whatever the system says.
+    /// Any system error.
     fn len(&self) -> io::Result<u64>;
 
-    /// Whether the file holds no byte.
+    /// Whether the file is empty.
     ///
     /// # Errors
-    /// Whatever the system says.
+    /// Any system error.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
 
-    /// Cuts the file, or grows it with zeros.
+    /// Truncates the file, or extends it with zeros.
     ///
     /// # Errors
-    /// Whatever the system says.
+    /// Any system error.
     fn set_len(&self, len_bytes: u64) -> io::Result<()>;
 
-    /// Whoever has this file can read it from now on, also when no name leads to it any more.
+    /// Keeps this handle readable from now on, even after the file is unlinked.
     ///
     /// # Errors
-    /// Whatever the system says: then its name must stay.
+    /// Any system error. The file must then not be unlinked.
     fn stay_open(&self) -> io::Result<()> {
         Ok(())
     }
@@ -161,7 +161,7 @@ pub fn sync_failed(error: io::Error) -> io::Error {
     }
 }
 
-/// Whether an error says that there is no room (ENOSPC, EDQUOT).
+/// Whether an error means that the disk is out of space (ENOSPC, EDQUOT).
 #[must_use]
 pub fn is_full(error: &io::Error) -> bool {
     matches!(

@@ -1,9 +1,9 @@
-//! A folder of the operating system as a [`Disk`].
+//! A [`Disk`] backed by a real folder.
 //!
-//! Promises: one process at a time (an exclusive `flock` on the file `lock`, which the kernel drops with the process);
-//! a created file's room is reserved by `fallocate` where the file system can; `sync` is `fdatasync`, and the folder
-//! itself is fsynced for names. Leaves out folders and hidden files, which are never a disk's own: file systems and
-//! desktops put `lost+found` and the like into the root of a mount.
+//! Only one process uses it at a time (an exclusive `flock` on the file `lock`, released when the process exits). New files are
+//! preallocated with `fallocate` where supported. `sync` is `fdatasync`, and names are made durable by an fsync of the folder.
+//! Listings omit folders and hidden files, which never belong to a disk: file systems and desktops put `lost+found` and the like
+//! in the root of a mount.
 
 #![allow(
     clippy::disallowed_methods,
@@ -23,9 +23,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 const LOCK_FILE: &str = "lock";
-/// A file with which an operator says that an empty folder is a new disk.
+/// The file that an operator creates to mark an empty folder as a new disk.
 pub const NEW_DISK: &str = "new-disk";
-/// Names in a folder that are no disk's: `lost+found` is in the root of most file systems.
+/// Names that are not part of a disk. Most file systems have `lost+found` in their root.
 pub const NOT_OF_A_DISK: [&str; 3] = [LOCK_FILE, NEW_DISK, "lost+found"];
 
 /// Raises this process's limit on open files and sockets to the hard limit: most systems default to 1,024. If the system refuses,
@@ -51,10 +51,10 @@ pub struct OsDisk {
 }
 
 impl OsDisk {
-    /// Makes the folder if it is absent (its parent must be there), and locks it.
+    /// Creates the folder if it is missing (its parent must exist), and locks it.
     ///
     /// # Errors
-    /// `WouldBlock` if another process holds the folder, or whatever the system says.
+    /// `WouldBlock` if another process holds the folder, or any other system error.
     pub fn open(folder: &Path) -> io::Result<Self> {
         if !folder.is_dir() {
             std::fs::create_dir(folder)?;
@@ -125,7 +125,7 @@ impl Disk for OsDisk {
                 Err(error.into())
             };
             if let Err(error) = result {
-                // Best effort: the caller learns the first error, and an empty file is harmless.
+                // Best effort: the caller gets the first error, and an empty file is harmless.
                 drop(std::fs::remove_file(&path));
                 return Err(error);
             }
@@ -184,7 +184,7 @@ impl Disk for OsDisk {
 #[derive(Debug)]
 struct OsFile {
     file: File,
-    /// Only new files have one: the log is appended to no others.
+    /// Set only for new files, because the log never appends to any others.
     direct: Option<DirectFile>,
 }
 

@@ -1,16 +1,16 @@
 //! An in-memory disk for tests: it keeps what was synced, and a seed decides which unsynced data it loses.
 //!
 //! Faults that it injects, each of which the engine must survive as stated:
-//! - power loss ([`SimulatedDisk::crash`], at once or after a number of operations): of each unsynced 512-byte block
-//!   either the old or the new content stays, unsynced lengths, creations and removals hold or do not; nothing
-//!   acknowledged may be missing afterwards;
+//! - power loss ([`SimulatedDisk::crash`], at once or after a number of operations): each unsynced 512-byte block keeps its old
+//!   or new content, and unsynced lengths, creations and removals may or may not persist; nothing acknowledged may be missing
+//!   afterwards;
 //! - a failed sync ([`SimulatedDisk::fail_syncs`]): the dirty blocks count as clean and are lost at the next crash, as on
 //!   Linux; the engine must write nothing more;
-//! - a call that fails once ([`SimulatedDisk::fail_after`], [`SimulatedDisk::refuse_next`],
-//!   [`SimulatedDisk::fail_next_reads`]): what was there before is there still, and is read as soon as the disk answers again;
-//! - few open files ([`SimulatedDisk::set_files_max`]): the engine does with them, however many it has;
-//! - a write that finds no memory ([`SimulatedDisk::refuse_next_write`]): that change alone is refused;
-//! - no room ([`SimulatedDisk::set_capacity`]): refused changes leave no trace;
+//! - a call that fails once ([`SimulatedDisk::fail_after`], [`SimulatedDisk::refuse_next`], [`SimulatedDisk::fail_next_reads`]):
+//!   existing data is intact, and readable as soon as the disk recovers;
+//! - a limit on open files ([`SimulatedDisk::set_files_max`]): the engine stays within it, however many files it has;
+//! - a write that runs out of memory ([`SimulatedDisk::refuse_next_write`]): only that change is refused;
+//! - a full disk ([`SimulatedDisk::set_capacity`]): refused changes leave no trace;
 //! - rot ([`SimulatedDisk::flip_bit`], [`SimulatedDisk::fail_reads`]): no reader ever gets wrong bytes.
 //!
 //! The same seed and the same calls give the same disk. Only synced bytes survive, whatever the page cache showed.
@@ -45,12 +45,12 @@ impl Random {
         z ^ (z >> 31)
     }
 
-    /// A number below `bound` (0 where that is 0).
+    /// A number below `bound`, or 0 if `bound` is 0.
     pub fn below(&mut self, bound: u64) -> u64 {
         self.next_u64().checked_rem(bound).unwrap_or(0)
     }
 
-    /// True `times` in `of` times.
+    /// True with probability `times / of`.
     pub fn chance(&mut self, times: u64, of: u64) -> bool {
         self.below(of) < times
     }
@@ -123,7 +123,7 @@ struct World {
     names: BTreeMap<String, Inode>,
     synced_names: BTreeMap<String, Inode>,
     next_inode: Inode,
-    /// Handles of an earlier life are dead.
+    /// Counts process restarts. Handles from before a restart are dead.
     life: u64,
     operations: u64,
     crash_at: Option<u64>,
@@ -137,7 +137,7 @@ struct World {
     /// Reads so far.
     reads: u64,
     capacity: Option<u64>,
-    /// Handles that this process has, and the most that it may have.
+    /// The number of open handles in this process, and the limit.
     files_open: usize,
     files_max: Option<usize>,
     /// Files opened so far.
@@ -150,7 +150,7 @@ fn power_loss() -> io::Error {
 }
 
 impl World {
-    /// Counts a changing operation; answers whether it is the one at which the power goes.
+    /// Counts a mutating operation. Returns whether the power fails during it.
     fn begin(&mut self) -> io::Result<bool> {
         if self.is_down {
             return Err(power_loss());
@@ -176,7 +176,7 @@ impl World {
         }
     }
 
-    /// Files that no name leads to take no room, not even while somebody holds them open.
+    /// Unlinked files use no space, even while they are open.
     fn used(&self) -> u64 {
         let names = self.names.values().chain(self.synced_names.values());
         let named: BTreeSet<Inode> = names.copied().collect();
@@ -236,31 +236,31 @@ impl SimulatedDisk {
         disk
     }
 
-    /// Changing operations so far.
+    /// The number of mutating operations so far.
     #[must_use]
     pub fn operations(&self) -> u64 {
         self.world.lock().operations
     }
 
-    /// The power goes at the `n`th changing operation from now (1: the next), which may take effect in part.
+    /// The power fails at the `n`th mutating operation from now (1 is the next), which may be partly applied.
     pub fn crash_after(&self, operations: u64) {
         let mut world = self.world.lock();
         world.crash_at = Some(world.operations + operations);
     }
 
-    /// Whether the power is gone.
+    /// Whether the power is off.
     #[must_use]
     pub fn is_down(&self) -> bool {
         self.world.lock().is_down
     }
 
-    /// Power loss (if it has not happened yet) and power back: what was not synced stays by block or not at all.
+    /// Cuts the power, if it is still on, and restores it. Each unsynced block is either kept or lost.
     pub fn crash(&self) {
         let mut world = self.world.lock();
         let world = &mut *world;
         world.seed = world.seed.wrapping_add(1);
         let mut random = Random::new(world.seed);
-        // Each unsynced creation or removal holds or does not.
+        // Each unsynced creation or removal may or may not persist.
         let all: BTreeSet<String> = world
             .names
             .keys()
@@ -288,8 +288,8 @@ impl SimulatedDisk {
         world.end_life();
     }
 
-    /// The process dies (where [`SimulatedDisk::crash_after`] said) and the power stays: what was written and not synced is
-    /// still shown to the next process, and still only in the page cache.
+    /// Kills the process (at the point set by [`SimulatedDisk::crash_after`]) without a power loss. The next process sees the
+    /// unsynced writes, but they are still only in the page cache.
     pub fn kill(&self) {
         self.world.lock().end_life();
     }
@@ -313,7 +313,7 @@ impl SimulatedDisk {
         world.refused_writes.insert(name_begins.to_owned(), why);
     }
 
-    /// The next such call of this process fails with that. Refusals of the same call queue up.
+    /// This process's next `call` fails with `why`. Refusals of the same call queue up.
     pub fn refuse_next(&self, call: Call, why: io::ErrorKind) {
         self.world.lock().refused_calls.push((call, why));
     }
@@ -326,18 +326,18 @@ impl SimulatedDisk {
             .insert(name.to_owned(), bytes);
     }
 
-    /// The `n`th changing operation from now (1: the next) fails with EIO, and may take effect in part.
+    /// The `n`th mutating operation from now (1 is the next) fails with EIO, and may be partly applied.
     pub fn fail_after(&self, operations: u64) {
         let mut world = self.world.lock();
         world.fail_at = Some(world.operations + operations);
     }
 
-    /// So many reads from now on fail with EIO, whatever they read.
+    /// The next `reads` reads of any file fail with EIO.
     pub fn fail_next_reads(&self, reads: u64) {
         self.world.lock().reads_to_fail = reads;
     }
 
-    /// Reads so far, whatever they read.
+    /// The number of reads so far, across all files.
     #[must_use]
     pub fn reads(&self) -> u64 {
         self.world.lock().reads
@@ -354,18 +354,18 @@ impl SimulatedDisk {
         self.world.lock().files_open
     }
 
-    /// How often a file was made or opened so far.
+    /// How many times a file has been created or opened.
     #[must_use]
     pub fn opened(&self) -> u64 {
         self.world.lock().opened
     }
 
-    /// Most bytes that all files together may take; `None`: any number.
+    /// Limits the total size of all files; `None`: no limit.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.world.lock().capacity = bytes;
     }
 
-    /// Bytes that all files together take; unlinked ones until the directory is synced.
+    /// The total size of all files. Unlinked files count until the directory is synced.
     #[must_use]
     pub fn used_bytes(&self) -> u64 {
         self.world.lock().used()

@@ -31,7 +31,7 @@ const CRC_AT: usize = SLOT_LEN - 4;
 const SLOTS_AT: [u64; 2] = [0, 4096];
 const FILE_LEN: u64 = 8192;
 
-/// What a slot says.
+/// The contents of a slot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct AnchorFacts {
     pub(crate) counter: u64,
@@ -47,12 +47,12 @@ pub(crate) struct Anchor {
     file: Arc<dyn DiskFile>,
     pub(crate) facts: AnchorFacts,
     pub(crate) is_slot_bad: bool,
-    /// What each slot says of the horizon; `None`: the slot is bad.
+    /// The horizon in each slot, or `None` if the slot is bad.
     horizons: [Option<Timestamp>; 2],
 }
 
 impl Anchor {
-    /// Makes the file; it is the last thing that makes a folder a disk.
+    /// Creates the file. This is the last step in creating a disk.
     pub(crate) fn create(disk: &dyn Disk, facts: AnchorFacts) -> io::Result<()> {
         let file = disk.create(ANCHOR_NAME, FILE_LEN)?;
         for (at, counter) in SLOTS_AT.into_iter().zip(1..) {
@@ -81,7 +81,7 @@ impl Anchor {
         }))
     }
 
-    /// Whether both slots still read back, and the newer one says what is known.
+    /// Whether both slots are still readable and the newer one matches memory.
     pub(crate) fn is_good(&self) -> bool {
         let slots = SLOTS_AT.map(|at| {
             let mut slot = [0; SLOT_LEN];
@@ -100,15 +100,15 @@ impl Anchor {
         Ok(())
     }
 
-    /// Whether that horizon would survive the loss of either slot.
+    /// Whether `horizon` would survive the loss of either slot.
     pub(crate) fn holds_twice(&self, horizon: Timestamp) -> bool {
         let mut held = self.horizons.iter();
         held.all(|held| held.is_some_and(|held| held >= horizon))
     }
 
-    /// Makes horizon and position durable in the older slot. Neither ever goes back. A new horizon is [held
-    /// twice](Anchor::holds_twice) after two writes. What failed may be tried again, unless it was the sync: the newer slot is
-    /// as it was.
+    /// Durably writes the horizon and position to the older slot. Neither ever decreases. A new horizon is [held
+    /// twice](Anchor::holds_twice) after two writes. Any failure but that of the sync can be retried: the newer slot is
+    /// untouched.
     pub(crate) fn write(&mut self, horizon: Timestamp, synced: Position) -> io::Result<()> {
         let facts = AnchorFacts {
             counter: self.facts.counter + 1,
@@ -116,7 +116,7 @@ impl Anchor {
             synced: synced.max(self.facts.synced),
             ..self.facts
         };
-        // Counters 1, 2 lie in slots 0, 1: odd ones in the first slot.
+        // Odd counters go in slot 0, even ones in slot 1.
         let slot = usize::from(facts.counter.is_multiple_of(2));
         self.horizons[slot] = None;
         self.file

@@ -1,7 +1,7 @@
 //! Checkpoints move the changes since the last one from memory to the index file, in the background.
 //!
-//! The table is frozen in a moment; reads go through both tables and the file. Nothing waits for the slow part, except
-//! a writer that has run four tables ahead.
+//! Freezing the table is quick, and reads then consult both tables and the file. Nothing waits for the slow part unless the
+//! writer gets four tables ahead.
 
 use super::index::digest::Digest;
 use super::index::facts::{CheckpointFacts, FactEntry, SegmentEntry};
@@ -18,9 +18,9 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// How often a full disk is tried again.
+/// The retry interval on a full disk.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// How many due tables the writer may be ahead.
+/// How many tables' worth of changes the writer may get ahead.
 const OVERRUN: usize = 4;
 
 /// The snapshot of changes that a checkpoint writes.
@@ -42,7 +42,7 @@ struct Orders {
     waiters: Vec<Waiter>,
 }
 
-/// Takes orders for checkpoints, and carries them out one at a time.
+/// Accepts checkpoint requests and runs them one at a time.
 #[derive(Debug)]
 pub(crate) struct Checkpointer {
     store: Arc<Store>,
@@ -51,9 +51,9 @@ pub(crate) struct Checkpointer {
     finished: Condvar,
     running: Mutex<()>,
     bytes_since: AtomicU64,
-    /// Checkpoints in a row that the disk did not take, and not for want of room.
+    /// Consecutive checkpoints that failed for a reason other than a full disk.
     failed: AtomicU32,
-    /// How far the index file reaches.
+    /// The log position that the index file covers.
     reached: Mutex<Position>,
 }
 
@@ -87,7 +87,7 @@ impl Checkpointer {
         }
     }
 
-    /// Whether a checkpoint was ordered and not begun; for engines that are driven by their caller.
+    /// Whether a checkpoint was requested but has not started. For caller-driven engines.
     pub(crate) fn is_due(&self) -> bool {
         self.orders.lock().is_due
     }
@@ -111,10 +111,10 @@ impl Checkpointer {
             || state.active.bytes() >= options.checkpoint_table_bytes.saturating_mul(OVERRUN)
     }
 
-    /// Holds the writer until a checkpoint has made room; returns at once where none can.
+    /// Blocks the writer until a checkpoint has freed memory. Returns at once if checkpoints are stuck.
     pub(crate) fn wait_or_give_up(&self) {
         if self.store.options.is_driven_by_caller {
-            // Whoever drives learns the outcome from the next thing that fails.
+            // The driver sees any error in the next operation that fails.
             drop(self.run_one());
             return;
         }
@@ -151,8 +151,7 @@ impl Checkpointer {
             let result = self.run_one();
             let mut orders = self.orders.lock();
             orders.is_stuck = result.is_err();
-            // A disk without room may get some, and one that fails may answer again; a doubt or a closed gate stays until the
-            // next start.
+            // A full disk may gain space and a failing one may recover. A suspect index or a closed gate lasts until restart.
             orders.is_due |= matches!(result, Err(EngineError::Full | EngineError::Io { .. }));
             drop(orders);
             self.finished.notify_all();
@@ -162,7 +161,7 @@ impl Checkpointer {
         }
     }
 
-    /// One checkpoint, on this thread.
+    /// Runs one checkpoint on this thread.
     pub(crate) fn run_one(&self) -> Result<(), EngineError> {
         self.run_one_with(false)
     }
@@ -173,7 +172,7 @@ impl Checkpointer {
         store.gate.check()?;
         self.orders.lock().is_due = false;
         let frozen = self.freeze(is_rebuilding);
-        // What is left of a full disk is for checkpoints that let segments go.
+        // On a full disk, keep the remaining space for checkpoints that allow segments to be removed.
         let has_room = store.ask_free_bytes() >= store.options.reserve_bytes;
         let mut changes = Changes {
             table: &frozen.table,
@@ -197,7 +196,7 @@ impl Checkpointer {
                 *self.reached.lock() = frozen.checkpoint.position;
             }
             Err(IndexError::Transient(why)) => {
-                // The last state of the file is whole, and memory holds the rest, as long as that may grow.
+                // The file's last state is intact and memory holds the rest, but memory cannot grow forever.
                 if self.failed.fetch_add(1, Ordering::Relaxed) + 1 >= TRIES {
                     let why = format!("the index cannot be written: {why}");
                     return Err(store.gate.close_until_restart(&why));
@@ -211,13 +210,13 @@ impl Checkpointer {
         Ok(())
     }
 
-    /// Freezes the table with everything that must be of the same moment.
+    /// Freezes the table together with everything that must be consistent with it.
     pub(super) fn freeze(&self, is_rebuilding: bool) -> Frozen {
         let _applying = self.store.apply_gate.lock();
         let mut state = self.store.state.write();
         if let Some(frozen) = state.frozen.take() {
-            // The older table never reached the file. The newer one on top of it is one table again, so that position
-            // and counts, which are of now, fit.
+            // The older table never reached the file. Merge the newer one into it, so that it matches the current position and
+            // counts.
             let newer = std::mem::take(&mut state.active);
             let mut whole = Arc::try_unwrap(frozen).unwrap_or_else(|shared| Table::clone(&shared));
             whole.absorb(newer);
@@ -245,7 +244,7 @@ impl Checkpointer {
                 removal_bytes: segment.removal_bytes,
                 first_sequence: segment.file.first_sequence,
             }),
-            // Rows may still name a segment whose file is gone: it stays listed, with nothing in it.
+            // Rows may still refer to a segment whose file is missing, so it stays listed as empty.
             None => self
                 .store
                 .gone

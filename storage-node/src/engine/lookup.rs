@@ -16,16 +16,16 @@ use ringfort_wire::id::RowKey;
 pub struct FoundRow {
     at: (RowTable, Vec<u8>),
     row: Option<StoredRow>,
-    /// The checkpoints that had ended by then.
+    /// How many checkpoints had finished by then.
     checkpoints: u64,
 }
 
 /// A register as it is now.
 #[derive(Clone, Debug)]
 pub enum RowNow {
-    /// This; `None`: nothing is stored for it.
+    /// The current row, or `None` if nothing is stored.
     Is(Option<StoredRow>),
-    /// Memory does not say: it has to be found again.
+    /// Memory alone cannot tell; look the row up again.
     Unknown,
 }
 
@@ -36,11 +36,11 @@ impl Engine {
     /// `Corrupt` if the index does not read back.
     pub fn find_row(&self, key: &RowKey) -> Result<FoundRow, EngineError> {
         let (store, at) = (&self.inner.store, index_key(key));
-        // Counted before the file is read: a checkpoint that ends meanwhile makes the row one too old, never one too new.
+        // Count before reading the file: a concurrent checkpoint can then only make the row look too old, never too new.
         let (seen, checkpoints) = store.row_in_memory(&at);
         let row = match seen {
             Seen::InMemory(row) => row.map(|(row, segment)| stored(row, segment)),
-            // If compaction takes its segment meanwhile, the row has changed: `row_now` does not answer with this one.
+            // If compaction removes its segment meanwhile, the row has changed, so `row_now` will not return this one.
             Seen::Below => store.reading(|| store.index.row(at.0, &at.1))?.map(|row| {
                 let segment = store.segment(row.location.position.segment);
                 stored(row, segment)

@@ -74,7 +74,7 @@ struct Inner {
     queue: Arc<Queue>,
     checkpointer: Arc<Checkpointer>,
     reclaimer: Reclaimer,
-    /// Present where the caller drives.
+    /// Set if the caller drives the engine.
     writer: Mutex<Option<Writer>>,
     threads: Mutex<Vec<JoinHandle<()>>>,
     room: Arc<Semaphore>,
@@ -83,7 +83,7 @@ struct Inner {
     horizon_found: Timestamp,
 }
 
-/// Resolves when a mutation is on stable storage and in the index. Dropping it changes nothing: the mutation goes on.
+/// Resolves when a mutation is on stable storage and in the index. Dropping it does not cancel the mutation.
 #[derive(Debug)]
 #[must_use = "a mutation is durable only when its commit has resolved"]
 pub struct Commit {
@@ -101,7 +101,7 @@ impl Future for Commit {
 }
 
 impl Commit {
-    /// The outcome, if it is there already.
+    /// The outcome, if it is already known.
     pub fn now(&mut self) -> Option<Result<(), EngineError>> {
         match self.done.try_recv() {
             Ok(result) => Some(result),
@@ -111,7 +111,7 @@ impl Commit {
     }
 }
 
-/// Room in the queue of one engine; hold it until the commit that it was taken for has resolved.
+/// Reserved space in an engine's queue. Hold it until the corresponding commit has resolved.
 #[derive(Debug)]
 pub struct Permit {
     _permit: tokio::sync::OwnedSemaphorePermit,
@@ -136,8 +136,8 @@ impl Engine {
         self.inner.store.cluster
     }
 
-    /// Waits for room in the queue: backpressure for whoever submits chunks and bodies. More than the whole queue counts
-    /// as the whole queue. Cancelling is safe: nothing is taken until it resolves.
+    /// Waits for space in the queue, which applies backpressure to chunks and bodies. A request is capped at the size of the
+    /// queue. Cancel safe: nothing is reserved until it resolves.
     ///
     /// # Errors
     /// `WritesClosed`.
@@ -145,7 +145,7 @@ impl Engine {
         self.room_in(&self.inner.room, bytes).await
     }
 
-    /// As [`Engine::reserve`], for rows: as much room again, so that a register does not stand in line behind chunks.
+    /// Like [`Engine::reserve`], but for rows. They have their own budget of the same size, so they never wait behind chunks.
     ///
     /// # Errors
     /// `WritesClosed`.
@@ -172,7 +172,7 @@ impl Engine {
         self.submit_with(mutation, caching)
     }
 
-    /// As [`Self::submit`], which caches everything but chunks.
+    /// Like [`Self::submit`], but the caller chooses the caching. `submit` caches everything but chunks.
     pub(crate) fn submit_with(&self, mutation: Mutation, caching: Caching) -> Commit {
         let (sender, done) = oneshot::channel();
         match (self.inner.store.gate.check(), split(mutation)) {
@@ -205,15 +205,15 @@ impl Engine {
         self.inner.store.state.read().fact_changes
     }
 
-    /// The newest join epoch at which this disk's identity in a partition is over, if one is.
+    /// The newest join epoch for which this disk has lost its identity in a partition, if any.
     #[must_use]
     pub fn lost_up_to(&self, partition: PartitionId) -> Option<Epoch> {
         let lost = self.inner.store.fact(FactKey::Lost(partition));
-        // One more than the epoch is stored, so that zero stands for none.
+        // Stored as the epoch plus one, so that zero means none.
         lost.time.0.checked_sub(1).map(Epoch)
     }
 
-    /// The highest generation stored for a bucket; 0 where none is.
+    /// The highest generation stored for a bucket, or 0.
     #[must_use]
     pub fn generation(&self, bucket: BucketId) -> Generation {
         Generation(self.inner.store.fact(FactKey::Generation(bucket)).time.0)
@@ -254,7 +254,7 @@ impl Engine {
         self.inner.store.anchor.lock().facts.horizon
     }
 
-    /// As [`Engine::record_horizon`], for a disk that is being opened. Blocks.
+    /// Like [`Engine::record_horizon`], for a disk that is being opened. Blocks.
     ///
     /// # Errors
     /// `WritesClosed`, `Full`.
@@ -262,7 +262,7 @@ impl Engine {
         self.inner.store.write_anchor(horizon)
     }
 
-    /// Makes a promise horizon durable; a lower one than recorded changes nothing.
+    /// Makes a promise horizon durable. Does nothing if a higher one is already recorded.
     ///
     /// # Errors
     /// `WritesClosed`, `Full`.
@@ -272,8 +272,8 @@ impl Engine {
             .await
     }
 
-    /// Whether space is so low that clients' bodies must be refused. If it was before, checks the disk again: while nothing is
-    /// written, nothing else may do so.
+    /// Whether space is so low that clients' bodies must be refused. If the disk was full, queries it again: without writes, the
+    /// cached value may never be refreshed.
     #[must_use]
     pub fn is_full(&self) -> bool {
         let store = &self.inner.store;
@@ -293,7 +293,7 @@ impl Engine {
                 || store.ask_free_bytes() >= least)
     }
 
-    /// Bytes free in the disk's file system, asked now.
+    /// Queries the file system for its free bytes.
     #[must_use]
     pub fn free_bytes_now(&self) -> u64 {
         self.inner.store.ask_free_bytes()
@@ -305,18 +305,18 @@ impl Engine {
         self.inner.store.options.reserve_bytes
     }
 
-    /// How long the syncs of the last seconds took.
+    /// How long recent syncs took.
     #[must_use]
     pub fn sync_times(&self) -> SyncTimes {
         self.inner.store.syncs.times(Instant::now())
     }
 
-    /// As [`Engine::takes_writes`], with the reason.
+    /// Like [`Engine::takes_writes`], but returns the reason.
     pub(crate) fn check_writes(&self) -> Result<(), EngineError> {
         self.inner.store.gate.check()
     }
 
-    /// Whether writes are open.
+    /// Whether the disk accepts writes.
     #[must_use]
     pub fn takes_writes(&self) -> bool {
         self.inner.store.gate.check().is_ok()
@@ -358,7 +358,7 @@ impl Engine {
         }
     }
 
-    /// Brings everything applied so far into the index file.
+    /// Writes everything applied so far to the index file.
     ///
     /// # Errors
     /// `Full`, `WritesClosed`, `Corrupt`.
@@ -378,7 +378,7 @@ impl Engine {
     /// # Errors
     /// `Full`, `WritesClosed`, `Corrupt`, `Io`.
     pub async fn list_once(&self) -> Result<bool, EngineError> {
-        // A disk that stays near its limit would make them again and again.
+        // Require headroom, or a nearly full disk would rebuild the lists over and over.
         let wanted = self.reserve_bytes().saturating_mul(2);
         let has_room = self.inner.store.ask_free_bytes() >= wanted;
         self.on_a_thread(move |inner| {
@@ -388,7 +388,7 @@ impl Engine {
         .await
     }
 
-    /// One piece of compaction: copies about `max_bytes`, or gives a segment back.
+    /// Runs one step of compaction: copies about `max_bytes`, or frees a segment.
     ///
     /// # Errors
     /// `Full`, `WritesClosed`, `Io`.
@@ -408,29 +408,29 @@ impl Engine {
         self.inner.store.gate.watch()
     }
 
-    /// One group commit on the caller's thread, for an engine that is driven by its caller; whether there was any.
+    /// Runs one group commit on this thread, for a caller-driven engine. Returns whether there was any work.
     pub fn step(&self) -> bool {
         self.inner.step()
     }
 
-    /// Resolves when there is something for [`Engine::step`] to do. For the one who drives the engine.
+    /// Resolves when [`Engine::step`] has work to do. For a caller-driven engine.
     pub async fn has_work(&self) {
         self.inner.queue.waits().await;
     }
 
-    /// What a quiet disk does: writes its last synced position. For an engine that is driven by its caller.
+    /// Writes the last synced position, as an idle writer thread would. For a caller-driven engine.
     pub fn quiet(&self) {
         if let Some(writer) = &*self.inner.writer.lock() {
             writer.write_anchor();
         }
     }
 
-    /// Reads something off the async threads, when it is its turn: so many reads at a time, in the order of their asking.
+    /// Runs a read off the async threads. Concurrent reads are limited and start in FIFO order.
     async fn blocking<T: Send + 'static>(
         &self,
         read: impl FnOnce(&Inner) -> Result<T, EngineError> + Send + 'static,
     ) -> Result<T, EngineError> {
-        // Cancelling here is safe: what was begun runs to its end, and nobody hears of it.
+        // Cancel safe: a read that has started runs to completion, and its result is discarded.
         let permit = Arc::clone(&self.inner.reads).acquire_owned().await;
         let permit = permit.map_err(|_| stopped())?;
         let options = &self.inner.store.options;
@@ -445,8 +445,8 @@ impl Engine {
         .await
     }
 
-    /// Runs something that blocks on the disk, off the async threads and at once. For what others wait for, and what is never
-    /// asked for twice at a time.
+    /// Runs blocking disk work off the async threads, without queuing. For work that others wait for and that is never requested
+    /// twice at once.
     #[allow(
         clippy::disallowed_methods,
         reason = "compaction waits for the engine's own threads, which no async thread may; a driven engine never comes here"
@@ -459,7 +459,7 @@ impl Engine {
         if inner.store.options.is_driven_by_caller {
             return run(&inner);
         }
-        // Cancelling here is safe too.
+        // Also cancel safe.
         let task = tokio::task::spawn_blocking(move || run(&inner));
         task.await.unwrap_or_else(|error| {
             Err(EngineError::Io {
@@ -478,7 +478,7 @@ impl Inner {
         };
         let did = writer.step();
         if self.checkpointer.is_due() {
-            // Its outcome shows in what fails next; a driven engine has nobody else to tell.
+            // A caller-driven engine has nowhere to report the error; it surfaces in the next operation that fails.
             drop(self.checkpointer.run_one());
         }
         did
@@ -492,7 +492,7 @@ impl Drop for Inner {
         let me = std::thread::current().id();
         for thread in self.threads.lock().drain(..) {
             if thread.thread().id() != me {
-                // A panic in there has been printed; there is nobody to hand it to.
+                // A panic in the thread has already been printed, and there is no caller to pass it to.
                 drop(thread.join());
             }
         }

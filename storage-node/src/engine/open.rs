@@ -19,7 +19,7 @@ use tokio::sync::Semaphore;
 /// The number of a new disk's first segment.
 const FIRST: u64 = 1;
 
-/// Whether a file may be what a creation has left that a crash cut short.
+/// Whether a file could be left over from a creation that a crash interrupted.
 fn is_creation_file(name: &str) -> bool {
     name == ANCHOR_NAME || segment_number(name) == Some(FIRST)
 }
@@ -35,7 +35,7 @@ impl Engine {
     /// Creates a disk in an empty folder, and opens it. Blocks. Resumes a creation that a crash interrupted.
     ///
     /// # Errors
-    /// `Io` if the folder holds anything else, or the system refuses.
+    /// `Io` if the folder holds anything else, or a system call fails.
     pub fn create(
         disk: Arc<dyn Disk>,
         disk_id: DiskId,
@@ -51,7 +51,7 @@ impl Engine {
             return Err(in_use(name));
         }
         for name in names {
-            // `exists` has looked: nothing of worth is in it.
+            // `exists` has checked that it holds no data.
             disk.remove(&name).map_err(cannot())?;
         }
         disk.sync_directory().map_err(cannot())?;
@@ -73,7 +73,7 @@ impl Engine {
     /// count. Blocks.
     ///
     /// # Errors
-    /// `Io` if the system refuses.
+    /// `Io` if a system call fails.
     pub fn exists(disk: &dyn Disk) -> Result<bool, EngineError> {
         let cannot = || io_failure("inspect the data folder");
         let names = disk.list().map_err(cannot())?;
@@ -92,8 +92,7 @@ impl Engine {
             return Ok(true);
         }
         if names.iter().any(|name| *name == segment_name(FIRST)) {
-            // The anchor is the last step of a creation. Without one, a segment that holds anything is what is left of a
-            // disk that lost its anchor.
+            // The anchor is created last. Without one, a non-empty segment means that a disk has lost its anchor.
             let ids = (DiskId::default(), ClusterId::default());
             let file = disk.open(&segment_name(FIRST)).map_err(cannot())?;
             let file = SegmentFile::open(file, ids, FIRST).map_err(cannot())?;
@@ -104,16 +103,16 @@ impl Engine {
         Ok(false)
     }
 
-    /// The disk that a folder holds, without opening it; `None` if there is none, or where it cannot say. Blocks.
+    /// The id of the disk in a folder, without opening it. `None` if there is no disk or its id is unreadable. Blocks.
     pub fn id_in(disk: &dyn Disk) -> Option<DiskId> {
         let anchor = Anchor::open(disk).ok().flatten();
         anchor.map(|anchor| anchor.facts.disk_id)
     }
 
-    /// Whose disk a folder holds, according to its anchor; `None` if the anchor no longer tells. Blocks.
+    /// The disk and cluster ids in a folder's anchor. `None` if the anchor is missing or corrupt. Blocks.
     ///
     /// # Errors
-    /// `Io` if the system refuses.
+    /// `Io` if a system call fails.
     pub fn ids_of(disk: &dyn Disk) -> Result<Option<(DiskId, ClusterId)>, EngineError> {
         match Anchor::open(disk) {
             Ok(anchor) => Ok(anchor.map(|it| (it.facts.disk_id, it.facts.cluster))),
@@ -122,10 +121,10 @@ impl Engine {
         }
     }
 
-    /// Opens a disk: recovery, replay. Blocks.
+    /// Opens a disk, running recovery and replaying the log. Blocks.
     ///
     /// # Errors
-    /// `Corrupt` if the disk's identity is lost; `Io` if the system refuses.
+    /// `Corrupt` if the disk's identity is lost; `Io` if a system call fails.
     pub fn open(
         disk: Arc<dyn Disk>,
         options: EngineOptions,

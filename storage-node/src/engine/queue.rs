@@ -1,4 +1,4 @@
-//! What waits for the log: mutations in the order of their submission, and copies, which compaction makes.
+//! The log's write queue: mutations in submission order, and compaction's copies.
 
 use super::segment::location::Location;
 use super::segment::record_format::Entry;
@@ -17,18 +17,18 @@ pub(crate) struct Item {
     pub(crate) second: Bytes,
     pub(crate) origin: Origin,
     pub(crate) caching: Caching,
-    /// Absent where nobody waits for this one item.
+    /// `None` if nobody waits for this item.
     pub(crate) done: Option<oneshot::Sender<Result<(), EngineError>>>,
 }
 
 /// Where a record comes from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Origin {
-    /// New: it gets the next sequence.
+    /// A new record, which gets the next sequence number.
     Submitted,
-    /// Compaction copies the record at this place on, if it still counts.
+    /// Compaction copies the record at `from` forward, if it is still live.
     Copied { sequence: u64, from: Location },
-    /// Recovery appends it anew.
+    /// Recovery appends it again.
     Recovered { sequence: u64 },
 }
 
@@ -39,7 +39,7 @@ impl Item {
 
     pub(crate) fn finish(self, result: Result<(), EngineError>) {
         if let Some(done) = self.done {
-            // Who no longer waits does not care.
+            // The submitter may have stopped waiting.
             drop(done.send(result));
         }
     }
@@ -65,7 +65,7 @@ pub(crate) enum Wake {
 pub(crate) struct Queue {
     waiting: Mutex<Waiting>,
     wake: Condvar,
-    /// Told like the writer's thread, for an engine that has none.
+    /// Replaces `wake` in an engine without a writer thread.
     driver: Notify,
 }
 
@@ -74,7 +74,7 @@ impl Queue {
         self.push_all([item]);
     }
 
-    /// All at once: they go out in as few commits as they fit in.
+    /// Queues all items at once, so that they take as few commits as possible.
     pub(crate) fn push_all(&self, items: impl IntoIterator<Item = Item>) {
         let mut waiting = self.waiting.lock();
         for item in items {
@@ -89,7 +89,7 @@ impl Queue {
         self.driver.notify_one();
     }
 
-    /// Resolves when something waits. For one driver: two would take each other's wake-ups.
+    /// Resolves when the queue is non-empty. Supports only one driver: two would steal each other's wake-ups.
     pub(crate) async fn waits(&self) {
         while self.size().0 == 0 {
             self.driver.notified().await;
@@ -145,7 +145,7 @@ impl Queue {
         self.wake.notify_all();
     }
 
-    /// Items and bytes waiting.
+    /// The number of queued items and bytes.
     pub(crate) fn size(&self) -> (u64, u64) {
         let waiting = self.waiting.lock();
         (

@@ -1,4 +1,4 @@
-//! What is stored: rows, bodies, chunks, and scans over them. Durable state only.
+//! Reads and scans of rows, bodies and chunks. Only durable state is visible.
 
 use super::index::chunks::ChunkEntry;
 use super::index::doubt;
@@ -66,7 +66,7 @@ impl Engine {
         .await
     }
 
-    /// Registers of keys of one bucket, in byte order of the keys; parts are not among them.
+    /// A bucket's object registers, in byte order of their keys. Excludes parts.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
@@ -85,7 +85,7 @@ impl Engine {
         self.scan(RowTable::Objects, &from, &to, limit, |key| Some(key.key))
     }
 
-    /// The same as a listing needs them: without their bodies, and only those before `to`.
+    /// Like [`Engine::scan_objects`], but for listings: omits bodies and stops before `to`.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
@@ -118,7 +118,7 @@ impl Engine {
         listed.collect()
     }
 
-    /// Registers of parts of one upload with numbers above `after_number`, in order of numbers.
+    /// One upload's part registers above `after_number`, ordered by number.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
@@ -179,7 +179,7 @@ impl Engine {
         Ok(named.collect())
     }
 
-    /// Whether a chunk is here, durably. Its bytes are not looked at.
+    /// Whether a chunk is durably stored here. Does not read its bytes.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
@@ -187,8 +187,8 @@ impl Engine {
         Ok(self.inner.store.chunk(id)?.is_some())
     }
 
-    /// A range of a chunk's bytes (cut at the chunk's end), every 64 KiB frame that it touches verified. `None` where
-    /// the chunk is not here.
+    /// Reads a range of a chunk, clamped to its length, and verifies every 64 KiB frame that the range touches. `None` if the
+    /// chunk is not here.
     ///
     /// # Errors
     /// `Corrupt` if it does not read back.
@@ -211,7 +211,7 @@ impl Engine {
         .await
     }
 
-    /// What is written beside a chunk's bytes. `None` if the chunk is not here.
+    /// A chunk's metadata. `None` if the chunk is not here.
     ///
     /// # Errors
     /// `Corrupt` if it does not read back.
@@ -259,7 +259,7 @@ impl Inner {
     }
 }
 
-/// Without its segment a row is here still, and its body is not.
+/// If the segment is missing, the row still exists but its body is unreadable.
 pub(super) fn stored(row: RowEntry, segment: Option<Arc<SegmentFile>>) -> StoredRow {
     let skip = u32::try_from(row.state.len()).unwrap_or(u32::MAX);
     let body = if row.location.payload_len > skip {

@@ -1,4 +1,4 @@
-//! The segments of a disk, and which of them the next checkpoint has to write: those that have changed, of tens of thousands.
+//! A disk's segments, of which there may be tens of thousands. Tracks which have changed, so a checkpoint writes only those.
 
 use super::store::SegmentState;
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,14 +36,14 @@ impl Segments {
         self.all.remove(&number);
     }
 
-    /// For marks that no checkpoint writes.
+    /// For changing flags that checkpoints do not store.
     pub(crate) fn for_each_mark(&mut self, mut change: impl FnMut(u64, &mut SegmentState)) {
         for (number, segment) in &mut self.all {
             change(*number, segment);
         }
     }
 
-    /// The numbers of those that have changed since the last call.
+    /// The numbers of the segments that have changed since the last call.
     pub(crate) fn take_changed(&mut self) -> BTreeSet<u64> {
         std::mem::take(&mut self.changed)
     }

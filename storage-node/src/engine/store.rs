@@ -1,8 +1,7 @@
-//! The state that everything of one engine shares: the tables, the segments, what is applied, and how to read it.
+//! An engine's shared state: the tables, the segments and the applied position, with methods to read them.
 //!
 //! Only durable records enter it ([`Store::apply`]), so anything read here may be used in an answer.
-//! Locks, in the order in which they may be taken: `apply_gate`, `state`. Neither is held over an fsync, nor over a
-//! read of the index file.
+//! Lock order: `apply_gate`, then `state`. Neither is held across an fsync or a read of the index file.
 
 mod anchoring;
 mod facts;
@@ -37,22 +36,22 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// The file whose presence says that the index must be rebuilt at the next start.
+/// A marker file: if it exists, the next start rebuilds the index.
 pub(crate) const DOUBT_NAME: &str = "index-doubt";
 
 /// One segment, as the engine keeps it.
 #[derive(Clone, Debug)]
 pub(crate) struct SegmentState {
     pub(crate) file: Arc<SegmentFile>,
-    /// Behind the last record.
+    /// The offset just past the last record.
     pub(crate) end: u64,
     pub(crate) live_bytes: u64,
-    /// Of the live bytes, those of removals: they count while an older segment may hold what they removed.
+    /// The part of `live_bytes` that is removals. They stay live while an older segment may hold what they removed.
     pub(crate) removal_bytes: u64,
     pub(crate) is_sealed: bool,
-    /// A record in it does not read back: it stays where it is.
+    /// It holds an unreadable record, so it is kept.
     pub(crate) is_damaged: bool,
-    /// Some of its bytes are no record any more: what counts in it is to be copied on, however much that is.
+    /// Some of its bytes no longer parse as records, so its live data must be moved out, however much there is.
     pub(crate) is_to_be_left: bool,
 }
 
@@ -61,25 +60,25 @@ pub(crate) struct State {
     pub(crate) active: Table,
     pub(crate) frozen: Option<Arc<Table>>,
     pub(crate) facts: Facts,
-    /// How often facts have changed since the start.
+    /// How many times facts have changed since startup.
     pub(crate) fact_changes: u64,
     pub(crate) segments: Segments,
     pub(crate) counts: Counts,
     /// What replicas compare.
     pub(crate) digests: Digests,
-    /// How much buckets hold; `None`: nobody has asked since the start.
+    /// Usage per bucket. `None` until first requested.
     pub(crate) sums: Option<Sums>,
     /// Every record before it is applied.
     pub(crate) applied: Position,
-    /// As high as any sequence applied, and one more.
+    /// One more than the highest sequence number applied.
     pub(crate) next_sequence: u64,
-    /// How many checkpoints have taken changes out of memory since the start.
+    /// How many checkpoints have flushed changes from memory since startup.
     pub(crate) checkpoints: u64,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
-    /// Whether compaction has found something that it can give back, when it last looked.
+    /// Whether compaction's last check found space to reclaim.
     pub(crate) is_reclaiming: AtomicBool,
     pub(crate) commits: AtomicU64,
     pub(crate) records: AtomicU64,
@@ -100,8 +99,8 @@ pub(crate) struct Store {
     pub(crate) index: Box<dyn Index>,
     pub(crate) index_doubt: Mutex<Option<String>>,
     pub(crate) state: RwLock<State>,
-    /// Held while the records of one commit are applied, and while a checkpoint freezes the table: so that a checkpoint
-    /// holds whole commits, and counts nothing twice when the log behind it is replayed.
+    /// Held while a commit is applied and while a checkpoint freezes the table. A checkpoint therefore holds whole commits, and
+    /// replaying the log after it counts nothing twice.
     pub(crate) apply_gate: Mutex<()>,
     pub(crate) synced: Mutex<Position>,
     pub(crate) anchor: Mutex<Anchor>,
@@ -109,7 +108,7 @@ pub(crate) struct Store {
     pub(crate) counters: Counters,
     /// How long commits' syncs take.
     pub(crate) syncs: SyncLog,
-    /// Segments that the index lists and that were not there at start.
+    /// Segments that the index lists but that were missing at startup.
     pub(crate) gone: BTreeSet<u64>,
 }
 
@@ -122,15 +121,15 @@ pub(crate) struct Durable<'a> {
     pub(crate) state: &'a Bytes,
 }
 
-/// What the index has, and the segment that it lies in, if that is there.
+/// An index entry and its segment, unless that is missing.
 pub(crate) type InSegment<T> = (T, Option<Arc<SegmentFile>>);
 
-/// How a record was taken in.
+/// How a record was applied.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Applied {
-    /// In the order of ballots and in that of sequences.
+    /// Ballot order and sequence order agree.
     InOrder,
-    /// The older of two states of a register has the higher ballot, which counts for as long as it is there.
+    /// The older of a register's two states has the higher ballot, which wins for as long as it exists.
     Against,
 }
 
@@ -243,7 +242,7 @@ impl State {
 }
 
 impl Store {
-    /// Turns an index failure into the caller's error; a doubt is kept for the next start.
+    /// Converts an index failure to the caller's error. Suspected damage is recorded for the next start.
     pub(crate) fn doubt(&self, error: IndexError) -> EngineError {
         let why = match error {
             IndexError::Full => return EngineError::Full,
@@ -273,7 +272,7 @@ impl Store {
             {
                 tracing::error!(disk = %self.disk_id, %error, "cannot note that the index may be damaged");
             }
-            // Without an index no rule "the highest ballot counts" can be kept.
+            // "The highest ballot wins" cannot be enforced without an index.
             let why = format!("the index may be damaged ({why}); the next start rebuilds it");
             self.gate.close_until_restart(&why);
         }
@@ -303,13 +302,13 @@ impl Store {
             let seen = self.state.read().row(at.0, &at.1);
             match seen {
                 Seen::InMemory(row) => Ok(row),
-                // What is not in memory now can only have come to the index before, or come later: either is right.
+                // A row that is not in memory was either checkpointed earlier or is written later. Either result is correct.
                 Seen::Below => self.index.row(at.0, &at.1),
             }
         })
     }
 
-    /// What memory says of a row, with the segment that it lies in, and how many checkpoints have ended: all at one moment.
+    /// Atomically reads a row's in-memory state, its segment and the number of finished checkpoints.
     pub(crate) fn row_in_memory(
         &self,
         at: &(RowTable, Vec<u8>),
@@ -411,7 +410,7 @@ impl Store {
             }
             Entry::DropRow { key, .. } => {
                 let at = index_key(key);
-                // The writer let the drop through only where the ballot was exact; here the order decides.
+                // The writer admitted the drop only if the ballot matched exactly; here the sequence decides.
                 let old = self.row(&at)?;
                 let old = old.filter(|old| old.sequence < record.sequence);
                 let sum = self.sum_of_change(&at, old.as_ref(), None)?;
@@ -458,7 +457,7 @@ impl Store {
         Ok(applied)
     }
 
-    /// Takes a row out of the index again if it is the one at that place.
+    /// Removes a row from the index if it is stored at `at`.
     pub(crate) fn forget_row(&self, key: &RowKey, at: &Location) -> Result<(), EngineError> {
         let index_key = index_key(key);
         if let Some(old) = self.row(&index_key)?.filter(|row| row.location == *at) {
@@ -472,7 +471,7 @@ impl Store {
     fn apply_fact(&self, key: FactKey, value: Ballot, location: Location) {
         let mut state = self.state.write();
         let old = state.facts.get(&key).copied();
-        // Of two records of one value the later counts: a copy takes the place of the one that it was made of.
+        // For equal values the later record wins, so a copy replaces its original.
         if old.is_some_and(|old| {
             old.value > value || (old.value == value && old.location.position >= location.position)
         }) {
@@ -513,10 +512,10 @@ impl Store {
 
     /// Queries the disk for its free bytes.
     pub(crate) fn ask_free_bytes(&self) -> u64 {
-        // A disk that cannot say counts as roomy: the write itself will tell.
+        // If the query fails, assume there is space: the write itself will fail if not.
         let free = self.disk.free_bytes().unwrap_or(u64::MAX);
         self.counters.free_bytes.store(free, Ordering::Relaxed);
-        // A file system may grow. One that cannot say stays as it was.
+        // A file system can grow. If the query fails, keep the old size.
         if let Ok(total) = self.disk.total_bytes() {
             self.counters.total_bytes.store(total, Ordering::Relaxed);
         }

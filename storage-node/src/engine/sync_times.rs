@@ -8,19 +8,19 @@ use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How far back it looks.
+/// How far back the statistics go.
 const WINDOW: Duration = Duration::from_secs(10);
-/// So many syncs are remembered at most; of a quick disk that is less than the window.
+/// The maximum number of syncs remembered. On a fast disk they span less than the window.
 const REMEMBERED: usize = 256;
 
-/// What the syncs of the last ten seconds took.
+/// How long the syncs of the last ten seconds took.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct SyncTimes {
-    /// How many there were; 0: the others say nothing.
+    /// The number of syncs. If 0, the other fields are meaningless.
     pub syncs: usize,
-    /// Half of them took no longer.
+    /// The median duration.
     pub median: Duration,
-    /// None of them took longer.
+    /// The longest duration.
     pub longest: Duration,
 }
 

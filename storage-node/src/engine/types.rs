@@ -13,16 +13,16 @@ use std::time::Duration;
 /// Whether a record stays in the page cache after it is written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Caching {
-    /// It may well be read soon.
+    /// It is likely to be read soon.
     Keep,
     /// Readers ask another replica first, or it is old.
     Bypass,
 }
 
-/// One change, made durable as one record: after a crash it is wholly there or wholly absent.
+/// One change, stored as one record: it survives a crash entirely or not at all.
 #[derive(Clone, Debug)]
 pub enum Mutation {
-    /// An accepted state of one register. Of several for one key the highest ballot counts, whatever the order.
+    /// An accepted state of one register. For each key the highest ballot wins, regardless of order.
     Row {
         /// The partition that the key belongs to.
         partition: PartitionId,
@@ -32,19 +32,19 @@ pub enum Mutation {
         key: RowKey,
         /// The ballot at which it was accepted.
         ballot: Ballot,
-        /// What the layer above wants back from [`Engine::row`](crate::engine::Engine::row); kept in the index.
+        /// Opaque state that [`Engine::row`](crate::engine::Engine::row) returns to the layer above. Kept in the index.
         state: Bytes,
         /// The inline body; in the segments only. May be empty.
         body: Bytes,
     },
-    /// Removes a row, if its ballot is exactly this one; otherwise nothing happens, and that is no error.
+    /// Removes a row if it has exactly this ballot. Otherwise succeeds without effect.
     DropRow {
         /// The register.
         key: RowKey,
         /// The only ballot that is removed.
         ballot: Ballot,
     },
-    /// One immutable chunk. Written again (a repair), the newer copy counts.
+    /// One immutable chunk. If it is written again (a repair), the newer copy wins.
     Chunk {
         /// The chunk.
         id: ChunkId,
@@ -52,14 +52,14 @@ pub enum Mutation {
         partition: PartitionId,
         /// The epoch in which it was accepted.
         epoch: Epoch,
-        /// Whose it is.
+        /// The chunk's owner.
         owner: ChunkOwner,
-        /// BLAKE3 of `data`, as the sender computed it; stored, not judged here.
+        /// BLAKE3 of `data`, as the sender computed it. Stored but not verified here.
         blake3: [u8; 32],
         /// The bytes.
         data: Bytes,
     },
-    /// Removes a chunk; removing an absent one is no error.
+    /// Removes a chunk. Removing a missing one is not an error.
     DeleteChunk {
         /// The chunk.
         id: ChunkId,
@@ -85,15 +85,15 @@ pub enum Mutation {
         /// The epoch.
         epoch: Epoch,
     },
-    /// Notes the epoch at which this disk joined a partition (its identity there); a lower one changes nothing.
+    /// Records the epoch at which this disk joined a partition (its identity there); a lower one changes nothing.
     Joined {
         /// The partition.
         partition: PartitionId,
         /// The join epoch.
         epoch: Epoch,
     },
-    /// Notes that this disk, a new member of a partition that moves, has copied all that it must in that epoch of the
-    /// row; a lower one changes nothing.
+    /// Records that this disk, a new member of a moving partition, has finished copying in that epoch of the row; a lower one
+    /// changes nothing.
     Synced {
         /// The partition.
         partition: PartitionId,
@@ -104,7 +104,7 @@ pub enum Mutation {
     Lost {
         /// The partition.
         partition: PartitionId,
-        /// The newest join epoch that is over.
+        /// The newest join epoch to end.
         joined: Epoch,
     },
     /// Raises a bucket's generation; a lower one changes nothing.
@@ -116,7 +116,7 @@ pub enum Mutation {
     },
 }
 
-/// What a replica stores for one register: durable, as [`Mutation::Row`] brought it.
+/// What a replica durably stores for one register, as written by [`Mutation::Row`].
 #[derive(Clone, Debug)]
 pub struct StoredRow {
     /// The ballot at which it was accepted.
@@ -127,19 +127,19 @@ pub struct StoredRow {
     pub partition: PartitionId,
     /// The state.
     pub state: Bytes,
-    /// Where the inline body is. It holds the segment file open, so a body stays readable however long the row is
-    /// kept (and the file's space with it: do not keep rows for long).
+    /// Where the inline body is. It holds the segment file open, so the body stays readable while the row is kept. That also pins
+    /// the file's space: do not keep rows for long.
     pub body: BodyLocation,
 }
 
-/// What is written beside a chunk's bytes.
+/// The metadata stored with a chunk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChunkFacts {
     /// The partition that the chunk belongs to.
     pub partition: PartitionId,
     /// The epoch in which it was accepted.
     pub epoch: Epoch,
-    /// Whose it is.
+    /// The chunk's owner.
     pub owner: ChunkOwner,
     /// BLAKE3 of the bytes, as the sender computed it.
     pub blake3: [u8; 32],
@@ -147,7 +147,7 @@ pub struct ChunkFacts {
     pub len_bytes: u32,
 }
 
-/// What a partition replica holds besides rows. Zero where nothing was ever written.
+/// What a partition replica holds besides rows. Values that were never written are zero.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PartitionFacts {
     /// The floor.
@@ -158,70 +158,69 @@ pub struct PartitionFacts {
     pub epoch: Epoch,
     /// The epoch at which this disk joined.
     pub joined: Epoch,
-    /// The newest row epoch in which this disk, a new member then, had copied all that it must (DESIGN 4.11).
+    /// The newest row epoch in which this disk finished copying as a new member (DESIGN 4.11).
     pub synced: Epoch,
-    /// The newest join epoch whose identity is over, if one is.
+    /// The newest join epoch whose identity is lost, if any.
     pub lost: Option<Epoch>,
 }
 
 impl PartitionFacts {
-    /// Whether this disk's present identity in the partition is over: it must not vote there.
+    /// Whether this disk has lost its current identity in the partition, and so must not vote there.
     #[must_use]
     pub fn is_lost(&self) -> bool {
         self.lost.is_some_and(|lost| lost >= self.joined)
     }
 }
 
-/// Sizes and effects of one engine.
+/// Size limits and behaviour of one engine.
 #[derive(Clone, Debug)]
 pub struct EngineOptions {
-    /// Most bytes preallocated for a segment file (default 256 MiB); while little is stored, they are fewer. A record that is
-    /// larger gets a larger file.
+    /// Maximum bytes preallocated for a segment file (default 256 MiB); less while the disk holds little data. A larger record
+    /// gets a larger file.
     pub segment_bytes: u64,
-    /// Most bytes of one group commit (default 16 MiB); a larger single record is a commit of its own.
+    /// Maximum bytes in one group commit (default 16 MiB). A larger record gets its own commit.
     pub commit_bytes: u64,
     /// Log bytes after which a checkpoint is due (default 64 MiB).
     pub checkpoint_bytes: u64,
     /// Index changes after which a checkpoint is due (default 100,000).
     pub checkpoint_rows: usize,
-    /// Memory of the table since the last checkpoint after which one is due (default 24 MiB).
+    /// Size of the in-memory table at which a checkpoint is due (default 24 MiB).
     pub checkpoint_table_bytes: usize,
-    /// Free bytes of the disk below which it [is full](crate::engine::Engine::is_full) (default 1 GiB). The upper half
-    /// is for repair: in the lower one chunks and bodies are refused, whoever writes them; deletes, states without a body
-    /// and small facts still go through, as far as they leave compaction its room.
+    /// Free bytes below which the disk [is full](crate::engine::Engine::is_full) (default 1 GiB). The upper half is for repair.
+    /// In the lower half all chunks and bodies are refused; deletes, states without a body and small facts still succeed as long
+    /// as they leave room for compaction.
     pub reserve_bytes: u64,
     /// Cache of the index file, in bytes (default 8 MiB).
     pub index_cache_bytes: usize,
     /// Bytes that [`Engine::reserve`](crate::engine::Engine::reserve) hands out at a time (default 32 MiB).
     pub queue_bytes: u32,
-    /// Reads of bodies and chunks at a time (default 32).
+    /// Maximum concurrent reads of bodies and chunks (default 32).
     pub reads_at_once: usize,
-    /// Files of finished segments that are open at a time (default 256), however many there are.
+    /// Maximum open files of finished segments (default 256).
     pub segments_open: usize,
-    /// Removals that a rebuild of the index remembers at a time (default 2,000,000, about 100 MB), where it has to.
+    /// How many removals an index rebuild keeps in memory at once, if it needs to (default 2,000,000, about 100 MB).
     pub removals_at_once: usize,
-    /// At the start of a node that is a member already: after so long without news of any disk it serves with those that are
-    /// open (default 10 s).
+    /// When an existing member starts: after this long without progress on any disk, it serves with the disks that are open
+    /// (default 10 s).
     pub awaited_for: Duration,
-    /// Whether to sync at all (default true). Off, a crash may lose what was acknowledged: for measurements.
+    /// Whether to sync at all (default true). Turn off only for benchmarks: a crash may then lose acknowledged writes.
     pub is_durable: bool,
-    /// Starts no thread: whoever holds the engine drives it by [`Engine::step`](crate::engine::Engine::step), and
-    /// everything happens on the caller's thread. For simulations, where one seed must give one run.
+    /// Starts no threads: the caller drives the engine with [`Engine::step`](crate::engine::Engine::step), and everything runs on
+    /// the caller's thread. For simulations, which must be deterministic.
     pub is_driven_by_caller: bool,
-    /// How long a read takes its place among the reads of an engine that is driven by its caller (default: no time), by the
-    /// runtime's clock.
+    /// How long each read occupies a read slot in a caller-driven engine, on the runtime's clock (default zero).
     pub driven_read_takes: Duration,
 }
 
-/// The shares of the reserve. Whoever takes room leaves some to those who make room, or nobody ever could.
+/// How the reserve is divided. Writes that use space must leave some for those that free it, or none could ever be freed.
 impl EngineOptions {
-    /// What bodies and chunks leave free. Between this and the whole reserve only repair writes them.
+    /// Bytes that bodies and chunks must leave free. Between this and the full reserve, only repair writes them.
     pub(crate) fn left_by_bodies(&self) -> u64 {
         self.reserve_bytes / 2
     }
 
-    /// What deletes and other small rows leave free: compaction copies up to a segment before it frees one. If it has found
-    /// nothing to do, only more deletes can help, so they leave only what it would.
+    /// Bytes that deletes and other small rows must leave free: compaction copies up to a segment before it frees one. If it has
+    /// nothing to do, only more deletes can help, so they get the same limit as compaction.
     pub(crate) fn left_by_small_rows(&self, is_reclaiming: bool) -> u64 {
         match is_reclaiming {
             true => self.reserve_bytes / 8 * 3,
@@ -229,13 +228,13 @@ impl EngineOptions {
         }
     }
 
-    /// What compaction leaves free: no segment goes before a checkpoint of the index.
+    /// Bytes that compaction must leave free: a segment cannot be removed without a checkpoint.
     pub(crate) fn left_by_compaction(&self) -> u64 {
         self.reserve_bytes / 8
     }
 
-    /// The most that a new segment takes: once the disk is full, what is left of any one has to fit into the reserve. Not so
-    /// small that a large disk needs more files than a process may have open.
+    /// The maximum size of a new segment: on a full disk, the live data of any segment must fit in the reserve. Large disks get
+    /// larger segments, to stay within the limit on open files.
     pub(crate) fn segment_bytes_max(&self, free: u64) -> u64 {
         match self.reserve_bytes / 4 {
             0 => self.segment_bytes,
@@ -243,8 +242,8 @@ impl EngineOptions {
         }
     }
 
-    /// What a new segment takes at most beside so many bytes in others: what is reserved follows what is stored. The least has
-    /// room for a whole chunk.
+    /// The maximum size of a new segment when the others hold `stored` bytes, so preallocation grows with the data. The minimum
+    /// fits a whole chunk.
     pub(crate) const fn segment_bytes_beside(stored: u64) -> u64 {
         const LEAST: u64 = 5 << 20;
         if stored / 2 > LEAST {
@@ -278,11 +277,11 @@ impl Default for EngineOptions {
     }
 }
 
-/// Can this disk still be trusted, and for what?
+/// An engine failure. The variant says how far the disk can still be trusted.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum EngineError {
-    /// Bytes on the disk are not what was written. On opening: the disk's identity is over. On reading: this body or
-    /// chunk must come from another replica.
+    /// Bytes on the disk differ from what was written. On open, the disk's identity is lost. On a read, this body or chunk must
+    /// come from another replica.
     #[error("corrupt: {what} at {place}")]
     Corrupt {
         /// What was being read.
@@ -290,18 +289,18 @@ pub enum EngineError {
         /// File and offset.
         place: String,
     },
-    /// The operating system refused; nothing is known to be lost.
+    /// A system call failed. No data is known to be lost.
     #[error("cannot {what}: {message}")]
     Io {
         /// What was tried.
         what: String,
-        /// The system's answer.
+        /// The system's error message.
         message: String,
     },
-    /// No room. This change did not happen; the engine goes on.
+    /// Out of space. This change did not happen; the engine keeps running.
     #[error("the disk is full")]
     Full,
-    /// A sync failed, or the engine was shut down: this change may or may not survive, and no other is taken.
+    /// A sync failed, or the engine was shut down. This change may or may not survive, and no more are accepted.
     #[error("writes are closed: {why}")]
     WritesClosed {
         /// The reason.
@@ -310,13 +309,13 @@ pub enum EngineError {
 }
 
 impl EngineError {
-    /// Whether the disk takes no more writes: that was told when it began, and need not be each time that one is tried.
+    /// Whether the disk is closed for writes. That was logged when it closed, so callers need not log every attempt.
     pub(crate) const fn is_writes_closed(&self) -> bool {
         matches!(self, Self::WritesClosed { .. })
     }
 }
 
-/// A place that could not be read back at start, and what it held.
+/// A byte range that could not be read back at startup, and what it held.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Rot {
     /// Segment number.
@@ -329,10 +328,10 @@ pub struct Rot {
     pub held: Held,
 }
 
-/// What a rotten place held.
+/// What a corrupt range held.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Held {
-    /// A register's newest accepted state: the replica of its partition is over.
+    /// A register's newest accepted state, so this replica of its partition is lost.
     Row {
         /// The partition.
         partition: PartitionId,
@@ -341,36 +340,36 @@ pub enum Held {
         /// Its ballot.
         ballot: Ballot,
     },
-    /// A chunk: to be fetched again.
+    /// A chunk, which must be fetched again.
     Chunk {
         /// The partition.
         partition: PartitionId,
         /// The chunk.
         id: ChunkId,
     },
-    /// Nothing that still counts.
+    /// No live data.
     Superseded,
 }
 
-/// What opening found and did.
+/// What recovery found and did while opening the disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryReport {
     /// Records read above the checkpoint.
     pub records_replayed: u64,
-    /// Records above the known-synced position, appended anew.
+    /// Records above the known-synced position that were appended again.
     pub records_moved: u64,
-    /// Bytes of a torn tail that were cut; never acknowledged.
+    /// Bytes truncated from a torn tail. They were never acknowledged.
     pub bytes_cut: u64,
     /// Why the index was rebuilt from the segments, if it was.
     pub index_rebuilt: Option<String>,
-    /// One of the two anchor slots did not read back. A crash in the middle of its write does this, and so does rot
-    /// of it, which would hide a higher horizon: let the horizon count from now.
+    /// One of the two anchor slots was unreadable. The cause is either a torn write or corruption, which could hide a higher
+    /// horizon, so count the horizon from now.
     pub is_anchor_slot_bad: bool,
-    /// Rotten places and what they held.
+    /// Corrupt ranges and what they held.
     pub rot: Vec<Rot>,
-    /// Segments whose files were gone, by number.
+    /// The numbers of segments whose files were missing.
     pub missing_segments: Vec<u64>,
-    /// Partitions in which this disk must not vote any more, from this start or an earlier one.
+    /// Partitions in which this disk must no longer vote, found at this start or an earlier one.
     pub lost_partitions: BTreeSet<PartitionId>,
     /// Chunks to fetch again.
     pub lost_chunks: Vec<ChunkId>,
@@ -379,25 +378,25 @@ pub struct RecoveryReport {
 /// Statistics of one engine, for metrics and `status`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EngineStats {
-    /// Registers of keys.
+    /// Object registers.
     pub rows: u64,
-    /// Registers of parts.
+    /// Part registers.
     pub parts: u64,
     /// Chunks.
     pub chunks: u64,
-    /// Bytes of records that count.
+    /// Bytes of live records.
     pub live_bytes: u64,
-    /// Bytes of records that do not.
+    /// Bytes of dead records.
     pub garbage_bytes: u64,
     /// Segment files.
     pub segments: u64,
-    /// Free bytes of the disk, as last asked.
+    /// Free bytes on the disk at the last check.
     pub free_bytes: u64,
-    /// The size of the disk, as last asked: the same whatever lies on it.
+    /// The size of the disk at the last check, regardless of its contents.
     pub total_bytes: u64,
-    /// Changes waiting.
+    /// Queued changes.
     pub queue_items: u64,
-    /// Bytes waiting.
+    /// Queued bytes.
     pub queue_bytes: u64,
     /// Group commits since start.
     pub commits: u64,
@@ -411,24 +410,24 @@ pub struct EngineStats {
     pub table_rows: u64,
     /// Why writes are closed, if they are.
     pub writes_closed: Option<String>,
-    /// Whether they are for good: a write or a sync failed, and the disk must not come back as what it was. Else the next
-    /// start opens them again.
+    /// Whether writes are closed permanently: a write or sync failed, so the disk must not return with the same identity.
+    /// Otherwise a restart reopens them.
     pub is_lost: bool,
     /// Why the index will be rebuilt at the next start, if it will.
     pub index_doubt: Option<String>,
 }
 
-/// What one piece of compaction did.
+/// What one step of compaction did.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CompactReport {
     /// The segment worked on.
     pub segment: Option<u64>,
-    /// Bytes of live records copied on.
+    /// Bytes of live records copied forward.
     pub bytes_copied: u64,
-    /// Bytes given back to the file system.
+    /// Bytes returned to the file system.
     pub bytes_freed: u64,
-    /// Whether more is to do now.
+    /// Whether there is more to do now.
     pub has_more: bool,
-    /// Records that could not be copied because they do not read back; their segment stays.
+    /// Corrupt records that could not be copied. Their segment is kept.
     pub rot: Vec<Rot>,
 }

@@ -7,7 +7,7 @@ use super::types::EngineError;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::watch;
 
-/// Open until something happened after which a write could not be trusted.
+/// Stays open until a failure makes further writes untrustworthy.
 #[derive(Debug)]
 pub(crate) struct WriteGate {
     why: watch::Sender<Option<String>>,
@@ -28,12 +28,12 @@ impl WriteGate {
         self.shut(why)
     }
 
-    /// Closes until the next start of the node, which cures it; the reason says so.
+    /// Closes until the node restarts, and adds that advice to the reason.
     pub(crate) fn close_until_restart(&self, why: &str) -> EngineError {
         self.shut(&format!("{why}; nothing is lost: restart the node"))
     }
 
-    /// Whether it was closed forever.
+    /// Whether it was closed permanently.
     pub(crate) fn is_lost(&self) -> bool {
         self.is_lost.load(Ordering::Acquire)
     }

@@ -1,4 +1,4 @@
-//! How the simulated disk and its files answer the calls of an engine.
+//! The simulated disk's implementations of `Disk` and `DiskFile`.
 
 use super::{BLOCK_LEN, Call, Content, Inode, SimulatedDisk, World, power_loss};
 use crate::disk::{Disk, DiskFile};
@@ -118,7 +118,7 @@ impl Disk for SimulatedDisk {
     }
 }
 
-/// A handle. What it leads to is there for as long as the handle or a name is.
+/// A file handle. The file exists as long as it has a handle or a name.
 #[derive(Debug)]
 struct SimulatedFile {
     disk: SimulatedDisk,
@@ -190,7 +190,7 @@ impl DiskFile for SimulatedFile {
             };
             let content = content(world, inode)?;
             if let Err(error) = room {
-                // A write that fails, for want of room or else, may have written its first bytes.
+                // A failed write, whether from a full disk or not, may have written its first bytes.
                 let mut rest = len.saturating_sub(at);
                 for part in parts {
                     let some = &part[..part.len().min(rest)];
@@ -231,7 +231,7 @@ impl DiskFile for SimulatedFile {
             };
             let content = content(world, inode)?;
             if let Err(error) = synced {
-                // As on Linux: the pages count as clean now, and are on no disk.
+                // As on Linux, the pages are now marked clean but never reached the disk.
                 content.dirty.clear();
                 return Err(error);
             }
@@ -255,7 +255,7 @@ impl DiskFile for SimulatedFile {
             world.check_room(len.saturating_sub(now))?;
             let content = content(world, inode)?;
             content.current.resize(len, 0);
-            // Bytes cut off and grown again read as zeros, also after the next sync.
+            // Bytes that are truncated and then regrown read as zeros, even after the next sync.
             if len < now {
                 content
                     .dirty

@@ -33,7 +33,7 @@ const PREFIX: &str = "segment-";
 pub(crate) struct SegmentFile {
     pub(crate) number: u64,
     pub(crate) first_sequence: u64,
-    /// 0 where a checkpoint spoke for the header: nobody asks below one.
+    /// 0 if the header's data came from a checkpoint: it is not needed for segments below one.
     pub(crate) previous: u64,
     pub(crate) salt: [u8; 16],
     pub(crate) file: Arc<dyn DiskFile>,
@@ -44,15 +44,15 @@ pub(crate) fn segment_name(number: u64) -> String {
     format!("{PREFIX}{number:016x}")
 }
 
-/// The number that a file's name says, if it is a segment's.
+/// Parses the segment number from a file name.
 pub(crate) fn segment_number(name: &str) -> Option<u64> {
     let digits = name.strip_prefix(PREFIX)?;
     let number = u64::from_str_radix(digits, 16).ok()?;
     (segment_name(number) == name).then_some(number)
 }
 
-/// What the checksums of a segment's records begin with. Derived, so that a rotten header costs nothing; unknown to
-/// clients, so that no stored body can hold bytes that pass for a record.
+/// The seed of a segment's record checksums. It is derived, so a corrupt header loses nothing, and unknown to clients, so bytes
+/// in a stored body cannot pass for a record.
 pub(crate) fn salt(disk: DiskId, cluster: ClusterId, number: u64) -> [u8; 16] {
     let mut hasher = blake3::Hasher::new_derive_key("ringfort segment record salt, version 1");
     hasher.update(&disk.0);
@@ -100,13 +100,13 @@ impl SegmentFile {
         })
     }
 
-    /// Reads the header. One that does not read back counts as "may hold anything": the salt does not need it.
+    /// Reads the header. A corrupt one is treated as "may hold anything"; the salt does not depend on it.
     pub(crate) fn open(
         file: Arc<dyn DiskFile>,
         (disk_id, cluster): (DiskId, ClusterId),
         number: u64,
     ) -> io::Result<Self> {
-        // A file that cannot be opened now is no rotten header.
+        // Do not mistake a failure to open the file for a corrupt header.
         file.len()?;
         let (first_sequence, previous) =
             read_header(&*file, disk_id, cluster, number).unwrap_or((0, 0));
@@ -135,22 +135,22 @@ impl SegmentFile {
         }
     }
 
-    /// The same segment with another handle of its file.
+    /// The same segment with a different file handle.
     fn with(&self, file: Arc<dyn DiskFile>) -> Self {
         Self { file, ..*self }
     }
 
-    /// As one that is only read from now on.
+    /// The same segment with a read-only handle.
     pub(crate) fn to_read(&self, files: &Arc<FewOpen>) -> Self {
         self.with(files.file(segment_name(self.number)))
     }
 
-    /// As one that is written to.
+    /// The same segment with a writable handle.
     pub(crate) fn to_write(&self, disk: &dyn Disk) -> io::Result<Self> {
         Ok(self.with(disk.open(&segment_name(self.number))?))
     }
 
-    /// Whether the header still says what is known of it.
+    /// Whether the header on disk still matches memory.
     pub(crate) fn is_header_good(&self, (disk_id, cluster): (DiskId, ClusterId)) -> bool {
         let said = read_header(&*self.file, disk_id, cluster, self.number);
         said.is_some_and(|(first_sequence, _)| first_sequence == self.first_sequence)

@@ -3,7 +3,7 @@
 use super::file::SegmentFile;
 use std::sync::Arc;
 
-/// A place in the log. Orders as the log was written.
+/// A position in the log. Sorts in write order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Position {
     /// The segment's number.
@@ -23,7 +23,7 @@ pub struct Location {
     pub payload_len: u32,
 }
 
-/// Where a row's inline body is: nowhere, or in a segment file that it holds open.
+/// Where a row's inline body is, if it has one. Holds the segment file open.
 #[derive(Clone, Debug, Default)]
 pub struct BodyLocation {
     pub(crate) at: Option<BodyAt>,
@@ -31,7 +31,7 @@ pub struct BodyLocation {
 
 #[derive(Clone, Debug)]
 pub(crate) struct BodyAt {
-    /// Absent where the file was gone at start.
+    /// `None` if the file was missing at startup.
     pub(crate) segment: Option<Arc<SegmentFile>>,
     pub(crate) record: Location,
     /// Where in the payload the body begins.

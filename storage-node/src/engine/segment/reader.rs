@@ -9,7 +9,7 @@ use crate::engine::types::EngineError;
 use bytes::Bytes;
 use std::ops::Range;
 
-/// A record up to this length is read in one go.
+/// A record up to this length is read in one call.
 const ONE_READ_LEN: usize = 256 << 10;
 
 pub(crate) fn corrupt(what: &str, location: &Location) -> EngineError {
@@ -23,7 +23,7 @@ pub(crate) fn corrupt(what: &str, location: &Location) -> EngineError {
 }
 
 fn io_error(what: &str, location: &Location, error: &std::io::Error) -> EngineError {
-    // The file ends too early, or a sector cannot be read: this copy is no good, another replica's may be.
+    // The file is too short or a sector is unreadable: this copy is bad, but another replica's may be good.
     if matches!(error.raw_os_error(), Some(5)) || error.kind() == std::io::ErrorKind::UnexpectedEof
     {
         return corrupt(what, location);
@@ -88,7 +88,7 @@ pub(crate) fn read_payload(
     let at = location.position.offset;
     let fail = |error: std::io::Error| io_error(what, location, &error);
 
-    // One read where the record is small or wanted from its start, else head and frames apart.
+    // One read if the record is small or the range starts in its first frame; otherwise read head and frames separately.
     let (front, payload) = if bytes_from == 0 || front_len + bytes_to <= ONE_READ_LEN {
         let mut all = Vec::new();
         file.read_at_to_end(at, front_len + bytes_to, &mut all)
@@ -111,8 +111,8 @@ pub(crate) fn read_payload(
     Ok(payload.slice(range.start - bytes_from..range.end - bytes_from))
 }
 
-/// The payload of a small record from byte `from` on, verified, if reading it takes no waiting for the disk. Whatever
-/// fails is left to [`read_payload`].
+/// The verified payload of a small record from byte `from` on, if it can be read without waiting for the disk. Errors are left to
+/// [`read_payload`].
 pub(crate) fn read_cached(
     file: &dyn DiskFile,
     salt: &[u8; 16],

@@ -1,16 +1,16 @@
-//! One record of a segment: its bytes, written and read here only.
+//! The byte format of a segment's records. Only this module encodes and decodes it.
 //!
 //! ```text
 //! record  := head ‖ fields ‖ frame sums ‖ payload ‖ zeros up to a multiple of 64
 //! head    :=  0  4  magic "RFr1"
 //!             4  1  kind (never reused)
 //!             5  1  version of the format (1)
-//!             6  2  flags: bit 0 = copied on by compaction or recovery, with its old sequence
+//!             6  2  flags: bit 0 = copied forward by compaction or recovery, with its old sequence
 //!             8  8  sequence: the order of changes on this disk; a copy keeps it
 //!            16  4  length of fields
 //!            20  4  length of payload
 //!            24 16  position synced before this commit: segment, offset
-//!            40 20  zero, for later
+//!            40 20  zero, reserved
 //!            60  4  crc32c over salt ‖ head[0..60] ‖ fields ‖ frame sums
 //! fields  := by kind, below; a reader ignores what follows the fields it knows (room for later ones)
 //! sums    := crc32c of each 64 KiB frame of the payload
@@ -27,7 +27,7 @@
 //! | 3 Chunk | id 16, partition 4, epoch 8, BLAKE3 32, owner |
 //! | 4 DeleteChunk | id 16 |
 //! | 5 Floor | partition 4, ballot 24 |
-//! | 6 Bound, 7 Epoch, 9 Joined, 10 Lost, 13 Synced | partition 4, number 8 (of Lost: the join epoch and one) |
+//! | 6 Bound, 7 Epoch, 9 Joined, 10 Lost, 13 Synced | partition 4, number 8 (for Lost: the join epoch plus one) |
 //! | 8 Generation | bucket 16, number 8 |
 //! | 15 Seal | nothing: the segment ends here |
 //!
@@ -54,10 +54,10 @@ pub(crate) const RECORD_ALIGN: u64 = 64;
 pub(crate) const COMMIT_ALIGN: u64 = 512;
 /// Length of the fixed head.
 pub(crate) const HEAD_LEN: usize = 64;
-/// Payload bytes under one checksum.
+/// Payload bytes covered by one checksum.
 pub(crate) const FRAME_LEN: usize = 64 << 10;
 const FRAME_LEN_U32: u32 = 64 << 10;
-/// No fields are longer; a longer length is a damaged one.
+/// The maximum length of the fields. A larger value means corruption.
 pub(crate) const FIELDS_LEN_MAX: usize = 16 << 10;
 
 pub(crate) const MAGIC: [u8; 4] = *b"RFr1";
@@ -78,7 +78,7 @@ pub(crate) struct Head {
 }
 
 impl Head {
-    /// Reads a head's numbers; `None` if the magic or a length cannot be. The checksum is not judged here.
+    /// Decodes a head. `None` if the magic or a length is invalid. Does not verify the checksum.
     pub(crate) fn decode(bytes: &[u8; HEAD_LEN]) -> Option<Self> {
         let mut from = Fields(bytes);
         if from.array::<4>()? != MAGIC {
@@ -106,7 +106,7 @@ impl Head {
     }
 }
 
-/// Frames of a payload.
+/// The number of frames in a payload.
 pub(crate) fn frame_count(payload_len: u32) -> u32 {
     payload_len.div_ceil(FRAME_LEN_U32)
 }
@@ -123,7 +123,7 @@ pub(crate) fn head_crc(salt: &[u8; 16], head: &[u8; HEAD_LEN], meta: &[u8]) -> u
     crc32c::crc32c_append(crc, meta)
 }
 
-/// The checksum that a head names.
+/// The checksum stored in a head.
 pub(crate) fn named_crc(head: &[u8; HEAD_LEN]) -> u32 {
     let mut crc = [0; 4];
     crc.copy_from_slice(&head[CRC_AT..]);
@@ -238,7 +238,7 @@ impl Entry {
         to
     }
 
-    /// Reads the fields of a kind; `None` if they are no such thing.
+    /// Decodes the fields of a record of this kind. `None` if they are invalid.
     pub(crate) fn decode(kind: u8, fields: &[u8]) -> Option<Self> {
         let mut from = Fields(fields);
         let from = &mut from;
@@ -343,7 +343,7 @@ impl Location {
     }
 }
 
-/// Whether this release knows the format version that a head names.
+/// Whether this release knows a head's format version.
 pub(crate) fn is_known_version(version: u8) -> bool {
     version == VERSION
 }

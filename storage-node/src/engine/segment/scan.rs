@@ -1,4 +1,4 @@
-//! Walks a segment record by record, trusting nothing: what reads back, what does not, and where it ends.
+//! Scans a segment record by record, trusting nothing. Reports valid records, bad ranges and the end.
 
 use super::file::{HEADER_LEN, SegmentFile};
 use super::location::{Location, Position};
@@ -10,9 +10,9 @@ use bytes::Bytes;
 use std::io;
 
 const WINDOW_LEN: usize = 1 << 20;
-/// Where payloads are stepped over: what is read beside a head is mostly in vain.
+/// A smaller window for scans that skip payloads, where most read-ahead is wasted.
 const HEADS_WINDOW_LEN: usize = 64 << 10;
-/// Fills the place of bytes that the disk refuses to read: neither zeros nor a record.
+/// Filler for unreadable bytes, chosen to look like neither zeros nor a record.
 const UNREADABLE: u8 = 0xee;
 
 /// A record that was found.
@@ -23,17 +23,17 @@ pub(crate) struct Record {
     pub(crate) entry: Entry,
     /// Whether every frame of the payload reads back; `true` where the scan does not verify.
     pub(crate) is_payload_good: bool,
-    /// A row's state (empty where the payload is bad).
+    /// A row's state (empty if the payload is bad).
     pub(crate) state: Bytes,
-    /// BLAKE3 of a chunk's bytes, where the scan was told to sum them up and they are good.
+    /// BLAKE3 of a chunk's bytes, if the scan hashes chunks and the payload is good.
     pub(crate) blake3: Option<[u8; 32]>,
 }
 
-/// One thing that a scan meets.
+/// One item that a scan finds.
 #[derive(Debug)]
 pub(crate) enum Found {
     Record(Box<Record>),
-    /// Bytes that are neither a record nor unwritten, with a record behind them or nothing.
+    /// Bytes that are neither a record nor unwritten. They extend to the next record or the end of the data.
     Bad {
         from: u64,
         to: u64,
@@ -45,7 +45,7 @@ pub(crate) enum Found {
     },
 }
 
-/// The walk.
+/// A scan over one segment.
 #[derive(Debug)]
 pub(crate) struct Scanner<'a> {
     segment: &'a SegmentFile,
@@ -71,7 +71,7 @@ fn to_usize(len: u64) -> usize {
 }
 
 impl<'a> Scanner<'a> {
-    /// Walks from `offset` (0: from the first record). `verifies`: reads and judges payloads too.
+    /// Scans from `offset` (0 for the first record). If `verifies` is set, also reads and verifies payloads.
     pub(crate) fn new(segment: &'a SegmentFile, offset: u64, verifies: bool) -> io::Result<Self> {
         Ok(Self {
             segment,
@@ -86,8 +86,7 @@ impl<'a> Scanner<'a> {
         })
     }
 
-    /// Walks from `offset` up to `end` and no further: for a segment that is being appended to. Payloads are judged, and
-    /// chunks summed up.
+    /// Scans from `offset` to `end`, for a segment that is being appended to. Verifies payloads and hashes chunks.
     pub(crate) fn up_to(segment: &'a SegmentFile, offset: u64, end: u64) -> io::Result<Self> {
         let mut scanner = Self::new(segment, offset, true)?;
         scanner.file_len = scanner.file_len.min(end);
@@ -95,12 +94,12 @@ impl<'a> Scanner<'a> {
         Ok(scanner)
     }
 
-    /// Where the walk stands: everything before was looked at.
+    /// The current offset. Everything before it has been scanned.
     pub(crate) fn offset(&self) -> u64 {
         self.offset
     }
 
-    /// The next thing; `None` after the end.
+    /// The next item, or `None` after the end.
     pub(crate) fn next(&mut self) -> io::Result<Option<Found>> {
         if let Some(found) = self.pending.take() {
             self.is_done = matches!(found, Found::End { .. });
@@ -113,7 +112,7 @@ impl<'a> Scanner<'a> {
             return Ok(Some(self.step_over(record)));
         }
         let end_of_last = self.offset;
-        // Zeros up to where a commit may begin are the gap behind the last one, and no part of what is bad.
+        // Zeros up to the next commit boundary are padding, not part of the bad range.
         let gap_end = end_of_last
             .next_multiple_of(COMMIT_ALIGN)
             .min(self.file_len.max(end_of_last));
@@ -174,7 +173,7 @@ impl<'a> Scanner<'a> {
         Ok(None)
     }
 
-    /// The end of the last byte in a range that is not zero.
+    /// The offset just past the last non-zero byte in a range.
     fn last_written(&mut self, from: u64, to: u64) -> io::Result<Option<u64>> {
         let (mut at, mut last) = (from, None);
         while at < to {
@@ -298,7 +297,7 @@ impl<'a> Scanner<'a> {
         Ok(&self.window[start..start + len])
     }
 
-    /// A disk answers EIO for a sector that it cannot read: to us that is rot of that sector, not of the whole file.
+    /// A disk returns EIO for an unreadable sector. Treat only that sector as corrupt, not the whole file.
     fn read_around_bad_sectors(&mut self, at: u64) -> io::Result<()> {
         const SECTOR: usize = 4096;
         let (mut start, mut good) = (0, 0);
@@ -318,7 +317,7 @@ impl<'a> Scanner<'a> {
             start = end;
         }
         match last {
-            // Nothing at all can be read: the device is gone rather than rotten.
+            // Nothing is readable, so the device is gone rather than corrupt.
             Some(error) if good == 0 => Err(error),
             _ => Ok(()),
         }

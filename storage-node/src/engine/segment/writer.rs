@@ -32,12 +32,12 @@ use std::time::Duration;
 use tokio::time::Instant;
 use write::write_commit;
 
-/// A disk that was quiet for so long gets its last synced position written (DESIGN 5).
+/// After this much idle time, the last synced position is written to the anchor (DESIGN 5).
 const QUIET_AFTER: Duration = Duration::from_millis(50);
 /// Room that every segment keeps for its seal.
 const SEAL_ROOM: u64 = 2 * COMMIT_ALIGN;
 
-/// The writer, and where it stands.
+/// The log writer and its current position.
 #[derive(Debug)]
 pub(crate) struct Writer {
     store: Arc<Store>,
@@ -46,16 +46,16 @@ pub(crate) struct Writer {
     segment: Option<Arc<SegmentFile>>,
     /// Where the next commit begins.
     offset: u64,
-    /// Where the segment's room ends.
+    /// The end of the segment's preallocated space.
     room_end: u64,
     zeros: ZerosAhead,
     next_sequence: u64,
-    /// While recovery appends anew: the lowest sequence of all that it appends.
+    /// Set while recovery re-appends records: the lowest sequence number among them.
     lowest_recovered: Option<u64>,
     free_asked_at: u64,
 }
 
-/// A record of the commit in the making.
+/// A record in the commit being built.
 #[derive(Debug)]
 struct Prepared {
     item: Item,
@@ -65,7 +65,7 @@ struct Prepared {
 }
 
 impl Writer {
-    /// A writer that has no segment yet and makes one, behind all others, for its first commit.
+    /// Creates a writer without a segment. Its first commit creates one after all existing segments.
     pub(crate) fn new(
         store: Arc<Store>,
         queue: Arc<Queue>,
@@ -114,7 +114,7 @@ impl Writer {
         }
     }
 
-    /// One group commit; whether anything was waiting.
+    /// Runs one group commit. Returns whether anything was queued.
     pub(crate) fn step(&mut self) -> bool {
         let Some(first) = self.queue.pop_if(|_| true) else {
             return false;
@@ -129,7 +129,7 @@ impl Writer {
             return true;
         }
         self.ask_free_bytes_now_and_then();
-        // None while recovery appends: it would end the replay of what is not appended yet.
+        // No checkpoint during recovery: a later replay would skip the records not yet re-appended.
         if self.lowest_recovered.is_none() && self.checkpointer.is_overrun() {
             self.checkpointer.wait_or_give_up();
         }
@@ -145,13 +145,13 @@ impl Writer {
     }
 
     fn item_len(&self, item: &Item) -> u64 {
-        // Fields are bounded by the key's length; this is an upper bound for fitting only.
+        // The key length bounds the fields. This upper bound is only used to check that the item fits.
         let payload_len = u32::try_from(item.payload_len()).unwrap_or(u32::MAX);
         let key_len = 1024 + 256;
         record_len(key_len + 4 * frame_count(payload_len), payload_len) + HEAD_LEN as u64
     }
 
-    /// Takes what fits into one commit, and lets through what is allowed.
+    /// Dequeues as much as fits in one commit, keeping the items that are admitted.
     fn gather(&mut self, first: Item) -> Vec<Prepared> {
         let start = self.offset;
         let limit = (self.room_end - SEAL_ROOM).min(start + self.store.options.commit_bytes);
@@ -181,15 +181,15 @@ impl Writer {
                 },
             }
             next = self.queue.pop_if(|item| {
-                // A removal is judged against what is applied: what it may remove is applied before its commit.
+                // A removal is checked against the applied state, so its target must be in an earlier commit.
                 let is_settled = match &item.entry {
                     Entry::DropRow { key, .. } => !rows.contains(&index_key(key)),
                     Entry::DeleteChunk { id } => !chunks.contains(id),
-                    // It ends the segment: the commit before it comes first.
+                    // A seal ends the segment, so finish this commit first.
                     Entry::Seal => false,
                     _ => true,
                 };
-                // Copies too are judged against what is applied, so a copy follows only another copy.
+                // Copies are also checked against the applied state, so a copy may only follow another copy.
                 let is_copy = |item: &Item| matches!(item.origin, Origin::Copied { .. });
                 let is_in_turn = !is_copy(item) || commit.last().is_none_or(|it| is_copy(&it.item));
                 is_settled && is_in_turn && at + self.item_len(item) <= limit
@@ -249,7 +249,7 @@ impl Writer {
                     .get(key)
                     .is_some_and(|fact| fact.location == *from)
             }
-            // Whether a marker is still needed was judged by compaction; once too often does no harm.
+            // Compaction has already decided that the marker is needed, and an extra copy is harmless.
             Entry::DropRow { .. } | Entry::DeleteChunk { .. } => true,
             Entry::Seal => false,
         })
@@ -293,7 +293,7 @@ impl Writer {
         })
     }
 
-    /// Writes, syncs, applies, answers.
+    /// Writes, syncs and applies a commit, then notifies its submitters.
     fn commit(&mut self, commit: Vec<Prepared>) {
         let Some(segment) = self.segment.clone().filter(|_| !commit.is_empty()) else {
             return;
@@ -341,7 +341,7 @@ impl Writer {
         let applied: Vec<_> = commit
             .into_iter()
             .map(|prepared| {
-                // Durable, so the next start finds it: nothing may be promised on the strength of its absence.
+                // The record is durable and the next start will find it, so no promise may assume that it is absent.
                 let result = self.apply(&prepared).map_err(|error| {
                     let why = format!("cannot apply a durable record: {error}");
                     self.store.gate.close_until_restart(&why)
@@ -361,7 +361,7 @@ impl Writer {
     }
 
     fn apply(&self, prepared: &Prepared) -> Result<(), EngineError> {
-        // The state is kept for long, and must not keep the network buffer that it came in, body and all.
+        // The state is long-lived. Copy it so that it does not pin the whole network buffer, body included.
         let state = Bytes::copy_from_slice(match prepared.item.entry {
             Entry::Row { state_len, .. } => {
                 let state_len = usize::try_from(state_len).unwrap_or(usize::MAX);
@@ -378,8 +378,8 @@ impl Writer {
         applied.map(drop)
     }
 
-    /// After a failed write the commit's place may hold pieces of it. They are cut off, or a later, shorter commit
-    /// could be followed by a refused record that reads back.
+    /// A failed write may leave parts of the commit in the file. Truncate them, or a refused record could be read back after a
+    /// later, shorter commit.
     fn on_failed_write(
         &mut self,
         segment: &SegmentFile,
@@ -390,18 +390,18 @@ impl Writer {
         if refused.is_writes_closed() {
             return refused;
         }
-        // Synced too: "refused" must hold over a power loss.
+        // Sync too: the refusal must survive a power loss.
         let cut = segment.file.set_len(start);
         let cut = cut.and_then(|()| segment.file.sync().map_err(sync_failed));
         if let Err(error) = cut {
             let why = format!("cannot cut off a failed write: {error}");
             return match is_transient(&error) {
-                // What is left of it lies behind all that was acknowledged, as after a crash.
+                // The leftovers come after all acknowledged data, just as after a crash.
                 true => self.store.gate.close_until_restart(&why),
                 false => self.store.gate.close(&why),
             };
         }
-        // What was reserved is gone; the next commit needs a new segment.
+        // Truncating released the preallocated space, so the next commit needs a new segment.
         self.room_end = start;
         self.store.ask_free_bytes();
         refused

@@ -1,4 +1,4 @@
-//! What a record says, and which record a mutation becomes.
+//! The contents of a record, and the conversion from mutations to records.
 
 use crate::engine::types::Mutation;
 use bytes::Bytes;
@@ -20,7 +20,7 @@ pub(crate) enum FactKey {
     Generation(BucketId),
 }
 
-/// What a record says, without its payload.
+/// A record's contents, without its payload.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Entry {
     Row {
@@ -44,7 +44,7 @@ pub(crate) enum Entry {
     DeleteChunk {
         id: ChunkId,
     },
-    /// Only the highest value of a key counts. Numbers stand in the ballot's time.
+    /// The highest value for a key wins. Plain numbers are stored in the ballot's time field.
     Fact {
         key: FactKey,
         value: Ballot,
@@ -110,7 +110,7 @@ pub(crate) fn split(mutation: Mutation) -> Option<(Entry, Bytes, Bytes)> {
         Mutation::Joined { partition, epoch } => fact(FactKey::Joined(partition), number(epoch.0)),
         Mutation::Synced { partition, epoch } => fact(FactKey::Synced(partition), number(epoch.0)),
         Mutation::Lost { partition, joined } => {
-            // One above, so that join epoch 0 can be over too.
+            // Plus one, so that join epoch 0 can be marked as lost too.
             fact(FactKey::Lost(partition), number(joined.0.saturating_add(1)))
         }
         Mutation::Generation { bucket, generation } => {

@@ -1,4 +1,4 @@
-//! Appending what recovery found, before the disk takes any other write.
+//! Re-appends what recovery found, before the disk accepts any other write.
 
 use super::Writer;
 use crate::engine::queue::{Item, Origin};
@@ -8,7 +8,7 @@ use crate::engine::types::EngineError;
 use tokio::sync::oneshot;
 
 impl Writer {
-    /// Begins a segment with room for all that recovery is to append. `Full`: the disk has none, and nothing was written.
+    /// Starts a segment large enough for everything that recovery will append. On `Full`, nothing was written.
     pub(crate) fn begin<'i>(
         &mut self,
         items: impl Iterator<Item = &'i Item> + Clone,
@@ -18,7 +18,7 @@ impl Writer {
             Origin::Submitted | Origin::Copied { .. } => None,
         });
         self.lowest_recovered = recovered.min();
-        // What was applied where it lay has its numbers.
+        // Records that were applied in place have already used their sequence numbers.
         let applied = self.store.state.read().next_sequence;
         self.next_sequence = self.next_sequence.max(applied);
         let needed = items.map(|item| self.item_len(item) + COMMIT_ALIGN).sum();
