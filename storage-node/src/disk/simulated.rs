@@ -176,7 +176,7 @@ impl World {
         }
     }
 
-    /// Unlinked files use no space, even while they are open.
+    /// Once its removal is synced, a file uses no space, even while it is open.
     fn used(&self) -> u64 {
         let names = self.names.values().chain(self.synced_names.values());
         let named: BTreeSet<Inode> = names.copied().collect();

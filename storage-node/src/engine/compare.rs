@@ -18,15 +18,15 @@ use std::ops::Bound;
 /// Leaves of partitions: bit n of a partition's mask stands for leaf n.
 pub(crate) type LeafMasks = HashMap<PartitionId, u32>;
 
-/// A row that lies in a leaf.
+/// A row in a leaf.
 pub(crate) type LeafRow = (RowKey, PartitionId, Ballot);
 
-/// A piece of a pass.
+/// One piece of a scan.
 #[derive(Debug)]
 pub(crate) struct Scanned<T, K> {
-    /// What lies in the leaves, in order.
+    /// The entries found, in order.
     pub(crate) found: Vec<T>,
-    /// Everything up to here was looked at; `None`: all there is.
+    /// Everything up to this key was examined. `None` if the scan is complete.
     pub(crate) examined: Option<K>,
 }
 
@@ -136,7 +136,7 @@ impl Engine {
         })
     }
 
-    /// As [`Engine::scan_row_leaves`], of few leaves alone; else `None`.
+    /// The fast path of [`Engine::scan_row_leaves`] for a few leaves. `None` if it does not apply.
     fn seek_rows(
         &self,
         wanted: &LeafMasks,
@@ -223,7 +223,7 @@ impl Engine {
     }
 }
 
-/// What rows are sorted by in [`Engine::scan_row_leaves`]: objects before parts, each by the bytes of its index key.
+/// The sort key of [`Engine::scan_row_leaves`]: objects before parts, each by the bytes of its index key.
 pub(crate) fn row_order_key(row: &RowKey) -> (bool, Vec<u8>) {
     let (table, key) = index_key(row);
     (table == RowTable::Parts, key)

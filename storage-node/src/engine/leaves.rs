@@ -16,18 +16,18 @@ use std::ops::Bound;
 /// Entries by their keys in their table.
 type Entries = BTreeMap<Vec<u8>, (PartitionId, Ballot)>;
 
-/// What changed since the last checkpoint; `None`: gone.
+/// Changes since the last checkpoint. `None` means removed.
 type Changes = BTreeMap<Vec<u8>, Option<(PartitionId, Ballot)>>;
 
-/// A piece of what lies in leaves.
+/// One piece of the leaves' contents.
 pub(super) struct Piece {
     pub(super) entries: Entries,
-    /// Everything up to here is in it; `None`: everything there is.
+    /// The piece is complete up to this key. `None` if nothing follows.
     pub(super) end: Option<Vec<u8>>,
 }
 
 impl Piece {
-    /// Leaves the first `limit` entries up to the end.
+    /// Keeps at most the first `limit` entries, and none past `end`.
     fn shorten(&mut self, limit: usize) {
         if let Some(last) = self.entries.keys().nth(limit.saturating_sub(1)) {
             let last = last.clone();
@@ -43,8 +43,8 @@ impl Piece {
     }
 }
 
-/// Whether seeking these leaves one by one, for each thousand entries anew, costs less than half of what a walk through all
-/// leaves does. A seek counts as eight entries.
+/// Whether seeking to each of these leaves, again for every thousand entries, costs less than half as much as scanning all
+/// leaves. A seek counts as eight entries.
 pub(super) fn are_few(wanted: &LeafMasks, partitions: usize) -> bool {
     let wanted = wanted.values().map(|mask| u64::from(mask.count_ones()));
     let (wanted, all) = (wanted.sum::<u64>(), (partitions * LEAVES) as u64);
@@ -52,8 +52,8 @@ pub(super) fn are_few(wanted: &LeafMasks, partitions: usize) -> bool {
 }
 
 impl Store {
-    /// The next piece of what lies in leaves, in the order of the keys: `limit` entries at most. Looks at `examine` changes since
-    /// the last checkpoint at most. `None`: the lists are not made yet.
+    /// The next piece of the leaves' contents, in key order: at most `limit` entries. Examines at most `examine` changes since
+    /// the last checkpoint. `None` if the lists are not built yet.
     pub(super) fn in_leaves(
         &self,
         kind: Kind,
@@ -96,7 +96,7 @@ impl Store {
 }
 
 impl Piece {
-    /// Adds what is listed in a leaf, as far as this piece goes.
+    /// Adds a leaf's entries, up to the end of this piece.
     fn add(
         &mut self,
         snapshot: &dyn Snapshot,
@@ -116,7 +116,7 @@ impl Piece {
         self.entries
             .extend(listed.map(|(key, ballot)| (key, (leaf.partition, ballot))));
         if self.entries.len() >= 2 * limit {
-            // The further leaves need not be read beyond.
+            // Lower the end, so that less is read from the remaining leaves.
             self.shorten(limit);
         }
         Ok(())

@@ -29,34 +29,34 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::sync::oneshot;
 
-/// Garbage of a segment, in hundredths, above which it is worth copying the rest.
+/// The percentage of garbage above which a segment is worth compacting.
 const GARBAGE_PERCENT: u64 = 40;
-/// Removals in the log, in hundredths, above which the oldest segment is copied on for them.
+/// If removals exceed this percentage of the log, the oldest segment is compacted so that they can be dropped.
 const REMOVALS_PERCENT: u64 = 5;
-/// Garbage of a segment, in bytes, for which it is copied on where the disk is full.
+/// On a full disk, this many bytes of garbage make a segment worth compacting.
 const GARBAGE_WHEN_FULL: u64 = 64 << 10;
 /// Bytes of copies in flight.
 const COPY_AT_ONCE: u64 = 4 << 20;
 
-/// Where the last piece of work ended.
+/// Where the last step ended.
 #[derive(Clone, Copy, Debug)]
 struct Cursor {
     segment: u64,
     work: Work,
 }
 
-/// What is done to a segment before it goes.
+/// The stages that a segment goes through before it is deleted.
 #[derive(Clone, Copy, Debug)]
 enum Work {
-    /// What counts in it is copied on, from this offset on.
+    /// Copy its live records forward, starting at this offset.
     Copy(u64),
-    /// What it may have removed is removed anew, from this place in older segments on.
+    /// Repeat the removals that it may have held, scanning older segments from this position.
     Remove(Position),
-    /// Only its file is left to be removed.
+    /// Only its file remains to be removed.
     Unlink,
 }
 
-/// Compacts piece by piece.
+/// Compacts incrementally.
 #[derive(Debug)]
 pub(crate) struct Reclaimer {
     store: Arc<Store>,
@@ -73,7 +73,7 @@ struct InFlight {
     bytes: u64,
 }
 
-/// The garbage of a segment: in hundredths, and in bytes.
+/// A segment's garbage, as a percentage and in bytes.
 fn garbage_of(segment: &SegmentState) -> (u64, u64) {
     let written = segment.end.saturating_sub(HEADER_LEN);
     let garbage = written.saturating_sub(segment.live_bytes);
@@ -81,13 +81,13 @@ fn garbage_of(segment: &SegmentState) -> (u64, u64) {
     (percent, garbage)
 }
 
-/// The oldest segment, where removals that wait for its end, or that of those after it, take too much of the log. Each
-/// segment is copied on once until all that have come together are gone.
+/// The oldest segment, if too much of the log is removals that must outlive it or its successors. Each segment is compacted once,
+/// until the accumulated removals are gone.
 fn oldest_for_removals(state: &State, options: &EngineOptions) -> Option<u64> {
     let sealed = || state.segments.values().filter(|segment| segment.is_sealed);
     let removals: u64 = sealed().map(|segment| segment.removal_bytes).sum();
     let written: u64 = sealed().map(|segment| segment.end).sum();
-    // Less than a segment of them is not worth it, however small the log.
+    // Less than a segment's worth of removals does not justify it, however small the log.
     let most = (written / 100 * REMOVALS_PERCENT).max(options.segment_bytes);
     let (number, oldest) = state.segments.first_key_value()?;
     let is_free = oldest.is_sealed && !oldest.is_damaged;
@@ -108,8 +108,8 @@ impl Reclaimer {
         }
     }
 
-    /// One piece of work: copies about `max_bytes`, or finishes a segment. Blocks; `drive` runs the writer if it has no thread of
-    /// its own.
+    /// Runs one step: copies about `max_bytes`, or finishes a segment. Blocks. `drive` runs the writer if it has no thread of its
+    /// own.
     pub(crate) fn run_once(
         &self,
         max_bytes: u64,
@@ -118,7 +118,7 @@ impl Reclaimer {
         let mut cursor = self.cursor.lock();
         let done = self.go_on(&mut cursor, max_bytes, drive);
         if matches!(done, Err(EngineError::Full)) {
-            // What was copied is gone from there. Another segment may have less left.
+            // Choose again. What was copied is no longer live here, and another segment may have less left to copy.
             *cursor = None;
         }
         done
@@ -142,7 +142,7 @@ impl Reclaimer {
             *cursor = None;
             return Ok(report);
         };
-        // Only what the index file knows may be judged by it: everything in the victim lies below the checkpoint.
+        // Liveness is judged by the index file, so the whole victim must be below the checkpoint.
         if self.checkpointer.reached().segment <= at.segment {
             self.checkpointer.run_one()?;
         }
@@ -167,7 +167,7 @@ impl Reclaimer {
             }
             None => {
                 if report.rot.is_empty() {
-                    // A failure goes on from here. Each new beginning would copy the segment's removals once more.
+                    // After a failure, resume from here. Starting over would copy the segment's removals again.
                     let work = Work::Unlink;
                     *cursor = Some(Cursor { work, ..at });
                     report.bytes_freed = self.unlink(&segment)?;
@@ -182,9 +182,9 @@ impl Reclaimer {
         Ok(report)
     }
 
-    /// The segment with the most garbage, if one has enough; else the oldest, if it holds up too many removals. On a full
-    /// disk little is enough: deletes wait for it. None that has more left than there is room for: its copies would take
-    /// the last of that, and give nothing back.
+    /// The segment with the most garbage, if it has enough; otherwise the oldest, if it keeps too many removals alive. On a full
+    /// disk a little garbage is enough, because deletes are waiting. Skips segments whose live data does not fit: copying would
+    /// use the last free space and reclaim nothing.
     fn choose(&self) -> Option<Cursor> {
         let options = &self.store.options;
         let free = self.store.ask_free_bytes();
@@ -217,7 +217,7 @@ impl Reclaimer {
         segment.is_some_and(|segment| segment.is_to_be_left)
     }
 
-    /// Copies from `offset` on; answers where it stopped, or `None` at the segment's end.
+    /// Copies from `offset` on. Returns where it stopped, or `None` at the end of the segment.
     fn copy(
         &self,
         segment: &SegmentFile,
@@ -261,13 +261,12 @@ impl Reclaimer {
             }
         }
         in_flight.wait(&self.queue, drive)?;
-        // A live record that the scan did not come by lies under bytes that do not read back. What was mended meanwhile counts
-        // elsewhere.
+        // Any live record that the scan missed is in an unreadable range. Records repaired in the meantime now live elsewhere.
         report.rot = self.live_records_left(segment.number)?;
         Ok(None)
     }
 
-    /// Some of a segment's bytes are no record, and may have been removals: they are made anew before it goes.
+    /// Flags a segment with unparsable bytes. They may have been removals, which are repeated before it is deleted.
     fn suspect(&self, number: u64) {
         if let Some(segment) = self.store.state.write().segments.get_mut(number) {
             segment.is_to_be_left = true;
@@ -279,14 +278,14 @@ impl Reclaimer {
         let Some(segment) = segment else {
             return Ok(Vec::new());
         };
-        // Removals that were copied on are counted here still; rows, chunks and facts are not.
+        // Copied removals still count towards this segment; copied rows, chunks and facts do not.
         if !segment.is_to_be_left && segment.live_bytes <= segment.removal_bytes {
             return Ok(Vec::new());
         }
         let in_it = |location: &Location| location.position.segment == number;
         let left = live_records(&self.store, &in_it)?;
         if left.is_empty() {
-            // What the scan missed was no row, chunk or fact.
+            // What the scan missed was not a row, chunk or fact.
             self.suspect(number);
         }
         Ok(left.iter().map(LiveRecord::as_rot).collect())
@@ -326,7 +325,7 @@ impl Reclaimer {
         {
             let mut state = self.store.state.write();
             if let Some(state) = state.segments.get_mut(segment.number) {
-                // Its removals are copied on or done with: from this checkpoint on nobody misses the file.
+                // Its removals are copied or obsolete, so from this checkpoint on the file is not reported as missing.
                 state.live_bytes = 0;
             }
         }
@@ -335,12 +334,12 @@ impl Reclaimer {
             .file
             .len()
             .map_err(io_failure("measure a segment"))?;
-        // For whoever is about to read what lay here.
+        // For readers that have already looked up a record in this segment.
         let stays_open = segment.file.stay_open();
         stays_open.map_err(io_failure("keep a segment open"))?;
         let removed = remove_durably(&*self.store.disk, &segment_name(segment.number));
         removed.map_err(io_failure("unlink a segment"))?;
-        // Only now: while a rebuild may find the file, removals of what it holds have to count.
+        // Only now: as long as a rebuild could find the file, removals of its records must stay live.
         self.store.state.write().segments.remove(segment.number);
         self.store.ask_free_bytes();
         Ok(freed)
@@ -379,13 +378,13 @@ impl InFlight {
         });
     }
 
-    /// Has all of it written, in large commits: the ends of small ones would be garbage again.
+    /// Writes all items in large commits, because the padding after small ones would be new garbage.
     fn wait(&mut self, queue: &Queue, drive: &dyn Fn()) -> Result<(), EngineError> {
         queue.push_all(self.items.drain(..));
         drive();
         self.bytes = 0;
         for mut commit in self.commits.drain(..) {
-            // An engine that its caller drives has done it by now, and its caller may be an async thread: none may block.
+            // A caller-driven engine has finished by now. Its caller may be an async thread, which must not block.
             let done = match commit.try_recv() {
                 Err(oneshot::error::TryRecvError::Empty) => commit.blocking_recv().ok(),
                 Err(oneshot::error::TryRecvError::Closed) => None,

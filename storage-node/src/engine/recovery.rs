@@ -1,7 +1,7 @@
-//! Opening a disk: what is on it after a clean stop, a crash, or worse.
+//! Recovers a disk after a clean stop, a crash, or worse.
 //!
-//! 1. The anchor names disk, horizon and a known-synced position; checkpoint and records may prove a later one, since
-//!    each record names the position synced before its commit.
+//! 1. The anchor holds the disk id, horizon and a known-synced position. The checkpoint or records may prove a later one, since
+//!    each record stores the position synced before its commit.
 //! 2. Every record above the checkpoint is read and checked. Bad bytes below the known-synced position are *rot*; above it they
 //!    are a *tear*, and the log is cut there. (Only one commit is in flight at a time, so a record after bad bytes that does not
 //!    prove them synced belongs to the same commit, and was not acknowledged either.)
@@ -48,7 +48,7 @@ use std::sync::Arc;
 use survey::Survey;
 use tail::Tail;
 
-/// What an opened engine is made of.
+/// The parts of an opened engine.
 #[derive(Debug)]
 pub(crate) struct Opened {
     pub(crate) store: Arc<Store>,
@@ -123,22 +123,22 @@ struct Opening {
     /// Where replay begins.
     from: Position,
     is_rebuild: bool,
-    /// Segments of the index's list whose files are gone.
+    /// Segments that the index lists but whose files are missing.
     missing: Vec<(u64, SegmentEntry)>,
-    /// What became of records that do not read back.
+    /// Which of the corrupt records were later removed.
     removals: Removals,
-    /// What a rebuild has to decide once more.
+    /// Keys that a rebuild must decide again.
     contested: Contested,
     /// Whether this disk's identity ends in every partition.
     gives_up_all: bool,
-    /// Something is rotten or gone, and what that means is noted only at the end: a checkpoint before that would let the next
-    /// start begin behind it, and know nothing.
+    /// Something is corrupt or missing, and the consequences are only recorded at the end. An earlier checkpoint would let the
+    /// next start skip the damage without noticing it.
     has_evidence: bool,
     report: RecoveryReport,
 }
 
 impl Opening {
-    /// Everything up to the checkpoint. The inner error is a doubt about the index.
+    /// Loads the state up to the checkpoint. The inner error says why the index is suspect.
     fn begin(
         disk: &Arc<dyn Disk>,
         options: &EngineOptions,
@@ -233,13 +233,13 @@ impl Opening {
             for (number, entry) in listed {
                 if !numbers.contains(&number) {
                     match entry.live_bytes {
-                        // Compaction had done with it, or an earlier start has noted what was in it.
+                        // Compaction had finished with it, or an earlier start has recorded what it held.
                         0 => drop(gone.insert(number)),
                         _ => missing.push((number, entry)),
                     }
                     continue;
                 }
-                // Only above the checkpoint the log is read, and must hold together.
+                // Only the log above the checkpoint is read and checked for continuity.
                 let is_below = number < checkpoint.position.segment;
                 let file = match is_below {
                     true => SegmentFile::listed(&files, ids, number, entry.first_sequence),
@@ -275,7 +275,7 @@ impl Opening {
         }
         report.missing_segments = missing.iter().map(|(number, _)| *number).collect();
         gone.extend(&report.missing_segments);
-        // With those that are there, which count as changed, the first checkpoint writes the whole list.
+        // Existing segments already count as changed, so the first checkpoint writes the whole list.
         state.active.segments.extend(&gone);
         let from = state.applied;
         let known = anchor.facts.synced.max(from);
@@ -311,7 +311,7 @@ impl Opening {
         }))
     }
 
-    /// Everything above the checkpoint. An error comes with the doubt about the index that caused it, if one did.
+    /// Recovers everything above the checkpoint. If a suspect index caused an error, the reason is returned with it.
     fn finish(mut self) -> Result<Opened, (EngineError, Option<String>)> {
         let store = Arc::clone(&self.store);
         let doubted = |error| (error, store.index_doubt.lock().clone());
@@ -361,15 +361,15 @@ impl Opening {
         Ok(writer)
     }
 
-    /// Cuts and seals what a crash left open, durably, before anything is appended behind it.
+    /// Durably truncates and seals the segments that a crash left open, before anything new is appended.
     fn close_segments(
         &self,
         segments: &[Arc<SegmentFile>],
         survey: &Survey,
         cut: Option<Position>,
     ) -> Result<(), EngineError> {
-        // A process that was killed may have left files whose names are on no disk yet. The next segment names the one before
-        // it, and must not outlive it.
+        // A killed process may have left files whose names are not durable yet. The next segment refers to its predecessor, and
+        // must not outlive it.
         let synced = self.store.disk.sync_directory();
         synced.map_err(io_failure("sync the data folder"))?;
         for segment in segments {
@@ -379,8 +379,8 @@ impl Opening {
                 .copied()
                 .unwrap_or((HEADER_LEN, false));
             if is_sealed && segment.number >= survey.known.segment {
-                // Nothing proves this seal synced: a process that was killed may have left it in the page cache only,
-                // and what is appended next will rely on it. It is rewritten.
+                // Nothing proves that this seal was synced: a killed process may have left it only in the page cache. Later
+                // appends rely on it, so rewrite it.
                 (end, is_sealed) = (end - record_len(0, 0), false);
             }
             if let Some(cut) = cut.filter(|cut| cut.segment <= segment.number) {
@@ -398,7 +398,7 @@ impl Opening {
                 let sequence = self.store.state.read().next_sequence;
                 let seal = || {
                     let segment = segment.to_write(&*self.store.disk)?;
-                    // First the cut alone: a seal behind torn bytes must never be on disk without it.
+                    // Sync the truncation first: a seal must never be on disk after torn bytes.
                     segment.file.set_len(end)?;
                     segment.file.sync()?;
                     write_seal(&segment, offset, sequence, survey.known)
@@ -414,7 +414,7 @@ impl Opening {
         Ok(())
     }
 
-    /// Applies what lies below the known-synced position; answers what lies above it and was not cut.
+    /// Applies the records below the known-synced position. Returns those above it that were not cut off.
     fn replay(
         &mut self,
         segments: &[Arc<SegmentFile>],
@@ -477,8 +477,7 @@ impl Opening {
             offset: record.location.position.offset + record.location.record_len(),
             ..record.location.position
         };
-        // The next record may belong to the same commit: then the position is only a place between two records, which
-        // is as good for a replay.
+        // The next record may belong to the same commit. That is fine: a replay can start between any two records.
         {
             let mut state = self.store.state.write();
             state.applied = state.applied.max(end);
@@ -499,13 +498,13 @@ impl Opening {
             return Ok(());
         }
         match self.checkpointer.run_one() {
-            // Deletes make room once the disk is open; until then memory holds it.
+            // Deletes can free space once the disk is open. Until then, keep the changes in memory.
             Err(EngineError::Full) => Ok(()),
             result => result,
         }
     }
 
-    /// Says now and then how far a rebuild is: that of a large disk takes hours.
+    /// Periodically logs a rebuild's progress, because a large disk takes hours.
     fn log_progress(&self, what: &str, done: usize, of: usize) {
         const TIMES: usize = 50;
         if self.is_rebuild && done > 0 && done.is_multiple_of(of.div_ceil(TIMES).max(16)) {
@@ -515,7 +514,7 @@ impl Opening {
 
     fn end_rebuild(&self) -> Result<(), EngineError> {
         match self.checkpointer.run_one() {
-            // No room for an index on disk: memory holds it, and the next start tries again.
+            // No space for the index on disk: keep it in memory, and let the next start try again.
             Err(EngineError::Full) => return Ok(()),
             result => result?,
         }

@@ -28,7 +28,7 @@ use ringfort_ring::id::PartitionId;
 use ringfort_wire::id::{ChunkId, RowKey};
 use std::sync::Arc;
 
-/// A place in the log from which a scrub goes on.
+/// The log position from which a scrub resumes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct ScrubCursor {
     /// The segment's number.
@@ -37,14 +37,14 @@ pub struct ScrubCursor {
     pub offset: u64,
 }
 
-/// Bytes of a segment that are no record and should be one, or hold one up.
+/// A damaged range of a segment that should hold records or the structure around them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BadPlace {
     /// The segment's number.
     pub segment: u64,
     /// The first byte.
     pub from: u64,
-    /// Behind the last byte.
+    /// The offset just past the last byte.
     pub to: u64,
 }
 
@@ -57,14 +57,14 @@ impl BadPlace {
 /// A live record that cannot be read back.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Rotten {
-    /// What it is of.
+    /// What it held.
     pub record: RottenRecord,
     at: Location,
     fact: Option<FactKey>,
 }
 
 impl Rotten {
-    /// Whether it begins in a bad place.
+    /// Whether it starts within `place`.
     #[must_use]
     pub fn lies_in(&self, place: &BadPlace) -> bool {
         place.holds(self.at.position)
@@ -80,7 +80,7 @@ pub enum RottenRecord {
         partition: PartitionId,
         /// The register.
         key: RowKey,
-        /// Whether an inline body belongs to it, which only other replicas have now.
+        /// Whether it has an inline body, which now exists only on other replicas.
         has_body: bool,
     },
     /// A chunk.
@@ -88,27 +88,27 @@ pub enum RottenRecord {
         /// The chunk.
         id: ChunkId,
     },
-    /// A floor, bound, epoch or generation. Its value is known from the index.
+    /// A fact, such as a floor, bound, epoch or generation. Its value is known from the index.
     Fact,
 }
 
-/// What one piece of reading found.
+/// What one step of a scrub found.
 #[derive(Clone, Debug, Default)]
 pub struct ScrubPiece {
     /// Records read.
     pub records: u64,
     /// Bytes read.
     pub bytes: u64,
-    /// What counts and does not read back.
+    /// Live records that are corrupt.
     pub rotten: Vec<Rotten>,
-    /// What is no record.
+    /// Ranges that do not parse as records.
     pub bad_places: Vec<BadPlace>,
-    /// Where to go on; `None`: the last segment asked for has been read.
+    /// Where to resume. `None` once the last requested segment has been read.
     pub next: Option<ScrubCursor>,
 }
 
 impl Engine {
-    /// The newest segment: a pass that goes up to it has read everything written before it began.
+    /// The newest segment. A pass that includes it reads everything written before the pass began.
     #[must_use]
     pub fn newest_segment(&self) -> u64 {
         let state = self.inner.store.state.read();
@@ -132,10 +132,10 @@ impl Engine {
             .sum()
     }
 
-    /// Reads about `max_bytes`, at least one record, from a place on; nothing of segments above `until`.
+    /// Reads about `max_bytes`, and at least one record, starting at `from`. Stops after segment `until`.
     ///
     /// # Errors
-    /// `Io` if the disk does not answer at all; `Corrupt` if the index does not read back.
+    /// `Io` if the disk does not respond at all; `Corrupt` if the index does not read back.
     pub async fn scrub_piece(
         &self,
         from: ScrubCursor,
@@ -146,8 +146,7 @@ impl Engine {
             .await
     }
 
-    /// Whether the index still points at a record that was found rotten: `false` where it was rewritten since, or is not
-    /// wanted any more.
+    /// Whether the index still points at a rotten record. `false` if it has since been rewritten or removed.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
@@ -212,7 +211,7 @@ impl Inner {
         Ok(piece)
     }
 
-    /// Reads on in one segment; answers where it stopped, or `None` at the segment's end.
+    /// Continues reading one segment. Returns where it stopped, or `None` at the end of the segment.
     fn scan(
         &self,
         file: &Arc<SegmentFile>,
@@ -243,7 +242,7 @@ impl Inner {
                 }
                 Found::Bad { from, to } => piece.bad_places.push(bad(from, to)),
                 Found::End { at, is_sealed } => {
-                    // A seal that is gone, or a file that ends before what was written.
+                    // The seal is missing, or the file is shorter than what was written.
                     let is_whole = at == segment.end && is_sealed == segment.is_sealed;
                     let is_told = piece.bad_places.iter().any(|place| place.from >= at);
                     if !is_whole && !is_told {
@@ -256,7 +255,7 @@ impl Inner {
         Ok(None)
     }
 
-    /// What a scanned record's rot means: nothing, unless the index points at it and a second look says the same.
+    /// Reports a scanned record as rotten only if the index points at it and a second read confirms the damage.
     fn judge(&self, file: &SegmentFile, record: &Record) -> Result<Option<Rotten>, EngineError> {
         let is_other_chunk = match &record.entry {
             Entry::Chunk { blake3, .. } => record.blake3.is_some_and(|sum| sum != *blake3),
@@ -294,7 +293,7 @@ impl Inner {
         Ok((counts && !reads_back(file, &rotten)?).then_some(rotten))
     }
 
-    /// Where the index says that the record of this register, chunk or fact is.
+    /// The current location of this register, chunk or fact, according to the index.
     fn location_now(&self, rotten: &Rotten) -> Result<Option<Location>, EngineError> {
         Ok(match (&rotten.record, rotten.fact) {
             (RottenRecord::Row { key, .. }, _) => self.store.row_of(key)?.map(|row| row.location),
@@ -308,7 +307,7 @@ impl Inner {
     }
 }
 
-/// Whether a record reads back whole, by a reading of its own.
+/// Reads a record again, independently of the scan, and returns whether it is intact.
 fn reads_back(file: &SegmentFile, rotten: &Rotten) -> Result<bool, EngineError> {
     let at = &rotten.at;
     let read = || -> Result<bool, EngineError> {

@@ -200,8 +200,7 @@ pub struct EngineOptions {
     pub segments_open: usize,
     /// How many removals an index rebuild keeps in memory at once, if it needs to (default 2,000,000, about 100 MB).
     pub removals_at_once: usize,
-    /// When an existing member starts: after this long without progress on any disk, it serves with the disks that are open
-    /// (default 10 s).
+    /// How long a starting member waits for the next disk to open before it serves with those that are open (default 10 s).
     pub awaited_for: Duration,
     /// Whether to sync at all (default true). Turn off only for benchmarks: a crash may then lose acknowledged writes.
     pub is_durable: bool,

@@ -1,4 +1,4 @@
-//! How much the rows of each bucket hold, partition by partition.
+//! Storage usage per bucket and partition.
 //!
 //! The sums are derived from the rows and change with them: a row is counted when it enters the index, whether from a client or a
 //! repair, and nothing else is. So no failure leaves them wrong for long. They are kept only in memory. A disk starts counting at
@@ -19,12 +19,12 @@ use ringfort_wire::message::Usage;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{AddAssign, Bound, Neg};
 
-/// Rows that are counted in one piece: writes wait for it.
+/// Rows counted in one piece. Writes wait meanwhile.
 const COUNTED_AT_ONCE: usize = 250;
 /// Rows of one key that are read at a time.
 const ROWS_AT_ONCE: usize = 1_000;
 
-/// What a row holds, or by how much that changes.
+/// A row's usage, or a change in it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Sum {
     objects: i64,
@@ -69,7 +69,7 @@ impl Neg for Sum {
 #[derive(Debug)]
 pub(crate) struct Sums {
     by_bucket: BTreeMap<(BucketId, PartitionId), Sum>,
-    /// The last row that is counted, in the order of the index; `None`: all are.
+    /// The last row counted, in index order. `None` once all are counted.
     reached: Option<(RowTable, Vec<u8>)>,
 }
 
@@ -81,7 +81,7 @@ impl Sums {
         }
     }
 
-    /// Adds what a row holds, or the change of one, by its key in the index.
+    /// Adds a row's usage, or a change in it. `key` is the row's index key.
     pub(crate) fn add(&mut self, key: &[u8], partition: PartitionId, sum: Sum) {
         if sum == Sum::default() {
             return;
@@ -93,11 +93,11 @@ impl Sums {
     }
 }
 
-/// What a key's own row says.
+/// The relevant contents of a key's own row.
 #[derive(PartialEq, Default)]
 struct Key {
     size: Option<u64>,
-    /// `None`: there are no rows of older versions.
+    /// `None` if there are no rows for older versions.
     versions: Option<Versions>,
     uploads: BTreeSet<UploadId>,
 }
@@ -124,7 +124,7 @@ impl Key {
     }
 }
 
-/// What the row of a part, or of an older version, holds if it counts.
+/// The usage of a part's or older version's row, assuming that it counts.
 fn held(table: RowTable, row: Option<&RowEntry>) -> Sum {
     match table {
         RowTable::Objects => Sum::object(Key::read(row).size),
@@ -135,13 +135,13 @@ fn held(table: RowTable, row: Option<&RowEntry>) -> Sum {
     }
 }
 
-/// Whether a row is counted already.
+/// Whether a row has already been counted.
 fn is_in(reached: Option<&(RowTable, Vec<u8>)>, table: RowTable, key: &[u8]) -> bool {
     reached.is_none_or(|(of, last)| (table, key) <= (*of, &last[..]))
 }
 
 impl Store {
-    /// By how much a change of a row changes the sums: to be asked before the change is made, by the one who makes it.
+    /// How a row change affects the sums. The writer must call this before it makes the change.
     pub(super) fn sum_of_change(
         &self,
         at: &(RowTable, Vec<u8>),
@@ -195,7 +195,7 @@ impl Store {
         Ok(sum)
     }
 
-    /// Whether a row counts: of a part or an older version, by what its key says now.
+    /// Whether a row counts. For a part or an older version, the current state of its key decides.
     fn counts(&self, row: &RowKey) -> Result<bool, EngineError> {
         let version = row.key.split().1;
         if row.part.is_none() && version.is_none() {
@@ -210,7 +210,7 @@ impl Store {
         })
     }
 
-    /// The rows of versions of which two states of their key may say different things.
+    /// The version rows that may count under one state of their key but not the other.
     fn disputed_versions(
         &self,
         key: &RowKey,
@@ -265,9 +265,9 @@ impl Store {
         row_key(table, key).ok_or_else(|| self.doubt(doubt("a row's key is not valid")))
     }
 
-    /// Counts one more piece of what was there before anybody asked. Whether there is more to count.
+    /// Counts the next piece of the rows that existed before the first request. Returns whether there is more to count.
     fn count_on(&self, limit: usize) -> Result<bool, EngineError> {
-        // Nothing changes meanwhile.
+        // Block changes while counting.
         let _applying = self.apply_gate.lock();
         let reached = {
             let mut state = self.state.write();
@@ -301,7 +301,7 @@ impl Store {
 }
 
 impl Engine {
-    /// Counts a piece of what the rows hold, as long as not all of it is counted. Whether there is more to count.
+    /// Counts the next piece of rows, if any are uncounted. Returns whether there is more to count.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
@@ -322,7 +322,7 @@ impl Engine {
             .await
     }
 
-    /// How much a bucket has in which partition; `None`: not all is counted yet.
+    /// A bucket's usage per partition. `None` until counting has finished.
     pub(crate) fn usage(&self, bucket: BucketId) -> Option<Vec<(PartitionId, Usage)>> {
         let state = self.inner.store.state.read();
         let sums = state.sums.as_ref().filter(|sums| sums.reached.is_none())?;

@@ -1,4 +1,4 @@
-//! A pass over the rows of a disk that may be garbage, a bounded piece at a time.
+//! An incremental pass over a disk's rows that may be garbage.
 
 use super::compare::Scanned;
 use super::index::rows::{RowTable, row_key};
@@ -12,7 +12,7 @@ use ringfort_wire::id::{BucketId, RowKey};
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-/// A row as a pass meets it: durable, and without its body.
+/// A row that a pass found: durable, and without its body.
 #[derive(Clone, Debug)]
 pub(crate) struct WalkedRow {
     pub(crate) key: RowKey,
@@ -28,16 +28,15 @@ pub(crate) struct Place {
     after: Vec<u8>,
 }
 
-/// Rows that lie side by side and are of interest, or all of a stretch where nobody knows.
+/// A key range to scan, and which of its rows are of interest (all of them if that is unknown).
 struct Stretch {
     which: Which,
     to: Bound<Vec<u8>>,
 }
 
 impl Engine {
-    /// Rows of objects that name no object, all rows of the buckets `whole`, and those of parts, starting after `after`: at most
-    /// `examine`. Objects come before parts, each in the order of its index key. Where the index has no lists yet, other rows of
-    /// objects are among them.
+    /// At most `examine` rows after `after`: object rows that hold no object, all rows of the buckets in `whole`, and part rows.
+    /// Objects come before parts, each in index key order. If the index has no lists yet, other object rows are included too.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
@@ -65,7 +64,7 @@ impl Engine {
             };
             let from = Bound::Excluded(place.after.clone());
             let rows = store.rows_of(which, from, to.clone(), left)?;
-            // One without rows costs a look, too.
+            // An empty stretch counts as one row examined.
             let is_cut = rows.len() == left;
             left -= rows.len().max(1);
             let last = rows.last().map(|(key, _)| key.clone());
@@ -82,7 +81,7 @@ impl Engine {
             }
             place = match (last.filter(|_| is_cut), to, place.table) {
                 (Some(after), _, table) => Place { table, after },
-                // No row has the key of a whole bucket.
+                // A bare bucket id is never a row's key, so this skips nothing.
                 (None, Bound::Included(after) | Bound::Excluded(after), table) => {
                     Place { table, after }
                 }
@@ -103,7 +102,7 @@ impl Engine {
     }
 }
 
-/// What is to be looked at next of the objects' rows.
+/// The next stretch of object rows to scan.
 fn stretch(after: &[u8], whole: &BTreeSet<BucketId>, has_lists: bool) -> Stretch {
     let all = Which::All(RowTable::Objects);
     if !has_lists {

@@ -1,6 +1,6 @@
 //! Sums over the rows and chunks of each partition, which replicas compare (`ring`'s merkle).
 //!
-//! Kept with every change of the index; a checkpoint writes those of the partitions that it touches.
+//! Updated with every change to the index. A checkpoint writes the sums of the partitions that it touches.
 //!
 //! ```text
 //! key := partition 4 (big-endian)      value := 32 sums of rows, 32 of chunks, 8 each ‖ crc32c over key and value

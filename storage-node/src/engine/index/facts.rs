@@ -29,11 +29,11 @@ pub(crate) struct SegmentEntry {
     pub(crate) end: u64,
     pub(crate) live_bytes: u64,
     pub(crate) first_sequence: u64,
-    /// Of the live bytes, those of removals.
+    /// The part of `live_bytes` that is removals.
     pub(crate) removal_bytes: u64,
 }
 
-/// How much there is.
+/// The number of entries in each table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Counts {
     pub(crate) objects: u64,
@@ -41,7 +41,7 @@ pub(crate) struct Counts {
     pub(crate) chunks: u64,
 }
 
-/// How far the index reaches.
+/// How much of the log the index covers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct CheckpointFacts {
     pub(crate) disk_id: DiskId,
@@ -49,7 +49,7 @@ pub(crate) struct CheckpointFacts {
     pub(crate) position: Position,
     pub(crate) next_sequence: u64,
     pub(crate) counts: Counts,
-    /// A rebuild has not come to its end.
+    /// A rebuild is unfinished.
     pub(crate) is_rebuilding: bool,
 }
 
@@ -130,7 +130,7 @@ impl SegmentEntry {
                 end: from.u64()?,
                 live_bytes: from.u64()?,
                 first_sequence: from.u64()?,
-                // Not counted in indexes of before.
+                // Older indexes lack this field.
                 removal_bytes: from.u64().unwrap_or(0),
             })
         };

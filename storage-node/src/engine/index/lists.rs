@@ -7,7 +7,7 @@
 //!
 //! ```text
 //! leaves: key := partition 4 (big-endian), leaf 1, kind 1 (0 object, 1 part, 2 chunk) ‖ key in that table
-//!         value := ballot 24, of rows alone ‖ crc32c over key and value
+//!         value := ballot 24, for rows only ‖ crc32c over key and value
 //!         the empty key := version 1, reached 1 (kind; 3: all), length 2 ‖ the checkpoint's value ‖ last key ‖ crc32c
 //! bare:   as `objects`
 //! ```
@@ -25,9 +25,9 @@ use ringfort_ring::merkle::chunk_term;
 use ringfort_wire::id::ChunkId;
 use std::ops::Bound;
 
-/// Raised when other rows are to be listed than before.
+/// Increment this when the set of listed rows changes.
 const VERSION: u8 = 1;
-/// Where the lists say how far they are.
+/// The key under which the lists store their progress.
 pub(super) const PROGRESS: &[u8] = b"";
 
 type Table<'t> = redb::Table<'t, &'static [u8], &'static [u8]>;
@@ -64,7 +64,7 @@ pub(crate) struct Leaf {
 impl Leaf {
     const PREFIX_LEN: usize = 6;
 
-    /// Where a key of a partition lies.
+    /// The leaf that a partition's key belongs to.
     pub(crate) fn of(kind: Kind, key: &[u8], partition: PartitionId) -> Self {
         let leaf = match kind {
             Kind::Object => leaf(RowTable::Objects, key),
@@ -96,14 +96,14 @@ impl Leaf {
         [&partition[..], &[self.leaf, self.kind as u8], key].concat()
     }
 
-    /// Behind all its entries.
+    /// The exclusive upper bound of this leaf's keys.
     pub(super) fn end(&self) -> Vec<u8> {
         let partition = self.partition.0.to_be_bytes();
         [&partition[..], &[self.leaf, self.kind as u8 + 1]].concat()
     }
 }
 
-/// Reads an entry of a leaf: the key in its table, and the ballot, of chunks zero.
+/// Decodes a leaf entry into the key in its table and the ballot (zero for chunks).
 pub(super) fn decode(key: &[u8], sealed: &[u8]) -> Result<(Vec<u8>, Ballot), IndexError> {
     let value = open_value(key, sealed)?;
     let ballot = match value.is_empty() {
@@ -116,13 +116,13 @@ pub(super) fn decode(key: &[u8], sealed: &[u8]) -> Result<(Vec<u8>, Ballot), Ind
         .ok_or_else(|| doubt("an entry of a leaf is too short"))
 }
 
-/// One entry of all leaves.
+/// An entry, together with its leaf.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Listed {
     pub(crate) leaf: Leaf,
-    /// In its table.
+    /// The key in its own table.
     pub(crate) key: Vec<u8>,
-    /// Zero of a chunk.
+    /// Zero for a chunk.
     pub(crate) ballot: Ballot,
 }
 
@@ -146,9 +146,9 @@ pub(crate) fn is_bare(state: &[u8]) -> bool {
 /// How far the lists have been built.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Progress {
-    /// The checkpoint that they were written with; empty: none yet.
+    /// The checkpoint that they were written with. Empty if there is none yet.
     checkpoint: Vec<u8>,
-    /// The table that is being gone through, and the last key of it that was; `None`: all is listed.
+    /// The table being listed and its last listed key. `None` once everything is listed.
     reached: Option<(Kind, Vec<u8>)>,
 }
 
@@ -160,7 +160,7 @@ impl Progress {
         }
     }
 
-    /// Whether all of an index with that checkpoint is listed.
+    /// Whether the lists are complete for an index at this checkpoint.
     pub(super) fn is_whole(sealed: Option<&[u8]>, checkpoint: Option<&[u8]>) -> bool {
         match (sealed.and_then(Self::decode), checkpoint) {
             (Some(it), Some(checkpoint)) => it.reached.is_none() && it.checkpoint == checkpoint,
@@ -183,7 +183,7 @@ impl Progress {
         seal_value(PROGRESS, to)
     }
 
-    /// `None`: it does not say it in this release's words, and the lists are made anew.
+    /// `None` if this release does not understand the format. The lists are then rebuilt.
     fn decode(sealed: &[u8]) -> Option<Self> {
         let mut from = Fields(open_value(PROGRESS, sealed).ok()?);
         let [version, kind] = from.array()?;
@@ -200,7 +200,7 @@ impl Progress {
     }
 }
 
-/// The lists, while something is written.
+/// The lists, during a write transaction.
 pub(super) struct Lists<'t> {
     leaves: Table<'t>,
     /// Entries to be added to `leaves`. Rows come in key order, which scatters them over all leaves; sorted first,
@@ -211,7 +211,7 @@ pub(super) struct Lists<'t> {
 }
 
 impl<'t> Lists<'t> {
-    /// `None`: a checkpoint was written without them, and they say nothing.
+    /// `None` if the lists are stale, because a checkpoint was written without them.
     pub(super) fn open(transaction: &'t WriteTransaction) -> Result<Option<Self>, redb::Error> {
         let checkpoint = get(&transaction.open_table(META)?, CHECKPOINT)?;
         let said = get(&transaction.open_table(LEAVES)?, PROGRESS)?;
@@ -239,7 +239,7 @@ impl<'t> Lists<'t> {
         })
     }
 
-    /// Removes about so many entries; whether there are more. Not the whole table at once: redb reads all of it for that.
+    /// Removes about `entries` entries and returns whether more remain. Deleting a whole table would make redb read all of it.
     pub(super) fn clear(
         transaction: &WriteTransaction,
         entries: usize,
@@ -284,7 +284,7 @@ impl<'t> Lists<'t> {
         let Some((row, value)) = new else {
             return Ok(());
         };
-        // Compaction gives a row another place, and nothing else. What is not listed yet will be.
+        // Compaction changes only a row's location. A row that is not listed yet will be listed later.
         if !is_as_before(row) {
             self.add_to_leaf(table, key, row);
         }
@@ -320,7 +320,7 @@ impl<'t> Lists<'t> {
         let old = old.and_then(partition_of);
         let new = new.map(|chunk| chunk.partition);
         if old == new {
-            // Only its place is another one. What is not listed yet will be.
+            // Only its location changed. A chunk that is not listed yet will be listed later.
             return Ok(());
         }
         if let Some(partition) = old {
@@ -337,7 +337,7 @@ impl<'t> Lists<'t> {
         Ok(())
     }
 
-    /// Notes the checkpoint that they are written with.
+    /// Finishes the update and records the checkpoint that it belongs to.
     pub(super) fn close(mut self, checkpoint: &[u8]) -> Result<(), redb::Error> {
         self.added.sort_unstable();
         for (entry, value) in &self.added {
@@ -348,8 +348,8 @@ impl<'t> Lists<'t> {
         Ok(())
     }
 
-    /// Where something was written without the lists: removes about so many entries of before that; then lists so many more of
-    /// what is there, if the disk has room for that. Whether there is more to do.
+    /// One step of rebuilding stale lists: first removes about `entries` old entries per call, then lists that many per call if
+    /// the disk has room. Returns whether there is more to do.
     pub(super) fn go_on(
         transaction: &'t WriteTransaction,
         entries: usize,
@@ -384,7 +384,7 @@ impl<'t> Lists<'t> {
         Ok(has_more)
     }
 
-    /// Answers the last key listed, or `None` at the table's end.
+    /// Returns the last key listed, or `None` at the end of the table.
     fn add_rows(
         &mut self,
         transaction: &WriteTransaction,
@@ -397,7 +397,7 @@ impl<'t> Lists<'t> {
         for item in rows.range::<&[u8]>((Bound::Excluded(after), Bound::Unbounded))? {
             let (key, value) = item?;
             let (key, value) = (key.value(), value.value());
-            // One that does not read back is the scrub's.
+            // Corrupt rows are left to the scrub.
             if let Ok(row) = RowEntry::decode(key, value) {
                 self.add_to_leaf(table, key, &row);
                 self.add_if_bare(table, key, &row, value)?;

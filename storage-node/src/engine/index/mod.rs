@@ -37,18 +37,18 @@ use std::ops::Bound;
 /// Why the index cannot be used.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum IndexError {
-    /// It may be wrong: build it anew.
+    /// It may be wrong and must be rebuilt.
     Doubt(String),
-    /// No room for its next state; the last one is whole.
+    /// No space for its next state. The last one is intact.
     Full,
-    /// A sync of it failed.
+    /// A sync of the index failed.
     Sync(String),
-    /// The disk did not answer, or the moment that was read is over, for the file was opened anew. Nothing is wrong with the
-    /// index: ask a new moment of it ([`Index::revive`]).
+    /// A disk call failed, or the snapshot ended because the file was reopened. The index is fine: take a new snapshot after
+    /// [`Index::revive`].
     Transient(String),
 }
 
-/// How often something that may pass is tried.
+/// How many attempts are made when errors are transient.
 pub(crate) const TRIES: u32 = 8;
 /// Bytes of entries that are copied in one piece.
 pub(crate) const PIECE_BYTES: usize = 4 << 20;
@@ -72,67 +72,67 @@ pub(crate) trait Snapshot: Send {
         after: Option<ChunkId>,
         limit: usize,
     ) -> Result<Vec<(ChunkId, ChunkEntry)>, IndexError>;
-    /// Whether the [lists] say all that is there.
+    /// Whether the [lists] are complete.
     fn has_lists(&self) -> Result<bool, IndexError>;
-    /// What is listed in a leaf: keys of its table, in order, and ballots.
+    /// A leaf's entries: their table keys, in order, and ballots.
     fn leaf(
         &self,
         leaf: Leaf,
         range: RowRange<'_>,
         limit: usize,
     ) -> Result<Vec<(Vec<u8>, Ballot)>, IndexError>;
-    /// Of the objects' rows those that are listed as [bare](lists::is_bare).
+    /// The object rows that are listed as [bare](lists::is_bare).
     fn bare_rows(
         &self,
         range: RowRange<'_>,
         limit: usize,
     ) -> Result<Vec<(Vec<u8>, RowEntry)>, IndexError>;
-    /// What is listed in all leaves, from behind an entry on.
+    /// The entries of all leaves, starting after `after`.
     fn listed(&self, after: Option<&Listed>, limit: usize) -> Result<Vec<Listed>, IndexError>;
     fn facts(&self) -> Result<Vec<(FactKey, FactEntry)>, IndexError>;
     fn segments(&self) -> Result<BTreeMap<u64, SegmentEntry>, IndexError>;
     fn digests(&self) -> Result<Vec<(PartitionId, Digest)>, IndexError>;
     /// `None` in an index that never saw a checkpoint.
     fn checkpoint(&self) -> Result<Option<CheckpointFacts>, IndexError>;
-    /// Whether it is over: what is read of it may be another moment's.
+    /// Whether the snapshot has ended, in which case reads may return data from another one.
     fn is_over(&self) -> bool;
 }
 
-/// All that one checkpoint writes.
+/// Everything that one checkpoint writes.
 #[derive(Debug)]
 pub(crate) struct Changes<'a> {
     pub(crate) table: &'a table::Table,
     pub(crate) facts: Vec<(FactKey, FactEntry)>,
-    /// Of the partitions that the table touches, as they are with it.
+    /// The updated digests of the partitions that the table touches.
     pub(crate) digests: Vec<(PartitionId, Digest)>,
-    /// Of the segments that the table touches; `None`: not listed any more.
+    /// The segments that the table touches. `None` removes one from the list.
     pub(crate) segments: Vec<(u64, Option<SegmentEntry>)>,
     pub(crate) checkpoint: CheckpointFacts,
-    /// Whether the [lists] are written too, if they are there. Else they are given up, until they are made anew.
+    /// Whether to update the [lists], if they exist. Otherwise they go stale until they are rebuilt.
     pub(crate) with_lists: bool,
 }
 
 /// A durable index.
 pub(crate) trait Index: Send + Sync + Debug {
-    /// Waits for nobody.
+    /// Never waits for a writer.
     fn snapshot(&self) -> Result<Box<dyn Snapshot>, IndexError>;
-    /// A row, as of the last checkpoint that has ended or a later one. Waits for nobody.
+    /// A row, as of the last finished checkpoint or a later one. Never waits for a writer.
     fn row(&self, table: RowTable, key: &[u8]) -> Result<Option<RowEntry>, IndexError>;
-    /// The same of a chunk.
+    /// Like [`Self::row`], for a chunk.
     fn chunk(&self, id: ChunkId) -> Result<Option<ChunkEntry>, IndexError>;
-    /// After a [transient](IndexError::Transient) error: opens the file anew, if that is needed.
+    /// Reopens the file after a [transient](IndexError::Transient) error, if necessary.
     fn revive(&self) -> Result<(), IndexError>;
-    /// The newest moment as it is on the disk, past everything that is in memory.
+    /// The newest snapshot as it is on disk, bypassing the index's cache.
     fn reread(&self) -> Result<Box<dyn Snapshot>, IndexError>;
-    /// Durable and whole, or not at all. Blocks; for the checkpoint thread only.
+    /// Writes atomically and durably. Blocks; for the checkpoint thread only.
     fn write(&self, changes: &Changes<'_>) -> Result<(), IndexError>;
-    /// Makes the lists anew where something was written without them, about so many entries of them; where the disk has no
-    /// room for that, it only removes the old ones. Whether there is more to do. Blocks, and checkpoints wait for a piece.
+    /// Rebuilds about `entries` entries of stale lists. If the disk has no room, only removes the old ones. Returns whether there
+    /// is more to do. Blocks, and delays checkpoints for one piece.
     fn list_on(&self, entries: usize, has_room: bool) -> Result<bool, IndexError>;
-    /// Copies one more piece of everything to a new file, which takes the place of the old one in the end; whether there is
-    /// more to do. Checkpoints go on meanwhile, and are in the copy. Blocks.
+    /// Copies the next piece of the index to a new file, which finally replaces the old one. Returns whether there is more to do.
+    /// Checkpoints continue meanwhile and are included in the copy. Blocks.
     fn renew_on(&self) -> Result<bool, IndexError>;
-    /// Gives up a copy that is not whole.
+    /// Abandons an unfinished copy.
     fn stop_renewal(&self);
 }
 
@@ -156,14 +156,14 @@ fn get_location(from: &mut Fields<'_>) -> Option<Location> {
     })
 }
 
-/// Closes a value with the checksum over key and value, which redb does not have.
+/// Appends a checksum over key and value, because redb has none.
 fn seal_value(key: &[u8], mut value: Vec<u8>) -> Vec<u8> {
     let crc = crc32c::crc32c_append(crc32c::crc32c(key), &value);
     value.extend_from_slice(&crc.to_le_bytes());
     value
 }
 
-/// Opens a sealed value.
+/// Verifies and strips a sealed value's checksum.
 fn open_value<'a>(key: &[u8], sealed: &'a [u8]) -> Result<&'a [u8], IndexError> {
     sealed
         .split_last_chunk::<4>()

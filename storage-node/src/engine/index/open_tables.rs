@@ -1,4 +1,4 @@
-//! Tables that stay open between two commits: to begin a read and open a table costs more than to find a key in it.
+//! Tables kept open between commits: starting a read and opening a table costs more than the lookup itself.
 
 use super::IndexError;
 use super::chunks::ChunkEntry;
@@ -9,7 +9,7 @@ use super::tables::{self, Definition};
 use ringfort_wire::id::ChunkId;
 use std::sync::{Arc, OnceLock};
 
-/// Each is opened by the first who looks into it. `None` inside: no checkpoint has made the table yet.
+/// Each table is opened on first use. An inner `None` means that no checkpoint has created it yet.
 #[derive(Default)]
 pub(super) struct OpenTables {
     objects: OnceLock<Option<ReadTable>>,

@@ -1,4 +1,4 @@
-//! redb on a [`Disk`](crate::disk::Disk): so that it meets the same faults as the segments, and reads only what it wrote.
+//! Runs redb on a [`Disk`](crate::disk::Disk), so that it sees the same faults as the segments and reads only what it wrote.
 //!
 //! ```text
 //! file  := block*                     block := 4096 bytes of redb's file ‖ crc32c 4 ‖ 1 as 4 bytes
@@ -9,7 +9,7 @@
 //! no checksum of a value can catch. So every block carries one. Block 0, redb's header, is left to redb's own sums: it
 //! is written in place, and a power loss in the middle of it must not cost the whole index.
 //!
-//! redb gives up on a file after one failed call. So a failed read is tried again before redb hears of it.
+//! redb gives up on a file after one failed call, so a failed read is retried before redb sees the error.
 
 use crate::disk::DiskFile;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
@@ -53,7 +53,7 @@ impl Default for Hold {
 }
 
 impl Hold {
-    /// From its return on redb does no more than that: calls on their way have ended, and another redb may have the file.
+    /// Restricts redb's access. On return, calls in progress have finished and another redb instance may use the file.
     pub(super) fn limit(&self, to: Access) {
         let mut access = self.access.write();
         *access = to.min(*access);
@@ -63,7 +63,7 @@ impl Hold {
         *self.access.read()
     }
 
-    /// Whether any call has failed: redb answers none any more.
+    /// Whether any call has failed. If so, redb refuses all further calls.
     pub(super) fn has_failed(&self) -> bool {
         self.has_failed.load(Ordering::SeqCst)
     }
@@ -114,15 +114,14 @@ fn is_whole(number: u64, block: &[u8]) -> bool {
     said == trailer(number, data) || block.iter().all(|byte| *byte == 0)
 }
 
-/// Whether redb's header is what was written, which redb's sums do not cover throughout. For a file that nobody writes just
-/// now.
+/// Whether redb's header is intact; redb's own checksums do not cover all of it. The file must not be written concurrently.
 pub(super) fn is_header_whole(file: &dyn DiskFile) -> io::Result<bool> {
     let mut block = vec![0; BLOCK_LEN];
     file.read_exact_at(0, &mut block)?;
     Ok(is_whole(0, &block))
 }
 
-/// Whether an error says that the file is not what was written, rather than that the disk does not answer.
+/// Whether an error means that the file is corrupt, rather than that the disk is unresponsive.
 pub(super) fn is_damage(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -146,7 +145,7 @@ fn blocks_of(offset: u64, len: usize) -> io::Result<(u64, usize, usize)> {
 }
 
 impl RedbFile {
-    /// The bytes of redb's file in some whole blocks, verified.
+    /// Reads and verifies whole blocks, and returns redb's bytes from them.
     fn read_blocks(&self, first: u64, count: usize) -> io::Result<Vec<u8>> {
         let error = match self.read_blocks_once(first, count) {
             Ok(bytes) => return Ok(bytes),
@@ -165,7 +164,7 @@ impl RedbFile {
         let mut blocks = vec![0; count * BLOCK_LEN];
         let at = first * BLOCK_LEN as u64;
         if !self.file.read_cached_at(at, &mut blocks) {
-            // Whoever looks a row up may do so on an async thread.
+            // Row lookups may run on an async thread.
             wait_in_place(|| self.file.read_exact_at(at, &mut blocks))?;
         }
         let mut bytes = Vec::with_capacity(count * DATA_LEN);
@@ -180,7 +179,7 @@ impl RedbFile {
         Ok(bytes)
     }
 
-    /// Whether the disk answers at all: then a block that it does not read is a bad one, and stays so.
+    /// Whether the disk responds at all. If it does, an unreadable block is permanently bad.
     fn reads_elsewhere(&self, bad: u64) -> bool {
         const PLACES: u64 = 8;
         let Ok(len) = self.file.len() else {
@@ -188,7 +187,7 @@ impl RedbFile {
         };
         let blocks = len / BLOCK_LEN as u64;
         let mut block = vec![0; BLOCK_LEN];
-        // Blocks beside the bad one may share a sector with it.
+        // Blocks next to the bad one may share a sector with it.
         (1..=PLACES)
             .map(|place| (bad + place * blocks / (PLACES + 1)) % blocks.max(1))
             .filter(|number| number.abs_diff(bad) > 1)

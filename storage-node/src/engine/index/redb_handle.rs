@@ -19,7 +19,7 @@ use redb::{Database, DatabaseError, ReadableDatabase, StorageBackend, WriteTrans
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-/// Runs something of redb's; a panic of it is a doubt.
+/// Runs a redb call, turning a panic into a doubt.
 pub(super) fn fenced<T>(
     what: &str,
     run: impl FnOnce() -> Result<T, IndexError>,
@@ -34,13 +34,13 @@ pub(super) fn fenced<T>(
     })
 }
 
-/// What it means that redb could not do something.
+/// Classifies a redb error.
 pub(super) fn failed<E: Into<redb::Error>>(what: &str) -> impl Fn(E) -> IndexError {
     move |error| {
         let error = error.into();
         let why = format!("redb cannot {what}: {error}");
         match error {
-            // Another call failed before, or the file was opened anew.
+            // An earlier call failed, or the file was reopened.
             redb::Error::PreviousIo | redb::Error::DatabaseClosed => IndexError::Transient(why),
             redb::Error::Io(cause) if !is_damage(&cause) => IndexError::Transient(why),
             _ => IndexError::Doubt(why),
@@ -49,7 +49,7 @@ pub(super) fn failed<E: Into<redb::Error>>(what: &str) -> impl Fn(E) -> IndexErr
 }
 
 pub(super) struct Handle {
-    /// Absent during a commit, and new after it. Dropped before the database.
+    /// `None` during a commit, and replaced after it. Dropped before the database.
     open_tables: RwLock<Option<Arc<OpenTables>>>,
     database: Database,
     file: Arc<dyn DiskFile>,
@@ -58,7 +58,7 @@ pub(super) struct Handle {
 }
 
 impl Handle {
-    /// Opens a file, or makes an empty one what redb wants.
+    /// Opens a file, initialising it if it is empty.
     pub(super) fn open(file: Arc<dyn DiskFile>, cache_bytes: usize) -> Result<Self, IndexError> {
         let hold = Arc::<Hold>::default();
         let backend = RedbFile {
@@ -77,7 +77,7 @@ impl Handle {
         })
     }
 
-    /// Opens the same file once more, with nothing in memory. Nobody may write meanwhile.
+    /// Opens the same file again with an empty cache. There must be no concurrent writes.
     pub(super) fn reread(&self, cache_bytes: usize) -> Result<Self, IndexError> {
         let hold = Arc::<Hold>::default();
         let is_whole = is_header_whole(&*self.file).map_err(failed("read its header"))?;
@@ -109,19 +109,19 @@ impl Handle {
         })
     }
 
-    /// For one look-up: they hold every commit that has ended.
+    /// Tables for a single lookup. They reflect every finished commit.
     pub(super) fn open_tables(&self) -> Arc<OpenTables> {
         let shared = self.open_tables.read().clone();
         shared.unwrap_or_default()
     }
 
-    /// Writes a checkpoint: all of it, or nothing.
+    /// Writes a checkpoint atomically.
     pub(super) fn write(&self, changes: &Changes<'_>) -> Result<(), IndexError> {
         self.commit("checkpoint", |transaction| {
             let lists = match changes.with_lists {
                 true => Lists::open(transaction)?,
                 false => {
-                    // Their room in the file is for the tables that count.
+                    // Free their space in the file for the primary tables.
                     Lists::clear(transaction, LISTED_AT_ONCE)?;
                     None
                 }
@@ -130,7 +130,7 @@ impl Handle {
         })
     }
 
-    /// The same to a copy, which has its lists made when it is whole. The first release writes so, too.
+    /// Writes a checkpoint without lists, as the first release does. A copy's lists are built once it is complete.
     pub(super) fn write_to_copy(&self, changes: &Changes<'_>) -> Result<(), IndexError> {
         self.commit("checkpoint", |transaction| {
             write_changes(transaction, changes, None)
@@ -180,17 +180,17 @@ impl Handle {
         written
     }
 
-    /// Ends this opening for all who have it: the file may be opened anew.
+    /// Closes this handle for all its users, so that the file can be reopened.
     pub(super) fn end(&self) {
         self.hold.limit(Access::Nothing);
     }
 
-    /// Whoever reads may go on, and nothing is written any more, not even at the end.
+    /// Lets readers continue but stops all writes, even those on drop.
     pub(super) fn end_writes(&self) {
         self.hold.limit(Access::Reads);
     }
 
-    /// Whether another one may have written over what is read here.
+    /// Whether another instance may have overwritten what this one reads.
     pub(super) fn is_over(&self) -> bool {
         self.hold.access() == Access::Nothing
     }
@@ -207,7 +207,7 @@ impl Handle {
 impl Drop for Handle {
     fn drop(&mut self) {
         if self.leaves_no_trace || self.hold.access() < Access::Writes {
-            // redb would tidy up, for nobody.
+            // Skip redb's cleanup, which nobody needs.
             self.end();
         }
     }

@@ -13,19 +13,19 @@ use std::io;
 use std::sync::Arc;
 
 pub(crate) const INDEX_NAME: &str = "index.redb";
-/// The copy that is to take its place; left behind by a crash, it is nothing.
+/// The copy that will replace the index. One left over from a crash is discarded.
 pub(crate) const RENEWED_NAME: &str = "index-renewed";
 
-/// The index file, open.
+/// The open index file.
 ///
-/// Locks, in the order in which they may be taken: `writing`, `renewal`, `handle`.
+/// Lock order: `writing`, `renewal`, `handle`.
 pub(crate) struct RedbIndex {
     disk: Arc<dyn Disk>,
     cache_bytes: usize,
-    /// Held by whoever writes the file, or opens it: one at a time.
+    /// Held while writing or opening the file.
     writing: Mutex<()>,
     renewal: Mutex<Option<Renewal>>,
-    /// Absent after a failed call, until it is open again.
+    /// `None` after a failed call, until the file is reopened.
     handle: RwLock<Option<Arc<Handle>>>,
 }
 
@@ -36,7 +36,7 @@ impl std::fmt::Debug for RedbIndex {
 }
 
 impl RedbIndex {
-    /// Opens the file, or makes an empty one.
+    /// Opens the file, or creates an empty one.
     pub(crate) fn open(disk: Arc<dyn Disk>, cache_bytes: usize) -> Result<Self, IndexError> {
         let index = Self {
             disk,
@@ -60,7 +60,7 @@ impl RedbIndex {
         }
     }
 
-    /// The handle; opened anew if there is none. For whoever holds `writing`.
+    /// The handle, reopening the file if necessary. The caller must hold `writing`.
     pub(super) fn handle_to_write(&self) -> Result<Arc<Handle>, IndexError> {
         if let Some(handle) = &*self.handle.read() {
             return Ok(Arc::clone(handle));
@@ -71,7 +71,7 @@ impl RedbIndex {
         Ok(handle)
     }
 
-    /// Lets go a handle of which a call has failed. For whoever holds `writing`.
+    /// Discards a handle after a failed call. The caller must hold `writing`.
     fn give_up(&self, handle: &Handle) {
         handle.end();
         *self.handle.write() = None;
@@ -112,12 +112,12 @@ impl RedbIndex {
         }
     }
 
-    /// Puts a whole copy in the place of the file. For whoever holds `writing`: all checkpoints are in it.
+    /// Replaces the file with a complete copy. The caller must hold `writing`, so that the copy has every checkpoint.
     fn replace_by(&self, renewed: Handle) -> Result<(), IndexError> {
         self.disk
             .rename(RENEWED_NAME, INDEX_NAME)
             .map_err(failed("put the copy in place"))?;
-        // From here on the copy is the index, whichever of the two a crash leaves under the name: they say the same.
+        // From here on the copy is the index. A crash may leave either file under the name, but their contents are equal.
         let before = self.handle.write().replace(Arc::new(renewed));
         if let Some(before) = before {
             before.end_writes();
@@ -200,7 +200,7 @@ impl Index for RedbIndex {
             Some(renewal) => renewal,
             none => none.insert(self.begin_renewal()?),
         };
-        // Read while the copy is held: a checkpoint that this moment lacks comes to the copy after this piece.
+        // Read under the renewal lock, so that a checkpoint missing from this snapshot reaches the copy after this piece.
         let copied = renewal.copy_on(|| self.read());
         let may_go_on = renewal.may_go_on();
         drop(slot);
@@ -223,7 +223,7 @@ impl Index for RedbIndex {
     fn stop_renewal(&self) {
         if let Some(renewal) = self.renewal.lock().take() {
             renewal.abandon();
-            // What is left of it is removed by the next one, or at the next start.
+            // Any leftover is removed by the next renewal or the next start.
             drop(self.remove_renewed());
         }
     }
@@ -231,7 +231,7 @@ impl Index for RedbIndex {
 
 impl Drop for RedbIndex {
     fn drop(&mut self) {
-        // Somebody still reads, and may do so when the next process has the file.
+        // A reader is still active, and could otherwise keep reading after the next process has taken over the file.
         if let Some(handle) = self.handle.get_mut()
             && Arc::strong_count(handle) > 1
         {

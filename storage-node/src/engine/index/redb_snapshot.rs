@@ -17,11 +17,11 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// A read of redb's. It keeps its handle: redb ends all reads of a database that is dropped.
+/// A redb read transaction. It keeps its handle alive, because dropping a database ends all its reads.
 pub(super) struct RedbSnapshot {
     transaction: ReadTransaction,
     handle: Arc<Handle>,
-    /// The same moment as the one who writes the file has it. While that is held, its pages are not rewritten.
+    /// The same snapshot in the writing instance. Holding it keeps its pages from being overwritten.
     held: Option<Box<Self>>,
 }
 
@@ -48,7 +48,7 @@ impl RedbSnapshot {
         self
     }
 
-    /// `None`: no checkpoint has made the table yet.
+    /// `None` if no checkpoint has created the table yet.
     pub(super) fn table(&self, definition: Definition) -> Result<Option<ReadTable>, IndexError> {
         match self.transaction.open_table(definition) {
             Ok(table) => Ok(Some(table)),
@@ -96,7 +96,7 @@ impl RedbSnapshot {
         })
     }
 
-    /// Entries behind a key, about so many bytes of them, each checked.
+    /// About `bytes_max` bytes of verified entries, starting after `after`.
     pub(super) fn page(
         &self,
         definition: Definition,

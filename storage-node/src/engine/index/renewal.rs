@@ -12,18 +12,18 @@ use std::sync::Arc;
 
 pub(super) struct Renewal {
     to: Handle,
-    /// What is still to be copied, the table in progress first.
+    /// The tables still to be copied, starting with the current one.
     tables: &'static [Definition],
-    /// The last key of that table that is copied.
+    /// The last key copied from the current table.
     after: Option<Vec<u8>>,
-    /// Why the copy is of no use.
+    /// Why the copy is unusable, if it is.
     failure: Option<IndexError>,
-    /// Reads of the index that failed, since the last that did not.
+    /// Consecutive failed reads of the index.
     reads_failed: u32,
 }
 
 impl Renewal {
-    /// Begins in an empty file.
+    /// Starts a copy in an empty file.
     pub(super) fn begin(file: Arc<dyn DiskFile>, cache_bytes: usize) -> Result<Self, IndexError> {
         Ok(Self {
             to: Handle::open(file, cache_bytes).map_err(of_the_copy)?,
@@ -34,7 +34,7 @@ impl Renewal {
         })
     }
 
-    /// Copies one piece; whether there is more.
+    /// Copies one piece. Returns whether there is more.
     pub(super) fn copy_on(
         &mut self,
         read: impl FnOnce() -> Result<RedbSnapshot, IndexError>,
@@ -56,7 +56,7 @@ impl Renewal {
         Ok(!self.tables.is_empty())
     }
 
-    /// Takes in what a checkpoint has written to the index.
+    /// Applies a checkpoint to the copy, after it was written to the index.
     pub(super) fn take_in(&mut self, changes: &Changes<'_>) {
         if self.failure.is_none() {
             self.note(self.to.write_to_copy(changes));
@@ -71,12 +71,12 @@ impl Renewal {
         self.failure.clone().map_or(Ok(()), Err)
     }
 
-    /// Whether a piece that failed may be tried again: the copy is good as far as it has come.
+    /// Whether a failed piece may be retried, because the copy is valid so far.
     pub(super) fn may_go_on(&self) -> bool {
         self.failure.is_none() && self.reads_failed < TRIES
     }
 
-    /// The whole copy.
+    /// Returns the finished copy.
     pub(super) fn finish(self) -> Result<Handle, IndexError> {
         self.check()?;
         Ok(self.to)
@@ -88,7 +88,7 @@ impl Renewal {
     }
 }
 
-/// The index itself is as good as before, whatever became of its copy.
+/// Downgrades an error in the copy, which leaves the index itself unaffected.
 fn of_the_copy(error: IndexError) -> IndexError {
     match error {
         IndexError::Full => IndexError::Full,

@@ -33,7 +33,7 @@ pub(crate) struct RowEntry {
 }
 
 impl RowEntry {
-    /// What decides between two states of one register: the ballot, and of two copies of one ballot the later write.
+    /// Orders two states of one register: by ballot, then by write order.
     pub(crate) fn rank(&self) -> (Ballot, u64) {
         (self.ballot, self.sequence)
     }
@@ -65,7 +65,7 @@ impl RowEntry {
     }
 }
 
-/// Partition, ballot and state of a row's value, which is not checked.
+/// The partition, ballot and state in a row's value, without verifying its checksum.
 pub(super) fn glance(sealed: &[u8]) -> Option<(PartitionId, Ballot, &[u8])> {
     let (value, _) = sealed.split_last_chunk::<4>()?;
     let mut from = Fields(value);
@@ -111,13 +111,13 @@ pub(crate) fn part_key(
     .concat()
 }
 
-/// The object's key, or that of an older version's row, in a key of `objects`; `None` where the bytes are none.
+/// Extracts the key of an object, or of an older version's row, from a key of `objects`. `None` if it is invalid.
 fn object_of(bytes: &[u8]) -> Option<ObjectKey> {
     let key = bytes.get(size_of::<BucketId>()..)?;
     ObjectKey::parse_row(std::str::from_utf8(key).ok()?)
 }
 
-/// As [`object_of`]; an object's own key keeps the allocation.
+/// Like [`object_of`], but reuses the allocation for an object's own key.
 pub(crate) fn into_object(mut bytes: Vec<u8>) -> Option<ObjectKey> {
     if bytes.get(size_of::<BucketId>()..)?.contains(&0) {
         return object_of(&bytes);
@@ -126,7 +126,7 @@ pub(crate) fn into_object(mut bytes: Vec<u8>) -> Option<ObjectKey> {
     ObjectKey::parse(String::from_utf8(bytes).ok()?)
 }
 
-/// The register of a table's key; `None` where the bytes are none.
+/// Decodes a table's key into a register. `None` if it is invalid.
 pub(crate) fn row_key(table: RowTable, bytes: &[u8]) -> Option<RowKey> {
     let mut from = Fields(bytes);
     let bucket = BucketId(from.array()?);

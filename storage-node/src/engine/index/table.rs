@@ -7,10 +7,10 @@ use ringfort_ring::id::PartitionId;
 use ringfort_wire::id::ChunkId;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// About what one entry costs beside its key and state.
+/// The approximate overhead of an entry, excluding its key and state.
 const ENTRY_BYTES: usize = 200;
 
-/// The changes. `None` stands for "removed", which hides what the index below holds.
+/// The changes. `None` means removed, and hides the entry in the index file.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Table {
     pub(crate) objects: BTreeMap<Vec<u8>, Option<RowEntry>>,
@@ -55,7 +55,7 @@ impl Table {
         }
     }
 
-    /// Lays newer changes over these.
+    /// Merges newer changes into these.
     pub(crate) fn absorb(&mut self, newer: Self) {
         for (key, row) in newer.objects {
             self.set_row(RowTable::Objects, key, row);
@@ -71,12 +71,12 @@ impl Table {
         self.segments.extend(newer.segments);
     }
 
-    /// Changed keys.
+    /// The number of changed keys.
     pub(crate) fn len(&self) -> usize {
         self.objects.len() + self.parts.len() + self.chunks.len() + self.facts.len()
     }
 
-    /// About the memory that it takes.
+    /// Approximate memory use.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }

@@ -12,11 +12,11 @@ pub(super) const FACTS: Definition = TableDefinition::new("facts");
 pub(super) const SEGMENTS: Definition = TableDefinition::new("segments");
 pub(super) const DIGESTS: Definition = TableDefinition::new("digests");
 pub(super) const META: Definition = TableDefinition::new("meta");
-/// The [lists](super::lists), which follow from the others.
+/// The [lists](super::lists), which are derived from the other tables.
 pub(super) const LEAVES: Definition = TableDefinition::new("leaves");
 pub(super) const BARE: Definition = TableDefinition::new("bare");
 
-/// All that nothing else says.
+/// All tables that are not derived from others.
 pub(super) const ALL: [Definition; 7] = [OBJECTS, PARTS, CHUNKS, FACTS, SEGMENTS, DIGESTS, META];
 
 /// The one key of [`META`].

@@ -13,12 +13,12 @@ use crate::engine::types::EngineError;
 use bytes::Bytes;
 use std::sync::Arc;
 
-/// Rows looked up in one piece of work.
+/// Rows looked up in one step.
 const ROWS_A_PIECE: usize = 10_000;
 
 impl Reclaimer {
-    /// Goes through the segments before `victim`, from a place on: at most one of them. Later ones hold nothing that was
-    /// removed before they began. Answers where to go on, or `None` at the end.
+    /// Scans at most one of the segments before `victim`, starting at `from`. Later segments hold nothing that was removed before
+    /// they began. Returns where to resume, or `None` at the end.
     pub(super) fn repeat_removals(
         &self,
         victim: u64,
@@ -60,16 +60,16 @@ impl Reclaimer {
         }))
     }
 
-    /// Removes a row once more that a rebuild would take for the newest of its register, and the index does not.
+    /// Removes a row again if a rebuild would treat it as its register's newest state but the index does not.
     fn remove_if_gone(&self, record: &Record, in_flight: &mut InFlight) -> Result<(), EngineError> {
         let Entry::Row { key, ballot, .. } = &record.entry else {
             return Ok(());
         };
-        // Read before the look-up: what is written meanwhile has a later one, and stays.
+        // Read before the lookup: a concurrent write gets a higher sequence number and survives.
         let now = self.store.state.read().next_sequence.saturating_sub(1);
         let sequence = match self.store.row_of(key)? {
             None => now,
-            // Written after the removal, by a lower ballot.
+            // Written after the removal, with a lower ballot.
             Some(row) if row.rank() < (*ballot, record.head.sequence) => row.sequence,
             Some(_) => return Ok(()),
         };

@@ -17,7 +17,7 @@ use crate::disk::Disk;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Gives up what the disk was, if a segment is missing; answers which are.
+/// If any segments are missing, gives up the disk's identity in every partition. Returns the missing segments.
 pub(super) fn give_up_what_is_gone(
     disk: &Arc<dyn Disk>,
     options: &EngineOptions,
@@ -45,7 +45,7 @@ pub(super) fn give_up_what_is_gone(
     ))
 }
 
-/// The segments that are missing, as far as the index says what there was.
+/// The missing segments, as far as the index can tell.
 fn find(disk: &Arc<dyn Disk>, options: &EngineOptions, names: &[String]) -> Vec<u64> {
     if !names.iter().any(|name| name == INDEX_NAME) {
         return Vec::new();
@@ -57,9 +57,9 @@ fn find(disk: &Arc<dyn Disk>, options: &EngineOptions, names: &[String]) -> Vec<
         .iter()
         .filter_map(|name| segment_number(name))
         .collect();
-    // Without a live record it is one that compaction had done with.
+    // Compaction had finished with any segment that has no live records.
     let listed = listed.into_iter().filter(|(_, entry)| entry.live_bytes > 0);
-    // Compaction takes none above a checkpoint, and numbers have no gaps.
+    // Compaction removes no segment above the checkpoint, so the numbers there have no gaps.
     let newest = there.last().copied().unwrap_or(0);
     let above = checkpoint.position.segment..=newest;
     let expected: BTreeSet<u64> = listed.map(|(number, _)| number).chain(above).collect();

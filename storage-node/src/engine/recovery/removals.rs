@@ -17,7 +17,7 @@ use ringfort_wire::id::{ChunkId, RowKey};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-/// The sequences of the removals of records whose payloads are rotten.
+/// For each record with a corrupt payload, the sequence number of its latest removal.
 #[derive(Debug, Default)]
 pub(super) struct Removals {
     rows: HashMap<(RowTable, Vec<u8>), u64>,
@@ -25,7 +25,7 @@ pub(super) struct Removals {
 }
 
 impl Removals {
-    /// Of these records none is known yet.
+    /// Tracks these records, with no removals known yet.
     pub(super) fn of(records: &[Record]) -> Self {
         let mut removals = Self::default();
         for record in records {
@@ -38,7 +38,7 @@ impl Removals {
         removals
     }
 
-    /// Takes a removal up, if it is of one of them.
+    /// Records a removal if it targets a tracked record.
     pub(super) fn note(&mut self, record: &Record) {
         if self.rows.is_empty() && self.chunks.is_empty() {
             return;
@@ -63,16 +63,16 @@ impl Removals {
     }
 }
 
-/// Bits in which contested keys are noted: 8 MiB of them. With a million such keys one in 64 others is looked at too.
+/// The size of the bitmap of contested keys (8 MiB). With a million such keys, 1 in 64 others is a false positive.
 const BITS: u128 = 1 << 26;
 
-/// Keys that the order of the log alone does not decide, and perhaps some more.
+/// Keys that log order alone does not decide, plus false positives.
 #[derive(Debug, Default)]
 pub(super) struct Contested {
     bits: Vec<u64>,
 }
 
-/// Stands for a key: nobody finds two keys that have the same.
+/// A collision-resistant fingerprint of a key.
 fn print_of(key: &RowKey) -> u128 {
     let (table, key) = index_key(key);
     let mut hasher = blake3::Hasher::new();
@@ -104,7 +104,7 @@ impl Contested {
     }
 }
 
-/// The removals of contested keys whose prints lie in a range: as many as may be remembered at a time.
+/// The removals of contested keys in one range of fingerprints, narrowed to fit the memory limit.
 #[derive(Debug)]
 struct Part {
     from: u128,
@@ -121,7 +121,7 @@ impl Part {
         let removed_at = self.removed_at.entry(print).or_default();
         *removed_at = sequence.max(*removed_at);
         while self.removed_at.len() > self.most && self.from < self.to {
-            // The upper half is the next passes'.
+            // Leave the upper half to later passes.
             self.to = self.from + (self.to - self.from) / 2;
             let to = self.to;
             self.removed_at.retain(|print, _| *print <= to);
@@ -129,20 +129,20 @@ impl Part {
     }
 }
 
-/// The records that count, for a pass over them.
+/// The valid records of the log, for a pass over them.
 #[derive(Debug)]
 pub(super) struct Log<'a> {
     pub(super) segments: &'a [Arc<SegmentFile>],
-    /// Everything before it is known to be synced. What lies behind is applied later, in its order.
+    /// Everything before this is known to be synced. Records after it are applied later, in order.
     pub(super) known: Position,
-    /// Where the log is cut, if it is.
+    /// Where the log is truncated, if anywhere.
     pub(super) cut: Option<Position>,
-    /// Records that do not read back.
+    /// Corrupt records.
     pub(super) bad: &'a HashSet<Position>,
 }
 
 impl Opening {
-    /// Decides contested rows once more, by all of their removals.
+    /// Decides contested rows again, now that all their removals are known.
     pub(super) fn decide_contested(&mut self, log: &Log<'_>) -> Result<(), EngineError> {
         let contested = std::mem::take(&mut self.contested);
         if contested.bits.is_empty() {
@@ -166,7 +166,7 @@ impl Opening {
                 Ok(())
             })?;
             if !part.removed_at.is_empty() {
-                // All copies of a removed row lie before whatever was written after its removal.
+                // All copies of a removed row precede anything written after its removal.
                 self.each_of(log, |opening, record| {
                     let Entry::Row { key, .. } = &record.entry else {
                         return Ok(());

@@ -14,7 +14,7 @@ use std::collections::HashMap;
 use std::ops::Bound;
 
 impl Opening {
-    /// Says what records with rotten payloads held.
+    /// Reports what the records with corrupt payloads held.
     pub(super) fn name_rot(&mut self, survey: &Survey) -> Result<(), EngineError> {
         for record in &survey.bad_payloads {
             let at = record.location.position;
@@ -60,8 +60,8 @@ impl Opening {
         Ok(())
     }
 
-    /// Names, by the index, what segments held whose files are gone. Answers the facts among it: the index still knows them,
-    /// and they are rewritten.
+    /// Uses the index to report what the missing segments held. Returns their facts, which the index still has, so that they can
+    /// be rewritten.
     pub(super) fn name_missing(&mut self) -> Result<Vec<Item>, EngineError> {
         const PAGE: usize = 10_000;
         let missing: HashMap<u64, SegmentEntry> = self.missing.drain(..).collect();
@@ -122,14 +122,14 @@ impl Opening {
         let gone = state.facts.iter();
         let gone = gone.filter(|(_, fact)| is_gone(fact.location.position));
         let anew = gone.map(|(key, fact)| {
-            // As copies of the records that are gone: what they say counts all the while.
+            // Write them as copies of the missing records, whose values stay in effect throughout.
             let from = fact.location;
             fact_item(*key, fact.value, Origin::Copied { sequence, from })
         });
         Ok(anew.collect())
     }
 
-    /// Counts every partition as lost of which the disk holds anything.
+    /// Marks every partition that the disk holds anything for as lost.
     pub(super) fn name_all_partitions(&mut self) {
         let state = self.store.state.read();
         let joined = state.facts.keys().filter_map(|key| match key {
@@ -140,7 +140,7 @@ impl Opening {
         self.report.lost_partitions.extend(all);
     }
 
-    /// What ends this disk's identity where it has lost state.
+    /// The records that end this disk's identity in the partitions where it lost state.
     pub(super) fn identities_ended(&self) -> Vec<Item> {
         let lost = self.report.lost_partitions.iter().map(|partition| {
             let joined = self.store.fact(FactKey::Joined(*partition)).time.0;
@@ -151,7 +151,7 @@ impl Opening {
     }
 }
 
-/// The value of a [`FactKey::Lost`]: one above the join epoch, so that epoch 0 can be over too.
+/// The value of a [`FactKey::Lost`]: the join epoch plus one, so that epoch 0 can be marked as lost too.
 fn lost_value(joined: u64) -> ringfort_ring::ballot::Ballot {
     number(joined.saturating_add(1))
 }

@@ -1,4 +1,4 @@
-//! The first pass over the log: every record read, and bad bytes judged as tear or rot.
+//! The first pass over the log: reads every record, and classifies bad bytes as a tear or rot.
 
 use super::super::segment::file::{HEADER_LEN, SegmentFile};
 use super::super::segment::location::Position;
@@ -13,11 +13,11 @@ use std::sync::Arc;
 #[derive(Debug, Default)]
 pub(super) struct Survey {
     pub(super) known: Position,
-    /// Where each segment's records end, and whether a seal says so.
+    /// Where each segment's records end, and whether it is sealed.
     pub(super) ends: BTreeMap<u64, (u64, bool)>,
-    /// Bytes that are no record: segment, from, to.
+    /// Ranges that do not parse as records: segment, from, to.
     pub(super) bad: Vec<(u64, u64, u64)>,
-    /// Records whose fields read back and whose payload does not.
+    /// Records with valid fields but a corrupt payload.
     pub(super) bad_payloads: Vec<Record>,
 }
 
@@ -61,7 +61,7 @@ impl Opening {
         Scanner::new(segment, offset, verifies).map_err(io_failure("scan a segment"))
     }
 
-    /// Tear or rot: where to cut the log, if anywhere. Rot that nothing can name ends the disk.
+    /// Tells tears from rot, and returns where to truncate the log, if anywhere. Unidentifiable rot loses the disk.
     pub(super) fn judge(
         &mut self,
         segments: &[Arc<SegmentFile>],

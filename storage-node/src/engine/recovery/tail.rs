@@ -20,12 +20,12 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::io::{self, IoSlice};
 
-/// One record of it.
+/// One record of the tail.
 pub(super) struct Tail {
     at: Location,
     entry: record_format::Entry,
     sequence: u64,
-    /// A row's.
+    /// The state, if the record is a row.
     state: Bytes,
     payload: Bytes,
 }
@@ -62,7 +62,7 @@ impl Tail {
 }
 
 impl Opening {
-    /// Makes the tail durable and applies it, with the facts that recovery has to note.
+    /// Makes the tail durable and applies it, along with the facts that recovery must record.
     pub(super) fn settle(
         &self,
         tail: &[Tail],
@@ -92,9 +92,8 @@ impl Opening {
         Ok(())
     }
 
-    /// Makes the tail durable where it is. The page cache may show what is on no disk, and would never write it: after a sync
-    /// that failed its pages count as clean. So a power loss would leave a hole in the log that nothing can name, also where
-    /// there are copies.
+    /// Makes the tail durable in place. After a failed sync, pages are marked clean, so the page cache may show data that is not
+    /// on disk and never will be. A power loss would then leave an unidentifiable hole in the log, even if there are copies.
     fn rewrite_in_place(&self, tail: &[Tail]) -> Result<(), EngineError> {
         let mut written = BTreeMap::new();
         for record in tail {

@@ -19,9 +19,9 @@ use std::collections::HashMap;
 use std::ops::Bound;
 use std::time::Duration;
 
-/// Entries looked at in one go.
+/// Entries checked per page.
 const PAGE: usize = 4_000;
-/// About what an entry takes in the file, beside its key and state.
+/// The approximate overhead of an entry in the file, excluding its key and state.
 const ENTRY_BYTES: usize = 100;
 
 /// A walk through one whole snapshot of the index.
@@ -30,9 +30,9 @@ struct Walk {
     stage: Stage,
     counts: Counts,
     digests: HashMap<PartitionId, Digest>,
-    /// The sums of rows that name no object, less those that are listed as such.
+    /// The sums of rows that hold no object, minus those that are listed as such.
     bare: Leaves,
-    /// About the bytes of the last page.
+    /// The approximate size of the last page.
     bytes: u64,
 }
 
@@ -46,7 +46,7 @@ enum Stage {
 }
 
 impl Walk {
-    /// One page further.
+    /// Advances by one page.
     fn step(&mut self) -> Result<(), IndexError> {
         self.bytes = 0;
         self.stage = match &self.stage {
@@ -115,7 +115,7 @@ impl Walk {
         })
     }
 
-    /// Facts and segments read back; counts and sums are those of what was met.
+    /// Checks that facts and segments are readable, and that the counts and sums match what the walk found.
     fn rest(&mut self) -> Result<(), IndexError> {
         self.snapshot.facts()?;
         self.snapshot.segments()?;
@@ -128,7 +128,7 @@ impl Walk {
         self.sums()
     }
 
-    /// What leaves list is what the tables hold: it has the same sums.
+    /// Checks that the leaves match the tables, by comparing sums.
     fn lists(&mut self, after: Option<Listed>) -> Result<Stage, IndexError> {
         let mut page = self.snapshot.listed(after.as_ref(), PAGE)?;
         for Listed { leaf, key, ballot } in &page {
@@ -170,7 +170,7 @@ impl Walk {
         }
     }
 
-    /// The sums that the index keeps are those of what was met.
+    /// Checks that the stored sums match what the walk found.
     fn sums(&mut self) -> Result<(), IndexError> {
         for (partition, kept) in self.snapshot.digests()? {
             if self.digests.remove(&partition).unwrap_or_default() != kept {
@@ -200,7 +200,7 @@ impl Engine {
     /// checkpoints replace.
     ///
     /// # Errors
-    /// `Io` if the disk does not answer. `WritesClosed` if the engine stops.
+    /// `Io` if the disk does not respond. `WritesClosed` if the engine stops.
     pub async fn walk_index(
         &self,
         bytes_per_s: Option<u64>,
@@ -236,7 +236,7 @@ impl Engine {
                 })
                 .await?;
             if let Err(error) = step {
-                // The index may have been opened anew meanwhile, and have written over what was still to be read.
+                // The index may have been reopened meanwhile, overwriting pages that the walk had yet to read.
                 return Ok(Err(match back.snapshot.is_over() {
                     true => IndexError::Transient(in_words(error)),
                     false => error,
@@ -253,7 +253,7 @@ impl Engine {
     ///
     /// # Errors
     /// `Corrupt` if it does not read back: the old one stays, and nothing is closed yet ([`Engine::doubt_index`]).
-    /// `Full` if there is no room for a copy. `Io` if the disk does not answer. `WritesClosed`.
+    /// `Full` if there is no room for a copy. `Io` if the disk does not respond. `WritesClosed`.
     pub async fn renew_index(&self, bytes_per_s: Option<u64>) -> Result<(), EngineError> {
         let store = &self.inner.store;
         let _renewing = Renewing(&*store.index);
@@ -292,7 +292,7 @@ impl Inner {
     }
 }
 
-/// Lets others have their turn, for as long as so many bytes may take.
+/// Yields to other tasks, for as long as `bytes` take at the given rate.
 async fn give_way(bytes: u64, bytes_per_s: Option<u64>) {
     match bytes_per_s {
         None => tokio::task::yield_now().await,

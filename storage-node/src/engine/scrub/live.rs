@@ -1,4 +1,4 @@
-//! Finding the records that the index points at in given places of the log.
+//! Finds the live records in given ranges of the log.
 
 use super::{BadPlace, Rotten, RottenRecord, reads_back};
 use crate::engine::index::doubt;
@@ -13,7 +13,7 @@ use ringfort_ring::id::PartitionId;
 use ringfort_wire::id::RowKey;
 use std::ops::Bound;
 
-/// Entries of the index looked at in one go.
+/// Index entries read per page.
 const PAGE: usize = 4_000;
 
 /// A record that the index points at.
@@ -35,7 +35,7 @@ impl LiveRecord {
 }
 
 impl Engine {
-    /// The records that count and lie in bad places, or in segments that are not there.
+    /// The live records in bad places or missing segments.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
@@ -49,7 +49,7 @@ impl Engine {
             };
             let mut rotten = Vec::new();
             for live in live_records(&inner.store, &is_in)? {
-                // Looked at again: compaction may have moved it since the page was read.
+                // Check again: compaction may have moved it since the page was read.
                 if inner.is_rotten(&live.rotten)? {
                     rotten.push(live.rotten);
                 }
@@ -61,20 +61,20 @@ impl Engine {
 }
 
 impl Inner {
-    /// Whether a record still counts and does not read back.
+    /// Whether a record is both live and corrupt.
     fn is_rotten(&self, rotten: &Rotten) -> Result<bool, EngineError> {
         if self.location_now(rotten)? != Some(rotten.at) {
             return Ok(false);
         }
         match self.store.segment(rotten.at.position.segment) {
             Some(file) => Ok(!reads_back(&file, rotten)?),
-            // Gone, and the index was asked before: compaction took it away if the index says otherwise by now.
+            // The segment is gone. Ask the index again: if the record has moved, compaction removed the segment.
             None => Ok(self.location_now(rotten)? == Some(rotten.at)),
         }
     }
 }
 
-/// Everything that the index points at in the given places. Goes through the whole index, a page at a time.
+/// All live records in the given places. Scans the whole index, a page at a time.
 pub(crate) fn live_records(
     store: &Store,
     is_in: &dyn Fn(&Location) -> bool,

@@ -49,7 +49,7 @@ impl Engine {
             _ => return Ok(None),
         };
         let (sender, done) = oneshot::channel();
-        // A copy, as compaction makes them: the writer takes it only while the record at that place still counts.
+        // Queue it like a compaction copy, so that the writer accepts it only if the original is still live.
         self.inner.queue.push(Item {
             entry,
             first: state,
@@ -64,8 +64,8 @@ impl Engine {
         Ok(Some(Commit { done }))
     }
 
-    /// Has compaction empty these segments and remove them. One that is being written is ended first. Segments that
-    /// compaction gave up because of a record that did not read back are tried again.
+    /// Tells compaction to empty and remove these segments. The active segment is sealed first if it is among them. Segments that
+    /// compaction skipped because of a corrupt record are retried.
     ///
     /// # Errors
     /// `Full`, `WritesClosed`.
@@ -100,7 +100,7 @@ impl Engine {
         Commit { done }.await
     }
 
-    /// How many of these segments are still there.
+    /// How many of these segments still exist.
     #[must_use]
     pub fn segments_left(&self, numbers: &[u64]) -> usize {
         let state = self.inner.store.state.read();

@@ -14,11 +14,11 @@ use std::io::{self, IoSlice};
 const NOTE_NAME: &str = "scrub";
 const MAGIC: [u8; 8] = *b"RFSCRUB1";
 const HEAD_LEN: usize = MAGIC.len() + 4 + 4;
-/// A longer one is a damaged one.
+/// A larger length means corruption.
 const LEN_MAX: usize = 1 << 20;
 
 impl Engine {
-    /// What was written last, if it reads back. Blocks.
+    /// The last note written, if it is intact. Blocks.
     #[must_use]
     pub fn read_note(&self) -> Option<Vec<u8>> {
         let file = self.inner.store.disk.open(NOTE_NAME).ok()?;
@@ -35,7 +35,7 @@ impl Engine {
         (crc == crc32c::crc32c(&bytes).to_le_bytes()).then_some(bytes)
     }
 
-    /// Writes it anew.
+    /// Overwrites the note.
     ///
     /// # Errors
     /// `WritesClosed`, `Io`.

@@ -38,7 +38,7 @@ fn to_usize(len: u32) -> usize {
     usize::try_from(len).unwrap_or(usize::MAX)
 }
 
-/// The entry of a record, and the checksums of its frames.
+/// Reads and verifies a record's entry, without its payload.
 pub(crate) fn read_meta(
     file: &dyn DiskFile,
     salt: &[u8; 16],

@@ -1,15 +1,15 @@
-//! When to write zeros ahead of the log. Pure.
+//! Decides when to write zeros ahead of the log. No I/O.
 //!
-//! A segment's blocks are reserved but unwritten. The first write to each changes the file's metadata, and most file
-//! systems then commit their journal in the fsync. Zeros behind one commit spare the next ones that.
+//! A segment's blocks are preallocated but unwritten. The first write to each changes the file's metadata, so most file systems
+//! commit their journal in the fsync. Writing zeros after one commit saves the following commits that cost.
 
-/// Beside a larger commit, the journal costs less than writing every byte twice.
+/// For larger commits, the journal costs less than writing every byte twice.
 const SMALL_BYTES: u64 = 32 << 10;
-/// After so many small commits in a row, more are likely to follow.
+/// After this many small commits in a row, more are likely to follow.
 const SMALL_IN_A_ROW: u32 = 16;
 const AHEAD_BYTES: usize = 256 << 10;
 
-/// Follows the commits of one segment.
+/// Tracks the commits of one segment.
 #[derive(Debug, Default)]
 pub(super) struct ZerosAhead {
     written_to: u64,
@@ -17,7 +17,7 @@ pub(super) struct ZerosAhead {
 }
 
 impl ZerosAhead {
-    /// How many zeros to write behind the commit from `start` to `end`, in a segment that ends at `room_end`.
+    /// How many zeros to write after the commit from `start` to `end`, in a segment that ends at `room_end`.
     pub(super) fn behind(&mut self, start: u64, end: u64, room_end: u64) -> usize {
         self.small_commits = match end - start {
             ..=SMALL_BYTES => self.small_commits.saturating_add(1),

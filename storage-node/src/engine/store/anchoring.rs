@@ -1,10 +1,10 @@
-//! Keeping the anchor up to date and in good repair.
+//! Updates and repairs the anchor.
 
 use super::Store;
 use crate::engine::types::EngineError;
 
 impl Store {
-    /// Makes the last synced position durable in the anchor, and the horizon in both its slots, if they are not yet.
+    /// Ensures that the anchor durably holds the last synced position, and the horizon in both slots.
     pub(crate) fn write_anchor(
         &self,
         horizon: ringfort_ring::hlc::Timestamp,
@@ -19,7 +19,7 @@ impl Store {
         Ok(())
     }
 
-    /// Whether the anchor was bad, in one slot or both; if it `mends`, both are rewritten.
+    /// Returns whether either anchor slot was bad. If so, and `mends` is set, rewrites both.
     pub(crate) fn check_anchor(&self, mends: bool) -> Result<bool, EngineError> {
         let mut anchor = self.anchor.lock();
         if anchor.is_good() {

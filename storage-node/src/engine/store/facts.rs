@@ -1,4 +1,4 @@
-//! The facts of a disk, in memory. Those of a partition lie together: every request needs them all.
+//! A disk's facts, in memory. A partition's facts are stored together, because every request needs all of them.
 
 use super::super::index::facts::FactEntry;
 use super::super::segment::record_format::FactKey;
@@ -7,7 +7,7 @@ use ringfort_ring::id::{Epoch, PartitionId};
 use ringfort_wire::id::BucketId;
 use std::collections::HashMap;
 
-/// Whose fact it is.
+/// What a fact belongs to.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 enum Subject {
     Partition(PartitionId),
@@ -68,7 +68,7 @@ impl Facts {
                 FactKey::Epoch(_) => facts.epoch = Epoch(time.0),
                 FactKey::Joined(_) => facts.joined = Epoch(time.0),
                 FactKey::Synced(_) => facts.synced = Epoch(time.0),
-                // One more than the epoch is stored, so that zero stands for none.
+                // Stored as the epoch plus one, so that zero means none.
                 FactKey::Lost(_) => facts.lost = time.0.checked_sub(1).map(Epoch),
                 FactKey::Generation(_) => {}
             }

@@ -1,4 +1,4 @@
-//! Ranges of rows and chunks: the changes in memory, laid over the index file.
+//! Range reads of rows and chunks, which overlay the in-memory changes on the index file.
 
 use super::{State, Store};
 use crate::engine::index::chunks::ChunkEntry;
@@ -9,7 +9,7 @@ use ringfort_wire::id::ChunkId;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-/// Room for so many rows is made at once: a listing reads them in such batches.
+/// How many rows to preallocate for: listings read in batches of this size.
 const USUAL_ROWS: usize = 256;
 
 impl Store {
@@ -24,7 +24,7 @@ impl Store {
         self.rows_of(Which::All(table), from, to, limit)
     }
 
-    /// The same of some of the rows.
+    /// Like [`Self::rows`], for the rows that `which` selects.
     pub(crate) fn rows_of(
         &self,
         which: Which,
@@ -36,8 +36,8 @@ impl Store {
         let mut from = from;
         while found.len() < limit && !is_empty_range(&from, &to) {
             let want = limit - found.len();
-            // Memory and the index's moment are taken together, so that a checkpoint in between hides nothing. As
-            // memory can hide rows of the index, a round looks only as far as the changes that it collected.
+            // Read memory and take the index snapshot under one lock, so that a checkpoint in between hides nothing. Changes in
+            // memory can mask index rows, so each round only goes as far as the changes it collected.
             let (changes, below, asked) = self.reading(|| {
                 let (changes, snapshot) = {
                     let state = self.state.read();
@@ -49,7 +49,7 @@ impl Store {
                     _ => to.clone(),
                 };
                 let range = (as_slice(&from), as_slice(&until));
-                // Only a change that is not found itself can take a row of the index away.
+                // Only a change that is not itself a result can reduce the number of results.
                 let hiding = changes
                     .iter()
                     .filter(|(_, row)| row.as_ref().is_none_or(|row| !which.holds(row)));
@@ -64,11 +64,11 @@ impl Store {
                 return Ok(below);
             }
             let is_cut = changes.len() == want;
-            // The index's answer may stop early too; beyond it nothing is known in this round.
+            // The index read may also be cut short. This round knows nothing beyond its end.
             let below_end = (below.len() == asked)
                 .then(|| below.last().map(|(key, _)| key.clone()))
                 .flatten();
-            // The last key that was looked at, unless it is the last one found.
+            // The last key examined, unless it is also the last one found.
             let mut passed = None;
             found.reserve(want.min(below.len() + changes.len()));
             let below = below.into_iter().map(|(key, row)| (key, Some(row)));
@@ -145,11 +145,11 @@ impl Store {
     }
 }
 
-/// Some of the rows.
+/// A selection of rows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Which {
     All(RowTable),
-    /// Those of objects that name [no object](is_bare).
+    /// Object rows that hold [no object](is_bare).
     Bare,
 }
 
@@ -166,7 +166,7 @@ impl Which {
     }
 }
 
-/// Chunks that came or went since the last checkpoint, in order of their ids.
+/// Chunks added or removed since the last checkpoint, in id order.
 pub(crate) fn chunk_changes_in(
     state: &State,
     from: Bound<ChunkId>,
@@ -178,11 +178,11 @@ pub(crate) fn chunk_changes_in(
         let range = table.chunks.range((from, Bound::Unbounded));
         changes.extend(range.take(limit).map(|(id, chunk)| (*id, chunk.clone())));
     }
-    // Of each table the first `limit` are known, so the smallest `limit` of both together are.
+    // We have the first `limit` of each table, so we have the first `limit` of their union.
     changes.into_iter().take(limit).collect()
 }
 
-/// Merges two sequences that are in key order. Where both have a key, the one above counts.
+/// Merges two sequences that are in key order. If both have a key, `above` wins.
 fn laid_over<K: Ord, V>(
     below: impl Iterator<Item = (K, V)>,
     above: impl Iterator<Item = (K, V)>,
@@ -204,7 +204,7 @@ fn laid_over<K: Ord, V>(
     })
 }
 
-/// Rows that came or went since the last checkpoint, in key order.
+/// Rows written or removed since the last checkpoint, in key order.
 pub(crate) fn changes_in(
     state: &State,
     table: RowTable,
@@ -232,7 +232,7 @@ pub(crate) fn as_slice(bound: &Bound<Vec<u8>>) -> Bound<&[u8]> {
     }
 }
 
-/// Whether no key can lie between; `BTreeMap::range` panics on such bounds.
+/// Whether the range is empty. `BTreeMap::range` panics on such bounds.
 fn is_empty_range(from: &Bound<Vec<u8>>, to: &Bound<Vec<u8>>) -> bool {
     match (from, to) {
         (Bound::Included(from), Bound::Included(to)) => from > to,

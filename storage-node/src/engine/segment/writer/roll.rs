@@ -1,4 +1,4 @@
-//! Beginning a new segment and sealing the old one.
+//! Starts a new segment and seals the old one.
 
 use super::{SEAL_ROOM, Writer};
 use crate::disk::{is_full, is_transient, sync_failed};
@@ -13,12 +13,12 @@ use std::io::{self, IoSlice};
 use std::sync::Arc;
 
 impl Writer {
-    /// Begins a new segment with room for `needed` bytes, and seals the old one.
+    /// Starts a new segment with room for `needed` bytes, and seals the old one.
     pub(super) fn roll(&mut self, needed: u64) -> Result<(), EngineError> {
         let store = &self.store;
         let free = store.ask_free_bytes();
         let least = HEADER_LEN + needed + SEAL_ROOM;
-        // On a disk that is nearly full a whole segment's reservation would take the room of everything else.
+        // On a nearly full disk, preallocating a whole segment would starve everything else.
         let most = store.options.segment_bytes_max(free);
         let (previous, stored) = {
             let state = store.state.read();
@@ -45,7 +45,7 @@ impl Writer {
         };
         let made = make(wanted).or_else(|error| {
             if error.kind() == io::ErrorKind::AlreadyExists {
-                // Left by a roll that failed before its first record: a number in use is among the segments.
+                // Left over from a roll that failed before its first record: a number in use would be in `segments`.
                 store.disk.remove(&segment_name(number))?;
                 return make(least);
             }
@@ -53,7 +53,7 @@ impl Writer {
                 return make(least);
             }
             if is_transient(&error) {
-                // Too many open files, perhaps: those of other segments can be opened again.
+                // Perhaps too many open files. Close the other segments' files, which can be reopened.
                 store.files.close_all();
                 return make(wanted);
             }
@@ -64,7 +64,7 @@ impl Writer {
                 let why = format!("cannot create a segment: {error}");
                 store.gate.close_until_restart(&why)
             }
-            // The first attempt could not remove its file: the next roll does.
+            // The first attempt could not remove its file; the next roll will.
             io::ErrorKind::AlreadyExists => io_failure("create a segment")(error),
             _ => store.refuse("create a segment", &error),
         })?;
@@ -72,7 +72,7 @@ impl Writer {
         let room_end = room_end.map_err(|error| store.refuse("measure a segment", &error))?;
         if let Some(old) = self.segment.clone() {
             self.seal(&old).inspect_err(|_| {
-                // Nothing was written to the new file; without a seal before it, it must not be used.
+                // The new file is still empty, and must not be used unless the previous segment is sealed.
                 drop(self.store.disk.remove(&segment_name(number)));
             })?;
         }

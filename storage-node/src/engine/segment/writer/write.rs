@@ -10,13 +10,13 @@ use std::ops::Range;
 /// Payloads below this are copied into the commit's front buffer: fewer, larger writes.
 const COPY_BELOW: usize = 2 << 10;
 
-/// Either a range of the commit's own buffer, or bytes that lie elsewhere.
+/// Either a range of the commit's own buffer, or borrowed bytes.
 enum Piece<'a> {
     Own(Range<usize>),
     Theirs(&'a [u8]),
 }
 
-/// Writes the records, and so many zeros behind the last one.
+/// Writes the records, followed by `zeros` zero bytes.
 pub(super) fn write_commit(
     segment: &SegmentFile,
     commit: &[Prepared],
@@ -31,7 +31,7 @@ pub(super) fn write_commit(
     Ok(())
 }
 
-/// Writes neighbouring records that are cached alike.
+/// Writes adjacent records that have the same caching mode.
 fn write_run(segment: &SegmentFile, run: &[Prepared], zeros: usize) -> io::Result<()> {
     let Some(first) = run.first() else {
         return Ok(());
