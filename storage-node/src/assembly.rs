@@ -49,11 +49,11 @@ pub struct OpenNode {
 }
 
 impl OpenNode {
-    /// Opens a node; `folder` is its own, `layouts` its process's. Blocks, as [`Node::open`]. Before there is a layout: a
-    /// member of the control set that has not been opened by then has lost what it promised.
+    /// Opens a node; `folder` is the node's own, `layouts` belongs to its process. Blocks, as [`Node::open`]. Call it before
+    /// there is a layout: a member of the control set that is not open by then has lost its promises.
     ///
     /// # Errors
-    /// As [`Node::open`], and where a folder cannot be used.
+    /// As [`Node::open`], and if a folder cannot be used.
     pub fn open(
         folder: &Path,
         config: NodeConfig,
@@ -69,7 +69,7 @@ impl OpenNode {
         })
     }
 
-    /// As [`OpenNode::open`], on disks of the caller's.
+    /// As [`OpenNode::open`], on disks that the caller supplies.
     ///
     /// # Errors
     /// As [`OpenNode::open`].
@@ -109,7 +109,7 @@ impl OpenNode {
     }
 }
 
-/// What the nodes of a process are assembled with.
+/// The options for assembling the nodes of a process.
 pub struct Options {
     /// The process's folder.
     pub folder: PathBuf,
@@ -117,19 +117,19 @@ pub struct Options {
     pub layouts: Arc<LayoutStore>,
     /// Time and randomness.
     pub environment: Environment,
-    /// The other processes of the cluster. `None`: there are none, and a gateway in this one watches the nodes.
+    /// The other processes of the cluster. `None` if there are none; a gateway in this process then watches the nodes.
     pub others: Option<Others>,
-    /// How the nodes' repairs propose.
+    /// Settings of the coordinator that repairs use.
     pub coordinator: CoordinatorOptions,
-    /// How the layout is driven.
+    /// Settings of the conductor.
     pub conductor: ConductorSettings,
 }
 
-/// How a process reaches the others of its cluster.
+/// How a process reaches the other processes of its cluster.
 pub struct Others {
     /// Carries requests to them.
     pub transport: Arc<dyn Transport>,
-    /// Tells the transport where a node is that no layout names yet.
+    /// Tells the transport the address of a node that is not in a layout yet.
     pub introduce: Introduce,
     /// Asks an address for a newer layout.
     pub ask_layout: AskLayout,
@@ -143,17 +143,17 @@ pub struct Others {
 
 /// How nodes admit members.
 pub struct Admitting {
-    /// The bootstrap node's, for those who join before there is a layout.
+    /// The bootstrap node's authority, for nodes that join before there is a layout.
     pub authority: Option<Arc<Authority>>,
-    /// The cluster's certificate authority, where the node holds it already.
+    /// The cluster's certificate authority, if the node already holds it.
     pub held: Option<Arc<CertificateAuthority>>,
     /// The SHA-256 of its certificate.
     pub authority_sha256: [u8; 32],
     /// The SHA-256 of the admin token.
     pub admin_token_hash: [u8; 32],
-    /// How a token's use is decided.
+    /// Decides whether a token may be used.
     pub claim: ClaimToken,
-    /// Whether a join is a repeated one.
+    /// Whether a join is a retry.
     pub is_claimed: IsClaimed,
 }
 
@@ -167,25 +167,25 @@ pub struct Assembly {
     coordinator: Arc<Coordinator>,
 }
 
-/// A node that answers, as soon as its jobs run.
+/// A node that serves requests once its jobs run.
 pub struct Started {
     /// The node.
     pub node: Arc<Node>,
-    /// All that others may ask of it.
+    /// Handles all requests to the node.
     pub service: Arc<dyn Service>,
-    /// What it admits members with.
+    /// Admits new members.
     pub admission: Option<Arc<Admission>>,
-    /// Which recoveries it has taken or heard of.
+    /// The recoveries that it has accepted or heard of.
     pub recovery: Arc<RecoveryStore>,
-    /// What it does by itself until the process ends, each in a task of its own.
+    /// Its background jobs. Each runs in its own task until the process ends.
     pub jobs: Vec<BoxFuture<()>>,
 }
 
 impl Assembly {
-    /// Begins with these nodes, which are all that the process has.
+    /// Starts an assembly; `nodes` must be all the nodes of the process.
     ///
     /// # Errors
-    /// Where a file of the process cannot be read.
+    /// If one of the process's files cannot be read.
     pub fn new(nodes: &[OpenNode], options: Options) -> Result<Self, FileError> {
         let horizons = Arc::new(Horizons::open(&options.folder)?);
         let local = LocalTransport::new();
@@ -224,7 +224,7 @@ impl Assembly {
         })
     }
 
-    /// What the process coordinates quorums with; a gateway in it may use the same.
+    /// The process's coordinator, which a gateway in the same process may share.
     #[must_use]
     pub fn coordinator(&self) -> &Arc<Coordinator> {
         &self.coordinator
@@ -245,7 +245,7 @@ impl Assembly {
     /// ends.
     ///
     /// # Errors
-    /// Where a file of the node cannot be read.
+    /// If one of the node's files cannot be read.
     pub fn start(
         &self,
         open: OpenNode,
@@ -287,7 +287,7 @@ impl Assembly {
         announce_address(self.plane.clone(), layouts, node, address, stops.clone())
     }
 
-    /// What the process does for all its nodes until it ends, each in a task of its own.
+    /// The jobs that all nodes of the process share. Each runs in its own task until the process ends.
     #[must_use]
     pub fn jobs(self, stops: &watch::Receiver<bool>) -> Vec<BoxFuture<()>> {
         let mut jobs = vec![
@@ -313,7 +313,7 @@ impl Assembly {
         jobs
     }
 
-    /// Where a node is asked about the layout.
+    /// Handles a node's requests about the layout.
     fn door(&self, open: &OpenNode, recovery: &Arc<RecoveryStore>) -> ControlDoor {
         let layouts = &self.options.layouts;
         ControlDoor {
@@ -349,7 +349,7 @@ impl Assembly {
         }
     }
 
-    /// Watches the others from a node, tells the layout of its disks, and keeps them well.
+    /// A node's jobs: watching the other nodes, announcing its disks, and maintaining them.
     fn jobs_of(&self, node: &Arc<Node>, stops: &watch::Receiver<bool>) -> Vec<BoxFuture<()>> {
         let conductor = Conductor::new(
             node.id(),

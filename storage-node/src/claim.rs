@@ -18,11 +18,11 @@ use tokio::sync::watch;
 
 /// How long a member of the control set has to decide.
 const DECIDE_WITHIN: Duration = Duration::from_secs(15);
-/// Between two tries.
+/// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(500);
-/// Tries before the log says anything.
+/// How many attempts may fail before a warning is logged.
 const QUIET_TRIES: usize = 6;
-/// After a refusal that an operator has to do something about.
+/// The pause after a refusal that needs an operator's action.
 const LONG_PAUSE: Duration = Duration::from_secs(5);
 
 /// Keeps asking, and returns once the node's disk may vote.
@@ -41,17 +41,17 @@ pub(crate) async fn claim_disk(
             layout.is_some_and(|layout| layout.disk(disk.id()).is_some())
         });
         let Ok(layout) = named.await.map(|layout| layout.clone()) else {
-            // The one who gives layouts has ended; so does the process.
+            // The layout sender is gone, so the process is ending.
             return std::future::pending().await;
         };
         let Some(layout) = layout else { continue };
         let (control, _) = layout.control_ids();
-        // The first that answers decides for all that ask at a time.
+        // The first member that answers decides for all disks that ask at the same time.
         let asked = control[turn % control.len()];
         match ask((node, disk), transport, asked, given_up).await {
             Ok((taken_at, ClaimAnswer::Taken)) => {
-                // Before it votes, its own node knows the layout that says so: whatever layout a recovery may go by knows
-                // this start then.
+                // The disk votes only once its own node has the layout that confirms this start. Any layout that a recovery may
+                // use then includes the start.
                 layout_from(&mut layouts, taken_at).await;
                 if finish(disk, taken_at).await {
                     return;
@@ -69,7 +69,7 @@ pub(crate) async fn claim_disk(
                     version, horizon, ..
                 },
             )) => {
-                // Refused although it has: another was first, or the layout has changed.
+                // Refused even after giving up its identities: another claim came first, or the layout has changed.
                 if given_up.is_some() {
                     tokio::time::sleep(PAUSE).await;
                 }
@@ -81,7 +81,7 @@ pub(crate) async fn claim_disk(
                 }
             }
             Err(why) => {
-                // While nodes start, nobody may be there yet.
+                // While the nodes are starting, none may be reachable yet.
                 if !was_told && turn >= QUIET_TRIES {
                     tracing::warn!(disk = %disk.id(), %why, "the control set has not confirmed a disk yet; asking again");
                     was_told = true;
@@ -102,7 +102,7 @@ async fn layout_from(
     let newer = newer.await.ok().and_then(|layout| layout.clone());
     match newer {
         Some(layout) => layout,
-        // The one who gives layouts has ended; so does the process.
+        // The layout sender is gone, so the process is ending.
         None => std::future::pending().await,
     }
 }
@@ -133,7 +133,7 @@ async fn ask(
     Ok((reply.place, answer))
 }
 
-/// Notes on the disk that its start was taken.
+/// Records on the disk that its start was confirmed.
 async fn finish(disk: &DiskReplica, place: (Era, u64)) -> bool {
     let own = disk.clone();
     match spawn_blocking(move || own.start().finish(place)).await {
@@ -150,7 +150,7 @@ async fn finish(disk: &DiskReplica, place: (Era, u64)) -> bool {
     }
 }
 
-/// Ends what an old copy was, up to that version of the layout; `None`: it cannot.
+/// Ends an old copy's identities up to that layout version; `None` if that fails.
 async fn reset_old_copy(
     disk: &DiskReplica,
     layout: &Layout,
@@ -174,7 +174,7 @@ async fn reset_old_copy(
     }
 }
 
-/// An old copy that the others could not do without.
+/// Refuses to use an old copy whose partitions the other disks cannot restore.
 fn stand_aside(disk: &DiskReplica) {
     const WHY: &str = "this is an old copy of a disk that has run since the copy was made, and too few others hold \
                        its partitions to restore them: bring back its newer copy, or the other disks";

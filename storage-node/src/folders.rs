@@ -19,14 +19,14 @@ use std::path::{Path, PathBuf};
 pub enum Held {
     /// A disk.
     Disk(DiskId),
-    /// Nothing; or there is no folder.
+    /// The folder is empty or missing.
     Nothing,
-    /// Nothing, and somebody says that this is as it should be.
+    /// No disk, and an operator has marked the folder as a new disk.
     NewDisk {
-        /// And that the disk before is lost, whatever that means for others.
+        /// Whether the operator has also declared the previous disk lost, whatever the consequences.
         is_lost: bool,
     },
-    /// It cannot be said: the system refuses, or what lies there is no whole disk.
+    /// The folder cannot be read, or holds an incomplete disk.
     Unknown,
 }
 
@@ -35,36 +35,36 @@ pub enum Held {
 pub struct CountedOn {
     /// The disk.
     pub id: DiskId,
-    /// Whether enough others hold what it holds.
+    /// Whether enough other disks hold its data.
     pub can_be_lost: bool,
-    /// A storage class of which it holds only replicas.
+    /// A storage class for which it holds the only replicas.
     pub single_copies: Option<ClassName>,
 }
 
-/// What is known of a node's disks before any of them is opened.
+/// What is known about a node's disks before any of them is opened.
 pub struct DiskFolders<'a> {
     /// The node's own folder.
     pub data: &'a Path,
     /// The folders named at this start.
     pub named: &'a [PathBuf],
-    /// Those of the starts before.
+    /// The folders of earlier starts.
     pub remembered: &'a [PathBuf],
-    /// Where the node's own folder was then. Earlier releases did not note it.
+    /// Where the node's own folder was then. Earlier releases did not record it.
     pub data_then: Option<&'a Path>,
     /// The disks that the layout counts on.
     pub counted_on: Vec<CountedOn>,
     /// Whether the layout names a disk, counted on or not.
     pub is_known: &'a dyn Fn(DiskId) -> bool,
-    /// Looks into a folder.
+    /// Inspects a folder.
     pub look: &'a dyn Fn(&Path) -> Held,
-    /// Whether somebody says that a folder's disk is a new one.
+    /// Whether a folder is marked as a new disk.
     pub says_new: &'a dyn Fn(&Path) -> bool,
 }
 
-/// Why a node does not start with these folders.
+/// Why a node refuses to start with these folders.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FoldersError {
-    /// One that it had is not named.
+    /// A folder of an earlier start is not named.
     #[error(
         "this node also has the disk folder {}: name all of its folders with --disk, or leave the flag out",
         .0.display()
@@ -81,12 +81,12 @@ pub enum FoldersError {
     Gone {
         /// The folder.
         folder: PathBuf,
-        /// Whether there is a folder at all.
+        /// Whether the folder exists.
         is_there: bool,
         /// The disk.
         disk: DiskId,
     },
-    /// Another disk is where one was.
+    /// A folder holds a different disk than before.
     #[error(
         "{folder} contains disk {found}, which is not in the layout, and disk {disk} of this node is missing: is the file system \
          of {folder} mounted? If disk {disk} is lost, create an empty file {folder}/{NEW_DISK}, and start again: disk {found} \
@@ -96,12 +96,12 @@ pub enum FoldersError {
     Strange {
         /// The folder.
         folder: PathBuf,
-        /// What is there.
+        /// The disk found there.
         found: DiskId,
         /// The disk that is missing.
         disk: DiskId,
     },
-    /// A disk was exchanged before the last one was full again.
+    /// A disk was replaced before the previous replacement had been filled.
     #[error(
         "disk {disk} of this node cannot be replaced now: too few others hold its data. Put it back, and replace it when \
          `ringfort status` says `replicated YES`. If it is lost, run `echo lost > {}/{NEW_DISK}` and start again",
@@ -113,7 +113,7 @@ pub enum FoldersError {
         /// The old disk.
         disk: DiskId,
     },
-    /// A new disk is to replace one that holds the only replicas of a storage class.
+    /// A new disk would replace one that holds the only replicas of a storage class.
     #[error(
         "disk {disk} of this node holds the only replicas of objects of the class {class}. If it still works, put it back and \
          empty it with `ringfort layout apply --drain {disk}`. If it is lost, so are those objects: run `echo lost > \
@@ -131,7 +131,7 @@ pub enum FoldersError {
 }
 
 impl DiskFolders<'_> {
-    /// The folders to open: those that the node had come first.
+    /// The folders to open, starting with those of earlier starts.
     ///
     /// # Errors
     /// If the choice would discard a disk.
@@ -139,7 +139,7 @@ impl DiskFolders<'_> {
         let mut had = Vec::new();
         for folder in self.remembered {
             let now = self.found_now(folder);
-            // Two folders of one name are two disks.
+            // Two folders with the same name are still two disks.
             had.push(if had.contains(&now) {
                 folder.clone()
             } else {
@@ -153,7 +153,7 @@ impl DiskFolders<'_> {
                 had.iter().chain(further).cloned().collect()
             }
             Some(_) if self.named.is_empty() => had.clone(),
-            // The disks are in other folders than before.
+            // The disks have moved to other folders.
             Some(_) if self.missing_from(self.named).is_empty() => self.named.to_vec(),
             Some(folder) => return Err(FoldersError::LeftOut(folder.clone())),
         };
@@ -220,7 +220,7 @@ impl DiskFolders<'_> {
                 Err(_) => folder.to_owned(),
             };
         }
-        // Whether it was inside the node's folder is not known: then its disk is there still.
+        // It is unknown whether it was inside the node's folder. If it was, its disk is still there.
         let Some(inside) = folder.file_name().map(|name| self.data.join(name)) else {
             return folder.to_owned();
         };
@@ -228,7 +228,7 @@ impl DiskFolders<'_> {
         let is_moved = match (there, here) {
             (Held::Disk(there), Held::Disk(here)) => there == here,
             (_, Held::Disk(_)) => true,
-            // Relative to a folder that nobody knows any more.
+            // A relative path whose base is no longer known.
             (Held::Nothing, _) => folder.is_relative(),
             _ => false,
         };
@@ -285,7 +285,7 @@ pub fn look_into(folder: &Path) -> Held {
     }
 }
 
-/// Whether somebody says that a folder's disk is a new one. Blocks.
+/// Whether a folder is marked as a new disk. Blocks.
 #[must_use]
 pub fn says_new(folder: &Path) -> bool {
     file::read(&folder.join(NEW_DISK)).is_ok_and(|said| said.is_some())
@@ -299,7 +299,7 @@ fn says_lost(new_disk: &Path) -> bool {
 /// Called once the layout names a folder's disk, which is then no longer new. Blocks.
 pub(crate) fn forget_new_disk(folder: &Path) {
     if let Err(error) = file::remove(&folder.join(NEW_DISK)) {
-        // The disk is well, and serves.
+        // Not fatal: the disk is healthy and keeps serving.
         tracing::error!(%error, "cannot remove this file; remove it by hand, or the folder counts as a new disk again");
     }
 }

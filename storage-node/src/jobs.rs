@@ -7,7 +7,7 @@ use std::future::Future;
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
-/// Before a job begins anew for the first time.
+/// The pause before a job's first restart.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// The pause doubles with each panic, up to this.
 const PAUSE_MAX: Duration = Duration::from_secs(60);

@@ -29,16 +29,16 @@ use std::sync::{Arc, OnceLock};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-/// What a node is made of.
+/// A node's configuration.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
     /// Its id.
     pub id: NodeId,
-    /// Its name, for people.
+    /// Its human-readable name.
     pub name: String,
     /// The cluster that its disks must belong to.
     pub cluster: ClusterId,
-    /// The folders of its disks; an empty or absent one is made a new disk.
+    /// The folders of its disks; an empty or missing folder becomes a new disk.
     pub disks: Vec<PathBuf>,
     /// How far ahead of this node's clock a ballot may be, in milliseconds (default 500).
     pub max_clock_skew_ms: u64,
@@ -48,13 +48,13 @@ pub struct NodeConfig {
     pub sweep: SweepPace,
     /// How much new members may copy.
     pub join: JoinPace,
-    /// How disks are read back.
+    /// How disks are scrubbed.
     pub scrub: ScrubPace,
     /// How garbage is collected.
     pub garbage: GarbagePace,
 }
 
-/// Opens the disk that a folder is, and keeps others out of it.
+/// Opens the disk in a folder, for exclusive use.
 pub type OpenDisk = Arc<dyn Fn(&Path) -> io::Result<Arc<dyn Disk>> + Send + Sync>;
 
 /// Why a node cannot start.
@@ -88,7 +88,7 @@ pub enum NodeStartError {
         /// The cluster of this node.
         wanted: ClusterId,
     },
-    /// No disk is named.
+    /// No disk is configured.
     #[error("a node needs at least one disk: name a folder with --disk")]
     NoDisk,
 }
@@ -108,7 +108,7 @@ struct Inner {
     sweep_board: SweepBoard,
     conductor_view: Arc<ConductorView>,
     joins: Arc<Mutex<JoinTotals>>,
-    /// What its repairs propose through, once it runs.
+    /// The coordinator for its repairs, set once the node runs.
     coordinator: OnceLock<Arc<Coordinator>>,
     scrubs: Arc<Mutex<Board>>,
     scrub_ordered: Notify,
@@ -128,7 +128,7 @@ impl Node {
     /// slow disk if the others, or the layout, can do without it for now: it serves once it is open.
     ///
     /// # Errors
-    /// Where no disk can be opened, or one is somebody else's. One bad disk among good ones is reported by
+    /// If no disk can be opened, or one belongs to another cluster. One bad disk among good ones is reported by
     /// [`Node::disk_statuses`], and the others serve.
     pub fn open(
         config: NodeConfig,
@@ -139,8 +139,7 @@ impl Node {
         Self::open_on(Arc::new(of_the_system), config, environment, layout)
     }
 
-    /// As [`Node::open`], on disks of the caller's. Which start of a disk is the last one is noted in its folder all the
-    /// same.
+    /// As [`Node::open`], on disks that the caller supplies. Each disk's latest start is still recorded in its folder.
     ///
     /// # Errors
     /// As [`Node::open`].
@@ -193,7 +192,7 @@ impl Node {
             .collect()
     }
 
-    /// The engines of its open disks, for whoever drives them (see
+    /// The engines of its open disks, for a caller that drives them (see
     /// [`EngineOptions::is_driven_by_caller`](crate::engine::EngineOptions::is_driven_by_caller)).
     #[must_use]
     pub fn engines(&self) -> Vec<Engine> {
@@ -240,12 +239,12 @@ impl Node {
         *self.inner.sweeps.lock()
     }
 
-    /// The sweep in progress, and those that are ordered.
+    /// The sweep in progress, and any that have been requested.
     pub(crate) fn sweep_board(&self) -> &SweepBoard {
         &self.inner.sweep_board
     }
 
-    /// Where the conductor of its process shows what it sees.
+    /// Where this process's conductor publishes its view.
     #[must_use]
     pub fn conductor_view(&self) -> Arc<ConductorView> {
         Arc::clone(&self.inner.conductor_view)
@@ -261,13 +260,13 @@ impl Node {
         *self.inner.joins.lock()
     }
 
-    /// How far scrubs are, and what they found.
+    /// The progress and findings of its scrubs.
     #[must_use]
     pub fn scrub_status(&self) -> Vec<DiskScrub> {
         self.inner.scrubs.lock().status()
     }
 
-    /// Orders a pass over every open disk.
+    /// Requests a scrub of every open disk.
     pub(crate) fn start_scrub(&self, request: &StartScrubRequest) -> StartScrubReply {
         let mut board = self.inner.scrubs.lock();
         let ordered = self.inner.disks.iter().map(|disk| {
@@ -281,7 +280,7 @@ impl Node {
         StartScrubReply { passes }
     }
 
-    /// What its collections of garbage have found and done since the node started.
+    /// What garbage collection has found and done since the node started.
     #[must_use]
     pub fn garbage_totals(&self) -> GarbageTotals {
         *self.inner.garbage.lock()
@@ -308,7 +307,7 @@ impl Node {
         self.inner.disks.iter().collect()
     }
 
-    /// Without a control set that could confirm them.
+    /// Confirms the disks' starts without a control set.
     #[cfg(test)]
     pub(crate) fn take_disks_for_test(&self) {
         for disk in self.inner.disks.iter() {

@@ -18,14 +18,14 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Called with each disk that is open, before anybody else sees it.
+/// Called for each opened disk before it becomes visible.
 pub(super) type OnOpen = Arc<dyn Fn(&DiskReplica) + Send + Sync>;
 
-/// One folder, and what has become of it.
+/// One folder, and the result of opening it.
 #[derive(Default)]
 pub(super) struct Slot {
     folder: PathBuf,
-    /// Known before the disk is open, where it was one already.
+    /// Known before opening finishes, if the folder already held a disk.
     id: OnceLock<DiskId>,
     outcome: OnceLock<Result<DiskReplica, NodeStartError>>,
 }
@@ -36,7 +36,7 @@ impl Slot {
         self.outcome.get().and_then(|outcome| outcome.as_ref().ok())
     }
 
-    /// Why there is no disk, for an operator; `None`: there is one.
+    /// Why the disk is unavailable, for an operator; `None` if it is open.
     pub(super) fn trouble(&self) -> Option<(DiskId, String)> {
         let folder = self.folder.display();
         let why = match self.outcome.get() {
@@ -50,14 +50,14 @@ impl Slot {
     }
 }
 
-/// All of them, in the order of the settings.
+/// All disks, in the configured order.
 pub(super) struct Disks {
     slots: Vec<Slot>,
-    /// How many folders are not being opened any more.
+    /// How many folders have been opened or have failed to open.
     settled: watch::Sender<usize>,
 }
 
-/// What opening a disk takes.
+/// Everything needed to open a disk.
 #[derive(Clone)]
 struct Opener {
     open: OpenDisk,
@@ -67,10 +67,10 @@ struct Opener {
 }
 
 impl Disks {
-    /// Begins to open all, and returns when that is done, or when those that are left have been silent for long. Blocks.
+    /// Opens all disks. Blocks until that is done, or until none of the remaining ones has finished for a long time.
     ///
     /// # Errors
-    /// Where none can be opened, or one is somebody else's.
+    /// If none can be opened, or one belongs to another cluster.
     pub(super) fn open(
         open: OpenDisk,
         config: &NodeConfig,
@@ -116,7 +116,7 @@ impl Disks {
                     Err(in_folder(&slot.folder, why))
                 });
                 disks.settle(slot, opened);
-                // Nobody listens where the node serves already.
+                // The receiver is gone if the node is already serving.
                 let _ = told.send(());
             };
             let thread = std::thread::Builder::new().name("open-disk".to_owned());
@@ -179,12 +179,12 @@ impl Disks {
         &self.slots
     }
 
-    /// Those that are open.
+    /// The open disks.
     pub(super) fn iter(&self) -> impl Iterator<Item = &DiskReplica> {
         self.slots.iter().filter_map(Slot::disk)
     }
 
-    /// The disk of a folder when it is open; `None`: it cannot be opened.
+    /// Waits for a folder's disk to open; `None` if it cannot be opened.
     pub(super) async fn when_open(&self, slot: &'_ Slot) -> Option<DiskReplica> {
         let mut settled = self.settled.subscribe();
         // The sender lives as long as this value.
@@ -192,7 +192,7 @@ impl Disks {
         slot.disk().cloned()
     }
 
-    /// Forgets that disks are new, where a layout names them. Blocks.
+    /// Removes the new-disk marker of each disk that the layout names. Blocks.
     pub(super) fn forget_new(&self, layout: &Layout) {
         for slot in &self.slots {
             if slot
@@ -204,7 +204,7 @@ impl Disks {
         }
     }
 
-    /// Resolves when each folder is open, or cannot be opened.
+    /// Resolves once every folder has been opened or has failed to open.
     pub(super) async fn when_settled(&self) {
         let mut settled = self.settled.subscribe();
         // As above.
@@ -250,7 +250,7 @@ impl Opener {
             let engine = Engine::create(disk, id, config.cluster, options).map_err(fail)?;
             (engine, RecoveryReport::default())
         };
-        // Last: a folder that another process has is not written to.
+        // Done last, so that nothing is written to a folder that another process is using.
         let start = Start::note(folder, BootId(self.environment.random_id()));
         let start = start.map_err(|error| in_folder(folder, error))?;
         let disk = DiskReplica::new(

@@ -1,23 +1,23 @@
-//! When a disk looks for what was written to a partition after it had left it. A look goes through all partitions, so a
-//! disk to which nothing is written takes none.
+//! Decides when a disk checks for writes that reached a partition after the disk had left it. A check covers all partitions, so a
+//! disk that receives no writes skips it.
 
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Between two looks, at least.
+/// The minimum time between two checks.
 const LOOK_EVERY: Duration = Duration::from_secs(30);
 
 /// A disk's live bytes and its garbage: each write changes one of them.
 type Written = (u64, u64);
 
-/// What is known since the last look.
+/// The state at the last check.
 pub(super) struct LateWrites {
     written: Written,
     asked_at: Instant,
 }
 
 impl LateWrites {
-    /// For a look that begins now.
+    /// For a check that begins now.
     pub(super) fn after(written: Written) -> Self {
         Self {
             written,
@@ -25,7 +25,7 @@ impl LateWrites {
         }
     }
 
-    /// Whether the next look is due.
+    /// Whether the next check is due.
     pub(super) fn are_to_be_sought(&mut self, written: impl FnOnce() -> Written) -> bool {
         if self.asked_at.elapsed() < LOOK_EVERY {
             return false;

@@ -11,8 +11,7 @@ use std::pin::Pin;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// So long a round waits for its next disk after another has ended. Ten times what a slow one may need longer than its
-/// neighbours.
+/// How long a round waits for the next disk after one has finished. Ten times as long as a slow disk may lag behind the others.
 const PATIENCE: Duration = Duration::from_secs(3_600);
 
 type Work<'a, T> = Pin<Box<dyn Future<Output = (DiskId, T)> + Send + 'a>>;
@@ -20,7 +19,7 @@ type Work<'a, T> = Pin<Box<dyn Future<Output = (DiskId, T)> + Send + 'a>>;
 /// The work that is in progress.
 pub(super) struct Rounds<'a, T> {
     running: FuturesUnordered<Work<'a, T>>,
-    /// Whose it is, of this round and of earlier ones.
+    /// The disks that are still working, on this round or an earlier one.
     busy: BTreeSet<DiskId>,
     awaited: BTreeSet<DiskId>,
 }
@@ -34,12 +33,12 @@ impl<'a, T> Rounds<'a, T> {
         }
     }
 
-    /// Whether a disk has not come to the end of an earlier round.
+    /// Whether a disk is still working on an earlier round.
     pub(super) fn is_busy(&self, disk: DiskId) -> bool {
         self.busy.contains(&disk)
     }
 
-    /// Adds a disk's work to the round that begins.
+    /// Adds a disk's work to the new round.
     pub(super) fn begin(&mut self, disk: DiskId, work: impl Future<Output = T> + Send + 'a) {
         self.busy.insert(disk);
         self.awaited.insert(disk);
@@ -47,13 +46,13 @@ impl<'a, T> Rounds<'a, T> {
             .push(Box::pin(async move { (disk, work.await) }));
     }
 
-    /// Ends the round: what has ended meanwhile, also of earlier ones, and how many disks it does not wait for.
+    /// Ends the round. Returns the finished work, including that of earlier rounds, and how many disks it stopped waiting for.
     pub(super) async fn end(&mut self) -> (Vec<(DiskId, T)>, usize) {
         let mut ended = Vec::new();
         while !self.awaited.is_empty() {
             let next = self.running.next();
             let next = match ended.is_empty() {
-                // There is nobody whom it would hold up.
+                // No disk has finished yet, so waiting delays none.
                 true => next.await,
                 false => timeout(PATIENCE, next).await.unwrap_or_default(),
             };

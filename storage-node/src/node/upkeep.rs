@@ -47,7 +47,7 @@ impl Node {
         coordinator: Arc<Coordinator>,
         mut shutdown: watch::Receiver<bool>,
     ) {
-        // Run once: a second one would be the same.
+        // A node runs once; a second call would set the same coordinator.
         let _ = self.inner.coordinator.set(Arc::clone(&coordinator));
         let joiner = Joiner {
             transport: Arc::clone(&transport),
@@ -82,7 +82,7 @@ impl Node {
             }
         });
         let open = || self.inner.disks.iter().cloned().collect::<Vec<_>>();
-        // Boxed: the futures of all jobs are in it.
+        // Boxed: it contains the futures of all jobs.
         let jobs = Box::pin(async {
             tokio::join!(
                 futures_util::future::join_all(disks),
@@ -93,7 +93,7 @@ impl Node {
         });
         tokio::select! {
             () = jobs => {}
-            // A dropped sender is the end of the process too.
+            // A dropped sender also means that the process is ending.
             _ = shutdown.wait_for(|stop| *stop) => {}
         }
     }
@@ -101,7 +101,7 @@ impl Node {
     /// The jobs of one disk.
     async fn run_disk_jobs(&self, disk: &DiskReplica, transport: &dyn Transport, joiner: &Joiner) {
         let taken = Notify::new();
-        // Boxed: each disk has them all.
+        // Boxed: every disk has all of these futures.
         let jobs = Box::pin(async {
             tokio::join!(
                 keep("taking a disk", || async {
@@ -172,7 +172,7 @@ impl Node {
             }
             tokio::select! {
                 changed = layout.changed() => if changed.is_err() {
-                    // The one who gives layouts has ended; so does the process.
+                    // The layout sender is gone, so the process is ending.
                     std::future::pending::<()>().await;
                 },
                 () = taken.notified() => {}
@@ -192,7 +192,7 @@ impl Node {
         }
     }
 
-    /// The disks of the next round: they may vote, for what the others hold counts for nothing, and are done with the last.
+    /// The disks for the next round: those that have finished the last one and may vote. The data of other disks does not count.
     fn disks_of_round<T>(&self, rounds: &Rounds<'_, T>) -> Vec<DiskReplica> {
         let disks = self.inner.disks.iter();
         let free = disks.filter(|disk| disk.is_taken() && !rounds.is_busy(disk.id()));
@@ -200,11 +200,11 @@ impl Node {
     }
 
     async fn sweep(&self, sweeper: &Sweeper) {
-        /// Of so many sweeps one goes through whatever differs, also what writes in progress may explain.
+        /// One sweep in this many examines every difference, even those that writes in progress may explain.
         const TAKES_ALL_EVERY: u64 = 10;
         let mut rounds = Rounds::new();
         for count in 1_u64.. {
-            // Each node begins at its own time, so that the nodes of a cluster do not all sweep at once.
+            // Jitter, so that the nodes of a cluster do not all sweep at once.
             let every_ms = u64::try_from(sweeper.pace.every.as_millis()).unwrap_or(u64::MAX);
             let spread_ms = self.inner.environment.random_below(every_ms.max(4) / 4);
             let board = &self.inner.sweep_board;
@@ -219,7 +219,7 @@ impl Node {
             let is_ordered = board.begin(self.inner.environment.now_ms());
             let takes_all = is_ordered || count % TAKES_ALL_EVERY == 0;
             let mut whole = SweepReport::default();
-            // All disks are expected before any begins: the rounds run only while they are awaited.
+            // Every disk's expected work is counted before any disk starts: rounds run only while they are awaited.
             for disk in self.disks_of_round(&rounds) {
                 let comparisons = expect_of(&disk, &layout, board.progress());
                 let (layout, progress) = (Arc::clone(&layout), board.progress());
@@ -243,14 +243,13 @@ impl Node {
         }
     }
 
-    /// Copies what the disk newly holds, and lets go what it holds no more; one after the other, so that nothing goes that is
-    /// just being copied.
+    /// Copies the partitions that the disk has gained and deletes those that it has left. The two take turns, so that nothing is
+    /// deleted while it is being copied.
     async fn join_and_leave(&self, disk: &DiskReplica, joiner: &Joiner) {
         const PAUSE_MIN: Duration = Duration::from_millis(500);
         const PAUSE_MAX: Duration = Duration::from_secs(30);
         let mut leaver = Leaver::new(LEAVE_GRACE);
-        // Where there was nothing to do: all partitions are gone through again once that has changed, or for what was
-        // written late.
+        // Set when there was nothing to do. The partitions are then checked again only if the basis changes, or for late writes.
         let mut quiet: Option<(Basis, LateWrites)> = None;
         let written = || {
             let stats = disk.engine().stats();
@@ -287,7 +286,7 @@ impl Node {
             pause = match joined {
                 Joined::More => continue,
                 Joined::Idle => PAUSE_MIN,
-                // Each try goes through all that the holders have: not every half second forever.
+                // Back off: each attempt scans everything that the holders have.
                 Joined::Stuck => (pause * 2).min(PAUSE_MAX),
             };
             let paused = match joined {
@@ -305,7 +304,7 @@ impl Node {
         let mut memories: BTreeMap<DiskId, GarbageMemory> = BTreeMap::new();
         let mut rounds = Rounds::new();
         loop {
-            // Each node begins at its own time: two that act at once do no harm, and work twice.
+            // Jitter: two nodes collecting at once do no harm, but duplicate the work.
             let every_ms = u64::try_from(collector.pace.every.as_millis()).unwrap_or(u64::MAX);
             let spread_ms = self.inner.environment.random_below(every_ms.max(4) / 4);
             tokio::time::sleep(collector.pace.every + Duration::from_millis(spread_ms)).await;
@@ -347,11 +346,11 @@ async fn run_deletions(disk: &DiskReplica, pulse: Pulse) {
 }
 
 async fn compact(disk: &DiskReplica) {
-    /// A piece of compaction at a time, so that clients' writes get their turn.
+    /// Compaction runs in pieces, so that client writes get their turn.
     const PIECE_BYTES: u64 = 16 << 20;
     loop {
         let is_wanted = match disk.compact(PIECE_BYTES).await {
-            // On a full disk deletes wait for it.
+            // On a full disk, deletes wait for compaction.
             Ok(has_more) => has_more || disk.is_full(),
             Err(error) => {
                 tracing::warn!(%error, disk = %disk.id(), "compaction failed; trying again");
@@ -363,9 +362,9 @@ async fn compact(disk: &DiskReplica) {
     }
 }
 
-/// Makes the lists of a disk's index, where an earlier release wrote it or it was copied.
+/// Builds the lists of a disk's index, if the index was written by an earlier release or was copied.
 async fn list(disk: &DiskReplica) {
-    /// Between two pieces, so that checkpoints have their turn, and before the next look.
+    /// The pause between two pieces, so that checkpoints get their turn. `LOOK` is the pause before the next check.
     const PAUSE: Duration = Duration::from_millis(100);
     const LOOK: Duration = Duration::from_secs(60);
     loop {
@@ -381,7 +380,7 @@ async fn list(disk: &DiskReplica) {
     }
 }
 
-/// Whether a disk has taken a layout in.
+/// Applies a layout to a disk, and returns whether that succeeded.
 async fn adopt(disk: &DiskReplica, layout: &Layout) -> bool {
     match disk.adopt_layout(layout).await {
         Ok(()) => true,

@@ -11,7 +11,7 @@ use ringfort_wire::message::{
 };
 
 impl DiskReplica {
-    /// Stores a chunk: acknowledged when it is fsynced. A chunk that is there already is acknowledged again.
+    /// Stores a chunk, and acknowledges it once it is fsynced. A chunk that is already stored is acknowledged again.
     pub(crate) async fn store_chunk(
         &self,
         request: StoreChunkRequest,
@@ -26,7 +26,7 @@ impl DiskReplica {
         verify(&request.chunk, &data).await?;
         let is_here = self.inner.engine.has_chunk(request.chunk.id);
         if is_here.map_err(node_error)? {
-            // Looked at again behind that, as below: summing up took its time.
+            // Check the epoch again, as below: hashing took time.
             let guard = self.guard(request.to, request.partition, BucketId::SYSTEM)?;
             return Ok(match check_epoch(&guard, request.epoch) {
                 Ok(()) => StoreChunkReply::Stored,
@@ -39,8 +39,8 @@ impl DiskReplica {
         let bytes = u32::try_from(data.len()).unwrap_or(u32::MAX);
         let permit = self.inner.engine.reserve(bytes).await.map_err(node_error)?;
         let commit = {
-            // Looked at again, and held until the record has its place in the log: a chunk that is acknowledged in an
-            // epoch that is over would be missed by who copies the partition in the next.
+            // Check again, and hold the lock until the record has its place in the log. A member that copies the partition in the
+            // next epoch would miss a chunk acknowledged in an epoch that has ended.
             let seats = self.inner.members.seats();
             let system = BucketId::SYSTEM;
             let guard = self.guard_in(&seats, request.to, request.partition, system)?;
@@ -57,7 +57,7 @@ impl DiskReplica {
             };
             self.inner.engine.submit_with(chunk, caching)
         };
-        // A task of its own: the caller may go away, and the bytes keep their place in memory until they are written.
+        // A separate task: the caller may go away, but the memory must stay reserved until the bytes are written.
         let stored = tokio::spawn(async move {
             let done = commit.await;
             drop(permit);
@@ -104,7 +104,7 @@ impl DiskReplica {
     }
 }
 
-/// The bytes must be of the length and digest that the sender names.
+/// Checks the bytes against the length and digest that the sender gave.
 pub(super) async fn verify(chunk: &ChunkRef, data: &Payload) -> Result<(), NodeError> {
     let mismatch = || {
         NodeError::new(

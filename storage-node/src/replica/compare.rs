@@ -1,6 +1,6 @@
-//! A disk's side of anti-entropy: its sums, and the rows and chunks of leaves in which another replica differs.
+//! A disk's side of anti-entropy: its digests, and the rows and chunks of leaves in which another replica differs.
 //!
-//! Only what is durable is shown, and only by a replica that votes: one that has lost state must not be compared with.
+//! Only durable state is shown, and only by a voting replica: one that has lost state must not be used for comparison.
 
 use super::{DiskReplica, node_error};
 use crate::engine::compare::LeafMasks;
@@ -15,14 +15,14 @@ use ringfort_wire::message::{
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Rows, or chunks, looked at for one answer: some milliseconds of work.
+/// How many rows or chunks one answer examines: a few milliseconds of work.
 const EXAMINE: usize = 4_000;
-/// How long chunks are described for one answer. Each takes a read, some 20 ms on a busy hard disk, and whoever asks waits
-/// ten seconds.
+/// How long one answer may spend describing chunks. Each takes a read, about 20 ms on a busy hard disk, and the caller waits ten
+/// seconds.
 const DESCRIBE: Duration = Duration::from_secs(2);
 
 impl DiskReplica {
-    /// The sums of partitions.
+    /// The digests of the requested partitions.
     pub(crate) fn digests(&self, request: &DigestsRequest) -> Result<DigestsReply, NodeError> {
         if request.replicas.len() > DigestsRequest::MAX {
             return Err(NodeError::new(
@@ -59,7 +59,7 @@ impl DiskReplica {
         (!is_lost).then_some(epoch)
     }
 
-    /// Those of the leaves in which this disk votes, and the others by their index.
+    /// Splits the leaf sets into those in which this disk votes, and the indexes of the rest.
     fn admitted(&self, wanted: &[LeafSet]) -> (LeafMasks, Vec<u32>) {
         let mut masks = LeafMasks::new();
         let mut refused = Vec::new();
@@ -73,7 +73,7 @@ impl DiskReplica {
         (masks, refused)
     }
 
-    /// The rows of leaves, a piece of the whole.
+    /// One page of the rows in the requested leaves.
     pub(crate) async fn scan_rows(
         &self,
         request: ScanRowsRequest,
@@ -99,7 +99,7 @@ impl DiskReplica {
         })
     }
 
-    /// The chunks of leaves, a piece of the whole: as many as can be described while the asker still waits.
+    /// One page of the chunks in the requested leaves: as many as can be described before the caller times out.
     pub(crate) async fn scan_chunks(
         &self,
         request: ScanChunksRequest,
@@ -129,7 +129,7 @@ impl DiskReplica {
         let count = named.len();
         let mut chunks = Vec::with_capacity(count);
         for (at, (id, _)) in named.into_iter().enumerate() {
-            // One whose record does not read back is the scrub's: here it counts as not there.
+            // A chunk whose record is unreadable counts as missing here, and is left to the scrub.
             if let Ok(Some(facts)) = self.inner.engine.chunk_facts(id).await {
                 let chunk = ringfort_wire::manifest::ChunkRef {
                     id,

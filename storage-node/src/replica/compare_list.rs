@@ -1,5 +1,5 @@
-//! Comparing what another replica has shown in a listing with what is held here: the same walk, of which only the rows of
-//! differing shards are sent.
+//! Compares another replica's listing with this node's rows. It makes the same walk as a listing, but sends only the rows of
+//! shards that differ.
 
 use super::DiskReplica;
 use super::list::{BYTES_MAX, ENTRIES_MAX, Seen, Walk, sources, walking};
@@ -10,12 +10,12 @@ use ringfort_wire::message::{
     After, CompareListReply, CompareListRequest, ListEntry, ListWhat, Shown,
 };
 
-/// A row with a longer state is not kept as it is until it is known whether it is to be sent.
+/// The largest state that is kept unconverted until it is known whether its row will be sent.
 const KEPT_STATE_BYTES: usize = 1_024;
-/// A full page of a client, and the row that shows whether more follow.
+/// A client's full page, plus the row that shows whether more follow.
 const USUAL_ROWS: usize = 1_001;
 
-/// What the walk came by.
+/// An item that the walk found.
 enum Held {
     Row(Seen),
     Entry(Box<ListEntry>),
@@ -37,7 +37,7 @@ impl Held {
     }
 }
 
-/// Compares over the disks that the request names.
+/// Runs the comparison on the disks that the request names.
 pub(crate) async fn compare_list(
     disks: &[DiskReplica],
     request: CompareListRequest,
@@ -63,7 +63,7 @@ fn compare(walk: Walk, request: &CompareListRequest) -> Result<CompareListReply,
     let what = request.list.what;
     let mut held = vec![Shown::default(); usize::from(request.list.shard_count.max(1))];
     let mut all: Vec<(Shard, Held)> = Vec::with_capacity(USUAL_ROWS);
-    // What differs has to fit an answer; the rest takes memory only.
+    // Only the differing rows must fit in an answer; the rest just take memory.
     let limits = (usize::MAX, 2 * ENTRIES_MAX);
     let stopped_at = walk.run(&request.list, limits, |seen| {
         let (key, accepted) = (&seen.row.key, seen.row.accepted);
@@ -79,7 +79,7 @@ fn compare(walk: Walk, request: &CompareListRequest) -> Result<CompareListReply,
     let differing: Vec<Shard> = shards
         .filter(|(claim, shown)| {
             let held = held.get(usize::from(claim.shard.0)).unwrap_or(&nothing);
-            // Of a part of it nothing can be said.
+            // An incomplete walk cannot show that a shard matches.
             stopped_at.is_some() || held.digest() != **shown
         })
         .map(|(claim, _)| claim.shard)

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Deletions that wait at most; beyond, the oldest are carried out early.
+/// The maximum number of pending deletions; beyond it, the oldest run early.
 const WAITING_MAX: usize = 1_000_000;
 
 pub(crate) struct Deletions {
@@ -36,7 +36,7 @@ impl Deletions {
         }
     }
 
-    /// Carries out what is due; everything, where the node is stopping and its readers are gone.
+    /// Runs the deletions that are due, or all of them if the node is stopping and its readers are gone.
     pub(crate) fn run_due(&self, is_stopping: bool) {
         let now = Instant::now();
         loop {

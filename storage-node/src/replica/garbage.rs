@@ -1,5 +1,5 @@
-//! A disk's side of dropping tombstones and of the birth bound (DESIGN 4.10, 4.13): what it says it holds, what it
-//! refuses from then on, and what it removes.
+//! A disk's side of dropping tombstones and of the birth bound (DESIGN 4.10, 4.13): what it reports, what it refuses from then
+//! on, and what it removes.
 
 use super::slots::Shard;
 use super::{DiskReplica, check_epoch, node_error, stale_epoch};
@@ -26,7 +26,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 impl DiskReplica {
-    /// What it holds of tombstones: durable state only.
+    /// Reports which of the tombstones this disk holds, from durable state only.
     pub(crate) async fn survey_tombstones(
         &self,
         request: SurveyTombstonesRequest,
@@ -57,7 +57,7 @@ impl DiskReplica {
         })
     }
 
-    /// A register's lock, and its row under it: an Accept is either pending there or applied. The disk is waited for without
+    /// Locks a register and returns its row. Under the lock, an Accept is either pending or applied. Disk reads happen outside
     /// the lock.
     fn lock_row(
         &self,
@@ -91,7 +91,7 @@ impl DiskReplica {
             });
             raised.await.map_err(node_error)?;
         }
-        // What was asked in an epoch that has passed meanwhile is not answered in it.
+        // Do not answer in an epoch that has ended in the meantime.
         let guard = self.guard(request.to, request.partition, BucketId::SYSTEM)?;
         Ok(match check_epoch(&guard, request.epoch) {
             Ok(()) => RaiseFloorReply::Raised,
@@ -126,8 +126,8 @@ impl DiskReplica {
     ) -> Result<Result<Vec<Commit>, Refusal>, NodeError> {
         let mut commits = Vec::with_capacity(request.rows.len());
         for (key, ballot) in request.rows {
-            // Under the lock: an Accept that is admitted later finds its place in the log behind the removal, and one
-            // that was admitted before is pending, or is the row now.
+            // Under the lock, an Accept admitted later follows the removal in the log. One admitted earlier is either pending or
+            // already in the row.
             let (shard, row) = self.lock_row(&key)?;
             let guard = self.guard(request.to, request.partition, BucketId::SYSTEM)?;
             if let Err(refusal) = check_epoch(&guard, request.epoch) {
@@ -177,9 +177,9 @@ impl DiskReplica {
     }
 }
 
-/// What a pass over a disk meets next, in pieces.
+/// Paged walks for a pass over a disk.
 impl DiskReplica {
-    /// Rows behind `after` that may be garbage, at most `examine`: all of them in the buckets `whole`.
+    /// Rows after `after` that may be garbage, at most `examine`. In the buckets in `whole`, that means all rows.
     pub(crate) async fn walk_rows(
         &self,
         after: Option<Place>,
@@ -191,8 +191,8 @@ impl DiskReplica {
         walked.await?.map_err(node_error)
     }
 
-    /// Chunks behind `after` whose partition is `wanted`, with their owners; looks at `examine` at most. One whose
-    /// record does not read back is the scrub's.
+    /// Chunks after `after` whose partition is `wanted`, with their owners; examines at most `examine`. A chunk whose record is
+    /// unreadable is left to the scrub.
     pub(crate) async fn walk_chunks(
         &self,
         after: Option<ChunkId>,
@@ -221,16 +221,16 @@ impl DiskReplica {
         Ok(Scanned { found, examined })
     }
 
-    /// A key's state as this disk durably holds it, chosen or not; `None` if it holds none that reads back.
+    /// A key's state as this disk durably holds it, chosen or not; `None` if it is missing or unreadable.
     pub(crate) fn own_state(&self, row: &RowKey) -> Option<KeyState> {
         let row = self.inner.engine.row(row).ok().flatten()?;
         KeyState::decode(&row.state).ok()
     }
 
-    /// Older versions of a key as this disk holds them: some of those that were made after the owner's operation began, the
-    /// first ones where they are few; or the newest, for an upload.
+    /// Older versions of a key on this disk: some of those created after the owner's operation began (the earliest, if there are
+    /// few), or the newest if the owner is an upload.
     pub(crate) fn own_versions(&self, owner: &ChunkOwner, count: usize) -> Vec<KeyState> {
-        /// Mostly a version is made so soon after its operation began.
+        /// A version is usually created within this time after its operation began.
         const SOON_MS: u64 = 1_000;
         let newest = match owner.owner {
             BodyOwner::Operation(operation) => operation.born.plus_ms(SOON_MS),

@@ -1,8 +1,8 @@
 //! Which generation of each bucket's rules this disk holds (DESIGN 4.14).
 //!
-//! From the moment a higher one is shown, nothing older is admitted; and nothing is answered in it before it is
-//! durable. The log keeps order: when the generation's own record is durable, every Accept that was admitted before
-//! it is durable too, or has failed.
+//! Once a request shows a higher generation, nothing older is admitted, and nothing is answered in the new one until it is
+//! durable. The log is ordered: once the generation's record is durable, every Accept admitted before it is durable too, or has
+//! failed.
 
 use crate::engine::{Commit, Engine, EngineError, Mutation};
 use parking_lot::{RwLock, RwLockReadGuard};
@@ -12,11 +12,11 @@ use std::collections::HashMap;
 
 #[derive(Default)]
 pub(super) struct Generations {
-    /// Those shown since the start and perhaps not durable yet; what is not here is what the engine holds.
+    /// Generations seen since startup that may not be durable yet. For all other buckets, the engine's value applies.
     shown: RwLock<HashMap<BucketId, Generation>>,
 }
 
-/// Held across an Accept's check and its place in the log: no generation rises between the two.
+/// Held from an Accept's check until it has its place in the log, so that no generation rises in between.
 pub(super) struct Admission<'a> {
     shown: RwLockReadGuard<'a, HashMap<BucketId, Generation>>,
 }
@@ -35,12 +35,12 @@ impl Generations {
         }
     }
 
-    /// The generation that requests are judged by: the highest shown, durable or not.
+    /// The generation that requests are checked against: the highest seen, durable or not.
     pub(super) fn held(&self, engine: &Engine, bucket: BucketId) -> Generation {
         self.admission().held(engine, bucket)
     }
 
-    /// Holds at least `generation`, durably, and with everything older decided.
+    /// Durably raises the generation to at least `generation`. On return, all older requests have been decided.
     pub(super) async fn adopt(
         &self,
         engine: &Engine,
@@ -52,7 +52,7 @@ impl Generations {
         }
         let commit = self.show(engine, bucket, generation);
         commit.await?;
-        // Durable: the engine answers for it from now on.
+        // It is durable, so the engine reports it from now on.
         let mut shown = self.shown.write();
         if shown
             .get(&bucket)
@@ -67,7 +67,7 @@ impl Generations {
         let mut shown = self.shown.write();
         let held = shown.entry(bucket).or_default();
         *held = (*held).max(generation);
-        // Under the lock: what was admitted before stands before this in the log.
+        // Submitted under the lock, so that everything admitted earlier precedes it in the log.
         engine.submit(Mutation::Generation { bucket, generation })
     }
 }

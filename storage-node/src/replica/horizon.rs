@@ -19,9 +19,9 @@ pub(super) struct HorizonKeeper {
 struct Shared {
     engine: Engine,
     state: Mutex<Horizon>,
-    /// When this start raised it for the last time.
+    /// When it was last raised since startup.
     raised_at: Mutex<Option<Instant>>,
-    /// One record at a time; whoever waits behind it mostly finds itself covered.
+    /// One record at a time. A caller that had to wait usually finds that it is already covered.
     recording: Arc<AsyncMutex<()>>,
 }
 
@@ -39,10 +39,10 @@ impl Shared {
     }
 }
 
-/// For a disk that is being opened and whose anchor has lost a slot. This release has each horizon in both slots before it
-/// promises anything up to there; earlier ones wrote it to one of them, and that may be the one that is lost. They promised
-/// no further than their clock allowed, so as much is covered by this clock. Durable before anybody is told: else the next
-/// start would know of less than was told, as an old copy of the disk does. Blocks.
+/// Raises the horizon of a disk that is being opened and whose anchor has lost a slot. This release writes each horizon to both
+/// slots before it promises anything up to it; earlier releases wrote only one, which may be the lost one. They promised no
+/// further than their clock allowed, so the current clock gives a safe limit. The horizon must be durable before it is reported;
+/// otherwise the next start would find a lower one, and look like an old copy of the disk. Blocks.
 pub(super) fn cover_bad_slot(
     engine: &Engine,
     now_ms: u64,
@@ -78,7 +78,7 @@ impl HorizonKeeper {
         self.shared.state.lock().wait_ms(now_ms, max_skew_ms)
     }
 
-    /// Whether a promise at `wanted` may be given now. Under load it also renews ahead of need, off the path.
+    /// Whether a promise at `wanted` may be given now. Under load it also renews the horizon early, in the background.
     pub(super) fn covers(&self, wanted: Timestamp) -> bool {
         let state = *self.shared.state.lock();
         if !state.covers(wanted) {
@@ -98,7 +98,7 @@ impl HorizonKeeper {
         true
     }
 
-    /// Records a horizon that covers `wanted`, a stamp that the clock rule has let pass.
+    /// Records a horizon that covers `wanted`, which must have passed the clock check.
     pub(super) async fn cover(&self, wanted: Timestamp) -> Result<(), EngineError> {
         if self.shared.state.lock().covers(wanted) {
             return Ok(());
@@ -117,8 +117,8 @@ impl HorizonKeeper {
         is_covered && self.shared.shows_life()
     }
 
-    /// Something was accepted at `wanted`, without a promise perhaps, as the replay of an old value is: the horizon shows that
-    /// the disk has gone on since any copy of it that is older than about a second.
+    /// Called after an Accept at `wanted`, which may have come without a promise, as when an old value is replayed. Raises the
+    /// horizon so that it tells this disk from any copy of it that is more than about a second old.
     pub(super) async fn show_life(&self, wanted: Timestamp) -> Result<(), EngineError> {
         self.cover(wanted).await?;
         if self.shared.shows_life() {

@@ -1,8 +1,8 @@
 //! A disk's side of a move: what a new member adopts and copies, what an old one shows it, and what a former one deletes (DESIGN
 //! 4.11).
 //!
-//! Every step is durable before the next, and each may be done again after a crash: identity last of what is adopted,
-//! "synced" last of all.
+//! Every step is durable before the next begins, and each may be repeated after a crash. The identity is adopted last, and
+//! "synced" is recorded last of all.
 
 use super::{DiskReplica, node_error};
 use crate::engine::compare::{LeafMasks, Scanned};
@@ -22,7 +22,7 @@ use ringfort_wire::message::{
 };
 use std::collections::BTreeSet;
 
-/// Rows, or chunks, looked at in one piece of a pass.
+/// How many rows or chunks one piece of a pass examines.
 const EXAMINE: usize = 4_000;
 /// All leaves of a partition.
 const ALL_LEAVES: u32 = u32::MAX;
@@ -33,11 +33,11 @@ pub(crate) struct Learning {
     pub(crate) partition: PartitionId,
     pub(crate) epoch: Epoch,
     pub(crate) own: Replica,
-    /// Those that hold it: what a majority of them holds is copied.
+    /// The old members: what a majority of them holds is copied.
     pub(crate) old: Vec<Replica>,
 }
 
-/// What a new member adopts before it votes: the highest of a majority of the old members.
+/// What a new member adopts before it votes: the highest values among a majority of the old members.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Adoption {
     pub(crate) floor: Ballot,
@@ -45,7 +45,7 @@ pub(crate) struct Adoption {
 }
 
 impl DiskReplica {
-    /// The partitions that this disk has to copy and has not yet, as its own seats and the layout have them.
+    /// The partitions that this disk still has to copy, according to its own seats and the layout.
     pub(crate) fn learning(&self, layout: &Layout) -> Vec<Learning> {
         let mut learning = Vec::new();
         for number in 0..layout.partition_count() {
@@ -76,13 +76,13 @@ impl DiskReplica {
         learning
     }
 
-    /// Whether this disk has yet to adopt before it votes there.
+    /// Whether this disk still has to adopt before it may vote in the partition.
     pub(crate) fn must_adopt(&self, learning: &Learning) -> bool {
         let facts = self.inner.engine.partition(learning.partition);
         facts.joined < learning.own.joined
     }
 
-    /// What a new member must adopt, of partitions in which this disk votes in exactly that epoch.
+    /// What a new member must adopt, for each partition in which this disk votes in exactly the given epoch.
     pub(crate) fn sync_facts(
         &self,
         request: &SyncFactsRequest,
@@ -94,7 +94,7 @@ impl DiskReplica {
             ));
         }
         let engine = &self.inner.engine;
-        // The epoch first: what was promised before it is below the horizon that is read after it.
+        // Check the epoch first: any promise made before it is then below the horizon, which is read afterwards.
         let facts = request.replicas.iter().map(|(to, partition, epoch)| {
             let is_this = self.votes_as(*to, *partition) == Some(*epoch);
             is_this.then(|| {
@@ -115,7 +115,7 @@ impl DiskReplica {
         })
     }
 
-    /// Rows whole, as far as one answer reaches.
+    /// Complete rows, as many as fit in one answer.
     pub(crate) async fn fetch_rows(
         &self,
         request: FetchRowsRequest,
@@ -139,7 +139,7 @@ impl DiskReplica {
                 rows.push(None);
                 continue;
             };
-            // A body that does not read back: another member's is copied.
+            // If the body is unreadable, another member's copy is used.
             let Ok(body) = self.inner.engine.body(&row).await else {
                 rows.push(None);
                 continue;
@@ -166,7 +166,7 @@ impl DiskReplica {
         &self,
         partitions: &[PartitionId],
     ) -> Result<u64, EngineError> {
-        // Mostly there is nothing, and to see that by going through the whole index would hold up who is to vote.
+        // Usually there are none, and scanning the whole index to find that out would delay the new member's vote.
         let has_any = |partition: &PartitionId| {
             let held = self.inner.engine.digest(*partition);
             !held.rows.is_empty()
@@ -199,7 +199,7 @@ impl DiskReplica {
         }
     }
 
-    /// One page of what this disk holds in leaves of partitions, whether or not it is a member of them.
+    /// One page of this disk's chunks in the given leaves, whether or not it is a member of their partitions.
     pub(crate) async fn chunks_in(
         &self,
         leaves: &LeafMasks,
@@ -245,7 +245,7 @@ impl DiskReplica {
         let facts = adoptions.iter().map(|(one, facts)| (one.partition, *facts));
         self.adopt_facts(facts, generations).await?;
         let engine = &self.inner.engine;
-        // Behind them in the log, and after them in time: whoever finds the identity finds what it stands on.
+        // Submitted only once the facts are durable, so that an identity is never found without the facts that it depends on.
         let mut commits = Vec::new();
         for (learning, _) in adoptions {
             commits.push(engine.submit(Mutation::Joined {
@@ -274,14 +274,14 @@ impl DiskReplica {
         self.adopt_facts(facts, generations).await
     }
 
-    /// Raises floors, birth bounds and generations to what is named, durably. Nothing goes back.
+    /// Durably raises floors, birth bounds and generations to the given values. Never lowers any.
     async fn adopt_facts(
         &self,
         adoptions: impl Iterator<Item = (PartitionId, Adoption)>,
         generations: &[(BucketId, Generation)],
     ) -> Result<(), EngineError> {
         let engine = &self.inner.engine;
-        // All at once, so that they share their syncs: a cluster that has removed many buckets has many.
+        // Concurrently, so that they share fsyncs: a cluster that has removed many buckets has many generations.
         let raised = generations.iter().map(|(bucket, generation)| {
             let held = &self.inner.generations;
             held.adopt(engine, *bucket, *generation)
@@ -310,8 +310,8 @@ impl DiskReplica {
         Ok(row.is_some_and(|row| row.ballot >= ballot))
     }
 
-    /// Stores a copy of a row that is known to be chosen, below floor and promise too. One that is older than what is
-    /// here changes nothing: the engine keeps the highest ballot.
+    /// Stores a copy of a row that is known to be chosen, even below the floor or a promise. A copy older than the stored row
+    /// changes nothing: the engine keeps the highest ballot.
     pub(crate) async fn copy_row(
         &self,
         learning: &Learning,
@@ -337,7 +337,7 @@ impl DiskReplica {
         Ok(())
     }
 
-    /// Notes, durably, that all is copied.
+    /// Durably records that everything has been copied.
     pub(crate) async fn note_synced(&self, learning: &[Learning]) -> Result<(), EngineError> {
         let commits: Vec<_> = learning
             .iter()
@@ -354,10 +354,10 @@ impl DiskReplica {
         Ok(())
     }
 
-    /// Begins, durably, in the partitions that a recovery gave this disk with nobody to adopt from: empty where nobody was
-    /// left, and where an older member is, for it had not copied anything yet, and what it may have of an earlier membership
-    /// would bring back what was deleted since; else with what it reads. Not in those that are still being copied by the
-    /// layout of before (`copying`). How many.
+    /// Durably joins the partitions that a recovery gave this disk with no member to adopt from, and returns how many. The disk
+    /// starts empty if no member survived. It also starts empty if an older member did, because it had not copied anything yet,
+    /// and rows from an earlier membership would resurrect deleted data. Otherwise it starts with the rows that it can read.
+    /// Skips partitions that are still being copied under the previous layout (`copying`).
     pub(crate) async fn begin_recovered(
         &self,
         layout: &Layout,
@@ -396,11 +396,9 @@ impl DiskReplica {
         Ok(new.len())
     }
 
-    /// Partitions that this disk was a member of, that others hold now for good, and of which it still has something, in
-    /// order.
+    /// The partitions, in order, that have permanently moved from this disk to others and of which it still holds data.
     ///
-    /// Not those that a recovery took from it: whoever holds them now has not copied from it, and what it has may be the
-    /// last copy.
+    /// Excludes those that a recovery took from it: their new holders did not copy from this disk, so it may have the last copy.
     pub(crate) fn left_behind(&self, layout: &Layout) -> Vec<(PartitionId, PartitionFacts)> {
         let mut left = Vec::new();
         let own = layout.disk(self.id());
@@ -412,7 +410,7 @@ impl DiskReplica {
             let Some(row) = layout.row(partition) else {
                 continue;
             };
-            // An idle disk asks this too, so the cheapest tests come first.
+            // This runs on idle disks too, so the cheapest tests come first.
             let is_own = |member: &Member| Some(usize::from(member.disk)) == own.map(|(at, _)| at);
             if row.is_joint() || row.wanted().iter().any(is_own) || is_recovered(layout.era, row) {
                 continue;
@@ -421,7 +419,7 @@ impl DiskReplica {
             if held.rows.is_empty() && held.chunks.is_empty() {
                 continue;
             }
-            // Only once this disk has taken in the layout that says so.
+            // Only once this disk has applied the layout that removes it.
             let facts = self.inner.engine.partition(partition);
             let has_left = self.inner.members.replica_in(partition).is_none();
             if has_left && facts.epoch == row.epoch && facts.joined > Epoch(0) {
@@ -431,7 +429,7 @@ impl DiskReplica {
         left
     }
 
-    /// Ends this disk's identities in partitions that it has left, durably, before what it holds of them goes.
+    /// Durably ends this disk's identities in partitions that it has left, before their data is deleted.
     pub(crate) async fn end_identities(
         &self,
         left: &[(PartitionId, PartitionFacts)],
@@ -461,7 +459,7 @@ impl DiskReplica {
         commit.await.expect("the disk works");
     }
 
-    /// As a disk whose clock once stood there has promised.
+    /// Raises the horizon as if the disk's clock had once reached `time`.
     pub(crate) async fn promise_up_to_for_test(&self, time: Timestamp) {
         let covered = self.inner.horizon.cover(time);
         covered.await.expect("the disk works");

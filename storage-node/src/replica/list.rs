@@ -1,5 +1,5 @@
-//! Listing the rows of a bucket's shards on one node: the disks' rows in one order, common prefixes folded and
-//! skipped, work bounded by the rows examined and not by those found.
+//! Lists the rows of a bucket's shards on one node. The disks' rows are merged in key order, common prefixes are folded and
+//! skipped, and the work is bounded by the rows examined rather than the rows found.
 
 use super::{DiskReplica, node_error};
 use crate::engine::{Engine, EngineError, ListedRow, is_bare};
@@ -24,14 +24,14 @@ use std::ops::Bound;
 const BATCH: usize = 256;
 /// The same after a jump over a common prefix or a key's versions: the next jump may come after one row.
 const BATCH_AFTER_JUMP: usize = 4;
-/// The most entries of one answer, whatever was asked: it must fit a frame.
+/// The maximum number of entries in one answer, whatever was requested: it must fit in a frame.
 pub(super) const ENTRIES_MAX: usize = 5_000;
-/// The most bytes of them: half of what a frame holds.
+/// Their maximum size in bytes: half of a frame.
 pub(super) const BYTES_MAX: usize = 2 * 1024 * 1024;
-/// The most rows that one answer looks at, whatever was asked.
+/// The maximum number of rows that one answer examines, whatever was requested.
 const EXAMINE_MAX: u32 = 50_000;
 
-/// Lists over the disks that the request names.
+/// Runs a listing on the disks that the request names.
 pub(crate) async fn list(
     disks: &[DiskReplica],
     request: ListRequest,
@@ -43,7 +43,7 @@ pub(crate) async fn list(
     walking(move || show(Walk::new(sources, &request, None), &request)).await
 }
 
-/// The disks' engines, each with the shards that are asked of it; or the shard whose claim is refused.
+/// The disks' engines, each with the shards requested from it; or the shard whose claim is refused.
 pub(super) async fn sources(
     disks: &[DiskReplica],
     request: &ListRequest,
@@ -94,7 +94,7 @@ pub(super) async fn sources(
     Ok(Ok(sources))
 }
 
-/// Runs what reads the index where it may take its time.
+/// Runs a walk of the index on a blocking thread.
 pub(super) async fn walking<T: Send + 'static>(
     walk: impl FnOnce() -> Result<T, EngineError> + Send + 'static,
 ) -> Result<T, NodeError> {
@@ -108,8 +108,8 @@ pub(super) async fn walking<T: Send + 'static>(
 }
 
 impl DiskReplica {
-    /// The rules of epoch and generation for one shard. A shard whose replica here is lost is refused too, with the
-    /// epoch that was claimed: one such must not keep the others of this node from being listed or raised.
+    /// Checks the epoch and generation for one shard. If the shard's replica here is lost, the result is also a refusal, with the
+    /// claimed epoch: one such shard must not keep this node's other shards from being listed or raised.
     fn admit_shard(
         &self,
         bucket: BucketId,
@@ -136,7 +136,7 @@ impl DiskReplica {
         }
     }
 
-    /// Holds a bucket's generation for the shards of this disk; one answer a claim.
+    /// Adopts a bucket's generation on this disk, and answers one shard's claim.
     pub(crate) async fn raise(
         &self,
         request: &RaiseRequest,
@@ -150,7 +150,7 @@ impl DiskReplica {
     }
 }
 
-/// A disk's engine, and for each shard whether it is asked of it.
+/// A disk's engine, and for each shard whether it is requested from that disk.
 pub(super) type Source = (Engine, Vec<bool>);
 
 /// Rows of one disk in order, fetched in batches.
@@ -164,7 +164,7 @@ struct Cursor {
 }
 
 impl Cursor {
-    /// Has the next row at hand, if there is one before `up_to`.
+    /// Makes sure that the next row is buffered, if there is one before `up_to`.
     fn fill(&mut self, bucket: BucketId, up_to: Option<&[u8]>) -> Result<(), EngineError> {
         while self.batch.is_empty() {
             let Some(from) = self.next.take() else {
@@ -187,7 +187,7 @@ impl Cursor {
         self.batch.front().map(|row| row.key.as_bytes())
     }
 
-    /// Goes on behind every key below `bound`.
+    /// Skips all keys below `bound`.
     fn seek(&mut self, bound: &[u8]) {
         while self.head().is_some_and(|key| key < bound) {
             self.batch.pop_front();
@@ -199,7 +199,7 @@ impl Cursor {
     }
 }
 
-/// The rows of all disks that are asked, in one order.
+/// The rows of all requested disks, merged in key order.
 pub(super) struct Walk {
     cursors: Vec<Cursor>,
     up_to: Option<Vec<u8>>,
@@ -211,12 +211,12 @@ pub(super) struct Seen {
     pub(super) row: ListedRow,
     pub(super) shard: Shard,
     pub(super) prefix: Option<String>,
-    /// Where it had to be read: not in a listing of objects.
+    /// Set if the state had to be decoded, which a listing of objects avoids.
     state: Option<Box<KeyState>>,
 }
 
 impl Walk {
-    /// A walk over what lies before `up_to`.
+    /// A walk over the keys before `up_to`.
     pub(super) fn new(sources: Vec<Source>, request: &ListRequest, up_to: Option<Vec<u8>>) -> Self {
         let start = start_of(request);
         let limit = usize::try_from(request.limit).unwrap_or(BATCH);
@@ -237,7 +237,7 @@ impl Walk {
         }
     }
 
-    /// The next row of any disk, and its shard, if that is asked of the disk.
+    /// The next row of any disk, with its shard if that shard was requested from the disk.
     fn next(
         &mut self,
         request: &ListRequest,
@@ -260,15 +260,15 @@ impl Walk {
         Ok(Some((row, is_asked.then_some(shard))))
     }
 
-    /// Goes on behind every key below `bound`, on all disks.
+    /// Skips all keys below `bound`, on all disks.
     fn seek(&mut self, bound: &[u8]) {
         for cursor in &mut self.cursors {
             cursor.seek(bound);
         }
     }
 
-    /// Hands all that the request asks for to `see`, which answers the bytes that it takes. Answers how far it went, unless it
-    /// came to the end.
+    /// Passes each requested row to `see`, which returns its size in bytes. Returns where the walk stopped, or `None` if it
+    /// reached the end.
     pub(super) fn run(
         mut self,
         request: &ListRequest,
@@ -289,7 +289,7 @@ impl Walk {
             };
             let (own, version) = row.key.split();
             if version.is_some() && request.what != ListWhat::Versions {
-                // However many versions a key has, they cost a look at one of them.
+                // Skipping a key's versions examines only one of them, however many there are.
                 let rows = format!("{own}\0");
                 self.seek(&successor(rows.as_bytes()));
                 position = After::Prefix(rows);
@@ -311,7 +311,7 @@ impl Walk {
                 }
             };
             live += usize::from(is_live);
-            // Whether an older version counts, its key alone can tell.
+            // Only the key's own row can tell whether an older version counts.
             let prefix = common_prefix(own, &request.prefix, request.delimiter.as_deref())
                 .filter(|_| is_live && version.is_none())
                 .map(str::to_owned);
@@ -320,7 +320,7 @@ impl Walk {
                     self.seek(&successor(prefix.as_bytes()));
                     position = After::Prefix(prefix.clone());
                 }
-                // Spares an allocation for each row.
+                // Saves an allocation per row.
                 (None, After::Key(key)) => row.key.as_str().clone_into(key),
                 (None, _) => position = After::Key(row.key.as_str().to_owned()),
             }
@@ -361,7 +361,7 @@ fn unreadable(why: &DecodeError) -> EngineError {
 }
 
 impl Seen {
-    /// As the listing shows it.
+    /// Converts it to a listing entry.
     pub(super) fn into_entry(self, what: ListWhat) -> Result<ListEntry, EngineError> {
         let ListedRow {
             key,
@@ -387,7 +387,7 @@ impl Seen {
     }
 }
 
-/// A row of uploads or versions as the listing shows it.
+/// The listing entry for a row of uploads or versions.
 fn entry_of(what: ListWhat, key: ObjectKey, accepted: Ballot, state: &KeyState) -> ListEntry {
     match what {
         ListWhat::Objects | ListWhat::Uploads => ListEntry::Row {
@@ -425,13 +425,13 @@ fn start_of(request: &ListRequest) -> Bound<Vec<u8>> {
     }
 }
 
-/// Where the walk ends: behind all keys with the prefix, or at `up_to` if that comes first.
+/// Where the walk ends: after all keys with the prefix, or at `up_to` if that comes first.
 fn end_of(prefix: &str, up_to: Option<Vec<u8>>) -> Option<Vec<u8>> {
     let behind = (!prefix.is_empty()).then(|| successor(prefix.as_bytes()));
     behind.into_iter().chain(up_to).min()
 }
 
-/// The smallest byte string behind every one that begins with `prefix`, which is UTF-8 and so holds no 0xff.
+/// The smallest byte string greater than all that begin with `prefix`, which is UTF-8 and so contains no 0xff.
 fn successor(prefix: &[u8]) -> Vec<u8> {
     let mut bound = prefix.to_vec();
     if let Some(last) = bound.last_mut() {

@@ -19,20 +19,20 @@ use std::collections::HashMap;
 use std::time::Duration;
 use tokio::sync::{Mutex, Notify, watch};
 
-/// How long a request waits for a newer epoch to be durable: some syncs.
+/// How long a request waits for a newer epoch to become durable: enough for a few fsyncs.
 const OPENS_WITHIN: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(super) struct Members {
     seats: RwLock<HashMap<PartitionId, Seat>>,
     chunk_placement: RwLock<Option<ChunkPlacement>>,
-    /// Told when closed seats have opened.
+    /// Notified when closed seats open.
     opened: Notify,
-    /// One layout is taken in at a time.
+    /// Layouts are applied one at a time.
     adopting: Mutex<()>,
-    /// How many layouts have been taken in.
+    /// How many layouts have been applied.
     adopted: watch::Sender<u64>,
-    /// How far this disk is as a new member, and by what that was found.
+    /// This disk's progress as a new member, and the basis that it was computed from.
     progress: parking_lot::Mutex<Option<(Basis, Progress)>>,
 }
 
@@ -47,9 +47,9 @@ struct Seat {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Standing {
     Votes,
-    /// A newer epoch is on its way to disk.
+    /// A newer epoch is being written to disk.
     Closed,
-    /// A new member that has not adopted floor, promise, bound and generations of the old ones yet.
+    /// A new member that has not yet adopted the old members' floor, promise, bound and generations.
     New,
 }
 
@@ -82,8 +82,8 @@ impl Seats<'_> {
 }
 
 impl Members {
-    /// Takes a layout in: closes the seats whose epoch rises, makes the epochs durable, opens them. A layout older than
-    /// what a partition has answered in changes nothing there.
+    /// Applies a layout: closes the seats whose epoch rises, makes the epochs durable, and reopens the seats. A partition that
+    /// has already answered in a newer layout is not affected.
     pub(super) async fn adopt(&self, engine: &Engine, layout: &Layout) -> Result<(), EngineError> {
         let _one_at_a_time = self.adopting.lock().await;
         let disk = engine.disk_id();
@@ -129,7 +129,7 @@ impl Members {
         }
         for commit in end(engine, &ended) {
             match commit.await {
-                // A disk that takes no writes has no say anyway: it has no seat, in this layout or a later one.
+                // A disk that accepts no writes cannot vote anyway: it has no seat in this layout or a later one.
                 Ok(_) | Err(EngineError::WritesClosed { .. }) => {}
                 Err(error) => return Err(error),
             }
@@ -137,7 +137,7 @@ impl Members {
         {
             let mut seats = self.seats.write();
             for (partition, seat) in &mut next {
-                // It may have adopted while the epochs were on their way to disk, and nobody would open it again.
+                // The new member may have adopted while the epochs were being written, and nothing would open its seat again.
                 let has_joined = || engine.partition(*partition).joined == seat.replica.joined;
                 if seat.standing == Standing::New && has_joined() {
                     seat.standing = Standing::Votes;
@@ -150,12 +150,12 @@ impl Members {
         Ok(())
     }
 
-    /// Leaves every seat: nothing is answered any more.
+    /// Leaves every seat, so that the disk stops answering.
     pub(super) fn leave_all(&self) {
         self.seats.write().clear();
     }
 
-    /// Closes every seat that is not to stay as it is.
+    /// Closes every seat that is about to change.
     fn close(&self, next: &HashMap<PartitionId, Seat>) {
         for (partition, seat) in self.seats.write().iter_mut() {
             let stays = next
@@ -167,8 +167,8 @@ impl Members {
         }
     }
 
-    /// The partitions that a recovery gave this disk with nobody to adopt from, as the replica and in the epoch that it is
-    /// there: it begins by itself.
+    /// The partitions that a recovery gave this disk with no member to adopt from, each with its epoch and this disk's identity.
+    /// The disk starts on its own there.
     pub(super) fn to_begin(&self, layout: &Layout) -> Vec<(PartitionId, Epoch, Replica)> {
         let seats = self.seats.read();
         let new = seats
@@ -184,7 +184,7 @@ impl Members {
         .collect()
     }
 
-    /// This new member has adopted what it must, durably: from now on it votes.
+    /// Lets a new member vote, once it has durably adopted what it must.
     pub(super) fn open(&self, partition: PartitionId, epoch: Epoch, replica: Replica) -> bool {
         let mut seats = self.seats.write();
         let seat = seats.get_mut(&partition);
@@ -202,14 +202,14 @@ impl Members {
     /// Waits until the partition's seat is not closed.
     ///
     /// # Errors
-    /// `Unavailable` where its epoch does not become durable.
+    /// `Unavailable` if its epoch does not become durable in time.
     pub(super) async fn settled(&self, partition: PartitionId) -> Result<(), NodeError> {
         if !self.is_closed(partition) {
             return Ok(());
         }
         let opens = async {
             loop {
-                // Listening before looking: it may open in between.
+                // Register before checking: the seat may open in between.
                 let mut opened = std::pin::pin!(self.opened.notified());
                 opened.as_mut().enable();
                 if !self.is_closed(partition) {
@@ -235,7 +235,7 @@ impl Members {
         seat.is_some_and(|seat| seat.standing == Standing::Closed)
     }
 
-    /// The seats, held still.
+    /// The seats, locked against changes.
     pub(super) fn seats(&self) -> Seats<'_> {
         Seats(self.seats.read())
     }
@@ -255,8 +255,8 @@ impl Members {
         self.seats().epoch_of(to, partition)
     }
 
-    /// The epoch and identity by which this disk sits in a partition, voting or new; `None` if it does not, or while
-    /// the seat is closed.
+    /// This disk's epoch and identity in a partition, whether it is voting or new; `None` if it has no seat there, or while the
+    /// seat is closed.
     pub(super) fn seat_in(&self, partition: PartitionId) -> Option<(Epoch, Replica)> {
         let seats = self.seats.read();
         let seat = seats.get(&partition)?;
@@ -269,8 +269,8 @@ impl Members {
         seats.get(&partition).map(|seat| seat.replica)
     }
 
-    /// Whether a chunk of the partition belongs here. Not for a member that has not adopted yet: it will copy all chunks,
-    /// and where its move is taken back before, nobody would ever look for what it has.
+    /// Whether the partition's chunks belong on this disk. False for a member that has not adopted yet: it will copy all chunks
+    /// anyway, and if its move is cancelled first, nothing would ever clean up its chunks.
     pub(super) fn keeps_chunks(&self, partition: PartitionId) -> bool {
         let seats = self.seats.read();
         let seat = seats.get(&partition);
@@ -289,7 +289,7 @@ impl Members {
         }
     }
 
-    /// Adds how far this disk is as a new member. Asked each second: where nothing has changed, no partition is looked at.
+    /// Adds this disk's progress as a new member. Called every second, so it inspects no partition unless something has changed.
     pub(super) fn sync_status(
         &self,
         engine: &Engine,
@@ -318,12 +318,12 @@ pub(crate) struct Basis {
     adopted: u64,
 }
 
-/// How far a disk is in the partitions in which it is a new member.
+/// A disk's progress in the partitions in which it is a new member.
 #[derive(Debug, Default)]
 struct Progress {
     synced: Vec<(DiskId, PartitionId, Epoch)>,
     learning: Vec<(DiskId, PartitionId, Epoch)>,
-    /// Where its identity is over.
+    /// Partitions in which its identity has ended.
     lost: Vec<(DiskId, PartitionId, Epoch)>,
 }
 
@@ -346,7 +346,7 @@ impl Progress {
             if is_over {
                 progress.lost.push((disk, partition, joined));
             }
-            // While a disk fills anew what it has lost, what it was there before still stands in the row, and is over.
+            // While a disk refills a partition that it lost, its previous identity is still in the row, but has ended.
             if let RowMembers::Joint { old, .. } = &row.members {
                 let before = old.iter().find(|member| member.disk == at);
                 let before = before.filter(|member| member.joined < joined);
@@ -372,7 +372,7 @@ impl Progress {
     }
 }
 
-/// The epoch at which a disk, by its index, joined a row by its newest identity there.
+/// The join epoch of a disk's newest identity in a row; `disk` is its index.
 fn joined_at(members: &RowMembers, disk: u16) -> Option<Epoch> {
     let sets: [&[ringfort_ring::layout::Member]; 2] = match members {
         RowMembers::Stable(members) => [members, &[]],
@@ -385,16 +385,16 @@ fn joined_at(members: &RowMembers, disk: u16) -> Option<Epoch> {
     own.map(|member| member.joined).max()
 }
 
-/// The newest identity by which a disk stands in a row. While it rejoins a partition in which it has lost state, the
-/// old one stands beside it and is over.
+/// A disk's newest identity in a row. While it rejoins a partition in which it lost state, the row also lists its old identity,
+/// which has ended.
 fn identity_in(layout: &Layout, partition: PartitionId, disk: DiskId) -> Option<Replica> {
     let members = layout.rule(partition)?.members();
     let own = members.into_iter().filter(|one| one.disk == disk);
     own.max_by_key(|one| one.joined)
 }
 
-/// How a disk with these facts sits as that replica; `None`: not at all, for it was a later one already. Only members that
-/// joined when the partition was `created` begin empty by right.
+/// The standing of a disk with these facts as that replica; `None` if it has already had a later identity. Only members that
+/// joined when the partition was `created` may start empty.
 fn standing(facts: &PartitionFacts, replica: Replica, created: Epoch) -> Option<Standing> {
     match facts.joined.cmp(&replica.joined) {
         std::cmp::Ordering::Equal => Some(Standing::Votes),
@@ -404,7 +404,7 @@ fn standing(facts: &PartitionFacts, replica: Replica, created: Epoch) -> Option<
     }
 }
 
-/// Up to where a recovery has given up what a disk was in partitions; 0: none has.
+/// The epoch up to which a recovery has given up a disk's identities; 0 if none has.
 fn given_up(layout: &Layout, disk: DiskId) -> Epoch {
     let entry = layout.disk(disk).map(|(_, entry)| entry);
     let entry = entry.filter(|entry| entry.standing == DiskStanding::Out);

@@ -18,15 +18,15 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A chunk that arrives a little after its manifest is no loss: the writer waited for a majority only.
+/// How long to wait for a chunk that arrives after its manifest. That is normal: the writer waited only for a majority.
 const PATIENCE: Duration = Duration::from_secs(3);
 /// How long until a chunk that could not be fetched is tried again.
 const AGAIN: Duration = Duration::from_secs(10);
-/// More than so many are not remembered: the sweep between replicas finds the rest.
+/// The maximum number of chunks to remember; sweeps find the rest.
 const REMEMBERED_MAX: usize = 500_000;
-/// Lists of chunks that wait to be read, at most.
+/// The maximum number of chunk lists waiting to be read.
 const LISTS_MAX: usize = 10_000;
-/// The fewest bytes of a chunk in a state: its id, its length and its digest.
+/// The minimum size of a chunk reference in a state: its id, its length and its digest.
 const CHUNK_BYTES_MIN: usize = 16 + 1 + 32;
 
 #[derive(Default)]
@@ -37,15 +37,15 @@ pub(super) struct MissingChunks {
 #[derive(Default)]
 struct Missing {
     wanted: BTreeMap<ChunkId, Wanted>,
-    /// The same chunks by the time at which they are due: of very many, the next are found at once.
+    /// The same chunks ordered by due time, so that the next ones are found quickly even among very many.
     order: BTreeSet<(Instant, ChunkId)>,
-    /// Chunks that are rotten here, and that every other replica has said it does not have.
+    /// Chunks that are damaged here, and that every other replica has reported missing.
     nowhere: BTreeSet<ChunkId>,
-    /// Lists that are stored as chunks, in the order in which they are due: what they name is noted when they are read.
+    /// Lists that are stored as chunks, ordered by due time. The chunks that a list names are noted when it is read.
     lists: VecDeque<WantedList>,
 }
 
-/// The chunks of a list of chunks, of which this disk need not hold any itself.
+/// The chunks that store a chunk list. This disk need not hold any of them itself.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct WantedList {
     due: Instant,
@@ -56,7 +56,7 @@ struct WantedList {
 #[derive(Clone)]
 struct Wanted {
     due: Instant,
-    /// Length, digest and owner, as a manifest names them; unknown for a chunk that was found rotten.
+    /// Length, digest and owner from a manifest; unknown for a chunk that was found damaged.
     named: Option<(ChunkRef, ChunkOwner)>,
 }
 
@@ -84,13 +84,13 @@ impl MissingChunks {
         }
     }
 
-    /// A chunk that this disk had is rotten. The others are asked for it, whatever they said before.
+    /// Notes that a chunk on this disk is damaged. The other replicas are asked for it, whatever they answered before.
     pub(super) fn note_lost(&self, chunk: ChunkId) {
         self.inner.lock().nowhere.remove(&chunk);
         self.note(chunk, None, Duration::ZERO);
     }
 
-    /// Nobody has the chunk, but for what is rotten here.
+    /// Notes that the damaged copy on this disk is the only one.
     fn note_nowhere(&self, chunk: ChunkId) {
         self.found(chunk);
         let mut missing = self.inner.lock();
@@ -180,7 +180,7 @@ impl DiskReplica {
         }
     }
 
-    /// Notes what a list that is stored as chunks names. The list itself may be another disk's.
+    /// Reads a list that is stored as chunks, and notes the chunks that it names. The list itself may be on other disks.
     async fn expand(&self, transport: &dyn Transport, layout: &Layout, list: WantedList) {
         let mut encoded = Vec::new();
         for chunk in &list.chunks {
@@ -204,14 +204,14 @@ impl DiskReplica {
         };
         for (index, chunk) in named.chunks.into_iter().enumerate() {
             self.note_chunk(chunk, list.owner.clone());
-            // A list may name a million of them; others have their turn in between.
+            // A list may name a million chunks, so let other tasks run in between.
             if index % 256 == 255 {
                 tokio::task::yield_now().await;
             }
         }
     }
 
-    /// Notes a chunk, if it should be here and is not; whether it was.
+    /// Notes a chunk if it should be here but is missing, and returns whether it is.
     pub(crate) fn note_chunk(&self, chunk: ChunkRef, owner: ChunkOwner) -> bool {
         let Some(partition) = self.partition_of_chunk(chunk.id) else {
             return false;
@@ -226,7 +226,7 @@ impl DiskReplica {
         is_lacking
     }
 
-    /// Reads every list that waits, due or not; how many there were.
+    /// Reads every waiting list, due or not, and returns how many there were.
     #[cfg(test)]
     pub(super) async fn expand_all(&self, transport: &dyn Transport, layout: &Layout) -> usize {
         let lists = std::mem::take(&mut self.inner.missing.inner.lock().lists);
@@ -312,7 +312,7 @@ impl DiskReplica {
         }
     }
 
-    /// A chunk from the first other replica that has it whole.
+    /// Fetches a chunk from the first other replica that has an intact copy.
     async fn fetch_from_peers(
         &self,
         transport: &dyn Transport,
@@ -366,8 +366,8 @@ impl DiskReplica {
         })
     }
 
-    /// What a chunk must be: as a manifest names it, else as this disk's own (rotten) record still says, else as another
-    /// replica has it.
+    /// A chunk's length, digest and owner: from a manifest, else from this disk's own (damaged) record, else from another
+    /// replica.
     async fn description(
         &self,
         transport: &dyn Transport,
@@ -389,7 +389,7 @@ impl DiskReplica {
         self.described_by_peers(transport, layout, id).await
     }
 
-    /// What the first other replica that has a chunk says of it.
+    /// A chunk's description from the first other replica that has it.
     async fn described_by_peers(
         &self,
         transport: &dyn Transport,
@@ -400,7 +400,7 @@ impl DiskReplica {
         let (Some(row), Some(rule)) = (layout.row(partition), layout.rule(partition)) else {
             return Err(NotFetched::NotYet);
         };
-        // Chunks are named in the order of their ids: from the one before on, this is the first.
+        // Chunks are scanned in id order, so a scan that starts after the preceding id returns this one first.
         let before = u128::from_be_bytes(id.0).checked_sub(1);
         let mut are_all_without = true;
         for to in rule.members() {
@@ -427,7 +427,7 @@ impl DiskReplica {
                     if let Some(described) = reply.chunks.into_iter().find(|(it, _)| it.id == id) {
                         return Ok(described);
                     }
-                    // Also where its own record of it does not read back: then it has none to give.
+                    // A replica whose record of the chunk is unreadable also ends up here: it has no copy to offer.
                 }
                 _ => are_all_without = false,
             }
@@ -439,22 +439,22 @@ impl DiskReplica {
         })
     }
 
-    /// Whether a chunk that is rotten here was asked for, and no other replica has it.
+    /// Whether a chunk is damaged here and every other replica has reported it missing.
     pub(crate) fn is_nowhere_else(&self, chunk: ChunkId) -> bool {
         self.inner.missing.inner.lock().nowhere.contains(&chunk)
     }
 
-    /// Whether a chunk is here. One that cannot be looked up is not.
+    /// Whether a chunk is here. A failed lookup counts as no.
     pub(crate) fn has_chunk(&self, chunk: ChunkId) -> bool {
         self.inner.engine.has_chunk(chunk).unwrap_or(false)
     }
 
-    /// Whether this disk would take a copy of a chunk.
+    /// Whether this disk has room for a copy of a chunk.
     pub(crate) fn has_room_for_copies(&self) -> bool {
         self.inner.engine.has_room_for_copies()
     }
 
-    /// Keeps a copy of a chunk that another replica has handed over, if it is the one that is named.
+    /// Stores a copy of a chunk from another replica, if it matches the expected length and digest.
     pub(crate) async fn keep_copy(
         &self,
         partition: PartitionId,

@@ -62,15 +62,15 @@ struct Inner {
     missing: MissingChunks,
     deletions: Deletions,
     recovery: RecoveryReport,
-    /// This start of the disk; nothing is answered from it before it is taken.
+    /// This start of the disk. The disk answers nothing until the start is confirmed.
     start: Start,
 }
 
 impl DiskReplica {
-    /// A disk that was opened. Blocks.
+    /// Wraps an opened disk. Blocks.
     ///
     /// # Errors
-    /// The disk takes no writes.
+    /// If the disk does not accept writes.
     pub(crate) fn new(
         engine: Engine,
         recovery: RecoveryReport,
@@ -147,7 +147,7 @@ impl DiskReplica {
         self.inner.start.standing() == StartStanding::Taken
     }
 
-    /// Why this disk takes no part now; `None`: it does, or will.
+    /// Why this disk is out of service; `None` if it is serving, or will be.
     pub(crate) fn is_over(&self) -> Option<String> {
         match self.inner.start.standing() {
             StartStanding::Refused(why) => Some(why),
@@ -178,7 +178,7 @@ impl DiskReplica {
     }
 
     /// Durably ends every identity that the disk has or may have had in a layout up to that version. Also moves past the horizon
-    /// that was seen from it; otherwise its next start would look like an old copy too.
+    /// that others have seen from it; otherwise its next start would look like an old copy too.
     pub(crate) async fn give_up(
         &self,
         partitions: u32,
@@ -199,7 +199,7 @@ impl DiskReplica {
         Ok(())
     }
 
-    /// The generation of a bucket that this disk holds; 0 where it knows none.
+    /// The generation of a bucket that this disk holds; 0 if it has none.
     pub(crate) fn generation_of(&self, bucket: BucketId) -> Generation {
         self.inner.generations.held(&self.inner.engine, bucket)
     }
@@ -209,18 +209,18 @@ impl DiskReplica {
         self.inner.members.partition_of_chunk(chunk)
     }
 
-    /// Adds how far this disk is where it is a new member.
+    /// Adds this disk's progress as a new member to `reply`.
     pub(crate) fn sync_status(&self, layout: &Layout, reply: &mut SyncStatusReply) {
         let (members, engine) = (&self.inner.members, &self.inner.engine);
         members.sync_status(engine, layout, reply);
     }
 
-    /// What decides this disk's part in its partitions.
+    /// What determines this disk's role in its partitions.
     pub(crate) fn basis(&self, layout: &Layout) -> Basis {
         self.inner.members.basis(&self.inner.engine, layout)
     }
 
-    /// Changes whenever this disk has taken in a layout, which is a moment after the process has learnt of it.
+    /// Changes whenever this disk has applied a layout, which is shortly after the process receives it.
     pub(crate) fn adoptions(&self) -> tokio::sync::watch::Receiver<u64> {
         self.inner.members.adoptions()
     }
@@ -231,7 +231,7 @@ impl DiskReplica {
         self.inner.horizon.wait_ms(now_ms, self.inner.max_skew_ms)
     }
 
-    /// Whether this disk is a member of anything and takes writes.
+    /// Whether this disk is a member of any partition and accepts writes.
     pub(crate) fn is_serving(&self) -> bool {
         self.inner.members.is_member() && self.inner.engine.takes_writes()
     }
@@ -245,11 +245,11 @@ impl DiskReplica {
         self.inner.engine.is_full()
     }
 
-    /// One bounded piece of compaction; whether there is more to do.
+    /// Runs one bounded piece of compaction, and returns whether there is more to do.
     pub(crate) async fn compact(&self, max_bytes: u64) -> Result<bool, EngineError> {
         let report = self.inner.engine.compact_once(max_bytes).await?;
         for rot in &report.rot {
-            // A row is the next scrub's: it takes more than asking for bytes.
+            // A damaged row is left to the next scrub: repairing it takes more than fetching bytes.
             if let Held::Chunk { id, .. } = rot.held {
                 self.note_rotten_chunk(id);
             }
@@ -311,8 +311,8 @@ impl DiskReplica {
         words
     }
 
-    /// The partition's and bucket's part of every decision; an error where the replica named is not this disk's
-    /// present identity in the partition.
+    /// The state of the partition and bucket that every decision depends on. Fails if `to` is not this disk's current identity in
+    /// the partition.
     fn guard(
         &self,
         to: Replica,
@@ -322,7 +322,7 @@ impl DiskReplica {
         self.guard_in(&self.inner.members.seats(), to, partition, bucket)
     }
 
-    /// As [`DiskReplica::guard`], under seats that the caller holds still.
+    /// As [`DiskReplica::guard`], with seats that the caller has locked.
     fn guard_in(
         &self,
         seats: &members::Seats<'_>,
@@ -349,7 +349,7 @@ impl DiskReplica {
         })
     }
 
-    /// Holds the generation that a request shows, durably, before anything is answered in it.
+    /// Durably adopts a request's generation before anything is answered in it.
     async fn adopt_generation(&self, bucket: BucketId, shown: Generation) -> Result<(), NodeError> {
         self.inner
             .generations
@@ -383,7 +383,7 @@ fn stale_epoch(guard: &Guard) -> Refusal {
     }
 }
 
-/// The epoch as a reader of chunks names it must be the replica's.
+/// Checks that the epoch in a request is the replica's.
 fn check_epoch(guard: &Guard, epoch: Epoch) -> Result<(), Refusal> {
     if guard.epoch == epoch {
         Ok(())

@@ -6,9 +6,9 @@ use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{ReadPartsReply, ReadPartsRequest};
 
-/// The most rows of one answer.
+/// The maximum number of rows in one answer.
 const ROWS_MAX: usize = 1_000;
-/// The most bytes of states in one answer: it must fit a frame.
+/// The maximum bytes of states in one answer: it must fit in a frame.
 const BYTES_MAX: usize = 2 * 1024 * 1024;
 
 impl DiskReplica {
@@ -44,7 +44,7 @@ impl DiskReplica {
         let mut bytes = 0;
         for (number, row) in found {
             bytes += row.state.len();
-            // Always at least one, so that the asker moves on.
+            // Always return at least one row, so that the caller makes progress.
             if bytes > BYTES_MAX && !rows.is_empty() {
                 is_complete = false;
                 break;

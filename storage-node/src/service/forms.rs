@@ -5,7 +5,7 @@ use ringfort_ring::level::Level;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::form::level_of;
 
-/// Lets a state in that may be stored now.
+/// Accepts a state only if its format may be stored now.
 pub(super) fn admit(layout: Option<&Layout>, state: &[u8]) -> Result<(), NodeError> {
     let reached = layout.map_or(Level::FIRST, |layout| layout.level);
     match level_of(state) {

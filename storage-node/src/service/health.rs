@@ -38,7 +38,7 @@ pub(super) fn repair_status(node: &Node) -> RepairStatusReply {
 }
 
 impl Node {
-    /// What it measures of its open disks.
+    /// The health measurements of its open disks.
     #[must_use]
     pub fn disk_healths(&self) -> Vec<DiskHealth> {
         self.disks_open().into_iter().map(disk_health).collect()

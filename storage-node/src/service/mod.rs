@@ -1,4 +1,4 @@
-//! One exhaustive match from request to the disk that carries it out.
+//! Dispatches each request to the disk that handles it, in one exhaustive match.
 
 mod forms;
 mod health;
@@ -192,7 +192,7 @@ async fn answer(node: &Node, peer: &Peer, request: Request, payload: Payload) ->
     }
 }
 
-/// Whether the writer of a chunk would read it from this replica first. One in this process prefers this node's disks.
+/// Whether the chunk's writer would read it from this replica first. A writer in this process prefers this node's disks.
 fn is_read_here(node: &Node, writer: &Peer, request: &StoreChunkRequest) -> bool {
     let is_in_process = *writer == Peer::Node(node.id());
     let rule = node
@@ -279,17 +279,17 @@ fn sync_status(node: &Node) -> SyncStatusReply {
         for disk in node.disks_open() {
             let why = disk.is_over();
             let is_closed = why.is_some();
-            // Who is told as closed is put out for good: not a disk that a restart or the others may cure.
+            // A disk reported as closed is put out for good, so omit one that a restart or other disks may fix.
             let is_curable = is_closed && !disk.is_lost();
             if !is_curable {
                 reply.used.push((disk.id(), disk.status().live_bytes));
                 reply.closed.extend(why.map(|why| (disk.id(), why)));
             }
-            // What an old copy takes itself for counts for nothing.
+            // What an old copy believes about itself does not count.
             if disk.is_taken() {
                 disk.sync_status(&layout, &mut reply);
                 if is_closed {
-                    // What it has copied is no reason to end a move.
+                    // What a closed disk has copied must not complete a move.
                     reply.synced.retain(|(of, ..)| *of != disk.id());
                 }
                 reply.horizons.push((disk.id(), disk.promised_up_to()));
@@ -312,8 +312,8 @@ fn status(node: &Node) -> NodeStatusReply {
     }
 }
 
-/// The node's part of a survey: its disks that are not lost. Those that wait for the control set to confirm them serve nobody, but
-/// they are there.
+/// The node's part of a survey: its disks that are not lost. This includes disks that are waiting for the control set to confirm
+/// them, although they do not serve yet.
 fn usable_disks(node: &Node) -> SurveyRecoveryReply {
     let disks = node.disks_open();
     let usable = disks.iter().filter(|disk| disk.is_over().is_none());

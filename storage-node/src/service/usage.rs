@@ -1,4 +1,4 @@
-//! How much buckets hold, by what each disk of the node has counted.
+//! How much buckets hold, according to the counts of each of the node's disks.
 
 use crate::node::Node;
 use crate::replica::node_error;
@@ -7,7 +7,7 @@ use ringfort_wire::message::{DiskUsage, UsageReply, UsageRequest};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// So long a disk that has not counted everything counts on; who asks again gets more of it done.
+/// How long a request lets a disk continue an unfinished count. The next request resumes it.
 const COUNT_FOR: Duration = Duration::from_secs(1);
 
 pub(super) async fn usage(node: &Node, request: &UsageRequest) -> Result<UsageReply, NodeError> {
@@ -19,12 +19,12 @@ pub(super) async fn usage(node: &Node, request: &UsageRequest) -> Result<UsageRe
     }
     let until = Instant::now() + COUNT_FOR;
     let mut disks = Vec::new();
-    // What an old copy holds counts for nothing.
+    // An old copy's data does not count.
     for disk in node.disks_open().into_iter().filter(|it| it.is_taken()) {
         let engine = disk.engine();
         let mut began = Instant::now();
         while engine.count_once().await.map_err(node_error)? && began < until {
-            // Clients' writes wait for each piece: half of the time is theirs.
+            // Client writes wait for each piece, so leave them half of the time.
             tokio::time::sleep(began.elapsed()).await;
             began = Instant::now();
         }
