@@ -239,7 +239,7 @@ impl Node {
         *self.inner.sweeps.lock()
     }
 
-    /// The sweep in progress, and any that have been requested.
+    /// The sweep in progress, and any that are ordered.
     pub(crate) fn sweep_board(&self) -> &SweepBoard {
         &self.inner.sweep_board
     }
@@ -266,7 +266,7 @@ impl Node {
         self.inner.scrubs.lock().status()
     }
 
-    /// Requests a scrub of every open disk.
+    /// Orders a scrub of every open disk.
     pub(crate) fn start_scrub(&self, request: &StartScrubRequest) -> StartScrubReply {
         let mut board = self.inner.scrubs.lock();
         let ordered = self.inner.disks.iter().map(|disk| {

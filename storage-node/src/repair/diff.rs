@@ -1,11 +1,11 @@
-//! Where two ordered listings differ, while both arrive in pieces. Pure.
+//! Finds the differences between two ordered listings that arrive in pieces. Pure.
 //!
 //! A difference is reported only in the range that both listings have covered: an entry that one side has not reached yet is not
 //! missing.
 
 use std::collections::VecDeque;
 
-/// An entry that one side lacks, or holds with another value.
+/// An entry that one side lacks, or holds with a different value.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Difference<K, V> {
     pub(crate) key: K,
@@ -13,7 +13,7 @@ pub(crate) struct Difference<K, V> {
     pub(crate) theirs: Option<V>,
 }
 
-/// How far a side has been looked at.
+/// How far a side has been examined.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Examined<K> {
     Nothing,
@@ -64,7 +64,7 @@ impl<K: Ord + Clone, V: PartialEq> Diff<K, V> {
         }
     }
 
-    /// Whether the next piece of this disk's own listing is wanted: it is the one that is behind.
+    /// Whether the next piece should come from this disk's own listing, because that one is behind.
     pub(crate) fn wants_mine(&self) -> bool {
         match (&self.mine.examined, &self.theirs.examined) {
             (Examined::Everything, _) => false,
@@ -74,12 +74,12 @@ impl<K: Ord + Clone, V: PartialEq> Diff<K, V> {
         }
     }
 
-    /// Whether both have been looked at to their ends.
+    /// Whether both listings have been examined to the end.
     pub(crate) fn is_done(&self) -> bool {
         self.mine.examined == Examined::Everything && self.theirs.examined == Examined::Everything
     }
 
-    /// The next piece of this disk's listing; `examined`: up to where it goes, `None`: to the end.
+    /// Adds the next piece of this disk's listing. `examined` is how far it reaches; `None` means to the end.
     pub(crate) fn feed_mine(
         &mut self,
         entries: impl IntoIterator<Item = (K, V)>,
@@ -88,7 +88,7 @@ impl<K: Ord + Clone, V: PartialEq> Diff<K, V> {
         self.mine.feed(entries, examined);
     }
 
-    /// The next piece of the other's listing.
+    /// Adds the next piece of the other listing.
     pub(crate) fn feed_theirs(
         &mut self,
         entries: impl IntoIterator<Item = (K, V)>,

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long readers by an older layout keep finding what a disk held.
+/// How long readers that use an older layout can still find what a disk held.
 pub(crate) const LEAVE_GRACE: Duration = Duration::from_secs(30);
 
 /// Remembers when the disk left each partition.
@@ -37,10 +37,11 @@ impl Leaver {
         !self.since.is_empty()
     }
 
-    /// Deletes what is past its grace period and on its new replicas; counts the rows and chunks. `joiner` reaches others.
+    /// Deletes what is past its grace period and present on its new replicas. Returns the number of rows and chunks deleted.
+    /// `joiner` is used to reach other nodes.
     ///
     /// # Errors
-    /// The engine's; what is left over goes the next time.
+    /// If the engine fails; the rest is deleted next time.
     pub(crate) async fn leave(
         &mut self,
         disk: &DiskReplica,
@@ -68,7 +69,7 @@ impl Leaver {
             .lacking(&partitions)
             .await?;
         for partition in &lacking {
-            // Looked at again after as much time.
+            // Check again after another grace period.
             self.since.insert(*partition, Instant::now());
         }
         if !lacking.is_empty() {

@@ -17,7 +17,7 @@ pub(crate) struct RateLimiter {
 }
 
 impl RateLimiter {
-    /// A limit of so many bytes per second, at least one.
+    /// A limit in bytes per second, at least one.
     pub(crate) fn new(bytes_per_s: u64) -> Self {
         Self {
             rate: Rate::new(bytes_per_s, BURST),
@@ -32,7 +32,7 @@ impl RateLimiter {
         tokio::time::sleep(wait).await;
     }
 
-    /// How long whoever takes them has to wait.
+    /// Charges the bytes, and returns how long the caller has to wait.
     fn charge(&self, now: Duration, bytes: usize) -> Duration {
         let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
         let mut meter = self.meter.lock();

@@ -1,5 +1,5 @@
-//! Scrub: a node reads everything on its disks back, one disk at a time, and mends what has rotted before anyone asks for
-//! it (DESIGN 5).
+//! Scrub (DESIGN 5): a node reads back everything on its disks, one disk at a time, and repairs damage before a client runs into
+//! it.
 //!
 //! A pass reads the segments in byte order, repairing each rotten record as it is found (`mend.rs`), then the anchor, then the
 //! index. Finally, segments with bytes that are no longer a record are emptied and removed. A scheduled pass is spread over the
@@ -30,15 +30,15 @@ pub(crate) use board::Board;
 /// The pace of a scrub.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ScrubPace {
-    /// From the begin of a disk's pass to the begin of its next. A pass takes about three quarters of it.
+    /// The time from the start of a disk's pass to the start of its next. A pass takes about three quarters of it.
     pub every: Duration,
-    /// The fewest bytes a second that a pass reads by itself.
+    /// The minimum read rate of a scheduled pass, in bytes per second.
     pub bytes_per_s_min: u64,
-    /// The most bytes a second that a pass reads, unless more were ordered.
+    /// The maximum read rate of a pass, unless a higher one was requested.
     pub bytes_per_s_max: u64,
-    /// Bytes read in one go.
+    /// Bytes read in one piece.
     pub piece_bytes: u64,
-    /// What cannot be mended is given up after so long without any progress, until the next pass.
+    /// After this long without progress, repairs are left for the next pass.
     pub patience: Duration,
 }
 
@@ -55,7 +55,7 @@ impl Default for ScrubPace {
     }
 }
 
-/// A disk that has not answered for so long is left alone until its next pass.
+/// A disk that has not answered for this long is skipped until its next pass.
 const HANGS_AFTER: Duration = Duration::from_secs(600);
 
 fn hung() -> EngineError {
@@ -65,7 +65,7 @@ fn hung() -> EngineError {
     }
 }
 
-/// The rate of passes by themselves: so that all of a node's bytes are read in three quarters of the time.
+/// The rate of scheduled passes: enough to read all of a node's bytes in three quarters of the interval.
 fn own_rate(pace: &ScrubPace, bytes: u64) -> u64 {
     let seconds = pace.every.as_secs().saturating_mul(3) / 4;
     let max = pace.bytes_per_s_max.max(1);
@@ -73,17 +73,17 @@ fn own_rate(pace: &ScrubPace, bytes: u64) -> u64 {
     (bytes / seconds.max(1)).clamp(min, max)
 }
 
-/// What scrubs work with.
+/// Everything that scrubs need.
 pub(crate) struct Scrubber<'a> {
     pub(crate) coordinator: Arc<Coordinator>,
     pub(crate) environment: Environment,
     pub(crate) pace: ScrubPace,
     pub(crate) board: &'a Mutex<Board>,
-    /// Told of each order.
+    /// Notified when a pass is ordered.
     pub(crate) ordered: &'a Notify,
 }
 
-/// What a disk kept of its passes. Blocks.
+/// The scrub state saved on a disk. Blocks.
 pub(crate) fn kept_on(engine: &Engine) -> Kept {
     let kept = engine.read_note();
     let kept = kept.and_then(|bytes| postcard::from_bytes(&bytes).ok());
@@ -93,7 +93,7 @@ pub(crate) fn kept_on(engine: &Engine) -> Kept {
 impl Scrubber<'_> {
     /// Scrubs forever.
     pub(crate) async fn run(&self, disks: &(dyn Fn() -> Vec<DiskReplica> + Sync)) {
-        /// The wall clock may be set: it is asked again after so long at the latest.
+        /// The longest wait before the wall clock is read again, since it may have been adjusted.
         const LOOK_MS: u64 = 60_000;
         loop {
             let ordered = self.ordered.notified();
@@ -106,7 +106,7 @@ impl Scrubber<'_> {
                     }
                 }
                 Next::Wait(ms) => {
-                    // Either is only a reason to look again.
+                    // Either an order or the timeout just means that it is time to check again.
                     let wait = Duration::from_millis(ms.min(LOOK_MS));
                     let _ = tokio::time::timeout(wait, ordered).await;
                 }
@@ -118,7 +118,7 @@ impl Scrubber<'_> {
         u64::try_from(self.pace.every.as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// Begins a pass, or goes on with it, until its end or until something else comes first.
+    /// Starts or resumes a pass, and runs it until it ends or is preempted.
     async fn scrub_disk(&self, disk: &DiskReplica, disks: &[DiskReplica], mut under_way: UnderWay) {
         let id = disk.id();
         let rate = match under_way.bytes_per_s {
@@ -146,7 +146,7 @@ impl Scrubber<'_> {
         }
     }
 
-    /// Shows how a pass ended; answers what is to be kept of it.
+    /// Records on the board how a pass ended, and returns the state to save.
     fn conclude(
         &self,
         id: DiskId,
@@ -183,7 +183,7 @@ impl Scrubber<'_> {
         Some(board.end(id, under_way.pass, self.every_ms()))
     }
 
-    /// Writes down how far the disk's passes are. What is lost of it costs reading again, no more.
+    /// Saves the progress of the disk's passes. Losing it only means reading some data again.
     async fn keep(&self, disk: &DiskReplica, kept: &Kept) {
         let Ok(bytes) = postcard::to_allocvec(kept) else {
             return;
@@ -194,12 +194,12 @@ impl Scrubber<'_> {
     }
 }
 
-/// A pass of one disk at work.
+/// A running pass over one disk.
 struct Pass<'a> {
     scrubber: &'a Scrubber<'a>,
     disk: &'a DiskReplica,
     id: DiskId,
-    /// Bytes a second.
+    /// Bytes per second.
     rate: u64,
     mending: Mending,
     under_way: UnderWay,
@@ -237,7 +237,7 @@ impl Pass<'_> {
         }
         if let Some(why) = doubt {
             self.under_way.pass.trouble = Some(if self.is_mending() {
-                // Last of all: it closes the disk for writes, and the next start needs whole segments to go by.
+                // Last of all: it closes the disk for writes, and the next start needs intact segments to rebuild from.
                 self.engine().doubt_index(&why);
                 format!("the index may be damaged, and the next start rebuilds it: {why}")
             } else {
@@ -262,7 +262,7 @@ impl Pass<'_> {
         board.show(self.id, &self.under_way.pass);
     }
 
-    /// Waits as long as so many bytes may take.
+    /// Waits as long as this many bytes take at the pass's rate.
     async fn pace(&self, bytes: u64) {
         let us = u128::from(bytes).saturating_mul(1_000_000) / u128::from(self.rate);
         let pause = Duration::from_micros(u64::try_from(us).unwrap_or(u64::MAX));
@@ -270,7 +270,7 @@ impl Pass<'_> {
     }
 
     async fn read_segments(&mut self) -> Result<Going, EngineError> {
-        /// So many bytes are read again at most after a restart.
+        /// At most this many bytes are read again after a restart.
         const KEEP_EVERY_BYTES: u64 = 256 << 20;
         let mut read_since_kept = 0_u64;
         let mut bad_places: Vec<BadPlace> = Vec::new();
@@ -281,14 +281,14 @@ impl Pass<'_> {
                 .board
                 .lock()
                 .going(self.id, &self.under_way.pass);
-            // Bad places of a segment are judged together, when it has been read.
+            // A segment's bad places are judged together, once all of it has been read.
             if going == Going::GivenUp || (going == Going::Interrupted && bad_places.is_empty()) {
                 return Ok(going);
             }
             let begun = Instant::now();
             let (until, piece_bytes) = (self.under_way.until, self.scrubber.pace.piece_bytes);
             let piece = self.engine().scrub_piece(at, until, piece_bytes);
-            // A disk that hangs must not hold up the scrubs of the others.
+            // A hung disk must not block the scrubs of the others.
             let piece = tokio::time::timeout(HANGS_AFTER, piece).await;
             let piece = piece.unwrap_or_else(|_| Err(hung()))?;
             self.under_way.pass.counts.records += piece.records;
@@ -321,7 +321,7 @@ impl Pass<'_> {
                     .kept_with(self.id, &self.under_way);
                 self.scrubber.keep(self.disk, &kept).await;
             }
-            // The reading itself took some of the time that the bytes may take.
+            // Subtract the time that the read itself took.
             let took = u64::try_from(begun.elapsed().as_micros()).unwrap_or(u64::MAX);
             let credit = u128::from(took) * u128::from(self.rate) / 1_000_000;
             let credit = u64::try_from(credit).unwrap_or(u64::MAX);
@@ -334,8 +334,8 @@ impl Pass<'_> {
         bad_places.is_empty() && self.mending.left() == 0
     }
 
-    /// Bytes of a segment that are no record: what they held is found rotten; what held nothing that counts is counted by
-    /// itself, and is well when the segment is gone.
+    /// Handles bytes of a segment that are not a record. Live records in them are reported as damaged. A place that held nothing
+    /// live is counted separately, and counts as repaired once the segment is gone.
     async fn judge(&mut self, places: Vec<BadPlace>) -> Result<(), EngineError> {
         for place in &places {
             tracing::warn!(
@@ -357,7 +357,7 @@ impl Pass<'_> {
         self.found(rotten).await
     }
 
-    /// Takes in what is rotten, and tries to mend it at once.
+    /// Notes damaged records, and tries to repair them at once.
     async fn found(&mut self, rotten: Vec<Rotten>) -> Result<(), EngineError> {
         let counts = &mut self.under_way.pass.counts;
         let is_news = self.mending.take_in(rotten, counts);
@@ -378,9 +378,9 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// Reads the index; says what is wrong and could not be put right.
+    /// Reads the index, and returns a description of any damage that was not repaired.
     async fn read_index(&mut self) -> Result<Option<String>, EngineError> {
-        // Not slower, for what is read is held as it was.
+        // Not at the slower rate, because the walk holds a snapshot of the index.
         let rate = Some(self.rate.max(self.scrubber.pace.bytes_per_s_max));
         let wrong = self.engine().walk_index(rate).await?;
         let Some(wrong) = wrong else {
@@ -403,7 +403,7 @@ impl Pass<'_> {
         Ok(None)
     }
 
-    /// Waits until everything found is well again, or nothing has become so for a long while.
+    /// Waits until everything found is repaired, or until there has been no progress for a long time.
     async fn await_mended(&mut self) -> Result<(), EngineError> {
         const LOOK: Duration = Duration::from_millis(250);
         const TRY_AGAIN: Duration = Duration::from_secs(5);
@@ -438,14 +438,14 @@ impl Pass<'_> {
         }
     }
 
-    /// Empties and removes the segments with bytes that nothing can name, so that no later start meets them.
+    /// Empties and removes the segments that contain unidentifiable bytes, so that no later start runs into them.
     async fn leave_bad_segments(&mut self) -> Result<(), EngineError> {
         const PIECE_BYTES: u64 = 16 << 20;
-        /// A segment that cannot be emptied is given up after so many pieces in which nothing was done.
+        /// Give up on emptying the segments after this many pieces without progress.
         const IDLE_MAX: u32 = 3;
         let counts = self.under_way.pass.counts;
         if counts.found() > 0 {
-            // Replay of the log begins behind what was rotten, whatever becomes of the segments.
+            // Make log replay start after the damage, whatever happens to the segments.
             self.engine().checkpoint().await?;
         }
         let bad_segments = std::mem::take(&mut self.under_way.bad_segments);

@@ -28,23 +28,23 @@ use std::time::Duration;
 
 /// How long one request of a sweep may take.
 const DEADLINE: Duration = Duration::from_secs(10);
-/// Rows, or chunks, asked for at once.
+/// Rows or chunks requested at once.
 const PIECE: u16 = 1_000;
-/// Partitions that one scan looks for.
+/// The maximum number of partitions in one scan.
 const LEAF_SETS_MAX: usize = 4_096;
 
 /// The pace of a sweep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SweepPace {
-    /// Between the end of a disk's sweep and the begin of its next.
+    /// The time between the end of a disk's sweep and the start of its next.
     pub every: Duration,
     /// Rows mended at the same time.
     pub rows_at_once: usize,
-    /// A row written within this time is left alone: it may be on its way.
+    /// A row written within this time is left alone: the write may still be in flight.
     pub settled_after: Duration,
-    /// Between the two looks that tell a lasting difference from writes in progress.
+    /// The time between the two comparisons that tell a lasting difference from writes in progress.
     pub second_look: Duration,
-    /// Between two pieces of a scan, so that clients have their turn.
+    /// The pause between two pieces of a scan, so that clients get their turn.
     pub pause: Duration,
 }
 
@@ -63,17 +63,17 @@ impl Default for SweepPace {
 /// What a sweep found and did.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SweepReport {
-    /// Replicas compared, a partition and a neighbour each.
+    /// Replicas compared, one per partition and neighbour.
     pub compared: u64,
     /// Of those, the ones that differed.
     pub differing: u64,
-    /// Rows in which they differed and that were mended.
+    /// Differing rows that were repaired.
     pub rows_mended: u64,
     /// Chunks that a side lacked, and that it was told to fetch.
     pub chunks_noted: u64,
-    /// Chunks that a side lacked and that nobody names: not fetched.
+    /// Chunks that a side lacked, but that are unreferenced and so were not fetched.
     pub chunks_unnamed: u64,
-    /// Comparisons and repairs that did not come to their end; the next sweep tries again.
+    /// Comparisons and repairs that failed; the next sweep tries again.
     pub failed: u64,
 }
 
@@ -92,7 +92,7 @@ impl SweepReport {
 /// The sweeps of a node since it started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SweepTotals {
-    /// How many were made.
+    /// How many have run.
     pub sweeps: u64,
     /// All of them together.
     pub all: SweepReport,
@@ -108,7 +108,7 @@ impl SweepTotals {
     }
 }
 
-/// What a sweep works with.
+/// Everything that a sweep needs.
 pub(crate) struct Sweeper {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) coordinator: Arc<Coordinator>,
@@ -132,7 +132,7 @@ struct Differing {
     chunks: u32,
 }
 
-/// What one replica holds more than the other, as sums.
+/// The difference between two replicas' sums.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Excess {
     rows: Leaves,
@@ -140,7 +140,7 @@ struct Excess {
 }
 
 impl Excess {
-    /// `None` if a side's answer makes no sense.
+    /// `None` if either side's answer is malformed.
     fn of(mine: &PartitionDigest, theirs: &PartitionDigest) -> Option<Self> {
         let less = |mine: &[u64], theirs: &[u64]| {
             Some(Leaves::from_sums(mine)?.less(&Leaves::from_sums(theirs)?))
@@ -155,8 +155,8 @@ impl Excess {
         (self.rows.occupied(), self.chunks.occupied())
     }
 
-    /// The leaves that differ, and by the same as at an earlier look. What is written meanwhile reaches the two sides at
-    /// different moments and makes leaves differ now by this and now by that; what a side lacks for good stays.
+    /// The leaves that differ by the same amount as in an earlier comparison. Writes in progress reach the two sides at different
+    /// times, so the differences that they cause keep changing; a lasting difference stays the same.
     fn leaves_as_before(&self, before: &Self) -> (u32, u32) {
         (
             self.rows.occupied() & !self.rows.differing(&before.rows),
@@ -168,7 +168,7 @@ impl Excess {
 /// What a disk compares in one sweep, by neighbour.
 pub(crate) struct Comparisons(BTreeMap<DiskId, Vec<Pair>>);
 
-/// What a disk's part of a sweep compares; the sweep's progress expects it from now on.
+/// Plans a disk's comparisons for a sweep, and adds them to the total in `progress`.
 pub(crate) fn expect_of(
     disk: &DiskReplica,
     layout: &Layout,
@@ -213,7 +213,7 @@ pub(crate) async fn sweep_disk(
     report
 }
 
-/// The partitions of a disk, by the member after it in each.
+/// A disk's partitions, grouped by the member that follows it in each.
 fn neighbours(disk: DiskId, layout: &Layout) -> BTreeMap<DiskId, Vec<Pair>> {
     let mut found: BTreeMap<DiskId, Vec<Pair>> = BTreeMap::new();
     for number in 0..layout.partition_count() {
@@ -231,7 +231,7 @@ fn neighbours(disk: DiskId, layout: &Layout) -> BTreeMap<DiskId, Vec<Pair>> {
         ) else {
             continue;
         };
-        // A new member has not copied everything yet, and does: until then a comparison says nothing.
+        // A new member is still copying, so comparing with it is meaningless.
         let newcomers = rule.newcomers();
         let is_settled = ![mine, theirs].iter().any(|one| newcomers.contains(one));
         if theirs.disk != disk && is_settled {
@@ -254,7 +254,7 @@ impl Sweeper {
         Ok(reply.0)
     }
 
-    /// The pairs that differ, at two looks.
+    /// The pairs that differ in two successive comparisons.
     async fn differing(
         &self,
         disk: &DiskReplica,
@@ -269,7 +269,7 @@ impl Sweeper {
         }
         tokio::time::sleep(self.pace.second_look).await;
         let again: Vec<Pair> = first.iter().map(|(pair, _)| *pair).collect();
-        // Counted once.
+        // A separate report, so that each pair is counted once.
         let mut second_look = SweepReport::default();
         let second = self.compare(disk, node, &again, &mut second_look).await;
         report.failed += second_look.failed;
@@ -291,7 +291,7 @@ impl Sweeper {
         differing
     }
 
-    /// The pairs whose sums differ now, and by what.
+    /// The pairs whose sums differ now, with the differences.
     async fn compare(
         &self,
         disk: &DiskReplica,
@@ -309,7 +309,7 @@ impl Sweeper {
             };
             let theirs = self.ask(node, request(|pair| pair.theirs)).await;
             let (Ok(mine), Ok(theirs)) = (disk.digests(&request(|pair| pair.mine)), theirs) else {
-                // Gone, or not there yet: its own sweep, or the next, will tell.
+                // The neighbour is gone or not up yet. Its own sweep, or the next one, makes the comparison.
                 report.failed += 1;
                 continue;
             };

@@ -14,7 +14,7 @@ pub(crate) struct SweepBoard {
     progress: SweepProgress,
 }
 
-/// How far the sweep in progress is, in replicas of partitions.
+/// The progress of the current sweep, in replicas of partitions.
 #[derive(Debug, Default)]
 pub(crate) struct SweepProgress {
     done: AtomicU64,
@@ -22,13 +22,13 @@ pub(crate) struct SweepProgress {
 }
 
 impl SweepProgress {
-    /// More replicas are to be compared.
+    /// Adds replicas to be compared.
     pub(crate) fn expect(&self, replicas: usize) {
         let replicas = u64::try_from(replicas).unwrap_or(u64::MAX);
         self.total.fetch_add(replicas, Ordering::Relaxed);
     }
 
-    /// So many were.
+    /// Counts replicas as compared.
     pub(crate) fn advance(&self, replicas: usize) {
         let replicas = u64::try_from(replicas).unwrap_or(u64::MAX);
         self.done.fetch_add(replicas, Ordering::Relaxed);
@@ -39,7 +39,7 @@ impl SweepProgress {
 struct State {
     /// Ordered sweeps that have begun.
     begun: u64,
-    /// Whether one is ordered that has not begun.
+    /// Whether an ordered sweep is waiting to begin.
     is_ordered: bool,
     /// The number of the ordered sweep in progress.
     current: Option<u64>,
@@ -69,7 +69,7 @@ impl SweepBoard {
         }
     }
 
-    /// A sweep begins; whether it was ordered.
+    /// Records the start of a sweep, and returns whether it was ordered.
     pub(crate) fn begin(&self, now_ms: u64) -> bool {
         self.progress.done.store(0, Ordering::Relaxed);
         self.progress.total.store(0, Ordering::Relaxed);
@@ -83,7 +83,7 @@ impl SweepBoard {
         is_ordered
     }
 
-    /// It has ended.
+    /// Records the end of the sweep.
     pub(crate) fn end(&self, now_ms: u64, report: &SweepReport) {
         let mut state = self.state.lock();
         let compared = Compared {
@@ -102,17 +102,17 @@ impl SweepBoard {
         }
     }
 
-    /// How far the sweep in progress is.
+    /// The progress of the current sweep.
     pub(crate) fn progress(&self) -> &SweepProgress {
         &self.progress
     }
 
-    /// What the last sweep found; `None`: none has ended.
+    /// What the last sweep found; `None` if none has ended.
     pub(crate) fn compared(&self) -> Option<Compared> {
         self.state.lock().compared
     }
 
-    /// How far ordered sweeps are, on disks with so many registers and missing chunks.
+    /// The status of ordered sweeps, given the disks' numbers of rows and missing chunks.
     pub(crate) fn status(&self, rows: u64, missing_chunks: u64) -> RepairStatusReply {
         let state = self.state.lock();
         RepairStatusReply {

@@ -18,12 +18,12 @@ use std::time::Duration;
 use tokio::sync::futures::OwnedNotified;
 use tokio::sync::watch;
 
-/// How long a competing Prepare is held while a promise awaits its Accept, in milliseconds: about as long as an
-/// Accept takes. It keeps two proposers from killing each other's rounds forever.
+/// How long a competing Prepare is held while a promise awaits its Accept, in milliseconds: about as long as an Accept takes.
+/// This keeps two proposers from preempting each other forever.
 const HOLD_MS: u64 = 20;
 
 impl DiskReplica {
-    /// Promises a ballot, and shows what is durably accepted.
+    /// Promises a ballot, and returns what is durably accepted.
     pub(crate) async fn prepare(&self, request: PrepareRequest) -> Result<PrepareReply, NodeError> {
         let key = &request.key;
         let claim = &request.claim;
@@ -32,13 +32,13 @@ impl DiskReplica {
         loop {
             self.inner.members.settled(request.partition).await?;
             let found = self.find_row(key)?;
-            // A disk that is closed for writes promises nothing: an Accept whose sync failed may still be found by the
-            // next start, and a promise given in between would have hidden it.
+            // A disk that is closed for writes makes no promises: the next start may still find an Accept whose fsync failed, and
+            // a promise given in between would have hidden it.
             self.inner.engine.check_writes().map_err(node_error)?;
             let now_ms = self.inner.environment.now_ms();
             let wait = {
                 let mut shard = self.inner.slots.lock(key);
-                // Held until the promise is given: none is given in an epoch that is over.
+                // Held until the promise is given, so that none is given in an epoch that has ended.
                 let seats = self.inner.members.seats();
                 let guard = self.guard_in(&seats, request.to, request.partition, key.bucket)?;
                 let Some(row) = self.row_now(&found) else {
@@ -50,7 +50,7 @@ impl DiskReplica {
                     return Ok(PrepareReply::Refused(refusal));
                 }
                 if let Some(fate) = shard.pending(key) {
-                    // What is accepted is shown once it is durable: never hidden, never shown too early.
+                    // Wait for the pending Accept: it must be neither hidden nor reported before it is durable.
                     Wait::Fate(fate)
                 } else if let Some((changed, left_ms)) = may_hold
                     .then(|| shard.awaited(key, durable, now_ms, HOLD_MS))
@@ -71,7 +71,7 @@ impl DiskReplica {
             };
             match wait {
                 Wait::Fate(mut fate) => {
-                    // The sender never goes away without a word. If it did, looking again might spin.
+                    // The sender always sends before it is dropped. If it did not, retrying could spin.
                     if fate.wait_for(Option::is_some).await.is_err() {
                         return Err(unavailable());
                     }
@@ -90,7 +90,7 @@ impl DiskReplica {
         }
     }
 
-    /// Accepts a value: acknowledged when it is fsynced.
+    /// Accepts a value, and acknowledges it once it is fsynced.
     pub(crate) async fn accept(
         &self,
         request: AcceptRequest,
@@ -104,14 +104,15 @@ impl DiskReplica {
             ..
         } = &request;
         self.adopt_generation(key.bucket, claim.generation).await?;
-        // An identity round or a replay is repair, and goes on.
+        // Identity rounds and replays are repairs, so they proceed even on a full disk.
         if claim.born.is_some()
             && AcceptRequest::takes_room(key, state.len(), body.len())
             && self.inner.engine.is_full()
         {
             return Err(node_error(EngineError::Full));
         }
-        // Before the lock: while the disk stalls, what its senders give up must not pile up in the queue.
+        // Reserve before taking the lock: while the disk stalls, requests that their senders abandon must not pile up in the
+        // queue.
         let bytes = u32::try_from(state.len().saturating_add(body.len())).unwrap_or(u32::MAX);
         let room = self.inner.engine.reserve_row(bytes).await;
         let room = room.map_err(node_error)?;
@@ -122,9 +123,9 @@ impl DiskReplica {
             let mut earlier = match self.admit_accept(&request, &body, not_before_ms, &found)? {
                 Admitted::Answered(reply) => return Ok(reply),
                 Admitted::Submitted(commit) => {
-                    // A body beside the state is the whole body: there are no chunks to look for.
+                    // An inline body is the whole body, so there are no chunks to look for.
                     let deciding = self.clone().decide(request, body.is_empty(), commit, room);
-                    // The caller may go away; the record goes its way.
+                    // Runs to completion even if the caller goes away.
                     let deciding = Unstoppable::new(Box::pin(deciding));
                     deciding.await.map_err(node_error)?;
                     return Ok(AcceptReply::Accepted);
@@ -145,7 +146,7 @@ impl DiskReplica {
         }
     }
 
-    /// Judges an Accept, and gives its record its place in the log where it is to have one.
+    /// Checks an Accept, and queues its record in the log if it needs one.
     fn admit_accept(
         &self,
         request: &AcceptRequest,
@@ -163,7 +164,7 @@ impl DiskReplica {
         };
         let durable = row.map_or(Ballot::ZERO, |row| row.ballot);
         let slot = shard.slot(key, durable);
-        // Held until the record has its place in the log: no generation rises in between.
+        // Held until the record has its place in the log, so that no generation rises in between.
         let admission = self.inner.generations.admission();
         guard.generation = admission.held(&self.inner.engine, key.bucket);
         let accepting = match acceptor::accept(&slot, &guard, claim) {
@@ -175,9 +176,9 @@ impl DiskReplica {
                 return Ok(Admitted::Answered(AcceptReply::Accepted));
             }
             (Accepting::AlreadyQueued, Some(fate)) => return Ok(Admitted::OnItsWay(fate)),
-            // Decided between two looks at the same lock: not possible, but no reason to guess.
+            // Impossible, because both values were read under the same lock. Fail rather than guess.
             (Accepting::AlreadyQueued, None) => return Err(unavailable()),
-            // One at a time: the later may fail first, and the next Prepare would not hear of the earlier.
+            // One at a time: the later Accept could fail first, and the next Prepare would then miss the earlier one.
             (Accepting::Append, Some(earlier)) => return Ok(Admitted::Behind(earlier)),
             (Accepting::Append, None) => {}
         }
@@ -196,7 +197,7 @@ impl DiskReplica {
         Ok(Admitted::Submitted(commit))
     }
 
-    /// Waits for the commit of an Accept, and tells the register how it ended.
+    /// Waits for an Accept's commit, and reports the result to the register.
     async fn decide(
         self,
         request: AcceptRequest,
@@ -217,15 +218,15 @@ impl DiskReplica {
         done
     }
 
-    /// Raises the horizon over what was accepted without a promise too, a replay of an old value also: an old copy of this
-    /// disk is told by its horizon. Off the path; one write a second covers all.
+    /// Raises the horizon above a ballot that was accepted, even without a promise or as a replay of an old value, because an old
+    /// copy of this disk is recognised by its horizon. Runs in the background; one write per second covers all Accepts.
     async fn cover_accepted(self, ballot: Ballot) {
         if let Err(error) = self.inner.horizon.show_life(ballot.time).await {
             tracing::warn!(%error, "cannot raise the promise horizon above what was accepted");
         }
     }
 
-    /// Shows what is durably accepted.
+    /// Returns what is durably accepted.
     pub(crate) async fn read(
         &self,
         request: ReadRequest,
@@ -233,7 +234,7 @@ impl DiskReplica {
         let key = &request.key;
         self.adopt_generation(key.bucket, request.generation)
             .await?;
-        // A compaction may move the body between the look and the read: then look again.
+        // The loop below retries if compaction moves the body between the lookup and the read.
         self.inner.members.settled(request.partition).await?;
         for _ in 0..3 {
             let guard = self.guard(request.to, request.partition, key.bucket)?;
@@ -269,7 +270,8 @@ impl DiskReplica {
                     return Ok((reply, body));
                 }
                 Err(error @ EngineError::Corrupt { .. }) => {
-                    // The row itself is good and counts; who wants the body sees that its length is not the state's.
+                    // The row itself is intact and counts. A caller that wants the body sees that its length does not match the
+                    // state.
                     tracing::error!(%error, "an inline body is damaged; reading it from another replica");
                     let reply = ReadReply::Row {
                         accepted: row.ballot,
@@ -283,12 +285,12 @@ impl DiskReplica {
         Err(unavailable())
     }
 
-    /// What is stored for a register: to be asked before a lock is taken, for it may wait for the disk.
+    /// Looks up a register's row. Call it before taking a lock, because it may wait for the disk.
     pub(super) fn find_row(&self, key: &RowKey) -> Result<FoundRow, NodeError> {
         self.inner.engine.find_row(key).map_err(node_error)
     }
 
-    /// The same now, without waiting; `None` if it has to be found again.
+    /// The found row as it is now, without waiting; `None` if it must be looked up again.
     pub(super) fn row_now(&self, found: &FoundRow) -> Option<Option<StoredRow>> {
         match self.inner.engine.row_now(found) {
             RowNow::Is(row) => Some(row),
@@ -301,16 +303,16 @@ impl DiskReplica {
     }
 }
 
-/// What becomes of an Accept.
+/// The outcome of admitting an Accept.
 enum Admitted {
     Answered(AcceptReply),
     /// Its record has its place in the log, and the register waits for [`DiskReplica::decide`].
     Submitted(Commit),
-    /// The same Accept came before, and is on its way to disk.
+    /// The same Accept arrived earlier, and is being written.
     OnItsWay(watch::Receiver<Fate>),
-    /// Another one of the register is, and has to be decided first.
+    /// Another Accept of the register is being written, and must be decided first.
     Behind(watch::Receiver<Fate>),
-    /// The row that was found may be another by now.
+    /// The row may have changed since it was looked up.
     FindAgain,
 }
 
@@ -320,7 +322,7 @@ enum Wait {
     Horizon,
 }
 
-/// The time before which a value must not be accepted. Only what holds a form can name one.
+/// The time before which a value must not be accepted. Only states that need a feature level above 0 can have one.
 fn not_before_ms(key: &RowKey, state: &[u8]) -> u64 {
     let may_name = key.part.is_none() && level_of(state).is_some_and(|level| level > Level(0));
     let state = may_name.then(|| KeyState::decode(state).ok()).flatten();

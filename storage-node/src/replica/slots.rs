@@ -1,7 +1,7 @@
 //! The state of a register that is not on disk: promises, and Accepts that are being written.
 //!
-//! A promise may be forgotten only upwards: an entry that is dropped leaves its ballot in a mark that stands for
-//! every register without an entry. So memory is bounded, and a forgotten promise costs a refusal at worst.
+//! Forgetting a promise can only raise it: a dropped entry leaves its ballot in a high-water mark that applies to every register
+//! without an entry. So memory is bounded, and a forgotten promise costs a refusal at worst.
 
 use crate::engine::EngineError;
 use parking_lot::{Mutex, MutexGuard};
@@ -17,10 +17,10 @@ use tokio::sync::futures::OwnedNotified;
 use tokio::sync::{Notify, watch};
 
 const SHARDS: usize = 64;
-/// Entries of a shard above which old promises are forgotten upwards.
+/// The number of entries in a shard above which old promises are folded into the mark.
 const ENTRIES_MAX: usize = 512;
 
-/// How an Accept on its way ended; `None`: still on its way.
+/// The result of a pending Accept; `None` while it is still being written.
 pub(super) type Fate = Option<Result<(), EngineError>>;
 
 pub(super) struct Slots {
@@ -37,14 +37,14 @@ struct Entry {
     promised: Ballot,
     promised_ms: u64,
     pending: Option<Pending>,
-    /// Told when a pending Accept is decided, or one arrives. Made by the first who waits: mostly nobody does.
+    /// Notified when an Accept arrives or is decided. Created by the first waiter; usually there is none.
     changed: OnceCell<Arc<Notify>>,
 }
 
-/// An Accept on its way to disk.
+/// An Accept that is being written to disk.
 struct Pending {
     ballot: Ballot,
-    /// Made by the first who waits.
+    /// Created by the first waiter.
     fate: OnceCell<watch::Sender<Fate>>,
 }
 
@@ -88,14 +88,14 @@ impl Shard {
         }
     }
 
-    /// The Accept on its way to disk.
+    /// The Accept that is being written, if any.
     pub(super) fn pending(&self, key: &RowKey) -> Option<watch::Receiver<Fate>> {
         let pending = self.entries.get(key)?.pending.as_ref()?;
         let fate = pending.fate.get_or_init(|| watch::Sender::new(None));
         Some(fate.subscribe())
     }
 
-    /// A promise younger than `hold_ms` whose Accept has not come: what to wait on, and how long it is young yet.
+    /// If a promise younger than `hold_ms` still awaits its Accept: what to wait on, and the remaining hold time.
     pub(super) fn awaited(
         &self,
         key: &RowKey,
@@ -109,7 +109,7 @@ impl Shard {
         }
         let left_ms = (entry.promised_ms + hold_ms).checked_sub(now_ms)?;
         (left_ms > 0 && left_ms <= hold_ms).then(|| {
-            // Made under the lock: it hears of an Accept that arrives before it is first waited on.
+            // Created under the lock, so that it also catches an Accept that arrives before it is first polled.
             let changed = entry.changed.get_or_init(Arc::default);
             (Arc::clone(changed).notified_owned(), left_ms)
         })
@@ -120,7 +120,7 @@ impl Shard {
         self.forget();
     }
 
-    /// Notes an Accept on its way; the promise rises with it, at once.
+    /// Records a pending Accept, and raises the promise to its ballot at once.
     pub(super) fn accepting(&mut self, key: &RowKey, ballot: Ballot, now_ms: u64) {
         let entry = self.raise(key, ballot, now_ms);
         entry.pending = Some(Pending {
@@ -128,8 +128,7 @@ impl Shard {
             fate: OnceCell::new(),
         });
         entry.tell_changed();
-        // Only now, when the entry says that it must stay: an Accept on its way that was forgotten would be hidden
-        // from the next Prepare.
+        // Only after `pending` has pinned the entry: a forgotten pending Accept would be hidden from the next Prepare.
         self.forget();
     }
 
@@ -146,7 +145,7 @@ impl Shard {
         entry
     }
 
-    /// An Accept is durable or has failed.
+    /// Records that an Accept is durable or has failed.
     pub(super) fn decided(&mut self, key: &RowKey, ballot: Ballot, done: &Result<(), EngineError>) {
         let Some(entry) = self.entries.get_mut(key) else {
             return;
@@ -158,7 +157,7 @@ impl Shard {
         }
         entry.tell_changed();
         let durable = if done.is_ok() { ballot } else { Ballot::ZERO };
-        // The row itself remembers a promise as high as its ballot.
+        // The row itself implies a promise as high as its ballot.
         if entry.pending.is_none() && entry.promised <= durable.max(self.forgotten) {
             self.entries.remove(key);
         }

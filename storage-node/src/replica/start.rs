@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 const FILE_NAME: &str = "boot";
 const FORMAT_VERSION: u8 = 1;
-/// So many starts that were never taken are remembered.
+/// How many unconfirmed starts are remembered.
 const UNFINISHED_MAX: usize = 1_024;
 
 /// This start of a disk.
@@ -26,22 +26,22 @@ const UNFINISHED_MAX: usize = 1_024;
 pub(crate) struct Start {
     path: PathBuf,
     own: BootId,
-    /// The starts that the disk knew of when this one began.
+    /// The starts that the disk knew about when this one began.
     known: Vec<BootId>,
     standing: Mutex<StartStanding>,
-    /// Where the layout stands that has taken this start: older ones say nothing about it.
+    /// The era and version of the layout that confirmed this start; older layouts say nothing about it.
     taken_at: Mutex<(Era, u64)>,
     was_old_copy: AtomicBool,
 }
 
-/// How far a start has come.
+/// The status of a start.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum StartStanding {
-    /// The control set has not said yet whether this is the disk's newest copy.
+    /// The control set has not yet confirmed that this is the disk's newest copy.
     Asking,
     /// It may vote.
     Taken,
-    /// It may not, and why, for an operator.
+    /// It may not vote; the text tells an operator why.
     Refused(String),
 }
 
@@ -56,7 +56,7 @@ impl Start {
     /// disk as an old copy, because its history is unknown.
     ///
     /// # Errors
-    /// The system's.
+    /// If the file cannot be read or written.
     pub(crate) fn note(folder: &Path, own: BootId) -> Result<Self, FileError> {
         let path = folder.join(FILE_NAME);
         let mut noted = match sealed::read(&path, Secrecy::Plain, |bytes| decode(&path, bytes)) {
@@ -82,7 +82,7 @@ impl Start {
         })
     }
 
-    /// A start that was taken, of a disk that is no folder.
+    /// A confirmed start, for a disk without a folder.
     #[cfg(test)]
     pub(crate) fn taken_for_test() -> Self {
         Self {
@@ -100,21 +100,20 @@ impl Start {
         self.own
     }
 
-    /// The starts that the disk knew of when this one began.
+    /// The starts that the disk knew about when this one began.
     pub(crate) fn known(&self) -> &[BootId] {
         &self.known
     }
 
-    /// Whether a layout leaves the disk to this start; else another copy of the disk has started since.
+    /// Whether a layout is consistent with this start. If not, another copy of the disk has started since.
     pub(crate) fn agrees_with(&self, place: (Era, u64), named: Option<BootId>) -> bool {
         place < *self.taken_at.lock() || named.is_none_or(|named| named == self.own)
     }
 
-    /// The control set has taken this start, as the layout of that place says. Blocks on the disk; the disk may vote when
-    /// it returns.
+    /// Records that the control set confirmed this start in the layout at `place`. Blocks; the disk may vote once it returns.
     ///
     /// # Errors
-    /// The system's; then it may not vote.
+    /// If the file cannot be written; the disk may not vote then.
     pub(crate) fn finish(&self, place: (Era, u64)) -> Result<(), FileError> {
         *self.taken_at.lock() = place;
         let noted = Noted {
@@ -126,30 +125,30 @@ impl Start {
         Ok(())
     }
 
-    /// This start does not vote, for that reason.
+    /// Bars this start from voting, for the given reason.
     pub(crate) fn refuse(&self, why: String) {
         *self.standing.lock() = StartStanding::Refused(why);
     }
 
-    /// The disk was an old copy of itself when it started.
+    /// Notes that the disk was an old copy of itself when it started.
     pub(crate) fn note_old_copy(&self) {
         self.was_old_copy.store(true, Ordering::Relaxed);
     }
 
-    /// Whether it was.
+    /// Whether the disk was an old copy when it started.
     pub(crate) fn was_old_copy(&self) -> bool {
         self.was_old_copy.load(Ordering::Relaxed)
     }
 
-    /// How far it has come.
+    /// The status of this start.
     pub(crate) fn standing(&self) -> StartStanding {
         self.standing.lock().clone()
     }
 }
 
-/// Makes room for one start more. Any of them may have been taken without hearing of it. It was the last of those that a
-/// control set decided on: one of the first, if that has been away since, or of the last, if it is back. So what goes is
-/// from the middle.
+/// Makes room for one more start. Any start may have been confirmed without the disk hearing of it. The one that matters is the
+/// last that a control set decided on: one of the first if the set has been unreachable since, or one of the last if it is back.
+/// So entries are dropped from the middle.
 fn thin(unfinished: &mut Vec<BootId>) {
     if let Some(surplus) = (unfinished.len() + 1).checked_sub(UNFINISHED_MAX) {
         let from = (unfinished.len() - surplus) / 2;

@@ -22,22 +22,22 @@ use std::time::Duration;
 /// How garbage is collected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GarbagePace {
-    /// Between the end of a pass and the begin of the next.
+    /// The time between the end of a pass and the start of the next.
     pub every: Duration,
-    /// Between the begin of a look at the chunks and that of the next, at most: it costs a read of each of them.
+    /// The longest rest between the starts of two scans of the chunks. A scan costs one read per chunk.
     pub chunks_every: Duration,
-    /// Chunks that one pass reads, about; the next goes on behind them.
+    /// Roughly how many chunks one pass reads; the next pass continues after them.
     pub chunks_at_once: usize,
-    /// A tombstone is kept so long: longer than any message may be on its way, and than retries are remembered.
+    /// How long a tombstone is kept: longer than any message can be in flight, and longer than retries are remembered.
     pub tombstone_age: Duration,
-    /// An operation that began so long ago is not let begin a round any more, and what it left behind goes. Longer than
-    /// the longest upload of one body.
+    /// An operation this old may no longer start a round, and what it left behind is deleted. Must exceed the longest upload of
+    /// one body.
     pub orphan_age: Duration,
-    /// How long readers in progress keep chunks that nobody names any more.
+    /// How long unreferenced chunks are kept for reads in progress.
     pub delete_grace: Duration,
-    /// Between two pieces, and between two owners that others are asked about.
+    /// The pause between two pieces, and between two owners that other replicas are asked about.
     pub pause: Duration,
-    /// Tombstones gathered before they are dropped, about: their keys are in memory.
+    /// Roughly how many tombstones are gathered before they are dropped; their keys are held in memory.
     pub tombstones_at_once: usize,
 }
 
@@ -47,7 +47,7 @@ impl Default for GarbagePace {
         Self {
             every: Duration::from_secs(600),
             chunks_every: Duration::from_secs(2 * 60 * 60),
-            // On a spinning disk a minute and a half of ten.
+            // On a spinning disk, a minute and a half out of every ten.
             chunks_at_once: 10_000,
             tombstone_age: DAY,
             orphan_age: DAY,
@@ -63,7 +63,7 @@ impl GarbagePace {
         millis(self.tombstone_age)
     }
 
-    /// How long chunks are left alone between two passes over them; shorter where orphans come of age sooner.
+    /// The time between two scans of the chunks; shorter if the orphan age is short.
     pub(crate) fn chunks_rest(&self) -> Duration {
         self.chunks_every.min(self.orphan_age / 12)
     }
@@ -80,25 +80,25 @@ fn millis(span: Duration) -> u64 {
 /// What a pass found and did.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct GarbageReport {
-    /// Tombstones met, young ones too, in partitions whose first member this is.
+    /// Tombstones found, including young ones, in partitions of which this disk is the first member.
     pub tombstones: u64,
     /// Tombstones that were dropped from all replicas.
     pub rows_dropped: u64,
-    /// Partitions whose floor was raised for it.
+    /// Partitions whose floor was raised to drop them.
     pub floors_raised: u64,
-    /// Partitions left alone because a member was away or lacked a tombstone.
+    /// Partitions skipped because a member was unreachable or lacked a tombstone.
     pub partitions_waiting: u64,
-    /// Registers of parts of ended uploads that were emptied.
+    /// Part registers that were emptied because their upload had ended.
     pub parts_emptied: u64,
     /// Registers in removed buckets that were emptied.
     pub rows_buried: u64,
-    /// Operations and uploads that nothing names, whose chunks were found; counted by each disk that had some.
+    /// Unreferenced operations and uploads whose chunks were found; counted by each disk that had some.
     pub orphans: u64,
-    /// Their chunks, sent to be deleted on all replicas.
+    /// Their chunks, whose deletion was requested on all replicas.
     pub chunks_deleted: u64,
-    /// Bytes of those chunks, of one replica each.
+    /// The size of those chunks in bytes, counting one replica of each.
     pub chunk_bytes_deleted: u64,
-    /// Steps that did not come to their end; the next pass tries again.
+    /// Steps that failed; the next pass tries again.
     pub failed: u64,
 }
 
@@ -126,7 +126,7 @@ impl GarbageReport {
 /// The passes of a node since it started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct GarbageTotals {
-    /// How many were made.
+    /// How many have run.
     pub passes: u64,
     /// All of them together.
     pub all: GarbageReport,

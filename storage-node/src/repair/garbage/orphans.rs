@@ -16,37 +16,37 @@ use std::collections::hash_map::Entry;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Owners remembered in one pass: their chunks are met one by one, all over the disk.
+/// How many owners one pass remembers: their chunks turn up one by one, all over the disk.
 const JUDGED_MAX: usize = 1_000;
-/// Ids of chunks that they name, remembered with them: a large object names a quarter of a million.
+/// How many of their chunk ids it remembers: a large object has a quarter of a million.
 const NAMED_MAX: usize = 1_000_000;
 
-/// How much longer than its grace a chunk counts as being deleted.
+/// How long after its grace period a chunk still counts as being deleted.
 const DELETION: Duration = Duration::from_secs(5);
 
-/// How many versions of a key are looked at for the one that an operation has made.
+/// How many versions of a key are searched for the one that an operation created.
 const VERSIONS_NEAR: usize = 64;
 
-/// What became of owners that this pass has met.
+/// The verdicts on the owners that this pass has seen.
 #[derive(Debug, Default)]
 pub(super) struct Judged {
     fates: HashMap<ChunkOwner, Fate>,
-    /// The ids of chunks in all of them.
+    /// The total number of chunk ids in `fates`.
     named: usize,
 }
 
 #[derive(Clone, Debug)]
 enum Fate {
-    /// Alive, by a read: these are spared.
+    /// A read showed it alive: these chunks are spared.
     Living(Owned),
-    /// After an identity write with a bound, or in a removed bucket: all but these go.
+    /// Dead after an identity write with a bound, or in a removed bucket: all chunks except these are deleted.
     Dead(Owned),
-    /// Not to be found out in this pass.
+    /// Could not be determined in this pass.
     Unknown,
 }
 
 impl Fate {
-    /// What to do with a chunk, if that is known: `true`, delete it.
+    /// Whether to delete a chunk, if that is known.
     fn of(&self, chunk: ChunkId) -> Option<bool> {
         match self {
             Self::Living(owned) if is_spared(owned, chunk) => Some(false),
@@ -67,13 +67,14 @@ impl Judged {
             self.fates.clear();
             self.named = 0;
         }
-        // One that takes another's place counts twice: then there is room for less.
+        // An entry that replaces another is counted twice, which only makes the cache clear sooner.
         self.named = self.named.saturating_add(named);
         self.fates.insert(owner.clone(), fate);
     }
 }
 
-/// What one value of a key names of its owners: each is asked about once, for a long list of chunks has to be fetched.
+/// The chunks that one value of a key refers to, by owner. Each owner is resolved once, because a long chunk list has to be
+/// fetched.
 #[derive(Default)]
 struct Named(HashMap<ChunkOwner, Owned>);
 
@@ -92,7 +93,7 @@ impl Named {
     }
 }
 
-/// A key, and where it is.
+/// A key, with its bucket and partition.
 type Key = (BucketId, PartitionId, ObjectKey);
 
 impl Pass<'_> {
@@ -148,7 +149,7 @@ impl Pass<'_> {
         self.delete(dead);
     }
 
-    /// Whether an older version that this disk holds names the chunk. It is looked for where it mostly is.
+    /// Whether an older version on this disk refers to the chunk. Searches only the likeliest versions.
     fn is_of_version(&self, owner: &ChunkOwner, chunk: ChunkId) -> bool {
         let versions = self.disk.own_versions(owner, VERSIONS_NEAR);
         let mut versions = versions.iter();
@@ -165,7 +166,7 @@ impl Pass<'_> {
     ) -> Result<Vec<ChunkRef>, ReadError> {
         let bucket = self.bucket_of(key.0, key.1, row).await?;
         if self.is_removed(key.0, bucket.generation).await {
-            // Nothing names anything there, and nothing ever will: no request in it can be carried out any more.
+            // Nothing in a removed bucket refers to a chunk, or ever will: no request can succeed there any more.
             for (_, owner) in chunks {
                 self.bury(owner, Owned::Nothing);
             }
@@ -195,7 +196,7 @@ impl Pass<'_> {
         Ok(dead)
     }
 
-    /// Those that a linearizable read does not show alive, and that are old enough to be judged.
+    /// The chunks that are old enough to be judged, and that a linearizable read does not show to be alive.
     async fn filter_by_read(
         &mut self,
         bucket: BucketRef,
@@ -225,7 +226,7 @@ impl Pass<'_> {
         Ok(suspects)
     }
 
-    /// An owner is dead, but for what the value chosen with the bound names. Counted once a pass.
+    /// Marks an owner as dead, except for the chunks named by the value chosen with the bound. Counted once per pass.
     fn bury(&mut self, owner: &ChunkOwner, owned: Owned) {
         let is_known = matches!(self.judged.fates.get(owner), Some(Fate::Dead(_)));
         if !is_known {
@@ -234,7 +235,7 @@ impl Pass<'_> {
         }
     }
 
-    /// Has the chunks deleted on all their replicas, once readers have had their time.
+    /// Requests deletion of the chunks on all their replicas, after the grace period for readers.
     fn delete(&mut self, chunks: Vec<ChunkRef>) {
         if chunks.is_empty() {
             return;

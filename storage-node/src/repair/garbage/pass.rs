@@ -25,16 +25,16 @@ use tokio::time::Instant;
 
 /// How long one request may take.
 const DEADLINE: Duration = Duration::from_secs(10);
-/// Rows looked at in one step.
+/// Rows examined in one step.
 const ROWS_A_STEP: usize = 1_000;
-/// Chunks looked at in one step.
+/// Chunks examined in one step.
 const CHUNKS_A_STEP: usize = 500;
-/// How far behind this node's clock those of other members may be, beside the ages.
+/// How far other members' clocks may lag behind this node's; added to the ages.
 const SKEW_MS: u64 = 1_000;
-/// Chunks whose deletion is in progress, remembered at most.
+/// How many chunks are remembered as being deleted.
 const CONDEMNED_MAX: usize = 500_000;
 
-/// What passes work with.
+/// Everything that passes need.
 pub(crate) struct Collector {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) coordinator: Arc<Coordinator>,
@@ -55,17 +55,17 @@ impl Collector {
     }
 }
 
-/// What passes over a node's disks remember from one to the next. Safe to lose.
+/// State carried from one pass to the next. Safe to lose.
 #[derive(Debug, Default)]
 pub(crate) struct Memory {
-    /// How many passes there were: whose turn it is follows from that.
+    /// The number of passes so far, which determines whose turn it is.
     pub(crate) pass: u64,
-    /// How many of them went through chunks, and when the last one began to: their turns are counted by themselves.
+    /// The number of chunk scans, and when the last one began. Turns for chunks are counted separately.
     chunk_pass: u64,
     chunks_begun: Option<Instant>,
-    /// Where the next pass goes on with the chunks, if the last one did not come to their end.
+    /// Where the next pass resumes the chunk scan, if the last one did not finish it.
     chunks_after: Option<ChunkId>,
-    /// Chunks that are to be deleted when their grace is over.
+    /// Chunks that will be deleted when their grace period ends.
     condemned: HashMap<ChunkId, Instant>,
 }
 
@@ -86,8 +86,7 @@ impl Memory {
         self.condemned.retain(|_, until| *until > now);
     }
 
-    /// Goes on with the chunks, or begins with them anew where it is time to. `first`: whose turn it is, and behind which
-    /// chunk, at the first time.
+    /// Resumes the chunk scan, or starts a new one if it is due. `first` gives the turn and the starting point of the first scan.
     fn begin_chunks(
         &mut self,
         rest: Duration,
@@ -114,7 +113,7 @@ impl Memory {
 enum Stage {
     /// Rows from here on.
     Rows(Option<Place>),
-    /// What was gathered; then rows from here on, if there are any.
+    /// Drop the gathered tombstones, then resume the rows from here, if any are left.
     Tombstones(Option<Place>),
     Chunks(Option<ChunkId>),
     Done,
@@ -128,19 +127,19 @@ pub(super) struct Pass<'a> {
     pub(super) layout: &'a Layout,
     pub(super) report: GarbageReport,
     stage: Stage,
-    /// Buckets of which all rows are looked at.
+    /// Buckets whose rows are all examined.
     suspicious: Arc<BTreeSet<BucketId>>,
-    /// Chunks that were read.
+    /// How many chunks have been read.
     chunks_read: usize,
     tombstones: BTreeMap<PartitionId, Tombstones>,
     gathered: usize,
-    /// Partitions of which this pass can drop nothing: gathering more of them would leave no room for others.
+    /// Partitions in which this pass can drop nothing: gathering more of their tombstones would crowd out the others.
     waiting: HashSet<PartitionId>,
-    /// The buckets that there were when somebody last looked.
+    /// The buckets that existed when they were last listed.
     buckets: HashSet<BucketId>,
     /// Buckets that are removed for good. Not remembered from one pass to the next: a recovery may undo a removal.
     removed: HashSet<BucketId>,
-    /// That could not be found out: not tried again in this pass.
+    /// Listing the buckets failed, and is not retried in this pass.
     are_buckets_unknown: bool,
     pub(super) judged: Judged,
 }
@@ -181,7 +180,7 @@ pub(crate) async fn collect_disk(
 }
 
 impl Pass<'_> {
-    /// A bounded piece of work; whether there is more.
+    /// Does a bounded piece of work, and returns whether there is more.
     async fn step(&mut self) -> bool {
         match std::mem::replace(&mut self.stage, Stage::Done) {
             Stage::Rows(after) => self.step_rows(after).await,
@@ -210,7 +209,7 @@ impl Pass<'_> {
             if !is_for_many_passes {
                 return (0, None);
             }
-            // A node that is started often must not look at the same chunks each time.
+            // A node that restarts often must not examine the same chunks every time.
             let after = ChunkId(environment.random_id());
             (environment.random_below(u64::from(u32::MAX)), Some(after))
         })
@@ -265,29 +264,29 @@ impl Pass<'_> {
         }
     }
 
-    /// Stamps up to here are older than an age, by the clock of every member.
+    /// The latest stamp that is older than `age_ms` by every member's clock.
     pub(super) fn cutoff(&self, age_ms: u64) -> Timestamp {
         bound::to_ask_for(self.collector.environment.now_ms(), age_ms, SKEW_MS)
     }
 
-    /// Whether the bucket may be removed for good: its generation is raised before that, and never is of most buckets.
+    /// Whether the bucket may have been removed: removal first raises its generation, which never happens to most buckets.
     pub(super) fn is_suspicious(&self, bucket: BucketId) -> bool {
         bucket != BucketId::SYSTEM && self.may_be_removed(self.disk.generation_of(bucket))
     }
 
-    /// Whether a bucket of that generation may have been removed. One that a recovery has lost looks as if it were, and
-    /// its generation is of an older era: what it holds is kept, for nothing gives data up by itself.
+    /// Whether a bucket of that generation may have been removed. A bucket lost in a recovery also looks removed, but its
+    /// generation belongs to an older era. Its data is kept, because data is never given up automatically.
     fn may_be_removed(&self, generation: Generation) -> bool {
         generation > first_generation(self.layout.era)
     }
 
-    /// Whether the pass still acts by the rules of the cluster's era.
+    /// Whether the pass's layout still belongs to the cluster's current era.
     fn is_of_this_era(&self) -> bool {
         let newest = self.collector.coordinator.layout();
         newest.is_some_and(|newest| newest.era == self.layout.era)
     }
 
-    /// Whether a bucket that a row or chunk here names, and whose generation is this one, is removed for good.
+    /// Whether the bucket of a row or chunk on this disk, at the given generation, has been removed for good.
     pub(super) async fn is_removed(&mut self, bucket: BucketId, generation: Generation) -> bool {
         if bucket == BucketId::SYSTEM
             || self.buckets.contains(&bucket)
@@ -302,8 +301,8 @@ impl Pass<'_> {
         if self.are_buckets_unknown {
             return false;
         }
-        // Asked only now, when the bucket's id has been seen: a list from before that would not have a bucket that was
-        // made since, and this one would look removed.
+        // List the buckets only now, after seeing this id: an earlier list would lack a bucket created since, which would then
+        // look removed.
         match self.collector.coordinator.bucket_ids().await {
             Ok(buckets) => self.buckets = buckets,
             Err(error) => {
@@ -313,7 +312,7 @@ impl Pass<'_> {
                 return false;
             }
         }
-        // A recovery may have come, and lost some, while they were listed.
+        // A recovery may have lost buckets while they were being listed.
         let is_removed = !self.buckets.contains(&bucket) && self.is_of_this_era();
         if is_removed {
             self.removed.insert(bucket);
@@ -321,7 +320,7 @@ impl Pass<'_> {
         is_removed
     }
 
-    /// A part: its register is emptied where its upload has ended or its bucket is gone.
+    /// Empties a part's register if its upload has ended or its bucket is gone.
     async fn look_at_part(&mut self, row: &WalkedRow, upload: UploadId) {
         let key = RowKey::object(row.key.bucket, row.key.key.clone());
         let is_suspicious = self.is_suspicious(row.key.bucket);
@@ -344,8 +343,8 @@ impl Pass<'_> {
         tokio::time::sleep(self.collector.pace.pause).await;
     }
 
-    /// No part was written before its upload's beginning was chosen: where the upload is not open, it has ended, and an
-    /// upload that has ended is never open again. So a linearizable read is proof.
+    /// No part is written before the start of its upload is chosen. So an upload that is not open has ended, and it never
+    /// reopens: a linearizable read is enough proof.
     async fn empty_part(
         &self,
         row: &WalkedRow,
@@ -364,7 +363,7 @@ impl Pass<'_> {
         Ok(coordinator.empty_part(bucket, &row.key).await?)
     }
 
-    /// A key of a bucket that may be removed: open uploads do not keep a bucket.
+    /// Empties a key if its bucket has been removed: open uploads do not keep a bucket alive.
     async fn bury_key(&mut self, row: &WalkedRow) {
         let held = self.disk.generation_of(row.key.bucket);
         if !self.is_removed(row.key.bucket, held).await {

@@ -1,4 +1,4 @@
-//! What a pass decides by itself. Pure.
+//! The decisions that a pass makes locally. Pure.
 
 use ringfort_coordinator::{Owned, is_untidy};
 use ringfort_ring::ballot::Ballot;
@@ -9,25 +9,25 @@ use ringfort_ring::register::bound;
 use ringfort_wire::id::{ChunkId, RowKey, UploadId};
 use ringfort_wire::manifest::{BodyOwner, BodyPlace, ChunkOwner, KeyState, PartState};
 
-/// What a row is to a pass.
+/// How a pass classifies a row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Kind {
-    /// Nothing is left to tell: it may be dropped, once it is old enough.
+    /// The row holds no information, and may be dropped once it is old enough.
     Tombstone {
-        /// Whether it is.
+        /// Whether it is old enough.
         is_old: bool,
     },
     /// A part, or the chunks that it replaced, of this upload.
     Part(UploadId),
-    /// A key with something to tell.
+    /// A key that still holds information.
     Key,
-    /// A key without versions that names the last one that it had: its gateway did not come to tidying it up.
+    /// A key without versions that still names its last one, because its gateway did not get to tidy it up.
     Untidy,
-    /// Not to be touched: it does not read back in this release.
+    /// Must be left alone: this release cannot decode it.
     Unknown,
 }
 
-/// What a row is; tombstones at or before `cutoff` are old.
+/// Classifies a row; tombstones at or before `cutoff` are old.
 pub(super) fn kind_of(
     key: &RowKey,
     ballot: Ballot,
@@ -39,7 +39,7 @@ pub(super) fn kind_of(
     match key.part {
         Some(part) => match PartState::decode(state) {
             Ok(state) if state.is_collectable() => Kind::Tombstone { is_old },
-            // Emptied already, and it carries what only a later release knows.
+            // Already emptied, but it carries data that only a later release understands.
             Ok(state) if state.part.is_none() && state.replaced().is_empty() => Kind::Unknown,
             Ok(_) => Kind::Part(part.upload),
             Err(_) => Kind::Unknown,
@@ -53,7 +53,7 @@ pub(super) fn kind_of(
     }
 }
 
-/// Whether a disk is the first member of a row that does not move.
+/// Whether a disk is the first member of a partition that is not moving.
 pub(super) fn is_first(rule: &QuorumRule, disk: DiskId) -> bool {
     !rule.is_joint()
         && rule
@@ -62,7 +62,7 @@ pub(super) fn is_first(rule: &QuorumRule, disk: DiskId) -> bool {
             .is_some_and(|member| member.disk == disk)
 }
 
-/// Whether it is a disk's turn in a row that does not move: each member has one in as many passes as there are members.
+/// Whether it is a disk's turn in a partition that is not moving. The members take turns, one per pass.
 pub(super) fn has_turn(rule: &QuorumRule, disk: DiskId, pass: u64) -> bool {
     let members = rule.members();
     let place = members.iter().position(|member| member.disk == disk);
@@ -72,9 +72,9 @@ pub(super) fn has_turn(rule: &QuorumRule, disk: DiskId, pass: u64) -> bool {
     !rule.is_joint() && u64::try_from(place).is_ok_and(|place| pass % count == place)
 }
 
-/// Whether an owner is too young for its chunks to be judged: what began after the bound may still be on its way. An
-/// upload is judged at any age: no chunk of it was written before its beginning was chosen, so where it is not open it
-/// has ended, and what its end names was decided with it.
+/// Whether an owner is too young for its chunks to be judged: an operation that began after the bound may still be in flight. An
+/// upload is judged at any age: none of its chunks is written before its start is chosen, so if it is not open it has ended, and
+/// the chunks that it keeps were decided when it ended.
 pub(super) fn is_young(owner: &BodyOwner, bound: Timestamp) -> bool {
     match owner {
         BodyOwner::Operation(operation) => !bound::is_dead(operation.born, bound, false),
@@ -82,16 +82,16 @@ pub(super) fn is_young(owner: &BodyOwner, bound: Timestamp) -> bool {
     }
 }
 
-/// Whether a state that this very disk holds names the chunk. It may be behind the others: good enough to leave the chunk
-/// alone, and for nothing else.
+/// Whether a state on this disk refers to the chunk. The state may be stale, so this can justify sparing the chunk, but nothing
+/// else.
 pub(super) fn is_named_here(state: &KeyState, owner: &ChunkOwner, chunk: ChunkId) -> bool {
     if let Some(head) = state.head.as_ref().filter(|head| head.owner == owner.owner) {
         return match (&head.body, &owner.owner) {
             (BodyPlace::Inline, _) => false,
             (BodyPlace::Chunks(list), _) => list.chunks.iter().any(|named| named.id == chunk),
-            // One body, one list: what an operation wrote is what it names.
+            // An operation writes one body with one list, so it refers to every chunk that it wrote.
             (BodyPlace::Listed(_), BodyOwner::Operation(_)) => true,
-            // Parts that were not used are of the same owner: the list itself must say.
+            // Unused parts have the same owner, so only the list itself can tell.
             (BodyPlace::Listed(list), BodyOwner::Upload(_)) => {
                 list.iter().any(|named| named.id == chunk)
             }
@@ -103,7 +103,7 @@ pub(super) fn is_named_here(state: &KeyState, owner: &ChunkOwner, chunk: ChunkId
     }
 }
 
-/// Whether what an owner names spares the chunk.
+/// Whether the owner still needs the chunk.
 pub(super) fn is_spared(owned: &Owned, chunk: ChunkId) -> bool {
     match owned {
         Owned::OpenUpload => true,

@@ -17,18 +17,18 @@ use ringfort_wire::message::{
 /// Rows and the ballots of their tombstones.
 pub(super) type Tombstones = Vec<(RowKey, Ballot)>;
 
-/// How it went.
+/// The outcome for one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Dropped {
-    /// So many, on all members.
+    /// This many rows were dropped, on all members.
     Rows(u64),
-    /// None, or not on all: a member is away, lacks a tombstone, or the layout has moved on.
+    /// Nothing was dropped, or not on all members: one is unreachable or lacks a tombstone, or the layout has changed.
     Waits,
-    /// None: the rows have been written again.
+    /// Nothing was dropped: the rows have been rewritten.
     Nothing,
 }
 
-/// The members of a partition in one epoch: whatever is learnt and done names it.
+/// The members of a partition in one epoch, which every request names.
 struct Members {
     partition: PartitionId,
     epoch: Epoch,
@@ -87,8 +87,8 @@ pub(super) async fn collect_partition(
     if !collect::is_on_all(&members.rule, &raised) {
         return Dropped::Waits;
     }
-    // All at the same time: the shorter the replicas differ, the less a sweep finds to mend. Where one misses it, the
-    // sweep writes the tombstone anew on all, and a later pass drops that.
+    // Drop on all members at once: the less time the replicas differ, the less a sweep finds to repair. If one misses the drop,
+    // the sweep rewrites the tombstone on all, and a later pass drops it again.
     let dropped = members
         .nodes
         .iter()

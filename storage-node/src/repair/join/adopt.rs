@@ -15,18 +15,18 @@ use ringfort_wire::id::BucketId;
 use ringfort_wire::message::{SyncFactsReply, SyncFactsRequest};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How far ahead of this node's clock a sane disk's promises and floors reach at most, in milliseconds: a horizon, two
-/// clocks that differ, and an ample rest.
+/// How far a healthy disk's promises and floors can be ahead of this node's clock, in milliseconds: a horizon, the skew between
+/// two clocks, and an ample margin.
 const SANE_AHEAD_MS: u64 = 10_000;
 
-/// What the old members of a batch's partitions say.
+/// What the old members of a batch's partitions reported.
 struct Heard {
     adoptions: Vec<(Learning, Adoption)>,
     generations: Vec<(BucketId, Generation)>,
 }
 
 impl Joiner {
-    /// Adopts for partitions in which the disk does not vote yet. Leftovers of an earlier membership go first.
+    /// Adopts for partitions in which the disk does not vote yet. Rows left from an earlier membership are deleted first.
     pub(super) async fn adopt(&self, batch: &mut Batch<'_>) {
         let partitions: Vec<_> = batch.under_way().map(|one| one.partition).collect();
         if let Err(error) = batch.disk.discard_rows(&partitions).await {
@@ -49,14 +49,14 @@ impl Joiner {
 
     /// Adopts for partitions of a batch in which the disk has voted since before the move.
     pub(super) async fn adopt_as_stayer(&self, layout: &Layout, batch: &mut Batch<'_>) {
-        // Whoever joined in the epoch of the move has adopted in it.
+        // A member that joined in the epoch of the move has already adopted in it.
         let stays = |one: &&Learning| one.own.joined < one.epoch;
         let staying: Vec<Learning> = batch.under_way().filter(stays).cloned().collect();
         if staying.is_empty() {
             return;
         }
         let mut of_them = Batch::new(layout, batch.disk, staying, batch.limiter);
-        // What they have promised is not asked for: it binds only in the epoch in which it was promised.
+        // Their promises are not needed: a promise binds only in the epoch in which it was made.
         let heard = self.hear(&mut of_them, false).await;
         let done = batch
             .disk
@@ -76,11 +76,12 @@ impl Joiner {
         Timestamp::from_ms(now_ms).plus_ms(SANE_AHEAD_MS)
     }
 
-    /// Asks the old members of a batch; partitions of which no majority answers are failed. With `promises`, floors cover what
-    /// they may have promised.
+    /// Asks the old members of a batch, and fails the partitions in which no majority answers. With `promises`, the floors also
+    /// cover whatever the old members may have promised.
     ///
-    /// Disks whose clocks once stood far ahead have promised far ahead, and who adopts it refuses what clocks make until then.
-    /// So those count only where the others are no majority: writes go past that, as they do at the old members.
+    /// A disk whose clock was once far ahead has promised far ahead, and a member that adopts that refuses normal ballots until
+    /// then. So such a disk counts only if the others are not a majority. Writes then move past its promise, as they do on the
+    /// old members.
     async fn hear(&self, batch: &mut Batch<'_>, promises: bool) -> Heard {
         let learning: Vec<Learning> = batch.under_way().cloned().collect();
         let mut said = Vec::new();
@@ -131,7 +132,7 @@ impl Joiner {
         }
     }
 
-    /// What one disk says, with the generations of all buckets; `None` if it does not say all.
+    /// One disk's facts, with the generations of all buckets; `None` if any page fails.
     async fn facts_of(
         &self,
         node: NodeId,
@@ -142,7 +143,7 @@ impl Joiner {
             after,
         };
         let (mut reply, _) = self.ask(node, request(None)).await.ok()?;
-        // The first answer says in which epochs the disk is: what counts is what it held from then on, in every page.
+        // The first answer establishes the disk's epochs. Every later page reflects what it has held since then.
         while reply.has_more {
             let last = reply.generations.last().map(|(bucket, _)| *bucket);
             let (mut more, _) = self.ask(node, request(last)).await.ok()?;

@@ -1,5 +1,5 @@
-//! Copies the chunks of a batch: every chunk that any old member of an answering majority reports, referenced or not. A
-//! writer that has its majority of the old members may name it in an Accept yet to come.
+//! Copies the chunks of a batch: every chunk that any old member of an answering majority reports, referenced or not. A writer
+//! that has stored a chunk on a majority of the old members may still refer to it in a later Accept.
 
 use super::{Batch, Joiner, PIECE, Source};
 use futures_util::stream::{self, StreamExt};
@@ -14,31 +14,31 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// Chunks fetched at the same time.
 const FETCHED_AT_ONCE: usize = 4;
 
-/// How fetching one chunk from one holder ended.
+/// The result of fetching one chunk from one holder.
 enum Fetched {
     Copied(usize),
-    /// Not there any more: deleted meanwhile.
+    /// It has been deleted in the meantime.
     Gone,
     /// The holder cannot read it.
     Rotten,
-    /// This disk would not take it.
+    /// This disk has no room for it.
     NoRoom,
     Failed(String),
 }
 
-/// A chunk that was named and not copied yet.
+/// A chunk that was listed but has not been copied yet.
 struct Lacking {
     partition: PartitionId,
-    /// Whether everybody who named it cannot read it.
+    /// Whether it is unreadable on every holder that listed it.
     is_rotten: bool,
     why: String,
 }
 
 impl Joiner {
-    /// Copies the chunks; partitions in which that was not possible are failed.
+    /// Copies the chunks, and fails the partitions in which that is not possible.
     pub(super) async fn copy_chunks(&self, batch: &mut Batch<'_>) {
         let mut answered = BTreeSet::new();
-        // What a holder names and could not hand over: another may.
+        // Chunks that one holder listed but could not deliver; another holder may.
         let mut lacking: BTreeMap<ChunkId, Lacking> = BTreeMap::new();
         let sources: Vec<DiskId> = batch.sources.keys().copied().collect();
         for disk in sources {
@@ -49,8 +49,8 @@ impl Joiner {
             if batch.disk.has_chunk(chunk) {
                 continue;
             }
-            // Every holder was heard, and those that have it cannot read it: there is nothing to copy, and to wait for it
-            // would hold the partition up forever. Who may still need it hears that it is rotten.
+            // Every holder has answered, and those that have the chunk cannot read it. There is nothing to copy, and waiting
+            // would block the partition forever. A reader that still needs the chunk is told that it is damaged.
             if lacking.is_rotten && batch.all_heard(lacking.partition, &answered) {
                 tracing::error!(%chunk, partition = %lacking.partition, "no replica can read a chunk; it is not copied");
                 continue;
@@ -97,7 +97,7 @@ impl Joiner {
                     Fetched::Copied(_) | Fetched::Gone => continue,
                     Fetched::Rotten => (true, "it is damaged".to_owned()),
                     Fetched::NoRoom => {
-                        // At once: nobody needs to name its other chunks.
+                        // Fail at once, so that its other chunks need not be listed.
                         batch.fail(partition, "this disk has no space for its chunks");
                         continue;
                     }
@@ -137,7 +137,7 @@ impl Joiner {
         stream::iter(lacking)
             .map(|(chunk, owner)| async move {
                 let partition = batch.disk.partition_of_chunk(chunk.id)?;
-                // A holder that has gone is not asked for each of a thousand: the others have them too.
+                // Do not ask a silent holder for each of a thousand chunks: the others have them too.
                 let fetched = if has_gone.load(Ordering::Relaxed) {
                     Fetched::Failed("its holder no longer answers".to_owned())
                 } else {

@@ -4,7 +4,7 @@
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::quorum::majority;
 
-/// What the old members' answers for one row say.
+/// The verdict on one row, from the old members' answers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Judged {
     /// Chosen at this ballot: copy it from one of those that hold it.

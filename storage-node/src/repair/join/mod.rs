@@ -1,8 +1,8 @@
-//! Copies the partitions that a disk newly holds, so that their moves may end (DESIGN 4.11): adopt, then rows, then
-//! chunks, then "synced"; durable step by step, and begun again after a crash.
+//! Copies the partitions that a disk has gained, so that their moves can finish (DESIGN 4.11): adopt, then rows, then chunks,
+//! then "synced". Each step is durable, and the copy restarts after a crash.
 //!
-//! Works on a bounded batch of partitions at a time: all of a batch go through one pass over the old members' rows. A
-//! partition whose old members do not answer as a majority is left for the next round; it is never guessed.
+//! Works on a bounded batch of partitions at a time, with one pass over the old members' rows per batch. If no majority of a
+//! partition's old members answers, it is left for the next round; its contents are never guessed.
 
 mod adopt;
 mod chunks;
@@ -32,15 +32,15 @@ use tokio::sync::{oneshot, watch};
 const DEADLINE: Duration = Duration::from_secs(20);
 /// Partitions copied in one pass.
 const BATCH: usize = 128;
-/// Rows, or chunks, named in one answer.
+/// Rows or chunks listed in one answer.
 const PIECE: u16 = 1_000;
 
 /// How much may be copied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JoinPace {
-    /// Bytes a second that a node copies to restore replicas.
+    /// Bytes per second that a node copies to restore replicas.
     pub repair_bytes_per_s: u64,
-    /// Bytes a second that it copies only to balance.
+    /// Bytes per second that it copies only to rebalance.
     pub balance_bytes_per_s: u64,
 }
 
@@ -56,7 +56,7 @@ impl Default for JoinPace {
 /// What a node's new members have copied since it started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct JoinTotals {
-    /// Partitions that have been copied whole.
+    /// Partitions that have been copied completely.
     pub partitions: u64,
     /// Rows copied.
     pub rows: u64,
@@ -73,24 +73,24 @@ pub struct JoinTotals {
 pub(crate) enum Joined {
     /// There is nothing more to copy now.
     Idle,
-    /// There is more, and it can go on at once.
+    /// There is more, and the next batch can start at once.
     More,
-    /// Nothing could be copied: the next try has its time.
+    /// Nothing could be copied; wait before the next attempt.
     Stuck,
 }
 
-/// What joining works with.
+/// Everything that joining needs.
 pub(crate) struct Joiner {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) coordinator: Arc<Coordinator>,
     pub(crate) repair: RateLimiter,
     pub(crate) balance: RateLimiter,
     pub(crate) totals: Arc<Mutex<JoinTotals>>,
-    /// Where newer layouts show while a batch is copied.
+    /// Delivers newer layouts while a batch is being copied.
     pub(crate) layouts: watch::Receiver<Option<Arc<Layout>>>,
 }
 
-/// A disk that holds some of a batch's partitions, and as which replica each.
+/// A disk that holds some of a batch's partitions, and its identity in each.
 struct Source {
     node: NodeId,
     of: BTreeMap<PartitionId, Replica>,
@@ -101,10 +101,10 @@ struct Batch<'a> {
     disk: &'a DiskReplica,
     learning: BTreeMap<PartitionId, Learning>,
     sources: BTreeMap<DiskId, Source>,
-    /// Disks that are out: nobody waits for what they had. One that comes back hands over what only it has.
+    /// Disks that are out: their data is not waited for. One that returns hands over whatever only it has.
     lost: BTreeSet<DiskId>,
     limiter: &'a RateLimiter,
-    /// Left for the next round, with the reason of the first trouble.
+    /// Partitions left for the next round, each with its first error.
     failed: BTreeMap<PartitionId, String>,
 }
 
@@ -124,7 +124,7 @@ impl Joiner {
         let Some(is_repair) = all.iter().map(|one| is_repair(layout, one)).max() else {
             return Joined::Stuck;
         };
-        // Lost replicas before mere balance.
+        // Restoring lost replicas comes before rebalancing.
         let of_kind = |one: &Learning| self::is_repair(layout, one) == is_repair;
         let (some, left): (Vec<_>, Vec<_>) = all.into_iter().partition(of_kind);
         let has_more = some.len() > BATCH || !left.is_empty() || !new.is_empty();
@@ -142,7 +142,7 @@ impl Joiner {
             self.adopt_as_stayer(layout, &mut batch).await;
             self.copy_rows(&mut batch).await;
             self.copy_chunks(&mut batch).await;
-            // Its other end waits beside.
+            // The receiver is awaited in the same `join!`.
             let _ = has_copied.send(());
         };
         tokio::join!(copy, self.take_seats_meanwhile(disk, &copying, copied));
@@ -196,7 +196,7 @@ impl<'a> Batch<'a> {
         let mut sources: BTreeMap<DiskId, Source> = BTreeMap::new();
         for learning in &some {
             for old in &learning.old {
-                // Not from itself: what it held by an identity that is over does not count.
+                // Never copy from this disk's own ended identity: what that held does not count.
                 let is_self = old.disk == disk.id() && *old != learning.own;
                 let Some(node) = layout.node_of(old.disk).filter(|_| !is_self) else {
                     continue;
@@ -230,7 +230,7 @@ impl<'a> Batch<'a> {
         learning.filter(|one| !self.failed.contains_key(&one.partition))
     }
 
-    /// Fails the partitions of which no majority of old members is among these.
+    /// Fails each partition for which no majority of the old members has answered.
     fn require_majority(&mut self, answered: &BTreeSet<(PartitionId, DiskId)>, what: &str) {
         let lacking: Vec<_> = self
             .under_way()
@@ -242,7 +242,7 @@ impl<'a> Batch<'a> {
         }
     }
 
-    /// Whether a majority of a partition's old members is among these.
+    /// Whether a majority of a partition's old members has answered.
     fn has_majority(
         &self,
         partition: PartitionId,
@@ -255,7 +255,7 @@ impl<'a> Batch<'a> {
         })
     }
 
-    /// Whether every old member of a partition is among these, this disk's own former self and disks that are out apart.
+    /// Whether every old member of a partition has answered, apart from this disk's former identity and disks that are out.
     fn all_heard(
         &self,
         partition: PartitionId,
@@ -290,8 +290,8 @@ impl<'a> Batch<'a> {
     }
 }
 
-/// Whether a move restores what is lost: an old member is out, or the disk comes back empty to its own partition. A move
-/// away from an only replica that is out restores nothing, may never end, and must not come before all others.
+/// Whether a move restores a lost replica: an old member is out, or the disk returns empty to its own partition. A move away from
+/// a sole replica that is out restores nothing and may never finish, so it must not take priority.
 fn is_repair(layout: &Layout, learning: &Learning) -> bool {
     let is_lost = |old: &Replica| {
         is_out(layout, old.disk) || (old.disk == learning.own.disk && *old != learning.own)
@@ -299,7 +299,7 @@ fn is_repair(layout: &Layout, learning: &Learning) -> bool {
     learning.old.len() > 1 && learning.old.iter().any(is_lost)
 }
 
-/// Whether a disk or its node is out, or nobody knows it any more.
+/// Whether a disk or its node is out, or is no longer in the layout.
 fn is_out(layout: &Layout, disk: DiskId) -> bool {
     let entry = layout.disks.iter().find(|entry| entry.id == disk);
     entry.is_none_or(|entry| {

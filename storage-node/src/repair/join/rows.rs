@@ -1,5 +1,5 @@
-//! Copies the rows of a batch: one pass over the old members' rows in key order, side by side; what a majority holds is
-//! copied, what is open is settled by an identity round, in which this disk votes.
+//! Copies the rows of a batch, in one merged pass over the old members' rows in key order. A row that a majority holds is copied;
+//! an undecided (open) row is settled by an identity round, in which this disk votes.
 
 use super::judge::{Judged, judge};
 use super::{Batch, Joiner, PIECE};
@@ -25,7 +25,7 @@ struct Cursor {
     queue: VecDeque<(Order, RowKey, PartitionId, Ballot)>,
     after: Option<RowKey>,
     is_done: bool,
-    /// Does not answer any more: what it has not shown is not known to be absent.
+    /// The member has stopped answering, so a row that it has not listed may still exist.
     has_failed: bool,
     /// Partitions in which it does not vote, or not in this epoch.
     refused: BTreeSet<PartitionId>,
@@ -40,7 +40,7 @@ struct Wanted {
 }
 
 impl Joiner {
-    /// Copies the rows; partitions in which that was not possible are failed.
+    /// Copies the rows, and fails the partitions in which that is not possible.
     pub(super) async fn copy_rows(&self, batch: &mut Batch<'_>) {
         let mut cursors: BTreeMap<DiskId, Cursor> = batch
             .sources
@@ -84,7 +84,7 @@ impl Joiner {
         batch.require_majority(&answered, "listed all of its rows");
     }
 
-    /// Brings the next rows of every cursor that has run out.
+    /// Fetches the next rows for every cursor that has run out.
     async fn fill(&self, batch: &Batch<'_>, cursors: &mut BTreeMap<DiskId, Cursor>) {
         for (disk, cursor) in cursors {
             let Some(source) = batch.sources.get(disk) else {
@@ -122,8 +122,8 @@ impl Joiner {
         }
     }
 
-    /// Fetches rows from those that hold them. One that cannot be had at its ballot is open: it has moved on, perhaps by
-    /// a write that is not chosen, and leaving it out would lose the one that is.
+    /// Fetches rows from their holders. A row that is no longer available at its ballot counts as open: it was overwritten,
+    /// perhaps by a write that is not chosen, and skipping it would lose the chosen value.
     async fn copy(
         &self,
         batch: &mut Batch<'_>,
@@ -150,7 +150,7 @@ impl Joiner {
         }
     }
 
-    /// One request's worth of a holder's rows; how many it reached.
+    /// Copies one request's worth of a holder's rows, and returns how many the reply covered.
     async fn copy_some(
         &self,
         batch: &mut Batch<'_>,
@@ -190,7 +190,7 @@ impl Joiner {
         reached
     }
 
-    /// Stores copies, many at a time: they share their syncs.
+    /// Stores copies concurrently, so that they share fsyncs.
     async fn store(&self, batch: &mut Batch<'_>, rows: Vec<(Wanted, FetchedRow, Payload)>) {
         let copying = &*batch;
         let stored = stream::iter(rows)
@@ -225,7 +225,7 @@ impl Joiner {
         batch.limiter.take(spent).await;
     }
 
-    /// Makes open rows chosen, in the epoch of the move: by majorities of both sets, so that the new one has them.
+    /// Settles open rows in the epoch of the move. That takes majorities of both sets, so the new set then has them.
     async fn settle(&self, batch: &mut Batch<'_>, open: Vec<(RowKey, PartitionId)>) {
         let under_way = open
             .into_iter()
@@ -243,7 +243,7 @@ impl Joiner {
             .await;
         for (partition, mended) in ended {
             match mended {
-                // A full disk among the old ones holds nothing up: this one may be about to take its place.
+                // A full disk among the old members must not block the move: this disk may be about to replace it.
                 Ok(_) => self.totals.lock().settled += 1,
                 Err(error) => batch.fail(partition, error.to_string()),
             }
@@ -274,7 +274,7 @@ fn consider(
     let Some(learning) = batch.learning.get(&partition) else {
         return;
     };
-    // Every cursor stands at this row or behind it: who has not shown it does not hold it.
+    // Every cursor is at or past this row, so a member that has not listed it does not hold it.
     let answers: Vec<(DiskId, Ballot)> = learning
         .old
         .iter()

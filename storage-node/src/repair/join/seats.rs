@@ -13,17 +13,17 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// Between two looks for new seats.
+/// The pause between two checks for new seats.
 const PAUSE_MIN: Duration = Duration::from_millis(500);
-/// The same, while nobody says what is to be adopted.
+/// The longest pause, while the old members do not report what to adopt.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
 impl Joiner {
-    /// Takes every new seat, those of partitions that are being copied apart: a copy that is on its way would come in
-    /// behind the clearing that a new identity begins with. Whether there is none left.
+    /// Takes every new seat, and returns whether none is left. Skips partitions that are being copied: a copy in flight would
+    /// land after the wipe that a new identity starts with.
     ///
     /// # Errors
-    /// The engine's, of partitions that a recovery gave this disk.
+    /// If the engine fails while starting partitions that a recovery gave this disk.
     pub(super) async fn take_seats(
         &self,
         disk: &DiskReplica,
@@ -56,8 +56,8 @@ impl Joiner {
         Ok(is_done)
     }
 
-    /// Takes new seats as layouts bring them, until the copying has ended. What is begun then is brought to its end: an
-    /// identity that is durable and whose seat stayed shut would be opened by nobody.
+    /// Takes new seats as layouts assign them, until the copy has finished. A step in progress is always completed: nothing would
+    /// open the seat of an identity that is already durable.
     pub(super) async fn take_seats_meanwhile(
         &self,
         disk: &DiskReplica,

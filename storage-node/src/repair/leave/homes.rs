@@ -25,10 +25,10 @@ use std::time::Duration;
 
 /// How long one request may take.
 const DEADLINE: Duration = Duration::from_secs(10);
-/// Owners remembered: those of deleted objects are met with each of their chunks.
+/// How many owners are remembered: the owner of a deleted object comes up for each of its chunks.
 const OWNERS_MAX: usize = 256;
 
-/// A member of a partition, and what requests to it name.
+/// A member of a partition, and how to address it.
 #[derive(Clone, Copy)]
 struct Home {
     to: Replica,
@@ -42,7 +42,7 @@ pub(super) struct Homes<'a> {
     joiner: &'a Joiner,
     disk: &'a DiskReplica,
     layout: &'a Layout,
-    /// Disks that did not answer: they are not waited for again for each chunk.
+    /// Disks that did not answer, so that they are not waited for again for each chunk.
     silent: BTreeSet<DiskId>,
     owners: HashMap<ChunkOwner, Owned>,
 }
@@ -58,7 +58,7 @@ impl<'a> Homes<'a> {
         }
     }
 
-    /// Of these partitions, those of which a wanted chunk is not seen on a majority of the members.
+    /// Those of the partitions in which a needed chunk is not found on a majority of the members.
     pub(super) async fn lacking(
         &mut self,
         partitions: &[PartitionId],
@@ -132,8 +132,8 @@ impl<'a> Homes<'a> {
         }
     }
 
-    /// The leaves of which this disk holds chunks and some member does not hold the same. A majority that does may have a
-    /// rotten one, and a new member none.
+    /// The leaves in which this disk holds chunks and some member's chunks differ. A matching majority is not enough: one of its
+    /// copies may be damaged, and a new member may have none.
     async fn doubtful_leaves(&mut self, partition: PartitionId) -> u32 {
         let held = self.disk.engine().digest(partition).chunks;
         if held.is_empty() {
@@ -158,7 +158,8 @@ impl<'a> Homes<'a> {
         held.occupied() & doubtful.fold(0, |mask, (leaf, _)| mask | (1 << leaf))
     }
 
-    /// Whether a chunk may go from here: a majority of the members has it, perhaps from here by now, or nobody wants it.
+    /// Whether a chunk may be deleted here: a majority of the members has it, if necessary after it is sent to them, or it is no
+    /// longer needed.
     async fn is_home(&mut self, partition: PartitionId, chunk: ChunkId) -> bool {
         let homes = self.homes_of(partition);
         let (mut holders, mut without) = (0, Vec::new());
@@ -182,7 +183,7 @@ impl<'a> Homes<'a> {
             return true;
         }
         let engine = self.disk.engine();
-        // What is gone, or does not read back, cannot be handed over.
+        // A chunk that is gone or unreadable cannot be handed over.
         let Ok(Some(facts)) = engine.chunk_facts(chunk).await else {
             return true;
         };
@@ -212,7 +213,7 @@ impl<'a> Homes<'a> {
         holders >= least
     }
 
-    /// Whether a chunk's owner still names it; `None` if that cannot be found out now.
+    /// Whether a chunk's owner still refers to it; `None` if that cannot be determined now.
     async fn is_wanted(&mut self, chunk: ChunkId, owner: &ChunkOwner) -> Option<bool> {
         if !self.owners.contains_key(owner) {
             if self.owners.len() >= OWNERS_MAX {

@@ -9,22 +9,22 @@ use ringfort_wire::message::{DiskScrub, ScrubCounts, ScrubPass};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// After a pass that broke off, the next is tried so soon, in milliseconds.
+/// How soon a pass that ran into trouble is repeated, in milliseconds.
 const AGAIN_MS: u64 = 3_600_000;
 
-/// A pass somewhere in its segments.
+/// A pass in progress, with its position.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct UnderWay {
     pub(crate) pass: ScrubPass,
-    /// Where it goes on: segment and offset.
+    /// Where it resumes: segment and offset.
     pub(crate) at: (u64, u64),
-    /// The last segment that belongs to it.
+    /// The last segment that it covers.
     pub(crate) until: u64,
-    /// At most so many bytes a second; 0: by the node's own rule.
+    /// The rate limit in bytes per second; 0 lets the node choose.
     pub(crate) bytes_per_s: u64,
-    /// Segments that are to be left, with the number of places in each that held nothing which counts.
+    /// Segments to empty, each with the number of bad places in it that held nothing live.
     pub(crate) bad_segments: Vec<(u64, u64)>,
-    /// What was found and is not mended yet. A restart forgets it, so the place is not written down while there is any.
+    /// Damage that is not repaired yet. A restart forgets it, so the position is not saved while there is any.
     #[serde(skip)]
     pub(crate) open: Vec<Rotten>,
 }
@@ -38,13 +38,13 @@ impl UnderWay {
     }
 }
 
-/// What is kept on the disk.
+/// The state that is saved on the disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Kept {
     /// The number of the last pass begun or ordered.
     pub(crate) number: u64,
     pub(crate) last: Option<ScrubPass>,
-    /// A pass by itself that was interrupted.
+    /// A scheduled pass that was interrupted.
     pub(crate) interrupted: Option<UnderWay>,
 }
 
@@ -60,7 +60,7 @@ struct Entry {
     kept: Kept,
     order: Option<Order>,
     current: Option<ScrubPass>,
-    /// Of passes that have ended since the start, or were given up.
+    /// The totals of the passes that have ended or were abandoned since startup.
     ended: ScrubCounts,
     next_ms: u64,
 }
@@ -68,23 +68,23 @@ struct Entry {
 /// What to do now.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Next {
-    /// Begin this pass, or go on with it.
+    /// Start or resume this pass.
     Run(DiskId, Box<UnderWay>),
-    /// Nothing, for so many milliseconds.
+    /// Wait this many milliseconds.
     Wait(u64),
 }
 
-/// Whether a pass goes on.
+/// Whether a pass continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Going {
     On,
-    /// Another disk's order comes first; it is kept, and goes on behind that.
+    /// Another disk's order comes first; this pass is kept, and resumes afterwards.
     Interrupted,
     /// A newer order for the same disk takes its place.
     GivenUp,
 }
 
-/// The board.
+/// The scrub state of all disks.
 #[derive(Debug, Default)]
 pub(crate) struct Board {
     disks: BTreeMap<DiskId, Entry>,
@@ -100,7 +100,7 @@ impl Board {
         entry.kept = kept;
     }
 
-    /// Orders a pass; answers its number.
+    /// Orders a pass, and returns its number.
     pub(crate) fn order(&mut self, disk: DiskId, bytes_per_s: u64, is_mending: bool) -> u64 {
         let entry = self.disks.entry(disk).or_default();
         entry.kept.number += 1;
@@ -130,7 +130,7 @@ impl Board {
                 bytes_per_s: order.bytes_per_s,
                 ..UnderWay::default()
             };
-            // What was interrupted on the same disk is read again from its beginning by this one.
+            // This pass starts from the beginning, so it replaces an interrupted one on the same disk.
             if let Some(old) = entry.kept.interrupted.take() {
                 entry.ended.add(&old.pass.counts);
             }
@@ -162,7 +162,7 @@ impl Board {
         Next::Run(*disk, Box::new(begun))
     }
 
-    /// Whether a pass of a disk goes on.
+    /// Whether a disk's pass continues.
     pub(crate) fn going(&self, disk: DiskId, pass: &ScrubPass) -> Going {
         if self.disks.get(&disk).is_some_and(|it| it.order.is_some()) {
             return Going::GivenUp;
@@ -174,12 +174,12 @@ impl Board {
         Going::On
     }
 
-    /// Shows how far a pass is.
+    /// Publishes a pass's progress.
     pub(crate) fn show(&mut self, disk: DiskId, pass: &ScrubPass) {
         self.disks.entry(disk).or_default().current = Some(pass.clone());
     }
 
-    /// What is to be kept of a disk whose pass is in progress.
+    /// The state to save for a disk whose pass is in progress.
     pub(crate) fn kept_with(&self, disk: DiskId, under_way: &UnderWay) -> Kept {
         let kept = self.disks.get(&disk).map(|it| it.kept.clone());
         Kept {
@@ -188,19 +188,19 @@ impl Board {
         }
     }
 
-    /// A pass is interrupted.
+    /// Keeps an interrupted pass, to resume it later.
     pub(crate) fn interrupt(&mut self, disk: DiskId, under_way: UnderWay) {
         self.disks.entry(disk).or_default().kept.interrupted = Some(under_way);
     }
 
-    /// A pass is given up, or broke off before it said anything of the whole disk.
+    /// Records a pass that was abandoned, or that stopped before it had a result for the whole disk.
     pub(crate) fn give_up(&mut self, disk: DiskId, pass: &ScrubPass) {
         let entry = self.disks.entry(disk).or_default();
         entry.ended.add(&pass.counts);
         entry.current = None;
     }
 
-    /// A pass has ended; answers what is to be kept.
+    /// Records the end of a pass, and returns the state to save.
     pub(crate) fn end(&mut self, disk: DiskId, pass: ScrubPass, every_ms: u64) -> Kept {
         let entry = self.disks.entry(disk).or_default();
         entry.ended.add(&pass.counts);
@@ -213,7 +213,7 @@ impl Board {
             None => pass.started_ms,
             Some(_) => pass.ended_ms,
         };
-        // Who only looks does not put off what mends.
+        // A pass that only checks does not postpone the next one that repairs.
         if pass.is_mending {
             entry.next_ms = from.saturating_add(until_next);
         }
@@ -221,7 +221,7 @@ impl Board {
         entry.kept.clone()
     }
 
-    /// All disks.
+    /// The status of all disks.
     pub(crate) fn status(&self) -> Vec<DiskScrub> {
         let disks = self.disks.iter().map(|(disk, entry)| {
             let mut total = entry.ended;

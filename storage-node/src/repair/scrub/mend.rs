@@ -18,14 +18,14 @@ use ringfort_wire::message::ScrubCounts;
 /// Rows rewritten at the same time.
 const ROWS_AT_ONCE: usize = 8;
 
-/// What is to be mended on one disk.
+/// The damage to repair on one disk.
 #[derive(Debug, Default)]
 pub(super) struct Mending {
     open: Vec<Rotten>,
 }
 
 impl Mending {
-    /// Goes on with what an interrupted pass left open.
+    /// Resumes with what an interrupted pass left unrepaired.
     pub(super) fn of(open: Vec<Rotten>) -> Self {
         Self { open }
     }
@@ -34,7 +34,7 @@ impl Mending {
         self.open
     }
 
-    /// Takes in what was found, and counts it. What was found already counts once.
+    /// Adds and counts the damaged records that are not known yet, and returns whether there were any.
     pub(super) fn take_in(&mut self, found: Vec<Rotten>, counts: &mut ScrubCounts) -> bool {
         let mut is_news = false;
         for rotten in found {
@@ -65,7 +65,7 @@ impl Mending {
         self.open.len()
     }
 
-    /// How many chunks are open that no other replica has: to wait for them is of no use.
+    /// How many damaged chunks no other replica has; waiting for them is pointless.
     pub(super) fn hopeless(&self, disk: &DiskReplica) -> usize {
         let is_hopeless = |rotten: &&Rotten| match &rotten.record {
             RottenRecord::Chunk { id } => disk.is_nowhere_else(*id),
@@ -74,10 +74,10 @@ impl Mending {
         self.open.iter().filter(is_hopeless).count()
     }
 
-    /// One try for everything that is open.
+    /// Makes one attempt to repair each open record.
     ///
     /// # Errors
-    /// Where the disk takes no writes, or its index does not read back.
+    /// If the disk does not accept writes, or its index is unreadable.
     pub(super) async fn run(
         &mut self,
         disk: &DiskReplica,
@@ -96,7 +96,7 @@ impl Mending {
             match &rotten.record {
                 RottenRecord::Chunk { id } => disk.note_rotten_chunk(*id),
                 RottenRecord::Row { partition, key, .. } => rows.push((*partition, key.clone())),
-                // Its value is gone from memory: so is the need for it.
+                // Its value is no longer in memory, so it is no longer needed.
                 RottenRecord::Fact => {}
             }
         }
@@ -117,10 +117,10 @@ impl Mending {
         Ok(())
     }
 
-    /// Forgets what is well again, and counts it.
+    /// Removes and counts the records that have been repaired.
     ///
     /// # Errors
-    /// Where the index does not read back.
+    /// If the index is unreadable.
     pub(super) fn settle(
         &mut self,
         disk: &DiskReplica,

@@ -12,7 +12,7 @@ use ringfort_wire::message::{NoteChunksRequest, ScanChunksRequest};
 use std::collections::HashMap;
 
 impl Sweeper {
-    /// Goes through the chunks of the leaves that differ, and lets each side fetch what it lacks and should have.
+    /// Scans the chunks of the differing leaves, and has each side fetch those that it lacks and should have.
     pub(super) async fn mend_chunks(
         &self,
         disk: &DiskReplica,
@@ -29,7 +29,7 @@ impl Sweeper {
         let pairs: HashMap<PartitionId, Pair> = partitions.collect();
         let mut diff = Diff::new();
         let (mut my_after, mut their_after): (Option<ChunkId>, Option<ChunkId>) = (None, None);
-        // A chunk of a body that is still on its way has no owner yet: the writer's hints and the next sweep see to it.
+        // A chunk whose body is still being written is not referenced yet; the writer's hints and the next sweep handle it.
         let mut owners = Owners::default();
         while !diff.is_done() {
             let is_mine = diff.wants_mine();
@@ -66,7 +66,7 @@ impl Sweeper {
         Ok(())
     }
 
-    /// Of the chunks that a side lacks, those that their owners name.
+    /// Of the chunks that a side lacks, those that their owners still refer to.
     async fn named(
         &self,
         disk: &DiskReplica,
@@ -79,7 +79,7 @@ impl Sweeper {
             let (chunk, owner, is_here) = match (difference.mine, difference.theirs) {
                 (Some((chunk, owner)), None) => (chunk, owner, true),
                 (None, Some((chunk, owner))) => (chunk, owner, false),
-                // On both sides: the same id is the same chunk, whatever a damaged record says of it.
+                // Both sides have it: the same id means the same chunk, whatever a damaged record says.
                 _ => continue,
             };
             match owners.owned(self, disk, &owner).await {
@@ -140,12 +140,12 @@ struct Lacking {
     is_here: bool,
 }
 
-/// The last owner asked: the chunks of one body come from many ids, but a body's owner is asked once per piece of it.
+/// A cache of the chunks that owners refer to. A body's chunks are scattered over the ids, so its owner comes up repeatedly.
 #[derive(Default)]
 struct Owners(HashMap<ChunkOwner, Owned>);
 
 impl Owners {
-    /// Owners remembered in one pass; their lists are bounded by what bodies they have.
+    /// How many owners one pass remembers; each list is bounded by the size of its owner's body.
     const MAX: usize = 256;
 
     async fn owned(

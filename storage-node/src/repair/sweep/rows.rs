@@ -13,7 +13,7 @@ use ringfort_wire::id::RowKey;
 use ringfort_wire::message::ScanRowsRequest;
 
 impl Sweeper {
-    /// Goes through the rows of the leaves that differ, on both sides, and mends those that do.
+    /// Scans the differing leaves on both sides, and repairs the rows that differ.
     pub(super) async fn mend_rows(
         &self,
         disk: &DiskReplica,
@@ -41,7 +41,7 @@ impl Sweeper {
                 self.ask(node, request).await?
             };
             if !reply.refused.is_empty() {
-                // The layout moved on: what one side leaves out must not look absent.
+                // The layout has changed: rows that one side omits must not look absent.
                 return Err(CallError::Unreachable("the layout has changed".to_owned()));
             }
             let entries = reply.rows.into_iter().map(|(key, partition, ballot)| {
@@ -73,7 +73,7 @@ impl Sweeper {
         let rows = differences.into_iter().filter_map(|difference| {
             let either = [difference.mine, difference.theirs];
             let newest = either.into_iter().flatten().max_by_key(|(_, _, at)| *at)?;
-            // As far ahead of the clock it is not on its way either: it is of a clock that was wrong.
+            // A row equally far ahead of the clock is not in flight either: it comes from a clock that was wrong.
             (newest.2.time.ms().abs_diff(now_ms) >= settled_ms).then_some((newest.0, newest.1))
         });
         let mended = stream::iter(rows)
