@@ -1,4 +1,4 @@
-//! Streams a body out: chunk by chunk, the next one fetched while the last one is sent, every byte verified.
+//! Streams a body chunk by chunk, fetching the next while the current one is sent. Every byte is verified.
 
 use super::{BucketRef, Coordinator, ReadError};
 use bytes::Bytes;
@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 
-/// Bytes to come. An error ends it: the receiver must then cut its connection, never end the body quietly.
+/// A streamed body. An error ends it, and the receiver must then abort its connection, never end the body silently.
 pub type BodyStream = Pin<Box<dyn Stream<Item = Result<Bytes, ReadError>> + Send + 'static>>;
 
 impl Coordinator {
@@ -60,7 +60,7 @@ impl Coordinator {
                 let (coordinator, owner) = (coordinator.clone(), owner.clone());
                 async move { coordinator.fetch_chunk(chunk, part, Some(&owner)).await }
             });
-        // Two: one on its way to the client, one on its way here.
+        // Two chunks at a time: one being sent to the client, one being fetched.
         Box::pin(
             stream::iter(fetches)
                 .buffered(2)

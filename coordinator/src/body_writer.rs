@@ -1,5 +1,5 @@
-//! Accepts a body as it arrives: a small one is kept for the Accept, a large one becomes chunks on their
-//! majorities, a few in flight. Memory is bounded whatever the size, and a slow disk slows the sender.
+//! Accepts a body as it arrives. A small one is kept for the Accept; a large one is cut into chunks that are stored on
+//! majorities, a few at a time. Memory is bounded whatever the size, and a slow disk slows the sender.
 
 use super::{Coordinator, ReadError, StoredBody, WriteError};
 use bytes::{Bytes, BytesMut};
@@ -10,10 +10,10 @@ use ringfort_wire::manifest::{BodyList, BodyPlace, ChunkOwner, ChunkRef};
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// How many ids are drawn for a chunk of a storage class, in search of one whose replicas serve.
+/// How many random ids to try for a chunk of a storage class, to find one whose replicas are serving.
 const DRAWS_MAX: usize = 64;
 
-/// An incoming body. Dropped before [`BodyWriter::finish`], it deletes what it stored.
+/// An incoming body. If dropped before [`BodyWriter::finish`], it deletes what it stored.
 pub struct BodyWriter {
     coordinator: Coordinator,
     owner: ChunkOwner,
@@ -27,16 +27,16 @@ pub struct BodyWriter {
     in_flight: JoinSet<Result<(), WriteError>>,
 }
 
-/// A body whose every chunk is on its majority, and that no register names yet. Dropped without
-/// [`Body::keep`], it deletes its chunks.
+/// A body that no register refers to yet, with every chunk on a majority. If dropped without [`Body::keep`], it deletes its
+/// chunks.
 pub struct Body {
     coordinator: Coordinator,
     stored: StoredBody,
     is_kept: bool,
 }
 
-/// Where a head says that its body is. The chunks of a list that is stored as chunks itself are treated like a [`Body`]'s:
-/// dropped without [`PlacedBody::keep`], they are deleted.
+/// The location of a body, as recorded in its head. If the chunk list is itself stored in chunks, those are treated like a
+/// [`Body`]'s: they are deleted if this is dropped without [`PlacedBody::keep`].
 pub struct PlacedBody {
     place: BodyPlace,
     list: Option<Body>,
@@ -58,10 +58,10 @@ impl Coordinator {
         }
     }
 
-    /// Where a head says that its chunks are: in the state, or, for a long list, in chunks that hold the list.
+    /// Decides where a head keeps its chunk list: in the state or, if the list is long, in chunks of its own.
     ///
     /// # Errors
-    /// As storing a chunk.
+    /// If a chunk could not be stored.
     pub async fn body_place(
         &self,
         owner: &ChunkOwner,
@@ -76,7 +76,7 @@ impl Coordinator {
         let body = writer.finish().await?;
         let place = match &body.stored {
             StoredBody::Chunks(chunks) => BodyPlace::Listed(chunks.clone()),
-            // With `inline_max` 0 a list, which is not empty, is never kept in memory.
+            // Unreachable in practice: the list is not empty and `inline_max` is 0.
             StoredBody::Inline(_) => BodyPlace::Chunks(list),
         };
         Ok(PlacedBody {
@@ -85,10 +85,10 @@ impl Coordinator {
         })
     }
 
-    /// The chunks and parts of a body, fetched where they are stored as chunks themselves.
+    /// The chunks and parts of a body. Fetches the list if it is itself stored in chunks.
     ///
     /// # Errors
-    /// As fetching a chunk; a list that cannot be read is [`ReadError::Corrupt`].
+    /// If a chunk could not be fetched. A list that cannot be decoded is [`ReadError::Corrupt`].
     pub async fn body_list(&self, place: &BodyPlace) -> Result<BodyList, ReadError> {
         match place {
             BodyPlace::Inline => Ok(BodyList::default()),
@@ -105,8 +105,8 @@ impl Coordinator {
 }
 
 impl BodyWriter {
-    /// Stores the body as S3's storage class of this name. If an operator has defined the class, even a small body goes into a
-    /// chunk in the class's partitions.
+    /// Stores the body in the S3 storage class `name`. If an operator has defined the class, even a small body goes into a chunk
+    /// in the class's partitions.
     #[must_use]
     pub fn in_class(mut self, name: Option<&str>) -> Self {
         self.class = name.and_then(ClassName::parse).filter(|name| {
@@ -124,11 +124,10 @@ impl BodyWriter {
         self.expected = usize::try_from(bytes).unwrap_or(usize::MAX);
     }
 
-    /// Accepts bytes. Waits while enough chunks are in flight. Not to be cancelled and called again: the bytes
-    /// given may be half taken.
+    /// Appends bytes, waiting while too many chunks are in flight. Not cancel-safe: `data` may be partly consumed.
     ///
     /// # Errors
-    /// If a chunk could not be stored; the writer is then of no further use.
+    /// If a chunk could not be stored; the writer is then unusable.
     pub async fn push(&mut self, mut data: Bytes) -> Result<(), WriteError> {
         let chunk_bytes = self.coordinator.inner.options.chunk_bytes;
         while !data.is_empty() {
@@ -158,7 +157,7 @@ impl BodyWriter {
         self.buffer.len()
     }
 
-    /// Ends the body: every chunk is on its majority when this returns.
+    /// Finishes the body. When this returns, every chunk is on a majority.
     ///
     /// # Errors
     /// If a chunk could not be stored.
@@ -210,7 +209,7 @@ impl BodyWriter {
             len: u32::try_from(data.len()).unwrap_or(u32::MAX),
             blake3: digest(data.clone()).await,
         };
-        // Noted before it is sent, so that whatever happens next it is known to be deleted.
+        // Recorded before it is sent, so that cleanup finds it whatever happens next.
         self.chunks.push(chunk);
         let (coordinator, owner) = (self.coordinator.clone(), self.owner.clone());
         self.in_flight
@@ -250,19 +249,19 @@ impl Body {
         &self.stored
     }
 
-    /// An Accept that names the body has left, or may have: its chunks stay.
+    /// Keeps the chunks, because an Accept that names the body was or may have been sent.
     pub fn keep(&mut self) {
         self.is_kept = true;
     }
 
-    /// No Accept that names the body was chosen, and none will be: its chunks go.
+    /// Deletes the chunks, because no Accept that names the body was or will be chosen.
     pub fn give_up(mut self) {
         self.is_kept = false;
     }
 }
 
 impl PlacedBody {
-    /// A place that is not in need of chunks of its own.
+    /// A place that needs no chunks of its own.
     #[must_use]
     pub fn of(place: BodyPlace) -> Self {
         Self { place, list: None }

@@ -1,4 +1,4 @@
-//! One chunk: on a majority of its partition's replicas before it counts, and read from any of them.
+//! Stores and reads chunks. A chunk counts as stored once a majority of its replicas has it, and can be read from any of them.
 
 use super::fanout::{Answers, first_of};
 use super::patience::Patience;
@@ -50,7 +50,7 @@ impl Coordinator {
     /// Stores a chunk on a majority of its replicas (of each half, while its partition moves).
     ///
     /// # Errors
-    /// If no majority took it within the operation's time. Replicas may then hold it: delete it.
+    /// If no majority stored it in time. Some replicas may still hold it, so the caller should delete it.
     pub(super) async fn store_chunk(
         &self,
         chunk: ChunkRef,
@@ -100,7 +100,7 @@ impl Coordinator {
             let mut errors = Vec::new();
             let mut full = 0;
             let mut is_stale = false;
-            // Whether no failure was anything else than a replica that is not there.
+            // Whether every failure was an unreachable replica.
             let mut are_gone = true;
             while let Ok(Some((from, reply))) = timeout_at(deadline, answers.next()).await {
                 let is_stored = match reply {
@@ -152,8 +152,8 @@ impl Coordinator {
         }
     }
 
-    /// Whom to send a chunk to: everybody, unless too many bytes are in flight to slow replicas already; then not to
-    /// those that have just failed to answer, where the others are enough.
+    /// The replicas to send a chunk to: normally all. If too many bytes are already in flight to slow replicas, those that
+    /// recently failed to answer are skipped, provided that the others are enough.
     fn worth_asking(
         &self,
         place: &Place,
@@ -174,7 +174,7 @@ impl Coordinator {
         if are_enough { asked } else { targets.to_vec() }
     }
 
-    /// Lets the slow replicas of a stored chunk have it too, as far as memory allows; the others get a hint.
+    /// Lets the transfers of a stored chunk to slow replicas finish if memory allows. Otherwise those replicas get a hint.
     fn let_straggle(
         &self,
         chunk: ChunkRef,
@@ -203,9 +203,9 @@ impl Coordinator {
         }
     }
 
-    /// Reads a range of a chunk: from one replica, from the next where that fails or is slow. A whole chunk is verified
-    /// against its digest here; a range was verified by the node against the disk's checksums, and by the transport. With
-    /// a known owner, a replica that lacks the chunk gets a hint.
+    /// Reads a range of a chunk: from one replica, or from the next if that one fails or is slow. A whole chunk is verified
+    /// against its digest here; a range was verified by the node against the disk's checksums, and by the transport. With a known
+    /// owner, a replica that lacks the chunk gets a hint.
     pub(super) async fn fetch_chunk(
         &self,
         chunk: ChunkRef,
@@ -232,7 +232,7 @@ impl Coordinator {
                 .map(|(to, node)| self.fetch_from(&place, (to, node), chunk, &range, &without));
             let failures = match first_of(asks).await {
                 Ok(data) => {
-                    // Found elsewhere, so it was not deleted: with the next hints.
+                    // Another replica has the chunk, so it was not deleted. Queue a hint for those that lack it.
                     for replica in without.into_inner() {
                         if let Some(owner) = owner {
                             self.inner.hints.chunk_missed(replica, chunk, owner);
@@ -252,7 +252,7 @@ impl Coordinator {
             let errors: Vec<&str> = failures.iter().map(|it| it.why.as_str()).collect();
             let why = format!("chunk {}: {}", chunk.id, errors.join("; "));
             if place.view.layout.lacks_class_of(chunk.id.0) {
-                // Another gateway wrote it by a newer layout, so these replicas were the wrong ones to ask.
+                // Another gateway wrote it using a newer layout, so these replicas were the wrong ones to ask.
                 without.lock().clear();
                 self.await_newer_layout(&place.view).await;
             } else if failures.iter().all(|it| it.cause == Cause::Missing) {
@@ -330,9 +330,8 @@ impl Coordinator {
         (digest(data.clone()).await == chunk.blake3).then_some(data)
     }
 
-    /// Deletes chunks from all their replicas after `grace`. An offline replica is retried when it returns; what is
-    /// missed all the same (this process ends, a node crashes within the grace) is garbage that names its owner, and is
-    /// found by that.
+    /// Deletes chunks from all their replicas after `grace`. An offline replica is retried when it returns. Chunks that are still
+    /// missed (this process exits, or a node crashes during the grace period) name their owner, so garbage collection finds them.
     pub fn delete_chunks(&self, chunks: Vec<ChunkRef>, grace: Duration) {
         if chunks.is_empty() {
             return;

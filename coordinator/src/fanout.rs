@@ -1,7 +1,7 @@
-//! Sends one request to many replicas and hands the answers on as they come.
+//! Sends one request to many replicas and yields the answers as they arrive.
 //!
-//! Every call is a task of its own that runs to its end: an answer is enough at a majority, but the rest of the
-//! replicas are not to miss the write because the client has its answer.
+//! Each call runs to completion in its own task. A majority is enough to answer the client, but the other replicas must still get
+//! the write.
 //!
 //! A Read or a Prepare needs no more than a majority. A busy coordinator sends it to the others only if that is not enough.
 
@@ -24,7 +24,7 @@ use tokio::time::{Instant, timeout_at};
 /// A replica's answer, with its payload.
 pub(super) type Answer<R> = (Replica, Result<(R, Bytes), CallError>);
 
-/// The answers to come.
+/// The pending answers to a request.
 pub(super) struct Answers<R> {
     receiver: mpsc::UnboundedReceiver<Answer<R>>,
     calls: Vec<AbortHandle>,
@@ -36,7 +36,7 @@ pub(super) struct Answers<R> {
 /// Replicas that have not been asked yet.
 struct Reserve {
     due: Instant,
-    /// Who of the others has answered.
+    /// The replicas that were asked first and have answered.
     heard: Vec<Replica>,
     ask: Box<AskReserve>,
 }
@@ -55,7 +55,7 @@ impl<R> Answers<R> {
 
     /// The next answer; `None` when all have answered. Dropping the future loses nothing.
     ///
-    /// Asks the reserve if the others have all answered, or are late.
+    /// Asks the reserve once the other replicas have all answered, or are late.
     pub(super) async fn next(&mut self) -> Option<Answer<R>> {
         if let Some(reserve) = &mut self.reserve
             && self.awaited > 0
@@ -83,7 +83,7 @@ impl<R> Answers<R> {
         self.receiver.try_recv().ok().inspect(|_| self.awaited -= 1)
     }
 
-    /// Ends the calls that are still in progress, unheard and unwatched.
+    /// Cancels the calls still in progress. Neither the caller nor the watcher sees their answers.
     pub(super) fn abort(self) {
         for call in self.calls {
             call.abort();
@@ -93,7 +93,7 @@ impl<R> Answers<R> {
 
 #[cfg(test)]
 impl<R> Answers<R> {
-    /// These, and no more.
+    /// Yields exactly these answers.
     pub(super) fn of(answers: impl IntoIterator<Item = Answer<R>>) -> Self {
         let (sender, receiver) = mpsc::unbounded_channel();
         for answer in answers {
@@ -117,7 +117,7 @@ const ROUNDS_PER_TURN: usize = 256;
 /// How busy a coordinator is.
 #[derive(Default)]
 pub(super) struct Load {
-    /// Has a clone for each operation in progress.
+    /// Cloned once per operation in progress.
     operations: Arc<()>,
     rounds: AtomicUsize,
 }
@@ -141,8 +141,8 @@ pub(super) enum Distance {
     SlowOrSilent,
 }
 
-/// Asks one after the other: the next after one fails, or alongside one that is slow. The first good answer wins,
-/// and the other requests are cancelled.
+/// Tries the requests in order, starting the next when one fails or is slow. The first success wins, and the other requests are
+/// cancelled.
 pub(super) async fn first_of<T, E, F>(asks: impl IntoIterator<Item = F>) -> Result<T, Vec<E>>
 where
     F: Future<Output = Result<T, E>>,
@@ -236,7 +236,7 @@ impl Coordinator {
         self.fan_out_watched(lane, targets, request, |_, _| {})
     }
 
-    /// As [`Coordinator::fan_out`]; `watch` sees every answer, those too that come when nobody waits any more.
+    /// As [`Coordinator::fan_out`]; `watch` sees every answer, even those that arrive after the caller has stopped waiting.
     pub(super) fn fan_out_watched<C: Call>(
         &self,
         lane: Lane,
@@ -267,7 +267,7 @@ impl Coordinator {
             let call = tokio::spawn(async move {
                 let reply = coordinator.call(node, lane, request, payload).await;
                 watch(replica, &reply);
-                // Nobody waits any more once a majority has answered.
+                // The receiver may be gone once a majority has answered.
                 let _ = sender.send((replica, reply));
             });
             calls.push(call.abort_handle());

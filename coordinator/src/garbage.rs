@@ -10,11 +10,11 @@ use ringfort_wire::manifest::{KeyState, PartState};
 use ringfort_wire::message::{After, ListWhat};
 use std::collections::HashSet;
 
-/// Names asked for in one page.
+/// How many names to request per page.
 const NAMES_A_PAGE: usize = 1_000;
 
 impl Coordinator {
-    /// Empties the register of a part whose upload has ended. Whether there was anything to empty.
+    /// Empties the register of a part whose upload has ended. Returns whether there was anything to empty.
     ///
     /// # Errors
     /// As [`Coordinator::propose`].
@@ -36,7 +36,7 @@ impl Coordinator {
         Ok(!matches!(done, Proposed::Refused(())))
     }
 
-    /// Empties a key's register in a bucket that is finally removed: nobody can reach what it names. Whether there was
+    /// Empties a key's register in a permanently removed bucket, where nothing it names is reachable. Returns whether there was
     /// anything to empty.
     ///
     /// # Errors
@@ -61,12 +61,12 @@ impl Coordinator {
         Ok(!matches!(done, Proposed::Refused(())))
     }
 
-    /// All buckets, including those being deleted: each register judged like a GET, from the moment of the
-    /// call on. An id that a row or chunk named before the call and that is not among them is removed for good, for a
-    /// bucket's register is chosen before anything names its id, and an id is never used again.
+    /// The ids of all buckets, including those being deleted. Each register is read like a GET, after the call begins. If a row
+    /// or chunk named an id before the call and that id is missing here, the bucket is gone for good: a bucket's register is
+    /// chosen before anything names its id, and ids are never reused.
     ///
     /// # Errors
-    /// As listing and reading; and where a record cannot be read: then nothing may be concluded.
+    /// If listing or reading fails, or a record cannot be decoded. The caller may then draw no conclusions.
     pub async fn bucket_ids(&self) -> Result<HashSet<BucketId>, ReadError> {
         let mut ids = HashSet::new();
         let mut after = After::Start;

@@ -1,6 +1,6 @@
-//! Which nodes answer, as this gateway sees it: to ask the quick ones first, and to know whether it is ready.
+//! Which nodes answer, as seen by this gateway. Used to ask the fast ones first, and to report readiness.
 //!
-//! Nothing here decides what is true: a suspect node's answer counts like any other's.
+//! Nothing here affects correctness: a suspect node's answer counts like any other.
 
 use super::Coordinator;
 use crate::metrics::PartitionCounts;
@@ -26,7 +26,7 @@ const SUSPECT: Duration = Duration::from_secs(2);
 const FULL: Duration = Duration::from_secs(30);
 /// How long a disk that could not list its rows is asked for them last.
 const UNLISTED: Duration = Duration::from_secs(30);
-/// How often nodes are asked whether they are there.
+/// How often nodes are pinged.
 const PING_EVERY: Duration = Duration::from_millis(500);
 /// Once in this many rounds of pings, a control node is asked which disks are slow.
 const ASK_SLOW_EVERY: u64 = 10;
@@ -36,7 +36,7 @@ const ASK_SLOW_EVERY: u64 = 10;
 pub struct Readiness {
     /// Whether every standard partition has a majority of replicas that serve.
     pub is_ready: bool,
-    /// A sentence that says why not, or that all is well.
+    /// Why not, or that all is well, as a sentence.
     pub reason: String,
 }
 
@@ -44,7 +44,7 @@ pub(super) struct Health {
     began: Instant,
     heard: Mutex<HashMap<NodeId, Instant>>,
     failed: Mutex<HashMap<NodeId, Instant>>,
-    /// Disks whose syncs take long, as the control set last said.
+    /// Disks with slow syncs, as last reported by the control set.
     slow: RwLock<HashSet<DiskId>>,
     /// Disks that kept a round waiting after others had answered, and when.
     late: RwLock<HashMap<DiskId, Instant>>,
@@ -56,7 +56,7 @@ pub(super) struct Health {
     counted: Mutex<Option<Counted>>,
 }
 
-/// How the partitions were when they were last counted, and what by.
+/// The last partition counts, and the inputs they were computed from.
 struct Counted {
     view: Arc<ClusterView>,
     serving: HashSet<DiskId>,
@@ -106,7 +106,7 @@ impl Health {
         self.late.write().insert(disk, Instant::now());
     }
 
-    /// Whether it did so a moment ago.
+    /// Whether the disk recently kept a round waiting.
     pub(super) fn is_late(&self, disk: DiskId) -> bool {
         self.late
             .read()
@@ -138,7 +138,7 @@ impl Health {
             .is_some_and(|at| at.elapsed() < UNLISTED)
     }
 
-    /// How the partitions are. Where nothing has changed, none is looked at.
+    /// Counts the partitions by state. Reuses the last result if nothing has changed.
     fn count(&self, view: &Arc<ClusterView>, serving: HashSet<DiskId>) -> PartitionCounts {
         let mut counted = self.counted.lock();
         if let Some(known) = counted.as_ref()
@@ -156,7 +156,7 @@ impl Health {
         counts
     }
 
-    /// Whether a majority of a partition takes part, served at the last round of pings, and has not failed since.
+    /// Whether a majority of a partition's replicas is in, was serving at the last round of pings, and has not failed since.
     pub(super) fn has_quorum(&self, place: &Place) -> bool {
         let layout = &place.view.layout;
         let counted = self.counted.lock();
@@ -180,8 +180,8 @@ impl Health {
 }
 
 impl Coordinator {
-    /// For how long, in milliseconds, each node of the layout has not answered this process. Nodes are asked every half
-    /// second ([`Coordinator::watch_nodes`]); one that never answered is silent since this process began.
+    /// For how long, in milliseconds, each node of the layout has not answered this process. Nodes are asked every half second
+    /// ([`Coordinator::watch_nodes`]); one that never answered counts as silent since this process started.
     #[must_use]
     pub fn silences(&self) -> Vec<(NodeId, u64)> {
         let Some(layout) = self.layout() else {
@@ -207,7 +207,7 @@ impl Coordinator {
         })
     }
 
-    /// Asks the nodes every half second whether they serve, until `shutdown` turns true.
+    /// Pings the nodes every half second, until `shutdown` turns true.
     pub async fn watch_nodes(&self, mut shutdown: watch::Receiver<bool>) {
         let pulse = Pulse::new(self.environment().now_ms());
         for round in 0_u64.. {
@@ -219,7 +219,7 @@ impl Coordinator {
             tokio::select! {
                 () = pulse.wait(PING_EVERY) => {}
                 changed = shutdown.wait_for(|stop| *stop) => {
-                    // A dropped sender is the end of the process too.
+                    // A dropped sender also means shutdown.
                     let _ = changed;
                     return;
                 }
@@ -227,7 +227,7 @@ impl Coordinator {
         }
     }
 
-    /// Asks the first node of the control set that answers; where none does, what was known stays.
+    /// Gets the slow disks from the first control node that answers. If none does, the old list stays.
     async fn ask_who_is_slow(&self) {
         let Some(layout) = self.layout() else { return };
         let (control, _) = layout.control_ids();
@@ -255,7 +255,7 @@ impl Coordinator {
         };
         let pings = view.layout.nodes.iter().map(|node| async move {
             let call = self.call(node.id, Lane::Metadata, PingRequest {}, Bytes::new());
-            // A node that needs longer than this is no use to a load balancer's decision.
+            // For a load balancer's purposes, a node slower than this is down.
             let reply = tokio::time::timeout(Duration::from_secs(1), call).await;
             if reply.is_err() {
                 self.inner
@@ -321,7 +321,7 @@ impl Coordinator {
     }
 }
 
-/// How many partitions have how many of their members on disks that serve.
+/// Counts partitions by how many of their members are on serving disks.
 fn count_partitions(layout: &Layout, serving: &HashSet<DiskId>) -> PartitionCounts {
     let mut counts = PartitionCounts::default();
     for number in 0..layout.partition_count() {

@@ -1,8 +1,7 @@
-//! Hints: which rows and chunks a replica missed while this gateway wrote them, and which deletions, delivered when it
-//! answers again.
+//! Hints: the rows, chunks and deletions that a replica missed from this gateway. They are delivered when it answers again.
 //!
-//! In memory and bounded: a lost hint costs time, not correctness: the next reader and the sweep between
-//! replicas find the same; a deletion that is forgotten is found by the collection of orphans.
+//! Hints are kept in memory and bounded. Losing one costs time, not correctness: the next reader or the sweep between replicas
+//! finds the same gap, and orphan collection finds a forgotten deletion.
 
 use super::{BucketRef, Coordinator};
 use bytes::Bytes;
@@ -17,9 +16,9 @@ use ringfort_wire::message::{DeleteChunksRequest, NoteChunksRequest};
 use ringfort_wire::transport::Lane;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-/// Rows, and chunks, remembered for one disk at most.
+/// The most hints of each kind to keep for one disk.
 const REMEMBERED_MAX: usize = 100_000;
-/// Rows mended at the same time.
+/// How many rows are repaired at once.
 const ROWS_AT_ONCE: usize = 8;
 /// Hints delivered in one batch, before the node is pinged again.
 const BATCH: usize = 500;
@@ -50,7 +49,7 @@ impl Hints {
     pub(super) fn chunk_missed(&self, replica: Replica, chunk: ChunkRef, owner: &ChunkOwner) {
         let mut missed = self.missed.lock();
         let missed = missed.entry(replica.disk).or_default();
-        // What is deleted is not to be fetched again.
+        // A deleted chunk must not be fetched again.
         let is_deleted = missed.deletions.contains_key(&chunk.id);
         if missed.chunks.len() < REMEMBERED_MAX && !is_deleted {
             missed
@@ -59,7 +58,7 @@ impl Hints {
         }
     }
 
-    /// Chunks are to be deleted: nobody needs them any more.
+    /// Drops the hints for chunks that are being deleted.
     pub(super) fn forget_chunks(&self, chunks: &[ChunkRef]) {
         for missed in self.missed.lock().values_mut() {
             if !missed.chunks.is_empty() {
@@ -89,7 +88,7 @@ impl Hints {
         })
     }
 
-    /// The disks to deliver to now. Hints for disks that are out are forgotten: what comes back from there is copied anew.
+    /// The disks to deliver to now. Hints for disks that are out are forgotten: if such a disk returns, its data is copied again.
     fn begin(&self, serving: &HashSet<DiskId>, layout: &Layout) -> Vec<DiskId> {
         let mut missed = self.missed.lock();
         missed.retain(|disk, missed| {
@@ -221,13 +220,13 @@ impl Coordinator {
                 self.inner.hints.row_missed(replica, bucket, &row);
             }
             if is_stuck {
-                // It has gone again, or the others have: the next round of pings tells when to go on.
+                // This node or its peers are down again. The next round of pings decides when to resume.
                 return;
             }
         }
     }
 
-    /// Tells a node which chunks to delete. Whoever reads them has done so long since, or was cut off.
+    /// Tells a node which chunks to delete. Their readers have long since finished or been cut off.
     async fn delete_on(&self, disk: DiskId, chunks: &[(Replica, PartitionId, ChunkId)]) -> bool {
         let node = self
             .view()

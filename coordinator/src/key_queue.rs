@@ -1,5 +1,4 @@
-//! Writes of one gateway to one key queue up (DESIGN 4.3): two proposers of one process would only kill each
-//! other's rounds.
+//! Queues a gateway's writes to the same key (DESIGN 4.3): two proposers in one process would only abort each other's rounds.
 
 use parking_lot::Mutex;
 use ringfort_wire::id::RowKey;
@@ -12,7 +11,7 @@ pub(super) struct KeyQueue {
     turns: Arc<Mutex<HashMap<RowKey, Arc<AsyncMutex<()>>>>>,
 }
 
-/// The turn of one write; the next one's begins when it is dropped.
+/// One write's turn. Dropping it starts the next.
 pub(super) struct Turn {
     key: RowKey,
     guard: Option<OwnedMutexGuard<()>>,
@@ -23,7 +22,7 @@ impl KeyQueue {
     /// Waits for the key's turn, first come, first served.
     pub(super) async fn turn(&self, key: &RowKey) -> Turn {
         let lock = self.turns.lock().entry(key.clone()).or_default().clone();
-        // Built first, so that a caller who leaves while waiting still tidies up.
+        // Built first, so that a caller that is cancelled while waiting still cleans up.
         let mut turn = Turn {
             key: key.clone(),
             guard: None,

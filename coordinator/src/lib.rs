@@ -1,7 +1,7 @@
-//! Coordinates quorums: from "write this object" to requests to replicas, and back to what may be answered.
+//! Coordinates quorums: turns "write this object" into requests to replicas, and their replies into an answer.
 //!
-//! A coordinator keeps no state that a cluster needs: any number of them may run against the same nodes, in gateways and
-//! in the repair of storage nodes.
+//! A coordinator keeps no state that the cluster depends on, so any number may run against the same nodes: in gateways, and in
+//! the repair jobs of storage nodes.
 
 mod body_reader;
 mod body_writer;
@@ -73,7 +73,7 @@ pub struct CoordinatorOptions {
     pub operation_timeout: Duration,
     /// How long one request to one replica may take.
     pub call_timeout: Duration,
-    /// How long readers under way keep the chunks of a replaced object.
+    /// How long the chunks of a replaced object are kept for reads in progress.
     pub delete_grace: Duration,
     /// How many read repairs run at once; any more are left to the next reader.
     pub repairs_max: usize,
@@ -109,7 +109,7 @@ struct Inner {
     layout_wanted: Arc<Notify>,
     view: Mutex<Option<Arc<ClusterView>>>,
     environment: Environment,
-    /// No operation is born before it: the highest birth bound that refused one.
+    /// The earliest birth time for new operations: the highest birth bound that has refused one.
     born_from: Mutex<Timestamp>,
     options: CoordinatorOptions,
     queue: KeyQueue,
@@ -118,7 +118,7 @@ struct Inner {
     hints: Hints,
     repairs: Arc<Semaphore>,
     looked_at_again: LookedAtAgain,
-    /// Bytes of chunks that are on a majority and still on their way to a slower replica.
+    /// Limits the bytes of chunks that are stored on a majority but still in flight to a slower replica.
     straggling: Arc<Semaphore>,
 }
 
@@ -157,7 +157,7 @@ impl Coordinator {
         &self.inner.environment
     }
 
-    /// Told whenever a newer layout than the one known is known to exist.
+    /// Notified whenever there is a sign that a newer layout exists.
     #[must_use]
     pub fn layout_wanted(&self) -> Arc<Notify> {
         self.inner.layout_wanted.clone()
@@ -169,7 +169,7 @@ impl Coordinator {
         self.inner.layout.borrow().clone()
     }
 
-    /// Waits until a version of the layout, or a later one, is known here. Returns `false` on timeout.
+    /// Waits until this process has `version` of the layout, or a later one. Returns `false` on timeout.
     pub async fn await_layout(&self, version: u64, within: Duration) -> bool {
         self.inner.layout_wanted.notify_one();
         let mut layout = self.inner.layout.clone();
@@ -188,7 +188,7 @@ impl Coordinator {
         self.inner.options.inline_max_bytes
     }
 
-    /// A fresh operation, due within the options' time.
+    /// A new operation, with `operation_timeout` as its time limit.
     #[must_use]
     pub fn operation(&self, invocation: Option<InvocationDigest>) -> OperationContext {
         OperationContext {
@@ -205,19 +205,19 @@ impl Coordinator {
         }
     }
 
-    /// An operation was refused because it was born before this bound. Clocks that ran ahead may have raised it over the time
-    /// of now, and it stays: the next operations are born behind it.
+    /// Records the birth bound that refused an operation. Clocks that ran ahead may have raised it past the current time, and it
+    /// never drops, so later operations are born no earlier than it.
     fn note_bound(&self, bound: Timestamp) {
         let mut born_from = self.inner.born_from.lock();
         *born_from = bound.max(*born_from);
     }
 
-    /// Asks every node how it is.
+    /// Asks every node for its status.
     pub async fn node_statuses(&self) -> Vec<(NodeId, Result<NodeStatusReply, CallError>)> {
         self.ask_all_nodes(&NodeStatusRequest {}).await
     }
 
-    /// Asks every node the same.
+    /// Sends the same request to every node.
     pub async fn ask_all_nodes<C: Call + Clone + Sync>(
         &self,
         request: &C,
@@ -232,7 +232,7 @@ impl Coordinator {
         futures_util::future::join_all(asked).await
     }
 
-    /// Asks one node, as an operator does: about itself, not about rows or chunks.
+    /// Sends one node an operator's request: about the node itself, not about rows or chunks.
     ///
     /// # Errors
     /// If it does not answer, or refuses.
@@ -241,12 +241,12 @@ impl Coordinator {
         reply.map(|(reply, _)| reply)
     }
 
-    /// Has a node of the control set change the layout; answers the version that has the change in it.
+    /// Asks a control node to change the layout. Returns the version that contains the change.
     ///
     /// # Errors
-    /// In a sentence: why the change was refused, or that nobody who decides answers.
+    /// A sentence that says why the change was refused, or that no control node answers.
     pub async fn change_layout(&self, change: Bytes) -> Result<u64, String> {
-        /// Longer than a change takes at most.
+        /// Longer than any change can take.
         const CHANGE_WITHIN: Duration = Duration::from_secs(15);
         let layout = self.layout().ok_or("the cluster has not formed yet")?;
         let (control, _) = layout.control_ids();
@@ -259,11 +259,11 @@ impl Coordinator {
             let (lane, payload) = (Lane::Metadata, Bytes::new());
             match call(transport, node, lane, request, payload, CHANGE_WITHIN).await {
                 Ok((ChangeLayoutReply::Changed { version }, _)) => return Ok(version),
-                // During an upgrade, some are of a release that cannot read it.
+                // During an upgrade, some nodes run a release that cannot parse the change.
                 Ok((ChangeLayoutReply::Refused(why), _)) if is_for_newer_releases(&why) => {
                     silent.push(why);
                 }
-                // The one before may have made it, and could not keep it.
+                // An earlier node may have made the change and then failed to store it.
                 Ok((ChangeLayoutReply::Refused(why), _)) if may_be_made => {
                     return match why == UNCHANGED {
                         true => Ok(self.layout().map_or(0, |known| known.version)),
@@ -271,9 +271,9 @@ impl Coordinator {
                     };
                 }
                 Ok((ChangeLayoutReply::Refused(why), _)) => return Err(why),
-                // It has not heard of it: another one may be asked.
+                // This node never got the request, so it is safe to ask another.
                 Err(CallError::Unreachable(why)) => silent.push(why),
-                // Its disk takes nothing: another one can lead the change.
+                // This node cannot write to its disk, but another can lead the change.
                 Err(CallError::Refused(error)) if error.code == NodeErrorCode::Io => {
                     silent.push(error.to_string());
                     may_be_made = true;
@@ -328,7 +328,7 @@ impl Coordinator {
         if let Err(CallError::Refused(refusal)) = &reply
             && refusal.code == NodeErrorCode::NotMember
         {
-            // It has left the partition, or came to it: a newer layout is likely to exist.
+            // The node has left or joined the partition, so there is probably a newer layout.
             self.inner.layout_wanted.notify_one();
         }
         reply

@@ -1,9 +1,9 @@
-//! LIST (DESIGN 4.15): one request a disk for all the shards asked of it, every row judged like a GET.
+//! LIST (DESIGN 4.15): one request per disk covers all its shards, and every row is as consistent as a GET.
 //!
-//! A page needs a majority of each shard's replicas: one shows its rows and the others [compare](compared) them, or [all](ask)
-//! show theirs. It counts only up to the smallest position that they examined. A row is what a majority agrees on; if they
-//! disagree, a read of that one row decides, which settles it. A common prefix is shown if it has a witness: a live key under
-//! it, judged likewise. If the witness is dead, the search continues after it.
+//! A page needs a majority of each shard's replicas: one sends its rows and the others [compare](compared) them, or [all](ask)
+//! send theirs. The page is valid only up to the lowest position that they examined. A row is what a majority agrees on; if they
+//! disagree, a read of that one row decides, and settles it. A common prefix is shown if it has a witness: a live key under it,
+//! checked the same way. If the witness is dead, the search continues after it.
 
 mod ask;
 mod compared;
@@ -29,27 +29,27 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// Rows that one answer may look at, found or not.
+/// How many rows one answer may examine, whether or not they match.
 const EXAMINE_LIMIT: u32 = 20_000;
-/// Rows of a page that are settled or read at the same time.
+/// How many rows of a page are settled or read at once.
 const READS_AT_ONCE: usize = 16;
 
 impl Coordinator {
-    /// Lists a bucket: at most `query.limit` entries behind `query.after`.
+    /// Lists a bucket: at most `query.limit` entries after `query.after`.
     ///
     /// # Errors
-    /// [`ReadError::NotEnoughReplicas`] where one shard has no majority, and where nothing but deleted keys was found
-    /// in time: a page goes on behind its last entry.
+    /// [`ReadError::NotEnoughReplicas`] if a shard has no majority, or if only deleted keys were found in time: the next page
+    /// starts after the last entry, so there must be one.
     pub async fn list(&self, bucket: BucketRef, query: &ListQuery) -> Result<ListPage, ReadError> {
         let page = self.list_in_pieces(bucket, query).await?;
         found_or_done(page)
     }
 
-    /// As [`Coordinator::list`], for who can go on from [`ListPage::next`]: very many deleted keys make pages without
-    /// an entry.
+    /// As [`Coordinator::list`], for callers that can continue from [`ListPage::next`]. A long run of deleted keys yields empty
+    /// pages.
     ///
     /// # Errors
-    /// [`ReadError::NotEnoughReplicas`] where one shard has no majority.
+    /// [`ReadError::NotEnoughReplicas`] if a shard has no majority.
     pub async fn list_in_pieces(
         &self,
         bucket: BucketRef,
@@ -59,7 +59,7 @@ impl Coordinator {
         self.list_until(bucket, query, deadline).await
     }
 
-    /// At the deadline, what was found so far is a page that ends early.
+    /// At the deadline, returns what it has found so far as a truncated page.
     async fn list_until(
         &self,
         bucket: BucketRef,
@@ -73,7 +73,7 @@ impl Coordinator {
             let (merged, pages, view) = self.merged_page(bucket, query, &after, wanted).await?;
             let up_to = merged.up_to.clone();
             entries.reserve(merged.names.len().min(wanted - entries.len()));
-            // Mostly these are all.
+            // Usually this covers all names.
             let first = merged.names.iter().take_while(|(_, it)| it.is_known());
             let known_count = first.count();
             let mut names = merged.names.into_iter();
@@ -119,7 +119,7 @@ impl Coordinator {
         }
     }
 
-    /// What one name of a merged page is, judged like a GET; `None`: nothing to show.
+    /// Resolves one name of a merged page, as consistently as a GET. `None` if there is nothing to show.
     fn judge<'a>(
         &'a self,
         (bucket, deadline): (BucketRef, Instant),
@@ -160,7 +160,7 @@ impl Coordinator {
             return Ok(None);
         };
         if key.split().1.is_some() {
-            // An older version: its key is there, too.
+            // The row of an older version. Its key is listed separately.
             return Ok(None);
         }
         let found = match agreed(pages, shard, place, rows) {
@@ -212,7 +212,7 @@ impl Coordinator {
         let Some(first_dead) = first_dead else {
             return Ok(false);
         };
-        // All shown are dead: whatever lives under the prefix lies behind the first of them.
+        // All witnesses are dead, so any live key under the prefix comes after the first of them.
         let behind = ListQuery {
             prefix: prefix.to_owned(),
             after: After::Key(first_dead),
@@ -220,12 +220,12 @@ impl Coordinator {
             limit: 1,
             what: query.what,
         };
-        // Not known to be dead where time has run out on the way.
+        // If the search times out, the prefix is not known to be dead.
         let page = found_or_done(self.list_until(bucket, &behind, deadline).await?)?;
         Ok(!page.entries.is_empty())
     }
 
-    /// Reads one row; what it is now, settled.
+    /// Reads the current, settled value of one row.
     async fn read_found(
         &self,
         bucket: BucketRef,
@@ -246,21 +246,21 @@ impl Coordinator {
     }
 }
 
-/// Adds what was judged to the page, if there is something to show.
+/// Adds a resolved entry to the page, if there is one.
 fn append(entries: &mut Vec<Listed>, listed: Option<Listed>) {
     let Some(listed) = listed else { return };
-    // A prefix may be shown by its witness and by rows under it that only a read could judge.
+    // A prefix may be shown by its witness and by rows under it that needed a read to resolve.
     let is_repeated = matches!(listed, Listed::Prefix(_)) && entries.last() == Some(&listed);
     if !is_repeated {
         entries.push(listed);
     }
 }
 
-/// What a name is that needs no judging.
+/// The entry for a name that is already resolved.
 fn known(query: &ListQuery, name: String, candidate: Candidate) -> Option<Listed> {
     match candidate {
         Candidate::Live => Some(Listed::Prefix(name)),
-        // A row with a NUL is that of an older version: its key is there, too.
+        // A name with a NUL is the row of an older version. Its key is listed separately.
         Candidate::Agreed(found) if !name.contains('\0') => listed(query, name, found),
         Candidate::Agreed(_) | Candidate::Row(_) | Candidate::Prefix(_) => None,
     }
@@ -274,7 +274,7 @@ fn listed(query: &ListQuery, name: String, found: Option<Found>) -> Option<Liste
     Some(folded.map_or(listed, Listed::Prefix))
 }
 
-/// What a majority agrees on of a row; `None` where none does.
+/// The value of a row that a majority agrees on, or `None` if there is no agreement.
 #[allow(
     clippy::option_option,
     reason = "the inner one is a row that is not there"
@@ -301,7 +301,7 @@ fn agreed(
     Some(row.and_then(|(.., found)| found))
 }
 
-/// Refuses a page that says "more" without showing any.
+/// Rejects a page that is truncated but empty.
 fn found_or_done(page: ListPage) -> Result<ListPage, ReadError> {
     if page.entries.is_empty() && page.is_truncated {
         return Err(ReadError::NotEnoughReplicas(

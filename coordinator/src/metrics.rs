@@ -1,11 +1,11 @@
-//! The names of what coordinators count, each with its description. No other file has them.
+//! The names and descriptions of the coordinator's metrics. No other file spells them out.
 
 use metrics::{describe_gauge, gauge};
 
 /// Rows and chunks that replicas missed while this process wrote them, and have not been given yet, by `kind`.
 pub const HINTS_WAITING: &str = "ringfort_hints_waiting";
 
-/// Partitions by `state`: `whole`, `degraded`, `without_quorum`; and, counted beside that, `moving`.
+/// Partitions by `state`: `whole`, `degraded`, `without_quorum`; and, counted separately, `moving`.
 pub const PARTITIONS: &str = "ringfort_partitions";
 
 /// Tells the recorder what each name means. Call it once, after the recorder is installed.
@@ -20,7 +20,7 @@ pub fn describe() {
     );
 }
 
-/// What waits for replicas that missed it.
+/// Publishes the number of undelivered hints.
 #[allow(
     clippy::cast_precision_loss,
     reason = "a gauge is a float, and hints are bounded far below 2^53"
@@ -36,12 +36,12 @@ pub(crate) struct PartitionCounts {
     pub(crate) whole: u32,
     pub(crate) degraded: u32,
     pub(crate) without_quorum: u32,
-    /// Those among them that belong to storage classes.
+    /// How many of `without_quorum` belong to storage classes.
     pub(crate) of_classes_without_quorum: u32,
     pub(crate) moving: u32,
 }
 
-/// How the partitions are.
+/// Publishes the partition counts.
 pub(crate) fn partitions(counts: PartitionCounts) {
     gauge!(PARTITIONS, "state" => "whole").set(f64::from(counts.whole));
     gauge!(PARTITIONS, "state" => "degraded").set(f64::from(counts.degraded));

@@ -1,8 +1,7 @@
 //! For repair: whether the owner of a chunk still names it.
 //!
-//! A job on a node knows a chunk's owner (bucket, key, operation or upload) and the key's partition, and no bucket's
-//! record: it reads in whatever generation the replicas show. It answers nobody, so nothing is judged by the bucket's
-//! rules.
+//! A job on a node knows a chunk's owner (bucket, key, operation or upload) and the key's partition, but not the bucket's record,
+//! so it reads in whatever generation the replicas report. It serves no client, so the bucket's rules do not apply.
 
 use super::{BucketRef, Coordinator, ReadError};
 use ringfort_ring::id::{Generation, PartitionId};
@@ -10,22 +9,22 @@ use ringfort_wire::id::{BucketId, ChunkId, RowKey};
 use ringfort_wire::manifest::{BodyOwner, BodyPlace, ChunkOwner, KeyState};
 use std::collections::HashSet;
 
-/// How often a higher generation may be shown while a job reads one row.
+/// How many newer generations a job may run into while it reads one row.
 const GENERATIONS_MAX: usize = 4;
 
-/// What an owner says of chunks.
+/// Which chunks an owner still refers to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Owned {
-    /// The object is there, and these are its chunks; any other chunk of this owner is garbage.
+    /// The object exists, and these are its chunks; any other chunk of this owner is garbage.
     Chunks(HashSet<ChunkId>),
-    /// The upload is open: any of its chunks may be used yet.
+    /// The upload is open: any of its chunks may still be used.
     OpenUpload,
     /// The key's value does not name the owner: not written yet, replaced, removed, or never written.
     Nothing,
 }
 
 impl Coordinator {
-    /// The bucket of a row, in the newest generation that its replicas show; `held` is one to begin with.
+    /// The bucket of a row, in the newest generation that its replicas show; `held` is the one to try first.
     ///
     /// # Errors
     /// If no replica answers, or the generation keeps changing.
@@ -49,7 +48,7 @@ impl Coordinator {
     /// What the owner of a chunk names, by a linearizable read of its key.
     ///
     /// # Errors
-    /// As reading.
+    /// If the read fails.
     pub async fn owned(&self, owner: &ChunkOwner, held: Generation) -> Result<Owned, ReadError> {
         let row = RowKey::object(owner.bucket, owner.key.clone());
         let bucket = self
@@ -59,10 +58,10 @@ impl Coordinator {
         self.named_by(bucket, read.state.as_ref(), owner).await
     }
 
-    /// What a key's value names of an owner's chunks, or an older version of the key.
+    /// Which of an owner's chunks a key's value, or an older version of the key, refers to.
     ///
     /// # Errors
-    /// Where the list of the body is stored as chunks, as fetching them; of a key with versions, as listing them.
+    /// If fetching the body's chunk list or listing the key's versions fails.
     pub async fn named_by(
         &self,
         bucket: BucketRef,
@@ -78,7 +77,7 @@ impl Coordinator {
             return Ok(named);
         }
         let found = self.version_of(bucket, &owner.key, &owner.owner).await?;
-        // The key comes first: the version may be the newest by now, and it is in its row before it leaves the key.
+        // Read the key first: the version may be the newest by now, and it is written to its row before it leaves the key.
         let row = found.map(|id| owner.key.row_of(id));
         for holder in std::iter::once(owner.key.clone()).chain(row) {
             let holder = RowKey::object(owner.bucket, holder);

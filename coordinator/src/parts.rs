@@ -1,4 +1,4 @@
-//! The parts of an open upload, by rising number, every one judged like a read of its register.
+//! Lists the parts of an open upload in ascending order, each as consistent as a read of its register.
 
 use super::patience::Patience;
 use super::{BucketRef, Coordinator, ListedPart, ReadError, UploadRef};
@@ -14,7 +14,7 @@ use ringfort_wire::transport::Lane;
 use std::collections::{BTreeMap, HashSet};
 use tokio::time::{Instant, timeout_at};
 
-/// Rows of one answer.
+/// The most rows in one answer.
 const ROWS_PER_ANSWER: u32 = 500;
 const READS_AT_ONCE: usize = 16;
 
@@ -26,7 +26,7 @@ struct Page {
 }
 
 impl Coordinator {
-    /// At most `limit` parts with a number above `after`; and whether more follow.
+    /// Returns at most `limit` parts with a number above `after`, and whether more follow.
     ///
     /// # Errors
     /// As [`Coordinator::read`].

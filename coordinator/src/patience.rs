@@ -8,14 +8,14 @@ use super::Coordinator;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Longer than a connection takes to come back.
+/// Longer than it takes to reconnect.
 const NO_QUORUM_PATIENCE: Duration = Duration::from_secs(3);
 
 /// What is left of an operation's time.
 #[derive(Debug)]
 pub(super) struct Patience {
     deadline: Instant,
-    /// When enough replicas last answered; at first, when the operation began.
+    /// When enough replicas last answered. Initially, when the operation began.
     answered: Instant,
     waits: u32,
 }
@@ -30,7 +30,7 @@ impl Patience {
         }
     }
 
-    /// Replicas have answered, though not as the operation needs it.
+    /// Records that replicas answered, though not with what the operation needs.
     pub(super) fn note_answers(&mut self) {
         self.answered = Instant::now();
     }
@@ -42,7 +42,7 @@ impl Patience {
 }
 
 impl Coordinator {
-    /// Waits before the next attempt, longer each time; returns `false` at once if there is none.
+    /// Waits before the next attempt, longer each time; returns `false` at once if no attempt is left.
     pub(super) async fn may_try_again(&self, patience: &mut Patience) -> bool {
         patience.waits = (patience.waits + 1).min(10);
         let wait_ms = 20 * u64::from(patience.waits) + self.environment().random_below(50);
@@ -75,7 +75,7 @@ mod tests {
         assert!(!patience.allows(WAIT));
     }
 
-    /// A connection that is lost late in an operation has as long to come back.
+    /// A connection lost late in an operation gets just as long to recover.
     #[tokio::test(start_paused = true)]
     async fn replicas_that_answer_are_asked_until_the_deadline() {
         let mut patience = patience();

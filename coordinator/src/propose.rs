@@ -1,6 +1,6 @@
-//! One operation on one register: Prepare, decide, Accept, and again until there is an answer (DESIGN 4.3, 4.8).
+//! One operation on one register: Prepare, decide, Accept, and repeat until there is an answer (DESIGN 4.3, 4.8).
 //!
-//! The rules about what may be answered are `ring`'s proposer's; this is its driver.
+//! The proposer in `ring` decides what may be answered. This module drives it.
 
 mod identity;
 mod outcome;
@@ -31,7 +31,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// How long the last answers are waited for where full disks may make a majority impossible, or a body is unavailable.
+/// How long to wait for the last answers if full disks may rule out a majority, or a body is unavailable.
 const STRAGGLER: Duration = Duration::from_millis(250);
 
 /// A value to send: the encoded state and the inline body.
@@ -40,7 +40,7 @@ struct Encoded {
     body: Bytes,
 }
 
-/// What the operation's closure made of the view, kept until the Accept has been judged.
+/// What the operation's closure decided, kept until the outcome of the Accept is known.
 enum Pending<S, R> {
     Nothing,
     Write { state: S, replaced: Option<S> },
@@ -51,11 +51,11 @@ enum Pending<S, R> {
 impl Coordinator {
     /// Runs `decide` inside a round on the register and writes what it says, with retries until the deadline.
     ///
-    /// `decide` is called once an attempt, with the value that a majority's promises showed.
+    /// `decide` is called once per attempt, with the value that a majority's promises showed.
     ///
     /// # Errors
-    /// [`WriteError::OutcomeUnknown`] where an Accept was sent and its fate is unknown; every other variant
-    /// says that nothing was, or will be, written.
+    /// [`WriteError::OutcomeUnknown`] if an Accept was sent and its outcome is unknown. Every other variant means that nothing
+    /// was or will be written.
     pub async fn propose<S, R, F>(
         &self,
         bucket: BucketRef,
@@ -87,7 +87,7 @@ impl Coordinator {
             }
         };
         if matches!(outcome, Err(WriteError::OutcomeUnknown(_))) {
-            // An undecided write must not surface weeks later: it is settled soon, whoever missed the Accept.
+            // An undecided write must not surface weeks later, so settle it soon, no matter which replicas missed the Accept.
             self.look_again_later(bucket, row);
         }
         outcome
@@ -106,18 +106,18 @@ struct Round<'a, S, R> {
     /// The birth bound that an identity write carries.
     bound: Option<Timestamp>,
     pending: Pending<S, R>,
-    /// What earlier attempts' Accepts may have written, and over what: their fate is learnt later.
+    /// What the Accepts of earlier attempts may have written and replaced. Their outcome is learnt later.
     sent: Vec<Sent<S>>,
     shown: Option<Shown>,
-    /// What the next ballot must be above, beside all that the process's clock gives out.
+    /// The next ballot must exceed this, as well as every ballot from this process's clock.
     past: Ballot,
-    /// Who said with its promise that its disk is full.
+    /// Replicas whose promise reported a full disk.
     full: Vec<Replica>,
-    /// The promises to come behind a majority's.
+    /// Promises that arrive after the majority's.
     late: Option<Answers<PrepareReply>>,
-    /// Rows that are to be written before the value that is decided on.
+    /// Rows that must be written before the new value.
     rows: Vec<RowWrite>,
-    /// What the value of the last promises remembers back to.
+    /// How far back the operation history of the last value seen reaches.
     since: Ballot,
     is_retry: bool,
     patience: Patience,
@@ -176,7 +176,7 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
         }
     }
 
-    /// When the attempt is given up: an attempt never takes the whole of the operation's time.
+    /// The deadline of one attempt, which never gets all of the operation's time.
     fn attempt_deadline(&self) -> Instant {
         let call = self.coordinator.inner.options.call_timeout;
         self.operation.deadline.min(Instant::now() + call)
@@ -200,7 +200,7 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
         let step = loop {
             let (mut step, mut encoded) = match self.decide(&mut decide) {
                 Ok(decided) => decided,
-                // Only what was never sent is known not to be written.
+                // Once an Accept has been sent, we cannot be sure that nothing was written.
                 Err(error) if self.proposer.first_accept().is_some() => {
                     return Ok(Err(WriteError::OutcomeUnknown(error.to_string())));
                 }
@@ -228,7 +228,7 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
                 Some(encoded) => break self.accept(value, encoded, &mut reached).await,
                 None => {
                     if !self.pass_over().await {
-                        // No Accept of this attempt has left. Where the proposer noted one, it errs on the safe side.
+                        // This attempt has sent no Accept. If the proposer recorded one, it errs on the safe side.
                         break self.proposer.abandon();
                     }
                 }
@@ -244,7 +244,7 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
         }
     }
 
-    /// Each attempt goes by the newest layout: it has a ballot of its own, and counts in one epoch only.
+    /// Each attempt uses the newest layout: it has its own ballot, and counts in only one epoch.
     fn refresh_place(&mut self) {
         let Some(view) = self.coordinator.view() else {
             return;
@@ -267,7 +267,7 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
         };
         let mut answers = match self.bound {
             None => {
-                // Whoever settles a row, or tries again, has to learn what every replica holds.
+                // Identity rounds and retries need to know what every replica holds.
                 let needs_all = self.identity.is_some() || self.is_retry;
                 let chosen = self.coordinator.choose(&self.place, needs_all);
                 self.coordinator.fan_out_first(chosen, request)
@@ -303,7 +303,7 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
                         self.proposer.on_promise(from, Ok(promise))
                     }
                     PrepareReply::Refused(refusal) => {
-                        // Another writer came between. A higher ballot is quicker than waiting for a silent replica.
+                        // Another writer got in first. A higher ballot is quicker than waiting for a silent replica.
                         if refusal.reason == Reason::Promised
                             && !self.is_retry
                             && self.identity.is_none()
@@ -335,7 +335,7 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
         }
     }
 
-    /// One disk of the majority is full: whether enough others are not is worth a moment, while "no" is still definite.
+    /// A disk in the majority is full. Waits briefly to learn whether enough others have room, while a "no" is still definite.
     async fn hear_of_full_disks(&mut self, answers: &mut Answers<PrepareReply>) {
         let deadline = Instant::now() + STRAGGLER;
         while let Ok(Some((from, reply))) = timeout_at(deadline, answers.next()).await {
@@ -345,7 +345,7 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
         }
     }
 
-    /// Judges the view. The encoded value is given for a new value only.
+    /// Decides what to do with the value seen. Also returns the state and body if there is a new value.
     #[allow(clippy::type_complexity, reason = "read in one place only")]
     fn decide(
         &mut self,
@@ -399,7 +399,7 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
             change => (Vec::new(), change),
         };
         match change {
-            // Rows come with a value, or with nothing.
+            // Rows are only ever written together with a value.
             Change::WriteBehind { .. } => Ok((self.proposer.abandon(), None)),
             Change::Refuse(answer) => {
                 self.pending = Pending::Refuse(answer);
@@ -418,7 +418,7 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
                     answer,
                 });
                 *next.operations_mut() = remembered;
-                // Whoever proposes it, and whatever for.
+                // The lock is checked for every write, regardless of who proposes it or why.
                 let now_ms = self.coordinator.environment().now_ms();
                 if let Some(before) = &state
                     && next.keep_lock(before, now_ms).is_err()
@@ -431,12 +431,12 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
                     InlineBody::Keep => state.as_ref().map_or(0, RegisterState::inline_len),
                 };
                 if body_len != next.inline_len() {
-                    // Never to be written: no reader would take such a row for whole.
+                    // This must never be written: every reader would treat the row as damaged.
                     return Err(WriteError::Corrupt(
                         "a new value does not match its inline body".to_owned(),
                     ));
                 }
-                // Before an Accept leaves: what is refused now is definitely not written.
+                // Checked before the Accept is sent, so that a refusal means that nothing was written.
                 if self.lacks_room(&next, state.as_ref(), body_len) {
                     return Err(WriteError::Full);
                 }
@@ -454,7 +454,7 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
         }
     }
 
-    /// Whether the value takes room and so many disks are full that no majority can take it.
+    /// Whether the value needs space and too many disks are full for a majority to store it.
     fn lacks_room(&self, next: &S, seen: Option<&S>, body_len: u64) -> bool {
         let rule = &self.place.rule;
         if rule.holds(|replica| !self.full.contains(&replica)) {
@@ -466,13 +466,13 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
             || (self.row.bucket != BucketId::SYSTEM && next.adds_to(seen))
     }
 
-    /// The new value with its body; `None` where a body to be kept is not to be had.
+    /// The new value with its body, or `None` if the body to keep cannot be fetched.
     async fn complete(&self, (state, body): (S, InlineBody)) -> Option<Encoded> {
         let body = match body {
             InlineBody::None => Bytes::new(),
             InlineBody::New(body) => body,
             InlineBody::Keep => {
-                // As long as the value's own: that was looked at before. Over the empty register there is none.
+                // `decide` checked that the kept body has the new value's length. The empty register has no body.
                 self.body_of_view(state.inline_len()).await?
             }
         };
@@ -482,7 +482,7 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
         })
     }
 
-    /// The value of the view, unchanged; over the empty register an empty state, which is a tombstone.
+    /// The value seen, unchanged. For the empty register this is an empty state, which is a tombstone.
     async fn same_again(&self) -> Option<Encoded> {
         let shown = self.shown.clone()?;
         let Some(bytes) = shown.state else {
@@ -535,7 +535,7 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
             move |replica, reply| {
                 let has_missed = match reply {
                     Ok((AcceptReply::Accepted, _)) => false,
-                    // Another round is going on above this one, and writes to all.
+                    // Any other refusal means that a higher round is in progress, which writes to all replicas.
                     Ok((AcceptReply::Refused(refusal), _)) => {
                         matches!(refusal.reason, Reason::Horizon | Reason::Locked)
                     }
@@ -553,7 +553,7 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
         let claim = self.claim(value == Value::New);
         let mut answers = self.send_accept(self.row, claim, &encoded);
         let mut deadline = self.attempt_deadline();
-        // Full disks or a lock have made a majority impossible: only whether anybody has taken it is still to be learnt.
+        // Set once full disks or a lock rule out a majority. We then wait only to learn whether any replica accepted.
         let mut failed: Option<Step> = None;
         loop {
             let Ok(Some((from, reply))) = timeout_at(deadline, answers.next()).await else {

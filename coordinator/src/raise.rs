@@ -1,5 +1,5 @@
-//! Raising a bucket's generation (DESIGN 4.14): when it returns, no request judged by an older generation can be
-//! carried out any more.
+//! Raises a bucket's generation (DESIGN 4.14). Afterwards, no request that was checked against an older generation can take
+//! effect.
 
 use super::list::{claims_by_disk, places_of};
 use super::patience::Patience;
@@ -15,11 +15,11 @@ use std::collections::HashSet;
 use tokio::time::{Instant, timeout_at};
 
 impl Coordinator {
-    /// Has a majority of each of the bucket's partitions hold `generation`, durably. One request a disk.
+    /// Stores `generation` durably on a majority of each of the bucket's partitions, with one request per disk.
     ///
     /// # Errors
-    /// [`WriteError::OutcomeUnknown`] where not all partitions could be raised: some may have been. Repeat it.
-    /// [`WriteError::BucketChanged`] where a replica holds a higher generation already.
+    /// [`WriteError::OutcomeUnknown`] if not all partitions could be raised. Some may have been, so try again.
+    /// [`WriteError::BucketChanged`] if a replica already holds a higher generation.
     pub async fn raise(&self, bucket: BucketRef, generation: Generation) -> Result<(), WriteError> {
         let mut patience = Patience::until(Instant::now() + self.inner.options.operation_timeout);
         loop {
@@ -39,7 +39,7 @@ impl Coordinator {
                     let reply = coordinator
                         .call(node, Lane::Metadata, request, Bytes::new())
                         .await;
-                    // Nobody waits any more once a majority has answered.
+                    // The receiver may be gone once a majority has answered.
                     let _ = sender.send((claims, reply));
                 });
             }
@@ -82,7 +82,7 @@ impl Coordinator {
         }
     }
 
-    /// Deletes the chunks of an object that a chosen value replaced, once readers under way have had their time.
+    /// Deletes the chunks of an object that a chosen value replaced, after a grace period for reads in progress.
     pub fn delete_replaced(&self, head: &ObjectHead) {
         use ringfort_wire::manifest::BodyPlace;
         let grace = self.inner.options.delete_grace;

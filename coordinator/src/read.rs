@@ -19,10 +19,10 @@ use tokio::time::{Instant, timeout_at};
 /// How long the replica that was asked for the body may lag behind the agreeing majority before others are asked.
 const BODY_HEDGE: Duration = Duration::from_millis(20);
 
-/// How long a straggler is waited for where a majority has answered and does not agree.
+/// How long to wait for a straggler once a majority has answered but disagrees.
 const STRAGGLER: Duration = Duration::from_millis(250);
 
-/// What one round of reading brought.
+/// The result of one read round.
 enum Round {
     Agreed(Agreed),
     Split,
@@ -38,10 +38,10 @@ struct Agreed {
 }
 
 impl Coordinator {
-    /// Reads one register. Costs one round where the replicas agree, which they do unless a write was cut short.
+    /// Reads one register. Takes one round if the replicas agree, which they do unless a write was cut short.
     ///
     /// # Errors
-    /// Never a guess: where no majority answers, or the rows cannot be settled, [`ReadError::NotEnoughReplicas`].
+    /// [`ReadError::NotEnoughReplicas`] if no majority answers or the row cannot be settled. A read never guesses.
     pub async fn read<S: RegisterState>(
         &self,
         bucket: BucketRef,
@@ -74,7 +74,7 @@ impl Coordinator {
                     if let Some(row) = whole? {
                         return Ok(row);
                     }
-                    // The replicas moved on while the body was fetched, or those at hand cannot read it: read again.
+                    // The row changed while we fetched the body, or the reachable replicas cannot read it. Read again.
                     last = "no reachable replica has the body".to_owned();
                     self.pause(20).await;
                 }
@@ -95,7 +95,7 @@ impl Coordinator {
                     last = why;
                 }
             }
-            // After what the answers led to: that time was no silence.
+            // Noted last, so that the time spent acting on the answers does not count as silence.
             if is_answered {
                 patience.note_answers();
             }
@@ -118,7 +118,7 @@ impl Coordinator {
         is_retry: bool,
     ) -> Round {
         let (targets, count) = self.choose(place, is_retry);
-        // The body comes from one replica: the nearest, and among equals not always the same.
+        // Only the nearest replica is asked for the body. Ties are broken at random.
         let start = usize::try_from(self.environment().random_below(count as u64)).unwrap_or(0);
         let asked = targets[..count].iter().cycle().skip(start).take(count);
         let preferred = asked
@@ -191,7 +191,7 @@ impl Coordinator {
             if let Some(refusal) = refused {
                 return Round::Refused(refusal);
             }
-            // A majority that answered and does not agree, with a straggler that is too slow: settle without it.
+            // A majority answered but disagrees, and the straggler is too slow. Settle without it.
             if reader.has_majority_answered() {
                 return Round::Split;
             }
@@ -226,7 +226,7 @@ impl Coordinator {
         })
     }
 
-    /// The row with its body; `None` where no replica has that ballot any more.
+    /// The row with its body, or `None` if no replica has that ballot any more.
     async fn with_body<S: RegisterState>(
         &self,
         bucket: BucketRef,
@@ -270,8 +270,7 @@ impl Coordinator {
         }))
     }
 
-    /// The inline body of a row at exactly this ballot and of this length, from the first of these replicas that has
-    /// it whole.
+    /// Fetches a row's inline body with exactly this ballot and length, from the first of `holders` that has it intact.
     pub(super) async fn fetch_inline(
         &self,
         bucket: BucketRef,

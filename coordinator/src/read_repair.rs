@@ -1,7 +1,7 @@
 //! Read-repair: a replica that a read found behind gets what the majority has (DESIGN 4.6).
 //!
-//! Off the reader's path, and bounded: what does not fit is left to the next reader. The original Accept is
-//! replayed; where promise, horizon or floor refuse it, an identity round rewrites the value.
+//! Runs in the background and is bounded: excess work is left to the next reader. The original Accept is replayed. If a replica's
+//! promise, horizon or floor refuses it, an identity round rewrites the value.
 
 use super::fanout::{Answer, Answers};
 use super::view::Place;
@@ -22,11 +22,11 @@ use std::collections::HashSet;
 use std::time::Duration;
 use tracing::debug;
 
-/// How long a write that is above what a majority agrees on may be in flight before it is settled.
+/// How long a write above the agreed ballot may stay in flight before we settle it.
 const IN_FLIGHT: Duration = Duration::from_secs(2);
-/// How long a newer write, whose Prepare refuses a replay, has to reach the replica itself.
+/// How long a newer write, whose Prepare blocks a replay, gets to reach the replica itself.
 const NEWER_WRITE: Duration = Duration::from_millis(500);
-/// Rows that wait for a recheck; any more are left to the next reader.
+/// How many rows may wait for a recheck. Any more are left to the next reader.
 const LOOKED_AT_AGAIN_MAX: usize = 1_000;
 
 /// Rows to recheck shortly, each once.
@@ -36,7 +36,7 @@ pub(super) struct LookedAtAgain {
 }
 
 impl LookedAtAgain {
-    /// Whether the row was not waiting already, and there is room.
+    /// Adds the row. Returns `false` if it is already waiting or the set is full.
     fn begin(&self, row: &RowKey) -> bool {
         let mut rows = self.rows.lock();
         rows.len() < LOOKED_AT_AGAIN_MAX && rows.insert(row.clone())
@@ -52,11 +52,11 @@ impl LookedAtAgain {
     }
 }
 
-/// A read that has its answer, and what else came and may come of it.
+/// A read that has been answered, with the replies so far and those still pending.
 pub(super) struct RepairRound {
     pub(super) agreed: Ballot,
     pub(super) highest: Option<Ballot>,
-    /// How many replicas have not been heard.
+    /// How many replicas have not answered.
     pub(super) unanswered: usize,
     pub(super) reader: Reader,
     pub(super) answers: Answers<ReadReply>,
@@ -71,8 +71,8 @@ impl RepairRound {
         }
     }
 
-    /// Reads new answers; whether all are heard and nobody is behind or ahead. New members of a partition that
-    /// moves do not count: they copy everything anyway, and until then each read would rewrite its row for them.
+    /// Reads new answers, and returns whether all replicas have answered and none is behind or ahead. New members of a moving
+    /// partition are ignored: they copy everything anyway, and until then every read would rewrite its row for them.
     fn is_done(&mut self, newcomers: &[Replica]) -> bool {
         while let Some(answer) = self.answers.ready() {
             self.take_in(answer);
@@ -88,12 +88,12 @@ impl RepairRound {
 struct Survey {
     reader: Reader,
     highest: Ballot,
-    /// The bucket has changed or gone, to this generation: its rows are no business of an older request any more.
+    /// Set if the bucket has changed or been deleted. A request of an older generation must then leave its rows alone.
     newer_generation: Option<Generation>,
 }
 
 impl Survey {
-    /// What a majority agrees on, where nobody holds anything above it.
+    /// The ballot that a majority agrees on, if no replica holds a higher one.
     fn is_settled_at(&self) -> Option<Ballot> {
         match self.reader.reading() {
             Reading::Agreed(agreed) if self.highest <= agreed => Some(agreed),
@@ -105,9 +105,9 @@ impl Survey {
 /// How the replay of an Accept went.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Replayed {
-    /// Whoever answers has it, or it is over.
+    /// Every replica that answers has it, or a newer write has replaced it.
     Taken,
-    /// Somebody refuses it by the register's rules and wants to be moved past this ballot, or nobody can hand it over.
+    /// A replica refuses it under the register's rules and needs a ballot above this one, or the holder cannot supply it.
     Refused(Ballot),
     /// A full disk would not take it: rewriting it would not help.
     NoRoom,
@@ -159,15 +159,15 @@ impl Coordinator {
         tokio::spawn(async move {
             let before = coordinator.survey(bucket, &row).await.map(|(_, now)| now);
             tokio::time::sleep(IN_FLIGHT).await;
-            // Closed only when the process ends. The row counts as waiting until it has its turn: else nothing would bound
-            // the tasks that wait for one.
+            // The semaphore closes only when the process exits. The row counts as waiting until it gets a permit; otherwise
+            // nothing would bound the number of waiting tasks.
             let permit = coordinator.inner.repairs.clone().acquire_owned().await;
             coordinator.inner.looked_at_again.end(&row);
             let Ok(_permit) = permit else { return };
             let Some((_, now)) = coordinator.survey(bucket, &row).await else {
                 return;
             };
-            // What has moved on meanwhile is a newer write's, and on its way again.
+            // If the highest ballot has changed, a newer write is in flight.
             let has_moved = before.is_some_and(|before| before.highest != now.highest);
             if has_moved || now.newer_generation.is_some() || now.is_settled_at().is_some() {
                 return;
@@ -178,8 +178,8 @@ impl Coordinator {
         });
     }
 
-    /// A replica holds the row and cannot read its body: a rewrite repairs that copy too. A replay would not help, for
-    /// the replica has that ballot already.
+    /// Rewrites a row whose body one replica cannot read, which repairs that copy too. A replay would not help, because the
+    /// replica already has that ballot.
     pub(super) fn rewrite_later(&self, bucket: BucketRef, row: &RowKey) {
         let Ok(permit) = self.inner.repairs.clone().try_acquire_owned() else {
             return;
@@ -197,7 +197,7 @@ impl Coordinator {
         });
     }
 
-    /// Asks all replicas what they hold of a row; `None` where the cluster has not formed.
+    /// Asks all replicas for their ballot of a row. `None` if the cluster has not formed.
     async fn survey(&self, bucket: BucketRef, row: &RowKey) -> Option<(Place, Survey)> {
         let place = self.view()?.place_row(bucket, row)?;
         let mut answers = self.fan_out(Lane::Repair, &place.targets(), |to| {
@@ -249,7 +249,8 @@ impl Coordinator {
             if bucket.partition.is_none() {
                 return Ok(Mended::Whole);
             }
-            // A node's own job: it does not follow buckets, and acts for no request that was judged by an older state.
+            // This is a node's own job. It does not track buckets, and serves no request that was checked against an older
+            // generation.
             bucket.generation = newer;
             (place, survey) = self.survey(bucket, row).await.ok_or_else(lacking)?;
             if survey.newer_generation.is_some() {
@@ -257,8 +258,8 @@ impl Coordinator {
             }
         }
         match survey.reader.reading() {
-            // A write that reached a minority only: decided now, so that no maybe surfaces weeks later. Written anew in
-            // any case: the majority that promises need not be the one that shows the minority's value.
+            // A write reached only a minority. Decide it now, so that it cannot surface weeks later. Always rewrite: the majority
+            // that promises may not include the minority's value.
             Reading::Agreed(agreed) if survey.highest > agreed => {
                 self.rewrite(bucket, row, true).await?;
                 Ok(Mended::Whole)
@@ -274,11 +275,11 @@ impl Coordinator {
         }
     }
 
-    /// Rewrites a row, as it is, on all its replicas: for one that holds it and cannot read its body any more. A replay
-    /// would not help that one, for it has the ballot already. `held` is a generation of the bucket to begin with.
+    /// Rewrites a row unchanged on all its replicas, to repair one that can no longer read the body. A replay would not help,
+    /// because that replica already has the ballot. `held` is the bucket generation to try first.
     ///
     /// # Errors
-    /// If no majority answers, or nobody who does can read the body: try again later.
+    /// If no majority answers, or no replica that answers can read the body: try again later.
     pub async fn rewrite_row(
         &self,
         bucket: BucketId,
@@ -290,7 +291,7 @@ impl Coordinator {
         Ok(self.rewrite(bucket, row, true).await?)
     }
 
-    /// A generation above the one named, where a replica of the row shows one.
+    /// A generation newer than `bucket`'s, if any replica of the row reports one.
     pub(super) async fn newer_generation(
         &self,
         bucket: BucketRef,
@@ -323,7 +324,7 @@ impl Coordinator {
         };
         let now = Timestamp::from_ms(self.environment().now_ms());
         if past.time <= now.plus_ms(Clock::REACH_MS) {
-            // Refused, mostly because the next write's Prepare has passed already: that write mends the replica itself.
+            // Usually refused because the next write's Prepare has already arrived. That write repairs the replica anyway.
             tokio::time::sleep(NEWER_WRITE).await;
         }
         let Some((_, survey)) = self.survey(bucket, row).await else {
@@ -353,8 +354,8 @@ impl Coordinator {
         }
     }
 
-    /// Rewrites a row above what a replica wants to be moved past: one whose clock ran ahead before it started anew would
-    /// refuse everything until then, and the row be on one replica less.
+    /// Rewrites a row above the ballot that a replica demands. A replica whose clock ran ahead before it restarted would
+    /// otherwise refuse everything until that time, leaving the row one copy short.
     async fn rewrite_past(
         &self,
         bucket: BucketRef,
@@ -368,7 +369,7 @@ impl Coordinator {
         }
     }
 
-    /// Replays the Accept that the holder has. What takes room is neither fetched for full disks nor sent to them.
+    /// Replays the Accept that the holder has. A value that needs space is neither fetched for full disks nor sent to them.
     async fn replay(
         &self,
         bucket: BucketRef,
@@ -401,7 +402,7 @@ impl Coordinator {
             return Replayed::Refused(Ballot::ZERO);
         };
         let Some(state) = state.filter(|_| accepted == ballot) else {
-            // It moved on meanwhile: whoever wrote that wrote to all.
+            // The row has changed since, and that write went to all replicas.
             return Replayed::Taken;
         };
         let Some(body_len) = inline_len(row, &state) else {
@@ -450,7 +451,7 @@ impl Coordinator {
                     health.note_full(replica.disk);
                     replayed = replayed.or(Replayed::NoRoom);
                 }
-                // Not there: the next reader meets it again.
+                // Unreachable: left to the next reader.
                 Err(_) => {}
             }
         }
@@ -459,7 +460,7 @@ impl Coordinator {
 }
 
 impl Replayed {
-    /// What one more replica's outcome makes of it.
+    /// Combines this with the outcome of another replica.
     fn or(self, other: Self) -> Self {
         match self {
             Self::Taken => other,
@@ -468,7 +469,7 @@ impl Replayed {
     }
 }
 
-/// The length of the inline body that a state speaks of; `None` where the state does not read back.
+/// The length of the inline body according to a state. `None` if the state cannot be decoded.
 fn inline_len(row: &RowKey, state: &[u8]) -> Option<usize> {
     let len = if row.part.is_some() {
         PartState::decode_state(state).map(|state| state.inline_len())

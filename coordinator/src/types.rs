@@ -1,4 +1,4 @@
-//! What the coordinator is asked, and what it answers.
+//! The coordinator's request, result and error types.
 
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
@@ -16,11 +16,11 @@ use tokio::time::Instant;
 pub struct BucketRef {
     /// Its id.
     pub id: BucketId,
-    /// The generation of its rules that the request was judged by.
+    /// The generation of the bucket's rules that the request was checked against.
     pub generation: Generation,
     /// K, the number of its index shards.
     pub shard_count: u16,
-    /// Where its rows are taken to be, whatever K says: for repair, which knows a row's partition and not its bucket.
+    /// Overrides the partition that K would give. Used by repair, which knows a row's partition but not its bucket.
     pub partition: Option<PartitionId>,
 }
 
@@ -48,20 +48,20 @@ impl BucketRef {
 /// The state of a row after repair.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mended {
-    /// Whoever answers has it.
+    /// Every replica that answers has it.
     Whole,
-    /// A disk that is behind has no room for it.
+    /// A lagging replica's disk has no room for it.
     NoRoom,
 }
 
-/// One client operation, the same over all attempts of the coordinator.
+/// One client operation. It stays the same across all of the coordinator's attempts.
 #[derive(Clone, Debug)]
 pub struct OperationContext {
     /// Its identity.
     pub id: OperationId,
-    /// What makes an SDK's retry of the same invocation known; `None` where the client named none.
+    /// Identifies an SDK's retries of the same invocation. `None` if the client sent no id.
     pub invocation: Option<InvocationDigest>,
-    /// When the answer is owed at the latest.
+    /// The deadline for the answer.
     pub deadline: Instant,
 }
 
@@ -69,25 +69,25 @@ pub struct OperationContext {
 pub trait RegisterState: Clone + Default + Send + Sync + 'static {
     /// The bytes that are stored.
     fn encode_state(&self) -> Bytes;
-    /// Reads them.
+    /// Decodes the stored bytes.
     ///
     /// # Errors
-    /// If they are not of a known version, or not whole.
+    /// If their version is unknown, or they are incomplete.
     fn decode_state(bytes: &[u8]) -> Result<Self, DecodeError>;
-    /// Which operations made it.
+    /// The recent operations that produced it.
     fn operations(&self) -> &RecentOperations;
-    /// Which operations made it.
+    /// The recent operations that produced it.
     fn operations_mut(&mut self) -> &mut RecentOperations;
-    /// Whether an inline body belongs to it: its length in bytes.
+    /// The length of its inline body in bytes, or 0 if it has none.
     fn inline_len(&self) -> u64;
-    /// Whether it holds something that the value before it does not, and that is more than a note.
+    /// Whether it stores something that the previous value does not, apart from bookkeeping.
     fn adds_to(&self, before: Option<&Self>) -> bool;
-    /// It is chosen: the time that replicas had to wait for is past.
+    /// Called once the value is chosen: the time that replicas had to wait for has passed.
     fn end_wait(&mut self);
-    /// Holds it against the lock of the value that it is to take the place of.
+    /// Checks this value against the lock on the value that it replaces.
     ///
     /// # Errors
-    /// What is locked would be gone.
+    /// If the write would remove a locked version.
     fn keep_lock(&mut self, before: &Self, now_ms: u64) -> Result<(), Held>;
 }
 
@@ -161,17 +161,18 @@ register_state!(
 /// What a proposal finds, inside the round.
 #[derive(Debug)]
 pub struct Seen<'a, S> {
-    /// The value; `None` over the empty register.
+    /// The value; `None` for the empty register.
     pub state: Option<&'a S>,
-    /// The ballot of the attempt: what is written now is written at this ballot. A new version's id.
+    /// The attempt's ballot. Anything written now is written at this ballot, and a new version gets it as its id.
     pub ballot: Ballot,
-    /// The ballot at which the value seen was accepted; zero over the empty register.
+    /// The ballot at which the value seen was accepted; zero for the empty register.
     pub accepted: Ballot,
 }
 
 impl<S> Seen<'_, S> {
-    /// When this write takes place, for people, in milliseconds since 1970: never before the one that it replaces, of
-    /// `before_ms`. It goes by the ballot, as the order of writes does, unless that was asked for and is no clock's.
+    /// The time that users see for this write, in milliseconds since 1970. It is never earlier than `before_ms`, the time of the
+    /// write that it replaces. Like the order of writes it follows the ballot, unless replicas asked for that ballot and it does
+    /// not come from a clock.
     #[must_use]
     pub fn written_ms(&self, now_ms: u64, before_ms: u64) -> u64 {
         let written_ms = match self.ballot.is_asked() {
@@ -182,21 +183,21 @@ impl<S> Seen<'_, S> {
     }
 }
 
-/// What a proposal makes of what it finds. Evaluated again in each attempt.
+/// What a proposal decides to do with the value seen. Evaluated again in each attempt.
 #[derive(Debug)]
 pub enum Change<S, R> {
-    /// Write this value. Its `operations` are filled in by the coordinator, which carries the seen value's on and
-    /// adds this one; `answer` is kept with it, for the answer to a retry.
+    /// Write this value. The coordinator fills in its `operations`: those of the value seen, plus this one. `answer` is stored
+    /// with it so that a retry can be answered.
     Write {
         /// The new value.
         state: S,
-        /// The inline body beside it.
+        /// Its inline body.
         body: InlineBody,
-        /// What a retry of the same invocation is told.
+        /// The answer for a retry of the same invocation.
         answer: Vec<u8>,
     },
-    /// Write these rows of versions first, then what follows, which is a [`Change::Write`]. An attempt does so only where the
-    /// value seen is known to be chosen; where it is not, that comes first.
+    /// Write these version rows first, and then `then`, which is a [`Change::Write`]. An attempt does this only if the value seen
+    /// is known to be chosen. Otherwise it settles that value first.
     WriteBehind {
         /// The rows, in the key's partition.
         rows: Vec<RowWrite>,
@@ -207,14 +208,14 @@ pub enum Change<S, R> {
     Refuse(R),
 }
 
-/// The row of a version as it is to be, whatever it was.
+/// The new contents of a version's row, regardless of what it held before.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RowWrite {
-    /// Which.
+    /// The row to write.
     pub row: RowKey,
     /// Its encoded state.
     pub state: Bytes,
-    /// The inline body beside it; kept: that of the key's value.
+    /// Its inline body. `Keep` means the body of the key's value.
     pub body: InlineBody,
 }
 
@@ -223,9 +224,9 @@ pub struct RowWrite {
 pub enum InlineBody {
     /// None, or an empty one.
     None,
-    /// This one.
+    /// A new body.
     New(Bytes),
-    /// The one of the value seen: the head stays what it is.
+    /// The body of the value seen: the head does not change.
     Keep,
 }
 
@@ -243,16 +244,16 @@ pub enum Proposed<S, R> {
     },
     /// This operation, or an earlier try of the same invocation, had been applied already.
     AlreadyDone {
-        /// What was kept for the answer, and the ballot that applied it.
+        /// The stored answer, and the ballot that applied the operation.
         record: OperationRecord,
-        /// The value now.
+        /// The current value.
         state: S,
     },
     /// The refusal is definite: nothing was written.
     Refused(R),
 }
 
-/// Why a write has no definite answer of its own.
+/// Why a write failed, or has no known outcome.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WriteError {
     /// Nothing was written: too few replicas answer.
@@ -261,53 +262,53 @@ pub enum WriteError {
     /// Nothing was written: concurrent writes kept winning.
     #[error("nothing was written: concurrent writes kept winning")]
     Conflict,
-    /// Nothing was written, and nothing will be under this identity: the operation began so long ago that its chunks
-    /// count as left behind. Start over, with a new identity and new chunks.
+    /// Nothing was written, and nothing will be under this identity: the operation began so long ago that its chunks count as
+    /// abandoned. Start over, with a new identity and new chunks.
     #[error("the operation took too long")]
     TooOld,
     /// It may have happened, once.
     #[error("the outcome is unknown: {0}")]
     OutcomeUnknown(String),
-    /// Nothing was written: the bucket has changed since the request was judged. Look it up again.
+    /// Nothing was written: the bucket has changed since the request was checked. Look it up again.
     #[error("the bucket has changed")]
     BucketChanged,
     /// Nothing was written: the replicas' disks are full.
     #[error("the disks are full")]
     Full,
-    /// Nothing was written: a version that would be gone is locked.
+    /// Nothing was written: the write would remove a locked version.
     #[error("the version is locked")]
     Locked,
-    /// Nothing was written: what is stored cannot be read by this release.
+    /// Nothing was written: this release cannot read the stored data.
     #[error("cannot read stored data: {0}")]
     Corrupt(String),
 }
 
-/// Why a read has no answer.
+/// Why a read failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     /// Too few replicas answer.
     #[error("not enough replicas: {0}")]
     NotEnoughReplicas(String),
-    /// The bucket has changed since the request was judged. Look it up again.
+    /// The bucket has changed since the request was checked. Look it up again.
     #[error("the bucket has changed")]
     BucketChanged,
-    /// No replica has good bytes.
+    /// No replica has an intact copy.
     #[error("no intact copy: {0}")]
     Corrupt(String),
 }
 
-/// A row as a read answers it.
+/// A row as returned by a read.
 #[derive(Clone, Debug)]
 pub struct ReadRow<S> {
-    /// The chosen ballot; zero over the empty register.
+    /// The chosen ballot; zero for the empty register.
     pub ballot: Ballot,
-    /// The value; `None` over the empty register.
+    /// The value; `None` for the empty register.
     pub state: Option<S>,
-    /// The inline body, where there is one and it was wanted.
+    /// The inline body, if there is one and it was requested.
     pub body: Bytes,
 }
 
-/// A body that is on its majorities, and that no register names yet.
+/// A stored body that no register refers to yet. Each of its chunks is on a majority.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoredBody {
     /// Small: it rides with the Accept.
@@ -319,11 +320,11 @@ pub enum StoredBody {
 /// What to list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListQuery {
-    /// Only keys that begin so.
+    /// Only keys with this prefix.
     pub prefix: String,
-    /// Only keys behind this position.
+    /// Only keys after this position.
     pub after: ringfort_wire::message::After,
-    /// Folds keys; `None` or not empty.
+    /// Folds keys into common prefixes. Never empty.
     pub delimiter: Option<String>,
     /// At most this many entries, 1 to 1,000.
     pub limit: usize,
@@ -345,7 +346,7 @@ pub enum Listed {
     Uploads {
         /// The key.
         key: String,
-        /// Its open uploads, by rising id.
+        /// Its open uploads, in ascending order of id.
         uploads: Vec<UploadSummary>,
     },
     /// A key with versions.
@@ -367,36 +368,36 @@ impl Listed {
     }
 }
 
-/// A page of a listing: entries in byte order, every one judged like a GET.
+/// A page of a listing: entries in byte order, each as consistent as a GET.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListPage {
     /// The entries.
     pub entries: Vec<Listed>,
     /// Whether there is more.
     pub is_truncated: bool,
-    /// Where it goes on, if that is not behind the last entry: everything before was looked at.
+    /// Where to continue, if not after the last entry. Everything before this position was examined.
     pub next: Option<ringfort_wire::message::After>,
 }
 
 /// Which versions to list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VersionQuery {
-    /// Only keys that begin so.
+    /// Only keys with this prefix.
     pub prefix: String,
-    /// Only versions behind this position.
+    /// Only versions after this position.
     pub after: AfterVersion,
-    /// Folds keys; `None` or not empty.
+    /// Folds keys into common prefixes. Never empty.
     pub delimiter: Option<String>,
     /// At most this many entries, 1 to 1,000.
     pub limit: usize,
 }
 
-/// A position in the order of versions: by key, those of one key from the newest to the oldest.
+/// A position in the order of versions: by key, then from newest to oldest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AfterVersion {
-    /// Behind all versions of this key, or at another place between keys.
+    /// After all versions of this key, or at some other position between keys.
     Key(ringfort_wire::message::After),
-    /// Behind this version of a key.
+    /// After this version of a key.
     Version(ringfort_wire::id::ObjectKey, Ballot),
 }
 
@@ -411,24 +412,24 @@ pub enum ListedVersion {
         version: Version,
         /// Whether it is the newest of its key.
         is_latest: bool,
-        /// What a listing says of the object, and who owns its chunks; `None`: a delete marker.
+        /// The object's summary and the owner of its chunks. `None` for a delete marker.
         object: Option<(ObjectSummary, BodyOwner)>,
     },
     /// Keys folded by the delimiter.
     Prefix(String),
 }
 
-/// A page of versions, every one judged like a GET.
+/// A page of versions, each as consistent as a GET.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VersionPage {
     /// The entries.
     pub entries: Vec<ListedVersion>,
-    /// If there may be more: the key and version, or the common prefix, after which it begins. A page that found only removed
-    /// versions in its time has no entries, and names how far it got.
+    /// Set if there may be more: the key and version, or the common prefix, to continue after. A page that timed out after
+    /// finding only removed versions has no entries, and this says how far it got.
     pub next: Option<(String, Option<Ballot>)>,
 }
 
-/// A part of an open upload as a read answers it.
+/// A part of an open upload, as returned by a read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedPart {
     /// 1 to 10,000.
@@ -439,7 +440,7 @@ pub struct ListedPart {
     pub replaced: Vec<ChunkRef>,
 }
 
-/// Which upload of which key.
+/// Identifies an upload of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UploadRef {
     /// The key.

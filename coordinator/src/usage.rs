@@ -1,4 +1,4 @@
-//! How much buckets hold, by what the replicas of their partitions have counted.
+//! Bucket usage, from the counts that the replicas of their partitions keep.
 
 use super::list::places_of;
 use super::view::Place;
@@ -13,17 +13,17 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// How long the last nodes are waited for once most have answered.
+/// How long to wait for the remaining nodes once most have answered.
 const STRAGGLER: Duration = Duration::from_millis(250);
 
-/// What disks said: nothing of a bucket in a partition stands for nothing there.
+/// What each disk reported. A missing entry means that the disk holds nothing of that bucket in that partition.
 type Said = HashMap<DiskId, HashMap<(BucketId, PartitionId), Usage>>;
 
 impl Coordinator {
-    /// How much each of the buckets holds; `None` where nobody can say it: a node counts for some seconds after its start, and
-    /// longer where it has many objects.
+    /// How much each bucket holds, or `None` if no replica knows yet. A node spends a few seconds counting after it starts, and
+    /// longer if it has many objects.
     ///
-    /// Every write that was acknowledged before is in the figure as long as a majority of the replicas answers.
+    /// The figure includes every write acknowledged before the call, as long as a majority of the replicas answers.
     pub async fn usage(&self, buckets: &[BucketRef]) -> Vec<Option<Usage>> {
         let Some(view) = self.view() else {
             return vec![None; buckets.len()];
@@ -74,8 +74,8 @@ impl Coordinator {
     }
 }
 
-/// What a partition has of a bucket: the median of what its replicas report. One that is behind, or that has missed
-/// deletions, does not decide; and what is on a majority is counted.
+/// A bucket's usage in one partition: the median of what the replicas report. A replica that lags or missed deletions cannot skew
+/// it, and whatever is on a majority is counted.
 fn of_partition(bucket: BucketId, place: &Place, said: &Said) -> Option<Usage> {
     let layout = &place.view.layout;
     // New members have not copied everything yet.

@@ -1,4 +1,4 @@
-//! Keys with versions: the rows that a change brings with it, and what nothing but repair asks of them.
+//! Versioned keys: the rows that a change must write, and queries that only repair needs.
 
 use super::{
     AfterVersion, BucketRef, Change, Coordinator, InlineBody, ListedVersion, Proposed, ReadError,
@@ -12,15 +12,15 @@ use ringfort_wire::id::{ObjectKey, RowKey};
 use ringfort_wire::manifest::{BodyOwner, KeyState};
 use ringfort_wire::message::ObjectSummary;
 
-/// A version is usually made this soon after its operation began.
+/// A version is usually created within this time of the start of its operation.
 const SOON_MS: u64 = 60_000;
-/// Versions looked at in one answer.
+/// How many versions to request per page.
 const PAGE: usize = 1_000;
 
-/// An older version, and what a listing says of its object; none: a delete marker.
+/// An older version and its object's summary, which is `None` for a delete marker.
 pub type OlderVersion = (Version, Option<(ObjectSummary, BodyOwner)>);
 
-/// A write of a key with the rows of versions that have to be written before it, as `change` says.
+/// Combines a key's write with the version rows that `change` requires to be written first.
 #[must_use]
 pub fn behind_rows<R>(
     key: &RowKey,
@@ -67,8 +67,8 @@ pub fn behind_rows<R>(
 }
 
 impl Coordinator {
-    /// Makes an end of a key whose last version was removed. It still names that version; once the row of that is a
-    /// tombstone, nothing is left to say, and the key can be collected like any other. Whether there was anything to do.
+    /// Cleans up a key whose last version was removed but which still names that version. Once that version's row is a tombstone,
+    /// the key has nothing left to record and can be collected like any other. Returns whether there was anything to do.
     ///
     /// # Errors
     /// As [`Coordinator::propose`].
@@ -97,7 +97,7 @@ impl Coordinator {
     /// valid only as long as the key still has that state.
     ///
     /// # Errors
-    /// As listing.
+    /// If the listing fails.
     pub async fn second_newest(
         &self,
         bucket: BucketRef,
@@ -141,7 +141,7 @@ impl Coordinator {
     /// may have replaced other null versions.
     ///
     /// # Errors
-    /// As reading.
+    /// If the read fails.
     pub async fn noncurrent_since_ms(
         &self,
         bucket: BucketRef,
@@ -166,7 +166,7 @@ impl Coordinator {
     /// The newest version of a key that is older than `id`, if there is one.
     ///
     /// # Errors
-    /// As listing.
+    /// If the listing fails.
     pub async fn version_before(
         &self,
         bucket: BucketRef,
@@ -177,17 +177,17 @@ impl Coordinator {
         Ok(page.first().map(|(version, _)| version.id))
     }
 
-    /// The version of a key whose chunks an owner has, if there is one.
+    /// The version of a key whose chunks belong to `owner`, if there is one.
     ///
     /// # Errors
-    /// As listing.
+    /// If the listing fails.
     pub(crate) async fn version_of(
         &self,
         bucket: BucketRef,
         key: &ObjectKey,
         owner: &BodyOwner,
     ) -> Result<Option<Ballot>, ReadError> {
-        // A version is younger than its operation. Nothing of the kind is known of an upload.
+        // A version is newer than its operation's birth. There is no such bound for an upload.
         let (born, mut after) = match owner {
             BodyOwner::Operation(operation) => (operation.born, operation.born.plus_ms(SOON_MS)),
             BodyOwner::Upload(_) => (Timestamp::ZERO, Timestamp::MAX),
@@ -213,11 +213,11 @@ impl Coordinator {
         }
     }
 
-    /// Versions of one key that are older than `id`, the newest first, at most 1,000: only the replicas of the key are asked.
-    /// The current version is among them if it is older than `id`. Runs of removed versions are passed however long that takes.
+    /// Versions of one key that are older than `id`, the newest first, at most 1,000: only the replicas of the key are asked. The
+    /// current version is among them if it is older than `id`. Runs of removed versions are skipped however long that takes.
     ///
     /// # Errors
-    /// As listing.
+    /// If the listing fails.
     pub async fn older_versions(
         &self,
         bucket: BucketRef,

@@ -11,7 +11,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// One version of the layout, with the tables that a request needs at hand.
+/// One version of the layout, with the lookup tables that requests need.
 pub(super) struct ClusterView {
     pub(super) layout: Arc<Layout>,
     node_of_disk: HashMap<DiskId, NodeId>,
@@ -139,7 +139,7 @@ impl Coordinator {
                 .as_ref()
                 .is_some_and(|layout| layout.version > version)
         });
-        // Where none comes, the caller tries again with the one it has, until its own deadline.
+        // If none arrives, the caller retries with its current layout until its own deadline.
         let _ = tokio::time::timeout(Duration::from_millis(500), newer).await;
     }
 }

@@ -1,5 +1,5 @@
-//! One request to every disk that holds a shard of the bucket, until a majority of each shard has answered: where replicas
-//! cannot [compare](super::compared), or one of them is slow, away or not up to date.
+//! Asks every disk that holds a shard of the bucket, until a majority of each shard has answered. Used if replicas cannot
+//! [compare](super::compared), or one of them is slow, down or out of date.
 
 use super::super::fanout::HEDGE;
 use super::super::patience::Patience;
@@ -112,7 +112,7 @@ impl Coordinator {
                             claims.retain(|claim| claim.shard != shard);
                         }
                         _ => {
-                            // Nobody waits any more once a majority has answered.
+                            // The receiver may be gone once a majority has answered.
                             let _ = sender.send((node, claims, reply, behind));
                             return;
                         }
@@ -165,7 +165,7 @@ impl Coordinator {
     }
 }
 
-/// What is asked of a disk's shards.
+/// The list request for a disk's shards.
 pub(super) fn request(
     bucket: BucketRef,
     query: &ListQuery,
@@ -199,7 +199,7 @@ pub(crate) fn places_of(bucket: BucketRef, view: &Arc<ClusterView>) -> Vec<(Shar
         .collect()
 }
 
-/// One request a disk: a node with several may hold more than one replica of a shard, and an answer is one replica's.
+/// Groups the shards by disk, not by node: a node may hold several replicas of a shard, and an answer speaks for only one.
 pub(crate) fn claims_by_disk(
     shards: &[(Shard, Place)],
 ) -> BTreeMap<(NodeId, DiskId), Vec<ShardClaim>> {
@@ -220,8 +220,8 @@ pub(crate) fn claims_by_disk(
     by_disk
 }
 
-/// Whether a majority of each shard's replicas is in the pages. A disk is one and the same replica in many shards, and
-/// its page need not have all of them: it counts for those that it has.
+/// Whether a majority of each shard's replicas is in the pages. A disk is the same replica in many shards, but its page may cover
+/// only some of them, and counts only for those.
 fn is_enough<'a>(
     rules: impl IntoIterator<Item = (Shard, &'a QuorumRule)>,
     pages: &[NodePage],
@@ -234,9 +234,9 @@ fn is_enough<'a>(
     })
 }
 
-/// The shard that the answering disk holds no more (or not yet), although the asker's layout says so: the others may be
-/// listed without it. With the refusal, where the disk is behind the asker's layout. Where the disk knows a newer layout,
-/// the request is repeated with that one.
+/// The shard that the caller's layout places on the answering disk, but that the disk no longer (or not yet) holds. The other
+/// shards can be listed without it. Includes the refusal if the disk's layout is older than the caller's. If the disk has a newer
+/// layout, the request is repeated with that one instead.
 fn shard_lacking(
     reply: &Result<(ListReply, Bytes), CallError>,
     claims: &[ShardClaim],
@@ -247,7 +247,7 @@ fn shard_lacking(
     }
 }
 
-/// As [`shard_lacking`], of a refusal.
+/// As [`shard_lacking`], for a refusal.
 pub(super) fn lacking(
     shard: Shard,
     refusal: &Refusal,

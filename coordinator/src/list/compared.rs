@@ -1,6 +1,6 @@
-//! The usual way to a page: one replica of each shard shows its rows, and others of a majority say whether they hold the same.
+//! The usual way to build a page: one replica of each shard sends its rows, and the rest of a majority confirm that they match.
 //!
-//! Of the shards where they do, every row is agreed on. Of the others all rows are there, as if everybody had shown them.
+//! In shards that match, every row is agreed. For the others we get all rows, as if every replica had sent them.
 
 use super::super::view::Place;
 use super::super::{BucketRef, Coordinator, ListQuery};
@@ -25,7 +25,7 @@ use std::collections::BTreeSet;
 /// An entry that was shown, and its shard.
 type Row = (Shard, ListEntry);
 
-/// What a disk says of the shards that it has compared.
+/// A disk's result for the shards that it compared.
 struct Compared {
     claims: Vec<ShardClaim>,
     differing: Vec<Shard>,
@@ -34,7 +34,7 @@ struct Compared {
 }
 
 impl Coordinator {
-    /// `None`: somebody did not answer, or refused.
+    /// Returns `None` if a disk did not answer, or refused.
     pub(super) async fn compared_page(
         &self,
         bucket: BucketRef,
@@ -114,7 +114,7 @@ impl Coordinator {
         reply.ok().map(|(reply, _)| reply)
     }
 
-    /// A disk that has lost a replica is asked last. One that only knows another layout will soon answer.
+    /// A disk that has lost a replica is asked last. One that merely has a different layout will soon answer.
     fn note_refusal(&self, asked: &DiskRequest, shard: Shard, refusal: &Refusal) {
         if let Some((_, None)) = lacking(shard, refusal, &asked.claims) {
             self.inner.health.note_unlisted(asked.disk);
@@ -145,7 +145,7 @@ fn shard_of(entry: &ListEntry, bucket: BucketRef) -> Shard {
     placement::shard_of(key_of(entry).as_bytes(), bucket.shard_count)
 }
 
-/// The entries of all pages, as far as all of them go.
+/// The entries of all pages, up to the lowest of their bounds.
 fn shown_by_all(pages: Vec<(Vec<ListEntry>, UpTo)>) -> (Vec<ListEntry>, UpTo) {
     let bounds = pages.iter().map(|(_, up_to)| up_to);
     let up_to = bounds.min_by(|a, b| compare_bounds(a, b)).cloned();
@@ -155,7 +155,7 @@ fn shown_by_all(pages: Vec<(Vec<ListEntry>, UpTo)>) -> (Vec<ListEntry>, UpTo) {
             .as_deref()
             .is_none_or(|bound| key_of(entry).as_bytes() < bound)
     };
-    // Mostly there is one page, and its entries stay where they are.
+    // Usually there is only one page, and its entries need not be moved.
     let mut pages = pages.into_iter().map(|(entries, _)| entries);
     let mut rows = pages.next().unwrap_or_default();
     for mut entries in pages {
@@ -166,8 +166,9 @@ fn shown_by_all(pages: Vec<(Vec<ListEntry>, UpTo)>) -> (Vec<ListEntry>, UpTo) {
     (rows, up_to)
 }
 
-/// What was shown is agreed on in the shards of which everybody who was asked holds the same: these are majorities. In the others all
-/// rows are merged. One who differs counts even where the rest are a majority: by a key of that shard it may have folded others.
+/// In a shard where all the disks asked hold the same rows, those rows are agreed, because the disks form a majority. In other
+/// shards all rows are merged. A disk that differs counts even if the rest are a majority: it may have folded other keys into a
+/// prefix whose witness is in that shard.
 fn judged_by_shard(
     (bucket, query): (BucketRef, &ListQuery),
     show: &[DiskRequest],
@@ -197,7 +198,7 @@ fn judged_by_shard(
         pages.push(page_of(&asked.claims, entries, up_to.clone()));
     }
     for it in compared {
-        // What it holds too it has not sent.
+        // The disk did not send the rows of shards that matched.
         let is_same = |shard: &Shard| {
             let mut claims = it.claims.iter();
             claims.any(|claim| claim.shard == *shard) && !it.differing.contains(shard)
@@ -213,7 +214,7 @@ fn judged_by_shard(
     let bound = merged.up_to.as_deref();
     let agreed = agreed.into_iter().map(|(_, entry)| entry);
     let within = agreed.filter(|entry| bound.is_none_or(|bound| key_of(entry).as_bytes() < bound));
-    // What is agreed on comes first, and so stays where a prefix is there twice.
+    // Agreed names come first, so they win if a prefix appears twice.
     let mut names: Vec<_> = within.map(agreed_name).collect();
     names.append(&mut merged.names);
     merged.names = in_order(names);
@@ -228,7 +229,7 @@ fn agreed_name(entry: ListEntry) -> (Name, Candidate) {
     }
 }
 
-/// By name, the first of each.
+/// Sorts by name and keeps the first of any duplicates.
 fn in_order(mut names: Vec<(Name, Candidate)>) -> Vec<(Name, Candidate)> {
     names.sort_by(|(a, _), (b, _)| a.cmp(b));
     names.dedup_by(|(a, _), (b, _)| a == b);

@@ -1,4 +1,4 @@
-//! One page of many nodes' answers, as far as all of them have looked. Pure.
+//! Merges the nodes' answers into one page, up to the point that all of them have examined. No I/O.
 
 use super::super::{BucketRef, ListQuery, Listed};
 use ringfort_ring::ballot::Ballot;
@@ -11,7 +11,7 @@ use ringfort_wire::manifest::BodyOwner;
 use ringfort_wire::message::{After, ListEntry, ObjectSummary, UploadSummary};
 use std::collections::{BTreeMap, HashMap};
 
-/// An exclusive bound in the order of keys; `None`: behind every key.
+/// An exclusive bound in the order of keys; `None` is after every key.
 pub(super) type UpTo = Option<Vec<u8>>;
 
 /// One node's answer.
@@ -21,10 +21,10 @@ pub(super) struct NodePage {
     pub(super) up_to: UpTo,
 }
 
-/// A page that was merged but not judged.
+/// A page that was merged but not yet resolved.
 pub(super) struct Merged {
-    /// In byte order, all below `up_to`. A key and a common prefix may have the same name (a folder's marker), so
-    /// each has a place of its own.
+    /// In byte order, all below `up_to`. A key and a common prefix may have the same name (a folder's marker), so each gets its
+    /// own entry.
     pub(super) names: Vec<(Name, Candidate)>,
     pub(super) up_to: UpTo,
 }
@@ -53,13 +53,13 @@ pub(super) enum Candidate {
 }
 
 impl Candidate {
-    /// Whether nothing is left to judge.
+    /// Whether nothing is left to resolve.
     pub(super) const fn is_known(&self) -> bool {
         matches!(self, Self::Agreed(_) | Self::Live)
     }
 }
 
-/// What a live row is, for the page.
+/// What a page needs to know about a live row.
 #[derive(Clone, Default)]
 pub(super) struct Found {
     pub(super) object: Option<ObjectSummary>,
@@ -70,7 +70,7 @@ pub(super) struct Found {
 
 type FoundRow = (ObjectKey, Ballot, Option<Found>);
 
-/// What an entry says of a row, and its ballot; or the common prefix that it is, with its witness.
+/// Splits an entry into a row and its ballot (`Ok`), or a common prefix and its witness (`Err`).
 pub(super) fn found_in(entry: ListEntry) -> Result<FoundRow, (String, ObjectKey, Ballot)> {
     match entry {
         ListEntry::Row {
@@ -110,7 +110,7 @@ pub(super) fn found_in(entry: ListEntry) -> Result<FoundRow, (String, ObjectKey,
     }
 }
 
-/// Takes the entries out of the pages.
+/// Merges the pages, moving their entries out.
 pub(super) fn merge(pages: &mut [NodePage], query: &ListQuery, bucket: BucketRef) -> Merged {
     let up_to = pages
         .iter()
@@ -124,7 +124,7 @@ pub(super) fn merge(pages: &mut [NodePage], query: &ListQuery, bucket: BucketRef
             let (key, accepted, found) = match found_in(entry) {
                 Ok(row) => row,
                 Err((prefix, witness, accepted)) => {
-                    // A witness behind the bound proves nothing that the others have looked at.
+                    // A witness past the bound proves nothing: the others have not examined that far.
                     if !is_within(witness.as_bytes()) || !prefix.starts_with(&query.prefix) {
                         continue;
                     }
@@ -158,7 +158,7 @@ pub(super) fn merge(pages: &mut [NodePage], query: &ListQuery, bucket: BucketRef
     }
 }
 
-/// Where the next request begins: at the bound, or behind a prefix that is shown already and reaches over it.
+/// Where the next request begins: at the bound, or after an already listed prefix that extends past it.
 pub(super) fn resume(bound: &[u8], last: Option<&Listed>, query: &ListQuery) -> After {
     if let Some(Listed::Prefix(prefix)) = last
         && query.delimiter.is_some()
@@ -196,7 +196,7 @@ fn position_at(bound: &[u8]) -> After {
     }
 }
 
-/// Everything below the bound was examined.
+/// The exclusive bound below which everything was examined.
 pub(super) fn bound_behind(examined_to: Option<After>) -> UpTo {
     match examined_to {
         None => None,

@@ -1,4 +1,4 @@
-//! Who is asked for a page: one disk of each shard for its rows, and others of a majority to compare them.
+//! Plans the requests for a page: one disk of each shard sends its rows, and the rest of a majority compares them.
 
 use super::super::Coordinator;
 use super::super::view::Place;
@@ -18,12 +18,12 @@ pub(super) struct DiskRequest {
     pub(super) claims: Vec<ShardClaim>,
 }
 
-/// Who is asked what.
+/// Which disks get which request.
 #[derive(Debug)]
 pub(super) struct Plan {
-    /// Each shard of one.
+    /// The disks that send their rows: one for each shard.
     pub(super) show: Vec<DiskRequest>,
-    /// As many more as make majorities.
+    /// The disks that compare: enough to complete each majority.
     pub(super) compare: Vec<DiskRequest>,
 }
 
@@ -50,7 +50,7 @@ impl Coordinator {
                 }
             })
             .collect();
-        // Not always the same first.
+        // Vary which disk comes first.
         let count = u64::try_from(disks.len()).unwrap_or(1).max(1);
         let first = self.environment().random_below(count);
         disks.rotate_left(usize::try_from(first).unwrap_or(0));
@@ -58,7 +58,7 @@ impl Coordinator {
     }
 }
 
-/// Whether a replica has just joined and so may lack most rows. It is asked only if there is no majority without such ones.
+/// Whether a replica has just joined and so may lack most rows. It is asked only if there is no majority without new replicas.
 fn is_spared(rules: &Rules<'_>, claim: &ShardClaim) -> bool {
     let Some(rule) = rules.get(&claim.shard).filter(|rule| rule.is_joint()) else {
         return false;
@@ -103,7 +103,7 @@ fn choose(
         };
         let wanted = disks.iter().rev().map(wanted_of);
         let wanted = wanted.filter(|disk| !disk.claims.is_empty());
-        // Of equals the last is the greatest.
+        // `max_by_key` returns the last of equal elements, hence the `rev`.
         let Some(disk) = wanted.max_by_key(|disk| (!disk.is_last, disk.claims.len())) else {
             return chosen;
         };

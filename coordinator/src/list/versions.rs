@@ -1,8 +1,8 @@
 //! Listing the versions of a bucket, or of one key: the newest of each key first, then its rows.
 //!
-//! The key alone decides which rows count. A version is in its row before its key is told of the next one: so rows have to
-//! be looked at after their key, and a version that is there throughout is in one of both. In one answer of a node they
-//! are. Where a key has to be read by itself, the rows are looked at once more.
+//! The key alone decides which rows count. A version is written to its row before the key moves on to the next version. Rows must
+//! therefore be read after their key; then a version that exists throughout is found in one or the other. A single answer from a
+//! node has this order. If a key has to be read separately, its rows are listed again.
 
 use super::super::{
     AfterVersion, BucketRef, Coordinator, ListQuery, ListedVersion, ReadError, VersionPage,
@@ -32,10 +32,10 @@ struct Page<'a> {
 }
 
 impl Coordinator {
-    /// Lists versions: at most `query.limit` behind `query.after`.
+    /// Lists versions: at most `query.limit` after `query.after`.
     ///
     /// # Errors
-    /// [`ReadError::NotEnoughReplicas`] where one shard has no majority.
+    /// [`ReadError::NotEnoughReplicas`] if a shard has no majority.
     pub async fn list_versions(
         &self,
         bucket: BucketRef,
@@ -101,7 +101,7 @@ impl Coordinator {
         }
     }
 
-    /// Judges what was merged, in its order. `Some`: the rest has to be asked for again, from there on.
+    /// Resolves the merged names in order. Returns a position if the rest must be requested again from there.
     async fn take_in(
         &self,
         (bucket, deadline): (BucketRef, Instant),
@@ -216,7 +216,7 @@ impl Page<'_> {
         }
     }
 
-    /// Whether a row is a version that is there, by what its key says.
+    /// Whether a row holds an existing version, according to its key.
     fn counts(&self, row: &ObjectKey, id: Ballot) -> bool {
         let key = self.key.as_ref();
         key.is_some_and(|at| at.key.as_str() == row.split().0 && at.versions.counts_row(id))

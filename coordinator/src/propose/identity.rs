@@ -1,4 +1,4 @@
-//! Identity rounds: a register's value is made chosen, or rewritten, without being changed.
+//! Identity rounds: these get a register's value chosen, or rewrite it, without changing it.
 
 use super::super::{BucketRef, Change, Coordinator, RegisterState, Seen, WriteError};
 use super::Round;
@@ -11,7 +11,7 @@ use ringfort_wire::id::RowKey;
 use tokio::time::timeout_at;
 
 impl Coordinator {
-    /// Makes the highest value of the register chosen, and, where `must_write`, rewrites it even if it is.
+    /// Gets the register's highest value chosen. With `must_write`, rewrites it even if it is chosen already.
     ///
     /// # Errors
     /// As [`Coordinator::propose`]; an identity write that is not known to have been applied is harmless, and is
@@ -31,7 +31,7 @@ impl Coordinator {
         written.await.map(|_| ())
     }
 
-    /// Rewrites the register's value, above a ballot that one of its replicas wants to be moved past.
+    /// Rewrites the register's value at a ballot above `past`, which one of its replicas demands.
     ///
     /// # Errors
     /// As [`Coordinator::settle`].
@@ -45,12 +45,12 @@ impl Coordinator {
         written.await.map(|_| ())
     }
 
-    /// Rewrites the register's value, with a birth bound in the Prepare: from then on no operation on this partition
-    /// that was born before it can begin a round. The value that was written: an operation born before the bound that
-    /// this value does not name can never be chosen (DESIGN 4.13).
+    /// Rewrites the register's value with a birth bound in the Prepare. From then on, no operation born before the bound can
+    /// begin a round on this partition. Returns the value written: an older operation that this value does not name can never be
+    /// chosen (DESIGN 4.13).
     ///
     /// # Errors
-    /// As [`Coordinator::propose`]. Then nothing may be concluded.
+    /// As [`Coordinator::propose`]. The caller may then draw no conclusions.
     pub async fn write_with_bound<S: RegisterState>(
         &self,
         bucket: BucketRef,
@@ -64,7 +64,7 @@ impl Coordinator {
         state.map_err(|error| WriteError::Corrupt(error.to_string()))
     }
 
-    /// An identity round, with a birth bound or without, above `past`; the encoded value that is chosen by it, `None` over
+    /// Runs an identity round above `past`, with an optional birth bound. Returns the encoded value that it chose, or `None` for
     /// the empty register.
     async fn identity_round<S: RegisterState>(
         &self,
@@ -90,7 +90,7 @@ impl Coordinator {
         loop {
             let never = |_: Seen<'_, S>| Change::Refuse(());
             match round.attempt(never).await {
-                // What the promises of this last attempt showed is what its Accept carried.
+                // The last attempt's Accept carried the value that its promises showed.
                 Ok(done) => return done.map(|_| round.shown.and_then(|shown| shown.state)),
                 Err(setback) => {
                     attempt += 1;
@@ -104,9 +104,9 @@ impl Coordinator {
 }
 
 impl<S: RegisterState, R: Send> Round<'_, S, R> {
-    /// The body of the value that an identity round was to rewrite is unavailable: rotten on the only disk that has
-    /// it, say. Whether that value was never chosen, by all promises that come: then the one below it is decided on. Else
-    /// it would block every attempt to settle the row for ever.
+    /// Called when an identity round cannot fetch the body of the value to rewrite, for example because its only copy is corrupt.
+    /// Returns whether all promises together show that the value was never chosen. If so, the round uses the next lower value;
+    /// otherwise the lost one would keep the row from ever being settled.
     pub(super) async fn pass_over(&mut self) -> bool {
         if self.identity.is_none() {
             return false;

@@ -12,10 +12,10 @@ use ringfort_ring::register::proposer::{Outcome, Step};
 use ringfort_wire::error::{CallError, NodeErrorCode};
 use std::time::Duration;
 
-/// How many attempts are remembered: more are made only if writers fight over a key.
+/// How many attempts are remembered. There are more only if writers contend for a key.
 const SENT_MAX: usize = 16;
 
-/// The new value of one attempt, whose Accept has left.
+/// The new value of one attempt, whose Accept has been sent.
 pub(super) struct Sent<S> {
     pub(super) ballot: Ballot,
     pub(super) state: S,
@@ -25,18 +25,18 @@ pub(super) struct Sent<S> {
 /// Why an attempt ended without an outcome.
 pub(super) struct Setback {
     pub(super) past: Ballot,
-    /// The least that a majority lets pass; `None`: too few have answered.
+    /// The lowest ballot that a majority would let through. `None` if too few have answered.
     pub(super) asked: Option<Ballot>,
     pub(super) why: Option<Refusal>,
     /// Whether full disks alone keep a majority from being reached.
     pub(super) is_full: bool,
-    /// Whether every member has refused this attempt's Accept because its disk is full or a lock lasts.
+    /// Whether every member has refused this attempt's Accept because its disk is full or a lock is still in force.
     pub(super) is_refused_by_all: bool,
     pub(super) reached: String,
 }
 
 impl<S: RegisterState, R: Send> Round<'_, S, R> {
-    /// Keeps what the attempt that has just failed may have written.
+    /// Records what the attempt that just failed may have written.
     pub(super) fn note_sent(&mut self) {
         let pending = std::mem::replace(&mut self.pending, Pending::Nothing);
         if let Pending::Write { state, replaced } = pending {
@@ -72,7 +72,7 @@ impl<S: RegisterState, R: Send> Round<'_, S, R> {
                 Ok(self.already_done(record, state))
             }
             (Outcome::Refused, Pending::Refuse(answer)) => Ok(Proposed::Refused(answer)),
-            // An identity round has no answer of its own; its caller looks at nothing but success.
+            // An identity round has no answer of its own; its caller only checks for success.
             (Outcome::Settled(ballot), _) => Ok(Proposed::Written {
                 ballot,
                 state: S::default(),
@@ -84,8 +84,8 @@ impl<S: RegisterState, R: Send> Round<'_, S, R> {
         }
     }
 
-    /// An attempt of this very operation that was applied after all is reported as a normal write: its caller
-    /// deletes what it replaced.
+    /// If an earlier attempt of this same operation was applied after all, reports a normal write, so that the caller deletes
+    /// what it replaced.
     fn already_done(&mut self, record: OperationRecord, state: S) -> Proposed<S, R> {
         let own = self
             .sent
@@ -101,7 +101,7 @@ impl<S: RegisterState, R: Send> Round<'_, S, R> {
         }
     }
 
-    /// What a setback means: an error to return, or another attempt after a wait.
+    /// Handles a setback: returns an error, or waits and returns `None` for another attempt.
     pub(super) async fn after(&mut self, setback: Setback, attempt: u32) -> Option<WriteError> {
         let past = self.coordinator.environment().learn(&Failed {
             past: setback.past,
@@ -112,7 +112,7 @@ impl<S: RegisterState, R: Send> Round<'_, S, R> {
         self.past = self.past.max(past);
         let has_left = self.proposer.first_accept().is_some();
         if has_left {
-            // What is decided about an operation is decided above all its Accepts, whatever the clock does meanwhile.
+            // An operation must be decided at a ballot above all its Accepts, whatever the clock does meanwhile.
             self.past = self.past.max(self.proposer.ballot());
         }
         if let Some(refusal) = setback.why {
@@ -134,8 +134,8 @@ impl<S: RegisterState, R: Send> Round<'_, S, R> {
                 Reason::Epoch => {
                     self.coordinator.await_newer_layout(&self.place.view).await;
                 }
-                // Only by this process's clock has the lock ended. What some replica has taken is decided when the others have
-                // come to that time.
+                // The lock has expired only by this process's clock. If any replica accepted the value, it is decided once the
+                // others' clocks reach that time.
                 Reason::Locked if self.sent.is_empty() && setback.is_refused_by_all => {
                     return Some(WriteError::Locked);
                 }
@@ -143,8 +143,8 @@ impl<S: RegisterState, R: Send> Round<'_, S, R> {
             }
         }
         if setback.is_full {
-            // Trying again makes no room. What an Accept that left has brought about is settled by who meets it; where
-            // the only one was refused by every member there was, none has taken it and none will.
+            // Retrying frees no space. An Accept that was sent is settled by whoever next finds it. But if the only Accept was
+            // refused by every member, none has accepted it and none will.
             let is_definite = self.sent.is_empty() && setback.is_refused_by_all;
             return Some(if has_left && !is_definite {
                 WriteError::OutcomeUnknown(WriteError::Full.to_string())
@@ -153,7 +153,7 @@ impl<S: RegisterState, R: Send> Round<'_, S, R> {
             });
         }
         if begins_to_follow {
-            // Nobody is in the way: the clock was.
+            // The obstacle was our clock, not another writer, so retry at once.
             return None;
         }
         let wait = self.backoff(setback.why, attempt);
@@ -201,13 +201,14 @@ impl<S: RegisterState, R: Send> Round<'_, S, R> {
         }
     }
 
-    /// Jittered and growing, and never shorter than a clock needs that stands too far ahead.
+    /// The wait before the next attempt: jittered, growing, and long enough for replicas to catch up if our clock is too far
+    /// ahead.
     fn backoff(&self, why: Option<Refusal>, attempt: u32) -> Duration {
         let environment = self.coordinator.environment();
         let ceiling_ms = 5_u64 << attempt.min(6);
         let jitter = environment.random_below(ceiling_ms) + 1;
         let ours: Timestamp = self.proposer.ballot().time;
-        // Out of reach of the wall clock: that was wrong, is right again, and the next ballot goes by it.
+        // A ballot beyond this came from a wall clock that has since been corrected. The next ballot uses the correct time.
         let reach = Timestamp::from_ms(environment.now_ms()).plus_ms(Clock::REACH_MS);
         let ahead_ms = why
             .filter(|why| why.reason == Reason::ClockAhead && ours <= reach)
@@ -221,13 +222,13 @@ impl<S: RegisterState, R: Send> Round<'_, S, R> {
     }
 }
 
-/// What kept replicas from answering, for the error's sentence.
+/// What kept replicas from answering, for the error message.
 #[derive(Default)]
 pub(super) struct Reached {
     pub(super) full: Vec<Replica>,
-    /// Members that have answered the Accept with that.
+    /// How many members refused the Accept because of a full disk or a lock.
     pub(super) refused_accept: usize,
-    /// Whether some of them have because a lock lasts by their clocks.
+    /// Whether any of them refused because a lock is still in force by its clock.
     pub(super) is_locked: bool,
     pub(super) errors: Vec<String>,
 }

@@ -1,7 +1,7 @@
-//! The rows of versions that have to be written before a key's new value is proposed (`ring`'s `register::versions`).
+//! Version rows that have to be written before a key's new value is proposed (`ring`'s `register::versions`).
 //!
-//! They are written at the ballot of the attempt, whose promises have shown that the value they follow from is chosen. What
-//! an attempt that fails has written is harmless: nothing is decided by rows alone.
+//! They are written at the ballot of the attempt, whose promises have shown that the value they derive from is chosen. Rows left
+//! by a failed attempt are harmless, because rows alone decide nothing.
 
 use super::super::{InlineBody, RegisterState, RowWrite};
 use super::{Encoded, Round, STRAGGLER};
@@ -12,18 +12,18 @@ use ringfort_ring::register::proposer::{Decision, Promise, Step, View};
 use ringfort_wire::message::{AcceptReply, PrepareReply};
 use tokio::time::{Instant, timeout_at};
 
-/// What comes of rows that are to be written first.
+/// The result of trying to write the rows first.
 pub(super) enum RowsFirst {
-    /// They are on their majorities: go on with this step.
+    /// Continue with this step. It proposes the value if every row is on a majority.
     Done(Step),
-    /// More promises have arrived: judge the value again.
+    /// More promises have arrived: decide again.
     JudgeAgain,
-    /// The value that they follow from is not known to be chosen: it is made so with this step, and the attempt is over.
+    /// The value that the rows derive from is not known to be chosen. This step settles it and ends the attempt.
     Settle(Step),
 }
 
 impl<S: RegisterState, R: Send> Round<'_, S, R> {
-    /// Writes rows, and lets the new value be proposed.
+    /// Writes the rows, so that the new value can be proposed.
     pub(super) async fn write_rows_first(&mut self, rows: Vec<RowWrite>) -> RowsFirst {
         if !self.proposer.view().is_some_and(|view| view.is_settled) {
             if self.hear_late(|view| view.is_settled).await {
@@ -39,8 +39,8 @@ impl<S: RegisterState, R: Send> Round<'_, S, R> {
         RowsFirst::Done(self.proposer.refuse_row(refusals))
     }
 
-    /// Reads promises beyond the majority, until what they show is enough: mostly that the value is chosen. Whether any has
-    /// come.
+    /// Reads promises beyond the majority until `is_enough`, which usually means that the value is chosen. Returns whether any
+    /// arrived.
     pub(super) async fn hear_late(&mut self, is_enough: impl Fn(View<'_, Bytes>) -> bool) -> bool {
         let Some(mut late) = self.late.take() else {
             return false;
@@ -73,7 +73,7 @@ impl<S: RegisterState, R: Send> Round<'_, S, R> {
         has_heard
     }
 
-    /// Writes one row. An error: who has refused it, where no majority has taken it.
+    /// Writes one row. If no majority accepts it, the error lists the replicas that refused.
     async fn write_row(&self, row: &RowWrite) -> Result<(), Vec<(Replica, Refusal)>> {
         let body = match row.body {
             InlineBody::Keep => self.kept_body().await.ok_or_else(Vec::new)?,
@@ -85,7 +85,7 @@ impl<S: RegisterState, R: Send> Round<'_, S, R> {
             body,
         };
         let claim = Claim {
-            // A new value, but one that is nothing new to a client: neither age nor a full disk keeps it out.
+            // The value is new to this row but not to clients, so neither its age nor a full disk may block it.
             born: None,
             ..self.claim(false)
         };
