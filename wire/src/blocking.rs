@@ -4,10 +4,10 @@ use bytes::Bytes;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::JoinHandle;
 
-/// Runs work on a thread where blocking does no harm, to its end, whether or not anybody awaits it.
+/// Runs work to completion on a thread that may block, whether or not anyone awaits it.
 ///
-/// On a runtime of a single thread it runs there, as a task like any other: that is a test's, and in a simulation one
-/// seed gives one run only where no second thread decides what comes first.
+/// On a single-threaded runtime it runs as an ordinary task instead. Only tests use such a runtime, and a simulation is
+/// reproducible from its seed only if no second thread affects the order of events.
 #[allow(
     clippy::disallowed_methods,
     reason = "the one place that hands work to other threads"
@@ -25,7 +25,7 @@ pub fn spawn_blocking<T: Send + 'static>(
 pub async fn digest(data: Bytes) -> [u8; 32] {
     if data.len() > 1 << 20 {
         let data = data.clone();
-        // The other threads are gone only while the process ends.
+        // The other threads are gone only during shutdown.
         if let Ok(hash) = spawn_blocking(move || blake3::hash(&data)).await {
             return hash.into();
         }
@@ -33,7 +33,7 @@ pub async fn digest(data: Bytes) -> [u8; 32] {
     blake3::hash(&data).into()
 }
 
-/// Runs work that may wait for a disk on this very thread. The other tasks of an async one go on elsewhere meanwhile.
+/// Runs work that may wait for a disk on the current thread. If that is a runtime worker, its other tasks move to another thread.
 pub fn wait_in_place<T>(work: impl FnOnce() -> T) -> T {
     match Handle::try_current().map(|handle| handle.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),

@@ -4,21 +4,21 @@ use crate::form::check_version;
 use crate::id::BucketId;
 use ringfort_ring::id::{Era, Generation};
 
-/// What the names of buckets' registers in the system bucket begin with.
+/// The prefix of the keys of bucket registers in the system bucket.
 pub const BUCKET_PREFIX: &str = "bucket/";
 
 /// How many generations a bucket's rules may go through in one era.
 pub const GENERATIONS_OF_AN_ERA: u64 = 1 << 20;
 
-/// The lowest generation of the buckets that an era knows: those that it found are raised to it, new ones begin with it. So
-/// a bucket that is nowhere, and whose generation is lower, was not removed: a recovery has lost its register.
+/// The lowest generation of any bucket that an era knows: existing buckets are raised to it, and new ones start at it. So a
+/// missing bucket with a lower generation was not removed: a recovery lost its register.
 #[must_use]
 pub fn first_generation(era: Era) -> Generation {
     Generation(u64::from(era.0).saturating_mul(GENERATIONS_OF_AN_ERA))
 }
 
-/// The id in a bucket's record: the first field behind the version byte, whatever forms the record holds. `None` where it is
-/// of no known version, or too short.
+/// The id in a bucket's record: the first field after the version byte, whatever forms the record holds. `None` if the version is
+/// unknown or the record is too short.
 #[must_use]
 pub fn bucket_id(record: &[u8]) -> Option<BucketId> {
     let (version, rest) = record.split_first()?;

@@ -1,8 +1,7 @@
 //! The client's end: [`TcpTransport`] knows where nodes are and keeps pools of connections to them.
 //!
-//! Each node has its own connections for each lane, so that repair never stands in a client's way; each connection
-//! carries many calls. A call is bounded by its deadline, whatever it waits for. A node that cannot be reached is
-//! an error at once.
+//! Each node has separate connections for each lane, so that repair never blocks clients, and each connection carries many calls.
+//! A call's deadline covers everything that it waits for. Calls to an unreachable node fail at once.
 
 mod connection;
 mod slot;
@@ -145,7 +144,7 @@ impl TcpTransport {
         }))
     }
 
-    /// Takes the nodes' addresses, era and feature level from a chosen layout. One that is older than another seen before is
+    /// Updates the nodes' addresses, the era and the feature level from a chosen layout. A layout older than one already seen is
     /// ignored. Nodes that only an older layout named are forgotten.
     pub fn update(&self, layout: &Layout) {
         self.era.learn(layout);
@@ -165,12 +164,12 @@ impl TcpTransport {
         }
     }
 
-    /// Says where a node is, `host:port`; until a layout says otherwise.
+    /// Sets a node's address (`host:port`) until a layout says otherwise.
     pub fn set_address(&self, node: NodeId, address: &str) {
         self.enter(&mut self.book.write(), node, address, false);
     }
 
-    /// Asks whichever node of the cluster answers at an address, over a connection of its own.
+    /// Asks whichever node of the cluster answers at an address, over a dedicated connection.
     pub fn ask(
         &self,
         address: &str,
@@ -302,7 +301,7 @@ impl Transport for TcpTransport {
 }
 
 impl Pool {
-    /// The connection whose turn it is; while that one is not open, any other that is.
+    /// The next connection in turn or, if that one is not open, any open one.
     async fn connection(&self, lane: Lane, deadline: Instant) -> Result<Connection, CallError> {
         let slot = &self.slots[self.turn(lane)];
         let other = || self.slots.iter().find_map(Slot::open);

@@ -1,4 +1,4 @@
-//! Injected time and randomness: a simulation must control them, so nobody bypasses this.
+//! Injected time and randomness: a simulation must control them, so nothing may bypass this module.
 
 use parking_lot::Mutex;
 use ringfort_ring::ballot::Ballot;
@@ -8,7 +8,7 @@ use ringfort_ring::id::Incarnation;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// What time it is.
+/// A source of the current time.
 pub trait WallClock: Send + Sync + 'static {
     /// Milliseconds since 1970, by the system's clock.
     fn now_ms(&self) -> u64;
@@ -16,7 +16,7 @@ pub trait WallClock: Send + Sync + 'static {
 
 /// Where random bits come from.
 pub trait Entropy: Send + Sync + 'static {
-    /// Fills the buffer with bits that nobody can guess.
+    /// Fills the buffer with unpredictable bits.
     fn fill(&self, buffer: &mut [u8]);
 }
 
@@ -38,7 +38,7 @@ impl WallClock for OsClock {
     }
 }
 
-/// A cryptographic generator that the operating system seeds again and again. It spares each request several system calls.
+/// A cryptographic generator that is regularly reseeded from the operating system. It saves several system calls per request.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct OsEntropy;
 
@@ -61,7 +61,7 @@ pub struct Environment {
 }
 
 impl Environment {
-    /// An environment of these parts.
+    /// An environment with this clock and source of randomness.
     #[must_use]
     pub fn new(wall: Arc<dyn WallClock>, entropy: Arc<dyn Entropy>) -> Self {
         let mut incarnation = [0; 16];
@@ -74,7 +74,7 @@ impl Environment {
         }
     }
 
-    /// The operating system's.
+    /// The operating system's clock and randomness.
     #[must_use]
     pub fn os() -> Self {
         Self::new(Arc::new(OsClock), Arc::new(OsEntropy))
@@ -125,8 +125,8 @@ impl Environment {
         self.ballots.lock().fresh(now_ms, past, random)
     }
 
-    /// An attempt at one of this process's ballots has failed. What the next one must be above, beside all that the clock
-    /// gives out from now on; zero: nothing.
+    /// Learns from a failed attempt. Returns a ballot that the next one must exceed, as well as every ballot that the clock
+    /// issues from now on; zero if there is no such bound.
     #[must_use]
     pub fn learn(&self, failed: &Failed) -> Ballot {
         let incarnation = || Incarnation(self.random_id());

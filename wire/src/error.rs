@@ -2,13 +2,13 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A node could not do what it was asked, for a reason that is not the register's.
+/// A request failed on a node, for a reason other than the register's rules.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{code:?}: {message}")]
 pub struct NodeError {
-    /// What kind of reason.
+    /// The kind of error.
     pub code: NodeErrorCode,
-    /// A sentence for the log. Never shown to a client of S3.
+    /// A sentence for the log. Never shown to an S3 client.
     pub message: String,
 }
 
@@ -23,7 +23,7 @@ impl NodeError {
     }
 }
 
-/// Kinds of reasons. Discriminants are on the wire.
+/// Kinds of error. Discriminants are on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum NodeErrorCode {
@@ -33,13 +33,13 @@ pub enum NodeErrorCode {
     Io = 1,
     /// The disk is full.
     Full = 2,
-    /// The disk takes no writes any more.
+    /// The disk no longer accepts writes.
     WritesClosed = 3,
-    /// The replica named is not one of this node's.
+    /// The named replica is not on this node.
     NotMember = 4,
     /// This release does not know the request.
     UnknownRequest = 5,
-    /// The body is not what the kind says.
+    /// The body does not match the message kind.
     Malformed = 6,
     /// The peer may not ask this.
     Unauthorised = 7,
@@ -47,11 +47,11 @@ pub enum NodeErrorCode {
     WrongCluster = 8,
     /// The node is starting or stopping.
     Unavailable = 9,
-    /// The bytes received are not of the digest named.
+    /// The bytes received do not match the given digest.
     DigestMismatch = 10,
 }
 
-/// A call did not bring an answer of its kind.
+/// Why a call got no valid reply.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
     /// Nothing was sent, or the connection broke: the request may or may not have been carried out.

@@ -1,14 +1,13 @@
-//! Stored forms that came after the first release: how a reader knows that it must not pass one over, and when one may be
-//! written.
+//! Stored forms added after the first release: how a reader knows that it must not ignore one, and when one may be written.
 //!
-//! What is new in a state travels in its [`Extensions`], by tag. A tag below 256 is carried on unchanged by whoever does not
-//! know it. A tag above is a [`Form`]: its high byte is the feature level that a cluster must have reached before anybody
-//! writes it. A state that holds one says so in its version byte, which is one more than the highest level among its tags, so
-//! that a release from before that level refuses the whole state; and a release that can do the level and does not know the
-//! form refuses it by the tag. Nobody takes such a state for less than it is, collects what it names, or writes over it.
+//! New fields of a state travel in its [`Extensions`], by tag. A release copies unknown tags below 256 unchanged. Any higher tag
+//! is a [`Form`]: its high byte is the feature level that the cluster must reach before anything writes it. A state's version
+//! byte is one more than the highest level among its tags. So a release from before that level refuses the whole state, and one
+//! that supports the level but not the form refuses it by the tag. No release misreads such a state, collects what it refers to,
+//! or overwrites it.
 //!
-//! To add a form: a constant here, listed in [`Form::ALL`], of [`Level::NEWEST`] as long as no release can do that level, else
-//! of the next. Before writing one: [`Form::may_be_written`].
+//! To add a form, define a constant here and list it in [`Form::ALL`]. Use [`Level::NEWEST`] if no release supports that level
+//! yet, and the next level otherwise. Check [`Form::may_be_written`] before writing one.
 
 use crate::manifest::{DecodeError, Extensions};
 use ringfort_ring::layout::Layout;
@@ -26,13 +25,13 @@ impl Form {
     pub const STORAGE_CLASS: Self = Self::new(Level(1), 1);
     /// The tags of an object, an upload or a bucket.
     pub const TAGS: Self = Self::new(Level(1), 2);
-    /// What a key's state says of its versions.
+    /// What a key's state records about its versions.
     pub const VERSIONS: Self = Self::new(Level(1), 3);
     /// Whether a bucket's objects have versions.
     pub const BUCKET_VERSIONING: Self = Self::new(Level(1), 4);
-    /// Until when an object, or that of an upload, is retained, and how firmly.
+    /// The retention date and mode of an object or an upload.
     pub const RETENTION: Self = Self::new(Level(1), 5);
-    /// Whether an object, or that of an upload, is under a legal hold.
+    /// Whether an object or an upload is under a legal hold.
     pub const LEGAL_HOLD: Self = Self::new(Level(1), 6);
     /// The object lock of a bucket.
     pub const BUCKET_LOCK: Self = Self::new(Level(1), 7);
@@ -43,7 +42,7 @@ impl Form {
 
     /// The CORS rules of a bucket.
     pub const CORS: Self = Self::new(Level(1), 40);
-    /// The website that a bucket is.
+    /// The website configuration of a bucket.
     pub const WEBSITE: Self = Self::new(Level(1), 41);
     /// The quota of a bucket.
     pub const QUOTA: Self = Self::new(Level(1), 70);
@@ -55,14 +54,14 @@ impl Form {
     pub const PUBLIC_ACCESS_BLOCK: Self = Self::new(Level(1), 23);
     /// The access control list of an object, an upload or a bucket.
     pub const ACCESS_LIST: Self = Self::new(Level(1), 20);
-    /// Whose the objects of a bucket are.
+    /// Who owns the objects of a bucket.
     pub const OBJECT_OWNERSHIP: Self = Self::new(Level(1), 21);
-    /// On what terms an access key is good: whose it is, until when, and what narrows it.
+    /// The terms of an access key: its owner, its expiry and its restrictions.
     pub const KEY_TERMS: Self = Self::new(Level(1), 90);
     /// Who may assume a role, and for how long.
     pub const ROLE_TERMS: Self = Self::new(Level(1), 91);
 
-    /// Those that this release reads and writes.
+    /// The forms that this release reads and writes.
     pub const ALL: &[Self] = &[
         Self::STORAGE_CLASS,
         Self::TAGS,
@@ -85,7 +84,7 @@ impl Form {
         Self::ROLE_TERMS,
     ];
 
-    /// A form of a level, 1 or more. A level's numbers are never used again.
+    /// A form of a level, 1 or more. A level's numbers are never reused.
     #[must_use]
     pub const fn new(level: Level, number: u8) -> Self {
         Self { level, number }
@@ -103,14 +102,14 @@ impl Form {
         self.level
     }
 
-    /// Whether every process of the cluster can read it, by the layout as it is known here: then it may be written.
+    /// Whether it may be written: whether, according to `layout`, every process of the cluster can read it.
     #[must_use]
     pub fn may_be_written(self, layout: &Layout) -> bool {
         layout.level >= self.level
     }
 }
 
-/// Two forms of one tag would be taken for each other.
+/// No two forms may share a tag.
 const _: () = {
     let mut one = 0;
     while one < Form::ALL.len() {
@@ -130,13 +129,13 @@ pub fn version_of<'a>(extensions: impl IntoIterator<Item = &'a Extensions>) -> u
     levels.max().unwrap_or(0).saturating_add(1)
 }
 
-/// The feature level that a state needs, by its first byte; `None`: it is no state.
+/// The feature level that a state needs, by its first byte; `None` if it is not a state.
 #[must_use]
 pub fn level_of(state: &[u8]) -> Option<Level> {
     state.first()?.checked_sub(1).map(Level)
 }
 
-/// Refuses a version byte of a level that this release cannot do.
+/// Refuses a version byte whose level this release does not support.
 ///
 /// # Errors
 /// [`DecodeError::Version`].

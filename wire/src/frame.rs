@@ -1,4 +1,4 @@
-//! The frame: how one message looks on a connection. Pure: bytes in, bytes out.
+//! Frames: the encoding of one message on a connection. No I/O: bytes in, bytes out.
 //!
 //! ```text
 //!   0        3      4       6        7       8         16            20     24         28            32         36           40
@@ -8,10 +8,9 @@
 //!   +--------+------+-------+--------+-------+---------+-------------+------+----------+-------------+----------+------------+------+---------+
 //! ```
 //!
-//! Numbers are little-endian. *Header crc* is the CRC-32C of the 36 bytes before it; *data crc* that of the body and
-//! the payload together, or of the body alone ([`Sums`]). Both stand in the header, so that a payload is sent from where
-//! it lies, with nothing behind it. A length is believed only after the header's checksum and the limits ([`body_max`],
-//! [`PAYLOAD_MAX_BYTES`]) were checked.
+//! Numbers are little-endian. *Header crc* is the CRC-32C of the 36 bytes before it; *data crc* that of the body and the payload
+//! together, or of the body alone ([`Sums`]). Both are in the header, so a payload can be sent without a copy or a trailer. A
+//! length is trusted only after the header's checksum and the limits ([`body_max`], [`PAYLOAD_MAX_BYTES`]) were checked.
 //!
 //! What a body means is left to `message/` and `hello.rs`.
 
@@ -38,7 +37,7 @@ const HEADER_CRC_AT: usize = DATA_CRC_AT + size_of::<u32>();
 /// Bytes of a header.
 pub const HEADER_BYTES: usize = HEADER_CRC_AT + size_of::<u32>();
 
-/// The longest body, but of the kinds that carry a layout.
+/// The longest body, except for kinds that carry a layout.
 pub const BODY_MAX_BYTES: u32 = 4 * 1024 * 1024;
 /// The longest body of the kinds that carry a layout. One of 65,536 partitions with five members each takes up to 3 MiB,
 /// and twice that while all of them move.
@@ -49,13 +48,13 @@ pub const PAYLOAD_MAX_BYTES: u32 = 8 * 1024 * 1024;
 /// Which payloads have a checksum, on top of what TLS does for all bytes in transit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sums {
-    /// All. The first release wants that.
+    /// All. The first release requires this.
     All,
     /// All but chunks longer than [`SUMMED_MAX_BYTES`], which have digests of their own.
     Short,
 }
 
-/// The longest payload that has a checksum always.
+/// The longest payload that always has a checksum.
 pub const SUMMED_MAX_BYTES: usize = 128 * 1024;
 
 /// The longest body of a message kind.
@@ -67,13 +66,13 @@ pub const fn body_max(kind: u16) -> u32 {
     }
 }
 
-/// What a frame is for. Numbers are on the wire and never used again.
+/// What a frame is for. Numbers are on the wire and never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub enum FrameType {
-    /// The first of a connection, from whoever opened it: who asks.
+    /// The first frame of a connection. It identifies the end that opened it.
     Hello = 1,
-    /// The answer to a hello: who answers.
+    /// The reply to a hello. It identifies the other end.
     Welcome = 2,
     /// A request.
     Request = 3,
@@ -83,9 +82,9 @@ pub enum FrameType {
     Error = 5,
     /// The sender of the request with this id no longer waits for its answer.
     Cancel = 6,
-    /// I live.
+    /// The sender is alive.
     Heartbeat = 7,
-    /// No new requests on this connection, please.
+    /// Asks the peer to send no new requests on this connection.
     GoAway = 8,
 }
 
@@ -123,10 +122,10 @@ impl FrameType {
     }
 }
 
-/// Why bytes are not a frame. After any of these the connection is out of step, and is closed.
+/// Why bytes are not a frame. After any of these the connection is out of sync and is closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
-    /// Something else speaks here.
+    /// The peer speaks another protocol.
     #[error("not a Ringfort frame")]
     Magic,
     /// A newer release's frame.
@@ -138,10 +137,10 @@ pub enum FrameError {
     /// A frame of a type that this release does not know.
     #[error("unknown frame type {0}")]
     Type(u8),
-    /// The body is longer than may be.
+    /// The body exceeds its limit.
     #[error("a body of {0} bytes is too long")]
     BodyTooLong(u32),
-    /// The payload is longer than may be.
+    /// The payload exceeds its limit.
     #[error("a payload of {0} bytes is too long")]
     PayloadTooLong(u32),
     /// Body or payload were damaged in transit.
@@ -149,20 +148,20 @@ pub enum FrameError {
     DataChecksum,
 }
 
-/// A header that was read and may be believed.
+/// A header that has been read and verified.
 ///
 /// Invariants: `body_len` and `payload_len` are within their limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
     /// What the frame is for.
     pub frame_type: FrameType,
-    /// The request's kind; 0 where there is none.
+    /// The request's kind; 0 if there is none.
     pub kind: u16,
-    /// Which request; unique among those under way on one connection. 0 where there is none.
+    /// The request's id, unique among those in progress on one connection. 0 if there is none.
     pub id: u64,
-    /// How long the asker still waits, in milliseconds. Of requests only.
+    /// How much longer the caller will wait, in milliseconds. For requests only.
     pub deadline_ms: u32,
-    /// The era that the sender lives in.
+    /// The sender's era.
     pub era: Era,
     /// Bytes of the body.
     pub body_len: u32,
@@ -171,7 +170,7 @@ pub struct Header {
     data_crc: u32,
 }
 
-/// A frame to be sent: the header and the body in one piece, the payload as it lies.
+/// A frame to send: the header and body in one buffer, and the payload uncopied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame {
     /// Header and body.
@@ -180,18 +179,18 @@ pub struct Frame {
     pub payload: Bytes,
 }
 
-/// What a frame's header says of it, before lengths and checksums are known.
+/// A frame's header fields, without the lengths and checksums.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Label {
     /// What the frame is for.
     pub frame_type: FrameType,
-    /// The request's kind; 0 where there is none.
+    /// The request's kind; 0 if there is none.
     pub kind: u16,
-    /// Which request; 0 where there is none.
+    /// The request's id; 0 if there is none.
     pub id: u64,
-    /// How long the asker still waits, in milliseconds.
+    /// How much longer the caller will wait, in milliseconds.
     pub deadline_ms: u32,
-    /// The era that the sender lives in.
+    /// The sender's era.
     pub era: Era,
 }
 
@@ -210,15 +209,15 @@ impl Label {
 }
 
 impl Frame {
-    /// A frame of these parts, for whoever may be at the other end.
+    /// Builds a frame that any release can read.
     ///
     /// # Errors
-    /// `BodyTooLong` or `PayloadTooLong`; nothing was made then.
+    /// `BodyTooLong` or `PayloadTooLong`.
     pub fn new(label: Label, body: &[u8], payload: Bytes) -> Result<Self, FrameError> {
         Self::summed(label, body, payload, Sums::All)
     }
 
-    /// A frame of these parts, with the checksums that the other end expects.
+    /// Builds a frame with the checksums that the other end expects.
     ///
     /// # Errors
     /// As [`Self::new`].
@@ -296,7 +295,7 @@ impl Header {
         Ok(header)
     }
 
-    /// Checks what came behind the header against it.
+    /// Checks the body and payload against the header's checksum.
     ///
     /// # Errors
     /// `DataChecksum`.

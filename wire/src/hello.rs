@@ -1,6 +1,6 @@
 //! The greeting on a connection: who asks, who answers, and which protocol they speak.
 //!
-//! A hello is judged by [`judge`]. What is claimed in it counts only as far as the certificate agrees.
+//! [`judge`] checks a hello. Its claims count only as far as the certificate confirms them.
 
 use crate::error::{NodeError, NodeErrorCode};
 use crate::identity::Name;
@@ -13,7 +13,7 @@ use ringfort_ring::level::Level;
 use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicU8, AtomicU32, Ordering};
 
-/// The protocols that this release speaks, oldest and newest. Two releases side by side share at least one.
+/// The protocols that this release speaks, oldest and newest. Any two releases that run together share at least one.
 pub const PROTOCOLS: (u16, u16) = (1, 1);
 
 /// The extension with which a hello asks to leave TLS after the greeting, and with which a welcome agrees.
@@ -51,7 +51,7 @@ pub struct Welcome {
     pub extensions: Vec<(u16, Vec<u8>)>,
 }
 
-/// A hello that was found good.
+/// A hello that passed the checks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Accepted {
     /// The protocol to speak.
@@ -64,8 +64,7 @@ pub struct Accepted {
     pub is_unencrypted: bool,
 }
 
-/// Judges a hello by what the sender's certificate says of it (`None`: a stranger, who showed none), in a cluster at this
-/// feature level.
+/// Checks a hello against the sender's certificate (`None` for a stranger) and the cluster's feature level.
 ///
 /// # Errors
 /// Why the connection is refused.
@@ -124,7 +123,7 @@ pub fn judge(
     })
 }
 
-/// The era that this process lives in, and the cluster's feature level, shared by its client and its server. Both only rise.
+/// This process's era and the cluster's feature level, shared by its client and its server. Both only rise.
 #[derive(Debug, Default)]
 pub struct CurrentEra {
     era: AtomicU32,
@@ -132,7 +131,7 @@ pub struct CurrentEra {
 }
 
 impl CurrentEra {
-    /// An era to begin with.
+    /// Starts in `era`.
     #[must_use]
     pub fn new(era: Era) -> Self {
         Self {
@@ -289,7 +288,7 @@ mod tests {
         assert_eq!(code(&no_cluster, None), None);
     }
 
-    /// Its hello has no extensions. Let in, it would write over what it cannot read.
+    /// Its hello has no extensions. If admitted, it would overwrite what it cannot read.
     #[test]
     fn the_first_release_is_turned_away_above_level_0() {
         let own = Hello {

@@ -39,7 +39,7 @@ macro_rules! random_id {
 }
 
 random_id! {
-    /// One bucket's whole life. A recreated bucket gets a new id.
+    /// Identifies a bucket for its whole life. A recreated bucket gets a new id.
     BucketId
 }
 random_id! {
@@ -65,14 +65,14 @@ impl ObjectKey {
     /// (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/object-keys.html>).
     pub const MAX_BYTES: usize = 1024;
 
-    /// `None` where the text is empty or longer than [`ObjectKey::MAX_BYTES`].
+    /// `None` if the text is empty or longer than [`ObjectKey::MAX_BYTES`].
     #[must_use]
     pub fn parse(text: impl Into<String>) -> Option<Self> {
         let text = text.into();
         (!text.is_empty() && text.len() <= Self::MAX_BYTES).then_some(Self(text))
     }
 
-    /// The key of a row that is no object's own (see [`crate::versions`]).
+    /// The key of a row that is not an object's own row (see [`crate::versions`]).
     pub(crate) const fn of_row(text: String) -> Self {
         Self(text)
     }
@@ -152,7 +152,7 @@ pub struct PartKey {
     pub number: u16,
 }
 
-/// One operation of one client, the same over all its attempts (DESIGN 4.8).
+/// Identifies one client operation across all its attempts (DESIGN 4.8).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Debug)]
 pub struct OperationId {
     /// Random, drawn at the operation's start.
@@ -161,8 +161,8 @@ pub struct OperationId {
     pub born: Timestamp,
 }
 
-/// A digest that lets an SDK's retry of its own success be known: of account, operation, key, version, entry
-/// number, body, conditions, metadata and the SDK's invocation id.
+/// A digest that identifies an SDK's retry of a request that already succeeded. It covers the account, operation, key, version,
+/// entry number, body, conditions, metadata and the SDK's invocation id.
 pub type InvocationDigest = [u8; 16];
 
 /// Bytes in transit: shared, not copied.

@@ -1,7 +1,7 @@
-//! Frames on a byte stream: reading them whole, writing them in few and large pieces, and telling silence from death.
+//! Frames on a byte stream: reading them whole, writing them in large batches, and telling silence from death.
 //!
-//! Each end sends a heartbeat when it has had nothing else to send for a while. So whoever reads nothing at all for
-//! several heartbeats knows that the other end, or the way there, is gone, however long an answer may take.
+//! Each end sends a heartbeat when it has had nothing else to send for a while. So if nothing arrives for several heartbeats, the
+//! other end or the path to it is gone, however long an answer may take.
 
 mod pulse;
 
@@ -22,9 +22,9 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 /// Small frames are gathered into writes of about this size.
 const GATHER_BYTES: usize = 64 * 1024;
-/// A payload longer than this is written from where it lies.
+/// A payload longer than this is written without a copy.
 const COPY_MAX_BYTES: usize = 8 * 1024;
-/// For many small frames at a time. Longer payloads pass it by.
+/// Holds many small frames at a time. Longer payloads bypass it.
 const READ_BUFFER_BYTES: usize = 4 * 1024;
 
 /// Why a connection ended.
@@ -44,14 +44,14 @@ pub(crate) enum LinkError {
     Protocol(String),
 }
 
-/// How a connection is kept alive, and given up.
+/// How a connection is kept alive, and when it is closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Liveness {
-    /// Between two heartbeats. After another frame, the next one may take a fifth longer.
+    /// The interval between heartbeats. After another frame, the next heartbeat may come up to a fifth later.
     pub heartbeat: Duration,
     /// The other end counts as dead when nothing at all was received for this long.
     pub silence_max: Duration,
-    /// The connection is cut when the other end takes nothing that is sent for this long.
+    /// The connection is closed if the other end accepts no data for this long.
     pub stall_max: Duration,
 }
 
@@ -66,15 +66,15 @@ impl Default for Liveness {
 }
 
 impl Liveness {
-    /// When a heartbeat is due after something was sent. All connections beat together, a moment after the pulse: where a
-    /// ping or its answer goes out on each pulse, no heartbeat is needed.
+    /// When a heartbeat is due after something was sent. All connections beat together, just after the pulse, so if a ping or its
+    /// answer goes out on each pulse, no heartbeat is needed.
     fn beat_after(&self, sent: Instant, pulse: &Pulse) -> Instant {
         let (lag, pause_min) = (self.heartbeat / 25, self.heartbeat / 5);
         pulse.after(sent + (pause_min - lag), self.heartbeat) + lag
     }
 }
 
-/// A `timeout` for IO that is mostly ready at once, and then needs neither clock nor timer.
+/// A `timeout` for IO that is usually ready at once, in which case it needs neither clock nor timer.
 async fn within<F: Future>(limit: Duration, io: F) -> Result<F::Output, Elapsed> {
     let mut io = pin!(io);
     match futures_util::poll!(&mut io) {
@@ -99,7 +99,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
     }
 
-    /// A reader that takes no byte beyond the frames that it returns, so that another one can follow it.
+    /// A reader that never reads past the frames it returns, so that another reader can take over the stream.
     pub(crate) fn unbuffered(stream: R, silence_max: Duration) -> Self {
         Self {
             stream: BufReader::with_capacity(1, stream),
@@ -113,7 +113,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         self.sums = sums;
     }
 
-    /// The next header. To be followed by [`Self::data`]. Not safe to cancel: the connection ends with it.
+    /// The next header. To be followed by [`Self::data`]. Not cancel-safe: cancelling it ends the connection.
     pub(crate) async fn header(&mut self) -> Result<Header, LinkError> {
         let mut bytes = [0; HEADER_BYTES];
         let mut have = 0;
@@ -130,7 +130,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Ok(Header::decode(&bytes)?)
     }
 
-    /// Body and payload, checked. Not safe to cancel: the connection ends with it.
+    /// Body and payload, checked. Not cancel-safe: cancelling it ends the connection.
     pub(crate) async fn data(&mut self, header: &Header) -> Result<(Bytes, Bytes), LinkError> {
         let body = self.exactly(header.body_len).await?;
         let payload = self.exactly(header.payload_len).await?;
@@ -157,7 +157,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 }
 
-/// What goes along with a frame in the queue, and is dropped when the frame has been written.
+/// Accompanies a queued frame, and is dropped once the frame has been written.
 pub(crate) trait Hold: Send {
     /// Whether the frame is still worth sending.
     fn is_wanted(&self) -> bool;
@@ -169,8 +169,8 @@ pub(crate) struct Outgoing<H> {
     pub(crate) hold: H,
 }
 
-/// Writes what the queue gives, and heartbeats where it gives nothing, until nobody can put anything into it.
-/// Not safe to cancel: the connection ends with it.
+/// Writes queued frames, and heartbeats while there are none, until all senders are dropped. Not cancel-safe: cancelling it ends
+/// the connection.
 pub(crate) async fn write_frames<W: AsyncWrite + Unpin, H: Hold>(
     stream: &mut W,
     queue: &mut mpsc::Receiver<Outgoing<H>>,
@@ -181,12 +181,12 @@ pub(crate) async fn write_frames<W: AsyncWrite + Unpin, H: Hold>(
     let mut gathered = BytesMut::with_capacity(GATHER_BYTES);
     let mut holds = Vec::new();
     let pulse = Pulse::new(OsClock.now_ms());
-    // Not sooner: the other end may be leaving TLS, and drops what it has read ahead then.
+    // No sooner, because the other end may be leaving TLS, which discards what it has read ahead.
     let mut beat_at = Instant::now() + liveness.heartbeat;
     loop {
         let mut next = match timeout_at(beat_at, queue.recv()).await {
             Ok(Some(outgoing)) => {
-                // Others that are about to send go along.
+                // Let other tasks that are about to send join this batch.
                 tokio::task::yield_now().await;
                 Some(outgoing)
             }

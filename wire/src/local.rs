@@ -19,7 +19,7 @@ pub struct LocalTransport {
 }
 
 impl LocalTransport {
-    /// Without nodes yet.
+    /// A transport with no nodes.
     #[must_use]
     pub fn new() -> Arc<Self> {
         Arc::default()
@@ -30,7 +30,7 @@ impl LocalTransport {
         self.nodes.write().insert(node, service);
     }
 
-    /// Takes a node away: calls to it are then `Unreachable`.
+    /// Removes a node: calls to it are then `Unreachable`.
     pub fn remove(&self, node: NodeId) {
         self.nodes.write().remove(&node);
     }

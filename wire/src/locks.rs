@@ -1,5 +1,5 @@
-//! Object lock in what is stored: the retention and the legal hold of a version, the default of a bucket, and the time that a
-//! value has to wait for. `ring` decides what they allow ([`ringfort_ring::register::lock`]).
+//! How object lock is stored: the retention and the legal hold of a version, the default of a bucket, and the time that a value
+//! has to wait for. `ring` decides what they allow ([`ringfort_ring::register::lock`]).
 
 use crate::form::Form;
 use crate::labels::{find, set};
@@ -10,16 +10,16 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 /// The object lock of a bucket that has one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BucketLock {
-    /// The retention of new versions that are given none.
+    /// The retention of new versions that specify none.
     pub default: Option<DefaultRetention>,
 }
 
-/// A retention that begins with each version.
+/// A retention that starts when each version is created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DefaultRetention {
-    /// How firm it is.
+    /// The retention mode.
     pub mode: Mode,
-    /// How long it is.
+    /// The retention period.
     pub period: Period,
 }
 
@@ -32,14 +32,14 @@ pub enum Period {
     Years(u32),
 }
 
-/// What locks a version, or the object that is to come of an upload.
+/// The lock on a version, or on the object that an upload will create.
 #[must_use]
 pub fn lock(extensions: &Extensions) -> Lock {
-    // What does not read back has been refused with the whole state.
+    // A lock that cannot be decoded was already rejected with the whole state.
     read_lock(extensions).unwrap_or_default()
 }
 
-/// As [`lock`], for whoever has not looked at the state before.
+/// As [`lock`], for a state that has not been validated yet.
 pub(crate) fn read_lock(extensions: &Extensions) -> Result<Lock, DecodeError> {
     Ok(Lock {
         retention: read(extensions, Form::RETENTION)?,
@@ -47,7 +47,7 @@ pub(crate) fn read_lock(extensions: &Extensions) -> Result<Lock, DecodeError> {
     })
 }
 
-/// Notes what locks a version.
+/// Records a version's lock.
 pub fn set_lock(extensions: &mut Extensions, lock: &Lock) {
     write(extensions, Form::RETENTION, lock.retention.as_ref());
     write(extensions, Form::LEGAL_HOLD, lock.legal_hold.as_ref());
@@ -56,44 +56,44 @@ pub fn set_lock(extensions: &mut Extensions, lock: &Lock) {
 /// The object lock of a bucket, from the extensions of its record; `None`: it has none.
 ///
 /// # Errors
-/// If it does not read back.
+/// If it cannot be decoded.
 pub fn bucket_lock(extensions: &Extensions) -> Result<Option<BucketLock>, DecodeError> {
     read(extensions, Form::BUCKET_LOCK)
 }
 
-/// Notes the object lock of a bucket. It never goes again.
+/// Records a bucket's object lock. It can never be removed.
 pub fn set_bucket_lock(extensions: &mut Extensions, lock: &BucketLock) {
     write(extensions, Form::BUCKET_LOCK, Some(lock));
 }
 
 impl KeyState {
-    /// The time before which no replica accepts this state, by its own clock; 0: it may at any time.
+    /// The time before which no replica accepts this state, by its own clock; 0 if there is no such time.
     #[must_use]
     pub fn not_before_ms(&self) -> u64 {
         let noted = read(&self.extensions, Form::NOT_BEFORE);
         noted.ok().flatten().unwrap_or(0)
     }
 
-    /// Has replicas wait for a time before they accept this state, or a later one if it names that already.
+    /// Makes replicas wait until `time_ms` before they accept this state. A later time that is already set stays.
     pub fn wait_until(&mut self, time_ms: u64) {
         let latest = self.not_before_ms().max(time_ms);
         let noted = (latest > 0).then_some(latest);
         write(&mut self.extensions, Form::NOT_BEFORE, noted.as_ref());
     }
 
-    /// Forgets the time that replicas had to wait for, once the state is chosen: what follows need not wait for it, however wrong
-    /// the clocks were that let it pass.
+    /// Clears the time that replicas had to wait for, once the state is chosen. Later writes need not wait for it, even if the
+    /// clocks that let it pass were wrong.
     pub fn end_wait(&mut self) {
         write::<u64>(&mut self.extensions, Form::NOT_BEFORE, None);
     }
 
-    /// Holds this state, which is to take the place of `before`, against the lock of the newest version there. What only the
-    /// end of a retention allows has to wait for it.
+    /// Checks this state against the lock on the newest version in `before`, which it replaces. A change that is allowed only
+    /// because a retention has ended must wait for that time.
     ///
     /// # Errors
-    /// What is locked would be gone, or its retention cut short. Who may end governance early has been asked before.
+    /// If a locked version would be removed, or its retention shortened. Permission to bypass governance was checked earlier.
     pub fn keep_lock(&mut self, before: &Self, now_ms: u64) -> Result<(), Held> {
-        // It counts until `before` is chosen, which forgets it then.
+        // The wait of `before` applies until `before` is chosen, which clears it.
         self.wait_until(before.not_before_ms());
         let Some(held) = &before.head else {
             return Ok(());

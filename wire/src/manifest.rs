@@ -1,8 +1,8 @@
 //! What a register holds: a key's state, a part's state, and the list of an object's chunks.
 //!
-//! Encoded as one version byte and a postcard body. Readers know every version that was ever written; fields that
-//! come later (versions, tags, retention, encryption, erasure coding) travel in [`Extensions`]. Those that a reader must not
-//! pass over are a [`Form`], which raises the version byte (see [`crate::form`]).
+//! Encoded as one version byte and a postcard body. Readers know every version ever written. Fields added later (versions, tags,
+//! retention, encryption, erasure coding) travel in [`Extensions`]. Those that a reader must not ignore are a [`Form`], which
+//! raises the version byte (see [`crate::form`]).
 
 use crate::access_list::access_list;
 use crate::form::{Form, check_forms, check_version, version_of};
@@ -14,42 +14,42 @@ use ringfort_ring::id::PartitionId;
 use ringfort_ring::register::operations::RecentOperations;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-/// Why bytes are not a state.
+/// Why a state cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// Nothing at all.
+    /// The value is empty.
     #[error("an empty value")]
     Empty,
     /// Written by a newer release.
     #[error("format version {0} is newer than this release")]
     Version(u8),
-    /// Holds something that a newer release wrote and that must not be passed over.
+    /// Holds something that a newer release wrote and that must not be ignored.
     #[error("it holds form {0:#06x}, which came after this release")]
     Form(u16),
-    /// Not what the version says.
+    /// The body does not match its version.
     #[error("malformed: {0}")]
     Malformed(postcard::Error),
 }
 
-/// Fields of later releases: tag and bytes. Below tag 256 they are carried on unchanged by whoever does not know the tag.
+/// Fields added by later releases, as tag and bytes. A release copies unknown tags below 256 unchanged.
 pub type Extensions = Vec<(u16, Vec<u8>)>;
 
-/// All that one key's register says.
+/// The value of one key's register.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 pub struct KeyState {
     /// The object, or nothing (a tombstone).
     pub head: Option<Box<ObjectHead>>,
     /// Open multipart uploads, oldest first.
     pub uploads: Vec<OpenUpload>,
-    /// Ended ones, oldest first, for the answers to retries.
+    /// Ended uploads, oldest first, kept to answer retries.
     pub ended: Vec<EndedUpload>,
-    /// Which operations made this value.
+    /// The recent operations that produced this value.
     pub operations: RecentOperations,
-    /// Fields of later releases.
+    /// Fields added by later releases.
     pub extensions: Extensions,
 }
 
-/// An object as it can be read.
+/// An object's metadata and the location of its body.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObjectHead {
     /// The ballot of the proposal that first made this version; it stays through identity rounds.
@@ -62,7 +62,7 @@ pub struct ObjectHead {
     pub size: u64,
     /// The ETag without quotes.
     pub etag: String,
-    /// Standard headers as they are answered (lower-case name, value): `content-type`, `cache-control`, ….
+    /// Standard headers as they are returned (lower-case name, value): `content-type`, `cache-control`, ….
     pub headers: Vec<(String, String)>,
     /// User metadata: lower-case name without `x-amz-meta-`, value.
     pub metadata: Vec<(String, String)>,
@@ -72,7 +72,7 @@ pub struct ObjectHead {
     pub part_count: u16,
     /// Where the body is.
     pub body: BodyPlace,
-    /// Fields of later releases.
+    /// Fields added by later releases.
     pub extensions: Extensions,
 }
 
@@ -88,7 +88,7 @@ pub enum BodyOwner {
 /// A checksum as stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredChecksum {
-    /// Which.
+    /// The algorithm.
     pub algorithm: ChecksumKind,
     /// Whether it is a checksum of the parts' checksums.
     pub is_composite: bool,
@@ -125,11 +125,11 @@ pub enum ChecksumKind {
 /// Where a body is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BodyPlace {
-    /// Beside the state, in the Accept's own record; also the empty body.
+    /// Next to the state, in the Accept's own record. Also used for an empty body.
     Inline,
     /// In chunks that the state lists.
     Chunks(BodyList),
-    /// In chunks that a list lists, which is itself an encoded [`BodyList`] in these chunks.
+    /// In chunks whose list, an encoded [`BodyList`], is itself stored in these chunks.
     Listed(Vec<ChunkRef>),
 }
 
@@ -138,7 +138,7 @@ pub enum BodyPlace {
 pub struct BodyList {
     /// The chunks.
     pub chunks: Vec<ChunkRef>,
-    /// For a multipart object: its parts, by rising number.
+    /// For a multipart object: its parts, in ascending order.
     pub parts: Vec<PartSummary>,
 }
 
@@ -150,7 +150,7 @@ impl BodyList {
 /// One immutable chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChunkRef {
-    /// Its id, which also places it.
+    /// Its id, which also determines its partition.
     pub id: ChunkId,
     /// Its length in bytes, 1 to [`ChunkRef::MAX_BYTES`].
     pub len: u32,
@@ -183,29 +183,29 @@ pub struct OpenUpload {
     pub initiated_ms: u64,
     /// Who created it: an access key's owner.
     pub initiator: String,
-    /// Standard headers for the object to come.
+    /// Standard headers for the completed object.
     pub headers: Vec<(String, String)>,
-    /// User metadata for the object to come.
+    /// User metadata for the completed object.
     pub metadata: Vec<(String, String)>,
     /// The checksum that the client chose, and whether it is composite.
     pub checksum: Option<(ChecksumKind, bool)>,
-    /// Fields of later releases.
+    /// Fields added by later releases.
     pub extensions: Extensions,
 }
 
-/// A multipart upload that has ended, kept for the answers to retries.
+/// A multipart upload that has ended, kept to answer retries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndedUpload {
     /// Its id.
     pub id: UploadId,
     /// When it ended, milliseconds since 1970.
     pub ended_ms: u64,
-    /// How.
+    /// How it ended.
     pub how: UploadEnd,
 }
 
 impl EndedUpload {
-    /// How long it is remembered: so long the same Complete again gets the same answer.
+    /// How long it is remembered. Until then, repeating the same Complete gets the same answer.
     pub const KEPT_MS: u64 = 7 * 24 * 60 * 60 * 1000;
 }
 
@@ -222,19 +222,19 @@ pub enum UploadEnd {
         version: Ballot,
         /// The object's checksums.
         checksums: Vec<StoredChecksum>,
-        /// Digest of the list of parts that the request named: another list is another request.
+        /// Digest of the list of parts that the request named: a different list is a different request.
         parts_digest: [u8; 16],
     },
 }
 
-/// All that one part's register says.
+/// The value of one part's register.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 pub struct PartState {
     /// The part, or nothing.
     pub part: Option<PartHead>,
-    /// Which operations made this value.
+    /// The recent operations that produced this value.
     pub operations: RecentOperations,
-    /// Fields of later releases.
+    /// Fields added by later releases.
     pub extensions: Extensions,
 }
 
@@ -251,7 +251,7 @@ pub struct PartHead {
     pub checksums: Vec<StoredChecksum>,
     /// Its bytes.
     pub chunks: Vec<ChunkRef>,
-    /// Fields of later releases.
+    /// Fields added by later releases.
     pub extensions: Extensions,
 }
 
@@ -272,7 +272,7 @@ pub struct ChunkOwner {
 trait Extended {
     /// All extensions in it.
     fn extensions(&self) -> impl Iterator<Item = &Extensions>;
-    /// Refuses forms that do not read back.
+    /// Rejects forms that cannot be decoded.
     fn check(&self) -> Result<(), DecodeError> {
         Ok(())
     }
@@ -336,7 +336,7 @@ macro_rules! codec {
             /// Reads what [`Self::encode`] wrote.
             ///
             /// # Errors
-            /// If the bytes are not of a known version, or not whole.
+            /// If the version is unknown, or the bytes are incomplete.
             pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
                 decode(bytes, Form::ALL)
             }
@@ -347,14 +347,14 @@ macro_rules! codec {
 codec!(KeyState, PartState, BodyList);
 
 impl KeyState {
-    /// Whether nothing is left to tell: no object and no open upload. Such a row counts as a tombstone.
+    /// Whether it has no object and no open upload. Such a row counts as a tombstone.
     #[must_use]
     pub fn is_tombstone(&self) -> bool {
         self.head.is_none() && self.uploads.is_empty()
     }
 
-    /// Whether the row as a whole may go once it is old enough (DESIGN 4.10): a tombstone that carries nothing. Ended
-    /// uploads count while they are remembered, and so do fields of later releases, whatever they mean.
+    /// Whether the whole row may be dropped once it is old enough (DESIGN 4.10): it is a tombstone that carries nothing. Ended
+    /// uploads keep it while they are remembered, and so does any extension, whatever it means.
     #[must_use]
     pub fn is_collectable(&self, now_ms: u64) -> bool {
         let is_over =
@@ -372,10 +372,10 @@ impl KeyState {
 impl PartState {
     /// The tag of the extension that names replaced chunks.
     const REPLACED: u16 = 1;
-    /// More are not remembered: they are left to the collection of orphans.
+    /// The most replaced chunks to remember. Any more are left to orphan collection.
     const REPLACED_MAX: usize = 8_192;
 
-    /// Makes this the part. The chunks of the one before stay, for a Complete may have it in hand, and are remembered.
+    /// Replaces the part. The old part's chunks are kept and remembered, because a Complete may be using them.
     pub fn replace(&mut self, part: PartHead) {
         let before = self.part.replace(part).map(|before| before.chunks);
         let mut replaced = self.replaced();
@@ -401,7 +401,7 @@ impl PartState {
             .unwrap_or_default()
     }
 
-    /// Whether the row as a whole may go once it is old enough: it names no part and no chunks, and carries nothing.
+    /// Whether the whole row may be dropped once it is old enough: it names no part and no chunks, and carries nothing.
     #[must_use]
     pub fn is_collectable(&self) -> bool {
         self.part.is_none() && self.extensions.is_empty()

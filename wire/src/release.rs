@@ -1,7 +1,7 @@
-//! Which release a process is, which feature levels it can do, and who keeps a level from being raised.
+//! A process's release, the feature levels that it supports, and what prevents raising the level.
 //!
-//! Processes say it in the greeting of every connection, as an extension that the first release passes over. That one
-//! says nothing, and can do level 0.
+//! Processes announce this in the greeting of every connection, as an extension that the first release ignores. That release
+//! announces nothing, and supports only level 0.
 
 use crate::error::{CallError, NodeError, NodeErrorCode};
 use crate::frame::Sums;
@@ -21,7 +21,7 @@ const TAG: u16 = 1;
 pub struct Release {
     /// Its version; empty: it did not say.
     pub version: String,
-    /// The lowest feature level that it can do, and the highest.
+    /// The lowest and highest feature levels that it supports.
     pub levels: (Level, Level),
 }
 
@@ -39,7 +39,7 @@ impl fmt::Display for Release {
 }
 
 impl Release {
-    /// This one.
+    /// This process's release.
     #[must_use]
     pub fn own() -> Self {
         Self {
@@ -54,10 +54,10 @@ impl Release {
         vec![(TAG, crate::message::encode(self))]
     }
 
-    /// What the extensions of a hello or a welcome say.
+    /// Reads the release from the extensions of a hello or a welcome.
     ///
     /// # Errors
-    /// They say it in a way that is not known.
+    /// If the extension cannot be decoded.
     pub fn of(extensions: &[(u16, Vec<u8>)]) -> Result<Self, NodeError> {
         match extensions.iter().find(|(tag, _)| *tag == TAG) {
             Some((_, bytes)) => crate::message::decode(bytes),
@@ -65,14 +65,14 @@ impl Release {
         }
     }
 
-    /// Whether it can do a level.
+    /// Whether it supports a level.
     #[must_use]
     pub fn can_do(&self, level: Level) -> bool {
         (self.levels.0..=self.levels.1).contains(&level)
     }
 
-    /// The checksums in frames between this process and that one: all releases that can do level 1 leave out the same.
-    /// Without TLS none is left out, because nothing else would protect a part of a chunk.
+    /// Which checksums the frames to and from that release carry: all releases that support level 1 omit the same ones. Without
+    /// TLS none is omitted, because nothing else would protect a partial chunk.
     pub(crate) fn sums(&self, is_unencrypted: bool) -> Sums {
         if self.can_do(Level(1)) && !is_unencrypted {
             Sums::Short
@@ -81,10 +81,10 @@ impl Release {
         }
     }
 
-    /// Lets a process take part in a cluster at this level; `who` it is, for the sentence.
+    /// Checks that a process may take part in a cluster at this level. `who` names it in the error message.
     ///
     /// # Errors
-    /// It cannot do that level.
+    /// If it does not support that level.
     pub fn admit(&self, who: &str, level: Level) -> Result<(), NodeError> {
         if self.can_do(level) {
             return Ok(());
@@ -97,8 +97,8 @@ impl Release {
     }
 }
 
-/// Everyone who cannot do a level, or may not be able to, in a sentence each: while there is anybody, it is not raised.
-/// `replies` are those of all nodes of the layout.
+/// One sentence for each process that does not, or might not, support a level. The level is raised only if there is none.
+/// `replies` are from all nodes of the layout.
 #[must_use]
 pub fn obstacles(
     level: Level,
@@ -109,7 +109,7 @@ pub fn obstacles(
         let reply = replies.iter().find(|(id, _)| *id == node.id);
         obstacle_of_node(level, node, reply.map(|(_, reply)| reply))
     });
-    // Each node may have met a gateway in another life: the last meeting counts.
+    // Different nodes may have seen different runs of a gateway. The latest one counts.
     let mut gateways = BTreeMap::new();
     let callers = replies.iter().filter_map(|(_, reply)| reply.as_ref().ok());
     for caller in callers.flat_map(|reply| &reply.callers) {
@@ -152,7 +152,7 @@ fn obstacle_of_node(
         Some(Err(CallError::Refused(why))) if why.code == NodeErrorCode::UnknownRequest => {
             Some(older(&Release::default()))
         }
-        // It holds nothing that counts; if it comes back with an old release, it is turned away.
+        // It holds nothing that counts; if it comes back with an old release, it is refused.
         _ if node.standing == NodeStanding::Out => None,
         _ => Some(format!(
             "{name} does not answer, so its feature levels are unknown: start it, or give it up (`ringfort layout apply \

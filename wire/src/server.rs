@@ -1,8 +1,8 @@
-//! The server's end: accepts connections, finds out who is there, and hands their requests to the service.
+//! The server's end: accepts connections, identifies the callers, and hands their requests to the service.
 //!
-//! Promises: whoever is silent, slow, or speaks something else is cut in bounded time; connections, requests under
-//! way and bytes in memory are bounded, for each lane by itself; a stranger (no certificate) can send one small
-//! `Join` and nothing else; whoever waits for permits is not read from, so that the pressure reaches the sender.
+//! A peer that is silent, slow or speaks another protocol is disconnected in bounded time. Connections, requests in progress and
+//! bytes in memory are bounded, separately for each lane. A stranger (no certificate) can send one small `Join` and nothing else.
+//! A connection that is waiting for permits is not read from, so that backpressure reaches the sender.
 
 mod limits;
 mod member;
@@ -32,9 +32,9 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
-/// A hello is not longer than this.
+/// The maximum size of a hello.
 const HELLO_MAX_BYTES: u32 = 4 * 1024;
-/// When the system gives no socket (too many files are open), the next try waits this long.
+/// How long to wait after `accept` fails (too many open files).
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// What all connections share.
@@ -48,11 +48,11 @@ struct Shared {
     shutdown: watch::Receiver<bool>,
 }
 
-/// Serves until `shutdown` turns true (or its sender is gone); then takes no new connection, asks the callers to go
-/// elsewhere, finishes what is under way, for at most [`ServerOptions::drain_max`], and returns.
+/// Serves until `shutdown` turns true or its sender is dropped. Then stops accepting connections, asks callers to go elsewhere,
+/// gives requests in progress up to [`ServerOptions::drain_max`] to finish, and returns.
 ///
 /// # Errors
-/// If the identity is unusable for TLS: nothing was served then.
+/// If the identity is unusable for TLS.
 pub async fn serve(
     listener: TcpListener,
     identity: &Identity,
@@ -92,7 +92,7 @@ async fn accept(
 ) {
     loop {
         while connections.try_join_next().is_some() {}
-        // Both permits before the socket: what nobody serves yet waits in the system's backlog.
+        // Take both permits before accepting, so that excess connections wait in the kernel's backlog.
         let (open, unproved) = shared.limits.connection().await;
         match listener.accept().await {
             Ok((socket, _)) => {
@@ -112,7 +112,7 @@ async fn accept(
 }
 
 async fn stopped(shutdown: &mut watch::Receiver<bool>) {
-    // An error says that nobody can ask for it any more: the process is ending.
+    // An error means that the sender is gone: the process is exiting.
     let _ = shutdown.wait_for(|is_stopping| *is_stopping).await;
 }
 
@@ -122,7 +122,7 @@ enum Caller {
     Stranger,
 }
 
-/// A member, while its connection is served.
+/// Reports a member's connection to the service for as long as it is open.
 struct Present<'a>(&'a Shared, ConnectedMember);
 
 impl<'a> Present<'a> {
@@ -242,7 +242,7 @@ async fn greet(
     write_one(&mut stream, frame, liveness.stall_max).await?;
     let stream: Stream = if accepted.is_unencrypted {
         let socket = stream.into_plain();
-        // The caller speaks first: until then it may still take what arrives for TLS.
+        // Wait for the caller to send first. Until then it may still read incoming bytes as TLS.
         socket.peek(&mut [0]).await?;
         Box::new(socket)
     } else {
@@ -279,7 +279,7 @@ async fn read_hello(
     Ok(message::decode(&body))
 }
 
-/// Before anything of it is read: a frame of this type, its body not longer than that, without a payload.
+/// Checks the header before any data is read: the frame must have this type, a body within `body_max`, and no payload.
 fn expect(header: &Header, frame_type: FrameType, body_max: u32) -> Result<(), LinkError> {
     if header.frame_type != frame_type {
         let what = format!(
@@ -307,7 +307,7 @@ async fn refuse(
     finish(write, stall_max).await
 }
 
-/// Says that nothing more comes, so that the other end reads what came before.
+/// Shuts down the write half, so that the other end can read everything sent so far.
 async fn finish(
     write: &mut (impl AsyncWrite + Unpin),
     stall_max: Duration,
@@ -319,7 +319,7 @@ async fn finish(
     }
 }
 
-/// An error as a frame, its sentence shortened where it is absurdly long.
+/// Encodes an error as a frame. An oversized message is replaced by a short one.
 fn error_frame(label: Label, error: &NodeError) -> Frame {
     let label = Label {
         frame_type: FrameType::Error,

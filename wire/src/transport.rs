@@ -13,7 +13,7 @@ use std::time::Duration;
 /// A boxed future.
 pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send + 'static>>;
 
-/// Which pool a call belongs to: repair must never starve clients, nor chunks the registers.
+/// The connection pool that a call uses. Repair must never starve clients, and chunks must never starve registers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Lane {
     /// Small requests: registers, lists, control.
@@ -28,7 +28,7 @@ impl Lane {
     /// All lanes.
     pub const ALL: [Self; 3] = [Self::Metadata, Self::Chunks, Self::Repair];
 
-    /// Its number on the wire, never used again.
+    /// Its number on the wire, never reused.
     #[must_use]
     pub const fn number(self) -> u8 {
         match self {
@@ -38,7 +38,7 @@ impl Lane {
         }
     }
 
-    /// The lane of a number.
+    /// The lane with this number.
     #[must_use]
     pub fn of_number(number: u8) -> Option<Self> {
         Self::ALL.into_iter().find(|lane| lane.number() == number)
@@ -73,7 +73,7 @@ pub trait Transport: Send + Sync + 'static {
     }
 }
 
-/// Carries out requests.
+/// Handles requests.
 pub trait Service: Send + Sync + 'static {
     /// Answers one request. Dropping the future (the caller has gone) must be safe at any point.
     fn handle(
@@ -87,10 +87,10 @@ pub trait Service: Send + Sync + 'static {
     fn note_connection(&self, _caller: &ConnectedMember, _is_open: bool) {}
 }
 
-/// A member at the other end of a connection, and what it said of itself.
+/// A member at the other end of a connection, and what it reported about itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConnectedMember {
-    /// Who it is, by its certificate.
+    /// Its identity, from its certificate.
     pub name: Name,
     /// Where it calls from.
     pub address: String,
@@ -98,14 +98,14 @@ pub struct ConnectedMember {
     pub release: Release,
 }
 
-/// Who asks, as the connection proves it.
+/// The caller, as authenticated by the connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Peer {
-    /// A storage node: its id, from its certificate; or this very process.
+    /// A storage node: its id, from its certificate; or this process itself.
     Node(NodeId),
-    /// A gateway: its id, from its certificate. It may ask less ([`Request::may_come_from_gateways`]).
+    /// A gateway: its id, from its certificate. It may send only some requests ([`Request::may_come_from_gateways`]).
     Gateway(NodeId),
-    /// Nobody known: may only join.
+    /// An unauthenticated caller, which may only join.
     Stranger,
 }
 

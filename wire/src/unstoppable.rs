@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::runtime::Handle;
 
-/// Runs in the task that awaits it. Dropped before its end, it goes on in a new task.
+/// Runs in the task that awaits it. If dropped before it finishes, it continues in a new task.
 #[must_use = "await it, or drop it: while it is only held, it does not run"]
 pub struct Unstoppable<T: Send + 'static> {
     /// Absent once it has ended.

@@ -1,12 +1,11 @@
-//! Versions in what is stored: what a key's state says of them, and where the older ones are.
+//! How versions are stored: what a key's state records about them, and where the older ones are.
 //!
-//! A key's state holds the newest version: an object, or nothing where that is a delete marker. What it knows of the
-//! others is a [`Form`] of its own, which it lacks where there is nothing but one null version. So a key that never had
-//! versions is stored as it was before there were any.
+//! A key's state holds the newest version: an object, or nothing for a delete marker. What it knows about the others is in a
+//! separate [`Form`], which is absent if there is only a single null version. So a key that never had versions is stored just as
+//! it was before versioning existed.
 //!
-//! An older version is a state like a key's, in a register of its own: its row. The row's key is the key, a NUL, which no
-//! key holds, and the id of the version, so that rows follow their key in the order of the index, the newest first, and are
-//! in its shard.
+//! An older version is a state like a key's, in a separate register: its row. The row's key is the object's key, a NUL (which no
+//! key contains) and the version's id. So rows follow their key in the index, newest first, and are in the same shard.
 
 use crate::form::Form;
 use crate::id::ObjectKey;
@@ -15,7 +14,7 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::versions::{Version, Versions};
 use serde::{Deserialize, Serialize};
 
-/// Between a key and the id of a version.
+/// Separates a key from a version's id.
 const SEPARATOR: char = '\0';
 /// The tag of the extension that holds a version's id and its [`Predecessor`]. Readers may ignore it.
 const PREDECESSOR: u16 = 1;
@@ -30,7 +29,7 @@ pub struct Predecessor {
 }
 
 impl KeyState {
-    /// What the state says of the key's versions.
+    /// What the state records about the key's versions.
     #[must_use]
     pub fn versions(&self) -> Versions {
         self.noted_versions()
@@ -39,8 +38,8 @@ impl KeyState {
             .unwrap_or_else(|| self.plain_versions())
     }
 
-    /// Notes what there is to say of the versions; `head` is to be in its place already. A key that had a note keeps one for as
-    /// long as it has versions: by it others know that there may be rows.
+    /// Records the versions. Set `head` first. A key that has such a record keeps it for as long as it has versions, because it
+    /// tells others that there may be rows.
     pub fn set_versions(&mut self, versions: Versions) {
         let tag = Form::VERSIONS.tag();
         let had_note = self.extensions.iter().any(|(other, _)| *other == tag);
@@ -107,7 +106,7 @@ impl KeyState {
         !matches!(self.noted_versions(), Ok(None))
     }
 
-    /// What is noted, which has to read back: a state whose versions nobody can tell is not to be built on.
+    /// The recorded versions. They must decode: nothing may be built on a state whose versions are unknown.
     pub(crate) fn noted_versions(&self) -> Result<Option<Versions>, DecodeError> {
         let tag = Form::VERSIONS.tag();
         let noted = self.extensions.iter().find(|(other, _)| *other == tag);
@@ -115,7 +114,7 @@ impl KeyState {
         read.transpose().map_err(DecodeError::Malformed)
     }
 
-    /// What a state without a note says.
+    /// The versions implied by a state that records none.
     fn plain_versions(&self) -> Versions {
         Versions {
             newest: self.head.as_ref().map(|head| Version {
@@ -136,7 +135,7 @@ impl ObjectKey {
         Self::of_row(format!("{self}{SEPARATOR}{}", hex::encode(newest_first)))
     }
 
-    /// Reads a key as the index has it: one of an object, or of the row of a version.
+    /// Parses a key from the index: either an object's key or that of a version's row.
     #[must_use]
     pub fn parse_row(text: &str) -> Option<Self> {
         let Some((key, _)) = text.split_once(SEPARATOR) else {

@@ -22,7 +22,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// How one connection is to behave.
+/// Options for one connection.
 #[derive(Clone)]
 pub(crate) struct ConnectionOptions {
     pub(crate) lane: Lane,
@@ -43,7 +43,7 @@ pub(crate) struct Connection {
 struct Shared {
     lane: Lane,
     era: Arc<CurrentEra>,
-    /// The node's.
+    /// The node's release.
     release: Release,
     sums: Sums,
     traffic: metrics::Traffic,
@@ -51,7 +51,7 @@ struct Shared {
     in_flight_max: usize,
     permits: Semaphore,
     pending: Mutex<Pending>,
-    /// True: no new calls, please; or the connection has ended.
+    /// True once the node has asked for no new calls, or the connection has ended.
     leaving: watch::Sender<bool>,
 }
 
@@ -138,7 +138,7 @@ impl Connection {
         !*self.shared.leaving.borrow()
     }
 
-    /// Whether it carries a quarter of the calls that it may, or more.
+    /// Whether at least a quarter of its call slots are in use.
     pub(crate) fn is_busy(&self) -> bool {
         let Shared {
             in_flight_max,
@@ -148,16 +148,16 @@ impl Connection {
         4 * (in_flight_max - permits.available_permits()) >= *in_flight_max
     }
 
-    /// Waits until it takes no new calls any more.
+    /// Waits until it stops taking new calls.
     pub(crate) fn left(&self) -> impl Future<Output = ()> + Send + 'static {
         let mut leaving = self.shared.leaving.subscribe();
         async move {
-            // An error says that the connection is gone altogether.
+            // An error means that the connection is gone.
             let _ = leaving.wait_for(|is_leaving| *is_leaving).await;
         }
     }
 
-    /// Sends a request and awaits its answer. Cancelling tells the node that nobody waits any more.
+    /// Sends a request and awaits its answer. Cancelling tells the node that the caller is gone.
     pub(crate) async fn call(
         self,
         request: Request,
@@ -165,7 +165,7 @@ impl Connection {
         deadline: Instant,
     ) -> Result<(Response, Payload), CallError> {
         let shared = &self.shared;
-        // A node that cannot read what is stored now takes no part: it counts as absent.
+        // A node that cannot read the current stored formats counts as absent.
         let admitted = shared.release.admit("the node", shared.era.level());
         admitted.map_err(|why| broken(&why.message))?;
         let permit = match shared.permits.try_acquire() {
@@ -206,7 +206,7 @@ impl Connection {
             hold: QueuedRequest(Some(is_dropped)),
         };
         let exchange = async {
-            // Where the queue is gone, the connection's end answers below.
+            // If the queue is closed, the connection's task reports the error below.
             let _ = self.queue.send(outgoing).await;
             answered
                 .await
@@ -236,7 +236,7 @@ impl Connection {
     }
 }
 
-/// A call in progress; dropped before its answer, it is forgotten here and cancelled there.
+/// A call in progress. If dropped before its answer, it is forgotten here and cancelled on the node.
 struct OpenCall<'a> {
     connection: &'a Connection,
     id: u64,
@@ -253,7 +253,7 @@ impl Drop for OpenCall<'_> {
                 id: self.id,
                 ..Label::plain(FrameType::Cancel, shared.era.get())
             };
-            // A full queue drops the cancellation: the request then ends there by its own deadline.
+            // A full queue drops the cancellation: the request then ends on the node at its deadline.
             let _ = self.connection.queue.try_send(Outgoing {
                 frame: Frame::bare(cancel),
                 hold: QueuedRequest(None),
@@ -262,7 +262,7 @@ impl Drop for OpenCall<'_> {
     }
 }
 
-/// Opens the conversation.
+/// Sends the hello.
 pub(crate) async fn say_hello<S: AsyncWrite + Unpin>(
     stream: &mut S,
     hello: &Hello,
@@ -313,8 +313,8 @@ async fn run<R, W>(
     W: AsyncWrite + Unpin,
 {
     let _open = metrics::OpenConnection::new(shared.lane);
-    // Both halves live in one task: they share the TLS state, and would wait for each other's lock otherwise.
-    // The half that does not end first is dropped with the connection.
+    // Both halves live in one task: they share the TLS state, and would wait for each other's lock otherwise. When one half ends,
+    // the other is dropped.
     let end = tokio::select! {
         end = read_answers(&shared, &mut reader) => end,
         end = write_frames(&mut write, &mut queued, liveness, &shared.era) => end,
@@ -333,7 +333,7 @@ async fn run<R, W>(
         // A caller that has gone needs no answer.
         let _ = answer.send(Err(error.clone()));
     }
-    // A farewell, so that the node does not take the end for an accident.
+    // Shut down cleanly, so that the node does not mistake this for a failure.
     let _ = timeout(liveness.stall_max, write.shutdown()).await;
 }
 
@@ -347,7 +347,7 @@ async fn read_answers<R: AsyncRead + Unpin>(
         match header.frame_type {
             FrameType::Response | FrameType::Error if header.id != 0 => {
                 let answer = shared.pending.lock().waiting.remove(&header.id);
-                // None: the caller has gone; some answers were under way already.
+                // `None` if the caller gave up while the answer was already in flight.
                 if let Some(answer) = answer {
                     let _ = answer.send(Ok((
                         header.frame_type,
@@ -381,7 +381,7 @@ pub(crate) fn too_long(error: FrameError) -> CallError {
     NodeError::new(NodeErrorCode::Malformed, error.to_string()).into()
 }
 
-/// The node that a handshake proved.
+/// The node that the handshake authenticated.
 pub(crate) fn node_of(name: Option<Name>) -> Result<NodeId, CallError> {
     name.map(|name| name.id)
         .ok_or_else(|| broken("the node presented no certificate"))

@@ -1,7 +1,7 @@
 //! A slot for one connection to a node: it connects on the first call, and again whenever the connection is lost.
 //!
-//! While a node cannot be reached, calls fail at once with the reason of the last attempt, and attempts go on in the
-//! background, spaced and jittered, for as long as somebody asks.
+//! While a node is unreachable, calls fail at once with the last attempt's error. Attempts continue in the background, with
+//! backoff and jitter, for as long as calls keep coming.
 
 use super::connection::{Connection, broken};
 use crate::environment::Environment;
@@ -17,11 +17,11 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 /// How often a lost node is tried again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reconnect {
-    /// Between the first attempts, in the mean: never more often.
+    /// The mean interval between the first attempts, which is also the shortest.
     pub interval_min: Duration,
-    /// It doubles up to this.
+    /// The interval doubles up to this.
     pub interval_max: Duration,
-    /// Attempts end when nobody has asked for this long.
+    /// Attempts stop once there has been no call for this long.
     pub give_up_after: Duration,
 }
 
@@ -40,7 +40,7 @@ pub(crate) type Dial = Arc<dyn Fn() -> BoxFuture<Result<Connection, CallError>> 
 
 #[derive(Clone)]
 enum State {
-    /// Nobody has asked, or not for long.
+    /// There has been no call yet, or none for a long time.
     Idle,
     /// The first attempt is in progress: it is worth waiting for.
     Connecting,
@@ -48,10 +48,10 @@ enum State {
     Down(CallError),
 }
 
-/// The slot. Dropping it ends its attempts; calls in progress keep their connection to the end.
+/// The slot. Dropping it ends its attempts; calls in progress keep their connection until they finish.
 pub(crate) struct Slot {
     shared: Arc<Shared>,
-    /// Never sent: the driver sees it go.
+    /// Never used to send: the driver task only watches for its drop.
     _alive: watch::Sender<()>,
     watched: watch::Receiver<()>,
 }
@@ -95,7 +95,7 @@ impl Slot {
         }
     }
 
-    /// As [`Self::open`]; if there is none, sees to it that there will be.
+    /// As [`Self::open`]; if there is none, starts connecting.
     pub(crate) fn ready(&self) -> Option<Connection> {
         if let Some(connection) = self.open() {
             return Some(connection);
@@ -167,7 +167,7 @@ async fn keep_connected(shared: &Shared) {
                     State::Down(broken("the node closed the connection"))
                 });
                 if lasted {
-                    // Calls over an open connection do not note their time.
+                    // Calls over an open connection do not update `asked_at`.
                     *shared.asked_at.lock() = Instant::now();
                     interval = reconnect.interval_min;
                     continue;
@@ -196,7 +196,7 @@ async fn keep_connected(shared: &Shared) {
     }
 }
 
-/// Three quarters of it to five quarters.
+/// A random duration from 75% to 125% of `interval`.
 fn jittered(interval: Duration, environment: &Environment) -> Duration {
     let half_us = u64::try_from(interval.as_micros() / 2).unwrap_or(u64::MAX);
     let extra = Duration::from_micros(environment.random_below(half_us.saturating_add(1)));

@@ -1,8 +1,8 @@
-//! Common instants for what is done again and again.
+//! Shared wake-up times for periodic work.
 //!
-//! Waking up costs an idle process more than what it then does. So heartbeats, pings and other periodic jobs all wait for
-//! the multiples of their periods on the wall clock, and share their wake-ups, also with other processes. Nothing depends
-//! on that: where clocks differ or are set, the periods stay and only the sharing is lost.
+//! For an idle process, waking up costs more than the work itself. So heartbeats, pings and other periodic jobs wait for
+//! multiples of their periods on the wall clock, and share wake-ups, even across processes. Nothing depends on this: if clocks
+//! differ or are reset, the periods stay the same and only the sharing is lost.
 
 use std::time::Duration;
 use tokio::time::{Instant, Sleep, sleep_until};
@@ -15,7 +15,7 @@ pub struct Pulse {
 }
 
 impl Pulse {
-    /// Goes by a wall clock that shows `now_ms` now, and by the steady clock from then on.
+    /// Starts from a wall clock that reads `now_ms`, and follows the monotonic clock from then on.
     #[must_use]
     pub fn new(now_ms: u64) -> Self {
         Self {

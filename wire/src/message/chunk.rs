@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 /// Store a chunk; the payload is its bytes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoreChunkRequest {
-    /// The replica that is meant.
+    /// The target replica.
     pub to: Replica,
     /// The chunk's own partition.
     pub partition: PartitionId,
@@ -25,7 +25,7 @@ pub struct StoreChunkRequest {
 /// The answer to a StoreChunk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StoreChunkReply {
-    /// Fsynced, and of the digest named.
+    /// Fsynced, and it matches the digest.
     Stored,
     /// Not stored.
     Refused(Refusal),
@@ -34,7 +34,7 @@ pub enum StoreChunkReply {
 /// Fetch a range of a chunk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FetchChunkRequest {
-    /// The replica that is meant.
+    /// The target replica.
     pub to: Replica,
     /// The chunk's own partition.
     pub partition: PartitionId,
@@ -44,7 +44,7 @@ pub struct FetchChunkRequest {
     pub id: ChunkId,
     /// First byte.
     pub from: u32,
-    /// Bytes; with `from` within the chunk's length.
+    /// How many bytes. The range must lie within the chunk.
     pub len: u32,
 }
 
@@ -55,7 +55,7 @@ pub enum FetchChunkReply {
     Found,
     /// This replica does not have it.
     Missing,
-    /// Not answered.
+    /// The replica refused.
     Refused(Refusal),
 }
 
@@ -71,7 +71,7 @@ pub struct DeleteChunksRequest {
 /// The answer to a DeleteChunks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteChunksReply {
-    /// How many were taken into the queue.
+    /// How many were queued for deletion.
     pub accepted: u32,
 }
 

@@ -7,14 +7,14 @@ use ringfort_ring::id::Shard;
 use ringfort_ring::register::acceptor::Refusal;
 use serde::{Deserialize, Serialize};
 
-/// Say whether you would have shown the same. Not before feature level 1.
+/// Check whether this replica would have listed the same rows. Requires feature level 1.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CompareListRequest {
-    /// What the replicas that have shown their rows were asked, with the shards to compare. Its limit of entries does not count.
+    /// The original list request, with the shards to compare. Its limit on entries is ignored.
     pub list: ListRequest,
-    /// Only what lies before this key. `None`: to the end.
+    /// Only rows before this key. `None`: to the end.
     pub up_to: Option<Vec<u8>>,
-    /// What was shown of each of the shards, in their order.
+    /// The digest of what was listed for each shard, in order.
     pub shown: Vec<ShownDigest>,
 }
 
@@ -23,9 +23,9 @@ pub struct CompareListRequest {
 pub enum CompareListReply {
     /// Everything was compared.
     Compared {
-        /// The shards of which something else is held than was shown.
+        /// The shards whose rows differ from what was listed.
         differing: Vec<Shard>,
-        /// All that a List shows of these, in its order.
+        /// Everything that a List would return for these shards, in order.
         entries: Vec<ListEntry>,
         /// How far these go, as in [`super::ListReply::Page`]. `None`: as far as was asked.
         examined_to: Option<After>,
@@ -39,7 +39,7 @@ pub enum CompareListReply {
     },
 }
 
-/// Stands for what a listing shows of one shard: its rows with their ballots, each of which belongs to one value.
+/// A digest of one shard's part of a listing: its rows and their ballots, each of which identifies one value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShownDigest([u8; 16]);
 
@@ -55,7 +55,7 @@ impl Shown {
         if self.0.is_empty() {
             self.0.reserve(USUAL_BYTES);
         }
-        // No key is longer than 1,024 bytes, and a version's id.
+        // A key is at most 1,024 bytes plus a version's id.
         let len = u16::try_from(key.as_bytes().len()).unwrap_or(u16::MAX);
         self.0.extend_from_slice(&len.to_le_bytes());
         self.0.extend_from_slice(key.as_bytes());
@@ -63,7 +63,7 @@ impl Shown {
         self.0.push(u8::from(is_witness));
     }
 
-    /// What stands for it.
+    /// The digest of the entries added so far.
     #[must_use]
     pub fn digest(&self) -> ShownDigest {
         let mut digest = [0; 16];

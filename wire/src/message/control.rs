@@ -1,4 +1,4 @@
-//! Who is there, what the layout is, how it changes, and how one becomes a member.
+//! Control messages: pings, status, fetching and changing the layout, and joining.
 
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
@@ -17,7 +17,7 @@ pub struct PingRequest {}
 pub struct PingReply {
     /// The node's wall clock, milliseconds since 1970.
     pub clock_ms: u64,
-    /// The version of the layout that it holds; 0 where it has none yet.
+    /// The version of the layout that it holds; 0 if it has none yet.
     pub layout_version: u64,
     /// For how long, in milliseconds, its disks still refuse new ballots after a restart; 0: none.
     pub horizon_wait_ms: u64,
@@ -26,8 +26,8 @@ pub struct PingReply {
 }
 
 impl PingReply {
-    /// Whether a disk that started anew refuses writes for a moment yet. What is out of a clock's reach was recorded by a
-    /// clock that ran ahead: writes go past it, and nobody waits for it (see [`ringfort_ring::ballots`]).
+    /// Whether a restarted disk will refuse writes for a little longer. A horizon beyond a clock's reach was recorded by a clock
+    /// that ran ahead: writes go past it, and nobody waits for it (see [`ringfort_ring::ballots`]).
     #[must_use]
     pub const fn is_behind_horizon(&self) -> bool {
         self.horizon_wait_ms > 0 && self.horizon_wait_ms <= Clock::REACH_MS
@@ -37,14 +37,14 @@ impl PingReply {
 /// Show the layout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetLayoutRequest {
-    /// The version that the asker has; 0: none.
+    /// The version that the caller has; 0: none.
     pub have_version: u64,
 }
 
 /// The answer to a GetLayout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetLayoutReply {
-    /// The layout, where it is newer than what the asker has.
+    /// The layout, if it is newer than the caller's.
     pub layout: Option<Layout>,
 }
 
@@ -67,7 +67,7 @@ pub struct NodeStatusReply {
     pub disks: Vec<DiskStatus>,
 }
 
-/// How a disk is.
+/// A disk's status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiskStatus {
     /// The disk.
@@ -92,7 +92,7 @@ pub struct DiskStatus {
     pub recovery: Vec<String>,
 }
 
-/// What a joining process is to be.
+/// The role of a joining process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Role {
     /// A storage node.
@@ -104,13 +104,13 @@ pub enum Role {
 /// Become a member. Sent over a connection that shows no certificate yet.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinRequest {
-    /// The token's secret; it is good once.
+    /// The token's secret; it can be used once.
     pub secret: [u8; 32],
-    /// What to be.
+    /// The role to join as.
     pub role: Role,
     /// The node's (or gateway's) id.
     pub id: NodeId,
-    /// Its name, for people.
+    /// Its human-readable name.
     pub name: String,
     /// For a node: where its internode listener is reached.
     pub address: String,
@@ -123,7 +123,7 @@ pub struct JoinRequest {
 }
 
 impl std::fmt::Debug for JoinRequest {
-    /// Without the secret: a log is no place for it.
+    /// Omits the secret, to keep it out of logs.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("JoinRequest")
             .field("role", &self.role)
@@ -147,10 +147,10 @@ pub enum JoinReply {
         certificate: Vec<u8>,
         /// Where members are reached.
         seeds: Vec<String>,
-        /// What a gateway needs beside: the hash of the admin token.
+        /// The hash of the admin token, which a gateway also needs.
         admin_token_hash: [u8; 32],
     },
-    /// No.
+    /// Refused, with the reason.
     Refused(String),
 }
 
@@ -159,7 +159,7 @@ pub enum JoinReply {
 pub struct ControlPrepareRequest {
     /// The attempt's ballot.
     pub ballot: Ballot,
-    /// Era and version of the layout that the asker knows to be chosen.
+    /// Era and version of the layout that the caller knows to be chosen.
     pub known: (Era, u64),
 }
 
@@ -168,7 +168,7 @@ pub struct ControlPrepareRequest {
 pub enum ControlPrepareReply {
     /// Durably promised.
     Promised(Promise),
-    /// No, and what to move past.
+    /// Refused, with the ballot to exceed.
     Refused(Refusal),
 }
 
@@ -186,11 +186,11 @@ pub struct ControlAcceptRequest {
 pub enum ControlAcceptReply {
     /// Durably accepted.
     Accepted,
-    /// No, and what to move past.
+    /// Refused, with the ballot to exceed.
     Refused(Refusal),
 }
 
-/// Take a chosen layout.
+/// Adopt a chosen layout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OfferLayoutRequest {
     /// The layout. It is chosen.
@@ -200,33 +200,33 @@ pub struct OfferLayoutRequest {
 /// The answer to an OfferLayout: the node durably holds this layout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OfferLayoutReply {
-    /// Its version; at least the one offered, but for a layout of a newer era.
+    /// Its version; at least the one offered, except for a layout of a newer era.
     pub version: u64,
 }
 
-/// How do you stand in the control register?
+/// Report this node's state in the control register.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ControlStandingRequest {}
 
 /// The answer to a ControlStanding.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ControlStandingReply {
-    /// Whether the node has lost what it promised: it decides nothing until another is in its place.
+    /// Whether the node has lost what it promised: it decides nothing until it is replaced.
     pub is_lost: bool,
     /// The era of what it accepted last.
     pub accepted: Option<Era>,
-    /// Where it has accepted something that it does not know to be chosen: the sets of nodes of which a majority each has to
-    /// agree before anything else can be decided.
+    /// If it has accepted something that it does not know to be chosen: the sets of nodes that must each reach a majority before
+    /// anything else can be decided.
     pub awaited: Vec<Vec<NodeId>>,
-    /// A recovery that it has taken and that is not in effect there: its era, then era and version of the layout that it was
-    /// made from. Until it is, the node decides nothing.
+    /// A recovery that it has accepted but that is not yet in effect there: its era, then the era and version of the layout that
+    /// it was made from. Until it takes effect, the node decides nothing.
     pub taken: Option<(Era, (Era, u64))>,
 }
 
 /// Change the layout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeLayoutRequest {
-    /// The change, in the form of whoever carries it out.
+    /// The change, encoded for the service that applies it.
     pub change: Bytes,
 }
 
@@ -238,7 +238,7 @@ pub enum ChangeLayoutReply {
         /// The version.
         version: u64,
     },
-    /// No, in words.
+    /// Refused, with the reason.
     Refused(String),
 }
 
@@ -256,13 +256,13 @@ pub struct ClaimDisksRequest {
 pub struct DiskClaim {
     /// The disk.
     pub disk: DiskId,
-    /// This start of it.
+    /// The id of the disk's current start.
     pub boot: BootId,
-    /// The starts that are noted on it: the last one that was taken, and those since that were not.
+    /// The starts recorded on the disk: the last accepted one, and any later ones that were not accepted.
     pub known: Vec<BootId>,
     /// How far it has durably promised.
     pub horizon: Timestamp,
-    /// Of an old copy that begins anew: it has ended, durably, every identity of the disk that joined up to here.
+    /// For an old copy that starts over: it has durably ended every identity of the disk that joined up to this epoch.
     pub given_up: Option<Epoch>,
 }
 
@@ -280,20 +280,20 @@ pub struct ClaimDisksReply {
 pub enum ClaimAnswer {
     /// It may: a chosen layout names this start.
     Taken,
-    /// It may not: another start was taken that this copy of the disk does not know of.
+    /// It may not: another start was accepted that this copy of the disk does not know of.
     OldCopy {
         /// The version of the layout that says so: no identity of the disk joined later.
         version: u64,
         /// The highest horizon seen of the disk.
         horizon: Timestamp,
-        /// Whether its partitions can be copied from the others: else it must do nothing.
+        /// Whether its partitions can be copied from the others. If not, it must do nothing.
         may_begin_anew: bool,
     },
-    /// The layout names no such disk of the node's.
+    /// The layout lists no such disk for this node.
     Unknown,
 }
 
-/// How far were these disks seen to have promised?
+/// Report the highest promise horizons seen for these disks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SeenHorizonsRequest {
     /// The disks.

@@ -1,4 +1,4 @@
-//! Dropping tombstones, and the identity write that buries operations which never happened (DESIGN 4.10, 4.13).
+//! Dropping tombstones, and the identity write that rules out operations which never completed (DESIGN 4.10, 4.13).
 //!
 //! Every message names the epoch of its partition's row: what is learnt in one epoch is not acted on in another.
 
@@ -12,13 +12,13 @@ use ringfort_ring::register::acceptor::Refusal;
 use ringfort_ring::register::collect::Holding;
 use serde::{Deserialize, Serialize};
 
-/// The most rows of one message about tombstones: keys of 1,024 bytes fill a quarter of a frame.
+/// The most rows in one message about tombstones: keys of 1,024 bytes fill a quarter of a frame.
 pub const TOMBSTONES_MAX: usize = 1_000;
 
 /// Which of these tombstones are durably held, with nothing queued?
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SurveyTombstonesRequest {
-    /// The replica that is meant.
+    /// The target replica.
     pub to: Replica,
     /// The partition of all the rows.
     pub partition: PartitionId,
@@ -33,14 +33,14 @@ pub struct SurveyTombstonesRequest {
 pub enum SurveyTombstonesReply {
     /// One for each row, in that order.
     Held(Vec<Holding>),
-    /// Not answered.
+    /// The replica refused.
     Refused(Refusal),
 }
 
 /// Refuse everything of a partition at or below a ballot, durably and for ever.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RaiseFloorRequest {
-    /// The replica that is meant.
+    /// The target replica.
     pub to: Replica,
     /// The partition.
     pub partition: PartitionId,
@@ -59,10 +59,10 @@ pub enum RaiseFloorReply {
     Refused(Refusal),
 }
 
-/// Remove rows that hold exactly these ballots. Good only once a floor at or above them is durable on all members.
+/// Remove rows that hold exactly these ballots. Valid only once a floor at or above them is durable on all members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DropRowsRequest {
-    /// The replica that is meant.
+    /// The target replica.
     pub to: Replica,
     /// The partition of all the rows.
     pub partition: PartitionId,
@@ -84,7 +84,7 @@ pub enum DropRowsReply {
 /// A Prepare that carries a birth bound: the replica adopts it durably before it promises.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PrepareBoundRequest {
-    /// The Prepare; of an identity write.
+    /// The Prepare of an identity write.
     pub prepare: PrepareRequest,
     /// From then on refuse new values of operations born before it, in the whole partition.
     pub bound: Timestamp,
@@ -94,12 +94,12 @@ pub struct PrepareBoundRequest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GarbageStatusRequest {}
 
-/// The answer to a GarbageStatus: since the node started, but for what says otherwise.
+/// The answer to a GarbageStatus: counts since the node started, unless noted otherwise.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GarbageStatusReply {
     /// Passes over all that it holds.
     pub passes: u64,
-    /// Deleted rows that are kept yet, as the last pass met them.
+    /// Deleted rows that are still kept, as of the last pass.
     pub tombstones: u64,
     /// Partitions that the last pass left alone because a member was away or behind.
     pub partitions_waiting: u64,
@@ -111,8 +111,8 @@ pub struct GarbageStatusReply {
     pub orphans: u64,
     /// Their chunks, sent to be deleted.
     pub chunks_deleted: u64,
-    /// Bytes of those chunks, of one replica each.
+    /// Bytes of those chunks, counting one replica of each.
     pub chunk_bytes_deleted: u64,
-    /// Steps of the last pass that did not come to their end.
+    /// Steps of the last pass that did not finish.
     pub failed: u64,
 }

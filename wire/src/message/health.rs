@@ -1,10 +1,10 @@
-//! The cluster's truth about itself: what a node measures of its disks and has compared, what a conductor sees of all
-//! of them, and comparisons of all replicas on demand.
+//! Health messages: a node's disk measurements and comparisons, a conductor's view of all nodes, and on-demand comparisons of all
+//! replicas.
 
 use ringfort_ring::id::{DiskId, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// What do you measure of yourself?
+/// Report this node's measurements.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeHealthRequest {}
 
@@ -17,16 +17,16 @@ pub struct NodeHealthReply {
     pub max_clock_skew_ms: u64,
     /// Its open disks.
     pub disks: Vec<DiskHealth>,
-    /// The last comparison of all that it holds with the replicas beside it; `None`: none has ended since it started.
+    /// The last comparison of all its data with the other replicas. `None` if none has finished since it started.
     pub compared: Option<Compared>,
 }
 
-/// What a node measures of one disk.
+/// A node's measurements of one disk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiskHealth {
     /// The disk.
     pub disk: DiskId,
-    /// Group commits synced in the last seconds; 0: nothing was written, and the two times say nothing.
+    /// Group commits synced in the last seconds; 0: nothing was written, and the two times are meaningless.
     pub syncs: u32,
     /// The median time of their syncs, in microseconds.
     pub sync_median_us: u64,
@@ -36,11 +36,11 @@ pub struct DiskHealth {
     pub free_bytes: u64,
     /// Below this many free bytes it takes no more bodies.
     pub reserve_bytes: u64,
-    /// Whether it takes no more bodies for that.
+    /// Whether it is below the reserve, and so takes no more bodies.
     pub is_full: bool,
 }
 
-/// One comparison of all that a node holds with the replicas beside it.
+/// One comparison of all of a node's data with the other replicas.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Compared {
     /// When it began, by the node's clock, milliseconds since 1970.
@@ -49,24 +49,24 @@ pub struct Compared {
     pub ended_ms: u64,
     /// Replicas of partitions that were compared, each with one other.
     pub replicas: u64,
-    /// Of these, those that differed for good.
+    /// Of these, those that differed persistently.
     pub differing: u64,
     /// Registers that differed and were mended.
     pub rows_mended: u64,
     /// Chunks that a replica lacked and was told to fetch.
     pub chunks_noted: u64,
-    /// Comparisons and repairs that did not come to their end.
+    /// Comparisons and repairs that did not finish.
     pub failed: u64,
 }
 
-/// What do you see of the cluster?
+/// Report this node's view of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterHealthRequest {}
 
 /// The answer to a ClusterHealth.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterHealthReply {
-    /// The last look of the node's conductor; `None`: it has not looked yet, or is not of the control set.
+    /// The latest view of the node's conductor. `None` if it has none yet, or the node is not in the control set.
     pub seen: Option<ClusterHealth>,
 }
 
@@ -75,28 +75,28 @@ pub struct ClusterHealthReply {
 pub struct ClusterHealth {
     /// When it looked, by its clock, milliseconds since 1970.
     pub at_ms: u64,
-    /// Since when it watches.
+    /// When it started watching.
     pub began_ms: u64,
     /// The version of the layout that it judged.
     pub layout_version: u64,
     /// The nodes of the layout.
     pub nodes: Vec<NodeWatch>,
-    /// Disks whose syncs take long, and since when, milliseconds since 1970.
+    /// Disks with slow syncs, and since when, milliseconds since 1970.
     pub slow: Vec<(DiskId, u64)>,
     /// Whether everything has all its replicas.
     pub replication: Replication,
 }
 
-/// How a node is, by what the others say of it.
+/// A node's condition, based on the other nodes' reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NodeCondition {
-    /// Heard.
+    /// It answers.
     Up,
-    /// Missed by some.
+    /// Some nodes get no answer from it.
     Suspect,
-    /// Missed for long, by enough.
+    /// Enough nodes have had no answer for a long time.
     Down,
-    /// Heard again, not for long enough yet.
+    /// It answers again, but has not done so for long enough.
     Returning,
 }
 
@@ -105,47 +105,47 @@ pub enum NodeCondition {
 pub struct NodeWatch {
     /// The node.
     pub node: NodeId,
-    /// How it is.
+    /// Its condition.
     pub condition: NodeCondition,
     /// Since when, milliseconds since 1970.
     pub since_ms: u64,
-    /// When it will be out, if it stays down, or up, if it stays heard; milliseconds since 1970.
+    /// When it will be out, if it stays down, or up, if it keeps answering; milliseconds since 1970.
     pub due_ms: Option<u64>,
     /// How often it went down lately.
     pub flaps: u32,
-    /// What keeps it in although it is down for long.
+    /// Why it is kept in although it has been down for a long time.
     pub held: Option<String>,
 }
 
-/// How much is not on all its replicas.
+/// How much data is under-replicated.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replication {
-    /// Partitions with fewer replicas that are there and complete than the layout asks for.
+    /// Partitions with fewer replicas that are up and complete than the layout asks for.
     pub partitions_short: u32,
     /// Of these, those that lack a majority.
     pub without_quorum: u32,
     /// Replicas that they lack, all together.
     pub replicas_short: u64,
-    /// About how many bytes these replicas hold: by what the disks that are there hold on average.
+    /// About how many bytes these replicas hold, estimated from the average of the disks that are up.
     pub bytes_short: u64,
-    /// Since when something is lacking without a break, milliseconds since 1970.
+    /// Since when replicas have been missing continuously, milliseconds since 1970.
     pub since_ms: Option<u64>,
-    /// Whether it was so already when the conductor began to watch: then it may be so for longer.
+    /// Whether that was already so when the conductor started watching, in which case it may have lasted longer.
     pub is_since_start: bool,
-    /// Bytes a second that new members copied lately.
+    /// Bytes per second that new members copied lately.
     pub bytes_per_s: u64,
-    /// In about how many seconds the replicas are made that are to be made, at that rate; `None`: none is being made. Those
-    /// of nodes that are away and may come back are not among them.
+    /// About how many seconds the planned copies will take at that rate. `None` if none is in progress. Replicas on absent nodes
+    /// that may come back are not counted.
     pub left_s: Option<u64>,
     /// Nodes with partitions that have not yet compared what they hold since the last one was away.
     pub uncompared: Vec<NodeId>,
     /// Nodes whose last comparison found something, which is being mended.
     pub differing: Vec<NodeId>,
-    /// The earliest begin of the last comparisons, milliseconds since 1970; `None`: somebody has made none.
+    /// The earliest start of the nodes' last comparisons, milliseconds since 1970. `None` if some node has made none.
     pub compared_ms: Option<u64>,
 }
 
-/// Compare everything that you hold with the replicas beside it, now, and mend what differs.
+/// Compare all of this node's data with the other replicas now, and repair any differences.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StartRepairRequest {}
 
@@ -156,7 +156,7 @@ pub struct StartRepairReply {
     pub number: u64,
 }
 
-/// How far is that?
+/// Report the progress of repair.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RepairStatusRequest {}
 
@@ -167,14 +167,14 @@ pub struct RepairStatusReply {
     pub current: Option<u64>,
     /// Replicas of partitions that it has done.
     pub replicas_done: u64,
-    /// Those that there are.
+    /// The total number of such replicas.
     pub replicas_total: u64,
-    /// The number of the last ordered comparison that has ended; 0: none.
+    /// The number of the last requested comparison that has finished; 0: none.
     pub last: u64,
     /// What that one found and did.
     pub found: Compared,
     /// Registers on the node's disks: what comparisons cover.
     pub rows: u64,
-    /// Chunks that the node's disks owe and are fetching.
+    /// Chunks that the node's disks lack and are fetching.
     pub missing_chunks: u64,
 }

@@ -17,32 +17,32 @@ pub struct ShardClaim {
     pub shard: Shard,
     /// Its partition.
     pub partition: PartitionId,
-    /// The replica that is meant.
+    /// The target replica.
     pub to: Replica,
-    /// The row's epoch, as the asker knows it.
+    /// The row's epoch, as the caller knows it.
     pub epoch: Epoch,
 }
 
-/// Show rows in the byte order of their keys.
+/// List rows in the byte order of their keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListRequest {
     /// The bucket.
     pub bucket: BucketId,
-    /// Its generation, as the asker knows it.
+    /// Its generation, as the caller knows it.
     pub generation: Generation,
     /// K, the number of the bucket's shards.
     pub shard_count: u16,
     /// The shards wanted.
     pub shards: Vec<ShardClaim>,
-    /// Only keys that begin so.
+    /// Only keys with this prefix.
     pub prefix: String,
     /// Only keys after this position.
     pub after: After,
-    /// Keys that hold it behind the prefix are folded into one entry. Not empty.
+    /// Keys that contain it after the prefix are folded into one entry. Not empty.
     pub delimiter: Option<String>,
     /// At most this many entries.
     pub limit: u32,
-    /// At most this many rows are looked at, found or not.
+    /// At most this many rows are examined, whether or not they match.
     pub examine_limit: u32,
     /// What counts as live.
     pub what: ListWhat,
@@ -53,22 +53,22 @@ pub struct ListRequest {
 pub enum After {
     /// Before the first key.
     Start,
-    /// Behind this key, which itself is not shown.
+    /// After this key, which is excluded.
     Key(String),
     /// At this text: a key equal to it is shown.
     At(String),
-    /// Behind every key that begins so.
+    /// After every key with this prefix.
     Prefix(String),
 }
 
-/// What a listing is of.
+/// What to list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ListWhat {
     /// Rows with an object.
     Objects,
     /// Rows with an open upload.
     Uploads,
-    /// Rows with a version, those of older ones too. Not before feature level 1.
+    /// Rows with a version, including the rows of older versions. Requires feature level 1.
     Versions,
 }
 
@@ -79,8 +79,8 @@ pub enum ListReply {
     Page {
         /// In the byte order of key or prefix.
         entries: Vec<ListEntry>,
-        /// How far was looked: everything at or before this key (as [`After::Key`] or [`After::Prefix`]) was
-        /// examined. `None`: to the end.
+        /// How far the scan got: everything at or before this key (as [`After::Key`] or [`After::Prefix`]) was examined. `None`:
+        /// to the end.
         examined_to: Option<After>,
     },
     /// A shard's claim was refused; nothing was listed.
@@ -92,11 +92,10 @@ pub enum ListReply {
     },
 }
 
-/// One entry of a listing. Rows come in the byte order of their keys, a prefix where its witness stands.
+/// One entry of a listing. Rows come in the byte order of their keys, with a prefix at the position of its witness.
 ///
-/// Every row that was examined is shown, dead ones too, but for those that a [`ListEntry::Prefix`] before them
-/// stands for: of the rows under a common prefix the dead ones are shown up to the first live one, which is the
-/// witness; what lies behind it is skipped.
+/// Every examined row is included, even dead ones, except those covered by an earlier [`ListEntry::Prefix`]. Under a common
+/// prefix, dead rows are included up to the first live one, which is the witness; the rest are skipped.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ListEntry {
     /// A row, live or not: a tombstone hides an older live row of another replica.
@@ -105,7 +104,7 @@ pub enum ListEntry {
         key: ObjectKey,
         /// Its durable ballot.
         accepted: Ballot,
-        /// What it holds; nothing: a tombstone.
+        /// Its object, or `None` for a tombstone.
         #[serde(with = "summary::object")]
         object: Option<ObjectSummary>,
         /// Its open uploads (only in a listing of uploads).
@@ -113,9 +112,9 @@ pub enum ListEntry {
     },
     /// Keys folded by the delimiter, and a live one among them as their witness.
     Prefix {
-        /// From the key's start up to and with the delimiter.
+        /// The key up to and including the delimiter.
         prefix: String,
-        /// The first live key of this node under the prefix, behind the position asked for.
+        /// The first live key of this node under the prefix, after the requested position.
         witness: ObjectKey,
         /// The witness row's durable ballot.
         accepted: Ballot,
@@ -126,9 +125,9 @@ pub enum ListEntry {
         key: ObjectKey,
         /// Its durable ballot.
         accepted: Ballot,
-        /// What it says of versions; nothing: a tombstone. Boxed, for it would make entries of all kinds half as large again.
+        /// Its versions; empty for a tombstone. Boxed, because it would otherwise make every entry 50% larger.
         versions: Box<Versions>,
-        /// The object that it holds; nothing: a delete marker, or a tombstone.
+        /// Its object, or `None` for a delete marker or a tombstone.
         #[serde(with = "summary::object")]
         object: Option<ObjectSummary>,
         /// Who owns the chunks of the object.
@@ -137,7 +136,7 @@ pub enum ListEntry {
 }
 
 impl ListEntry {
-    /// Not fewer bytes than it has in an answer: pages are bounded by them.
+    /// An upper bound on its encoded size, used to limit pages.
     #[must_use]
     pub fn bytes_at_most(&self) -> usize {
         /// Tags, lengths, numbers and a ballot, at their longest.
@@ -166,8 +165,8 @@ impl ListEntry {
     }
 }
 
-/// The common prefix that a key is folded into: from its start up to and with the first delimiter behind the prefix
-/// asked for. `None`: it stands for itself.
+/// The common prefix that a key is folded into: the key up to and including the first delimiter after `prefix`. `None` if it is
+/// not folded.
 #[must_use]
 pub fn common_prefix<'a>(key: &'a str, prefix: &str, delimiter: Option<&str>) -> Option<&'a str> {
     let delimiter = delimiter?;
@@ -183,13 +182,13 @@ pub struct RaiseRequest {
     pub bucket: BucketId,
     /// The generation to hold, if it is higher than the one held.
     pub generation: Generation,
-    /// The shards whose replicas are meant.
+    /// The target shards and replicas.
     pub shards: Vec<ShardClaim>,
 }
 
 /// The answer to a Raise: given when every Accept admitted under an older generation is durable or dropped.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RaiseReply {
-    /// One for each shard of the request: `None`, it is held; else why not.
+    /// One for each shard of the request: `None` if the generation is held, otherwise why not.
     pub refusals: Vec<Option<Refusal>>,
 }

@@ -79,7 +79,7 @@ macro_rules! requests {
             /// Reads a body of a kind.
             ///
             /// # Errors
-            /// `UnknownRequest` where this release does not know the kind, `Malformed` where the body is not one.
+            /// `UnknownRequest` if this release does not know the kind, `Malformed` if the body cannot be decoded.
             pub fn decode(kind: u16, body: &[u8]) -> Result<Self, NodeError> {
                 match kind {
                     $($kind => decode(body).map(Self::$name),)*
@@ -138,7 +138,7 @@ macro_rules! requests {
 pub trait Call: Send + 'static {
     /// The answer.
     type Reply: Send + 'static;
-    /// As one of all requests.
+    /// Wraps it in a [`Request`].
     fn into_request(self) -> Request;
     /// The answer, if it is of this kind.
     fn reply(response: Response) -> Option<Self::Reply>;
@@ -155,7 +155,7 @@ requests! {
     4 ReadParts(ReadPartsRequest) -> ReadPartsReply;
     /// List rows of a bucket's shards.
     5 List(ListRequest) -> ListReply;
-    /// Hold a bucket's generation, and answer when nothing older is under way.
+    /// Hold a bucket's generation, and answer once nothing older is in progress.
     6 Raise(RaiseRequest) -> RaiseReply;
     /// Store a chunk. Payload: its bytes.
     10 StoreChunk(StoreChunkRequest) -> StoreChunkReply;
@@ -167,19 +167,19 @@ requests! {
     13 NoteChunks(NoteChunksRequest) -> NoteChunksReply;
     /// The digests of what replicas hold.
     30 Digests(DigestsRequest) -> DigestsReply;
-    /// Name the rows of differing leaves.
+    /// List the rows of differing leaves.
     31 ScanRows(ScanRowsRequest) -> ScanRowsReply;
-    /// Name the chunks of differing leaves.
+    /// List the chunks of differing leaves.
     32 ScanChunks(ScanChunksRequest) -> ScanChunksReply;
     /// How far new members have synced.
     33 SyncStatus(SyncStatusRequest) -> SyncStatusReply;
-    /// Show rows whole. Payload of the answer: their inline bodies.
+    /// Fetch whole rows. Payload of the answer: their inline bodies.
     35 FetchRows(FetchRowsRequest) -> FetchRowsReply;
     /// What a new member must adopt.
     36 SyncFacts(SyncFactsRequest) -> SyncFactsReply;
-    /// Read everything on a node's disks back.
+    /// Start a scrub, which reads back everything on a node's disks.
     40 StartScrub(StartScrubRequest) -> StartScrubReply;
-    /// How far that is, and what it found.
+    /// The progress and findings of a scrub.
     41 ScrubStatus(ScrubStatusRequest) -> ScrubStatusReply;
     /// Which tombstones does a replica hold?
     45 SurveyTombstones(SurveyTombstonesRequest) -> SurveyTombstonesReply;
@@ -191,35 +191,35 @@ requests! {
     48 PrepareBound(PrepareBoundRequest) -> PrepareReply;
     /// What a node has collected.
     49 GarbageStatus(GarbageStatusRequest) -> GarbageStatusReply;
-    /// What a node measures of its disks and clock, and has compared.
+    /// A node's disk and clock measurements, and its last comparison.
     50 NodeHealth(NodeHealthRequest) -> NodeHealthReply;
     /// What a node's conductor sees of the cluster.
     51 ClusterHealth(ClusterHealthRequest) -> ClusterHealthReply;
     /// Compare everything with the other replicas now.
     52 StartRepair(StartRepairRequest) -> StartRepairReply;
-    /// How far that is, and what it found.
+    /// The progress and findings of that comparison.
     53 RepairStatus(RepairStatusRequest) -> RepairStatusReply;
     /// What is known before a recovery.
     54 SurveyRecovery(SurveyRecoveryRequest) -> SurveyRecoveryReply;
-    /// Take a recovery.
+    /// Accept a recovery.
     55 TakeRecovery(TakeRecoveryRequest) -> TakeRecoveryReply;
-    /// Keep the account of a recovery.
+    /// Store the report of a recovery.
     56 NoteRecovery(NoteRecoveryRequest) -> NoteRecoveryReply;
     /// Hand over the certificate authority.
     57 FetchAuthority(FetchAuthorityRequest) -> FetchAuthorityReply;
-    /// How a node stands in the control register.
+    /// A node's state in the control register.
     58 ControlStanding(ControlStandingRequest) -> ControlStandingReply;
     /// How much do buckets hold?
     59 Usage(UsageRequest) -> UsageReply;
-    /// Which release are you, and which are those who call you?
+    /// The releases of a node and of its callers.
     60 Releases(ReleasesRequest) -> ReleasesReply;
-    /// Say whether a listing shows what is held here. Not before feature level 1.
+    /// Compare a listing with the rows held here. Requires feature level 1.
     61 CompareList(CompareListRequest) -> CompareListReply;
     /// Are you there, and what time is it?
     20 Ping(PingRequest) -> PingReply;
     /// The layout that a process knows.
     21 GetLayout(GetLayoutRequest) -> GetLayoutReply;
-    /// How a node is.
+    /// A node's status.
     22 NodeStatus(NodeStatusRequest) -> NodeStatusReply;
     /// Become a member of the cluster, by a one-time token.
     23 Join(JoinRequest) -> JoinReply;
@@ -227,26 +227,26 @@ requests! {
     24 ControlPrepare(ControlPrepareRequest) -> ControlPrepareReply;
     /// Accept a layout in the control register.
     25 ControlAccept(ControlAcceptRequest) -> ControlAcceptReply;
-    /// Take a chosen layout.
+    /// Adopt a chosen layout.
     26 OfferLayout(OfferLayoutRequest) -> OfferLayoutReply;
     /// Change the layout.
     27 ChangeLayout(ChangeLayoutRequest) -> ChangeLayoutReply;
     /// May these disks vote, or are they old copies?
     28 ClaimDisks(ClaimDisksRequest) -> ClaimDisksReply;
-    /// How far were these disks seen to have promised?
+    /// The highest promise horizons seen for these disks.
     29 SeenHorizons(SeenHorizonsRequest) -> SeenHorizonsReply;
 }
 
-/// Whether a request may come from a process that has not heard of the newest era yet, by its kind: whoever slept through a
-/// recovery must be able to learn of it.
+/// Whether a request of this kind may come from a process that does not know the newest era yet. A process that missed a recovery
+/// must be able to learn of it.
 #[must_use]
 pub const fn may_ask_in_any_era(kind: u16) -> bool {
     // Ping, GetLayout, NodeStatus.
     matches!(kind, 20..=22)
 }
 
-/// Whether an answer counts that comes from a process of an older era, by its kind: what it says of itself, and whether it
-/// takes what it has to learn. Nothing else does: who was given up has no vote.
+/// Whether an answer of this kind counts if it comes from a process in an older era. Only its reports about itself count, and its
+/// replies to what it has to learn: a node that was given up has no vote.
 #[must_use]
 pub const fn may_answer_in_any_era(kind: u16) -> bool {
     // OfferLayout, SurveyRecovery, TakeRecovery, NoteRecovery, ControlStanding.

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 /// Promise a ballot, and show what is accepted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PrepareRequest {
-    /// The replica that is meant.
+    /// The target replica.
     pub to: Replica,
     /// The row's partition.
     pub partition: PartitionId,
@@ -24,25 +24,25 @@ pub struct PrepareRequest {
 /// The answer to a Prepare.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PrepareReply {
-    /// Promised. What is shown is durable.
+    /// Promised. The values returned are durable.
     Promised {
         /// Zero: the empty register.
         accepted: Ballot,
-        /// The encoded state, without the inline body; `None` over the empty register.
+        /// The encoded state, without the inline body; `None` for the empty register.
         state: Option<Bytes>,
         /// The replica's floor.
         floor: Ballot,
-        /// Whether its disk is full: it will refuse an Accept of a new value that takes room.
+        /// Whether its disk is full: it will refuse an Accept of a new value that needs space.
         is_full: bool,
     },
     /// Not promised.
     Refused(Refusal),
 }
 
-/// Accept a value, or take the replay of an Accept.
+/// Accept a value, or a replayed Accept.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AcceptRequest {
-    /// The replica that is meant.
+    /// The target replica.
     pub to: Replica,
     /// The row's partition.
     pub partition: PartitionId,
@@ -55,11 +55,11 @@ pub struct AcceptRequest {
 }
 
 impl AcceptRequest {
-    /// States without a body up to this many bytes are taken on a full disk too: deletes are among them.
+    /// Even a full disk accepts a state up to this size if it has no body. That includes deletes.
     pub const SMALL_STATE_BYTES: usize = 4 * 1024;
 
-    /// Whether a full disk refuses these bytes where they are a new value. The system's own registers are small and
-    /// few, and must go on.
+    /// Whether a full disk refuses these bytes as a new value. The system's own registers are exempt: they are small and few, and
+    /// must keep working.
     #[must_use]
     pub fn takes_room(key: &RowKey, state_len: usize, body_len: usize) -> bool {
         key.bucket != BucketId::SYSTEM && (body_len > 0 || state_len > Self::SMALL_STATE_BYTES)
@@ -78,7 +78,7 @@ pub enum AcceptReply {
 /// Read a row's durable state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadRequest {
-    /// The replica that is meant.
+    /// The target replica.
     pub to: Replica,
     /// The row's partition.
     pub partition: PartitionId,
@@ -99,17 +99,17 @@ pub enum ReadReply {
     Row {
         /// Zero: the empty register.
         accepted: Ballot,
-        /// The encoded state; `None` over the empty register.
+        /// The encoded state; `None` for the empty register.
         state: Option<Bytes>,
     },
-    /// Not answered.
+    /// The replica refused.
     Refused(Refusal),
 }
 
-/// Read the durable rows of an upload's parts, by rising number.
+/// Read the durable rows of an upload's parts, in ascending order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadPartsRequest {
-    /// The replica that is meant.
+    /// The target replica.
     pub to: Replica,
     /// The key's partition.
     pub partition: PartitionId,
@@ -130,9 +130,9 @@ pub enum ReadPartsReply {
     Parts {
         /// Number, ballot, encoded state.
         rows: Vec<(u16, Ballot, Bytes)>,
-        /// Whether there is nothing behind the last of them.
+        /// Whether no more rows follow.
         is_complete: bool,
     },
-    /// Not answered.
+    /// The replica refused.
     Refused(Refusal),
 }

@@ -1,14 +1,14 @@
-//! Reading everything on a node's disks back: to order it, and to see how far it is.
+//! Scrubs, which read back everything on a node's disks: starting one, and checking its progress.
 
 use ringfort_ring::id::DiskId;
 use serde::{Deserialize, Serialize};
 
-/// Begin to read everything back on all disks of a node, one after the other. A pass in progress is given up for it.
+/// Start scrubbing all of a node's disks, one after the other. This cancels any pass in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StartScrubRequest {
-    /// At most this many bytes a second; 0: as many as the node takes by itself.
+    /// The rate limit in bytes per second. 0: the node's own limit.
     pub bytes_per_s: u64,
-    /// Whether what is rotten is mended; else it is only counted.
+    /// Whether damage is repaired, or only counted.
     pub is_mending: bool,
 }
 
@@ -19,7 +19,7 @@ pub struct StartScrubReply {
     pub passes: Vec<(DiskId, u64)>,
 }
 
-/// How far are scrubs, and what did they find?
+/// Report the progress and findings of scrubs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScrubStatusRequest {}
 
@@ -39,20 +39,20 @@ pub struct DiskScrub {
     pub current: Option<ScrubPass>,
     /// The last pass that ended.
     pub last: Option<ScrubPass>,
-    /// The sum of all passes since the node started, the one under way included.
+    /// The sum of all passes since the node started, including the one in progress.
     pub total: ScrubCounts,
-    /// When the next pass begins by itself, milliseconds since 1970.
+    /// When the next pass starts automatically, milliseconds since 1970.
     pub next_ms: u64,
 }
 
-/// One reading of everything on one disk.
+/// One pass over everything on one disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScrubPass {
     /// Rises with each pass of the disk.
     pub number: u64,
     /// Whether somebody asked for it.
     pub is_ordered: bool,
-    /// Whether what is rotten is mended.
+    /// Whether damage is repaired.
     pub is_mending: bool,
     /// When it began, milliseconds since 1970.
     pub started_ms: u64,
@@ -62,7 +62,7 @@ pub struct ScrubPass {
     pub bytes_expected: u64,
     /// What it read, found and mended.
     pub counts: ScrubCounts,
-    /// Why it ended before its end, or why something was left undone; `None`: nothing was.
+    /// Why it ended early, or left something undone. `None` if it did neither.
     pub trouble: Option<String>,
 }
 
@@ -73,21 +73,20 @@ pub struct ScrubCounts {
     pub records: u64,
     /// Bytes read.
     pub bytes: u64,
-    /// Registers whose record did not read back.
+    /// Registers whose record was damaged.
     pub rotten_rows: u64,
-    /// Chunks that did not read back.
+    /// Damaged chunks.
     pub rotten_chunks: u64,
-    /// Floors, bounds, epochs and generations whose record did not read back.
+    /// Floors, bounds, epochs and generations whose record was damaged.
     pub rotten_facts: u64,
-    /// Other places that did not read back: bytes of segments that hold nothing which counts, slots of the anchor, blocks
-    /// of the index.
+    /// Other damaged places: unused bytes in segments, anchor slots and index blocks.
     pub bad_places: u64,
-    /// Of all these, those that are well again.
+    /// Of all these, those that were repaired.
     pub mended: u64,
 }
 
 impl ScrubCounts {
-    /// Everything that did not read back.
+    /// All the damage found.
     #[must_use]
     pub const fn found(&self) -> u64 {
         self.rotten_rows
@@ -96,7 +95,7 @@ impl ScrubCounts {
             .saturating_add(self.bad_places)
     }
 
-    /// What did not read back and is not well yet.
+    /// The damage that has not been repaired yet.
     #[must_use]
     pub const fn unmended(&self) -> u64 {
         self.found().saturating_sub(self.mended)

@@ -17,32 +17,32 @@ pub struct SyncFactsRequest {
     /// The replicas that are asked, each with its partition and that row's epoch; all of one disk, at most
     /// [`SyncFactsRequest::MAX`].
     pub replicas: Vec<(Replica, PartitionId, Epoch)>,
-    /// Name the generations of buckets behind this one.
+    /// List the generations of buckets after this one.
     pub after: Option<BucketId>,
 }
 
 impl SyncFactsRequest {
     /// The most partitions in one request.
     pub const MAX: usize = 1024;
-    /// The most generations in one answer. A disk holds one of each bucket whose rules ever changed, removed ones too.
+    /// The most generations in one answer. A disk holds one for each bucket whose rules ever changed, including removed ones.
     pub const GENERATIONS_MAX: usize = 50_000;
 }
 
 /// The answer to a SyncFacts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SyncFactsReply {
-    /// Floor and birth bound of each replica asked for, in that order; `None` where the disk is not that replica in that
+    /// Floor and birth bound of each replica asked for, in that order; `None` if the disk is not that replica in that
     /// epoch, or does not vote there.
     pub facts: Vec<Option<(Ballot, Timestamp)>>,
-    /// Nothing above it has been promised by the disk.
+    /// The disk has promised nothing above this.
     pub horizon: Timestamp,
     /// The generations that the disk holds, in the order of the buckets' ids.
     pub generations: Vec<(BucketId, Generation)>,
-    /// Whether there are more of them behind the last.
+    /// Whether more generations follow.
     pub has_more: bool,
 }
 
-/// Show rows whole.
+/// Fetch whole rows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FetchRowsRequest {
     /// The replica that is asked, its partition, that row's epoch, and the row; all of one disk, at most
@@ -57,11 +57,11 @@ impl FetchRowsRequest {
     pub const ANSWER_BYTES: usize = 2 * 1024 * 1024;
 }
 
-/// The answer to a FetchRows. Its payload is the inline bodies, one behind the other.
+/// The answer to a FetchRows. Its payload is the inline bodies, concatenated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FetchRowsReply {
-    /// What the replica durably holds of each row asked for, in that order, as far as the answer reaches; `None` where
-    /// it holds nothing, cannot read it, or is not that replica in that epoch.
+    /// The replica's durable copy of each requested row, in order, for as many as fit in the answer. `None` if it has no such
+    /// row, cannot read it, or is not that replica in that epoch.
     pub rows: Vec<Option<FetchedRow>>,
 }
 

@@ -12,19 +12,19 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 pub struct ServerOptions {
     /// TLS handshake and hello take at most this long.
     pub handshake_max: Duration,
-    /// Heartbeats, and when a peer is given up.
+    /// Heartbeats, and when to disconnect a peer.
     pub liveness: Liveness,
-    /// Connections open; more wait in the system's backlog.
+    /// The most open connections. Any more wait in the kernel's backlog.
     pub connections_max: usize,
-    /// Connections open that have not said who they are; more wait in the system's backlog.
+    /// The most open connections that have not identified themselves. Any more wait in the kernel's backlog.
     pub unproved_max: usize,
-    /// Connections of strangers at once; more are refused.
+    /// The most concurrent connections from strangers. Any more are refused.
     pub strangers_max: usize,
-    /// A stranger's whole visit takes at most this long after its hello.
+    /// How long a stranger may stay connected after its hello.
     pub stranger_max: Duration,
-    /// No request is worked on for longer, whatever deadline it names.
+    /// The longest that a request may run, whatever its deadline.
     pub deadline_max: Duration,
-    /// After the call to stop, what is under way may take this long.
+    /// How long requests in progress get to finish on shutdown.
     pub drain_max: Duration,
     /// Limits of the metadata lane.
     pub metadata: LaneLimits,
@@ -34,14 +34,14 @@ pub struct ServerOptions {
     pub repair: LaneLimits,
 }
 
-/// Limits of one lane. Whatever is above them is not read yet.
+/// Limits of one lane. Requests beyond them are left unread for now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LaneLimits {
     /// Requests in progress on one connection.
     pub on_connection_max: usize,
-    /// Requests in progress in all.
+    /// Requests in progress on all connections together.
     pub in_all_max: usize,
-    /// Bytes of requests in memory in all; at least the largest frame.
+    /// Total bytes of requests in memory. Never less than the largest frame.
     pub bytes_max: usize,
 }
 
@@ -84,10 +84,10 @@ impl ServerOptions {
     }
 }
 
-/// Bytes are counted in units of this, for permits are 32-bit numbers.
+/// Bytes are counted in units of this, because permits are 32-bit numbers.
 const UNIT_BYTES: u32 = 1024;
 
-/// What is left of the limits.
+/// The permits that enforce the limits.
 pub(super) struct Limits {
     connections: Arc<Semaphore>,
     unproved: Arc<Semaphore>,
@@ -133,7 +133,7 @@ impl Limits {
         }
     }
 
-    /// One more connection, and one more that has not said who it is.
+    /// Waits for a permit for a new connection, and one to hold until it has identified itself.
     pub(super) async fn connection(&self) -> (OwnedSemaphorePermit, OwnedSemaphorePermit) {
         let open = acquire(&self.connections, 1).await;
         let unproved = acquire(&self.unproved, 1).await;
@@ -144,8 +144,8 @@ impl Limits {
         Arc::clone(&self.strangers).try_acquire_owned().ok()
     }
 
-    /// Waits until a request may be read. The connection's own permit comes first, so that one connection cannot
-    /// take what belongs to all while it waits.
+    /// Waits until a request may be read. The connection's own permit comes first, so that one connection cannot hold shared
+    /// permits while it waits.
     pub(super) async fn request(
         &self,
         lane: Lane,

@@ -46,8 +46,8 @@ struct Connection {
     is_draining: AtomicBool,
 }
 
-/// Serves until the peer leaves, the connection breaks, or the server has been drained. When it returns, whatever
-/// was still under way for this peer is dropped: nobody awaits it.
+/// Serves until the peer leaves, the connection breaks, or the server has been drained. The peer's unfinished requests are then
+/// dropped, because nobody awaits them.
 pub(super) async fn serve(
     shared: &Arc<Shared>,
     name: Name,
@@ -106,7 +106,7 @@ impl Connection {
                 }
                 FrameType::Cancel => {
                     expect(&header, FrameType::Cancel, 0)?;
-                    // None: it was answered meanwhile. Dropping a handler is safe by the service's contract.
+                    // `None` if it was already answered. The service's contract makes it safe to drop a handler.
                     if let Some(task) = self.under_way.lock().remove(&header.id) {
                         task.abort();
                     }
@@ -127,7 +127,7 @@ impl Connection {
         payload: Payload,
         permit: RequestPermit,
     ) -> Result<(), LinkError> {
-        // The lock is held until the task is known, so that its own removal comes after.
+        // Hold the lock until the task is registered, so that it cannot remove its entry before that.
         let mut under_way = self.under_way.lock();
         let Entry::Vacant(entry) = under_way.entry(header.id) else {
             let what = format!("request {} is already in progress", header.id);
@@ -152,7 +152,7 @@ impl Connection {
             connection.under_way.lock().remove(&header.id);
             if let Some(frame) = frame {
                 let hold = Some(permit);
-                // Where the queue is gone, so is the peer.
+                // If the queue is gone, so is the peer.
                 let _ = connection.queue.send(Outgoing { frame, hold }).await;
             }
         });
@@ -160,7 +160,7 @@ impl Connection {
         Ok(())
     }
 
-    /// The answer's frame; `None`: the deadline passed, and nobody waits for an answer.
+    /// The answer's frame, or `None` if the deadline passed and nobody is waiting for it.
     async fn run(
         &self,
         label: Label,
@@ -172,7 +172,7 @@ impl Connection {
         let asked = (label.kind, request.name());
         let started = Instant::now();
         let limit = Duration::from_millis(deadline_ms.into()).min(shared.options.deadline_max);
-        // The service's own call is inside, so that its panics are caught too.
+        // `handle` is called inside the future, so that its panics are caught too.
         let handled = async move {
             shared
                 .service
@@ -227,7 +227,7 @@ impl Connection {
         self.release.admit("this process", self.shared.era.level())
     }
 
-    /// After the call to stop: asks the peer to go, and waits until everything under way has been answered.
+    /// On shutdown, asks the peer to leave and waits until all requests in progress have been answered.
     async fn drain(&self) {
         let mut stop = self.shared.shutdown.clone();
         stopped(&mut stop).await;
@@ -253,7 +253,7 @@ impl Connection {
     }
 }
 
-/// Ends all requests of a connection when nobody reads from it any more.
+/// Aborts all of a connection's requests when its reader stops.
 struct AbortOnDrop<'a>(&'a Connection);
 
 impl Drop for AbortOnDrop<'_> {

@@ -33,7 +33,7 @@ pub(super) async fn serve(
         kind: header.kind,
         ..plain
     };
-    // Judged by the header alone: nothing of any other request is read.
+    // Decided from the header alone, so that no other request's body is ever read.
     if header.kind != JOIN_KIND || expect(&header, FrameType::Request, JOIN_MAX_BYTES).is_err() {
         let error = NodeError::new(
             NodeErrorCode::Unauthorised,
@@ -67,7 +67,7 @@ pub(super) async fn serve(
     finish(&mut write, stall_max).await
 }
 
-/// `Join`'s kind, which is never used again.
+/// `Join`'s kind, which is never reused.
 const JOIN_KIND: u16 = 23;
 
 #[cfg(test)]
