@@ -535,7 +535,7 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
             move |replica, reply| {
                 let has_missed = match reply {
                     Ok((AcceptReply::Accepted, _)) => false,
-                    // Any other refusal means that a higher round is in progress, which writes to all replicas.
+                    // A refusal usually means that a higher round is in progress, which writes to all replicas.
                     Ok((AcceptReply::Refused(refusal), _)) => {
                         matches!(refusal.reason, Reason::Horizon | Reason::Locked)
                     }

@@ -1,17 +1,16 @@
-//! Access control lists in what is stored: that of an object or an upload, and that of a bucket. What is its bucket owner's
-//! alone has none.
+//! How the access control lists of objects, uploads and buckets are stored. Anything private to the bucket's owner has none.
 
 use crate::form::Form;
 use crate::locks::{read, write};
 use crate::manifest::{DecodeError, Extensions};
 use serde::{Deserialize, Serialize};
 
-/// Whose something is, and who else may use it.
+/// Who owns something, and who else may use it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccessList {
     /// The account that owns it.
     pub owner: String,
-    /// Sorted, each once.
+    /// Sorted, without duplicates.
     grants: Vec<Grant>,
 }
 
@@ -27,11 +26,11 @@ pub struct Grant {
 /// Who is granted something.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Grantee {
-    /// Everybody, with a signature or without.
+    /// Everybody, whether or not the request is signed.
     AllUsers,
-    /// Everybody with an access key, of whatever account.
+    /// Everybody with an access key, of any account.
     AuthenticatedUsers,
-    /// What delivers access logs.
+    /// The service that delivers access logs.
     LogDelivery,
     /// An account.
     Account(String),
@@ -53,7 +52,7 @@ pub enum Permission {
 }
 
 impl AccessList {
-    /// A list of these grants, in whatever order.
+    /// A list of these grants, given in any order.
     #[must_use]
     pub fn new(owner: &str, mut grants: Vec<Grant>) -> Self {
         grants.sort();
@@ -64,7 +63,7 @@ impl AccessList {
         }
     }
 
-    /// The list of what is its owner's alone.
+    /// A list that grants access only to the owner.
     #[must_use]
     pub fn private(owner: &str) -> Self {
         Self::new(owner, vec![Grant::full(owner)])
@@ -76,7 +75,7 @@ impl AccessList {
         &self.grants
     }
 
-    /// The same without what it grants to strangers.
+    /// This list without its public grants.
     #[must_use]
     pub fn without_public(&self) -> Self {
         let grants = self.grants.iter();
@@ -103,22 +102,22 @@ impl Grant {
 }
 
 impl Grantee {
-    /// Whether strangers are meant.
+    /// Whether this is one of the public groups.
     #[must_use]
     pub fn is_public(&self) -> bool {
         matches!(self, Self::AllUsers | Self::AuthenticatedUsers)
     }
 }
 
-/// The list among the extensions of an object, an upload or a bucket's record; `None`: it is the bucket owner's alone.
+/// The list among the extensions of an object, an upload or a bucket's record; `None` if it is private to the bucket's owner.
 ///
 /// # Errors
-/// If it does not read back. That of a key's state has been read with the state.
+/// If it cannot be decoded. The list in a key's state was already validated with the state.
 pub fn access_list(extensions: &Extensions) -> Result<Option<AccessList>, DecodeError> {
     read(extensions, Form::ACCESS_LIST)
 }
 
-/// Sets the list. One that says that it is the bucket owner's alone is not stored.
+/// Sets the list. One that is private to the bucket's owner is not stored.
 pub fn set_access_list(extensions: &mut Extensions, list: &AccessList, bucket_owner: &str) {
     let is_needed = *list != AccessList::private(bucket_owner);
     write(extensions, Form::ACCESS_LIST, is_needed.then_some(list));

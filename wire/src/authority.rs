@@ -1,10 +1,10 @@
-//! The cluster's certificate authority: made once with the cluster, it attests who is a member.
+//! The cluster's certificate authority: created once with the cluster, it attests who is a member.
 //!
-//! It signs a key under the name that its caller gives; what else a signing request asks for is ignored. Whether
-//! the asker may have that name is up to the caller (a one-time token).
+//! It signs a key under the name that its caller gives, and ignores anything else in the signing request. The caller decides
+//! whether the applicant may have that name (by a one-time token).
 //!
-//! Certificates do not expire: a store that stops at a date nobody remembers would break its promises, and who is a
-//! member no more is known from the layout, not from a date.
+//! Certificates do not expire. A store that stops on a date that nobody remembers would break its promises, and it is the layout,
+//! not a date, that says who is no longer a member.
 
 use crate::identity::{
     self, IdentityError, Name, in_file, only_dns_name, pem_text, read_if_any, write_private,
@@ -27,13 +27,13 @@ const CERTIFICATE_FILE: &str = "authority.crt";
 pub const TOKEN_HALF: usize = 16;
 /// BLAKE3's key derivation context for the tags of tokens.
 const TOKEN_CONTEXT: &str = "ringfort join token tag, version 1";
-/// BLAKE3's key derivation context for the ends of tokens.
+/// BLAKE3's key derivation context for the expiry of tokens.
 const END_CONTEXT: &str = "ringfort join token end, version 1";
-/// Bytes of the drawn half that say until when a token is good, and bytes that tell this from a half that was all drawn.
+/// The bytes of the random half that hold a token's expiry, and those that distinguish it from a fully random half.
 const END_BYTES: usize = size_of::<u32>();
 const MARK_BYTES: usize = 4;
 const MINUTE_MS: u64 = 60_000;
-/// RFC 5280, 4.1.2.5: the date for "no date".
+/// RFC 5280, 4.1.2.5: the date that means "never expires".
 const NEVER: (i32, u8, u8) = (9999, 12, 31);
 
 /// The authority: its key, its certificate, its cluster.
@@ -91,13 +91,13 @@ impl Authority {
         &self.certificate
     }
 
-    /// What a join token names the authority by: SHA-256 of its certificate.
+    /// The SHA-256 of its certificate, by which a join token identifies the authority.
     #[must_use]
     pub fn fingerprint(&self) -> [u8; 32] {
         fingerprint(&self.certificate)
     }
 
-    /// Signs the key of a request (PKCS #10, DER) under a name. DER.
+    /// Signs the key of a request (PKCS #10, DER) under a name. Returns the certificate as DER.
     ///
     /// # Errors
     /// If the request is not one, or is not signed by its own key.
@@ -116,7 +116,7 @@ impl Authority {
                 ExtendedKeyUsagePurpose::ServerAuth,
                 ExtendedKeyUsagePurpose::ClientAuth,
             ],
-            // Nobody calls a gateway between processes: it cannot pose as a node.
+            // No process calls a gateway, so it gets no server usage and cannot pose as a node.
             Role::Gateway => vec![ExtendedKeyUsagePurpose::ClientAuth],
         };
         let certificate = params
@@ -125,16 +125,16 @@ impl Authority {
         Ok(certificate.der().to_vec())
     }
 
-    /// Its key, PKCS #8, PEM: whoever holds it can admit members. Only for handing it on to a control member.
+    /// Its key, PKCS #8, PEM: whoever holds it can admit members. Only for passing to a control member.
     #[must_use]
     pub fn key_pem(&self) -> String {
         self.issuer.key().serialize_pem()
     }
 
-    /// The authority of a key and a certificate that were handed on.
+    /// Builds the authority from a key and a certificate received from another node.
     ///
     /// # Errors
-    /// If they are not what they should be, or do not belong together.
+    /// If they are malformed, or do not belong together.
     pub fn from_parts(key_pem: &str, certificate: &[u8]) -> Result<Self, IdentityError> {
         let key = KeyPair::from_pem(key_pem).map_err(refused)?;
         let certificate = CertificateDer::from(certificate.to_vec());
@@ -142,8 +142,8 @@ impl Authority {
         Self::of(key, certificate)
     }
 
-    /// The secret of a join token that every holder of the authority knows for its own, without having seen it: half of it
-    /// is drawn, the other half a keyed hash of that.
+    /// A join token's secret that any holder of the authority can verify without having seen it: one half is random, the other a
+    /// keyed hash of the first.
     #[must_use]
     pub fn token_secret(&self, drawn: [u8; TOKEN_HALF], role: Role) -> [u8; 2 * TOKEN_HALF] {
         let mut secret = [0; 2 * TOKEN_HALF];
@@ -152,19 +152,19 @@ impl Authority {
         secret
     }
 
-    /// Whether a secret is of a token of this authority for that role. Takes as long for a wrong one as for a right one.
+    /// Whether a secret belongs to one of this authority's tokens for `role`. Runs in constant time.
     #[must_use]
     pub fn knows_secret(&self, secret: &[u8; 2 * TOKEN_HALF], role: Role) -> bool {
         let (drawn, tag) = secret.split_at(TOKEN_HALF);
         self.token_tag(drawn, role).as_slice().ct_eq(tag).into()
     }
 
-    /// Writes into the drawn half of a secret until when its token is good, to the minute:
+    /// Writes the token's expiry, to the minute, into the random half of its secret:
     ///
     /// ```text
     /// end, minutes since 1970, u32 BE | drawn 8 | keyed hash of both 4
     /// ```
-    /// Earlier releases take it for drawn altogether, and the token for one that does not end.
+    /// Earlier releases treat the whole half as random, so for them the token never expires.
     pub fn write_end(&self, half: &mut [u8; TOKEN_HALF], end_ms: u64) {
         let minutes = u32::try_from(end_ms / MINUTE_MS).unwrap_or(u32::MAX);
         half[..END_BYTES].copy_from_slice(&minutes.to_be_bytes());
@@ -172,7 +172,7 @@ impl Authority {
         mark.copy_from_slice(&self.end_mark(said));
     }
 
-    /// Whether a token is past its end; one that names none is not.
+    /// Whether a token has expired. One without an expiry never does.
     #[must_use]
     pub fn is_over(&self, secret: &[u8; 2 * TOKEN_HALF], now_ms: u64) -> bool {
         let (said, mark) = secret[..TOKEN_HALF].split_at(TOKEN_HALF - MARK_BYTES);
@@ -202,7 +202,7 @@ impl Authority {
         tag
     }
 
-    /// Keeps the authority in a folder, readable by its owner only.
+    /// Saves the authority in a folder, readable only by its owner.
     ///
     /// # Errors
     /// If a file cannot be written.
@@ -213,10 +213,10 @@ impl Authority {
         write_private(&folder.join(CERTIFICATE_FILE), certificate.as_bytes())
     }
 
-    /// The authority kept in a folder; `None` where none lies there.
+    /// Loads the authority from a folder. `None` if there is none.
     ///
     /// # Errors
-    /// If a file cannot be read, or is not what it should be.
+    /// If a file cannot be read, or is malformed.
     pub fn load(folder: &Path) -> Result<Option<Self>, IdentityError> {
         let path = folder.join(CERTIFICATE_FILE);
         let Some(pem) = read_if_any(&path)? else {
@@ -236,7 +236,7 @@ impl Authority {
     }
 }
 
-/// Whether a certificate is for that key: what the key signs must be trusted under it.
+/// Checks that a certificate is for this key: whatever the key signs must be trusted under it.
 fn check_pair(key: &KeyPair, certificate: &CertificateDer<'_>) -> Result<(), IdentityError> {
     use rcgen::PublicKeyData as _;
     let public = key.der_bytes();
@@ -258,8 +258,8 @@ pub fn fingerprint(certificate: &CertificateDer<'_>) -> [u8; 32] {
     Sha256::digest(certificate.as_ref()).into()
 }
 
-/// SHA-256 of the key in a signing request (PKCS #10, DER): the same for every request of one key, so that a repeated
-/// join is known for what it is.
+/// SHA-256 of the key in a signing request (PKCS #10, DER): the same for every request with that key, so that a repeated join is
+/// recognised.
 ///
 /// # Errors
 /// If the request is not one, or is not signed by its own key.
@@ -324,7 +324,7 @@ mod tests {
         let handed = Authority::from_parts(&authority.key_pem(), authority.certificate()).unwrap();
         assert_eq!(handed.fingerprint(), authority.fingerprint());
         assert!(Authority::from_parts(&other.key_pem(), authority.certificate()).is_err());
-        // A token that one has drawn, the other knows; for its role only, and not if a bit of it is another.
+        // Each recognises a token that the other made, but only for its role, and not with a bit flipped.
         let secret = authority.token_secret([5; TOKEN_HALF], Role::Node);
         assert!(handed.knows_secret(&secret, Role::Node));
         assert!(!handed.knows_secret(&secret, Role::Gateway));

@@ -10,10 +10,10 @@ const ID: usize = 16;
 /// Bytes of a chunk's hash.
 const HASH: usize = 32;
 
-/// The object of an encoded [`crate::manifest::KeyState`]; `None`: it names none.
+/// The object in an encoded [`crate::manifest::KeyState`], or `None` if it has none.
 ///
 /// # Errors
-/// As decoding the whole, where what is read of it is not right.
+/// The same as for decoding the whole state, but only for the fields that are read.
 pub fn object_summary(state: &[u8]) -> Result<Option<ObjectSummary>, DecodeError> {
     let (version, body) = state.split_first().ok_or(DecodeError::Empty)?;
     check_version(*version)?;
@@ -25,7 +25,7 @@ pub fn object_summary(state: &[u8]) -> Result<Option<ObjectSummary>, DecodeError
     summary_of_head(fields).map(Some)
 }
 
-/// Goes through [`crate::manifest::ObjectHead`], field by field.
+/// Walks through [`crate::manifest::ObjectHead`], field by field.
 fn summary_of_head(mut head: Fields<'_>) -> Result<ObjectSummary, DecodeError> {
     head.skip_ballot()?;
     head.skip_owner()?;
@@ -63,7 +63,8 @@ fn summary_of_head(mut head: Fields<'_>) -> Result<ObjectSummary, DecodeError> {
     })
 }
 
-/// What is left of an encoded state. Deserialising would read ids and hashes byte by byte, and check texts that are not shown.
+/// The unread rest of an encoded state. Deserialising would read ids and hashes byte by byte, and validate strings that a listing
+/// does not show.
 struct Fields<'a>(&'a [u8]);
 
 const UNKNOWN_VARIANT: DecodeError = DecodeError::Malformed(postcard::Error::DeserializeBadEnum);
@@ -75,7 +76,7 @@ impl<'a> Fields<'a> {
         Ok(value)
     }
 
-    /// Goes through a list.
+    /// Calls `read` for each element of a list.
     fn each(
         &mut self,
         mut read: impl FnMut(&mut Self) -> Result<(), DecodeError>,

@@ -1,8 +1,8 @@
 //! Who a process is, as its cluster's authority attests it: name, key and certificate, and the folder holding them.
 //!
-//! A certificate carries one DNS name, `<id>.<role>.<cluster>.ringfort`, which says everything: TLS itself then
-//! refuses a node that is not the one meant, or that belongs to another cluster.
-//! Left out: who may do what (the service decides), and revocation (membership decides).
+//! A certificate carries one DNS name, `<id>.<role>.<cluster>.ringfort`, which says everything: TLS itself then refuses a node
+//! that is not the intended one, or that belongs to another cluster. Authorisation is left to the service, and revocation to
+//! membership.
 
 use crate::message::Role;
 use crate::tls::{self, TlsError};
@@ -19,12 +19,12 @@ const DOMAIN: &str = "ringfort";
 const KEY_FILE: &str = "node.key";
 const CERTIFICATE_FILE: &str = "node.crt";
 
-/// What a certificate says of its owner.
+/// What a certificate says about its owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Name {
     /// The process.
     pub id: NodeId,
-    /// What it is.
+    /// Its role.
     pub role: Role,
     /// The cluster that it belongs to.
     pub cluster: ClusterId,
@@ -56,7 +56,7 @@ impl Name {
             .find(|known| role_label(*known) == role)?;
         let cluster = ClusterId::parse(labels.next()?)?;
         let name = Self { id, role, cluster };
-        // One spelling only: upper case or a label too many is another name.
+        // Only the canonical spelling counts: upper case or an extra label makes it a different name.
         (name.to_string() == text).then_some(name)
     }
 
@@ -66,7 +66,7 @@ impl Name {
         Self::parse(&only_dns_name(certificate)?)
     }
 
-    /// Who asks, where a connection proves this name.
+    /// The peer on a connection that has authenticated this name.
     #[must_use]
     pub fn peer(&self) -> Peer {
         match self.role {
@@ -75,7 +75,7 @@ impl Name {
         }
     }
 
-    /// The name as TLS wants it.
+    /// The name in the form that TLS needs.
     pub(crate) fn server_name(&self) -> ServerName<'static> {
         ServerName::try_from(self.to_string()).expect("digits, letters and dots are a DNS name")
     }
@@ -123,14 +123,14 @@ impl NodeKey {
     /// A new key (ECDSA, P-256).
     ///
     /// # Errors
-    /// If the system gives no randomness.
+    /// If the system provides no randomness.
     pub fn generate() -> Result<Self, IdentityError> {
         KeyPair::generate()
             .map(Self)
             .map_err(|error| IdentityError::Malformed(format!("making a key: {error}")))
     }
 
-    /// The folder's key, made and kept there if there is none: a join that is repeated after a crash shows the same.
+    /// Loads the folder's key, or creates and saves one, so that a join repeated after a crash presents the same key.
     ///
     /// # Errors
     /// If the folder is unusable, or holds something else.
@@ -149,7 +149,7 @@ impl NodeKey {
     /// # Errors
     /// If signing fails.
     pub fn signing_request(&self) -> Result<Vec<u8>, IdentityError> {
-        // The names are the authority's to give: the request carries the key only.
+        // The authority assigns the name, so the request carries only the key.
         let request = CertificateParams::default()
             .serialize_request(&self.0)
             .map_err(|error| {
@@ -186,7 +186,7 @@ impl fmt::Debug for Identity {
 }
 
 impl Identity {
-    /// An identity of these parts (certificates as DER).
+    /// Builds an identity from its parts (certificates as DER).
     ///
     /// # Errors
     /// If they do not belong together.
@@ -231,12 +231,12 @@ impl Identity {
         &self.key
     }
 
-    /// Keeps the identity in a folder: the key readable by its owner only.
+    /// Saves the identity in a folder. The key is readable only by its owner.
     ///
     /// # Errors
     /// If a file cannot be written.
     pub fn save(&self, folder: &Path) -> Result<(), IdentityError> {
-        // The certificate last: where it lies, its key lies too.
+        // Write the certificate last, so that if it exists, its key does too.
         write_private(
             &folder.join(KEY_FILE),
             self.key.0.serialize_pem().as_bytes(),
@@ -245,7 +245,7 @@ impl Identity {
         write_private(&folder.join(CERTIFICATE_FILE), chain.as_bytes())
     }
 
-    /// The identity kept in a folder; `None` where no certificate lies there.
+    /// Loads the identity from a folder. `None` if there is no certificate.
     ///
     /// # Errors
     /// If a file cannot be read, or the files do not belong together.
@@ -332,7 +332,7 @@ pub(crate) fn read_if_any(path: &Path) -> Result<Option<String>, IdentityError> 
     }
 }
 
-/// Writes a file that only its owner may read, whole or not at all, and durably.
+/// Writes a file that only its owner may read, atomically and durably.
 #[allow(
     clippy::disallowed_methods,
     reason = "keys and certificates are written when a process joins, beside the simulated disks"
@@ -341,7 +341,7 @@ pub(crate) fn write_private(path: &Path, bytes: &[u8]) -> Result<(), IdentityErr
     use std::os::unix::fs::OpenOptionsExt as _;
     let new_path = path.with_extension("new");
     let write = || -> io::Result<()> {
-        // A file left over from a crash may have been made with other rights.
+        // A file left over from a crash may have different permissions.
         match std::fs::remove_file(&new_path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}

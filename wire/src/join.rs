@@ -1,9 +1,8 @@
-//! Joining a cluster: the token that an operator hands over, and the conversation of a process that has no
-//! certificate yet.
+//! Joining a cluster: the token that an operator hands over, and the protocol for a process that has no certificate yet.
 //!
-//! The token names an address, the authority by its fingerprint, and a secret that is good once. The joining process
-//! believes only a node whose certificate that authority signed; the cluster believes only who knows the secret, of
-//! which it keeps a digest alone. Whether a secret was used before is up to the authority.
+//! The token holds an address, the authority's fingerprint and a single-use secret. The joining process trusts only a node whose
+//! certificate that authority signed. The cluster trusts only a process that knows the secret, and keeps only a digest of it. The
+//! authority decides whether a secret was used before.
 
 use crate::authority;
 use crate::client::{broken, connect, read_welcome, say_hello, too_long, unreachable};
@@ -32,7 +31,7 @@ const CRC_BYTES: usize = size_of::<u32>();
 /// A host name of 253 bytes, a colon and a port.
 const ADDRESS_MAX_BYTES: usize = 259;
 
-/// What lets a process join.
+/// A token that lets a process join.
 ///
 /// ```text
 ///   "rfj1-" + hexadecimal of:
@@ -46,7 +45,7 @@ pub struct JoinToken {
     pub address: String,
     /// SHA-256 of the authority's certificate.
     pub authority_fingerprint: [u8; FINGERPRINT_BYTES],
-    /// Good once.
+    /// Can be used once.
     pub secret: [u8; SECRET_BYTES],
 }
 
@@ -59,7 +58,7 @@ impl fmt::Debug for JoinToken {
 /// Why a text is not a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
-    /// It does not begin as one.
+    /// It lacks the prefix.
     #[error("a join token begins with {PREFIX}")]
     Prefix,
     /// It is not hexadecimal, or too short or long.
@@ -86,7 +85,7 @@ impl JoinToken {
     /// Reads what [`Self::to_text`] wrote; white space around it is ignored.
     ///
     /// # Errors
-    /// If it is not that.
+    /// If the text is not a valid token.
     pub fn parse(text: &str) -> Result<Self, TokenError> {
         let digits = text.trim().strip_prefix(PREFIX).ok_or(TokenError::Prefix)?;
         let bytes = hex::decode(digits).map_err(|_| TokenError::Malformed)?;
@@ -119,7 +118,7 @@ impl JoinToken {
     }
 }
 
-/// SHA-256 of a token's secret: enough to know it again, of no use to join with.
+/// SHA-256 of a token's secret: enough to recognise it, but not to join.
 #[derive(Clone, Copy)]
 pub struct SecretDigest(pub [u8; 32]);
 
@@ -130,7 +129,7 @@ impl SecretDigest {
         Self(Sha256::digest(secret).into())
     }
 
-    /// Whether this is the digest of that secret; takes as long for a wrong one as for the right one.
+    /// Whether this is the digest of that secret. Runs in constant time.
     #[must_use]
     pub fn is_of(&self, secret: &[u8; SECRET_BYTES]) -> bool {
         Self::of(secret).0.ct_eq(&self.0).into()
@@ -143,14 +142,14 @@ impl fmt::Debug for SecretDigest {
     }
 }
 
-/// What a joining process says of itself.
+/// What a joining process says about itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applicant {
-    /// What to be.
+    /// The role to join as.
     pub role: Role,
     /// Its id.
     pub id: NodeId,
-    /// Its name, for people.
+    /// Its human-readable name.
     pub name: String,
     /// For a node: where its internode listener is reached.
     pub address: String,
@@ -176,11 +175,10 @@ pub struct Joined {
 /// Why joining failed.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
-    /// No answer, or an error for an answer. Where it was a timeout, the token may have been used: try again with
-    /// the same key.
+    /// There was no answer, or the answer was an error. After a timeout the token may have been used, so retry with the same key.
     #[error("joining at {address}: {source}")]
     Call {
-        /// Where.
+        /// The address.
         address: String,
         /// Why.
         source: CallError,
@@ -188,7 +186,7 @@ pub enum JoinError {
     /// The cluster said no.
     #[error("the cluster refused: {0}")]
     Refused(String),
-    /// Our key, or what was answered, does not serve.
+    /// Our key or the answer is unusable.
     #[error(transparent)]
     Identity(#[from] IdentityError),
     /// TLS could not be set up.
@@ -198,11 +196,11 @@ pub enum JoinError {
 
 /// Joins the cluster that a token names, within `deadline`.
 ///
-/// The key should be on disk before (see [`NodeKey::load_or_create`]): then a join whose answer was lost can be
-/// repeated, and known for what it is by its key.
+/// Save the key first (see [`NodeKey::load_or_create`]). Then a join whose answer was lost can be repeated, and is recognised by
+/// its key.
 ///
 /// # Errors
-/// As [`JoinError`] says. Cancelling may leave the token used.
+/// See [`JoinError`]. Cancelling may leave the token used.
 pub async fn join(
     token: &JoinToken,
     applicant: Applicant,

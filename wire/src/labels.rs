@@ -1,10 +1,10 @@
-//! What clients label an object with beside its metadata: the storage class, and tags. Both are kept in the extensions of
-//! the object, and before that in those of the upload that it comes from. A bucket's tags are in those of its record.
+//! An object's labels other than its metadata: the storage class and tags. Both are kept in the object's extensions, and before
+//! that in its upload's. A bucket's tags are in the extensions of its record.
 
 use crate::form::Form;
 use crate::manifest::Extensions;
 
-/// All that an object takes over from its upload.
+/// The forms that an object inherits from its upload.
 const FORMS: [Form; 5] = [
     Form::STORAGE_CLASS,
     Form::TAGS,
@@ -13,7 +13,7 @@ const FORMS: [Form; 5] = [
     Form::ACCESS_LIST,
 ];
 
-/// Keys with their values, sorted by key. Each key is there once.
+/// Keys with their values, sorted by key. Keys are unique.
 pub type Tags = Vec<(String, String)>;
 
 /// The name of the storage class; `None`: `STANDARD`, which is never stored.
@@ -28,7 +28,7 @@ pub fn set_storage_class(extensions: &mut Extensions, name: &str) {
     set(extensions, Form::STORAGE_CLASS, name.as_bytes().to_vec());
 }
 
-/// The tags; none where nothing that can be read says so.
+/// The tags. Empty if none are stored, or they cannot be decoded.
 #[must_use]
 pub fn tags(extensions: &Extensions) -> Tags {
     find(extensions, Form::TAGS)

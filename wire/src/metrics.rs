@@ -1,4 +1,4 @@
-//! The names of what the transport counts, each with a sentence.
+//! The names and descriptions of the transport's metrics.
 
 use crate::error::CallError;
 use crate::transport::Lane;
@@ -13,12 +13,11 @@ use std::time::Duration;
 pub const CALLS: &str = "ringfort_wire_calls_total";
 /// How long calls to other processes took until their answer, by request and lane.
 pub const CALL_SECONDS: &str = "ringfort_wire_call_seconds";
-/// Requests of other processes that were answered, by request, lane and outcome (`ok`, `refused`, `expired`,
-/// `panicked`).
+/// Requests from other processes that were answered, by request, lane and outcome (`ok`, `refused`, `expired`, `panicked`).
 pub const SERVED: &str = "ringfort_wire_served_total";
-/// How long the service took for requests of other processes, by request and lane.
+/// How long the service took for requests from other processes, by request and lane.
 pub const SERVE_SECONDS: &str = "ringfort_wire_serve_seconds";
-/// Bytes of bodies and payloads sent to other processes, by lane.
+/// Bytes of frame headers, bodies and payloads sent to other processes, by lane.
 pub const SENT_BYTES: &str = "ringfort_wire_sent_bytes_total";
 /// Bytes of bodies and payloads received from other processes, by lane.
 pub const RECEIVED_BYTES: &str = "ringfort_wire_received_bytes_total";
@@ -29,7 +28,7 @@ pub const CONNECT_FAILURES: &str = "ringfort_wire_connect_failures_total";
 /// Connections that were refused or cut by this process's listener, by reason (`handshake`, `stranger`, `broken`).
 pub const CUT: &str = "ringfort_wire_cut_total";
 
-/// Tells the recorder the sentences above. To be called once, when the recorder is there.
+/// Registers the metrics' descriptions. Call it once, after the recorder is installed.
 pub fn describe() {
     describe_counter!(CALLS, "Calls to other processes.");
     describe_histogram!(
@@ -57,11 +56,11 @@ pub fn describe() {
     describe_counter!(CUT, "Connections closed by this process's listener.");
 }
 
-/// Kinds of requests below this number keep their series at hand.
+/// Request kinds below this number have their series cached.
 const KINDS: usize = 64;
 
-/// Counts and times requests at one end. Looking a series up costs as much as a small request, so those of successes
-/// are kept.
+/// Counts and times requests at one end. Looking up a series costs as much as a small request, so the series for successes are
+/// cached.
 pub(crate) struct Requests {
     count: &'static str,
     seconds: &'static str,

@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 
 /// How much one system call moves at most: a dozen TLS records, which still fit the processor's cache.
 pub(crate) const BATCH_BYTES: usize = 192 * 1024;
-/// What is read ahead until a read fills it.
+/// The read-ahead size until a read fills it.
 const FIRST_READ_BYTES: usize = 8 * 1024;
 
 pub(crate) trait Duplex: AsyncRead + AsyncWrite + Unpin + Send + Sync {}

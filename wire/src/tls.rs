@@ -1,6 +1,6 @@
 //! TLS between processes: rustls with aws-lc-rs, version 1.3 only, both ends certified by the cluster's authority.
 //!
-//! No process-wide default is read or set. No session is resumed: each handshake proves both ends again.
+//! No process-wide default is read or set. No session is resumed: each handshake authenticates both ends again.
 
 use crate::authority::fingerprint;
 use crate::identity::{Identity, Name};
@@ -21,7 +21,7 @@ use subtle::ConstantTimeEq as _;
 /// Names our protocol in the handshake, so that a connection meant for something else never gets here.
 const ALPN: &[u8] = b"ringfort/1";
 
-/// Key, certificate and authority do not serve.
+/// The key, certificate or authority is unusable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("TLS: {0}")]
 pub struct TlsError(String);
@@ -54,7 +54,7 @@ fn roots(authority: &CertificateDer<'static>) -> Result<Arc<RootCertStore>, rust
 }
 
 fn chain(identity: &Identity) -> Vec<CertificateDer<'static>> {
-    // The authority goes along: whoever joins knows only its fingerprint.
+    // Include the authority, because a joining process knows only its fingerprint.
     vec![identity.certificate().clone(), identity.authority().clone()]
 }
 
@@ -78,7 +78,7 @@ fn client_verifier(
         .map_err(|error| TlsError(error.to_string()))
 }
 
-/// How a node accepts connections: members by their certificate, and strangers without one.
+/// The server configuration: it accepts members by their certificate, and strangers without one.
 pub(crate) fn server_config(identity: &Identity) -> Result<Arc<ServerConfig>, TlsError> {
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&version::TLS13])?
@@ -89,7 +89,7 @@ pub(crate) fn server_config(identity: &Identity) -> Result<Arc<ServerConfig>, Tl
     Ok(Arc::new(config))
 }
 
-/// How a member calls a node that it knows, and how it asks at an address that may be any node's.
+/// A member's client configuration, for calling a known node or whichever node is at an address.
 pub(crate) fn client_config(identity: &Identity) -> Result<Arc<ClientConfig>, TlsError> {
     let provider = provider();
     let inner = WebPkiServerVerifier::builder_with_provider(
@@ -110,7 +110,7 @@ pub(crate) fn client_config(identity: &Identity) -> Result<Arc<ClientConfig>, Tl
     Ok(finish(config))
 }
 
-/// How a stranger calls: it shows nothing, and trusts the authority whose fingerprint its token names.
+/// A stranger's client configuration: it presents no certificate, and trusts the authority whose fingerprint is in its token.
 pub(crate) fn stranger_config(authority: [u8; 32]) -> Result<Arc<ClientConfig>, TlsError> {
     let provider = provider();
     let verifier = FingerprintVerifier {
@@ -132,12 +132,12 @@ fn finish(mut config: ClientConfig) -> Arc<ClientConfig> {
     Arc::new(config)
 }
 
-/// The name to ask for where any node of the cluster will do.
+/// The name to ask for if any node of the cluster will do.
 pub(crate) fn any_node() -> ServerName<'static> {
     ServerName::try_from("any.ringfort").expect("a literal DNS name")
 }
 
-/// What a handshake proved of the other end; `None`: it showed no certificate.
+/// The peer's authenticated name, or `None` if it presented no certificate.
 ///
 /// # Errors
 /// If a certificate of our own authority carries no well-formed name.
@@ -153,7 +153,7 @@ pub(crate) fn peer_name(
         .transpose()
 }
 
-/// Lets in the node that was meant; or, where [`any_node`] was, every node of the cluster.
+/// Accepts the intended node or, for [`any_node`], any node of the cluster.
 #[derive(Debug)]
 struct MemberVerifier {
     inner: Arc<WebPkiServerVerifier>,
@@ -205,7 +205,7 @@ impl ServerCertVerifier for MemberVerifier {
     }
 }
 
-/// Lets in every node of the cluster whose authority has this fingerprint.
+/// Accepts any node of the cluster whose authority has this fingerprint.
 #[derive(Debug)]
 struct FingerprintVerifier {
     authority: [u8; 32],

@@ -218,8 +218,8 @@ pub struct ControlStandingReply {
     /// If it has accepted something that it does not know to be chosen: the sets of nodes that must each reach a majority before
     /// anything else can be decided.
     pub awaited: Vec<Vec<NodeId>>,
-    /// A recovery that it has accepted but that is not yet in effect there: its era, then the era and version of the layout that
-    /// it was made from. Until it takes effect, the node decides nothing.
+    /// A recovery that it has taken but that is not yet in effect there: its era, then the era and version of the layout that it
+    /// was made from. Until it takes effect, the node decides nothing.
     pub taken: Option<(Era, (Era, u64))>,
 }
 
@@ -258,7 +258,7 @@ pub struct DiskClaim {
     pub disk: DiskId,
     /// The id of the disk's current start.
     pub boot: BootId,
-    /// The starts recorded on the disk: the last accepted one, and any later ones that were not accepted.
+    /// The starts recorded on the disk: the last one that was taken, and any later ones that were not.
     pub known: Vec<BootId>,
     /// How far it has durably promised.
     pub horizon: Timestamp,
@@ -280,7 +280,7 @@ pub struct ClaimDisksReply {
 pub enum ClaimAnswer {
     /// It may: a chosen layout names this start.
     Taken,
-    /// It may not: another start was accepted that this copy of the disk does not know of.
+    /// It may not: another start was taken that this copy of the disk does not know of.
     OldCopy {
         /// The version of the layout that says so: no identity of the disk joined later.
         version: u64,

@@ -201,7 +201,7 @@ requests! {
     53 RepairStatus(RepairStatusRequest) -> RepairStatusReply;
     /// What is known before a recovery.
     54 SurveyRecovery(SurveyRecoveryRequest) -> SurveyRecoveryReply;
-    /// Accept a recovery.
+    /// Take a recovery.
     55 TakeRecovery(TakeRecoveryRequest) -> TakeRecoveryReply;
     /// Store the report of a recovery.
     56 NoteRecovery(NoteRecoveryRequest) -> NoteRecoveryReply;

@@ -1,4 +1,4 @@
-//! Giving up what is lost for ever (`unsafe-recover`), and handing the certificate authority on.
+//! Recovering from permanent loss (`unsafe-recover`), and passing on the certificate authority.
 //!
 //! A recovery is *taken* by a node when it has durably promised to take part in no other of that era.
 
@@ -6,10 +6,10 @@ use ringfort_ring::id::{DiskId, Era, NodeId};
 use ringfort_ring::layout::Layout;
 use serde::{Deserialize, Serialize};
 
-/// What do you know?
+/// Report what this node knows before a recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SurveyRecoveryRequest {
-    /// Era and version of the layout that the asker has; a newer one is shown.
+    /// Era and version of the layout that the caller has; a newer one is returned.
     pub known: (Era, u64),
 }
 
@@ -18,15 +18,15 @@ pub struct SurveyRecoveryRequest {
 pub struct SurveyRecoveryReply {
     /// Who answers.
     pub node: NodeId,
-    /// The newest chosen layout known here, where it is newer than the asker's.
+    /// The newest chosen layout known here, if it is newer than the caller's.
     pub layout: Option<Layout>,
     /// A recovery that was taken here and is not in effect here yet.
     pub taken: Option<Layout>,
-    /// The node's disks that are not lost, whether or not they serve already.
+    /// The node's disks that are not lost, whether or not they are serving yet.
     pub serving: Vec<DiskId>,
 }
 
-/// Take a recovery, in place of a control set that has no majority any more.
+/// Take a recovery, in place of a control set that no longer has a majority.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TakeRecoveryRequest {
     /// The first layout of the new era.
@@ -42,18 +42,18 @@ pub struct TakeRecoveryRequest {
 pub enum TakeRecoveryReply {
     /// Durably taken.
     Taken,
-    /// No, in words.
+    /// Refused, with the reason.
     Refused(String),
 }
 
-/// Keep and log what was given up.
+/// Store and log what was given up.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NoteRecoveryRequest {
-    /// The account.
+    /// The report.
     pub account: RecoveryAccount,
 }
 
-/// What a recovery was.
+/// The report of a recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoveryAccount {
     /// The era that it began.
@@ -62,11 +62,11 @@ pub struct RecoveryAccount {
     pub version: u64,
     /// When, in milliseconds since 1970.
     pub at_ms: u64,
-    /// What was given up and what that came to, in a sentence or more.
+    /// What was given up and the consequences, in a sentence or more.
     pub what: String,
 }
 
-/// The answer to a NoteRecovery: it is kept.
+/// The answer to a NoteRecovery: the report is stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NoteRecoveryReply {}
 
@@ -77,7 +77,7 @@ pub struct FetchAuthorityRequest {}
 /// The answer to a FetchAuthority.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FetchAuthorityReply {
-    /// Here it is.
+    /// The node holds it.
     Held {
         /// The authority's key, PKCS #8, PEM.
         key: String,
@@ -86,12 +86,12 @@ pub enum FetchAuthorityReply {
         /// SHA-256 of the admin token.
         admin_token_hash: [u8; 32],
     },
-    /// This node does not hold it, or the asker is not to have it: in words.
+    /// This node does not hold it, or the caller may not have it. The text says which.
     Refused(String),
 }
 
 impl std::fmt::Debug for FetchAuthorityReply {
-    /// Without the key: a log is no place for it.
+    /// Omits the key, to keep it out of logs.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Held { .. } => f.write_str("Held"),

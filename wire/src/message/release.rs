@@ -5,7 +5,7 @@ use crate::release::Release;
 use ringfort_ring::id::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// Which release are you, and which are those who call you?
+/// Report the releases of this node and its callers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReleasesRequest {}
 
@@ -23,7 +23,7 @@ pub struct ReleasesReply {
 pub struct Caller {
     /// Its id.
     pub id: NodeId,
-    /// What it is.
+    /// Its role.
     pub role: Role,
     /// Where it calls from.
     pub address: String,

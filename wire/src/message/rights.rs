@@ -1,12 +1,12 @@
-//! What a gateway may ask. Gateways stand where clients reach them, so one that was taken over must not decide who is in the
-//! cluster, nor what its layout is.
+//! The requests that a gateway may send. Gateways are exposed to clients, so a compromised one must not be able to decide who is
+//! in the cluster, or what its layout is.
 
 use super::Request;
 
 impl Request {
-    /// Whether a gateway may ask this of a node. Whatever is not named as a gateway's work is for nodes alone.
+    /// Whether a gateway may send this request to a node. Anything not listed as a gateway's work is for nodes only.
     ///
-    /// A change of the layout may: an operator asks for one at any process, and the control set judges it.
+    /// Layout changes are allowed: an operator can request one through any process, and the control set checks it.
     #[must_use]
     pub const fn may_come_from_gateways(&self) -> bool {
         match self {

@@ -1,8 +1,8 @@
-//! What a listing says of an object or an open upload, and its bytes.
+//! What a listing says of an object or an open upload, and how that is encoded.
 //!
-//! The first release sends both without a storage class, each with one option: whether there is an object, and whether an
-//! upload has a checksum. What has a storage class is sent under further numbers of the same option. Nobody receives one who
-//! cannot read it, for nothing has a storage class before every process can ([`crate::form::Form::STORAGE_CLASS`]).
+//! The first release sends both without a storage class, each with one `Option`: whether there is an object, and whether an
+//! upload has a checksum. Values with a storage class use additional discriminants of that `Option`. No process receives one that
+//! it cannot read, because nothing has a storage class until every process supports that ([`crate::form::Form::STORAGE_CLASS`]).
 
 use crate::id::UploadId;
 use crate::labels;
@@ -37,7 +37,7 @@ pub struct UploadSummary {
     pub initiator: String,
     /// The checksum chosen, and whether composite.
     pub checksum: Option<(ChecksumKind, bool)>,
-    /// The name of the storage class of the object to come; `None`: `STANDARD`.
+    /// The name of the storage class of the completed object; `None`: `STANDARD`.
     pub storage_class: Option<String>,
 }
 
@@ -85,7 +85,7 @@ impl From<&OpenUpload> for UploadSummary {
     }
 }
 
-/// The bytes of an object that may be there.
+/// The encoding of an optional object.
 pub(super) mod object {
     use super::ObjectSummary;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -140,7 +140,7 @@ struct SentUpload {
     chosen: Chosen,
 }
 
-/// What was chosen for the object to come.
+/// What was chosen for the completed object.
 #[derive(Serialize, Deserialize)]
 enum Chosen {
     Nothing,
@@ -230,7 +230,7 @@ mod tests {
         }
     }
 
-    /// The first release reads these: what has no storage class must keep its bytes.
+    /// The first release reads these: entries without a storage class must keep their encoding.
     #[test]
     fn without_a_storage_class_the_bytes_are_those_of_the_first_release() {
         let ballot = [0; 17];

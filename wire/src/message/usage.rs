@@ -28,14 +28,14 @@ pub struct UsageReply {
 pub struct DiskUsage {
     /// The disk.
     pub disk: DiskId,
-    /// How much of which bucket in which partition; nothing where it holds nothing.
+    /// The usage by bucket and partition. Empty ones are omitted.
     pub held: Vec<(BucketId, PartitionId, Usage)>,
 }
 
 /// Objects and bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Usage {
-    /// Objects, each version for itself. Delete markers are none.
+    /// Objects, counting each version separately. Delete markers do not count.
     pub objects: u64,
     /// Bytes of their bodies, and of the parts of open uploads.
     pub bytes: u64,
