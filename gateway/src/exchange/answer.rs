@@ -1,4 +1,4 @@
-//! An answer to an S3 request, as its operation makes it.
+//! The answer that an operation returns for an S3 request.
 
 use super::lasting::Lasting;
 use crate::coordinator::BodyStream;
@@ -9,7 +9,7 @@ use http::header::{CONTENT_TYPE, HeaderValue};
 /// An answer to an S3 request.
 pub(crate) type Answer = http::Response<AnswerBody>;
 
-/// The body of an answer. But for a document that is still being made, its length is known before its first byte.
+/// The body of an answer. Its length is known up front, except for a document that is still being produced.
 #[derive(Default)]
 pub(crate) enum AnswerBody {
     /// Nothing.
@@ -17,19 +17,19 @@ pub(crate) enum AnswerBody {
     Empty,
     /// These bytes.
     Full(Bytes),
-    /// So many bytes of this stream.
+    /// A fixed number of bytes from a stream.
     Stream {
         /// The bytes.
         stream: BodyStream,
-        /// How many are to come.
+        /// How many remain.
         left: u64,
     },
-    /// A document that is still being made.
+    /// A document that is still being produced.
     Lasting(Lasting),
 }
 
 impl AnswerBody {
-    /// How many bytes are to come, where that is known.
+    /// How many bytes remain, if known.
     #[must_use]
     pub(crate) fn len(&self) -> Option<u64> {
         match self {
@@ -40,7 +40,7 @@ impl AnswerBody {
         }
     }
 
-    /// Whether nothing is to come.
+    /// Whether no bytes remain.
     #[must_use]
     pub(crate) fn is_empty(&self) -> bool {
         self.len() == Some(0)

@@ -20,12 +20,12 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-/// Bodies up to this size are hashed where they are read; longer ones on other threads.
+/// Bodies up to this size are hashed by the task that reads them; longer ones on other threads.
 const HASHED_HERE_MAX: u64 = 256 * 1024;
 /// How much another thread hashes in one call.
 const PIECE_BYTES: usize = 512 * 1024;
 
-/// How far a body has been read, for whoever answers.
+/// How much of a body has been read, shared with the code that answers.
 #[derive(Default)]
 pub(crate) struct Progress {
     is_at_end: AtomicBool,
@@ -50,12 +50,12 @@ pub(crate) struct Incoming {
     progress: Arc<Progress>,
     patience: Patience,
     pace: Pace,
-    /// For a form, the file: only that is the body.
+    /// For a form: its file, which alone counts as the body.
     pub(super) file: Option<FormFile>,
 }
 
-/// How long a client may keep the reader of its body waiting: in each window of waiting it sends at least so much, and
-/// it is never silent for longer than a window. Times are handed in.
+/// How long a client may keep the body's reader waiting: it must send a minimum number of bytes in each window of waiting time,
+/// and never be silent for longer than a window. The caller supplies all times.
 struct Patience {
     window: Duration,
     window_min_bytes: u64,
@@ -65,13 +65,13 @@ struct Patience {
 }
 
 impl Patience {
-    /// How much longer to wait, after a silence of so long. A window may begin in the middle of one: all of it counts,
-    /// or a client that falls silent behind many bytes would get two windows.
+    /// How much longer to wait after `silence`. A window may begin in the middle of a silence. The whole silence counts, or a
+    /// client that stalls after sending many bytes would get two windows.
     fn left(&self, silence: Duration) -> Duration {
         self.window.saturating_sub(self.waited + silence)
     }
 
-    /// Whether a client that has let the window end gets another one.
+    /// Starts a new window, and returns whether the client sent enough in the last one to continue.
     fn goes_on(&mut self) -> bool {
         let is_enough = self.window_bytes >= self.window_min_bytes;
         self.waited = Duration::ZERO;
@@ -79,7 +79,7 @@ impl Patience {
         is_enough
     }
 
-    /// Bytes have ended a silence. Only waiting for the client counts: a slow disk is not its fault.
+    /// Records bytes that arrived after `silence`. Only time spent waiting for the client counts: a slow disk is not its fault.
     fn came(&mut self, silence: Duration, bytes: u64) {
         self.waited += silence;
         self.window_bytes += bytes;
@@ -125,8 +125,8 @@ impl Incoming {
         self.progress.is_at_end()
     }
 
-    /// The next bytes; `None` at the end. The first call is what asks a client for a body that it holds back
-    /// (`Expect: 100-continue`).
+    /// The next bytes; `None` at the end. The first call asks the client for the body, if it is holding it back (`Expect:
+    /// 100-continue`).
     ///
     /// # Errors
     /// `RequestTimeout` if the client sends too little for too long, `IncompleteBody` if it disconnects.
@@ -157,7 +157,7 @@ impl Incoming {
                         self.pace.take(data.len()).await;
                         Ok(Some(data))
                     }
-                    // Trailers of the transfer coding mean nothing in S3: its own travel inside the body.
+                    // S3 ignores HTTP trailers: its own trailers are inside the body.
                     Err(_) => continue,
                 },
             };
@@ -167,7 +167,7 @@ impl Incoming {
     /// Reads a small body whole. The caller verifies it.
     ///
     /// # Errors
-    /// `MaxMessageLengthExceeded`; else as reading.
+    /// `MaxMessageLengthExceeded`, or any error from reading.
     pub(crate) async fn whole(mut self, bytes_max: usize) -> Result<Bytes, S3Error> {
         let mut body = BytesMut::new();
         while let Some(bytes) = self.next().await? {
@@ -180,10 +180,10 @@ impl Incoming {
         Ok(body.freeze())
     }
 
-    /// The whole of a small body, verified.
+    /// Reads a small body whole and verifies it.
     ///
     /// # Errors
-    /// `MaxMessageLengthExceeded` before anything is read; else as reading and verifying.
+    /// `MaxMessageLengthExceeded` before anything is read, or any error from reading or verifying.
     pub(crate) async fn document(
         mut self,
         mut reader: PayloadReader,
@@ -228,7 +228,7 @@ impl Source for Stored {
 
 /// Turns raw bytes into data and digests.
 pub(crate) trait Digester: Send + 'static {
-    /// How many bytes of data are to come.
+    /// How many bytes of data to expect.
     fn length(&self) -> u64;
     /// Accepts raw bytes, and appends the data in them.
     fn push(&mut self, raw: Bytes, data: &mut Vec<Bytes>) -> Result<(), S3Error>;
@@ -250,7 +250,7 @@ impl Digester for PayloadReader {
     }
 }
 
-/// Digests of bytes of our own: a copy's source.
+/// Computes the digests of bytes that are already stored: the source of a copy.
 pub(crate) struct Copied {
     length: u64,
     verifier: BodyVerifier,
@@ -288,10 +288,10 @@ impl Digester for Copied {
     }
 }
 
-/// Reads a body to its end into the writer, verifying it on the way. Nothing counts until this succeeds.
+/// Reads a whole body into the writer, verifying it on the way. Nothing takes effect until this succeeds.
 ///
 /// # Errors
-/// As reading, verifying and storing. What was stored goes with the writer.
+/// Any error from reading, verifying or storing. Anything already stored is discarded with the writer.
 pub(crate) async fn pump(
     source: impl Source,
     digester: impl Digester,
@@ -336,7 +336,7 @@ async fn next_piece(source: &mut impl Source) -> Result<Vec<Bytes>, Failure> {
 
 type Hashing<D> = JoinHandle<(D, Result<Vec<Bytes>, S3Error>)>;
 
-/// While one piece is hashed, the next is read, and the last one stored.
+/// While one piece is hashed, the next is read and the previous one is stored.
 async fn pump_beside<D: Digester>(
     mut source: impl Source,
     digester: D,

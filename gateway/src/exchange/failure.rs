@@ -5,23 +5,23 @@ use crate::catalog::CatalogError;
 use crate::coordinator::{ReadError, WriteError};
 use crate::s3::error::{ErrorCode, S3Error};
 
-/// Why an operation ended without a good answer.
+/// Why an operation failed.
 #[derive(Clone, Debug)]
 pub(crate) enum Failure {
     /// S3's own refusal.
     Refused(S3Error),
-    /// Nothing was done: the bucket is no longer what the request was judged by.
+    /// Nothing was done: the bucket has changed since the request was checked against it.
     BucketChanged,
     /// A write went wrong.
     Write(WriteError),
     /// A read went wrong.
     Read(ReadError),
-    /// The catalog has no answer.
+    /// A catalog operation failed.
     Catalog(CatalogError),
 }
 
 impl Failure {
-    /// What the log should know beyond the answer's code.
+    /// Details to log in addition to the error code.
     pub(crate) fn to_log(&self) -> Option<String> {
         match self {
             Self::Refused(_) | Self::BucketChanged => None,
@@ -42,7 +42,7 @@ impl Failure {
         }
     }
 
-    /// The failure of a request with a condition, where losing a race has its own code.
+    /// The failure of a conditional request, where losing a race has its own code.
     pub(crate) fn of_conditional(error: WriteError) -> Self {
         match error {
             WriteError::Conflict => ErrorCode::ConditionalRequestConflict.into(),
@@ -67,7 +67,7 @@ impl From<WriteError> for Failure {
     fn from(error: WriteError) -> Self {
         match error {
             WriteError::BucketChanged => Self::BucketChanged,
-            // Nothing went wrong: that is what the lock is for.
+            // Not a fault: the lock is doing its job.
             WriteError::Locked => Self::Refused(ErrorCode::AccessDenied.into()),
             other => Self::Write(other),
         }
@@ -100,7 +100,7 @@ pub(crate) fn refusal(failure: &Failure) -> S3Error {
     }
 }
 
-/// 5xx: it may have happened, once, or nothing did; an SDK tries again either way.
+/// On a 5xx, the write was applied either once or not at all. SDKs retry in both cases.
 fn write_refusal(error: &WriteError) -> S3Error {
     match error {
         WriteError::NotEnoughReplicas(_) => S3Error::with_message(
@@ -150,7 +150,7 @@ fn catalog_refusal(error: &CatalogError) -> S3Error {
         CatalogError::ListIsShared => ErrorCode::InvalidBucketAclWithObjectOwnership.into(),
         CatalogError::ListsDoNotCount => ErrorCode::AccessControlListNotSupported.into(),
         CatalogError::Record { .. } => ErrorCode::InternalError.into(),
-        // These belong to the admin API; no S3 request makes or removes a key.
+        // These belong to the admin API; no S3 request creates or deletes a key.
         CatalogError::NoSuchKey | CatalogError::KeyExists | CatalogError::Invalid(_) => {
             ErrorCode::InvalidRequest.into()
         }

@@ -1,16 +1,16 @@
-//! One line for each request, whatever became of it.
+//! The audit log: one line per request, whatever its outcome.
 //!
-//! What a client chose is written as a string value: the log's form quotes it, once, so that a line feed or an escape
-//! sequence stays inside. No header, query or body is written: signatures and secrets travel there.
+//! Client-supplied text is logged as a string value: the log format quotes it once, so a line feed or an escape sequence cannot
+//! break out. Headers, queries and bodies are never logged: they carry signatures and secrets.
 
 use crate::origin::Origin;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// Longer paths are cut.
+/// Longer paths are truncated.
 const PATH_BYTES_MAX: usize = 1024;
 
-/// What is known of a request by its end.
+/// What is known about a request when it ends.
 #[derive(Default)]
 pub(super) struct Audit {
     pub(super) request_id: String,
@@ -19,10 +19,10 @@ pub(super) struct Audit {
     pub(super) origin: Origin,
     pub(super) method: String,
     pub(super) path: String,
-    /// AWS's name of the operation; empty before it is known.
+    /// AWS's name for the operation; empty until it is known.
     pub(super) operation: &'static str,
     pub(super) access_key_id: Option<String>,
-    /// The error of an answer that is none of S3's; empty: none.
+    /// The error code of a non-S3 answer; empty if there is none.
     pub(super) code: &'static str,
 }
 

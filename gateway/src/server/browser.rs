@@ -15,13 +15,13 @@ use http::{Method, StatusCode};
 /// Answers a CORS preflight request. Browsers send it without credentials.
 ///
 /// # Errors
-/// `AccessForbidden` where no rule of the bucket allows it.
+/// `AccessForbidden` if none of the bucket's rules allows it.
 pub(super) async fn preflight(gateway: &Gateway, parts: &Parts) -> Result<Answer, S3Error> {
     let asked = Asked::of_preflight(&parts.headers)?;
     let refused = |why| S3Error::with_message(ErrorCode::AccessForbidden, why);
     let not_enabled = || refused("CORSResponse: CORS is not enabled for this bucket.");
     let name = named_bucket(parts, gateway)?.ok_or_else(not_enabled)?;
-    // No storage node vouches for what is kept of a bucket, and none is asked here.
+    // A preflight asks no storage node, so nothing would confirm the cached bucket.
     let found = gateway.catalog().bucket_for_anyone(&name, true).await;
     let bucket = found
         .map_err(|error| refusal(&error.into()))?
@@ -66,7 +66,7 @@ impl Page {
         let status = answer.status();
         let found = match (&self.asked, status.as_u16()) {
             (None, _) | (_, 500..) => Ok(catalog.remembered_bucket(&self.bucket)),
-            // It may have been refused before anybody looked at the bucket, so what is kept of that may be old.
+            // The request may have been refused before the bucket was checked, so the cached bucket may be stale.
             (_, 400 | 403) => catalog.bucket_for_anyone(&self.bucket, true).await,
             _ => catalog.bucket_for_anyone(&self.bucket, false).await,
         };

@@ -14,20 +14,19 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::watch;
 
-/// What is read and thrown away of a client that is still sending when its answer is complete, so that the answer is
-/// not lost to a reset.
+/// How much to read and discard from a client that is still sending after its answer is complete, so that a reset does not
+/// destroy the answer.
 const LINGER_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// See [`LINGER_BYTES_MAX`].
 pub(super) const LINGER_MAX: Duration = Duration::from_secs(5);
 
-/// A client of a listener: who it is, and its connection's slot among the others.
+/// A listener's client: its address and its connection's slot.
 pub(super) struct Client {
     pub(super) peer: Peer,
     pub(super) slot: Arc<Slot>,
 }
 
-/// Serves the connection until it ends, or another one takes its slot, or until shutdown and the end of the current
-/// request.
+/// Serves the connection until it ends or loses its slot to another one. On shutdown, finishes the current request first.
 pub(super) async fn serve<S>(
     gateway: Arc<Gateway>,
     stream: S,
@@ -71,10 +70,10 @@ async fn converse<S>(
     });
     let mut connection = http1::Builder::new()
         .timer(TokioTimer::new())
-        // A client may end its side behind its last request and still wait for the answers. One that is gone is met by
-        // the writes to it.
+        // A client may close its side after its last request and still wait for the answers. If it is really gone, writes to it
+        // will fail.
         .half_close(true)
-        // The guard bounds heads and idleness, and hands on whole heads only.
+        // The guard enforces the head and idle timeouts, and forwards only complete heads.
         .header_read_timeout(None)
         .max_headers(super::framing::HEADERS_MAX + 10)
         .max_buf_size(512 * 1024)
@@ -82,7 +81,7 @@ async fn converse<S>(
     let mut is_draining = false;
     let ended = loop {
         tokio::select! {
-            // To its end, and not without its shutdown: only that waits until the last answer has left the library.
+            // Run it to completion, including its shutdown: only that waits until hyper has flushed the last answer.
             ended = &mut connection => break ended,
             _ = shutdown.wait_for(|is_over| *is_over), if !is_draining => {
                 is_draining = true;
@@ -113,7 +112,7 @@ async fn close<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S, is_sending: boo
             }
         }
     };
-    // Elapsed: the client had its time to read the answer.
+    // On timeout, the client has had enough time to read the answer.
     let _ = tokio::time::timeout(LINGER_MAX, end).await;
 }
 

@@ -1,5 +1,5 @@
-//! PostObject (<https://docs.aws.amazon.com/AmazonS3/latest/API/RESTObjectPOST.html>): an upload by an HTML form. Who sends it,
-//! and what it asks for, stands in the form; from there on it is a PutObject.
+//! PostObject (<https://docs.aws.amazon.com/AmazonS3/latest/API/RESTObjectPOST.html>): an upload from an HTML form. The form
+//! names the sender and the parameters; after that it is handled as a PutObject.
 
 use super::audit::Audit;
 use super::guard::ConnectionState;
@@ -27,7 +27,7 @@ use tokio::sync::OwnedSemaphorePermit;
 /// Stores the file of a form.
 ///
 /// # Errors
-/// What S3 answers to a form that is none, that nobody has signed, or whose policy does not allow it.
+/// S3's errors for a form that is malformed, unsigned, or not allowed by its policy.
 pub(super) async fn post_object(
     gateway: &Arc<Gateway>,
     connection: &ConnectionState,
@@ -49,7 +49,7 @@ pub(super) async fn post_object(
     let (form, incoming) = incoming.form(&boundary).await?;
     let key = form.key()?;
     let (verified, allowed, access_key) = match FormAuth::read(|name| form.get(name))? {
-        // Whether it is let in, the bucket's owner has decided.
+        // The bucket's owner decides whether anonymous uploads are allowed.
         None => (sigv4::admit_anonymous_form(), FileSize::ANY, None),
         Some(auth) => {
             let (id, token) = (auth.access_key_id(), auth.session_token());
@@ -95,7 +95,7 @@ pub(super) async fn post_object(
         work: LazyLock::default(),
         _permit: permit,
     };
-    // Boxed: the futures of all operations are in it.
+    // Boxed: this future contains those of all operations.
     let stored = Box::pin(ops::run(call, incoming)).await?;
     Ok(told(
         &form,
@@ -105,7 +105,7 @@ pub(super) async fn post_object(
     ))
 }
 
-/// Bounds the file by the policy, and by the body that it comes in. One that must be too large is refused before it is read.
+/// Limits the file's size by the policy and by the body's length. A file that is certain to be too large is refused unread.
 fn with_size(
     verified: Verified,
     allowed: FileSize,
@@ -126,7 +126,7 @@ fn with_size(
     }))
 }
 
-/// What the browser is told of the file that was stored.
+/// The answer to the browser once the file is stored.
 fn told(form: &Form, address: &str, (bucket, key): (&str, &str), mut stored: Answer) -> Answer {
     let text = |headers: &HeaderMap| {
         Some(

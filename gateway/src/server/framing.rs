@@ -1,8 +1,8 @@
-//! Where one request ends and the next begins: a strict reading of HTTP/1.1's framing, before any parser sees a byte.
+//! Finds where one request ends and the next begins: a strict check of HTTP/1.1 framing, before any parser sees a byte.
 //!
-//! HTTP libraries let through what a proxy in front may read otherwise (bare line feeds, two Hosts, two lengths, a
-//! length beside chunks): each is a way to smuggle a request. What passes here has one reading only. A head is passed
-//! on whole or not at all; body bytes are passed on as they come, counted. Pure: no IO, no time.
+//! HTTP libraries accept input that a proxy in front may interpret differently (bare line feeds, two Hosts, two lengths, a length
+//! with chunked encoding), and each is a way to smuggle a request. Whatever passes here is unambiguous. A head is forwarded whole
+//! or not at all; body bytes are counted and forwarded as they arrive. Pure: no IO, no time.
 //! RFC 9112; the tests name rows of `docs/HOSTILE-REQUESTS.md`.
 
 use crate::s3::error::{ErrorCode, S3Error};
@@ -10,8 +10,8 @@ use crate::s3::query::TARGET_BYTES_MAX;
 use bytes::{Buf as _, Bytes, BytesMut};
 use http::header::ALLOW;
 
-/// The header section as sent, names, values and line ends. S3's limit of 8 KB is counted after parsing; this is a
-/// little above it, for blanks.
+/// The raw header section: names, values and line endings. S3's limit of 8 KB applies after parsing; this is a little higher, to
+/// allow for whitespace.
 const SECTION_BYTES_MAX: usize = 10 * 1024;
 /// The request line: method, target and version.
 const LINE_BYTES_MAX: usize = TARGET_BYTES_MAX + 32;
@@ -28,7 +28,7 @@ const CHUNK_LINE_BYTES_MAX: usize = 17;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Next {
     Head,
-    /// So many bytes of a body.
+    /// This many more bytes of a body.
     Body(u64),
     Chunk(Chunk),
     /// The head was refused; nothing more is read.
@@ -39,12 +39,12 @@ enum Next {
 enum Chunk {
     SizeLine,
     Data(u64),
-    /// The line end behind the data.
+    /// The line ending after the data.
     DataEnd,
     Trailer,
 }
 
-/// Why the connection cannot go on.
+/// Why the connection cannot continue.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Broken {
     /// A request is refused: this is its answer, and the connection's last.
@@ -52,7 +52,7 @@ pub(super) enum Broken {
         error: S3Error,
         is_head_request: bool,
     },
-    /// The body of the request under way cannot be followed.
+    /// The current request's body cannot be parsed.
     Body(&'static str),
 }
 
@@ -60,9 +60,9 @@ pub(super) enum Broken {
 #[derive(Debug)]
 pub(super) struct Framing {
     next: Next,
-    /// A head, or a line of chunk framing, that is not whole.
+    /// An incomplete head, or an incomplete line of chunk framing.
     pending: BytesMut,
-    /// How much of the pending head holds no end.
+    /// How much of the pending head has already been searched for its end.
     scanned: usize,
     trailer_bytes: usize,
 }
@@ -84,7 +84,7 @@ impl Framing {
         self.next == Next::Head && self.pending.is_empty()
     }
 
-    /// Whether a head has begun and is not whole.
+    /// Whether a head has begun but is incomplete.
     pub(super) fn is_in_head(&self) -> bool {
         self.next == Next::Head && !self.pending.is_empty()
     }
@@ -109,13 +109,13 @@ impl Framing {
         }
     }
 
-    /// Nothing more is read.
+    /// Stops reading. Returns whether the pending request is a HEAD.
     pub(super) fn refuse(&mut self) -> bool {
         self.next = Next::Refused;
         std::mem::take(&mut self.pending).starts_with(b"HEAD ")
     }
 
-    /// Takes in what was read, and appends to `out` what may be passed on.
+    /// Consumes `input`, and appends to `out` the bytes that may be forwarded.
     pub(super) fn push(&mut self, mut input: &[u8], out: &mut BytesMut) -> Result<(), Broken> {
         while !input.is_empty() {
             match self.next {
@@ -139,10 +139,10 @@ impl Framing {
 
     fn push_head(&mut self, input: &mut &[u8], out: &mut BytesMut) -> Result<(), Broken> {
         let before = self.pending.len();
-        // Enough to judge any head by; what lies behind is looked at once this one is passed on.
+        // Enough to validate any head; the rest is checked after this head has been forwarded.
         let taken = input.len().min((HEAD_BYTES_MAX + 1).saturating_sub(before));
         self.pending.extend_from_slice(&input[..taken]);
-        // Empty lines before the request line are an old client's habit (RFC 9112, 2.2).
+        // Old clients send empty lines before the request line (RFC 9112, 2.2).
         let mut dropped = 0;
         while self.pending.starts_with(b"\r\n") {
             self.pending.advance(2);
@@ -174,7 +174,7 @@ impl Framing {
             }
             Ok(Some((end, next))) => {
                 out.extend_from_slice(&self.pending[..end]);
-                // Of this input, only what belongs to the head is used up.
+                // Consume only the input that belongs to the head.
                 input.advance(dropped + end - before);
                 self.pending.clear();
                 self.scanned = 0;
@@ -234,7 +234,7 @@ impl Framing {
         Ok(())
     }
 
-    /// The next line without its end, passed on to `out` once it is whole.
+    /// The next line without its ending. It is forwarded to `out` once it is complete.
     fn line(
         &mut self,
         input: &mut &[u8],
@@ -270,7 +270,7 @@ fn take(input: &mut &[u8], left: u64, out: &mut BytesMut) -> u64 {
     count as u64
 }
 
-/// A chunk's size. Extensions have no use in S3, and every one is a place to disagree about.
+/// Parses a chunk's size. Extensions are refused: S3 has no use for them, and parsers may disagree about them.
 fn chunk_size(line: &[u8]) -> Result<u64, &'static str> {
     if line.is_empty() || line.len() > 15 || !line.iter().all(u8::is_ascii_hexdigit) {
         return Err("a chunk's size is malformed");
@@ -289,7 +289,7 @@ fn section_too_large() -> S3Error {
     S3Error::new(ErrorCode::RequestHeaderSectionTooLarge).with_extra("MaxSizeAllowed", "8192")
 }
 
-/// What can be said of a head whose end has not come: whether it can still become a good one.
+/// Checks whether an incomplete head can still turn out valid.
 fn check_partial(head: &[u8]) -> Result<(), S3Error> {
     let line_end = memchr::memchr(b'\n', head);
     if line_end.unwrap_or(head.len()) > LINE_BYTES_MAX {
@@ -301,7 +301,7 @@ fn check_partial(head: &[u8]) -> Result<(), S3Error> {
     if head.len() - line_end > SECTION_BYTES_MAX {
         return Err(section_too_large());
     }
-    // Refused at once: a client that ends lines so would wait for an answer that never comes.
+    // Refuse at once: a client that ends its lines this way would wait forever for an answer.
     match memchr::memchr_iter(b'\n', head).any(|at| at == 0 || head[at - 1] != b'\r') {
         true => Err(bad_request(
             "A line of the request ends in a bare line feed.",
@@ -310,7 +310,7 @@ fn check_partial(head: &[u8]) -> Result<(), S3Error> {
     }
 }
 
-/// Checks a whole head; answers what follows it.
+/// Checks a complete head and returns what follows it.
 fn check_head(head: &[u8]) -> Result<Next, S3Error> {
     check_partial(head)?;
     let head = head.strip_suffix(b"\r\n\r\n").unwrap_or(head);
@@ -335,7 +335,7 @@ fn check_head(head: &[u8]) -> Result<Next, S3Error> {
     if hosts > 1 || (hosts == 0 && is_1_1) {
         return Err(bad_request("A request must have exactly one Host header."));
     }
-    // Of two names, one side would believe the one and one the other.
+    // If the two hosts differ, a proxy might use one and this server the other.
     if authority.is_some_and(|name| !host.eq_ignore_ascii_case(name.as_bytes())) {
         return Err(ErrorCode::InvalidURI.into());
     }
@@ -361,7 +361,7 @@ impl<'a> Iterator for Lines<'a> {
     }
 }
 
-/// Whether the version is 1.1, and the host in a target of absolute form: so forward proxies send it (RFC 9112, 3.2.2).
+/// Returns whether the version is 1.1, and the host of an absolute-form target, as forward proxies send (RFC 9112, 3.2.2).
 fn check_request_line(line: &[u8]) -> Result<(bool, Option<&str>), S3Error> {
     let malformed = || bad_request("The request line is malformed.");
     let text = std::str::from_utf8(line).map_err(|_| S3Error::new(ErrorCode::InvalidURI))?;
@@ -384,7 +384,7 @@ fn check_request_line(line: &[u8]) -> Result<(bool, Option<&str>), S3Error> {
         .strip_prefix("http://")
         .and_then(|rest| Some(rest.split_at(rest.find('/')?)));
     let (authority, path) = absolute.map_or((None, target), |(host, path)| (Some(host), path));
-    // Nothing is fetched for a client: an address is this server's own. A fragment would be cut off unseen.
+    // This is not a proxy: every URL is taken to mean this server. A fragment would be dropped silently.
     let is_path = path.starts_with('/')
         && target
             .bytes()
@@ -400,11 +400,11 @@ fn check_header_line(line: &[u8]) -> Result<(&[u8], &[u8]), S3Error> {
     let malformed = || bad_request("A header line is malformed.");
     let colon = memchr::memchr(b':', line).ok_or_else(malformed)?;
     let (name, value) = (&line[..colon], &line[colon + 1..]);
-    // A blank first is a folded line, a blank before the colon an old way to hide a header: neither is a token.
+    // Leading whitespace is a folded line, and whitespace before the colon an old way to hide a header. Neither is a token.
     if name.is_empty() || !name.iter().copied().all(is_token) {
         return Err(malformed());
     }
-    // Counted, not searched for: without an early exit, many bytes are checked at once.
+    // Count instead of searching: without an early exit, many bytes are checked at once.
     let is_control = |byte: &&u8| (**byte < b' ' && **byte != b'\t') || **byte == 0x7f;
     if value.iter().filter(is_control).count() > 0 {
         return Err(malformed());

@@ -1,7 +1,7 @@
 //! The TLS handshake before a connection's first request, if the listener uses TLS.
 //!
-//! A handshake may take as long as the head of a request. Until it is done, the connection is a stranger's, and can be evicted
-//! as such.
+//! A handshake has the same timeout as a request head. Until it is done, the connection counts as a stranger's and can be evicted
+//! like one.
 
 use super::connection::{self, Client, LINGER_MAX};
 use crate::metrics;
@@ -23,7 +23,7 @@ pub(super) struct Newcomer {
 }
 
 impl Newcomer {
-    /// Serves it until it ends, or until shutdown and the end of the request under way.
+    /// Serves the connection until it ends. On shutdown, finishes the current request first.
     pub(super) async fn serve(
         self,
         gateway: Arc<Gateway>,
@@ -53,7 +53,7 @@ impl Newcomer {
                 let body = needs_tls(&gateway);
                 let refused = refuse_http(stream, "application/xml", &body);
                 tokio::select! {
-                    // Whoever does not read it has had its time.
+                    // On timeout, the client has had enough time to read the refusal.
                     _ = tokio::time::timeout(LINGER_MAX, refused) => {}
                     () = slot.taken() => {}
                 }

@@ -25,10 +25,10 @@ use tokio::time::{Instant, Sleep};
 pub(super) const REFUSAL_HEADER: &str = "x-ringfort-refusal";
 
 const READ_BYTES: usize = 64 * 1024;
-/// The same while a connection waits for a request: thousands may wait, strangers' too, and each has its buffer meanwhile.
+/// The read size while a connection waits for a request. Thousands may wait, strangers' too, and each holds a buffer.
 const IDLE_READ_BYTES: usize = 8 * 1024;
 
-/// What the guard of a connection and the service of its requests tell each other.
+/// State shared between a connection's guard and its request handlers.
 pub(super) struct ConnectionState {
     /// Proves that a request is the guard's own.
     pub(super) token: String,
@@ -112,9 +112,9 @@ impl From<&GatewayConfig> for Timeouts {
     }
 }
 
-/// Tells whether so many requests are in flight that a slow client hurts others.
+/// Detects when so many requests are in flight that a slow client hurts others.
 pub(super) struct Load {
-    /// A permit for each further request.
+    /// One permit for each additional request that may start.
     pub(super) requests: Arc<Semaphore>,
     /// The total number of permits.
     pub(super) requests_max: usize,
@@ -146,7 +146,7 @@ pub(super) struct Guard<S> {
     checked: BytesMut,
     buffer: Vec<u8>,
     read_timer: Pin<Box<Sleep>>,
-    /// Whether the timer bounds a head that has begun, rather than idleness.
+    /// Whether the timer is running for a partial head rather than for idleness.
     times_head: bool,
     stall: Option<Stall>,
     /// The same for a flush: TLS buffers what the client has not read.
@@ -169,7 +169,7 @@ impl<S> Guard<S> {
             framing: Framing::default(),
             checked: BytesMut::new(),
             buffer: Vec::new(),
-            // A new connection is opened for a request: it has as long for its first byte as for a head.
+            // A new connection is opened to send a request, so the head timeout applies to its first byte.
             read_timer: Box::pin(tokio::time::sleep(timeouts.head)),
             times_head: false,
             stall: None,
@@ -212,7 +212,7 @@ impl<S> Guard<S> {
                 self.times_head = false;
                 self.arm_read_timer(self.timeouts.idle);
             }
-            // A head has so long from its first byte on, however it trickles.
+            // The head timeout runs from the first byte; trickling bytes do not extend it.
             (true, true) => {}
         }
     }
@@ -226,12 +226,12 @@ impl<S> Guard<S> {
                 self.refuse(ErrorCode::RequestTimeout.into(), is_head_request);
                 return Poll::Ready(false);
             }
-            // A body on its way is bounded by its reader; a long answer is no idleness.
+            // A body in progress is timed by its reader, and a long answer does not count as idle time.
             if !self.framing.is_idle() || self.state.under_way.load(Ordering::Relaxed) > 0 {
                 self.arm_read_timer(self.timeouts.idle);
                 continue;
             }
-            // The library does not read while it answers, so the timer may have run out before the answer's end.
+            // hyper does not read while it answers, so the timer may have expired before the answer ended.
             let answered = *self.state.answered.lock();
             match answered.map(|at| at + self.timeouts.idle) {
                 Some(until) if until > Instant::now() => self.read_timer.as_mut().reset(until),
@@ -255,14 +255,14 @@ impl<S: AsyncRead + Unpin> AsyncRead for Guard<S> {
                 this.checked.advance(count);
                 return Poll::Ready(Ok(()));
             }
-            // Behind a refusal nothing is read: the connection ends with its answer.
+            // Nothing is read after a refusal: the connection ends once it is answered.
             if this.is_refused {
                 return Poll::Pending;
             }
             if this.state.is_broken.load(Ordering::Relaxed) {
                 return Poll::Ready(Err(io::ErrorKind::InvalidData.into()));
             }
-            // The middle of a long body needs no look: it goes where it is wanted without a copy.
+            // The middle of a long body needs no checks, so read it straight into the caller's buffer.
             if this.framing.body_left() >= out.remaining() as u64 && out.remaining() > 0 {
                 let before = out.filled().len();
                 match Pin::new(&mut this.stream).poll_read(cx, out) {
@@ -390,7 +390,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Guard<S> {
         )
     }
 
-    /// Leaves the stream open: whoever serves the connection closes it, and first lets a client finish that still sends.
+    /// Leaves the stream open: the connection's task closes it, after letting a client that is still sending finish.
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.poll_flush(cx)
     }

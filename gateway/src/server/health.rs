@@ -6,8 +6,8 @@ use crate::exchange::AnswerBody;
 use crate::state::Gateway;
 use http::{HeaderMap, Method, StatusCode};
 
-/// The answer to a health check; `None` for every other request, and for visits to websites. What carries credentials or a query is an S3 request:
-/// a bucket may be called `health`.
+/// The answer to a health check; `None` for all other requests, including website visits. A request with credentials or a query
+/// is an S3 request: a bucket may be called `health`.
 pub(super) fn health(
     gateway: &Gateway,
     method: &Method,
@@ -28,7 +28,7 @@ pub(super) fn health(
     }
 }
 
-/// Whether this gateway should get traffic, and why not.
+/// Whether this gateway should get traffic, and if not, why.
 pub(super) fn ready(gateway: &Gateway) -> (StatusCode, AnswerBody) {
     if gateway.is_draining() {
         return (StatusCode::SERVICE_UNAVAILABLE, text("shutting down"));

@@ -1,6 +1,6 @@
 //! The gateway's S3 listener: connections, limits, health, drain.
 //!
-//! hyper is built here by hand and not by a framework, for exact control over what is let in and when it ends.
+//! hyper is set up by hand, without a framework, for exact control over what is admitted and when it ends.
 
 mod audit;
 mod browser;
@@ -41,9 +41,9 @@ impl Gateway {
         tokio::spawn(apply_rules(Arc::clone(self), shutdown.clone()));
     }
 
-    /// Serves S3 and the health paths until `shutdown` turns true. Then `/health/ready` says no, and after a moment no
-    /// new connection is taken; requests under way may end within the configured grace. Boxed: all of S3 is compiled here,
-    /// once, and not in each program that serves it. With `tls`, no other connections are served.
+    /// Serves S3 and the health paths until `shutdown` turns true. Then `/health/ready` fails, and shortly afterwards new
+    /// connections are refused; requests in progress get the configured grace period. With `tls`, only TLS connections are
+    /// served. The future is boxed so that all of S3 is compiled once, here, and not in each program that serves it.
     #[must_use]
     pub fn serve(
         self: Arc<Self>,
@@ -63,7 +63,7 @@ impl Gateway {
         let closing = watch::Sender::new(false);
         let mut tasks = JoinSet::new();
         let drained = async {
-            // A dropped sender is the end of the process too.
+            // A dropped sender also means that the process is ending.
             let _ = shutdown.wait_for(|is_over| *is_over).await;
             self.is_draining.send_replace(true);
             tokio::time::sleep(self.config().drain_delay).await;
@@ -102,7 +102,7 @@ impl Gateway {
     ) {
         let slots = Slots::new(self.config().connections_max);
         loop {
-            // Reaped here, or finished connections would be kept until shutdown.
+            // Reap finished tasks here, or they would pile up until shutdown.
             while tasks.try_join_next().is_some() {}
             let Some((stream, peer)) = accept(listener).await else {
                 continue;
@@ -124,7 +124,7 @@ async fn accept(listener: &TcpListener) -> Option<(TcpStream, SocketAddr)> {
             Some((stream, peer))
         }
         Err(error) => {
-            // Out of descriptors, or a client gone already: without a pause the first would burn a core.
+            // Out of descriptors, or the client is already gone. Without a pause, the former would burn a core.
             tracing::warn!(%error, "cannot accept a connection");
             tokio::time::sleep(Duration::from_millis(20)).await;
             None

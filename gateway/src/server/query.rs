@@ -16,11 +16,11 @@ use http::request::Parts;
 use sha2::{Digest as _, Sha256};
 use std::sync::Arc;
 
-/// What every form for IAM has.
+/// The version that every IAM form names.
 const IAM_VERSION: &str = "2010-05-08";
 
-/// The service that a request is for, if it is none of S3's: `POST /`, signed for that service. A form that nobody has signed
-/// is for STS, which alone lets such ones in.
+/// The service that a non-S3 request is for: `POST /`, signed for that service. An unsigned form goes to STS, the only service
+/// that accepts one.
 pub(super) fn service_of(parts: &Parts, base_domains: &[String]) -> Option<Service> {
     if parts.method != Method::POST || parts.uri.path() != "/" {
         return None;
@@ -93,7 +93,7 @@ async fn run(
         origin: audit.origin,
         request_id: audit.request_id.clone(),
     };
-    // Boxed: the futures of all actions are in it.
+    // Boxed: this future contains those of all actions.
     let reply = Box::pin(dispatch(service, action, &call)).await?;
     Ok((action, reply))
 }

@@ -1,6 +1,6 @@
 //! Identifies, checks, handles, answers and logs one request.
 //!
-//! A handler always runs to its end: a client that goes away in the middle of a commit must not stop it halfway.
+//! A handler always runs to completion: a client that disconnects during a commit must not stop it halfway.
 
 use super::audit::Audit;
 use super::browser::{self, Page};
@@ -38,10 +38,10 @@ use tokio::time::Instant;
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-amz-request-id");
 const HOST_ID: HeaderName = HeaderName::from_static("x-amz-id-2");
 
-/// A request with a longer body gets a task of its own, so that its connection reads on while it hashes and stores.
+/// A request with a longer body gets its own task, so that its connection keeps reading while it hashes and stores.
 const IN_PLACE_BYTES_MAX: u64 = 64 * 1024;
 
-/// Answers a request. Never fails: what goes wrong becomes an error document.
+/// Answers a request. Never fails: any error becomes an error document.
 pub(super) async fn answer(
     gateway: Arc<Gateway>,
     connection: Arc<ConnectionState>,
@@ -61,8 +61,8 @@ pub(super) async fn answer(
     let mark = connection.mark();
     let in_flight = InFlight::request();
     let request_id = audit.request_id.clone();
-    // The library sends no 100 where there is no body to ask for. botocore then misreads the *next* answer on the
-    // connection, and waits for a body without end: such a connection gets no next answer.
+    // hyper sends no 100 Continue if there is no body to ask for. botocore then misreads the *next* answer on the connection and
+    // waits forever for a body, so close the connection after this one.
     let expects_continue_without_body =
         request.headers().contains_key(EXPECT) && request.body().is_end_stream();
     let length = request.body().size_hint().exact();
@@ -90,7 +90,7 @@ pub(super) async fn answer(
         response
     });
     Ok(answered.unwrap_or_else(|error| {
-        // Handlers' panics are caught inside; this is one outside of them, or the runtime's end.
+        // Panics in handlers are caught earlier. This is a panic elsewhere, or the runtime is shutting down.
         tracing::error!(%request_id, %error, "a request's task ended early");
         metrics::panicked();
         let mut response = Response::new(Outgoing::detached());
@@ -166,7 +166,7 @@ async fn respond(
     answer.map(|body| Outgoing::new(body, operation, request_id, held))
 }
 
-/// Counts a request and writes its line. `meant`: the status that an error inside a 200 would have had by itself.
+/// Records a request's metrics and audit line. `meant`: the status that an error inside a 200 would have had on its own.
 fn note(
     audit: &Audit,
     status: u16,
@@ -186,7 +186,7 @@ fn note(
 /// HTTP/1.0 has no chunks: a body without a length ends with its connection, so no keep-alive may be promised.
 pub(super) fn end_with_connection(answer: &mut Answer, version: Version) {
     if version == Version::HTTP_10 {
-        // Or the library adds a "keep-alive" of its own.
+        // Otherwise hyper adds its own "keep-alive".
         *answer.version_mut() = Version::HTTP_10;
         let close = HeaderValue::from_static("close");
         answer.headers_mut().insert(CONNECTION, close);
@@ -227,22 +227,22 @@ async fn handle(
         return Ok(Box::pin(website::visit(gateway, permit, parts, audit)).await);
     }
     if let Some(service) = query::service_of(&parts, &gateway.config().base_domains) {
-        // Boxed: what a query API needs is in it.
+        // Boxed: this future holds all the state of a query API call.
         let answered = query::answer(gateway, connection, service, parts, incoming, audit);
         return Ok(Box::pin(answered).await);
     }
-    // Read first, for the audit line and the region; told only once the signature is judged.
+    // Parsed first, for the audit line and the region. Errors are reported only after the signature is checked.
     let meaning = Meaning::of(&parts, &gateway.config().base_domains);
     if let Ok(meaning) = &meaning {
         audit.operation = meaning.routed.operation.name();
     }
     if audit.operation == Operation::PostObject.name() {
-        // Boxed: what an upload needs is in it.
+        // Boxed: this future holds all the state of an upload.
         let posted = post_object(gateway, connection, permit, parts, incoming, audit);
         return Box::pin(posted).await;
     }
     let (meaning, verified, key) = match sigv4::parse(&parts)? {
-        // Its form is judged like any other's. Whether it is let in, the bucket's owner has decided.
+        // Validated like any other request. The bucket's owner decides whether it is allowed.
         AuthRequest::Anonymous => {
             let meaning = meaning?;
             let verified = sigv4::admit_anonymous(&parts)?;
@@ -277,11 +277,11 @@ async fn handle(
         work: LazyLock::default(),
         _permit: permit,
     };
-    // Boxed: the futures of all operations are in it.
+    // Boxed: this future contains those of all operations.
     Box::pin(ops::run(call, incoming)).await
 }
 
-/// Whose signature the request has.
+/// Verifies the request's signature, and returns the key that signed it.
 ///
 /// # Errors
 /// S3's errors for a wrong signature.
@@ -298,7 +298,7 @@ pub(super) async fn prove(
     Ok((verified, key))
 }
 
-/// What every answer carries, and what an error looks like.
+/// Turns an error into an answer, and adds the headers that every answer carries.
 fn finish(
     gateway: &Gateway,
     handled: Result<Answer, S3Error>,
@@ -329,16 +329,16 @@ fn finish(
         }
     }
     headers.insert(SERVER, HeaderValue::from_static("Ringfort"));
-    // What is left of a refused body is not waited for, and never read as a request.
+    // Do not wait for the rest of a refused body, and never parse it as a request.
     if must_close || !progress.is_at_end() {
         headers.insert(CONNECTION, HeaderValue::from_static("close"));
     }
     answer
 }
 
-/// Where SDKs are to try again, as a header: the answer to a HEAD has no document that could say it. HeadBucket is what
-/// they ask for a bucket's region, with whatever rights. Other errors are without it, for some SDKs take any that has it
-/// for a redirect.
+/// The region in which SDKs should retry. It goes in a header because the answer to a HEAD has no body. SDKs use HeadBucket to
+/// find a bucket's region, whatever their permissions. Other errors omit the header, because some SDKs treat any error that has
+/// it as a redirect.
 fn region_to_tell<'a>(error: &'a S3Error, audit: &Audit, own: &'a str) -> Option<&'a str> {
     let named = error.extra.iter().find(|(name, _)| *name == "Region");
     let is_asked =

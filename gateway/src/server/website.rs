@@ -1,6 +1,6 @@
-//! Websites: the objects of a bucket as pages, on a listener of their own, for everybody who may read them.
+//! Websites: serves a bucket's objects as pages, on a separate listener, to anyone who may read them.
 //!
-//! Promises: a visitor sees what an anonymous GetObject of the same key would answer, and no more.
+//! Guarantee: a visitor sees what an anonymous GetObject of the same key would return, and no more.
 
 use super::audit::Audit;
 use crate::exchange::{Answer, AnswerBody, empty, refusal};
@@ -23,10 +23,10 @@ use http::{HeaderMap, Method, StatusCode};
 use std::sync::{Arc, LazyLock, OnceLock};
 use tokio::sync::OwnedSemaphorePermit;
 
-/// How often a visit begins anew because the website has changed under it.
+/// How many attempts a visit gets if the website's configuration keeps changing.
 const ATTEMPTS_MAX: usize = 4;
 
-/// Headers that choose among the bytes of a page. An error's page is shown whole.
+/// Conditional and range headers. They are dropped for error pages, which are always sent whole.
 const OF_BYTES: [&str; 6] = [
     "if-match",
     "if-modified-since",
@@ -89,7 +89,7 @@ impl Visitor<'_> {
             key: &key,
         };
         let catalog = self.gateway.catalog();
-        // What is kept in mind may be old; it holds once a storage node has answered for it.
+        // The cached bucket may be stale; it is trusted only once a storage node has confirmed it.
         let mut kept = catalog.remembered_bucket(&name);
         for _ in 0..ATTEMPTS_MAX {
             if let Some(website) = kept.as_ref().and_then(|bucket| bucket.website.clone())
@@ -115,7 +115,7 @@ impl Visitor<'_> {
         Err(ErrorCode::SlowDown.into())
     }
 
-    /// What an object answers; `None` where no object is asked.
+    /// Answers the visit from an object; `None` if the visit does not lead to one.
     async fn show(
         &self,
         bucket: &BucketName,
@@ -134,7 +134,7 @@ impl Visitor<'_> {
         };
         let mut whole = self.parts.headers.clone();
         OF_BYTES.iter().for_each(|name| drop(whole.remove(*name)));
-        // An object that only redirects is mostly empty, and has no range.
+        // An object that only redirects is usually empty, so no range can be satisfied.
         if error.status() == 416
             && let Ok(answer) = self.get(bucket, &key, true, &whole).await
             && let Some(sent) = own_redirect(&answer)
@@ -193,7 +193,7 @@ impl Visitor<'_> {
             new_lock: OnceLock::new(),
             _permit: Arc::clone(&self.permit),
         };
-        // Boxed: the futures of all operations are in it.
+        // Boxed: this future contains those of all operations.
         Box::pin(ops::read(call)).await
     }
 }
@@ -202,7 +202,7 @@ fn status_of(error: &S3Error) -> StatusCode {
     StatusCode::from_u16(error.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
 }
 
-/// Where an object itself sends its visitors.
+/// The redirect that is set on the object itself, if any.
 fn own_redirect(answer: &Answer) -> Option<Answer> {
     let location = answer.headers().get(REDIRECT)?.clone();
     let mut answer = empty(StatusCode::MOVED_PERMANENTLY);
@@ -219,7 +219,7 @@ fn sent_to(to: &Redirect) -> Answer {
     answer
 }
 
-/// An error as people read it.
+/// An error as an HTML page.
 fn page(error: &S3Error, is_head: bool) -> Answer {
     let status = status_of(error);
     let mut html = format!("<!DOCTYPE html>\n<title>{status}</title>\n<h1>{status}</h1>\n<p>");
