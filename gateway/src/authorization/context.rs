@@ -16,25 +16,25 @@ use ringfort_wire::labels::Tags;
 use std::borrow::Cow;
 use std::net::IpAddr;
 
-/// What is known of a request.
+/// What is known about a request.
 pub(crate) struct Facts<'a> {
     pub(crate) requester: Option<&'a AccessKey>,
     pub(crate) signing: Signing,
     pub(crate) is_presigned: bool,
-    /// It is an upload by a form.
+    /// Whether it is a form upload.
     pub(crate) is_form: bool,
     /// Tags in its headers have no effect, as in a copy that keeps the tags of its source.
     pub(crate) keeps_tags: bool,
     pub(crate) headers: &'a HeaderMap,
     pub(crate) query: &'a Query,
-    /// Where the client is, as far as that is known.
+    /// The client's address, if known.
     pub(crate) address: Option<IpAddr>,
     pub(crate) is_encrypted: bool,
     pub(crate) now_ms: u64,
     pub(crate) region: &'a str,
 }
 
-/// A permission for a bucket or an object in it, in the words of policies.
+/// A permission for a bucket or an object in it, in the terms that policies use.
 pub(crate) struct RequestTo {
     action: String,
     resource: String,
@@ -53,7 +53,7 @@ pub(crate) fn request_to(permission: Permission, bucket: &Bucket, key: Option<&s
 }
 
 impl RequestTo {
-    /// The same, asked for by somebody.
+    /// Adds the requester and the context.
     pub(crate) fn with<'a>(
         &'a self,
         requester: Option<&'a AccessKey>,
@@ -68,7 +68,7 @@ impl RequestTo {
     }
 }
 
-/// Headers whose values are those of keys of the same name.
+/// Headers that supply the values of the condition keys with the same names.
 const HEADERS: [&str; 17] = [
     "if-match",
     "if-none-match",
@@ -97,7 +97,7 @@ impl Facts<'_> {
         self.context_in(&bucket.owner)
     }
 
-    /// The values for a request to something of this account.
+    /// The values for a request to a resource of this account.
     pub(crate) fn context_in(&self, account: &str) -> Context {
         let mut context = Context::default();
         self.add_requester(&mut context);
@@ -114,7 +114,7 @@ impl Facts<'_> {
     }
 
     fn add_requester(&self, context: &mut Context) {
-        // No service of AWS asks here.
+        // Requests never come from an AWS service.
         context.add("aws:PrincipalIsAWSService", "false");
         context.add("aws:ViaAWSService", "false");
         let Some(key) = self.requester else {
@@ -129,7 +129,7 @@ impl Facts<'_> {
         context.add("aws:PrincipalAccount", key.owner.as_str());
         context.add("aws:PrincipalArn", key.arn());
         context.add("aws:userid", id.as_str());
-        // Sessions have none.
+        // Sessions have no user name.
         if kind == "User" {
             context.add("aws:username", key.user_name());
         }
@@ -179,7 +179,7 @@ impl Facts<'_> {
             }
         }
         for name in HEADERS {
-            // Lines of one name are one value, as whoever acts on them reads them.
+            // Repeated headers form one value, which is how the code that acts on them reads them.
             let lines = self.headers.get_all(name).iter();
             let lines: Vec<_> = lines.map(text).collect();
             if !lines.is_empty() {
@@ -189,13 +189,13 @@ impl Facts<'_> {
         if self.keeps_tags {
             return;
         }
-        // Wrong ones are refused later on.
+        // Invalid tags are refused later.
         let tags = tags::from_headers(self.headers).unwrap_or_default();
         add_tags(context, "s3:RequestObjectTag/", &tags);
     }
 }
 
-/// Adds a value for each tag, and its key to the list of those that the request brings.
+/// Adds a value for each tag. For the request's own tags, also adds each key to the list of tag keys.
 pub(crate) fn add_tags(context: &mut Context, prefix: &str, tags: &Tags) {
     for (key, value) in tags {
         context.add(&format!("{prefix}{key}"), value.as_str());

@@ -1,9 +1,9 @@
 //! One decision: a requester, a permission, a bucket or an object.
 //!
-//! As AWS decides (<https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_policies_evaluation-logic.html>): what the
-//! bucket's policy or one of the requester's own denies is denied. Within the owner's account, the key's rights or the bucket's
-//! policy suffice; a key of another account needs both, and whoever has not signed needs the bucket's policy. Access lists allow
-//! what a policy could, but who may use a bucket, only its own account says.
+//! Follows AWS (<https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_policies_evaluation-logic.html>): a denial in the
+//! bucket's policy or in one of the requester's own always wins. Within the owner's account, either the key's rights or the
+//! bucket's policy suffice; a key of another account needs both, and an anonymous request needs the bucket's policy. Access lists
+//! can allow what a policy could, but only a bucket's own account decides who may use it.
 
 use super::identity::{self, Consent, Own, Place};
 use super::permission::{Level, Permission};
@@ -12,7 +12,7 @@ use ringfort_policy::{Grant, Verdict};
 
 /// What is to be decided.
 pub(crate) struct Asked<'a> {
-    /// The key that has signed; `None`: an anonymous request.
+    /// The key that signed the request; `None`: an anonymous request.
     pub(crate) requester: Option<&'a AccessKey>,
     pub(crate) permission: Permission,
     pub(crate) bucket: &'a Bucket,
@@ -23,15 +23,15 @@ pub(crate) struct Asked<'a> {
     pub(crate) access_list: &'a AccessList<'a>,
 }
 
-/// What access lists say of a request.
+/// What access lists say about a request.
 pub(crate) struct AccessList<'a> {
-    /// The account that owns the object, or the bucket where no object is named.
+    /// The account that owns the object, or the bucket if no object is named.
     pub(crate) owner: &'a str,
-    /// The permissions that the requester has by them, as policies name them.
+    /// The permissions that they grant the requester, by their names in policies.
     pub(crate) granted: Vec<&'static str>,
 }
 
-/// A decision, and by what it was made. Statements are counted from 0.
+/// A decision and its reason. Statements are counted from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Decision {
     /// The access key's own rights allow it.
@@ -52,9 +52,9 @@ pub(crate) enum Decision {
     OutsideLimit(usize),
     /// The key's role or its list of buckets does not cover it.
     DeniedByKey,
-    /// The public access block leaves this statement without effect for others than the owner.
+    /// The public access block disables this statement for everybody but the owner.
     Blocked(usize),
-    /// This statement allows it, but it is for the bucket's account alone.
+    /// This statement allows it, but the permission is reserved for the bucket's account.
     OwnersOnly(usize),
     /// Nothing allows it.
     NotAllowed,
@@ -79,7 +79,7 @@ pub(crate) fn decide(asked: &Asked<'_>) -> Decision {
     if asked.requester.is_some_and(|key| undoes_policy(key, asked)) {
         return Decision::AllowedToOwner;
     }
-    // A policy speaks for the bucket's owner, and not for those who own objects in it.
+    // A policy speaks for the bucket's owner, not for other accounts that own objects in it.
     let allowed = match asked.policy {
         Verdict::Denied(statement) => return Decision::DeniedByPolicy(statement),
         Verdict::Allowed(statement, grant) if owner == bucket.owner => Some((statement, grant)),
@@ -100,7 +100,7 @@ pub(crate) fn decide(asked: &Asked<'_>) -> Decision {
             Consent::Full => return Decision::AllowedByKey,
             Consent::WithOwner => {}
             Consent::None => {
-                // What the owner allows its whole account, the rights of the account's keys divide up.
+                // A grant to the owner's whole account is not enough: each key's own rights decide its share.
                 return match allowed {
                     Some((statement, grant)) if key.owner == owner && grant > Grant::Account => {
                         Decision::AllowedByPolicy(statement)
@@ -124,7 +124,7 @@ pub(crate) fn decide(asked: &Asked<'_>) -> Decision {
     }
 }
 
-/// Whether this is a key that can always change the bucket's policy, and is about to.
+/// Whether this is a request about the bucket's policy, from a key that can always change it.
 fn undoes_policy(key: &AccessKey, asked: &Asked<'_>) -> bool {
     let is_owners =
         key.owner == asked.bucket.owner && key.buckets.is_none() && asked.own == Own::ByRole;
@@ -287,7 +287,7 @@ mod tests {
         let (allowed, denied) = (Own::Allowed(place), Own::Denied(place));
         let (silent, silence) = (Own::Silent, Verdict::Silent);
         let (by_own, by_bucket) = (Decision::AllowedByOwn(place), Decision::AllowedByPolicy(3));
-        // In the owner's account, either is enough. What the account is allowed, its own policies divide up.
+        // In the owner's account, either is enough. A grant to the whole account still needs the user's own policies.
         for (own, policy, expected) in [
             (allowed, silence, by_own),
             (silent, silence, Decision::NotAllowed),

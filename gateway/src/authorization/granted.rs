@@ -4,7 +4,7 @@ use crate::catalog::{AccessKey, Bucket};
 use crate::s3::access_list::allows::{Asker, granted_by_bucket, granted_by_object};
 use ringfort_wire::access_list::AccessList;
 
-/// The permissions that the requester has by a list of the bucket or of an object in it, as policies name them.
+/// The permissions that a bucket's or an object's list grants the requester, by their names in policies.
 pub(crate) fn granted(
     bucket: &Bucket,
     list: &AccessList,

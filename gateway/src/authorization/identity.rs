@@ -1,8 +1,8 @@
-//! What an access key may do by itself: by its role and the buckets it is good for, or by the policies of its user.
+//! What an access key may do on its own: by its role and the buckets that it is valid for, or by its user's policies.
 //!
-//! A bucket belongs to the account that made it. A key without a list of buckets is good for all of its account's, and for
-//! what other accounts allow it in theirs; a key with a list is good for exactly those, whoever owns them, for only an
-//! administrator can make such a list.
+//! A bucket belongs to the account that created it. A key without a list of buckets is valid for all of its account's, and for
+//! whatever other accounts allow it in theirs. A key with a list is valid for exactly those buckets, whoever owns them, because
+//! only an administrator can create such a list.
 
 use super::permission::Level;
 use crate::catalog::{AccessKey, Bucket, Principal, Role};
@@ -13,42 +13,42 @@ use ringfort_policy::{Caller, Request, Verdict, Who};
 pub(crate) enum Consent {
     /// They suffice.
     Full,
-    /// They suffice where the owner allows it too: another account's bucket or object.
+    /// They suffice if the owner allows it too: the bucket or object belongs to another account.
     WithOwner,
     /// The key may not do this.
     None,
 }
 
-/// What the policies of whoever asks say of a request. Policies and statements are counted from 0.
+/// What the requester's policies say about a request. Policies and statements are counted from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Own {
-    /// The key has no policies, or nothing against it: its role and its buckets decide.
+    /// The key has no policies, or none that objects: its role and its buckets decide.
     ByRole,
     /// This statement allows it, and none denies it.
     Allowed(Place),
     /// This statement denies it.
     Denied(Place),
-    /// No statement is for it.
+    /// No statement allows it.
     Silent,
-    /// This one of the policies that must allow it as well does not.
+    /// This limit, a policy that must also allow it, does not.
     Outside(usize),
 }
 
-/// A statement of a principal's.
+/// The position of a statement in a principal's policies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Place {
-    /// Whether it is one of the policies that must allow everything, rather than one of those that allow something.
+    /// Whether it is in a limit, which must allow every request, rather than in a policy that grants rights.
     pub(crate) is_limit: bool,
     pub(crate) policy: usize,
     pub(crate) statement: usize,
 }
 
-/// Where a decision gets the policies of whoever asks: those of a user and its groups, or of a session.
+/// The source of the requester's policies: those of a user and its groups, or of a session.
 pub(crate) fn principal_of(key: &AccessKey) -> Option<&Principal> {
     key.principal.as_deref()
 }
 
-/// Whom policies take the key for.
+/// The key's identity as policies see it.
 pub(crate) fn caller(key: &AccessKey) -> Caller<'_> {
     let session = key.session.as_ref();
     let who = match session.and_then(|session| session.role.as_ref()) {
@@ -64,10 +64,10 @@ pub(crate) fn caller(key: &AccessKey) -> Caller<'_> {
     }
 }
 
-/// What the policies of whoever asks say of a request.
+/// What the requester's policies say about a request.
 pub(crate) fn ask(key: &AccessKey, request: &Request<'_>) -> Own {
     let Some(principal) = principal_of(key) else {
-        // Without policies, nobody acts by policies.
+        // A key that relies on policies but has none is allowed nothing.
         return match key.role {
             Role::ByPolicy => Own::Silent,
             Role::Admin | Role::ReadWrite | Role::ReadOnly => Own::ByRole,
@@ -101,7 +101,7 @@ pub(crate) fn ask(key: &AccessKey, request: &Request<'_>) -> Own {
     }
 }
 
-/// What a key's own rights say of something in this bucket that `owner` owns.
+/// What a key's own rights say about something in this bucket that `owner` owns.
 pub(crate) fn consent(key: &AccessKey, level: Level, bucket: &str, owner: &str) -> Consent {
     match &key.buckets {
         _ if !allows_level(key.role, level) => Consent::None,
@@ -112,7 +112,7 @@ pub(crate) fn consent(key: &AccessKey, level: Level, bucket: &str, owner: &str) 
     }
 }
 
-/// Whether the key may make a bucket of this name by its role; it will belong to the key's account.
+/// Whether the key's role lets it create a bucket with this name. The bucket will belong to the key's account.
 pub(crate) fn may_create(key: &AccessKey, name: &str) -> bool {
     consent(key, Level::ManageBucket, name, &key.owner) == Consent::Full
 }
@@ -237,7 +237,7 @@ pub(crate) mod tests {
             Own::Allowed(place(false, 0))
         );
         assert_eq!(own(&narrowed, "PutObject", "b/k"), Own::Outside(0));
-        // What a limit allows is not allowed by that.
+        // A limit grants nothing by itself.
         let nobody = with_policies("a", &[], &[ALL]);
         assert_eq!(own(&nobody, "GetObject", "b/k"), Own::Silent);
         let service = AccessKey {

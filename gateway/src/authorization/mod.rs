@@ -1,8 +1,8 @@
 //! Who may do what. Every request is decided here, and so is each object that it names: a copy's source, an entry of
 //! DeleteObjects. Pure: [`crate::ops`] collects what a decision needs.
 //!
-//! A request needs permissions ([`needed`]), and [`decide`] grants each of them or not, by what the access key may do
-//! or its user ([`identity`]), and by what the bucket's owner allows others.
+//! A request needs permissions ([`needed`]). [`decide`] grants or denies each one, based on the rights of the access key or its
+//! user ([`identity`]) and on what the bucket's owner allows others.
 
 mod context;
 mod decision;

@@ -1,4 +1,4 @@
-//! The permissions that each operation needs, by the names that policies have for them
+//! The permissions that each operation needs, by their names in policies
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/using-with-s3-policy-actions.html>).
 
 use crate::s3::configuration::Configuration;
@@ -8,13 +8,13 @@ use http::HeaderMap;
 /// One of S3's permissions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Permission {
-    /// Its name in a policy, behind `s3:`.
+    /// Its name in a policy, after `s3:`.
     pub(crate) name: &'static str,
     pub(crate) level: Level,
 }
 
 impl Permission {
-    /// The permission of this name, such as `s3:GetObject`, if an operation needs it.
+    /// The permission with this name, such as `s3:GetObject`, if any operation needs it.
     pub(crate) fn find(name: &str) -> Option<Self> {
         let name = name.strip_prefix("s3:")?;
         let by_header = BY_HEADER.iter().map(|(_, name)| Self {
@@ -30,20 +30,20 @@ impl Permission {
     }
 }
 
-/// What kind of right it is: what the roles of access keys go by.
+/// The kind of right. The roles of access keys are defined in these terms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Level {
     /// Reads or lists.
     Read,
     /// Changes objects or uploads.
     Write,
-    /// Makes or removes buckets, and changes their settings.
+    /// Creates or removes buckets, and changes their settings.
     ManageBucket,
-    /// Goes past what protects data from others: a lock, or who has access.
+    /// Overrides what protects data from others: a lock, or who has access.
     Administer,
 }
 
-/// An operation's row: the permissions for a key's current object, or the bucket, and those for a version that is named.
+/// An operation's row: the permissions for a key's current object or the bucket, and those for a specific version.
 struct Row {
     level: Level,
     current: &'static [&'static str],
@@ -66,7 +66,7 @@ const fn versioned(
     }
 }
 
-/// What an operation needs by itself. None is left out: a new operation does not compile without its row.
+/// What an operation itself needs. The match is exhaustive: a new operation does not compile without its row.
 #[rustfmt::skip]
 const fn table(operation: Operation) -> Row {
     use Level::{Administer, ManageBucket, Read, Write};
@@ -117,10 +117,10 @@ const fn table(operation: Operation) -> Row {
         Operation::PutObjectRetention => row(Write, &["PutObjectRetention"]),
         Operation::GetObjectLegalHold => row(Read, &["GetObjectLegalHold"]),
         Operation::PutObjectLegalHold => row(Write, &["PutObjectLegalHold"]),
-        // Of DeleteObjects, each entry needs it.
+        // For DeleteObjects, each entry needs it.
         Operation::DeleteObject | Operation::DeleteObjects =>
             versioned(Write, &["DeleteObject"], &["DeleteObjectVersion"]),
-        // A copy needs its source's too: COPY_SOURCE.
+        // A copy also needs permission to read its source.
         Operation::PutObject | Operation::PostObject | Operation::CopyObject | Operation::CreateMultipartUpload
         | Operation::UploadPart
         | Operation::UploadPartCopy | Operation::CompleteMultipartUpload => row(Write, &["PutObject"]),
@@ -132,20 +132,20 @@ const fn table(operation: Operation) -> Row {
     }
 }
 
-/// What a request adds to its operation's row by a header, where the operation makes an object.
+/// Headers that add a permission to the row of an operation that creates an object.
 const BY_HEADER: [(&str, &str); 3] = [
     ("x-amz-tagging", "PutObjectTagging"),
     ("x-amz-object-lock-mode", "PutObjectRetention"),
     ("x-amz-object-lock-legal-hold", "PutObjectLegalHold"),
 ];
 
-/// To end governance early.
+/// Needed to end governance retention early.
 const BYPASS: Permission = Permission {
     name: "BypassGovernanceRetention",
     level: Level::Administer,
 };
 
-/// The permissions that an operation needs, for a version where one is named. Each must be granted; none at all: nobody may.
+/// The permissions that an operation needs, for a version if one is named. All must be granted; an empty list allows nobody.
 pub(crate) fn needed(
     operation: Operation,
     names_version: bool,
@@ -196,7 +196,7 @@ pub(crate) fn needed(
     permissions
 }
 
-/// Those for settings that nothing can have are named after them.
+/// The permission for an unsupported setting, which is named after that setting.
 fn of_setting(setting: &Configuration, level: Level) -> Permission {
     let (read, write) = match setting.sub_resource {
         "accelerate" => ("GetAccelerateConfiguration", "PutAccelerateConfiguration"),

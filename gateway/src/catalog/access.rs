@@ -13,9 +13,9 @@ use ringfort_wire::form::Form;
 /// The policy of a bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BucketPolicy {
-    /// The document as it was set.
+    /// The document as it was submitted.
     pub text: String,
-    /// What it says.
+    /// The parsed document.
     pub rules: Policy,
 }
 
@@ -62,14 +62,14 @@ impl BucketRecord {
 }
 
 impl Catalog {
-    /// Whether policies may be stored: every process of the cluster can read them.
+    /// Whether policies may be stored, that is, whether every process in the cluster can read them.
     #[must_use]
     pub fn may_have_policies(&self) -> bool {
         let layout = self.coordinator.layout();
         layout.is_some_and(|layout| Form::BUCKET_POLICY.may_be_written(&layout))
     }
 
-    /// Replaces the policy of a bucket by one that was read without a mistake; `None`: removes it.
+    /// Replaces a bucket's policy with one that has already been validated; `None` removes it.
     ///
     /// # Errors
     /// `NoSuchBucket`; or where the register or the rows' nodes could not be asked: then whoever meets the bucket next ends

@@ -1,4 +1,4 @@
-//! Access keys: made, listed, changed, revoked.
+//! Creates, lists, changes and revokes access keys.
 
 use super::Catalog;
 use super::error::CatalogError;
@@ -25,28 +25,28 @@ pub struct AccessKey {
     pub id: String,
     /// Its secret half.
     pub secret: String,
-    /// What people call it.
+    /// A display name.
     pub name: String,
-    /// The account that it acts for: shown as Owner/ID.
+    /// The account that it acts for, shown as Owner/ID.
     pub owner: String,
     /// What it may do.
     pub role: Role,
-    /// The buckets that it is good for; `None`: all of its account's.
+    /// The buckets that it is valid for; `None`: all of its account's.
     pub buckets: Option<Vec<String>>,
-    /// When it was made, milliseconds since 1970.
+    /// When it was created, in milliseconds since 1970.
     pub created_ms: u64,
-    /// How much may pass in a second.
+    /// Its limits per second.
     pub rate_limit: RateLimit,
-    /// On what terms it is good.
+    /// The terms on which it is valid.
     pub terms: KeyTerms,
-    /// Whoever uses it, as far as policies go; `None`: role and buckets decide alone.
+    /// Its user as policies see it; `None`: only the role and the buckets decide.
     pub principal: Option<Arc<Principal>>,
-    /// Where these are temporary credentials: what else is known of them.
+    /// The session, if these are temporary credentials.
     pub session: Option<Arc<Session>>,
 }
 
 impl AccessKey {
-    /// What policies call its user: its name, or its id where it has none.
+    /// Its user name in policies: its name, or its id if it has none.
     #[must_use]
     pub fn user_name(&self) -> &str {
         match self.name.as_str() {
@@ -55,7 +55,7 @@ impl AccessKey {
         }
     }
 
-    /// The id of the access key whose rate limit counts: this one, or the one that got these temporary credentials.
+    /// The id of the access key whose rate limit applies: this one, or the one that obtained these temporary credentials.
     #[must_use]
     pub fn limited_key(&self) -> Option<&str> {
         match &self.session {
@@ -71,7 +71,7 @@ impl AccessKey {
         session.is_some_and(|session| session.role.is_none())
     }
 
-    /// What policies call whoever uses it.
+    /// The ARN by which policies know its user.
     #[must_use]
     pub fn arn(&self) -> String {
         match &self.principal {
@@ -92,25 +92,25 @@ impl fmt::Debug for AccessKey {
     }
 }
 
-/// The key to make.
+/// The key to create.
 #[derive(Clone)]
 pub struct NewKey {
-    /// `None`: one is drawn.
+    /// `None`: generate one.
     pub id: Option<String>,
-    /// `None`: one is drawn.
+    /// `None`: generate one.
     pub secret: Option<String>,
-    /// What people call it.
+    /// A display name.
     pub name: String,
     /// What it may do.
     pub role: Role,
-    /// The buckets that it is good for; `None`: all of its account's.
+    /// The buckets that it is valid for; `None`: all of its account's.
     pub buckets: Option<Vec<String>>,
     /// The account that it acts for; `None`: that of the first key, `root`.
     pub owner: Option<String>,
 }
 
 impl NewKey {
-    /// One with an id and a secret that are drawn, for all buckets of the first account.
+    /// A key with a generated id and secret, valid for all buckets of the first account.
     #[must_use]
     pub const fn drawn(role: Role) -> Self {
         Self {
@@ -128,7 +128,7 @@ impl NewKey {
 pub(crate) const ROOT_ACCOUNT: &str = "root";
 
 impl Catalog {
-    /// Makes an access key. The same id and secret again is the same key, whatever was lost on the way.
+    /// Creates an access key. Repeating the call with the same id and secret returns the same key, so a retry is safe.
     ///
     /// # Errors
     /// `KeyExists` where the id has another secret, role or list; `Invalid`; or where registers could not be changed.
@@ -136,7 +136,7 @@ impl Catalog {
         self.create_key_with(spec, KeyTerms::default()).await
     }
 
-    /// Makes an access key on these terms.
+    /// Creates an access key with these terms.
     ///
     /// # Errors
     /// As [`Catalog::create_key`].
@@ -200,10 +200,10 @@ impl Catalog {
         }
     }
 
-    /// Revokes a key. Answers once no gateway takes it any more.
+    /// Revokes a key. Returns once no gateway accepts it any more.
     ///
     /// # Errors
-    /// `NoSuchKey`; or where registers could not be changed: then the key may work or not, until this is repeated.
+    /// `NoSuchKey`; or if registers could not be changed, in which case the key may still work until the call is repeated.
     pub async fn delete_key(&self, id: &str) -> Result<(), CatalogError> {
         let register = register_name(id)?;
         for _ in 0..ATTEMPTS_MAX {
@@ -212,7 +212,7 @@ impl Catalog {
             if was_there && self.registers.swap(&register, &found, None).await? == Swap::Changed {
                 continue;
             }
-            // Also for a key that is gone already: an earlier try may have ended before this.
+            // Even if the key is already gone: an earlier attempt may have stopped before this step.
             self.settle_keys().await?;
             return match was_there {
                 true => Ok(()),
@@ -236,7 +236,7 @@ impl Catalog {
         Err(CatalogError::Busy)
     }
 
-    /// A key as it is stored, whether it can be used or not. What its policies say is not looked up.
+    /// A key as it is stored, usable or not. Its policies are not looked up.
     ///
     /// # Errors
     /// Where the register could not be read.
@@ -245,7 +245,7 @@ impl Catalog {
         found.record.map(to_key).transpose()
     }
 
-    /// Switches a key on or off. When it returns, every gateway goes by it.
+    /// Enables or disables a key. When this returns, every gateway enforces the change.
     ///
     /// # Errors
     /// `NoSuchKey`; or where registers could not be changed: then it should be repeated.
@@ -259,7 +259,7 @@ impl Catalog {
         self.settle_keys().await
     }
 
-    /// Changes a key's record and its terms. Whoever changes what the key may do settles the keys then.
+    /// Changes a key's record and its terms. A caller that changes the key's rights must then call `settle_keys`.
     pub(super) async fn change_key(
         &self,
         id: &str,
@@ -286,7 +286,7 @@ pub(super) fn register_name(id: &str) -> Result<String, CatalogError> {
     Ok(format!("{PREFIX}{id}"))
 }
 
-/// One that was switched off is the same, and one whose user has another name by now.
+/// A key still counts as the same if it has since been disabled, or its user has been renamed.
 fn is_same_key(known: &KeyRecord, asked: &KeyRecord) -> bool {
     let terms = |record: &KeyRecord| {
         let terms = record.terms().ok()?;

@@ -1,5 +1,4 @@
-//! Which accounts there are: those that access keys act for, and those with users, groups, roles or policies. One that was seen
-//! stays known.
+//! Which accounts exist: those that have access keys, users, groups, roles or policies. Once seen, an account is remembered.
 
 use super::access_keys::ROOT_ACCOUNT;
 use super::{Catalog, CatalogError};
@@ -22,7 +21,7 @@ impl Catalog {
         if is_there {
             return Ok(true);
         }
-        // One whose people come by single sign-on alone needs no access key.
+        // An account whose users all come through single sign-on needs no access key.
         for account in self.accounts_with_identities().await? {
             is_there |= account == name;
             self.accounts.insert(account, ());
@@ -30,7 +29,7 @@ impl Catalog {
         Ok(is_there)
     }
 
-    /// Refuses an account whose number in ARNs another one has: policies would take one for the other.
+    /// Refuses an account whose number in ARNs collides with another's: policies would confuse the two.
     pub(super) async fn check_account_id(&self, name: &str) -> Result<(), CatalogError> {
         if name == ROOT_ACCOUNT || self.has_account(name).await? {
             return Ok(());

@@ -1,8 +1,8 @@
-//! The steps of one bucket's register: what is between two states is brought to its end by whoever meets it.
+//! The state transitions of a bucket's register. Whoever finds an unfinished transition completes it.
 //!
-//! Live, generation g. Removing writes Deleting at g + 1 and raises it: from then on no node takes a request that was
-//! judged under g. Only then the emptiness check counts; the register becomes a tombstone, or Raising at g + 2, which
-//! becomes Live once g + 2 is raised.
+//! Start from Live at generation g. A removal writes Deleting at g + 1 and raises that generation: from then on, no node accepts
+//! a request that was checked under g. Only then can the emptiness check be trusted. The register then becomes a tombstone, or
+//! Raising at g + 2, which becomes Live once g + 2 is raised.
 
 use super::Catalog;
 use super::buckets::ATTEMPTS_MAX;
@@ -14,19 +14,19 @@ use crate::s3::names::BucketName;
 use ringfort_ring::id::{Era, Generation};
 use ringfort_wire::catalog::{GENERATIONS_OF_AN_ERA, first_generation};
 
-/// How far a step of a register has come.
+/// The result of trying to advance a register by one step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Progress {
-    /// It is taken, by whomever.
+    /// The step was taken, by this caller or another.
     Taken,
-    /// The bucket is being removed, and whether it holds an object is not known yet: again, and it goes on.
+    /// The bucket is being removed, and it is not yet known whether it holds an object. Call again to continue.
     Looking,
 }
 
-/// Names asked for in one page.
+/// How many names are requested per page.
 const NAMES_A_PAGE: usize = 1000;
 
-/// What the names of buckets' registers begin with.
+/// The prefix of the names of bucket registers.
 pub(super) const PREFIX: &str = ringfort_wire::catalog::BUCKET_PREFIX;
 
 /// The register of a bucket.
@@ -57,7 +57,7 @@ pub(super) fn deleting(record: &BucketRecord) -> BucketRecord {
     }
 }
 
-/// The record with its next generation on the way: what takes a removal back, or changes how requests are judged.
+/// The record that begins raising the next generation: to cancel a removal, or to change how requests are checked.
 pub(super) fn raising(record: &BucketRecord) -> BucketRecord {
     BucketRecord {
         phase: BucketPhase::Raising,
@@ -77,7 +77,7 @@ fn next(generation: Generation) -> Generation {
     Generation(generation.0.saturating_add(1))
 }
 
-/// The record that moves past every generation that a node may hold of the bucket, and is one of this era.
+/// The record with a generation of this era, higher than any that a node may hold for the bucket.
 fn overtaking(record: &BucketRecord, era: Era) -> BucketRecord {
     let past = record.generation.0.saturating_add(GENERATIONS_OF_AN_ERA);
     let phase = match record.phase {
@@ -91,7 +91,7 @@ fn overtaking(record: &BucketRecord, era: Era) -> BucketRecord {
     }
 }
 
-/// Whether the error only says that somebody else was faster.
+/// Whether the error only means that a concurrent change won.
 pub(super) fn is_changed(error: &CatalogError) -> bool {
     matches!(
         error,
@@ -101,7 +101,7 @@ pub(super) fn is_changed(error: &CatalogError) -> bool {
 }
 
 impl Catalog {
-    /// The bucket's register once it is Live or empty: what others have begun is brought to its end first.
+    /// The bucket's register once it is Live or empty. Completes any unfinished transition first.
     pub(super) async fn settled_bucket(
         &self,
         name: &BucketName,
@@ -112,7 +112,7 @@ impl Catalog {
             match &found.record {
                 None => return Ok(found),
                 Some(record) if record.phase == BucketPhase::Live => return Ok(found),
-                // Whoever removes it looks on; others do not wait for that.
+                // The caller that is removing it continues the scan; others do not wait for that.
                 Some(record) => match self.advance_bucket(&register, &found, record).await? {
                     Progress::Taken => {}
                     Progress::Looking => return Err(CatalogError::Busy),
@@ -122,12 +122,12 @@ impl Catalog {
         Err(CatalogError::Busy)
     }
 
-    /// Raises the generation of every bucket past all that nodes may hold. A register may have fallen back when a majority of
-    /// its replicas was given up, and nodes that hold a higher generation would refuse whatever is judged by it for ever.
-    /// How many buckets; repeatable.
+    /// Raises every bucket's generation above any that nodes may hold. A register may have been rolled back when a majority of
+    /// its replicas was abandoned, and nodes that hold a higher generation would refuse its requests forever. Returns the number
+    /// of buckets. Safe to repeat.
     ///
     /// # Errors
-    /// Where a register or a node could not be asked: those before it are done.
+    /// If a register or a node could not be reached. The buckets before it are done.
     pub async fn overtake_generations(&self) -> Result<usize, CatalogError> {
         let mut count = 0;
         let mut after: Option<String> = None;
@@ -170,7 +170,7 @@ impl Catalog {
         Err(CatalogError::Busy)
     }
 
-    /// One step of a register that is between two states. Doing nothing because somebody else was faster is no error.
+    /// Advances a register that is between two states by one step. Losing the race to another caller is not an error.
     pub(super) async fn advance_bucket(
         &self,
         register: &str,

@@ -1,5 +1,5 @@
-//! The tags of buckets, in their records. Nothing is judged by them, so a change raises no generation, and no cache of a bucket
-//! has them.
+//! A bucket's tags, in its record. No decision depends on them, so a change does not raise the generation, and they are not
+//! cached with the bucket.
 
 use super::buckets::{ATTEMPTS_MAX, Bucket};
 use super::record::BucketRecord;
@@ -8,7 +8,7 @@ use super::{Catalog, CatalogError, bucket_register};
 use ringfort_wire::labels::{self, Tags};
 
 impl Catalog {
-    /// The tags of a bucket, read from its register now.
+    /// A bucket's tags, read fresh from its register.
     ///
     /// # Errors
     /// `NoSuchBucket`; or where the register could not be read.
@@ -17,7 +17,7 @@ impl Catalog {
         Ok(labels::tags(&same(bucket, &found)?.extensions))
     }
 
-    /// Gives a bucket these tags, and takes those that it has.
+    /// Replaces a bucket's tags.
     ///
     /// # Errors
     /// `NoSuchBucket`; or where the register could not be read or changed.
@@ -38,7 +38,7 @@ impl Catalog {
     }
 }
 
-/// The record, if it is the bucket's that the request was judged by, and not that of another one of its name.
+/// The record, if it belongs to the bucket that the request was checked against and not to another of the same name.
 fn same<'a>(
     bucket: &Bucket,
     found: &'a Found<BucketRecord>,

@@ -27,13 +27,13 @@ use std::sync::Arc;
 /// K of a new bucket (DESIGN 3).
 const SHARD_COUNT: u16 = 16;
 
-/// How often a change starts over because others changed the same bucket.
+/// How often a change starts over after concurrent changes to the same bucket.
 pub(super) const ATTEMPTS_MAX: usize = 16;
 
 /// How many registers a listing of buckets reads at once.
 const READS_AT_ONCE: usize = 16;
 
-/// Names asked for in one page.
+/// How many names are requested per page.
 const NAMES_A_PAGE: usize = 1000;
 
 /// A bucket that is Live, as it was when it was looked up.
@@ -41,27 +41,27 @@ const NAMES_A_PAGE: usize = 1000;
 pub struct Bucket {
     /// Its name.
     pub name: BucketName,
-    /// How requests to its rows name it.
+    /// How requests for its rows refer to it.
     pub reference: BucketRef,
-    /// The account that made it.
+    /// The account that created it.
     pub owner: String,
-    /// The region that it was made in.
+    /// The region that it was created in.
     pub region: String,
-    /// When it was made, milliseconds since 1970.
+    /// When it was created, in milliseconds since 1970.
     pub created_ms: u64,
     /// Whether its objects have versions.
     pub versioning: Versioning,
-    /// Its lifecycle rules, if it has some.
+    /// Its lifecycle rules, if any.
     pub lifecycle: Option<Arc<Lifecycle>>,
-    /// Its CORS rules, if it has some.
+    /// Its CORS rules, if any.
     pub cors: Option<Arc<Cors>>,
-    /// The website that it is, if it is one.
+    /// Its website configuration, if any.
     pub website: Option<Arc<Website>>,
     /// Its object lock, if it has one.
     pub lock: Option<BucketLock>,
     /// How much it may hold.
     pub quota: Quota,
-    /// How much may pass in a second.
+    /// Its limits per second.
     pub rate_limit: RateLimit,
     /// Its policy, if it has one.
     pub policy: Option<Arc<BucketPolicy>>,
@@ -71,20 +71,20 @@ pub struct Bucket {
     pub sharing: Sharing,
 }
 
-/// How a creation ended.
+/// The outcome of creating a bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Created {
     /// It is new.
     New(Arc<Bucket>),
-    /// The same account has it already; nothing was changed.
+    /// The same account already owns it; nothing was changed.
     AlreadyYours(Arc<Bucket>),
-    /// Another account has it.
+    /// Another account owns it.
     Exists,
 }
 
 impl Catalog {
-    /// The bucket of this name, from the cache where it is there: safe for whatever names the bucket's generation to
-    /// storage nodes afterwards, and for nothing else.
+    /// The bucket with this name, from the cache if possible. Safe only for callers that go on to send the bucket's generation to
+    /// storage nodes.
     ///
     /// # Errors
     /// Where the register could not be read, or is between two states.
@@ -95,7 +95,7 @@ impl Catalog {
         }
     }
 
-    /// The bucket of this name, read from its register now.
+    /// The bucket with this name, read fresh from its register.
     ///
     /// # Errors
     /// As [`Catalog::bucket`].
@@ -104,7 +104,7 @@ impl Catalog {
         name: &BucketName,
     ) -> Result<Option<Arc<Bucket>>, CatalogError> {
         self.live.remove(name);
-        // Boxed: every request's future would be as large as this one, which few of them need.
+        // Boxed: otherwise every request's future would be as large as this one, which few of them need.
         let found = Box::pin(self.settled_bucket(name)).await?;
         let bucket = found.record.map(|record| to_bucket(name, &record));
         let bucket = bucket.transpose()?.map(Arc::new);
@@ -114,8 +114,8 @@ impl Catalog {
         Ok(bucket)
     }
 
-    /// The bucket of this name for a request that nobody has signed. Like unknown keys, such requests read few registers at
-    /// once: whoever makes names up would have as many reads as requests.
+    /// The bucket with this name, for an unsigned request. As with unknown keys, only a few such reads run at once: otherwise
+    /// made-up names would cause one read per request.
     ///
     /// # Errors
     /// As [`Catalog::bucket`]; `Busy` where too many are being looked up.
@@ -131,12 +131,12 @@ impl Catalog {
         self.bucket_fresh(name).await
     }
 
-    /// Forgets what was cached of the bucket: a node has said that it has changed.
+    /// Drops the bucket from the cache, after a node has reported that it changed.
     pub fn forget_bucket(&self, name: &BucketName) {
         self.live.remove(name);
     }
 
-    /// Makes a bucket with these tags, with object lock or without, and shared so. Its id is new, whatever the name meant before.
+    /// Creates a bucket with these tags, object lock and sharing. It gets a new id even if the name was used before.
     ///
     /// # Errors
     /// Where the register could not be read or changed.
@@ -176,7 +176,7 @@ impl Catalog {
         Err(CatalogError::Busy)
     }
 
-    /// Removes a bucket that holds no object. Open uploads do not keep it.
+    /// Removes a bucket that holds no object. Open uploads do not prevent that.
     ///
     /// # Errors
     /// `BucketNotEmpty`, `NoSuchBucket`; or where the registers or rows could not be read or changed: then whoever
@@ -189,7 +189,7 @@ impl Catalog {
             let found = self.settled_bucket(name).await?;
             let record = match &found.record {
                 Some(record) if record.id == bucket.reference.id => record,
-                // It is gone, or another one has taken its name: not the one that the request was judged by.
+                // The bucket that the request was checked against is gone, or another one has taken its name.
                 _ => return Err(CatalogError::NoSuchBucket),
             };
             match self.holds_objects(record).await {
@@ -211,7 +211,7 @@ impl Catalog {
         Err(CatalogError::Busy)
     }
 
-    /// Ends a removal that this gateway began, unless somebody who met it has been faster.
+    /// Finishes a removal that this gateway began, unless another caller already has.
     async fn finish_delete(
         &self,
         name: &BucketName,
@@ -252,7 +252,7 @@ impl Catalog {
         Ok(found.into_iter().flatten().collect())
     }
 
-    /// The names of all buckets, in byte order. Some may be on their way out.
+    /// The names of all buckets, in byte order, including any that are being removed.
     ///
     /// # Errors
     /// Where the registers could not be listed.

@@ -12,16 +12,16 @@ use crate::coordinator::ListQuery;
 use crate::s3::versioning::Versioning;
 use ringfort_wire::message::{After, ListWhat};
 
-/// What one piece has shown.
+/// The result of scanning one piece.
 enum Piece {
     Empty,
     HoldsObjects,
-    /// Nothing but deleted keys so far; what is behind this place is not known.
+    /// Only deleted keys so far; the rest, after this position, is not scanned yet.
     SoFar(After),
 }
 
 impl Catalog {
-    /// Whether the bucket holds an object, judged at the record's generation, however long it takes to find out.
+    /// Whether the bucket holds an object, checked at the record's generation, however long that takes.
     pub(super) async fn holds_objects(&self, record: &BucketRecord) -> Result<bool, CatalogError> {
         let mut after = After::Start;
         loop {
@@ -33,8 +33,8 @@ impl Catalog {
         }
     }
 
-    /// The same of a bucket that is being removed, in one piece: `None` where there is more to look at. Only to be asked
-    /// when the record's generation is raised.
+    /// The same for a bucket that is being removed, one piece per call: `None` if there is more to scan. Call this only after the
+    /// record's generation has been raised.
     pub(super) async fn look_for_objects(
         &self,
         record: &BucketRecord,
@@ -63,7 +63,7 @@ impl Catalog {
             after,
             delimiter: None,
             limit: 1,
-            // Delete markers and older versions keep a bucket.
+            // Delete markers and older versions also prevent removal.
             what: match record.versioning() {
                 Ok(Versioning::Unversioned) => ListWhat::Objects,
                 _ => ListWhat::Versions,
@@ -74,7 +74,7 @@ impl Catalog {
         Ok(match page.next {
             Some(place) if page.entries.is_empty() => Piece::SoFar(place),
             _ if page.entries.is_empty() && !page.is_truncated => Piece::Empty,
-            // A page that says "more" without showing it proves nothing, and a bucket must not vanish on that.
+            // A page that is empty but truncated proves nothing, so the bucket must not be removed.
             _ => Piece::HoldsObjects,
         })
     }

@@ -9,10 +9,10 @@ pub enum CatalogError {
     /// A register of the system bucket could not be read.
     #[error("cannot read the catalog: {0}")]
     Read(#[from] ReadError),
-    /// A register of the system bucket could not be changed, or perhaps was.
+    /// A write to a register of the system bucket failed; it may still have been applied.
     #[error("cannot change the catalog: {0}")]
     Write(#[from] WriteError),
-    /// What a register holds cannot be read by this release.
+    /// This release cannot decode a register's contents.
     #[error("cannot read the catalog's record {register:?}: {source}")]
     Record {
         /// Which register.
@@ -41,7 +41,7 @@ pub enum CatalogError {
     /// The access key does not exist.
     #[error("no such access key")]
     NoSuchKey,
-    /// An access key of this id exists, with another secret or other rights.
+    /// An access key with this id exists, but with a different secret or different rights.
     #[error("an access key with this id already exists, with another secret or other rights")]
     KeyExists,
     /// The request is invalid.

@@ -9,12 +9,12 @@ const PREFIX: &str = "join/";
 const ATTEMPTS_MAX: usize = 8;
 
 impl Catalog {
-    /// Claims a token, by the SHA-256 of its secret, for a joiner (its id, and the SHA-256 of its public key). Whether it
-    /// is that joiner's: the same joiner may claim it again, for its answer may have been lost.
+    /// Claims a token (by the SHA-256 of its secret) for a joiner (by its id and the SHA-256 of its public key). Returns whether
+    /// the token belongs to that joiner. The same joiner may claim it again, because its answer may have been lost.
     ///
     /// # Errors
-    /// Where the register could not be read or written: whether the token is claimed is then not known, and the same
-    /// joiner may try again.
+    /// If the register could not be read or written. The token may or may not have been claimed, and the same joiner may try
+    /// again.
     pub async fn claim_join_token(
         &self,
         token: [u8; 32],
@@ -33,7 +33,7 @@ impl Catalog {
                 used_ms: self.coordinator.environment().now_ms(),
                 extensions: Vec::new(),
             };
-            // Read again either way: what the register holds counts.
+            // Read again either way: the register decides.
             let (Swap::Done | Swap::Changed) = self
                 .registers
                 .swap(&register, &found, Some(&record))

@@ -12,13 +12,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long a good look holds.
+/// How long a successful check of the epoch stays valid.
 pub(super) const HOLDS_FOR: Duration = Duration::from_secs(1);
 
-/// Beyond so many keys the cache starts over.
+/// The cache is cleared when it reaches this many keys.
 const KEYS_MAX: usize = 50_000;
 
-/// A moment by both clocks.
+/// A point in time on both clocks.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Moment {
     pub(super) steady: Instant,
@@ -45,15 +45,15 @@ pub(super) struct KeyCache {
 #[derive(Default)]
 struct Inner {
     keys: HashMap<String, Arc<AccessKey>>,
-    /// Ids of keys that there were, also when nothing else is known of them any more: no proof, but no stranger's either.
+    /// Ids of keys that existed, kept even after the cache is cleared. They prove nothing, but are not throttled as strangers.
     met: HashSet<String>,
-    /// When the last good look began, and what it saw.
+    /// When the last successful check began, and the epoch that it saw.
     looked: Option<(Moment, Option<Ballot>)>,
     turn: u64,
 }
 
 impl KeyCache {
-    /// The key, where it is kept and the last good look still holds.
+    /// The key, if it is cached and the last successful check is still valid.
     pub(super) fn get(&self, id: &str, now: Moment) -> Option<Arc<AccessKey>> {
         let inner = self.inner.lock();
         let (looked, _) = inner.looked?;
@@ -63,14 +63,14 @@ impl KeyCache {
         inner.keys.get(id).cloned()
     }
 
-    /// Whether something else that changes with the epoch, read after `turn` was taken, still counts.
+    /// Whether other data that changes with the epoch, read after `turn` was taken, is still valid.
     pub(super) fn holds(&self, turn: Turn, now: Moment) -> bool {
         let inner = self.inner.lock();
         let is_looked_after = |(looked, _)| now.elapsed_since(looked) < HOLDS_FOR;
         Turn(inner.turn) == turn && inner.looked.is_some_and(is_looked_after)
     }
 
-    /// A good look that began at `began` saw the epoch's register in this state.
+    /// Records that a successful check, started at `began`, saw the epoch register in this state.
     pub(super) fn looked(&self, began: Moment, epoch: Option<Ballot>) {
         let mut inner = self.inner.lock();
         if inner.looked.is_none_or(|(_, seen)| seen != epoch) {
@@ -79,13 +79,13 @@ impl KeyCache {
         inner.looked = Some((began, epoch));
     }
 
-    /// To be taken before a key is read that is to be kept.
+    /// Take this before reading a key that will be cached.
     pub(super) fn turn(&self) -> Turn {
         Turn(self.inner.lock().turn)
     }
 
-    /// Keeps a key that was read after `turn` was taken. Not if the epoch was seen to change meanwhile: the key may
-    /// have been read before that change.
+    /// Caches a key that was read after `turn` was taken, unless the epoch has been seen to change since: the key may have been
+    /// read before that change.
     pub(super) fn keep(&self, turn: Turn, key: &Arc<AccessKey>) {
         let mut inner = self.inner.lock();
         if inner.met.len() >= KEYS_MAX && !inner.met.contains(&key.id) {
@@ -101,17 +101,17 @@ impl KeyCache {
         inner.keys.insert(key.id.clone(), Arc::clone(key));
     }
 
-    /// Whether there was a key of this id when it was last looked up.
+    /// Whether a key with this id existed when it was last looked up.
     pub(super) fn has_met(&self, id: &str) -> bool {
         self.inner.lock().met.contains(id)
     }
 
-    /// There is no key of this id any more.
+    /// Records that the key with this id no longer exists.
     pub(super) fn forget(&self, id: &str) {
         self.inner.lock().met.remove(id);
     }
 
-    /// Forgets everything: this gateway has changed a key itself.
+    /// Drops all cached keys, after this gateway has changed a key itself.
     pub(super) fn start_over(&self) {
         self.inner.lock().start_over();
     }
@@ -206,7 +206,7 @@ mod tests {
         assert!(cache.get("AK", moment(start, 20, 20)).is_some());
     }
 
-    /// Or strangers could hold up everybody after each change of a key.
+    /// Otherwise strangers could delay everybody after each change of a key.
     #[test]
     fn a_key_that_must_be_read_again_is_no_strangers() {
         let cache = filled(Instant::now());

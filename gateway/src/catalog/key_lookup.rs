@@ -15,14 +15,14 @@ use tokio::time::Instant;
 
 const EPOCH: &str = "epoch/access-keys";
 
-/// How often a gateway looks at the epoch of the keys.
+/// How often a gateway checks the keys' epoch.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-/// What a revocation waits beyond [`HOLDS_FOR`], for clocks that do not tick alike.
+/// How long a revocation waits beyond [`HOLDS_FOR`], to allow for clock drift.
 const REVOKE_MARGIN: Duration = Duration::from_millis(100);
 
 impl Catalog {
-    /// The access key of this id, if it can be used now.
+    /// The access key with this id, if it can be used now.
     ///
     /// # Errors
     /// Where a register could not be read; `Busy` where too many unknown keys are being looked up.
@@ -32,19 +32,19 @@ impl Catalog {
         Ok(key.filter(|key| key.terms.hold_at(now_ms)))
     }
 
-    /// The access key of this id. From the cache only while the last look at the keys' epoch holds.
+    /// The access key with this id. Uses the cache only while the last check of the keys' epoch is valid.
     ///
     /// # Errors
     /// Where the register could not be read; `Busy` where too many unknown keys are being looked up.
     async fn known_key(&self, id: &str) -> Result<Option<Arc<AccessKey>>, CatalogError> {
         match self.keys.get(id, self.moment()) {
             Some(key) => Ok(Some(key)),
-            // Boxed: every request's future would be as large as this one, which few of them need.
+            // Boxed: otherwise every request's future would be as large as this one, which few of them need.
             None => Box::pin(self.read_key(id)).await,
         }
     }
 
-    /// The same where the cache does not have it.
+    /// The same after a cache miss.
     async fn read_key(&self, id: &str) -> Result<Option<Arc<AccessKey>>, CatalogError> {
         let Ok(register) = register_name(id) else {
             return Ok(None);
@@ -53,14 +53,14 @@ impl Catalog {
             true => None,
             false => Some(self.strangers.turn().await?),
         };
-        // Whoever came before may have read the same key meanwhile.
+        // An earlier request may have cached the same key meanwhile.
         if let Some(key) = self.keys.get(id, self.moment()) {
             return Ok(Some(key));
         }
         let turn = self.keys.turn();
         let found: Found<KeyRecord> = self.registers.read(&register).await?;
         let key = match found.record {
-            // Read after the turn was taken, as the key itself.
+            // Like the key itself, its policies are read after the turn was taken.
             Some(record) => self.with_principal(to_key(record)?).boxed().await?,
             None => None,
         };
@@ -72,12 +72,12 @@ impl Catalog {
         Ok(key)
     }
 
-    /// Looks at the keys' epoch each half second, until shutdown.
+    /// Checks the keys' epoch every half second, until shutdown.
     pub async fn watch_keys(&self, mut shutdown: watch::Receiver<bool>) {
         let pulse = Pulse::new(self.coordinator.environment().now_ms());
         while !*shutdown.borrow() {
             let next = pulse.wait(LOOK_EVERY);
-            // A look that fails proves nothing: what is cached ends by itself.
+            // A failed check proves nothing; cached keys expire on their own.
             if let Err(error) = self.look_at_keys().await {
                 tracing::debug!(%error, "cannot read the epoch of the access keys");
             }
@@ -95,7 +95,7 @@ impl Catalog {
         Ok(())
     }
 
-    /// Makes every gateway read keys anew, within [`HOLDS_FOR`].
+    /// Makes every gateway reload its keys within [`HOLDS_FOR`].
     pub(super) async fn forget_keys(&self) -> Result<(), CatalogError> {
         self.keys.start_over();
         self.raise_epoch().await
@@ -123,7 +123,7 @@ impl Catalog {
         }
     }
 
-    /// Makes every gateway read keys anew, with all that decides what they may do, and returns once each does.
+    /// Makes every gateway reload its keys and all that decides their rights. Returns once no gateway uses the old ones.
     pub(crate) async fn settle_keys(&self) -> Result<(), CatalogError> {
         self.forget_keys().await?;
         tokio::time::sleep(HOLDS_FOR + REVOKE_MARGIN).await;

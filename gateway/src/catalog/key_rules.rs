@@ -1,4 +1,4 @@
-//! Draws ids and secrets, and checks what a new access key is given.
+//! Generates ids and secrets, and validates the fields of a new access key.
 
 use super::Catalog;
 use super::access_keys::{NewKey, ROOT_ACCOUNT};
@@ -7,7 +7,7 @@ use super::identities::KeyTerms;
 use super::record::KeyRecord;
 use crate::s3::names::BucketName;
 
-/// What a name or an account has at most.
+/// The maximum length of a name or an account.
 const SHOWN_BYTES_MAX: usize = 256;
 
 /// 32 characters: five bits each.
@@ -50,12 +50,12 @@ impl Catalog {
     }
 }
 
-/// The same for ids of users, groups and policies.
+/// Generates an id for a user, a group or a policy.
 pub(super) fn draw_id(random: &[u8]) -> String {
     draw(random, ID_ALPHABET)
 }
 
-/// One character a random byte. The alphabet's length divides 256, so all are equally likely.
+/// One character per random byte. The alphabet's length divides 256, so all characters are equally likely.
 fn draw(random: &[u8], alphabet: &[u8]) -> String {
     random
         .iter()
@@ -86,7 +86,7 @@ fn check_secret(secret: &str) -> Result<(), CatalogError> {
     ))
 }
 
-/// A bucket need not be there yet, but a name that none can have would make a key that is good for nothing.
+/// The buckets need not exist yet, but an invalid name would make the key useless.
 fn check_buckets(names: Option<&[String]>) -> Result<(), CatalogError> {
     let wrong = names
         .unwrap_or_default()
@@ -100,7 +100,7 @@ fn check_buckets(names: Option<&[String]>) -> Result<(), CatalogError> {
     }
 }
 
-/// An account is compared, shown in documents and matched with a header: it must be something.
+/// An account's name is compared, shown in documents and matched against a header, so it must not be blank.
 pub(super) fn check_owner(owner: &str) -> Result<(), CatalogError> {
     if owner.trim().is_empty() {
         return Err(CatalogError::Invalid("an account needs a name".to_owned()));
@@ -108,7 +108,7 @@ pub(super) fn check_owner(owner: &str) -> Result<(), CatalogError> {
     check_shown("an account", owner)
 }
 
-/// What people and documents are shown.
+/// Checks text that is shown to people and in documents.
 fn check_shown(what: &str, text: &str) -> Result<(), CatalogError> {
     if text.len() <= SHOWN_BYTES_MAX && !text.chars().any(char::is_control) {
         return Ok(());

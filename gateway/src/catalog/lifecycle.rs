@@ -36,7 +36,7 @@ impl BucketRecord {
 }
 
 impl Catalog {
-    /// Whether rules may be stored: every process of the cluster can read them.
+    /// Whether rules may be stored, that is, whether every process in the cluster can read them.
     #[must_use]
     pub fn may_have_lifecycle(&self) -> bool {
         let layout = self.coordinator.layout();

@@ -22,15 +22,15 @@ const NAMES_A_PAGE: usize = 1000;
 pub(super) struct JobRecord {
     /// The process that works on it.
     holder: [u8; 16],
-    /// Until when it does, milliseconds since 1970; 0: nobody does.
+    /// When the claim expires, in milliseconds since 1970; 0: unclaimed.
     until_ms: u64,
-    /// The number of the day whose work this is.
+    /// The number of the day that this work is for.
     day: u64,
     /// The generation of the rules.
     generation: Generation,
     /// Whether the work is done.
     is_done: bool,
-    /// Where it goes on.
+    /// Where to resume.
     place: Vec<u8>,
     removed: Removed,
     extensions: Extensions,
@@ -45,11 +45,11 @@ impl Record for JobRecord {
 /// What rules have removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Removed {
-    /// Objects that have expired: gone, or behind a delete marker.
+    /// Expired objects: removed, or hidden by a delete marker.
     pub objects: u64,
     /// Older versions.
     pub older_versions: u64,
-    /// Delete markers that were all there was of their keys.
+    /// Delete markers that were the only version left of their key.
     pub delete_markers: u64,
     /// Uploads that were aborted.
     pub uploads: u64,
@@ -80,14 +80,14 @@ impl AddAssign for Removed {
     }
 }
 
-/// Who wants to work, when, and for how long a claim holds.
+/// Who is claiming a job, when, and for how long.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Claimant {
     /// Its id.
     pub holder: [u8; 16],
     /// Its clock, milliseconds since 1970.
     pub now_ms: u64,
-    /// How long a claim holds, in milliseconds.
+    /// How long a claim lasts, in milliseconds.
     pub holds_ms: u64,
 }
 
@@ -100,7 +100,7 @@ pub struct Job {
 }
 
 impl Job {
-    /// Where the work goes on; empty: at the beginning.
+    /// Where to resume; empty: at the beginning.
     #[must_use]
     pub fn place(&self) -> &[u8] {
         &self.record.place
@@ -114,7 +114,7 @@ impl Job {
 }
 
 impl JobRecord {
-    /// The record with which the work of a day is begun or continued; `None`: it is done, or somebody is at it.
+    /// The record that starts or resumes a day's work; `None`: it is done, or somebody else is working on it.
     fn claimed(
         known: Option<&Self>,
         generation: Generation,
@@ -135,20 +135,20 @@ impl JobRecord {
         let Some(known) = known else {
             return Some(fresh);
         };
-        // A claim of a clock that was far ahead does not hold.
+        // Ignore a claim made by a clock that was far ahead.
         let is_held = known.holder != by.holder
             && known.until_ms > by.now_ms
             && known.until_ms <= until_ms.saturating_add(by.holds_ms);
-        // Nor does it say what is done: that is a clock which is a day ahead at most.
+        // Likewise, trust the recorded progress only if its clock was at most a day ahead.
         let counts = known.generation == generation && known.day <= day + 1;
         match (counts, known.is_done) {
             // The rules have changed since this gateway read them.
             _ if known.generation > generation => None,
-            // Tomorrow's work is for those whose clocks are there: it would be done by today's time.
+            // Leave tomorrow's work to gateways whose clocks have reached it: this one would use today's time.
             (true, _) if known.day > day => None,
             (true, true) if known.day == day => None,
             _ if is_held => None,
-            // That of an earlier day comes to its end first.
+            // Finish an earlier day's work first.
             (true, false) => Some(Self {
                 holder: by.holder,
                 until_ms,
@@ -160,7 +160,7 @@ impl JobRecord {
 }
 
 impl Catalog {
-    /// Takes the work that a bucket's rules have for a day; `None`: it is done, or somebody else is at it.
+    /// Claims a day's work on a bucket's rules; `None`: it is done, or somebody else is working on it.
     ///
     /// # Errors
     /// Where the register could not be read or changed.
@@ -180,8 +180,8 @@ impl Catalog {
         self.write_job(register, &found, record).await
     }
 
-    /// Notes how far the work is, and holds the claim for longer; without a `place`, that it is done. `None`: somebody else
-    /// has taken it.
+    /// Saves the progress and extends the claim; without a `place`, marks the work as done. `None`: somebody else has taken over
+    /// the job.
     ///
     /// # Errors
     /// Where the register could not be changed.
@@ -222,7 +222,7 @@ impl Catalog {
         }))
     }
 
-    /// Forgets the work of buckets that have no rules any more.
+    /// Deletes the jobs of buckets that no longer have rules.
     ///
     /// # Errors
     /// Where a register could not be read or changed.
@@ -282,7 +282,7 @@ mod tests {
         let next = claimed(&job, 7, by(2, 1_100)).unwrap();
         assert_eq!((next.holder, next.until_ms), ([2; 16], 1_200));
         assert_eq!((next.place, next.removed), (vec![5], job.removed));
-        // The same process has been started anew, or has lost an answer.
+        // The same process has restarted, or has lost an answer.
         assert!(claimed(&job, 7, by(1, 1_001)).is_some());
     }
 
@@ -291,7 +291,7 @@ mod tests {
         let mut job = JobRecord::claimed(None, RULES, 7, by(1, 1_000)).unwrap();
         (job.is_done, job.until_ms, job.place) = (true, 0, vec![5]);
         assert_eq!(claimed(&job, 7, by(1, 1_000)), None);
-        // A clock that is not quite there yet.
+        // A clock that is slightly behind.
         assert_eq!(claimed(&job, 6, by(2, 1_000)), None);
         assert_eq!(claimed(&job, 8, by(1, 1_000)).unwrap().place, [0; 0]);
         let other = JobRecord::claimed(Some(&job), Generation(4), 7, by(1, 1_000));

@@ -1,8 +1,8 @@
 //! Buckets, access keys, users and their policies, as registers of the system bucket (DESIGN 4.14).
 //!
-//! Readable at once through any gateway. Every change is one compare-and-set of a whole value. Only a Live bucket is
-//! cached, and a cache of any age is safe: whatever answers for a bucket's rows names the generation it was judged
-//! by. Access keys hold in the cache for at most a second beyond the last good look at their epoch.
+//! Changes are visible at once through any gateway. Each is one compare-and-set of a whole value. Only Live buckets are cached,
+//! and an entry of any age is safe: every request for a bucket's rows names the generation that it was checked against. Cached
+//! access keys are valid for at most a second after the last successful check of their epoch.
 
 mod access;
 mod access_keys;
@@ -65,16 +65,16 @@ use ringfort_wire::message::After;
 use std::sync::Arc;
 use strangers::Strangers;
 
-/// How many buckets a gateway keeps in mind.
+/// How many buckets a gateway caches.
 const BUCKETS_CACHED: usize = 10_000;
 
-/// Accounts that a gateway knows to exist.
+/// How many existing accounts a gateway remembers.
 const ACCOUNTS_CACHED: usize = 10_000;
 
-/// Policies of users and groups that a gateway keeps read; many keys share each.
+/// How many parsed policies of users and groups a gateway caches. Each is shared by many keys.
 const DOCUMENTS_CACHED: usize = 1_000;
 
-/// Removals of which a gateway remembers how far it has looked; one that is forgotten begins anew.
+/// For how many bucket removals a gateway remembers its scan position. A forgotten scan starts over.
 const REMOVALS_REMEMBERED: usize = 1_000;
 
 /// Buckets and access keys. Cheap to clone.
@@ -83,7 +83,7 @@ pub struct Catalog {
     registers: Registers,
     coordinator: Arc<Coordinator>,
     live: Arc<Cache<BucketName, Arc<Bucket>>>,
-    /// How far buckets that are being removed have been looked through, by the generation of the removal.
+    /// How far each bucket that is being removed has been scanned, by the generation of the removal.
     looked_up_to: Arc<Cache<(BucketId, Generation), After>>,
     keys: Arc<KeyCache>,
     accounts: Arc<Cache<String, ()>>,
@@ -113,7 +113,7 @@ impl Catalog {
         }
     }
 
-    /// What coordinates its quorums.
+    /// The coordinator that it reads and writes through.
     #[must_use]
     pub fn coordinator(&self) -> &Arc<Coordinator> {
         &self.coordinator

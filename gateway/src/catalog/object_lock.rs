@@ -1,5 +1,5 @@
-//! The object lock of buckets, in their records. Each change raises the generation, so that no gateway acts by what was before.
-//! Once a bucket has object lock, it keeps it, and its versions are never suspended.
+//! A bucket's object lock, in its record. Each change raises the generation, so that no gateway acts on the old settings. Once a
+//! bucket has object lock, it keeps it, and its versioning can never be suspended.
 
 use super::buckets::Bucket;
 use super::record::{BucketRecord, RecordError};
@@ -27,7 +27,7 @@ impl BucketRecord {
 }
 
 impl Catalog {
-    /// Whether locks may be stored: every process of the cluster can read them.
+    /// Whether locks may be stored, that is, whether every process in the cluster can read them.
     #[must_use]
     pub fn may_have_locks(&self) -> bool {
         let layout = self.coordinator.layout();
@@ -35,7 +35,7 @@ impl Catalog {
             && layout.is_some_and(|layout| Form::BUCKET_LOCK.may_be_written(&layout))
     }
 
-    /// Gives a bucket object lock, or changes what it says of new versions.
+    /// Enables object lock on a bucket, or changes its default for new versions.
     ///
     /// # Errors
     /// `NoSuchBucket`; `InvalidState` where versions are not enabled; as [`Catalog::set_versioning`].

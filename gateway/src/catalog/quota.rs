@@ -1,7 +1,7 @@
-//! Quotas: of a bucket in its record, of an account in a register of its own.
+//! Quotas: a bucket's is stored in its record, an account's in a separate register.
 //!
-//! A change of a bucket's quota raises the generation, so every write after it is judged by it. Gateways look an account's up
-//! every few seconds.
+//! Changing a bucket's quota raises the generation, so every later write is checked against it. Gateways look up an account's
+//! quota every few seconds.
 
 use super::Catalog;
 use super::bucket_register::raising;
@@ -21,9 +21,9 @@ const NAMES_A_PAGE: usize = 1000;
 /// How much a bucket, or all buckets of an account, may hold.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Quota {
-    /// Objects; `None`: any number.
+    /// Objects; `None`: unlimited.
     pub objects: Option<u64>,
-    /// Bytes; `None`: any number.
+    /// Bytes; `None`: unlimited.
     pub bytes: Option<u64>,
 }
 
@@ -35,7 +35,7 @@ impl Quota {
     }
 }
 
-/// What is known of an account besides its keys and buckets, at `account/<name>`.
+/// An account's data other than its keys and buckets, at `account/<name>`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct AccountRecord {
     name: String,
@@ -75,14 +75,14 @@ impl BucketRecord {
 }
 
 impl Catalog {
-    /// Whether there may be quotas: every process of the cluster keeps them.
+    /// Whether quotas may be set, that is, whether every process in the cluster enforces them.
     #[must_use]
     pub fn may_have_quotas(&self) -> bool {
         let layout = self.coordinator.layout();
         layout.is_some_and(|layout| FORM.may_be_written(&layout))
     }
 
-    /// Gives a bucket this quota in place of the one that it has.
+    /// Replaces a bucket's quota.
     ///
     /// # Errors
     /// `NoSuchBucket`; or where the register or the rows' nodes could not be asked: then whoever meets the bucket next ends
@@ -99,16 +99,16 @@ impl Catalog {
         .await
     }
 
-    /// The quota of an account, read from its register now.
+    /// An account's quota, read fresh from its register.
     ///
     /// # Errors
-    /// Where that could not be read.
+    /// If the register could not be read.
     pub async fn account_quota(&self, account: &str) -> Result<Quota, CatalogError> {
         let found: Found<AccountRecord> = self.registers.read(&register_of(account)).await?;
         Ok(found.record.map(|record| record.quota).unwrap_or_default())
     }
 
-    /// Gives an account this quota in place of the one that it has.
+    /// Replaces an account's quota.
     ///
     /// # Errors
     /// `Invalid` where no account can have that name; or where the register could not be read or changed.
@@ -162,7 +162,7 @@ impl Catalog {
     }
 }
 
-/// The account and quota of a register as a backup has it.
+/// Decodes the account and quota from a register in a backup.
 pub(super) fn read_saved(value: &[u8]) -> Result<(String, Quota), RecordError> {
     let record: AccountRecord = super::record::decode(value)?;
     Ok((record.name, record.quota))

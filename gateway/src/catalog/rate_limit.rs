@@ -1,7 +1,7 @@
-//! Rate limits: of a bucket and of an access key, each in its record.
+//! The rate limits of buckets and access keys, each stored in its own record.
 //!
-//! A change of a bucket's limit raises the generation, and one of a key's the epoch of the keys: so every gateway learns of it with
-//! the next request.
+//! Changing a bucket's limit raises the generation, and changing a key's raises the keys' epoch, so every gateway learns of it
+//! with the next request.
 
 use super::Catalog;
 use super::access_keys::{ATTEMPTS_MAX, register_name};
@@ -16,17 +16,17 @@ use serde::{Deserialize, Serialize};
 
 const FORM: Form = Form::RATE_LIMIT;
 
-/// How much may pass in a second, through each gateway.
+/// Limits per second, for each gateway.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RateLimit {
-    /// Requests; `None`: any number.
+    /// Requests; `None`: unlimited.
     pub requests: Option<u64>,
-    /// Bytes of bodies; `None`: any number.
+    /// Body bytes; `None`: unlimited.
     pub bytes: Option<u64>,
 }
 
 impl RateLimit {
-    /// The lowest limit of bytes. Below it, even a single transfer would have pauses that clients take for a failure.
+    /// The lowest byte limit. Below it, even a single transfer would pause so long that clients assume a failure.
     pub(crate) const BYTES_MIN: u64 = 16 * 1024;
 
     /// Whether it limits nothing.
@@ -35,7 +35,7 @@ impl RateLimit {
         *self == Self::default()
     }
 
-    /// Refuses a limit under which nothing could be done.
+    /// Refuses a limit that is too low to be usable.
     fn check(&self) -> Result<(), CatalogError> {
         let invalid = |why: String| Err(CatalogError::Invalid(why));
         if self.requests == Some(0) {
@@ -88,14 +88,14 @@ impl KeyRecord {
 }
 
 impl Catalog {
-    /// Whether there may be rate limits: every process of the cluster keeps them.
+    /// Whether rate limits may be set, that is, whether every process in the cluster enforces them.
     #[must_use]
     pub fn may_have_rate_limits(&self) -> bool {
         let layout = self.coordinator.layout();
         layout.is_some_and(|layout| FORM.may_be_written(&layout))
     }
 
-    /// Gives a bucket this rate limit in place of the one that it has.
+    /// Replaces a bucket's rate limit.
     ///
     /// # Errors
     /// `Invalid`, `NoSuchBucket`; or where the register or the rows' nodes could not be asked: then whoever meets the bucket next
@@ -117,11 +117,11 @@ impl Catalog {
         .await
     }
 
-    /// Gives an access key this rate limit in place of the one that it has. Answers the account of the key.
+    /// Replaces an access key's rate limit. Returns the key's account.
     ///
     /// # Errors
-    /// `Invalid`, `NoSuchKey`; or where registers could not be changed: then some gateways may go by the old one until this is
-    /// repeated.
+    /// `Invalid`, `NoSuchKey`; or if registers could not be changed, in which case some gateways may keep the old limit until the
+    /// call is repeated.
     pub async fn set_key_rate_limit(
         &self,
         id: &str,

@@ -1,7 +1,7 @@
 //! The bytes of a catalog record: one version byte and a postcard body.
 //!
-//! Fields of later releases (versioning, policy, quota) travel in each record's `extensions`. Those that a reader must not
-//! pass over are a [`Form`], which raises the version byte, as in a key's state.
+//! Fields added by later releases (versioning, policy, quota) are stored in each record's `extensions`. A field that readers must
+//! not skip is a [`Form`], which raises the version byte, as in a key's state.
 
 use super::role::Role;
 use ringfort_ring::id::Generation;
@@ -10,16 +10,16 @@ use ringfort_wire::id::BucketId;
 use ringfort_wire::manifest::{DecodeError, Extensions};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-/// Why bytes are not a record.
+/// Why bytes cannot be decoded as a record.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
-    /// Nothing at all.
+    /// There are no bytes.
     #[error("it is empty")]
     Empty,
     /// Written by a newer release.
     #[error("{0}")]
     Newer(DecodeError),
-    /// Not what the version says.
+    /// The bytes do not match the version's format.
     #[error("it is malformed: {0}")]
     Malformed(String),
 }
@@ -28,7 +28,7 @@ pub enum RecordError {
 pub(super) trait Record:
     Serialize + DeserializeOwned + Clone + PartialEq + Send + Sync
 {
-    /// Its fields of later releases.
+    /// The fields added by later releases.
     fn extensions(&self) -> &Extensions;
 }
 
@@ -37,7 +37,7 @@ pub(super) trait Record:
 pub(super) struct BucketRecord {
     pub(super) id: BucketId,
     pub(super) name: String,
-    /// The account that made it.
+    /// The account that created it.
     pub(super) owner: String,
     /// Milliseconds since 1970.
     pub(super) created_ms: u64,
@@ -49,14 +49,14 @@ pub(super) struct BucketRecord {
     pub(super) extensions: Extensions,
 }
 
-/// Where a bucket stands. A bucket that is gone is a tombstone, not a record.
+/// A bucket's state. A removed bucket is a tombstone, not a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum BucketPhase {
     /// Its generation is held by a majority of each of its partitions.
     Live,
-    /// Its generation is being raised; nobody answers from the record before it is.
+    /// Its generation is being raised; the record is not used to answer requests until that is done.
     Raising,
-    /// Its generation is being raised, or is, to see whether it is empty.
+    /// It is being removed: its generation is raised, and then it is checked for objects.
     Deleting,
 }
 
@@ -163,7 +163,7 @@ mod tests {
             newer(DecodeError::Version(9))
         );
         assert_eq!(decode::<BucketRecord>(&[]), Err(RecordError::Empty));
-        // A rule of a bucket that must not be passed over, such as a lock.
+        // A bucket setting that readers must not skip, such as a lock.
         record.extensions = vec![(0x01ff, vec![1])];
         let bytes = encode(&record);
         assert_eq!(bytes[0], 2);
@@ -173,7 +173,7 @@ mod tests {
         );
     }
 
-    /// What was written by the first release stays readable: the bytes are fixed here.
+    /// Pins the bytes, so that records written by the first release stay readable.
     #[test]
     fn an_epoch_record_has_these_bytes() {
         let record = EpochRecord {

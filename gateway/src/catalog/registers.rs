@@ -26,18 +26,18 @@ pub(super) struct Found<T> {
 }
 
 impl<T> Found<T> {
-    /// The value's identity, for whoever only wants to know whether it has changed.
+    /// Identifies the value, for callers that only need to know whether it has changed.
     pub(super) fn version(&self) -> Option<Ballot> {
         self.version
     }
 }
 
-/// How a compare-and-set ended.
+/// The outcome of a compare-and-set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Swap {
     /// The new value is chosen.
     Done,
-    /// The register holds another value than the one compared with; nothing was written.
+    /// The register does not hold the expected value; nothing was written.
     Changed,
 }
 
@@ -84,7 +84,7 @@ impl Registers {
         Ok(head.map(|head| (head.version, read.body)))
     }
 
-    /// Replaces what was found by `new` (`None`: a tombstone), if nothing has changed since.
+    /// Replaces `found` with `new` (`None`: a tombstone), if nothing has changed since it was read.
     pub(super) async fn swap<T: Record>(
         &self,
         name: &str,
@@ -119,13 +119,13 @@ impl Registers {
         match proposed {
             Ok(Proposed::Written { .. } | Proposed::AlreadyDone { .. }) => Ok(Swap::Done),
             Ok(Proposed::Refused(())) => Ok(Swap::Changed),
-            // Nothing was written, and others were: whoever asked looks again.
+            // Concurrent writes won and nothing was written: the caller reads again.
             Err(WriteError::Conflict) => Ok(Swap::Changed),
             Err(error) => Err(error.into()),
         }
     }
 
-    /// The names of all registers that begin with `prefix` and hold a record, in byte order, behind `after`.
+    /// The names of the registers that begin with `prefix` and hold a record, in byte order, starting after `after`.
     pub(super) async fn names(
         &self,
         prefix: &str,
@@ -151,7 +151,7 @@ impl Registers {
         Ok((names, page.is_truncated))
     }
 
-    /// What the names of registers begin with up to the first slash behind `prefix`: each once, in byte order.
+    /// The distinct prefixes of register names, up to the first slash after `prefix`, in byte order.
     pub(super) async fn folders(&self, prefix: &str) -> Result<Vec<String>, CatalogError> {
         let (mut folders, mut after) = (Vec::new(), After::Start);
         loop {

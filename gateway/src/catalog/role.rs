@@ -2,12 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 
-/// What a key may do with the buckets it is good for.
+/// What a key may do with the buckets that it is valid for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Role {
     /// Everything.
     Admin,
-    /// Read and write objects, make and remove buckets.
+    /// Read and write objects, create and remove buckets.
     ReadWrite,
     /// Read and list.
     ReadOnly,
@@ -16,7 +16,7 @@ pub enum Role {
 }
 
 impl Role {
-    /// The role of this name that a key can be given: `admin`, `read-write` or `read-only`.
+    /// Parses the name of a role that can be given to a key: `admin`, `read-write` or `read-only`.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         [Self::Admin, Self::ReadWrite, Self::ReadOnly]

@@ -1,4 +1,4 @@
-//! The system bucket's registers as a backup keeps them, and what can be made of them in another cluster.
+//! The system bucket's registers as stored in a backup, and what another cluster can restore from them.
 
 use super::identities::{Entity, Identity, KeyTerms, Kind, ManagedPolicy};
 use super::quota::{self, Quota};
@@ -18,13 +18,13 @@ use ringfort_wire::locks::BucketLock;
 
 const READS_AT_ONCE: usize = 16;
 
-/// A register of a backup that can be brought back.
+/// A register from a backup that can be restored.
 pub enum Saved {
     /// A bucket, empty and with a new id.
     Bucket(Box<SavedBucket>),
     /// The quota of an account.
     Account(String, Quota),
-    /// An access key, the same, with its terms and its rate limit.
+    /// An access key, unchanged, with its terms and its rate limit.
     Key(Box<NewKey>, KeyTerms, RateLimit),
     /// A user, a group or a role.
     Identity(Kind, Box<Identity>),
@@ -32,11 +32,11 @@ pub enum Saved {
     Policy(Box<ManagedPolicy>),
 }
 
-/// A bucket, without what it holds.
+/// A bucket without its contents.
 pub struct SavedBucket {
     /// Its name.
     pub name: BucketName,
-    /// The account that made it.
+    /// The account that created it.
     pub owner: String,
     /// Its tags.
     pub tags: Tags,
@@ -66,7 +66,7 @@ impl Saved {
     /// Reads a register by its name and value.
     ///
     /// # Errors
-    /// Why it cannot be brought back, in words.
+    /// A message that says why it cannot be restored.
     pub fn read(name: &str, value: &[u8]) -> Result<Self, String> {
         if let Some(bucket) = super::bucket_register::bucket_name(name) {
             let record: BucketRecord = record::decode(value).map_err(|why| why.to_string())?;
@@ -128,7 +128,7 @@ impl Saved {
 type SavedRegister = (String, Ballot, Vec<u8>);
 
 impl Catalog {
-    /// Registers of the system bucket by rising name, behind `after`, and where to go on. They hold secrets.
+    /// The system bucket's registers after `after`, in name order, and where to continue. They contain secrets.
     ///
     /// # Errors
     /// Where one could not be read.

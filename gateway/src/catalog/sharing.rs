@@ -14,14 +14,14 @@ use ringfort_wire::manifest::Extensions;
 /// How a bucket is shared with other accounts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sharing {
-    /// What its ownership controls say; `None`: they were removed, and whoever writes an object owns it.
+    /// Its ownership controls; `None`: they were removed, and whoever writes an object owns it.
     pub ownership: Option<ObjectOwnership>,
-    /// Its access control list. It counts only where [`Sharing::has_lists`].
+    /// Its access control list. It applies only if [`Sharing::has_lists`].
     pub list: AccessList,
 }
 
 impl Sharing {
-    /// That of a new bucket which names no list.
+    /// The sharing of a new bucket that specifies no list.
     #[must_use]
     pub fn new(ownership: ObjectOwnership, owner: &str) -> Self {
         Self {
@@ -30,7 +30,7 @@ impl Sharing {
         }
     }
 
-    /// Whether access control lists count, of the bucket and of its objects.
+    /// Whether access control lists are enabled for the bucket and its objects.
     #[must_use]
     pub fn has_lists(&self) -> bool {
         self.ownership != Some(ObjectOwnership::BucketOwnerEnforced)
@@ -38,11 +38,11 @@ impl Sharing {
 }
 
 impl Bucket {
-    /// The list of an object in the bucket, or of an upload, by its extensions.
+    /// The list of an object or an upload in the bucket, read from its extensions.
     #[must_use]
     pub fn list_of(&self, extensions: &Extensions) -> AccessList {
         let noted = match self.sharing.has_lists() {
-            // What does not read back was refused with the whole state.
+            // A list that cannot be decoded was already rejected along with the whole state.
             true => access_list(extensions).ok().flatten(),
             false => None,
         };
@@ -51,7 +51,7 @@ impl Bucket {
 }
 
 impl BucketRecord {
-    /// What the record says.
+    /// The sharing stored in the record.
     ///
     /// # Errors
     /// Where it says what no release has written.
@@ -93,7 +93,7 @@ impl BucketRecord {
 }
 
 impl Catalog {
-    /// Whether a bucket may be shared so: every process of the cluster can read that.
+    /// Whether this sharing may be stored, that is, whether every process in the cluster can read it.
     #[must_use]
     pub fn may_have_sharing(&self, sharing: &Sharing) -> bool {
         let layout = self.coordinator.layout();
@@ -102,11 +102,11 @@ impl Catalog {
             || layout.is_some_and(|layout| forms.iter().all(|form| form.may_be_written(&layout)))
     }
 
-    /// Changes whose the objects of a bucket are, and whether lists count.
+    /// Changes who owns a bucket's objects, and whether access control lists are enabled.
     ///
     /// # Errors
-    /// `ListIsShared` where lists are not to count any more and the bucket's grants somebody else something; `NoSuchBucket`; or
-    /// where the register or the rows' nodes could not be asked: then whoever meets the bucket next ends what was begun.
+    /// `ListIsShared` if this would disable lists while the bucket's list grants access to others; `NoSuchBucket`; or if the
+    /// register or the rows' nodes could not be reached, in which case the next lookup of the bucket finishes the change.
     pub async fn set_ownership(
         &self,
         bucket: &Bucket,
@@ -126,7 +126,7 @@ impl Catalog {
     /// Changes the access control list of a bucket.
     ///
     /// # Errors
-    /// `ListsDoNotCount`, since they were looked at; as [`Catalog::set_ownership`].
+    /// `ListsDoNotCount` if lists were disabled after the caller checked; otherwise as [`Catalog::set_ownership`].
     pub async fn set_list(&self, bucket: &Bucket, list: &AccessList) -> Result<(), CatalogError> {
         self.change_sharing(bucket, |sharing| match sharing.has_lists() {
             true => Ok(Sharing {

@@ -9,11 +9,11 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
-/// Registers of unknown keys that are read at once.
+/// How many registers of unknown keys are read at once.
 const READS_MAX: usize = 16;
-/// Requests that read or wait: a small part of all that a gateway has in hand.
+/// How many requests may read or wait: a small share of all that a gateway handles at once.
 const REQUESTS_MAX: usize = 128;
-/// A read takes a few milliseconds; where they take so long, the cluster has no time for strangers.
+/// A read takes a few milliseconds. If the wait is this long, the cluster has no time for strangers.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
 pub(super) struct Strangers {
@@ -21,7 +21,7 @@ pub(super) struct Strangers {
     reads: Semaphore,
 }
 
-/// Leave to read the register of an unknown key.
+/// A permit to read the register of an unknown key.
 pub(super) struct Turn<'a> {
     _request: SemaphorePermit<'a>,
     _read: SemaphorePermit<'a>,
@@ -37,10 +37,10 @@ impl Default for Strangers {
 }
 
 impl Strangers {
-    /// Waits for leave to read.
+    /// Waits for a permit to read.
     ///
     /// # Errors
-    /// `Busy` where too many others wait, or have waited for too long.
+    /// `Busy` if too many others are waiting, or the wait takes too long.
     pub(super) async fn turn(&self) -> Result<Turn<'_>, CatalogError> {
         let busy = |_| CatalogError::Busy;
         let request = self.requests.try_acquire().map_err(busy)?;
@@ -73,7 +73,7 @@ mod tests {
     use tokio::sync::watch;
     use tokio::task::JoinSet;
 
-    /// A node that counts what it is asked and answers nothing.
+    /// A node that counts requests and never answers.
     struct Silent(Arc<AtomicUsize>);
 
     impl Transport for Silent {

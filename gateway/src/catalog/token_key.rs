@@ -13,7 +13,7 @@ const KEY_BYTES: usize = 32;
 const ATTEMPTS_MAX: usize = 8;
 
 impl Catalog {
-    /// The key that seals the continuation tokens of listings. Once made it never changes.
+    /// The key that seals the continuation tokens of listings. Once created, it never changes.
     ///
     /// # Errors
     /// Where the register could not be read or written.
@@ -21,7 +21,7 @@ impl Catalog {
         self.secret(LISTINGS, &self.token_key).await
     }
 
-    /// The key that seals the tokens of temporary credentials. Once made it never changes.
+    /// The key that seals the tokens of temporary credentials. Once created, it never changes.
     ///
     /// # Errors
     /// As [`Catalog::token_key`].
@@ -29,12 +29,12 @@ impl Catalog {
         self.secret(SESSIONS, &self.session_key).await
     }
 
-    /// To be taken before something is read that is to be kept as long as access keys are.
+    /// Take this before reading something that will be cached for as long as access keys are.
     pub(crate) fn turn(&self) -> Turn {
         self.keys.turn()
     }
 
-    /// Whether what was read after `turn` was taken still counts.
+    /// Whether data read after `turn` was taken is still valid.
     pub(crate) fn still_holds(&self, turn: Turn) -> bool {
         self.keys.holds(turn, self.moment())
     }
@@ -59,7 +59,7 @@ impl Catalog {
                 secret,
                 extensions: Vec::new(),
             };
-            // Read again either way: what the register holds is the key, whoever wrote it.
+            // Read again either way: the register holds the key, whoever wrote it.
             let (Swap::Done | Swap::Changed) =
                 self.registers.swap(register, &found, Some(&record)).await?;
         }

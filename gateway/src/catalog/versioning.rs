@@ -11,7 +11,7 @@ use crate::s3::versioning::Versioning;
 use ringfort_wire::form::Form;
 
 impl BucketRecord {
-    /// What the record says.
+    /// The versioning state stored in the record.
     ///
     /// # Errors
     /// Where it says what no release has written.
@@ -41,7 +41,7 @@ impl BucketRecord {
 }
 
 impl Catalog {
-    /// Whether versions may be stored: every process of the cluster can read them.
+    /// Whether versions may be stored, that is, whether every process in the cluster can read them.
     #[must_use]
     pub fn may_have_versions(&self) -> bool {
         let forms = [Form::VERSIONS, Form::BUCKET_VERSIONING];
@@ -49,7 +49,7 @@ impl Catalog {
         layout.is_some_and(|layout| forms.iter().all(|form| form.may_be_written(&layout)))
     }
 
-    /// Changes what becomes of the objects that are replaced from now on.
+    /// Changes what happens to objects that are replaced from now on.
     ///
     /// # Errors
     /// `NoSuchBucket`; or where the register or the rows' nodes could not be asked: then whoever meets the bucket next ends
@@ -73,8 +73,8 @@ impl Catalog {
         .await
     }
 
-    /// Changes how requests to a bucket are judged. `change` says what its record becomes, with the next generation on the way;
-    /// `None`: it is so already.
+    /// Changes how requests to a bucket are checked. `change` returns the new record, which begins raising the next generation,
+    /// or `None` if nothing needs to change.
     ///
     /// # Errors
     /// Those of `change`; `NoSuchBucket`; or where the register or the rows' nodes could not be asked: then whoever meets the

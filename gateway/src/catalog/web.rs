@@ -22,7 +22,7 @@ impl BucketRecord {
             .map_err(|error| RecordError::Malformed(format!("its CORS rules: {error}")))
     }
 
-    /// The website that the bucket is; `None`: it is none.
+    /// The bucket's website configuration; `None`: it has none.
     ///
     /// # Errors
     /// Where it does not read back.
@@ -50,7 +50,7 @@ impl BucketRecord {
 }
 
 impl Catalog {
-    /// The bucket as it is kept in mind, however old that is.
+    /// The cached bucket, however stale.
     #[must_use]
     pub fn remembered_bucket(&self, name: &BucketName) -> Option<Arc<Bucket>> {
         self.live.get(name)
@@ -69,7 +69,7 @@ impl Catalog {
         .await
     }
 
-    /// Makes a website of a bucket; `None`: it is none any more.
+    /// Replaces a bucket's website configuration; `None` removes it.
     ///
     /// # Errors
     /// As [`Catalog::set_cors`].
@@ -86,7 +86,7 @@ impl Catalog {
         .await
     }
 
-    /// Gives a bucket that was brought back its CORS rules and its website; or says why not.
+    /// Restores a bucket's CORS rules and website. Returns the reason if that fails.
     pub(crate) async fn restore_web(
         &self,
         bucket: &Bucket,

@@ -1,4 +1,4 @@
-//! The body of an HTML form: its fields in front, and then its file, which is read like any other body.
+//! The body of an HTML form: first its fields, then its file, which is read like any other body.
 
 use super::body::Incoming;
 use crate::s3::error::S3Error;
@@ -6,17 +6,17 @@ use crate::s3::form::{FileReader, Form, FormReader};
 use bytes::Bytes;
 use std::collections::VecDeque;
 
-/// The file of a form, as far as it has come.
+/// The part of a form's file that has arrived so far.
 pub(super) struct FormFile {
     reader: FileReader,
     ready: VecDeque<Bytes>,
 }
 
 impl Incoming {
-    /// Reads the fields. What is left of the body is the file.
+    /// Reads the fields. The rest of the body is the file.
     ///
     /// # Errors
-    /// As reading the body, and as [`FormReader`].
+    /// Any error from reading the body, or from [`FormReader`].
     pub(crate) async fn form(mut self, boundary: &str) -> Result<(Form, Self), S3Error> {
         let mut front = FormReader::new(boundary);
         while let Some(raw) = self.next().await? {
@@ -33,7 +33,7 @@ impl Incoming {
         Err(front.refuse_end())
     }
 
-    /// The next bytes of the file; `None` at the end of a whole form.
+    /// The next bytes of the file; `None` once the form has ended properly.
     pub(super) async fn next_of_file(&mut self) -> Result<Option<Bytes>, S3Error> {
         loop {
             if let Some(piece) = self.file.as_mut().and_then(|file| file.ready.pop_front()) {

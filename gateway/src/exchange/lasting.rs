@@ -1,8 +1,8 @@
-//! The body of an answer whose document is still being made: white space until it is there.
+//! The body of an answer whose document is still being produced: whitespace until it is ready.
 //!
-//! S3 keeps clients and proxies from giving up so (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_CopyObject.html>,
-//! <https://docs.aws.amazon.com/AmazonS3/latest/API/API_CompleteMultipartUpload.html>). The XML declaration goes first,
-//! for nothing may stand before it.
+//! This is how S3 keeps clients and proxies waiting (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_CopyObject.html>,
+//! <https://docs.aws.amazon.com/AmazonS3/latest/API/API_CompleteMultipartUpload.html>). The XML declaration is sent first,
+//! because nothing may precede it.
 
 use crate::s3::error::ErrorCode;
 use crate::s3::xml::write::DECLARATION;
@@ -14,22 +14,22 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::time::{Instant, Sleep, sleep};
 
-/// How often something is sent. Clients and proxies give up after 30 s of silence and more.
+/// How often a space is sent. Clients and proxies give up after 30 s or more of silence.
 const EVERY: Duration = Duration::from_secs(5);
 
-/// A document to come.
+/// A pending document.
 pub(crate) struct Lasting {
-    /// The document with its declaration; `None`: there will be none, and the answer must not look whole.
+    /// The document with its declaration; `None`: there will be none, and the answer must not look complete.
     document: BoxFuture<'static, Option<Bytes>>,
     next: Option<Pin<Box<Sleep>>>,
     error: Option<Outcome>,
 }
 
-/// The error that the request ends with, if it does.
+/// The error that the request ends with, if any.
 pub(crate) type Outcome = BoxFuture<'static, Option<ErrorCode>>;
 
 impl Lasting {
-    /// White space until the document is there. `error`: how it ends, for the log.
+    /// Sends whitespace until the document is ready. `error`: the outcome, for the log.
     pub(crate) fn new(
         document: impl Future<Output = Option<Bytes>> + Send + 'static,
         error: impl Future<Output = Option<ErrorCode>> + Send + 'static,
@@ -41,7 +41,7 @@ impl Lasting {
         }
     }
 
-    /// How the request ends, for whoever notes it; once.
+    /// The request's outcome, for the log. It can be taken only once.
     pub(crate) fn take_outcome(&mut self) -> Option<Outcome> {
         self.error.take()
     }

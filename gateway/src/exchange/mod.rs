@@ -1,6 +1,6 @@
-//! What the server and the operations hand each other: bodies that arrive, answers, and why there is none.
+//! What the server and the operations pass to each other: request bodies, answers and errors.
 //!
-//! Promises: a body counts once it is verified whole; an answer whose bytes end early never looks whole.
+//! Guarantees: a body is used only once it is fully verified; a truncated answer never looks complete.
 
 mod answer;
 mod body;

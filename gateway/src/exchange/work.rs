@@ -15,9 +15,9 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// How long an answer may take and still have the status of its outcome.
+/// How long an answer is held back so that its status can still reflect the outcome.
 const MOMENT: Duration = Duration::from_secs(5);
-/// The same while the request may still be refused: less than any SDK waits (AWS' for Java: 30 s).
+/// The same while the request may still be refused: shorter than any SDK's timeout (AWS SDK for Java: 30 s).
 const JUDGED_WITHIN: Duration = Duration::from_secs(20);
 /// How long a slow success is kept for a client that has timed out and retries.
 const KEPT: Duration = Duration::from_secs(60);
@@ -38,7 +38,7 @@ impl Stage {
     }
 }
 
-/// A good answer.
+/// A successful answer.
 #[derive(Clone, Debug)]
 pub(crate) struct Made {
     headers: HeaderMap,
@@ -68,12 +68,12 @@ impl Made {
 #[derive(Default)]
 pub(crate) struct Work {
     stage: watch::Sender<Stage>,
-    /// Has a receiver for each that waits for the outcome, or may come for it.
+    /// Has one receiver for each caller that is waiting for the outcome or may come back for it.
     wanted: watch::Sender<()>,
 }
 
 impl Work {
-    /// The request is not refused: from here on it may take long.
+    /// Marks the request as accepted: from here on it may take a long time.
     pub(crate) fn begin(&self) {
         self.stage.send_replace(Stage::Working);
     }
@@ -85,8 +85,8 @@ impl Work {
         }
     }
 
-    /// Goes on for as long as somebody waits for the outcome, or may come back for it. For what can be dropped at any
-    /// moment.
+    /// Runs `work` for as long as somebody is waiting for the outcome or may come back for it. `work` must be safe to cancel at
+    /// any point.
     pub(crate) async fn while_wanted<T>(
         &self,
         work: impl Future<Output = Result<T, Failure>>,
@@ -107,13 +107,13 @@ pub(crate) struct Waiting {
 }
 
 impl Waiting {
-    /// The outcome, if it is ready before the client must hear something.
+    /// The outcome, if it is ready before something must be sent to the client.
     pub(crate) async fn for_a_moment(&mut self, began: Instant) -> Option<Result<Made, S3Error>> {
         let is_begun = |stage: &Stage| !matches!(stage, Stage::Judged);
         let begun = timeout_at(began + JUDGED_WITHIN, self.stage.wait_for(is_begun)).await;
         if begun.is_ok_and(|begun| begun.is_ok()) {
             let done = self.stage.wait_for(Stage::is_done);
-            // Elapsed, or the process ends: the stage says which.
+            // Done, timed out or shutting down: the stage tells which.
             let _ = timeout_at(began + MOMENT, done).await;
         }
         match &*self.stage.borrow() {
@@ -126,7 +126,7 @@ impl Waiting {
 pub(crate) async fn outcome(mut stage: watch::Receiver<Stage>) -> Result<Made, S3Error> {
     match stage.wait_for(Stage::is_done).await.as_deref() {
         Ok(Stage::Done(outcome)) => outcome.clone(),
-        // The task is gone without a word: the process ends.
+        // The task ended without an outcome: the process is shutting down.
         Ok(_) | Err(_) => Err(ErrorCode::InternalError.into()),
     }
 }
@@ -136,7 +136,7 @@ pub(crate) async fn outcome(mut stage: watch::Receiver<Stage>) -> Result<Made, S
 pub(crate) struct WorkRegistry(Mutex<HashMap<InvocationDigest, Waiting>>);
 
 impl WorkRegistry {
-    /// Begins the work, unless an earlier try of the same call has.
+    /// Starts the work, unless an earlier attempt of the same call already has.
     pub(crate) fn enter(
         self: &Arc<Self>,
         call: Option<InvocationDigest>,
@@ -172,7 +172,7 @@ impl WorkRegistry {
     fn leave(&self, call: &InvocationDigest, own: &Work) {
         let mut works = self.0.lock();
         let stage = own.stage.subscribe();
-        // A later try may have begun anew behind a failure.
+        // After a failure, a later attempt may have replaced the entry.
         if works
             .get(call)
             .is_some_and(|kept| kept.stage.same_channel(&stage))

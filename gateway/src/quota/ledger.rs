@@ -1,5 +1,5 @@
-//! What a gateway knows of how much a bucket or an account holds: the last count of the storage nodes, and what it has written
-//! itself since that began.
+//! A gateway's view of how much a bucket or an account holds: the storage nodes' last count, plus what the gateway has written
+//! since that count began.
 
 use crate::catalog::Quota;
 use ringfort_wire::message::Usage;
@@ -7,7 +7,7 @@ use std::ops::{AddAssign, Neg};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// By how much a write changes what is held.
+/// How much a write changes the usage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Growth {
     pub(crate) objects: i64,
@@ -15,7 +15,7 @@ pub(crate) struct Growth {
 }
 
 impl Growth {
-    /// That of a body of so many bytes.
+    /// The growth from a body of `size` bytes.
     pub(crate) fn of_bytes(size: u64) -> Self {
         Self {
             objects: 0,
@@ -23,7 +23,7 @@ impl Growth {
         }
     }
 
-    /// That of a new object.
+    /// The growth from a new object.
     pub(crate) fn of_object(size: u64) -> Self {
         Self {
             objects: 1,
@@ -53,25 +53,25 @@ impl Neg for Growth {
 /// The ledger of one bucket or account.
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
-    /// The last count; `None`: nobody could tell yet.
+    /// The last count; `None`: no count has succeeded yet.
     counted: Option<Usage>,
-    /// What was written since that count began. The count may have met some of it, so this errs on the high side.
+    /// What was written since that count began. The count may include some of it, so this errs on the high side.
     since: Growth,
-    /// Of this, what was written since the count began that is under way.
+    /// The part of `since` that was written after the count in progress began.
     during: Growth,
-    /// What writes under way will add.
+    /// What writes in progress will add.
     open: Growth,
     began: Option<Instant>,
 }
 
 impl Ledger {
-    /// A count begins.
+    /// Records that a count has begun.
     pub(super) fn begin(&mut self, now: Instant) {
         self.began = Some(now);
         self.during = Growth::default();
     }
 
-    /// It has ended; `None`: nobody could tell.
+    /// Records the result of the count; `None`: it failed.
     pub(super) fn end(&mut self, counted: Option<Usage>) {
         if counted.is_some() {
             self.counted = counted;
@@ -83,14 +83,14 @@ impl Ledger {
         self.counted.is_some()
     }
 
-    /// Whether the last count began so long ago.
+    /// Whether the last count began at least `age` ago.
     pub(super) fn is_older_than(&self, age: Duration, now: Instant) -> bool {
         self.began
             .is_none_or(|began| now.saturating_duration_since(began) >= age)
     }
 
-    /// Whether a write fits into a quota. One that makes nothing larger always does; and while nobody can tell how much is
-    /// held, every one does.
+    /// Whether a write fits into a quota. A write that increases nothing always fits, and so does every write while the usage is
+    /// unknown.
     pub(super) fn fits(&self, quota: Quota, growth: Growth) -> bool {
         let Some(counted) = self.counted else {
             return true;
@@ -111,7 +111,7 @@ impl Ledger {
             )
     }
 
-    /// A write takes its room, if it fits.
+    /// Reserves room for a write, if it fits.
     pub(super) fn take(&mut self, quota: Quota, growth: Growth) -> bool {
         let fits = self.fits(quota, growth);
         if fits {
@@ -120,12 +120,12 @@ impl Ledger {
         fits
     }
 
-    /// A write does not need the room that it took.
+    /// Releases the room that a write reserved.
     pub(super) fn give_back(&mut self, growth: Growth) {
         self.open += -growth;
     }
 
-    /// Something was written, or deleted.
+    /// Records a write or a deletion.
     pub(super) fn note(&mut self, growth: Growth) {
         self.since += growth;
         self.during += growth;

@@ -1,8 +1,8 @@
-//! Keeps quotas: of buckets, and of the accounts that own them.
+//! Enforces the quotas of buckets and of the accounts that own them.
 //!
-//! How much is held, the storage nodes count. A gateway asks them while there are writes, every few seconds, and adds what it
-//! writes itself (`ledger`). Before it refuses a write it asks once more, so that room made through another gateway is seen.
-//! A write takes its room in the round that decides it, on the value that it replaces.
+//! The storage nodes count the usage. While there are writes, a gateway asks them every few seconds and adds its own writes
+//! (`ledger`). Before it refuses a write, it asks once more, so that it sees room freed through another gateway. A write reserves
+//! its room in the round that decides it, based on the value that it replaces.
 
 mod ledger;
 
@@ -23,13 +23,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
-/// What is known is good for so long.
+/// How long a count or an account's quota stays fresh.
 const GOOD_FOR: Duration = Duration::from_secs(5);
-/// Before a write is refused: for so long.
+/// How fresh a count must be before a write is refused.
 const GOOD_FOR_REFUSALS: Duration = Duration::from_secs(1);
-/// A write waits so long for an answer: nobody is to be kept from writing because a quota cannot be looked up.
+/// How long a write waits for a lookup or a count: a quota that cannot be looked up must not block writes.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// Buckets and accounts that are remembered.
+/// How many buckets and accounts are remembered.
 const REMEMBERED: usize = 10_000;
 
 /// Who has a quota.
@@ -39,15 +39,15 @@ enum Holder {
     Account(String),
 }
 
-/// What is known of a holder.
+/// What is known about a holder.
 #[derive(Debug, Default)]
 struct Held {
     ledger: Mutex<Ledger>,
-    /// Held by the one who counts.
+    /// Locked during a count.
     counting: tokio::sync::Mutex<()>,
 }
 
-/// The quota of an account, when it was looked up last.
+/// An account's quota as of its last lookup.
 #[derive(Clone, Copy, Debug)]
 struct Known {
     quota: Quota,
@@ -56,7 +56,7 @@ struct Known {
 
 type Listed = (Instant, Arc<Vec<Arc<Bucket>>>);
 
-/// The quotas that a gateway keeps.
+/// The quotas that a gateway enforces.
 pub(crate) struct Quotas {
     catalog: Catalog,
     held: Mutex<HashMap<Holder, Arc<Held>>>,
@@ -65,7 +65,7 @@ pub(crate) struct Quotas {
     listed: tokio::sync::Mutex<Option<Listed>>,
 }
 
-/// One quota that a write has to keep.
+/// One quota that a write must respect.
 #[derive(Clone)]
 struct Limit {
     quota: Quota,
@@ -74,7 +74,7 @@ struct Limit {
     bucket: BucketRef,
 }
 
-/// The room that one write takes. What was taken and not [kept](Room::keep_if) is free again when this goes.
+/// The room that one write reserves. Unless it is [kept](Room::keep_if), it is released on drop.
 pub(crate) struct Room {
     limits: Vec<Limit>,
     taken: Mutex<Growth>,
@@ -118,9 +118,9 @@ impl Quotas {
         }
     }
 
-    /// As [`Quotas::room`], before a write is refused: what may be outdated is looked up and counted once more.
+    /// Like [`Quotas::room`], but first refreshes whatever may be stale. Used before refusing a write.
     pub(crate) async fn room_now(self: &Arc<Self>, bucket: &Bucket) -> Room {
-        // What is known already stands where nobody answers.
+        // If the lookup gets no answer, the known quota stands.
         drop(timeout(PATIENCE, self.look_up(&bucket.owner)).await);
         let room = self.room(bucket).await;
         for limit in &room.limits {
@@ -146,20 +146,20 @@ impl Quotas {
     fn held(&self, holder: &Holder) -> Arc<Held> {
         let mut all = self.held.lock();
         if all.len() >= REMEMBERED && !all.contains_key(holder) {
-            // Those that nobody writes to; the others would lose count of what is under way.
+            // Evict only those with no writes in progress; the others would lose their reservations.
             all.retain(|_, held| Arc::strong_count(held) > 1);
         }
         Arc::clone(all.entry(holder.clone()).or_default())
     }
 
-    /// The quota of an account, as it was a few seconds ago. An account whose quota cannot be looked up is not kept from
-    /// writing: the last one that is known counts.
+    /// An account's quota, as of a few seconds ago. If it cannot be looked up, writes are not blocked: the last known quota
+    /// applies.
     async fn of_account(self: &Arc<Self>, account: &str) -> Quota {
         let known = self.accounts.lock().get(account).copied();
         match known {
             Some(known) if known.at.elapsed() < GOOD_FOR => known.quota,
             Some(known) => {
-                // The next writes need not look, too.
+                // Mark it fresh, so that the next writes do not start lookups too.
                 self.know(account, known.quota);
                 let (quotas, account) = (Arc::clone(self), account.to_owned());
                 tokio::spawn(async move { quotas.look_up(&account).await });
@@ -168,7 +168,7 @@ impl Quotas {
             None => {
                 let looked_up = timeout(PATIENCE, self.look_up(account)).await;
                 let quota = looked_up.unwrap_or_default();
-                // Where nobody answered, the next writes do not wait, too.
+                // Cache it even if nobody answered, so that the next writes do not wait too.
                 self.know(account, quota);
                 quota
             }
@@ -197,8 +197,8 @@ impl Quotas {
         accounts.insert(account.to_owned(), Known { quota, at });
     }
 
-    /// How much the buckets of an account hold together. The list of all buckets serves all accounts for a while; one that is
-    /// made meanwhile counts with the next.
+    /// The total usage of an account's buckets. All accounts share one cached list of buckets, so a new bucket counts only once
+    /// that list is refreshed.
     async fn of_buckets(&self, account: &str) -> Result<Option<Usage>, CatalogError> {
         let mut listed = self.listed.lock().await;
         let buckets = match &*listed {
@@ -213,7 +213,7 @@ impl Quotas {
         Ok(usage_of(&self.catalog, &buckets, account).await)
     }
 
-    /// Has the nodes count where that is due. That is waited for where nothing is known, or nothing of late.
+    /// Has the nodes count if that is due. Waits for the result only if there is no recent count.
     async fn refresh(self: &Arc<Self>, limit: &Limit) {
         let (is_known, is_due) = {
             let (ledger, now) = (limit.held.ledger.lock(), Instant::now());
@@ -226,18 +226,18 @@ impl Quotas {
         let (quotas, limit) = (Arc::clone(self), limit.clone());
         let counting = tokio::spawn(async move { quotas.count(&limit, GOOD_FOR).await });
         if !is_known {
-            // It goes on by itself.
+            // After the timeout, the count continues in the background.
             drop(timeout(PATIENCE, counting).await);
         }
     }
 
-    /// Counts anew, unless a count has begun within `good_for`, maybe while this one waited for its turn.
+    /// Counts again, unless a count began within `good_for`, possibly while this one waited for its turn.
     async fn count(&self, limit: &Limit, good_for: Duration) {
         let asked = Instant::now();
         let _turn = limit.held.counting.lock().await;
         {
             let (mut ledger, now) = (limit.held.ledger.lock(), Instant::now());
-            // One that has begun while this one waited will do.
+            // A count that began while this one waited is good enough.
             let good_for = good_for.max(now.saturating_duration_since(asked));
             if !ledger.is_older_than(good_for, now) {
                 return;
@@ -261,7 +261,7 @@ impl Quotas {
     }
 }
 
-/// How much the buckets of an account hold together; `None`: nobody can tell yet.
+/// The total usage of an account's buckets; `None`: it is not known yet.
 async fn usage_of(catalog: &Catalog, buckets: &[Arc<Bucket>], account: &str) -> Option<Usage> {
     let of_account = buckets.iter().filter(|bucket| bucket.owner == account);
     let references: Vec<BucketRef> = of_account.map(|bucket| bucket.reference).collect();
@@ -273,12 +273,12 @@ async fn usage_of(catalog: &Catalog, buckets: &[Arc<Bucket>], account: &str) -> 
 }
 
 impl Room {
-    /// Whether a write fits, by what is known.
+    /// Whether a write fits, as far as is known.
     pub(crate) fn has(&self, growth: Growth) -> bool {
         self.limits.iter().all(|limit| limit.fits(growth))
     }
 
-    /// The same, for a write that is refused otherwise.
+    /// The same, but returns the error for a write that does not fit.
     ///
     /// # Errors
     /// `QuotaExceeded`.
@@ -287,7 +287,7 @@ impl Room {
         exceeded.map_or(Ok(()), |limit| Err(limit.refuse()))
     }
 
-    /// Takes the room for a write, in place of what it took before.
+    /// Reserves the room for a write, replacing its earlier reservation.
     ///
     /// # Errors
     /// `QuotaExceeded`.
@@ -354,14 +354,14 @@ impl Limit {
     }
 }
 
-/// By how much an object of `size` bytes changes what its bucket holds, over what its key holds.
+/// How much an object of `size` bytes changes its bucket's usage, given what its key holds now.
 pub(crate) fn growth_of(versioning: Versioning, there: Option<&KeyState>, size: u64) -> Growth {
     let mut growth = Growth::of_object(size);
     growth += replaced(versioning, there);
     growth
 }
 
-/// What goes when something takes the place of what a key holds: a new object, or a delete marker.
+/// The usage that is freed when a new object or a delete marker replaces what a key holds.
 pub(crate) fn replaced(versioning: Versioning, there: Option<&KeyState>) -> Growth {
     let goes = |state: &&KeyState| match versioning {
         Versioning::Unversioned => true,

@@ -24,8 +24,8 @@ impl Catalog {
         format!("{begin}{}", draw_id(&random))
     }
 
-    /// Ends a change of rights: every gateway goes by it. Also where there was nothing to change, for an earlier try may have made
-    /// the change, and ended before this.
+    /// Completes a change of rights by waiting until every gateway enforces it. Waits even if there was nothing to change: an
+    /// earlier attempt may have made the change and stopped before this step.
     pub(super) async fn settled<T>(&self, changed: Done<T>) -> Done<T> {
         match &changed {
             Ok(_) | Err(IdentityError::NoSuchEntity(_) | IdentityError::LimitExceeded(_)) => {
@@ -36,7 +36,7 @@ impl Catalog {
         changed
     }
 
-    /// Makes a user or a group, without any rights.
+    /// Creates a user or a group, without any rights.
     ///
     /// # Errors
     /// `AlreadyExists`, `Invalid`; or where the register could not be changed.
@@ -83,7 +83,7 @@ impl Catalog {
         })
     }
 
-    /// Sets tags of a user or a group, and removes those of the keys in `gone`.
+    /// Sets tags on a user or a group, and removes the tags whose keys are in `gone`.
     ///
     /// # Errors
     /// `NoSuchEntity`, `Invalid`, `LimitExceeded`; or where the register could not be changed.
@@ -98,7 +98,7 @@ impl Catalog {
         self.settled(changed).await.map(drop)
     }
 
-    /// The same of a managed policy. Nothing goes by them.
+    /// The same for a managed policy. No decision depends on its tags.
     ///
     /// # Errors
     /// As [`Catalog::set_tags`].
@@ -123,7 +123,7 @@ impl Catalog {
         Ok(users)
     }
 
-    /// Puts a user into a group, or takes it out.
+    /// Adds a user to a group, or removes it.
     ///
     /// # Errors
     /// `NoSuchEntity`, `LimitExceeded`; or where a register could not be read or changed.
@@ -147,7 +147,7 @@ impl Catalog {
         self.settled(changed).await.map(drop)
     }
 
-    /// Gives a user or a group a policy of its own, in place of one of the same name.
+    /// Gives a user or a group an inline policy, replacing any with the same name.
     ///
     /// # Errors
     /// `NoSuchEntity`, `MalformedPolicy`, `LimitExceeded`, `Invalid`; or where the register could not be changed.
@@ -170,7 +170,7 @@ impl Catalog {
         self.settled(changed).await.map(drop)
     }
 
-    /// Takes such a policy away.
+    /// Deletes an inline policy.
     ///
     /// # Errors
     /// `NoSuchEntity`; or where the register could not be changed.
@@ -187,7 +187,7 @@ impl Catalog {
         self.settled(changed).await.map(drop)
     }
 
-    /// The link to a managed policy: one of the account's, or of AWS's.
+    /// The link to a managed policy: one of the account's, or one of AWS's.
     ///
     /// # Errors
     /// `NoSuchEntity`; or where the register could not be read.
@@ -208,7 +208,7 @@ impl Catalog {
     /// `NoSuchEntity`, `LimitExceeded`; or where the register could not be changed.
     pub async fn attach(&self, whose: (&str, Kind, &str), policy: &Link) -> Done<()> {
         let change = |identity: &mut Identity| {
-            // A policy cannot be renamed, so another one of this name is gone. AWS's may share a name with the account's.
+            // Policies cannot be renamed, so any other with this name was deleted. AWS's may share a name with the account's.
             let is_gone =
                 |link: &Link| link.name == policy.name && link.is_of_aws() == policy.is_of_aws();
             identity.attached.retain(|link| !is_gone(link));

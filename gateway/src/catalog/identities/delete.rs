@@ -8,7 +8,7 @@ use crate::catalog::{Catalog, CatalogError};
 type Done<T> = Result<T, IdentityError>;
 
 impl Catalog {
-    /// Deletes a user or a group that has nothing any more: no keys, groups, members or policies.
+    /// Deletes a user or a group that has no keys, groups, members or policies left.
     ///
     /// # Errors
     /// `NoSuchEntity`, `DeleteConflict`; or where the register could not be changed.
@@ -38,8 +38,8 @@ impl Catalog {
         Err(CatalogError::Busy.into())
     }
 
-    /// What has to be done before a user or a group can be deleted. What it names may be gone: a change that was cut short leaves
-    /// such names behind, and no client could remove them.
+    /// What must be done before a user or a group can be deleted. Dangling links are ignored: an interrupted change leaves them
+    /// behind, and no client could remove them.
     async fn still_has(
         &self,
         kind: Kind,
@@ -70,7 +70,7 @@ impl Catalog {
         Ok(None)
     }
 
-    /// Deletes a user with its keys, or a group, whatever it has. Its access ends with it.
+    /// Deletes a user with its keys, or a group, regardless of what it still has. Its access ends with it.
     ///
     /// # Errors
     /// `NoSuchEntity`; or where a register could not be changed: then it should be repeated.
@@ -82,7 +82,7 @@ impl Catalog {
         self.settled(removed).await
     }
 
-    /// Members first: whatever is cut short can be repeated as long as the group is there.
+    /// Removes the members first: an interrupted deletion can be repeated as long as the group exists.
     async fn remove_group(&self, account: &str, name: &str) -> Done<()> {
         let group = self.identity(account, Kind::Group, name).await?;
         for member in self.members(&group).await? {
@@ -100,7 +100,7 @@ impl Catalog {
         self.remove_identity(whose, |_| Ok(())).await.map(drop)
     }
 
-    /// The user first: it must not get new keys meanwhile.
+    /// Removes the user first, so that it cannot get new keys meanwhile.
     async fn remove_with_keys(&self, whose: (&str, Kind, &str)) -> Done<()> {
         let (account, _, name) = whose;
         match self.remove_identity(whose, |_| Ok(())).await {
@@ -113,7 +113,7 @@ impl Catalog {
                 Ok(())
             }
             Err(error @ IdentityError::NoSuchEntity(_)) => {
-                // An earlier try may have ended before this.
+                // An earlier attempt may have stopped before this step.
                 self.forget_keys_of_deleted(account, name).await?;
                 Err(error)
             }
@@ -127,7 +127,7 @@ impl Catalog {
             let Some(link) = link.filter(|link| key.owner == account && link.name == user) else {
                 continue;
             };
-            // A user that was renamed may still be called so by its keys.
+            // The keys of a renamed user may still carry its old name.
             if self.identity_by(account, Kind::User, link).await?.is_none() {
                 self.forget_key(&key.id).await?;
             }

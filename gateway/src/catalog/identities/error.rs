@@ -5,22 +5,22 @@ use crate::catalog::CatalogError;
 /// Why a user, a group or a policy could not be read or changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IdentityError {
-    /// What is named is not there.
+    /// The named entity does not exist.
     #[error("{0}")]
     NoSuchEntity(String),
-    /// Something of this name is there already.
+    /// An entity with this name already exists.
     #[error("{0}")]
     AlreadyExists(String),
-    /// Something still hangs on what is to be deleted.
+    /// Something still depends on the entity to be deleted.
     #[error("{0}")]
     DeleteConflict(String),
-    /// There would be more than a record holds.
+    /// A limit on size or number would be exceeded.
     #[error("{0}")]
     LimitExceeded(String),
-    /// The document is no policy.
+    /// The document is not a valid policy.
     #[error("{0}")]
     MalformedPolicy(String),
-    /// A name, a path or another value cannot be.
+    /// A name, a path or another value is invalid.
     #[error("{0}")]
     Invalid(String),
     /// A register could not be read or changed.

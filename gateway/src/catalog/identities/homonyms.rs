@@ -8,7 +8,7 @@ use crate::catalog::key_rules::check_owner;
 use crate::catalog::{AccessKey, Catalog, NewKey};
 
 impl Catalog {
-    /// Refuses a key without a user if policies would take it for an existing user.
+    /// Refuses a key without a user if policies would mistake it for an existing user.
     ///
     /// # Errors
     /// `AlreadyExists`; or if the user could not be read.
@@ -33,7 +33,7 @@ impl Catalog {
         }
     }
 
-    /// Refuses a name for a user by which policies mean an access key: the user would get what they grant the key.
+    /// Refuses a user name that policies already use for an access key: the user would get the key's rights.
     ///
     /// # Errors
     /// `AlreadyExists`; or where the access keys could not be read.

@@ -3,7 +3,7 @@
 use super::record::{Link, ManagedPolicy, PolicyVersion};
 use ringfort_wire::manifest::Extensions;
 
-/// What stands for an id in links to them.
+/// The placeholder id in links to them.
 const ID: &str = "aws";
 
 /// Name and document of each.
@@ -34,7 +34,7 @@ const AWS_POLICIES: [(&str, &str); 6] = [
     ),
 ];
 
-/// 2015-02-06, the day of the first of them.
+/// 2015-02-06, the day on which the first of them was created.
 const CREATED_MS: u64 = 1_423_180_800_000;
 
 /// All of them, by name.
@@ -61,7 +61,7 @@ pub fn aws_policies() -> Vec<ManagedPolicy> {
     policies.collect()
 }
 
-/// The link to a policy of this name.
+/// The link to the policy with this name.
 pub(super) fn link_to(name: &str) -> Option<Link> {
     let mut policies = AWS_POLICIES.iter();
     let found = policies.find(|(known, _)| *known == name);
@@ -71,7 +71,7 @@ pub(super) fn link_to(name: &str) -> Option<Link> {
     })
 }
 
-/// The document that a link leads to, if it is to one of these.
+/// The document that a link points to, if it is one of these policies.
 pub(super) fn document_of(link: &Link) -> Option<&'static str> {
     let mut policies = AWS_POLICIES.iter();
     let found = policies.find(|(name, _)| link.id == ID && *name == link.name);
@@ -79,7 +79,7 @@ pub(super) fn document_of(link: &Link) -> Option<&'static str> {
 }
 
 impl Link {
-    /// Whether it is to a policy of AWS, rather than to one of the account.
+    /// Whether it points to one of AWS's policies rather than one of the account's.
     #[must_use]
     pub fn is_of_aws(&self) -> bool {
         self.id == ID

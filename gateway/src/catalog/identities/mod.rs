@@ -1,9 +1,9 @@
-//! Users, groups, roles and managed policies of accounts: a register each, at `identity/<account>/<kind>/<name in lower case>`.
+//! Accounts' users, groups, roles and managed policies: one register each, at `identity/<account>/<kind>/<name in lower case>`.
 //!
-//! A user's record names its groups, its policies and its keys; nothing points the other way. Whoever points at something names
-//! its id too: a user, group or policy that is made anew under an old name inherits nothing. What cached access keys may do by
-//! all this is read with them ([`principal`]), so every change ends as the deletion of a key does: it is answered once no
-//! gateway goes by what was before.
+//! A user's record names its groups, its policies and its keys; nothing points the other way. Every link includes the target's
+//! id, so a user, group or policy that is recreated under an old name inherits nothing. The resulting rights are read and cached
+//! with each access key ([`principal`]), so every change ends like the deletion of a key: it is answered once no gateway uses the
+//! old rights.
 
 mod change;
 mod delete;

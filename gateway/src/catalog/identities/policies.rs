@@ -8,7 +8,7 @@ use crate::catalog::{Catalog, CatalogError};
 use ringfort_wire::manifest::Extensions;
 
 impl Catalog {
-    /// Makes a managed policy.
+    /// Creates a managed policy.
     ///
     /// # Errors
     /// `AlreadyExists`, `MalformedPolicy`, `Invalid`; or where the register could not be changed.
@@ -50,8 +50,8 @@ impl Catalog {
         Ok(policy)
     }
 
-    /// Gives a managed policy a new version. `makes_room`: where there are as many as there can be, the oldest one that does not
-    /// count goes.
+    /// Adds a version to a managed policy. `makes_room`: if the policy has the maximum number of versions, delete the oldest one
+    /// that is not the default.
     ///
     /// # Errors
     /// `NoSuchEntity`, `MalformedPolicy`, `LimitExceeded`; or where the register could not be changed.
@@ -98,7 +98,7 @@ impl Catalog {
         }
     }
 
-    /// Makes another version of a managed policy count.
+    /// Sets the default version of a managed policy.
     ///
     /// # Errors
     /// `NoSuchEntity`; or where the register could not be changed.
@@ -114,7 +114,7 @@ impl Catalog {
         self.settled(changed).await.map(drop)
     }
 
-    /// Deletes a version of a managed policy that does not count.
+    /// Deletes a version of a managed policy, other than the default.
     ///
     /// # Errors
     /// `NoSuchEntity`, `DeleteConflict`; or where the register could not be changed.
@@ -133,7 +133,7 @@ impl Catalog {
         self.change_policy(account, name, change).await.map(drop)
     }
 
-    /// How many users and groups have each managed policy, by its id.
+    /// The links to managed policies from the account's users, groups and roles: one per attachment.
     ///
     /// # Errors
     /// Where a register could not be read.
@@ -147,12 +147,12 @@ impl Catalog {
         Ok(links)
     }
 
-    /// Deletes a managed policy that nobody has.
+    /// Deletes a managed policy that is not attached to anything.
     ///
     /// # Errors
     /// `NoSuchEntity`, `DeleteConflict`; or where a register could not be read or changed.
     pub async fn delete_policy(&self, account: &str, name: &str) -> Done<()> {
-        // Somebody may have got it meanwhile, and had it for a moment.
+        // It may have been attached concurrently, and so have been in effect for a moment.
         let deleted = self.remove_unattached(account, name).await;
         self.settled(deleted).await
     }

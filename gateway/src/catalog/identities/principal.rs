@@ -11,19 +11,19 @@ use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_policy::Policy;
 use std::sync::Arc;
 
-/// A policy, and how it is called in explanations.
+/// A policy, and its name in explanations.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NamedPolicy {
     /// Such as `the policy "read" of group team`.
     pub name: String,
-    /// What it says.
+    /// The parsed policy.
     pub rules: Arc<Policy>,
 }
 
-/// Whoever acts by policies.
+/// A requester whose rights are decided by policies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Principal {
-    /// `User`, or what else the condition key `aws:PrincipalType` has.
+    /// The value of the condition key `aws:PrincipalType`, such as `User`.
     pub kind: &'static str,
     /// Its ARN.
     pub arn: String,
@@ -31,14 +31,14 @@ pub struct Principal {
     pub id: String,
     /// The values of `aws:PrincipalTag/…`.
     pub tags: Vec<(String, String)>,
-    /// What one of these allows is allowed. They count where the key's role is [`Role::ByPolicy`].
+    /// Any one of these can allow a request. They apply if the key's role is [`Role::ByPolicy`].
     pub policies: Vec<NamedPolicy>,
     /// Each of these must allow it as well.
     pub limits: Vec<NamedPolicy>,
 }
 
 impl Catalog {
-    /// The key with what its policies say. `None`: its user no longer exists.
+    /// The key with its policies loaded. `None`: its user no longer exists.
     pub(in crate::catalog) async fn with_principal(
         &self,
         mut key: AccessKey,
@@ -95,7 +95,7 @@ impl Catalog {
         Ok(policies)
     }
 
-    /// The policies of a user or a group by itself, its own and managed ones. A managed one that is gone says nothing.
+    /// The inline and managed policies that a user or a group has directly. Deleted managed policies are skipped.
     pub(super) async fn policies_of(
         &self,
         kind: Kind,
@@ -125,7 +125,7 @@ impl Catalog {
         Ok(policies)
     }
 
-    /// The document that a link leads to; `None`: the policy is gone.
+    /// The document that a link points to; `None`: the policy is gone.
     pub async fn document_of(
         &self,
         account: &str,
@@ -138,7 +138,7 @@ impl Catalog {
         Ok(policy.map(|policy| policy.document().to_owned()))
     }
 
-    /// The policy of the account that a link leads to; `None`: it is gone.
+    /// The account's policy that a link points to; `None`: it is gone.
     ///
     /// # Errors
     /// Where the register could not be read.
@@ -154,12 +154,12 @@ impl Catalog {
         }
     }
 
-    /// A policy for evaluation. Many have the same: it is kept once.
+    /// Parses a policy for evaluation. Many identities share a document, so it is cached once.
     pub(crate) fn named(&self, name: String, document: &str) -> Result<NamedPolicy, CatalogError> {
         if let Some(rules) = self.documents.get(document) {
             return Ok(NamedPolicy { name, rules });
         }
-        // It was checked when it was set: by a release that knows more.
+        // It was validated when it was set, so a failure here means that a newer release set it.
         let rules = Policy::parse_of_identity(document).map_err(|why| CatalogError::Record {
             register: name.clone(),
             source: RecordError::Malformed(why.to_string()),

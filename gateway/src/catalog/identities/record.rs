@@ -1,4 +1,4 @@
-//! What is stored of users, groups, managed policies, and of access keys beyond what the first release knew.
+//! The stored form of users, groups and managed policies, and of the access key fields added after the first release.
 
 use crate::catalog::record::{KeyRecord, Record, RecordError, records};
 use ringfort_policy::account_id;
@@ -6,19 +6,19 @@ use ringfort_wire::form::Form;
 use ringfort_wire::manifest::Extensions;
 use serde::{Deserialize, Serialize};
 
-/// What has policies.
+/// The kinds of identity that can have policies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// Has access keys, and is in groups.
     User,
-    /// What its users have in common.
+    /// Holds the policies that its users share.
     Group,
-    /// Is assumed by others, for a while.
+    /// Is assumed by others, temporarily.
     Role,
 }
 
 impl Kind {
-    /// As registers, ARNs and sentences name it.
+    /// Its name in registers, ARNs and messages.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -29,7 +29,7 @@ impl Kind {
     }
 }
 
-/// Something by its name, and by the id that nothing else ever has.
+/// A reference by name and by an id that is never reused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Link {
     /// Its name.
@@ -45,21 +45,21 @@ pub struct Identity {
     pub account: String,
     /// Its name.
     pub name: String,
-    /// Where it is in the account's order: `/`, or `/team/`.
+    /// Its place in the account's hierarchy, such as `/` or `/team/`.
     pub path: String,
     /// Its id.
     pub id: String,
     /// Milliseconds since 1970.
     pub created_ms: u64,
-    /// How often somebody has begun to rename it: tells the copies of several tries apart.
+    /// How many renames have been started. Distinguishes the copies made by different attempts.
     pub(in crate::catalog) renames: u32,
-    /// Its own policies: name and document, by name.
+    /// Its inline policies as name and document, sorted by name.
     pub inline: Vec<(String, String)>,
-    /// The managed policies that it has, by name.
+    /// Its attached managed policies, sorted by name.
     pub attached: Vec<Link>,
-    /// The groups that a user is in, by name.
+    /// The groups that a user is in, sorted by name.
     pub groups: Vec<Link>,
-    /// The ids of a user's access keys, in the order of their making. A key may be missing.
+    /// The ids of a user's access keys, in order of creation. A listed key may not exist.
     pub keys: Vec<String>,
     /// Keys and values.
     pub tags: Vec<(String, String)>,
@@ -77,7 +77,7 @@ impl Identity {
 /// A policy that several users and groups may have.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ManagedPolicy {
-    /// The account that it belongs to; empty: it is AWS's, for all of them.
+    /// The account that it belongs to; empty for AWS's policies, which all accounts share.
     pub account: String,
     /// Its name.
     pub name: String,
@@ -85,15 +85,15 @@ pub struct ManagedPolicy {
     pub path: String,
     /// Its id.
     pub id: String,
-    /// For people.
+    /// A free-form description.
     pub description: String,
     /// Milliseconds since 1970.
     pub created_ms: u64,
     /// When its document was last changed, milliseconds since 1970.
     pub updated_ms: u64,
-    /// By rising number; never none.
+    /// In ascending order of number; never empty.
     pub versions: Vec<PolicyVersion>,
-    /// The number of the version that counts.
+    /// The number of the default version.
     pub default: u32,
     /// Keys and values.
     pub tags: Vec<(String, String)>,
@@ -125,7 +125,7 @@ impl ManagedPolicy {
         versions.find(|version| version.number == number)
     }
 
-    /// The document that counts.
+    /// The document of the default version.
     #[must_use]
     pub fn document(&self) -> &str {
         let version = self.version(self.default);
@@ -135,34 +135,34 @@ impl ManagedPolicy {
 
 fn arn(account: &str, kind: &str, path: &str, name: &str) -> String {
     let account = match account {
-        // What belongs to every account.
+        // AWS's policies belong to every account.
         "" => "aws".to_owned(),
         account => account_id(account),
     };
     format!("arn:aws:iam::{account}:{kind}{path}{name}")
 }
 
-/// On what terms an access key is good.
+/// The terms on which an access key is valid.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyTerms {
-    /// The user whose key it is: it may do what the user's policies allow. `None`: its role and its buckets decide.
+    /// The user that owns the key, whose policies decide what it may do. `None`: its role and its buckets decide.
     pub user: Option<Link>,
-    /// Whether it is switched off.
+    /// Whether it is disabled.
     pub is_inactive: bool,
-    /// Until when it is good, milliseconds since 1970; `None`: for ever.
+    /// When it expires, in milliseconds since 1970; `None`: never.
     pub expires_ms: Option<u64>,
     /// A policy that must allow whatever the key does. It allows nothing by itself.
     pub policy: Option<String>,
 }
 
 impl KeyTerms {
-    /// Whether a key on these terms can be used at this time.
+    /// Whether a key with these terms can be used at this time.
     #[must_use]
     pub fn hold_at(&self, now_ms: u64) -> bool {
         !self.is_inactive && self.expires_ms.is_none_or(|expires_ms| now_ms < expires_ms)
     }
 
-    /// Whether they are those of every key of the first release.
+    /// Whether these are the default terms, which every key had in the first release.
     #[must_use]
     pub fn are_plain(&self) -> bool {
         *self == Self::default()
@@ -193,7 +193,7 @@ impl KeyRecord {
             .map_err(|error| RecordError::Malformed(format!("its terms: {error}")))
     }
 
-    /// Gives the key these terms in place of those that it has.
+    /// Replaces the key's terms.
     pub(in crate::catalog) fn set_terms(&mut self, terms: &KeyTerms) {
         self.extensions
             .retain(|(tag, _)| *tag != Form::KEY_TERMS.tag());
@@ -222,7 +222,7 @@ mod tests {
             created_ms: 1,
             extensions: KeyTerms::default().to_extensions(),
         };
-        // As the first release has written it.
+        // The same version that the first release wrote.
         assert_eq!(encode(&record)[0], 1);
         assert!(record.terms().unwrap().are_plain());
         let terms = KeyTerms {

@@ -13,7 +13,7 @@ use crate::catalog::{Catalog, CatalogError};
 type Done<T> = Result<T, IdentityError>;
 
 impl Catalog {
-    /// Gives a user or a group another name, and another path where there is one. Its keys, groups, members and policies stay.
+    /// Renames a user or a group, and changes its path if one is given. Its keys, groups, members and policies are kept.
     ///
     /// # Errors
     /// `NoSuchEntity`, `AlreadyExists`, `Invalid`: nothing was changed. Or where a register could not be changed: then it should be
@@ -61,7 +61,7 @@ impl Catalog {
             moved,
             Err(IdentityError::NoSuchEntity(_) | IdentityError::Catalog(CatalogError::Busy))
         );
-        // It was deleted meanwhile, or keeps its name. Where another try has succeeded, the copy is that one's.
+        // It was deleted meanwhile, or keeps its name, so remove our copy. If another attempt succeeded, the copy is theirs.
         if let Some(copy) = copy.filter(|_| is_off) {
             let is_own =
                 |there: &Identity| match there.id == copy.id && there.renames == copy.renames {
@@ -80,7 +80,7 @@ impl Catalog {
         moved
     }
 
-    /// `copy`: the last one that was made.
+    /// `copy` is set to the last copy that was made.
     async fn copy_and_remove(
         &self,
         whose: (&str, Kind, &str),
@@ -90,7 +90,7 @@ impl Catalog {
         for _ in 0..ATTEMPTS_MAX {
             let last = copy.as_ref().map(|copy| copy.renames);
             let begin = |identity: &mut Identity| match last {
-                // A later try has taken over.
+                // A later attempt has taken over.
                 Some(last) if last != identity.renames => Err(CatalogError::Busy.into()),
                 Some(_) | None => {
                     identity.renames = identity.renames.saturating_add(1);
@@ -116,7 +116,7 @@ impl Catalog {
         Err(CatalogError::Busy.into())
     }
 
-    /// Has keys and members use the new name. They go by the id, but with the right name they find it at once.
+    /// Updates the name in keys and members. They match by id, but the right name lets them find it with one read.
     async fn name_anew(&self, kind: Kind, renamed: &Identity) -> Done<()> {
         let name = renamed.name.as_str();
         for id in &renamed.keys {

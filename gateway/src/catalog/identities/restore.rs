@@ -6,12 +6,12 @@ use super::store::{POLICY, register, taken};
 use crate::catalog::{Catalog, CatalogError};
 use std::collections::{HashMap, HashSet};
 
-/// The ids of the users and groups that there are, by account and kind: read once for many that are brought back.
+/// The ids of existing users and groups, by account and kind. Read once for a whole restore.
 #[derive(Default)]
 pub struct KnownIds(HashMap<(String, &'static str), HashSet<String>>);
 
 impl Catalog {
-    /// Brings back a user, a group or a role of a backup, unless it is there, under whatever name. Answers whether it was missing.
+    /// Restores a user, a group or a role from a backup, unless it exists under any name. Returns whether it was missing.
     ///
     /// # Errors
     /// `AlreadyExists` where another one has its name; or where the register could not be changed.
@@ -43,7 +43,7 @@ impl Catalog {
         Ok(all.into_iter().map(|identity| identity.id).collect())
     }
 
-    /// Brings back a managed policy of a backup, unless it is there. Answers whether it was missing.
+    /// Restores a managed policy from a backup, unless it exists. Returns whether it was missing.
     ///
     /// # Errors
     /// As [`Catalog::restore_identity`].

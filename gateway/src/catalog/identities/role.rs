@@ -14,22 +14,22 @@ use ringfort_wire::form::Form;
 use serde::{Deserialize, Serialize};
 use std::ops::RangeInclusive;
 
-/// The limits that roles can set for their sessions are IAM's.
+/// The range that a role's session limit must be in, as in IAM.
 const SESSION_S: RangeInclusive<u32> = 3_600..=43_200;
 const DESCRIPTION_BYTES_MAX: usize = 1_000;
 
-/// Random, drawn with each role: the secret keys of its sessions depend on it. Whoever knew what there was before knows nothing of
-/// those of a role that is made anew.
+/// Random bytes generated for each role, from which its sessions' secret keys are derived. Knowing the old secrets reveals
+/// nothing about those of a recreated role.
 pub(crate) type SessionSeed = [u8; 32];
 
-/// What a role has beyond other identities.
+/// The settings that only roles have.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RoleTerms {
     /// Who may assume it, as a policy.
     pub trust: String,
     /// How long a session may last, in seconds.
     pub session_max_s: u32,
-    /// For people.
+    /// A free-form description.
     pub description: String,
 }
 
@@ -53,7 +53,7 @@ impl RoleTerms {
     }
 }
 
-/// What a role's record has beyond those of other identities.
+/// The part of a record that only roles have.
 #[derive(Serialize, Deserialize)]
 struct Stored {
     terms: RoleTerms,
@@ -61,15 +61,15 @@ struct Stored {
 }
 
 impl Identity {
-    /// What the role has beyond other identities.
+    /// The role's settings.
     ///
     /// # Errors
-    /// Where it does not read back; or it is no role.
+    /// If they cannot be decoded, or this is not a role.
     pub fn role_terms(&self) -> Result<RoleTerms, CatalogError> {
         Ok(self.stored()?.terms)
     }
 
-    /// What the secret keys of the role's sessions depend on.
+    /// The seed for the secret keys of the role's sessions.
     ///
     /// # Errors
     /// As [`Identity::role_terms`].
@@ -84,7 +84,7 @@ impl Identity {
         read.ok_or_else(|| self.malformed("its terms"))
     }
 
-    /// Puts this in place of what there is. What else later releases note stays.
+    /// Replaces the role's part of the record. Extensions written by later releases are kept.
     fn store(&mut self, stored: &Stored) {
         let tag = Form::ROLE_TERMS.tag();
         let bytes = postcard::to_allocvec(stored)
@@ -110,7 +110,7 @@ impl Identity {
     }
 }
 
-/// The account and the name in a role's ARN. The account is a name or its number; `None`: it is no role's.
+/// The account (a name or its number) and the role name in an ARN; `None` if it is not a role's ARN.
 pub(crate) fn read_role_arn(arn: &str) -> Option<(&str, &str)> {
     let fields: Vec<&str> = arn.splitn(6, ':').collect();
     let ["arn", _, "iam", "", account, resource] = fields[..] else {
@@ -121,7 +121,7 @@ pub(crate) fn read_role_arn(arn: &str) -> Option<(&str, &str)> {
 }
 
 impl Catalog {
-    /// Makes a role with policies of its own, by name. It can be assumed at once, so it has all of them from the start.
+    /// Creates a role with these named inline policies. It can be assumed at once, so it has all of them from the start.
     ///
     /// # Errors
     /// `AlreadyExists`, `Invalid`, `MalformedPolicy`, `LimitExceeded`; or where the register could not be changed.
@@ -146,7 +146,7 @@ impl Catalog {
         Ok(role)
     }
 
-    /// Changes who may assume a role, or how long its sessions last at most. Those that there are go on.
+    /// Changes who may assume a role, or its maximum session duration. Existing sessions continue.
     ///
     /// # Errors
     /// `NoSuchEntity`, `Invalid`, `MalformedPolicy`; or where the register could not be changed.
@@ -167,7 +167,7 @@ impl Catalog {
         self.change_identity(whose, change).await.map(drop)
     }
 
-    /// The role of this ARN; `None`: there is none. `asker`: the account of whoever asks, if it has one.
+    /// The role with this ARN; `None`: there is none. `asker`: the requester's account, if it has one.
     ///
     /// # Errors
     /// Where a register could not be read.
@@ -200,8 +200,8 @@ impl Catalog {
         }
     }
 
-    /// Who a session of a role is and what it may do, and what its secret key depends on; `None`: the role is gone. `limit`: a
-    /// policy that must allow it as well.
+    /// The principal of a role's session, and the seed for its secret key; `None`: the role is gone. `limit`: a policy that must
+    /// also allow each request.
     ///
     /// # Errors
     /// Where a register could not be read.
@@ -212,7 +212,7 @@ impl Catalog {
         session: &str,
         limit: Option<&str>,
     ) -> Result<Option<(Principal, SessionSeed)>, CatalogError> {
-        // Roles keep their names. So one that is gone costs a read, and not a list of all.
+        // Roles cannot be renamed, so a deleted one costs a single read rather than a full listing.
         let role = match self.identity(account, Kind::Role, &role.name).await {
             Ok(found) if found.id == role.id => found,
             Err(IdentityError::Catalog(error)) => return Err(error),
@@ -231,7 +231,7 @@ impl Catalog {
         Ok(Some((principal, seed)))
     }
 
-    /// An access key id for a session, as AWS has them.
+    /// Generates an access key id for a session, in AWS's format.
     pub(crate) fn draw_session_id(&self) -> String {
         let mut random = [0; 16];
         self.coordinator.environment().fill(&mut random);
@@ -239,7 +239,7 @@ impl Catalog {
     }
 }
 
-/// Checks the policies that a role is made with, in the order of their names.
+/// Checks the policies of a new role. They must be sorted by name.
 fn check_policies(role: &Identity) -> Result<(), IdentityError> {
     for (name, document) in &role.inline {
         check_name("policy", name, POLICY_NAME_BYTES_MAX)?;

@@ -4,7 +4,7 @@ use super::error::IdentityError;
 use super::record::{Identity, Kind};
 use ringfort_policy::{POLICY_BYTES_MAX, Policy};
 
-/// A user or a group to make.
+/// A user or a group to create.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewIdentity {
     /// Its name.
@@ -15,13 +15,13 @@ pub struct NewIdentity {
     pub tags: Vec<(String, String)>,
 }
 
-/// Access keys of a user.
+/// Access keys per user.
 pub(super) const KEYS_MAX: usize = 100;
-/// Groups of a user, managed policies of a user or a group.
+/// Groups per user, and managed policies per user or group.
 pub(super) const LINKS_MAX: usize = 100;
-/// Versions of a managed policy.
+/// Versions per managed policy.
 pub(super) const VERSIONS_MAX: usize = 5;
-/// Managed policies of an account.
+/// Managed policies per account.
 pub(super) const POLICIES_MAX: usize = 1_500;
 const TAGS_MAX: usize = 50;
 const PATH_BYTES_MAX: usize = 512;
@@ -44,7 +44,7 @@ pub(super) const fn name_bytes_max(kind: Kind) -> usize {
     }
 }
 
-/// How many of them an account can have.
+/// How many identities of this kind an account can have.
 pub(super) const fn count_max(kind: Kind) -> usize {
     match kind {
         Kind::User => 5_000,
@@ -88,7 +88,7 @@ pub(super) fn check_tags(tags: &[(String, String)]) -> Result<(), IdentityError>
     Err(IdentityError::Invalid(why.to_owned()))
 }
 
-/// Checks a document, and says where it is wrong.
+/// Validates a document. The error says where it is wrong.
 pub(super) fn check_document(document: &str) -> Result<(), IdentityError> {
     if document.len() > POLICY_BYTES_MAX {
         let why = format!("A policy can have at most {POLICY_BYTES_MAX} bytes");
@@ -99,7 +99,7 @@ pub(super) fn check_document(document: &str) -> Result<(), IdentityError> {
         .map_err(|wrong| IdentityError::MalformedPolicy(wrong.to_string()))
 }
 
-/// All policies of its own that a user or a group has must fit into its record.
+/// All inline policies of a user or a group must fit into its record.
 pub(super) fn check_inline(identity: &Identity) -> Result<(), IdentityError> {
     let documents = identity.inline.iter();
     let bytes: usize = documents.map(|(name, text)| name.len() + text.len()).sum();

@@ -1,4 +1,4 @@
-//! Users, groups and policies as registers: read, listed, made, changed by compare-and-set, removed.
+//! Stores users, groups and policies in registers: read, list, create, change by compare-and-set, and remove.
 
 use super::error::IdentityError;
 use super::record::{Identity, Kind, Link, ManagedPolicy};
@@ -15,18 +15,18 @@ const PREFIX: &str = "identity/";
 pub(super) const POLICY: &str = "policy";
 
 fn folder(account: &str, kind: &str) -> String {
-    // An account may have any name, and a slash must not end it.
+    // An account may have any name, so escape slashes, which would end it.
     let account = account.replace('%', "%25").replace('/', "%2F");
     format!("{PREFIX}{account}/{kind}/")
 }
 
-/// The account whose folder begins so: the reverse of [`folder`].
+/// The account that a folder belongs to: the inverse of [`folder`].
 fn account_of(folder: &str) -> Option<String> {
     let account = folder.strip_prefix(PREFIX)?.split('/').next()?;
     Some(account.replace("%2F", "/").replace("%25", "%"))
 }
 
-/// Names differ by more than case.
+/// Names that differ only in case share a register.
 pub(super) fn register(account: &str, kind: &str, name: &str) -> String {
     format!("{}{}", folder(account, kind), name.to_ascii_lowercase())
 }
@@ -39,14 +39,14 @@ pub(super) fn taken(kind: &str, name: &str) -> IdentityError {
     IdentityError::AlreadyExists(format!("There is already a {kind} named {name}"))
 }
 
-/// A record of a backup that can be brought back.
+/// A record from a backup that can be restored.
 pub(in crate::catalog) enum Entity {
     Identity(Kind, Identity),
     Policy(ManagedPolicy),
 }
 
 impl Entity {
-    /// Reads a register; `None`: it is none of these.
+    /// Decodes a register; `None`: it holds none of these.
     pub(in crate::catalog) fn read(
         name: &str,
         value: &[u8],
@@ -64,7 +64,7 @@ impl Entity {
 }
 
 impl Catalog {
-    /// Whether there may be users, groups, managed policies, and terms of access keys: every process of the cluster keeps them.
+    /// Whether users, groups, managed policies and key terms may be stored: every process in the cluster supports them.
     #[must_use]
     pub fn may_have_identities(&self) -> bool {
         let layout = self.coordinator.layout();
@@ -95,7 +95,7 @@ impl Catalog {
         known.ok_or_else(|| missing(kind.name(), name))
     }
 
-    /// The user or group that a link leads to, whatever its name is by now; `None`: it is gone.
+    /// The user or group that a link points to, even if it has been renamed; `None`: it is gone.
     ///
     /// # Errors
     /// Where a register could not be read.
@@ -114,7 +114,7 @@ impl Catalog {
         Ok(all.into_iter().find(|identity| identity.id == link.id))
     }
 
-    /// The accounts that have users, groups, roles or managed policies. Not one of their records is read.
+    /// The accounts that have users, groups, roles or managed policies. Reads none of their records.
     ///
     /// # Errors
     /// Where the registers could not be listed.
@@ -206,7 +206,7 @@ impl Catalog {
         self.insert(&register, policy, || taken(POLICY, name)).await
     }
 
-    /// Refuses one more of a kind where the account has as many as it can have.
+    /// Fails if the account already has the maximum number of this kind.
     async fn check_room(
         &self,
         account: &str,
@@ -226,7 +226,7 @@ impl Catalog {
         Err(IdentityError::LimitExceeded(why))
     }
 
-    /// Writes a copy that a rename has made to the register of its new name, in place of the copy of an earlier try.
+    /// Writes a rename's copy to the register of the new name, replacing the copy of any earlier attempt.
     pub(super) async fn insert_copy(
         &self,
         kind: Kind,
@@ -238,7 +238,7 @@ impl Catalog {
             let found: Found<Identity> = self.registers.read(&register).await?;
             match &found.record {
                 Some(other) if other.id != copy.id => return Err(taken(kind, name)),
-                // A later try has taken over.
+                // A later attempt has taken over.
                 Some(other) if other.renames >= copy.renames => break,
                 Some(_) | None => {}
             }
@@ -268,7 +268,7 @@ impl Catalog {
         Err(CatalogError::Busy.into())
     }
 
-    /// Changes a user or a group, and answers what it became. The change may be made several times, each on the record as it is.
+    /// Changes a user or a group and returns the result. `change` may run several times, each time on the current record.
     pub(super) async fn change_identity(
         &self,
         (account, kind, name): (&str, Kind, &str),
@@ -298,7 +298,7 @@ impl Catalog {
         self.update(&register, missing, change).await
     }
 
-    /// Removes a user or a group, unless `check` refuses it as it is. Answers what it was.
+    /// Removes a user or a group, unless `check` rejects its current record. Returns the removed record.
     pub(super) async fn remove_identity(
         &self,
         (account, kind, name): (&str, Kind, &str),
@@ -353,7 +353,7 @@ impl Catalog {
     }
 }
 
-/// What becomes of a record.
+/// Whether an update keeps or removes a record.
 enum Fate {
     Stays,
     Goes,

@@ -7,10 +7,10 @@ use super::rules::KEYS_MAX;
 use crate::catalog::{AccessKey, Catalog, CatalogError, NewKey, Role};
 
 impl Catalog {
-    /// Makes an access key for a user.
+    /// Creates an access key for a user.
     ///
     /// # Errors
-    /// `NoSuchEntity`, `LimitExceeded`; or where a register could not be changed: then there may be a key that nobody knows.
+    /// `NoSuchEntity`, `LimitExceeded`; or if a register could not be changed, which may leave a key that nobody knows.
     pub async fn create_user_key(
         &self,
         account: &str,
@@ -31,7 +31,7 @@ impl Catalog {
                 false => Ok(()),
             }
         };
-        // Named first: a user that has no keys can be deleted at any time.
+        // List the key in the user's record first: a user without keys can be deleted at any time.
         let user = self
             .change_identity((account, Kind::User, user), change)
             .await?;
@@ -52,7 +52,7 @@ impl Catalog {
         Ok(self.create_key_with(new, terms).await?)
     }
 
-    /// The key of this id, if it is this user's.
+    /// The key with this id, if it belongs to this user.
     ///
     /// # Errors
     /// Where its register could not be read.
@@ -84,14 +84,14 @@ impl Catalog {
         }
     }
 
-    /// The same of a key that is on this user's list, whether there is such a key or not.
+    /// The same for a key on this user's list, whether or not the key exists.
     ///
     /// # Errors
     /// Where a register could not be changed: then it should be repeated.
     pub async fn delete_user_key(&self, user: &Identity, id: &str) -> Done<()> {
         match self.key_of(user, id).await? {
             Some(_) => self.delete_key(id).await?,
-            // An earlier try may have ended before this.
+            // An earlier attempt may have stopped before this step.
             None => self.settle_keys().await?,
         }
         let change = |user: &mut Identity| {
