@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 use std::sync::Arc;
 use subtle::ConstantTimeEq;
 
-/// What is kept of an admin token.
+/// The stored form of an admin token.
 #[must_use]
 pub fn hash_token(token: &str) -> [u8; 32] {
     Sha256::digest(token.as_bytes()).into()
@@ -31,7 +31,7 @@ pub(super) async fn check_token(
     }
 }
 
-/// Two headers are none: which of them counts must not be anyone's guess.
+/// Two headers count as none, so that nobody has to guess which one applies.
 fn is_authorised(request: &Request, hash: &[u8; 32]) -> bool {
     let mut values = request.headers().get_all(AUTHORIZATION).iter();
     let (Some(value), None) = (values.next(), values.next()) else {
@@ -85,7 +85,7 @@ mod tests {
             &request(&["Bearer s3cret", "Bearer s3cret"]),
             &hash
         ));
-        // The hash of nothing opens nothing.
+        // An empty token is refused even if its hash matches.
         assert!(!is_authorised(&request(&["Bearer "]), &hash_token("")));
     }
 }

@@ -29,7 +29,7 @@ use ringfort_wire::id::{ObjectKey, RowKey};
 use ringfort_wire::manifest::KeyState;
 use ringfort_wire::message::{After, ListWhat};
 
-/// Values in one page.
+/// Values per page.
 const PAGE: usize = 200;
 const READS_AT_ONCE: usize = 16;
 
@@ -126,7 +126,7 @@ async fn save_object(
     let places = [
         id.map(|_| (key.clone(), id)),
         id.map(|_| (listed, id)),
-        // An overwritten null version has no row: then its successor stands for the key.
+        // An overwritten null version has no row, so its successor is saved for the key instead.
         is_latest.then_some((key, None)),
     ];
     for (holder, id) in places.into_iter().flatten() {
@@ -145,7 +145,7 @@ async fn save_object(
     Ok(None)
 }
 
-/// Makes a bucket as it was, but empty; or says what is missing of it.
+/// Recreates a bucket with its settings, but empty. Returns what could not be restored, if anything.
 async fn restore_bucket(
     catalog: &Catalog,
     peer: AdminPeer,
@@ -160,7 +160,7 @@ async fn restore_bucket(
             Form::TAGS.level()
         ));
     }
-    // Without it, its objects would not be kept as long as was promised.
+    // Without the lock, its objects would not be retained as promised.
     if saved.lock.is_some() && !catalog.may_have_locks() {
         return Some(
             "its object lock needs feature level 1: ringfort layout apply --level 1".to_owned(),
@@ -199,7 +199,7 @@ async fn restore_bucket(
     versioning.or(rules).or(web).or(limits).or(access)
 }
 
-/// Has a bucket that was brought back keep versions as it did; or says why it does not.
+/// Restores a bucket's versioning state. Returns the reason if that fails.
 async fn restore_versioning(
     catalog: &Catalog,
     bucket: &Bucket,
@@ -217,7 +217,7 @@ async fn restore_versioning(
     restored.err().map(|error| error.to_string())
 }
 
-/// Gives a bucket that was brought back its lifecycle rules; or says why not.
+/// Restores a bucket's lifecycle rules. Returns the reason if that fails.
 async fn restore_lifecycle(
     catalog: &Catalog,
     bucket: &Bucket,
@@ -233,7 +233,7 @@ async fn restore_lifecycle(
     restored.err().map(|error| error.to_string())
 }
 
-/// Gives a bucket that was brought back its quota; or says why not.
+/// Restores a bucket's quota. Returns the reason if that fails.
 async fn restore_quota(catalog: &Catalog, bucket: &Bucket, quota: Quota) -> Option<String> {
     if quota.is_none() {
         return None;
@@ -245,7 +245,7 @@ async fn restore_quota(catalog: &Catalog, bucket: &Bucket, quota: Quota) -> Opti
     restored.err().map(|error| error.to_string())
 }
 
-/// Gives a bucket that was brought back its rate limit; or says why not.
+/// Restores a bucket's rate limit. Returns the reason if that fails.
 async fn restore_rate_limit(
     catalog: &Catalog,
     bucket: &Bucket,
@@ -261,7 +261,7 @@ async fn restore_rate_limit(
     restored.err().map(|error| error.to_string())
 }
 
-/// Notes what was made; or says why it was not.
+/// Writes what was created to the audit log. Returns the reason if the creation failed.
 fn note_made(
     peer: AdminPeer,
     made: Result<bool, IdentityError>,
@@ -277,7 +277,7 @@ fn note_made(
     None
 }
 
-/// Makes an access key as it was, with its terms and its rate limit; or says why not.
+/// Recreates an access key with its terms and its rate limit. Returns the reason if that fails.
 async fn restore_key(
     catalog: &Catalog,
     peer: AdminPeer,
@@ -306,7 +306,7 @@ async fn restore_key(
     limited.err().map(|error| error.to_string())
 }
 
-/// Gives a bucket that was brought back its policy and its public access block; or says why not.
+/// Restores a bucket's policy and its public access block. Returns the reason if that fails.
 async fn restore_access(
     catalog: &Catalog,
     bucket: &Bucket,
@@ -319,7 +319,7 @@ async fn restore_access(
     if !catalog.may_have_policies() {
         return Some("its policy needs feature level 1 of the cluster".to_owned());
     }
-    // The block first: without it, the policy could let in more than before.
+    // Restore the block first: without it, the policy could allow more than before.
     let restored = async {
         catalog.set_access_block(bucket, block).await?;
         catalog.set_policy(bucket, policy).await
@@ -327,7 +327,7 @@ async fn restore_access(
     restored.await.err().map(|error| error.to_string())
 }
 
-/// Keys with an object, and where the next page begins.
+/// The keys that have an object, and where the next page begins.
 async fn keys(
     coordinator: &Coordinator,
     bucket: BucketRef,
@@ -355,7 +355,7 @@ async fn keys(
     Ok((keys, next))
 }
 
-/// The same of a bucket with versions: the name of each version's row.
+/// The same for a bucket with versions: the name of each version's row.
 async fn rows(
     coordinator: &Coordinator,
     bucket: BucketRef,

@@ -1,10 +1,10 @@
-//! Finds the disks that an operator has to look at.
+//! Finds the disks that need an operator's attention.
 
 use ringfort_admin::figures::moment;
 use ringfort_admin::health::BadDisk;
 use ringfort_admin::message::NodeState;
 
-/// The disks that an operator has to look at, and why.
+/// The disks that need an operator's attention, and why.
 pub(super) fn bad_disks(nodes: &[NodeState]) -> Vec<BadDisk> {
     let mut bad = Vec::new();
     for node in nodes {

@@ -1,4 +1,4 @@
-//! Buckets, as an operator sees them: all accounts'.
+//! The operator's view of the buckets of all accounts.
 
 use super::Context;
 use super::problem::ProblemAnswer;

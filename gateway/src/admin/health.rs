@@ -1,4 +1,4 @@
-//! The cluster's health: what the conductor sees, what nodes measure, and what follows.
+//! The cluster's health: what the conductor sees, what nodes measure, and the conclusions drawn from both.
 
 use super::Context;
 use super::bad_disks::bad_disks;
@@ -27,10 +27,10 @@ use ringfort_wire::release::obstacles;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A conductor that has not looked for so long, in milliseconds, sees nothing any more.
+/// A conductor's view is stale if it is this many milliseconds older than the newest.
 const STALE_MS: u64 = 30_000;
 
-/// What the nodes say.
+/// What the nodes report.
 pub(super) struct Gathered {
     measured: BTreeMap<NodeId, Measured>,
     seen: Option<(NodeId, ClusterHealth)>,
@@ -44,7 +44,7 @@ struct Measured {
     error_ms: u64,
 }
 
-/// Asks all nodes what they measure, and those that decide the layout what they see.
+/// Asks all nodes for their measurements, and the control set for its view of the cluster.
 pub(super) async fn gather(coordinator: &Coordinator, layout: &Layout) -> Gathered {
     let measured = layout.nodes.iter().map(|node| async {
         let environment = coordinator.environment();
@@ -101,7 +101,7 @@ pub(super) async fn gather(coordinator: &Coordinator, layout: &Layout) -> Gather
     }
 }
 
-/// The view of the first that has looked lately: the one that acts, where it is there.
+/// The view of the first conductor that is not stale. That is the acting one, if it is up.
 fn freshest(seen: Vec<(NodeId, ClusterHealth)>) -> Option<(NodeId, ClusterHealth)> {
     let newest_ms = seen.iter().map(|(_, health)| health.at_ms).max()?;
     seen.into_iter()
@@ -109,7 +109,7 @@ fn freshest(seen: Vec<(NodeId, ClusterHealth)>) -> Option<(NodeId, ClusterHealth
 }
 
 impl Gathered {
-    /// Adds to a status what the nodes say.
+    /// Adds the nodes' reports to a status.
     pub(super) fn add_to(&self, status: &mut ClusterStatus, layout: &Layout) {
         let disks: BTreeMap<String, &DiskEntry> = layout
             .disks
@@ -174,7 +174,7 @@ impl Gathered {
         replication.judge(replicas, total, lacking, reason.as_deref());
     }
 
-    /// The names of nodes that stand so in the control register.
+    /// The names of the nodes whose standing in the control register matches `is_so`.
     fn standing_so(
         &self,
         layout: &Layout,
@@ -237,7 +237,7 @@ impl Gathered {
         }
     }
 
-    /// What the mending waits for, node by node: that it comes back or is out, or that there is a place for what it held.
+    /// What the repair is waiting for, per node: for it to return or be marked out, or for room for its data.
     fn waits_for(&self, layout: &Layout) -> Option<String> {
         let (_, seen) = self.seen.as_ref()?;
         let is_mending = seen.replication.left_s.is_some();
@@ -286,7 +286,7 @@ const fn condition_name(condition: NodeCondition) -> &'static str {
     }
 }
 
-/// The feature level, and who keeps it from being raised to the newest that this release can do.
+/// The feature level, and what prevents raising it to the newest that this release supports.
 pub(super) async fn features(coordinator: &Coordinator, layout: &Layout) -> FeatureState {
     let (level, newest) = (layout.level, Level::NEWEST);
     let obstacles = if level < newest {
@@ -302,7 +302,7 @@ pub(super) async fn features(coordinator: &Coordinator, layout: &Layout) -> Feat
     }
 }
 
-/// Replicas that would be made if moves that balance were not paused. A large layout takes a second to think about.
+/// How many replicas would be created if balancing were not paused. This takes a second for a large layout.
 pub(super) async fn paused_moves(layout: &Arc<Layout>) -> Option<u64> {
     if !layout.is_balancing_paused {
         return None;
@@ -355,14 +355,14 @@ mod tests {
             by(vec![(node(1), seen(100_000)), (node(2), seen(late))]),
             Some(node(1))
         );
-        // One that hangs shows an old look.
+        // A conductor that hangs reports a stale view.
         assert_eq!(
             by(vec![(node(1), seen(99_999)), (node(2), seen(late))]),
             Some(node(2))
         );
     }
 
-    /// Three nodes of one disk each, of which the third is so.
+    /// Three nodes with one disk each. The third has this standing and condition.
     fn said(standing: NodeStanding, condition: NodeCondition, due_ms: Option<u64>) -> String {
         let node = NodeId::from_u128;
         let spec = |number: u128| NodeSpec {

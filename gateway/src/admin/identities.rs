@@ -110,7 +110,7 @@ pub(super) async fn change(
     Ok(Json(IdentityChanged { account, done }))
 }
 
-/// Makes the change: AWS's name of it, and what was done in words.
+/// Applies the change. Returns AWS's name for it, and a description of what was done.
 async fn make(
     catalog: &Catalog,
     account: &str,
@@ -196,7 +196,7 @@ async fn make(
     })
 }
 
-/// What a change is about, as the audit log names it, and its new value.
+/// The target of a change, as the audit log names it, and its new value.
 fn in_audit_log(change: &IdentityChange) -> (String, &str) {
     let what = match change {
         IdentityChange::CreateUser { name } | IdentityChange::DeleteUser { name } => {
@@ -230,7 +230,7 @@ fn holder(holder: &Holder) -> (Kind, &str) {
     }
 }
 
-/// The account's policy of this name, else AWS's.
+/// The account's policy with this name, or else AWS's.
 async fn link_to(catalog: &Catalog, account: &str, name: &str) -> Result<Link, IdentityError> {
     match catalog.link_to_policy(account, name, false).await {
         Err(IdentityError::NoSuchEntity(why)) => {

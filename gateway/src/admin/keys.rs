@@ -112,7 +112,7 @@ pub(super) async fn set_status(
     Ok(Json(status))
 }
 
-/// The account of a key; refuses the last key that can do everything: without this, the last way in could be closed by a slip.
+/// The account of a key. Refuses the last key with full rights, so that a mistake cannot lock everybody out.
 async fn account_unless_last(catalog: &Catalog, id: &str) -> Result<String, ProblemAnswer> {
     let is_lasting =
         |key: &AccessKey| key.role == Role::Admin && key.buckets.is_none() && key.terms.are_plain();

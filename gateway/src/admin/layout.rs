@@ -20,13 +20,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a process waits to see a change that it had made.
+/// How long a process waits to see a change that it has requested.
 const SEEN_WITHIN: Duration = Duration::from_secs(5);
 
-/// Has a change made by whoever decides the layout: the version that has it, or why not.
+/// Submits a change to whoever decides the layout. Returns the version that contains it, or why it failed.
 pub type ChangeLayout = Arc<dyn Fn(LayoutChange) -> BoxFuture<Result<u64, String>> + Send + Sync>;
 
-/// Has changes made by the control set, whichever process is asked.
+/// Submits changes to the control set, from any process.
 #[must_use]
 pub fn by_the_control_set(coordinator: Arc<Coordinator>) -> ChangeLayout {
     Arc::new(move |change| {
@@ -34,7 +34,7 @@ pub fn by_the_control_set(coordinator: Arc<Coordinator>) -> ChangeLayout {
         Box::pin(async move {
             let change = postcard::to_allocvec(&change).map_err(|error| error.to_string())?;
             let version = coordinator.change_layout(change.into()).await?;
-            // Whoever asks next is answered by what was changed; where it does not arrive, the change stands all the same.
+            // Wait so that the next request sees the change. If the new layout does not arrive in time, the change still stands.
             coordinator.await_layout(version, SEEN_WITHIN).await;
             Ok(version)
         })
@@ -84,7 +84,7 @@ pub(super) async fn change(
 ) -> Result<Json<Changed>, ProblemAnswer> {
     let layout = current(&context)?;
     let change = wanted.resolve(&layout).map_err(invalid)?;
-    // Judged by whoever decides: what is known here may be a moment old, and lack the change before this one.
+    // Leave validation to the deciding node: the layout known here may be slightly stale and lack the previous change.
     let change_layout = context.change_layout.ok_or_else(|| {
         refused(
             "this process cannot change the layout: ask the admin API of a storage node".to_owned(),
@@ -114,7 +114,7 @@ fn refused(why: String) -> ProblemAnswer {
     ProblemAnswer::new(StatusCode::CONFLICT, "Refused", why)
 }
 
-/// A large layout takes a second to think about: not where requests are served.
+/// Runs `think` off the threads that serve requests: a large layout takes a second to compute.
 async fn off_thread<T: Send + 'static>(
     think: impl FnOnce() -> T + Send + 'static,
 ) -> Result<Json<T>, ProblemAnswer> {
@@ -128,14 +128,14 @@ async fn off_thread<T: Send + 'static>(
     }
 }
 
-/// A refusal with the names of nodes in the place of their ids: whoever decides may not know them any more.
+/// Replaces node ids in a refusal with names, which the deciding node may no longer know.
 fn in_names(layout: &Layout, why: String) -> String {
     layout.nodes.iter().fold(why, |why, node| {
         why.replace(&node.id.to_string(), &node.name)
     })
 }
 
-/// Nodes, by name, and disks, by the first digits of their ids, that a change puts out although they serve.
+/// The nodes (by name) and disks (by short id) that a change marks as out although they still work.
 fn present_put_out(
     before: &Layout,
     after: &Layout,
@@ -164,7 +164,7 @@ fn present_put_out(
         .collect()
 }
 
-/// What a replica holds on average, by the disks that answered.
+/// The average size of a replica, based on the disks that answered.
 fn replica_bytes(
     layout: &Layout,
     statuses: &[(NodeId, Result<NodeStatusReply, CallError>)],

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A page ends when it has taken so long: well before its client gives up.
+/// A page ends after this long, well before its client times out.
 const PAGE_TAKES: Duration = Duration::from_secs(2);
 
 pub(super) async fn rules(
@@ -74,7 +74,7 @@ async fn find(context: &Context, name: &str) -> Result<Arc<Bucket>, ProblemAnswe
     Ok(bucket.ok_or(CatalogError::NoSuchBucket)?)
 }
 
-/// Count and bytes of what goes at the same time by the same rule.
+/// The count and bytes of what is removed, grouped by time and rule.
 #[derive(Default)]
 struct Groups(BTreeMap<(Option<u64>, String, What), (u64, u64)>);
 

@@ -1,8 +1,8 @@
 //! The admin API's handlers: state of the cluster, its layout, access keys, buckets, join tokens.
 //!
-//! Promises: nothing is answered without the bearer token; a refusal is a code and a sentence; no answer but that of
-//! a key's creation shows a secret. Left out: the listener, `/metrics` and `/health`, which the process mounts beside
-//! these routes.
+//! Guarantees: nothing is answered without the bearer token; a refusal is a code and a sentence; an access key's secret appears
+//! only when the key is created and in a backup. Not included: the listener, `/metrics` and `/health`, which the process mounts
+//! alongside these routes.
 
 mod access;
 mod backup;
@@ -58,7 +58,7 @@ use ringfort_admin::role::ROLES_PATH;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The largest request is a key with a list of buckets; but for buckets and keys that are brought back, all at once.
+/// The largest request is a key with a list of buckets, except for a restore, which sends all buckets and keys at once.
 const BODY_MAX_BYTES: usize = 256 << 10;
 const RESTORE_MAX_BYTES: usize = 64 << 20;
 
@@ -72,8 +72,8 @@ struct Context {
     change_layout: Option<ChangeLayout>,
 }
 
-/// The routes of the admin API. `admin_token_hash` is SHA-256 of the token ([`hash_token`]); `join_tokens` is there
-/// on storage nodes only, `change_layout` where the process can reach whoever decides the layout.
+/// The routes of the admin API. `admin_token_hash` is the SHA-256 of the token ([`hash_token`]). `join_tokens` is set only on
+/// storage nodes, and `change_layout` only if the process can reach whoever decides the layout.
 pub fn router(
     catalog: Catalog,
     lifecycle_day: Duration,
@@ -148,7 +148,7 @@ pub fn router(
             },
         )
         .layer(DefaultBodyLimit::max(BODY_MAX_BYTES))
-        // Outermost: whoever has no token learns not even which routes there are.
+        // Outermost, so that a caller without the token cannot even learn which routes exist.
         .layer(middleware::from_fn_with_state(
             admin_token_hash,
             access::check_token,

@@ -23,7 +23,7 @@ impl AdminPeer {
         self.0.map(|peer| peer.ip().to_canonical())
     }
 
-    /// Notes a change that was made.
+    /// Writes a change to the audit log.
     pub(super) fn changed(self, account: &str, action: &str, what: &str, value: &str) {
         Changed {
             by: "admin token",

@@ -1,4 +1,4 @@
-//! Explains who may do what with a bucket. Nothing is done, and no object is looked at.
+//! Explains who may do what with a bucket. Changes nothing and reads no object.
 
 use super::Context;
 use super::problem::{Body, ProblemAnswer};

@@ -74,7 +74,7 @@ impl IntoResponse for ProblemAnswer {
         };
         let mut response = (self.status, Json(problem)).into_response();
         if self.status == StatusCode::UNAUTHORIZED {
-            // RFC 9110, 11.6.1: a 401 names what would be taken.
+            // RFC 9110, 11.6.1: a 401 names the scheme that would be accepted.
             response.headers_mut().insert(
                 header::WWW_AUTHENTICATE,
                 header::HeaderValue::from_static("Bearer"),

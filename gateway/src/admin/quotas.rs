@@ -1,4 +1,4 @@
-//! How much buckets and accounts hold, and how much they may.
+//! The usage and quotas of buckets and accounts.
 
 use super::Context;
 use super::origin::AdminPeer;
@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// How long nodes that are counting are waited for: well before the client gives up.
+/// How long to wait for nodes that are still counting. Ends well before the client times out.
 const PATIENCE: Duration = Duration::from_secs(5);
 const AGAIN_AFTER: Duration = Duration::from_millis(100);
 
@@ -108,7 +108,7 @@ pub(super) async fn usage_of(
     }
 }
 
-/// Why there can be no quotas yet.
+/// Why quotas are not available yet, if they are not.
 pub(super) fn why_none(catalog: &Catalog) -> Option<&'static str> {
     let may_be = catalog.may_have_quotas();
     (!may_be).then_some("quotas need feature level 1: ringfort layout apply --level 1")
@@ -119,7 +119,7 @@ fn check_level(catalog: &Catalog) -> Result<(), ProblemAnswer> {
     why_none(catalog).map_or(Ok(()), |why| Err(refuse(why)))
 }
 
-/// A quota or a rate limit, as the audit log says it.
+/// A quota or a rate limit, formatted for the audit log.
 pub(super) fn in_words(count: Option<u64>, of: &str, bytes: Option<u64>) -> String {
     let count = count.map(|count| format!("{count} {of}"));
     let bytes = bytes.map(|bytes| format!("{bytes} bytes"));

@@ -43,7 +43,7 @@ pub(super) async fn set_of_key(
     Ok(Json(wanted))
 }
 
-/// Why there can be no rate limits yet.
+/// Why rate limits are not available yet, if they are not.
 pub(super) fn why_none(catalog: &Catalog) -> Option<&'static str> {
     let may_be = catalog.may_have_rate_limits();
     (!may_be).then_some("rate limits need feature level 1: ringfort layout apply --level 1")

@@ -12,19 +12,19 @@ use ringfort_admin::recovery::{
 use ringfort_wire::transport::BoxFuture;
 use std::sync::Arc;
 
-/// Gives up what is lost, at a node that is left.
+/// Gives up lost data, on a surviving node.
 pub trait Recover: Send + Sync {
-    /// What it would come to, or why that cannot be said.
+    /// What the recovery would do, or why that cannot be determined.
     fn plan(&self, wanted: RecoveryRequest) -> BoxFuture<Result<RecoveryPlan, String>>;
-    /// Does it, or says why not. It was confirmed.
+    /// Performs a recovery that has been confirmed, or returns why it cannot.
     fn carry_out(&self, wanted: RecoveryRequest) -> BoxFuture<Result<RecoveryDone, String>>;
     /// What was given up before.
     fn history(&self) -> RecoveryHistory;
-    /// The cluster's id, which confirms it.
+    /// The cluster's id, which an operator must give to confirm a recovery.
     fn cluster_id(&self) -> String;
 }
 
-/// The routes of recoveries, to be mounted beside those of [`super::router`], behind the same token.
+/// The recovery routes, to be mounted alongside those of [`super::router`], behind the same token.
 pub fn recovery_router(admin_token_hash: [u8; 32], recover: Arc<dyn Recover>) -> Router {
     Router::new()
         .route(RECOVERY_PATH, get(history).post(carry_out))
@@ -56,7 +56,7 @@ async fn carry_out(
             "giving up is final: confirm it with the cluster's id (--confirm)".to_owned(),
         ));
     }
-    // Half done it can be finished by the same request; it runs to its end when the caller goes.
+    // Runs to completion even if the caller disconnects. If it is interrupted, repeating the request finishes it.
     let doing = tokio::spawn(async move { recover.carry_out(wanted).await });
     let done = doing.await.unwrap_or_else(|_| {
         Err("the recovery was interrupted: run the same command again to finish it".to_owned())

@@ -17,7 +17,7 @@ pub(super) async fn start_repair(
     let replies = coordinator.ask_all_nodes(&StartRepairRequest {}).await;
     let mut nodes = Vec::new();
     for (id, reply) in replies {
-        // A node that is away compares when it is back; the others compare without it.
+        // A node that is down compares when it returns; the others compare without it.
         if let Ok(reply) = reply {
             nodes.push((name_of(&layout, id), reply.number));
         }

@@ -1,4 +1,4 @@
-//! The cluster's state: the layout, what each node says of itself now, and what follows for the partitions.
+//! The cluster's state: the layout, what each node reports now, and what that means for the partitions.
 
 use super::{Context, health, scrub};
 use axum::Json;
@@ -18,7 +18,7 @@ pub(super) async fn status(State(context): State<Context>) -> Json<ClusterStatus
     Json(gather(&context).await)
 }
 
-/// Asks everybody, and answers from what is reachable.
+/// Asks all nodes, and builds the status from those that answer.
 pub(super) async fn gather(context: &Context) -> ClusterStatus {
     let coordinator = &context.coordinator;
     let readiness = coordinator.readiness();
@@ -141,7 +141,7 @@ fn answered(
         .collect();
     for lost in own.difference(&shown) {
         let mut disk = unknown(*lost, held);
-        // A folder that cannot be opened has no id: it may be that disk's.
+        // A folder that cannot be opened has no id, so it may belong to this disk.
         disk.is_absent = !shown.contains(&DiskId::from_u128(0));
         disk.writes_closed = Some("the node does not have this disk".to_owned());
         state.disks.push(disk);
@@ -206,7 +206,7 @@ fn partitions_by_disk(layout: &Layout) -> BTreeMap<DiskId, u64> {
     held
 }
 
-/// A disk that is not in the layout, or whose writes are closed, does not count: its partition has one less.
+/// A disk that is not in the layout, or takes no writes, does not count: its partitions are one replica short.
 fn judge_partitions(layout: &Layout, serving: &BTreeSet<DiskId>) -> PartitionsStatus {
     let mut status = PartitionsStatus::default();
     for row in &layout.rows {

@@ -1,4 +1,4 @@
-//! Join tokens: made and revoked by the nodes that hold the cluster's authority, the control members.
+//! Join tokens. The control members, which hold the cluster's authority, create and revoke them.
 
 use super::Context;
 use super::problem::{Body, ProblemAnswer};
@@ -11,17 +11,17 @@ use ringfort_wire::transport::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Draws a token, good for so long if that is said, or says why not. Blocks on the disk.
+/// Creates a token, optionally with a lifetime, or returns why it cannot. Blocks on the disk.
 pub type IssueToken =
     Arc<dyn Fn(TokenRole, Option<Duration>) -> Result<String, String> + Send + Sync>;
 
-/// Makes a token worth nothing, or says why not.
+/// Revokes a token, or returns why it cannot.
 pub type RevokeJoinToken = Arc<dyn Fn(String) -> BoxFuture<Result<(), String>> + Send + Sync>;
 
-/// What a process does about join tokens.
+/// How a process manages join tokens.
 #[derive(Clone)]
 pub struct JoinTokens {
-    /// Makes one.
+    /// Creates one.
     pub issue: IssueToken,
     /// Revokes one.
     pub revoke: RevokeJoinToken,
@@ -62,7 +62,7 @@ pub(super) async fn revoke(
 ) -> Result<Json<Deleted>, ProblemAnswer> {
     let revoke = context.join_tokens()?.revoke;
     revoke(wanted.token).await.map_err(refusal)?;
-    // Not the token itself: answers are kept in logs.
+    // Do not echo the token: answers end up in logs.
     let deleted = "the join token".to_owned();
     Ok(Json(Deleted { deleted }))
 }

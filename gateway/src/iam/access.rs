@@ -8,10 +8,10 @@ use crate::query_api::{Form, QueryCall, QueryError};
 use crate::s3::query::Query;
 use ringfort_policy::{Context, Request, account_id};
 
-/// The access key that has signed.
+/// The access key that signed the request.
 ///
 /// # Errors
-/// `AccessDenied` where there is none.
+/// `MissingAuthenticationToken` if there is none.
 pub(super) fn signer(call: &QueryCall) -> Result<&AccessKey, QueryError> {
     let missing = || {
         QueryError::new(
@@ -28,7 +28,7 @@ pub(super) fn arn(key: &AccessKey, resource: &str) -> String {
     format!("arn:aws:iam::{}:{resource}", account_id(&key.owner))
 }
 
-/// Refuses what the requester may not do. The action is that of the form.
+/// Refuses the form's action unless the requester is allowed to perform it.
 ///
 /// # Errors
 /// `AccessDenied`.
@@ -41,8 +41,8 @@ pub(super) fn require(
     require_action(call, &action, resource, tags)
 }
 
-/// The same for something new, and for the tags that the form gives it: policies go by them. `tagging`: the action that sets
-/// them.
+/// The same for a new resource, and for the tags that the form gives it, because policies depend on tags. `tagging`: the action
+/// that sets them.
 ///
 /// # Errors
 /// `AccessDenied`.
@@ -111,8 +111,8 @@ fn is_read(action: &str) -> bool {
     action.starts_with("iam:Get") || action.starts_with("iam:List")
 }
 
-/// Adds the tags that a form sets, and the keys of those that it sets or removes. `there`: the tags that there are. Their keys
-/// ignore case, but a condition on `aws:TagKeys` does not, so a key also counts as it is written there.
+/// Adds the tags that a form sets, and the keys of those that it sets or removes. `there`: the existing tags. Tag keys ignore
+/// case, but a condition on `aws:TagKeys` does not, so a key's existing spelling is added too.
 fn add_tags_of(form: &Form, there: &[(String, String)], context: &mut Context) {
     let new = form.list("Tags", Some("Key"));
     for (name, value) in new.iter().zip(form.list("Tags", Some("Value"))) {
@@ -129,7 +129,7 @@ fn add_tags_of(form: &Form, there: &[(String, String)], context: &mut Context) {
     }
 }
 
-/// The parameter that names one.
+/// The parameter that names an identity of this kind.
 const fn name_of(kind: Kind) -> &'static str {
     match kind {
         Kind::User => "UserName",
@@ -168,7 +168,7 @@ pub(super) fn new_principal(
     Ok((key, new))
 }
 
-/// The user or group that the form names, if the requester may do this with it.
+/// The user or group that the form names, if the requester may perform the action on it.
 ///
 /// # Errors
 /// `AccessDenied`, whether it exists or not; `NoSuchEntity`; or where its register could not be read.
@@ -176,7 +176,7 @@ pub(super) async fn subject(call: &QueryCall, kind: Kind) -> Result<Identity, Qu
     named(call, kind, call.form.require(name_of(kind))?).await
 }
 
-/// The same by its name.
+/// The same, by name.
 ///
 /// # Errors
 /// As [`subject`].
@@ -195,10 +195,10 @@ pub(super) async fn named(
     Ok(found?)
 }
 
-/// The user that the form names, or the one that asks.
+/// The user that the form names, or else the requester.
 ///
 /// # Errors
-/// As [`subject`]; `ValidationError` where neither is one.
+/// As [`subject`]; `ValidationError` if the form names no user and the requester is not one.
 pub(super) async fn user_or_self(call: &QueryCall) -> Result<Identity, QueryError> {
     if call.form.get("UserName").is_some() {
         return subject(call, Kind::User).await;

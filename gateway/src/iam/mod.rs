@@ -1,4 +1,4 @@
-//! AWS's IAM API (<https://docs.aws.amazon.com/IAM/latest/APIReference/>), as far as Ringfort has what it speaks of.
+//! AWS's IAM API (<https://docs.aws.amazon.com/IAM/latest/APIReference/>), for the features that Ringfort has.
 //!
 //! A request acts on the account of its access key, and on no other. Administrators' keys may do everything; users may do what
 //! their policies allow, as with S3.
@@ -27,7 +27,7 @@ use futures_util::future::BoxFuture;
 type Answered = Result<Reply, QueryError>;
 type Run = for<'a> fn(&'a QueryCall) -> BoxFuture<'a, Answered>;
 
-/// Every action, and what does it.
+/// Every action and its handler.
 #[rustfmt::skip]
 const TABLE: &[(&str, Run)] = &[
     ("AddUserToGroup", |call| groups::add_user(call).boxed()),
@@ -116,16 +116,16 @@ const fn names<const N: usize>() -> [&'static str; N] {
     names
 }
 
-/// Does an action of [`ACTIONS`].
+/// Runs one of the [`ACTIONS`].
 ///
 /// # Errors
-/// What the client is told.
+/// The error to send to the client.
 pub(crate) async fn run(action: &str, call: &QueryCall) -> Answered {
     let found = TABLE.iter().find(|(name, _)| *name == action);
     let (_, run) = found.ok_or_else(|| QueryError::no_such_action(&call.form))?;
     let key = call.key.as_deref();
     let answered = match key.is_some_and(AccessKey::is_of_session_token) {
-        // Or it could make an access key that outlasts it.
+        // Otherwise the session could create an access key that outlasts it.
         true => Err(QueryError::denied(
             "Cannot call IAM with credentials of GetSessionToken",
         )),
@@ -133,9 +133,9 @@ pub(crate) async fn run(action: &str, call: &QueryCall) -> Answered {
     };
     if !action.starts_with("Get") && !action.starts_with("List") {
         let code = answered.as_ref().err().map_or("", |error| error.code);
-        // A new key's id is in no form: its line is written where it is made.
+        // A new key's id is not in the form, so its audit line is written where the key is created.
         if action != "CreateAccessKey" || !code.is_empty() {
-            // What was refused is no new value.
+            // A refused request sets no new value.
             let value = match code.is_empty() {
                 true => new_value(&call.form),
                 false => "",
@@ -146,7 +146,7 @@ pub(crate) async fn run(action: &str, call: &QueryCall) -> Answered {
     answered
 }
 
-/// What a form is about, as the audit log names it.
+/// The target of a form, as the audit log names it.
 fn named(form: &Form) -> String {
     let fields = [
         ("AccessKeyId", ""),
@@ -164,7 +164,7 @@ fn named(form: &Form) -> String {
     names.collect::<Vec<_>>().join(" ")
 }
 
-/// What a form makes of it.
+/// The new value that a form sets, for the audit log.
 fn new_value(form: &Form) -> &str {
     let fields = [
         "PolicyDocument",

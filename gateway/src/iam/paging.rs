@@ -1,4 +1,4 @@
-//! Lists in pages: `MaxItems` and `Marker`.
+//! Pagination with `MaxItems` and `Marker`.
 
 use crate::query_api::{Form, QueryError, Reply};
 
@@ -12,7 +12,7 @@ pub(super) struct Page<T> {
     marker: Option<String>,
 }
 
-/// The page that a form asks for, of items by name.
+/// The page that a form asks for, with the items sorted by name.
 ///
 /// # Errors
 /// `ValidationError`.

@@ -7,7 +7,7 @@ use super::{tags, write};
 use crate::catalog::{Identity, Kind, Link, ManagedPolicy, NewIdentity, aws_policies};
 use crate::query_api::{QueryCall, QueryError, Reply};
 
-/// The managed policy that the form names by its ARN, whatever the requester may do with it.
+/// The managed policy that the form names by its ARN, without checking the requester's permissions.
 async fn named(call: &QueryCall) -> Result<ManagedPolicy, QueryError> {
     let (key, arn) = (signer(call)?, call.form.require("PolicyArn")?);
     let missing = || {
@@ -30,7 +30,7 @@ async fn named(call: &QueryCall) -> Result<ManagedPolicy, QueryError> {
     Some(found).filter(|it| it.arn() == arn).ok_or_else(missing)
 }
 
-/// The same, if the requester may do this with it.
+/// The same, if the requester may perform the action on it.
 pub(super) async fn policy(call: &QueryCall) -> Result<ManagedPolicy, QueryError> {
     let found = named(call).await;
     let tags = found.as_ref().map_or(&[][..], |policy| &policy.tags);
@@ -38,7 +38,7 @@ pub(super) async fn policy(call: &QueryCall) -> Result<ManagedPolicy, QueryError
     found
 }
 
-/// The same, for a change: those of AWS stay as they are.
+/// The same, for a change: AWS's policies cannot be changed.
 pub(super) async fn own_policy(call: &QueryCall) -> Result<ManagedPolicy, QueryError> {
     let policy = policy(call).await?;
     match policy.account.is_empty() {
@@ -115,7 +115,7 @@ pub(super) async fn list(call: &QueryCall) -> Answered {
     policies.retain(|policy| {
         policy.path.starts_with(prefix) && (!only_attached || count(&attached, policy) > 0)
     });
-    // By ARN: one of AWS's may have the same name.
+    // Page by ARN: one of AWS's policies may have the same name.
     let with_arns = policies.into_iter().map(|policy| (policy.arn(), policy));
     let mut reply = Reply::default();
     page(form, with_arns.collect(), |(arn, _)| arn)?.write(
@@ -137,7 +137,7 @@ pub(super) async fn delete(call: &QueryCall) -> Answered {
     Ok(Reply::default())
 }
 
-/// What `EntityFilter` can be.
+/// The valid values of `EntityFilter`.
 const ENTITIES: [&str; 5] = [
     "User",
     "Role",
@@ -146,7 +146,7 @@ const ENTITIES: [&str; 5] = [
     "AWSManagedPolicy",
 ];
 
-/// The users and groups that have a policy.
+/// The users, groups and roles that a policy is attached to.
 pub(super) async fn list_entities(call: &QueryCall) -> Answered {
     let policy = policy(call).await?;
     let (key, link) = (signer(call)?, link_to(&policy));

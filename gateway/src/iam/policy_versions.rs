@@ -46,7 +46,7 @@ pub(super) async fn get(call: &QueryCall) -> Answered {
 pub(super) async fn list(call: &QueryCall) -> Answered {
     let policy = policy(call).await?;
     let default = policy.default;
-    // Numbers of one length, so that they are in order as texts.
+    // Pad the numbers, so that they sort correctly as strings.
     let versions = policy.versions.into_iter();
     let versions = versions.map(|version| (format!("{:010}", version.number), version));
     let mut reply = Reply::default();

@@ -1,16 +1,16 @@
-//! UpdateUser and UpdateGroup: another name, another path.
+//! UpdateUser and UpdateGroup: change the name or the path.
 
 use super::Answered;
 use super::access::{arn, require, signer, subject, whose};
 use crate::catalog::Kind;
 use crate::query_api::{QueryCall, Reply};
 
-/// Policies go by names and paths. So the requester must be allowed to do this with what there is, and with what it becomes.
-/// `new_name`: the parameter with the new name.
+/// Policies match on names and paths, so the requester needs the permission for both the old ARN and the new one. `new_name`: the
+/// parameter that holds the new name.
 pub(super) async fn update(call: &QueryCall, kind: Kind, new_name: &str) -> Answered {
     let catalog = call.gateway.catalog();
     let before = match subject(call, kind).await {
-        // An earlier try may have renamed it, and ended before every gateway knew.
+        // An earlier attempt may have renamed it and stopped before every gateway knew.
         Err(error) if error.code == "NoSuchEntity" => {
             catalog.settle_keys().await?;
             return Err(error);

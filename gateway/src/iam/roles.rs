@@ -1,4 +1,4 @@
-//! Roles. What their sessions may do is in policies, as with users.
+//! Roles. As with users, policies decide what their sessions may do.
 
 use super::Answered;
 use super::access::{arn, new_principal, require, signer, subject};
@@ -100,7 +100,7 @@ pub(super) async fn delete(call: &QueryCall) -> Answered {
     Ok(Reply::default())
 }
 
-/// There are no machines that could have one. Tools that delete a role ask for them first.
+/// Ringfort has no instances, so it has no instance profiles. Tools that delete a role list them first.
 pub(super) async fn no_instance_profiles(call: &QueryCall) -> Answered {
     subject(call, KIND).await?;
     let mut reply = Reply::default();
@@ -111,6 +111,6 @@ pub(super) async fn no_instance_profiles(call: &QueryCall) -> Answered {
 
 fn session_max(form: &Form) -> Result<Option<u32>, QueryError> {
     let asked = form.number("MaxSessionDuration")?;
-    // What is too much for the type is too long for a session.
+    // A value that overflows the type is too long for a session anyway.
     Ok(asked.map(|seconds| u32::try_from(seconds).unwrap_or(u32::MAX)))
 }

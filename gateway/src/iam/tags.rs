@@ -1,4 +1,4 @@
-//! Tags of users and managed policies.
+//! Tags of users, roles and managed policies.
 
 use super::Answered;
 use super::access::{subject, whose};

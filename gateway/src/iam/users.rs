@@ -21,7 +21,7 @@ pub(super) async fn create(call: &QueryCall) -> Answered {
     Ok(reply)
 }
 
-/// Without a name: whoever asks.
+/// Without a name, describes the requester.
 pub(super) async fn get(call: &QueryCall) -> Answered {
     let key = signer(call)?;
     let mut reply = Reply::default();
@@ -29,7 +29,7 @@ pub(super) async fn get(call: &QueryCall) -> Answered {
         Some(name) => named(call, KIND, name).await?,
         None if key.terms.user.is_some() => named(call, KIND, key.user_name()).await?,
         None if key.session.is_some() => user_or_self(call).await?,
-        // A key that is no user's stands for itself.
+        // A key without a user is described as a user itself.
         None => {
             require(call, &arn(key, &format!("user/{}", key.user_name())), &[])?;
             reply.within("User", |reply| {
@@ -73,7 +73,7 @@ pub(super) async fn delete(call: &QueryCall) -> Answered {
     Ok(Reply::default())
 }
 
-/// The list of something that no user has here. Tools that delete a user ask for it first.
+/// An empty list of something that users cannot have here. Tools that delete a user ask for it first.
 pub(super) async fn none_of(call: &QueryCall, name: &'static str) -> Answered {
     user_or_self(call).await?;
     let mut reply = Reply::default();
@@ -82,7 +82,7 @@ pub(super) async fn none_of(call: &QueryCall, name: &'static str) -> Answered {
     Ok(reply)
 }
 
-/// Nobody has one. Terraform asks for all of them before it deletes a user.
+/// Ringfort has no virtual MFA devices. Terraform lists them before it deletes a user.
 pub(super) async fn no_virtual_mfa_devices(call: &QueryCall) -> Answered {
     require(call, "*", &[])?;
     let mut reply = Reply::default();

@@ -1,10 +1,10 @@
-//! Users, groups and policies as IAM's documents show them.
+//! Writes users, groups and policies as they appear in IAM's responses.
 
 use crate::catalog::{Identity, Kind, ManagedPolicy, PolicyVersion};
 use crate::query_api::Reply;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-/// The inside of `User` or `Group`.
+/// The contents of `User`, `Group` or `Role`.
 pub(super) fn identity(reply: &mut Reply, kind: Kind, identity: &Identity) {
     let (name, id) = match kind {
         Kind::User => ("UserName", "UserId"),
@@ -18,7 +18,7 @@ pub(super) fn identity(reply: &mut Reply, kind: Kind, identity: &Identity) {
     reply.time("CreateDate", identity.created_ms);
 }
 
-/// `Tags`, where there are any.
+/// `Tags`, if there are any.
 pub(super) fn tags(reply: &mut Reply, tags: &[(String, String)]) {
     if tags.is_empty() {
         return;
@@ -28,7 +28,7 @@ pub(super) fn tags(reply: &mut Reply, tags: &[(String, String)]) {
     });
 }
 
-/// The inside of `Policy`.
+/// The contents of `Policy`.
 pub(super) fn policy(reply: &mut Reply, policy: &ManagedPolicy, attached: usize) {
     reply.text("PolicyName", &policy.name);
     reply.text("PolicyId", &policy.id);
@@ -45,7 +45,7 @@ pub(super) fn policy(reply: &mut Reply, policy: &ManagedPolicy, attached: usize)
     reply.time("UpdateDate", policy.updated_ms);
 }
 
-/// The inside of `PolicyVersion`.
+/// The contents of `PolicyVersion`.
 pub(super) fn version(
     reply: &mut Reply,
     version: &PolicyVersion,
@@ -60,7 +60,7 @@ pub(super) fn version(
     reply.time("CreateDate", version.created_ms);
 }
 
-/// Documents stand in documents as in a URL.
+/// Policy documents are URL-encoded in responses.
 pub(super) fn encoded(document: &str) -> String {
     utf8_percent_encode(document, NON_ALPHANUMERIC).to_string()
 }

@@ -1,8 +1,8 @@
-//! Applies lifecycle rules: every gateway looks for work, and each bucket's is done by one of them once a day.
+//! Applies lifecycle rules. Every gateway polls for work; one of them processes each bucket once a day.
 //!
-//! - `survey` finds what rules will remove, and changes nothing: also for previews;
-//! - [`expire`](crate::ops::Expiry) removes, and judges anew what it finds;
-//! - [the catalog](crate::catalog::Job) notes who is at it and how far that is, so that another gateway continues.
+//! - `survey` finds what the rules will remove, without changing anything. Previews use it too;
+//! - [`expire`](crate::ops::Expiry) checks each finding again and removes it;
+//! - [the catalog](crate::catalog::Job) records who has the job and its progress, so that another gateway can resume it.
 
 mod survey;
 
@@ -26,17 +26,17 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-/// So often a day gateways look for work.
+/// How many times a day gateways poll for work.
 const LOOKS_A_DAY: u32 = 144;
-/// Keys that are worked on at once.
+/// How many keys are processed at once.
 const KEYS_AT_ONCE: usize = 8;
-/// Between two looks at least, and the time that a claim holds at least: for tests with short days.
+/// The minimum polling interval and claim duration, for tests with short days.
 const SHORTEST: Duration = Duration::from_millis(500);
 
-/// Applies the rules of all buckets, until `shutdown` turns true. What is left then, another gateway does.
+/// Applies the rules of all buckets until `shutdown` turns true. Another gateway finishes whatever is left.
 pub(crate) async fn apply_rules(gateway: Arc<Gateway>, mut shutdown: watch::Receiver<bool>) {
     let worker = Worker::new(&gateway);
-    // A dropped sender is the end of the process too.
+    // A dropped sender also means that the process is ending.
     let over = async { drop(shutdown.wait_for(|is_over| *is_over).await) };
     tokio::select! {
         () = over => {}
@@ -50,9 +50,9 @@ struct Worker<'a> {
     look_every: Duration,
 }
 
-/// Why the work on a bucket ends early. It is continued at the next look.
+/// Why the work on a bucket ended early. It resumes at the next poll.
 enum Ended {
-    /// Somebody else is at it, or the bucket has changed.
+    /// Another gateway has taken over, or the bucket has changed.
     Elsewhere,
     Failed(String),
 }
@@ -91,7 +91,7 @@ impl<'a> Worker<'a> {
     }
 
     fn claimant(&self) -> Claimant {
-        // Long enough for a page, and short enough that another gateway soon continues.
+        // Long enough for a page, and short enough that another gateway can soon take over.
         let holds = (self.look_every / 5).max(SHORTEST);
         Claimant {
             holder: self.gateway.id(),
@@ -100,7 +100,7 @@ impl<'a> Worker<'a> {
         }
     }
 
-    /// Gives each bucket with rules a turn. Whether one has work left.
+    /// Gives each bucket with rules a turn. Returns whether any has work left.
     async fn look(&self) -> Result<bool, CatalogError> {
         let catalog = self.gateway.catalog();
         let found: Vec<LookedUp> = stream::iter(catalog.bucket_names().await?)
@@ -131,7 +131,7 @@ impl<'a> Worker<'a> {
         Ok(is_left)
     }
 
-    /// Does a bucket's work for today, unless it is done or somebody is at it: for as long as a turn. Whether some is left.
+    /// Does one turn of today's work on a bucket, unless it is done or claimed by another gateway. Returns whether any is left.
     async fn work(&self, bucket: &Bucket, lifecycle: &Lifecycle) -> Result<bool, Ended> {
         let catalog = self.gateway.catalog();
         let now_ms = self.now_ms();
@@ -157,10 +157,10 @@ impl<'a> Worker<'a> {
             self.remove_all(&survey, page.found, &mut removed).await?;
             let Some(next) = next else { break };
             place = next;
-            // Clients go first: half of the time is theirs alone.
+            // Clients come first: stay idle for half of the time.
             sleep(began.elapsed()).await;
             if turn.elapsed() >= self.look_every / 10 {
-                // Nobody holds it: a gateway that has nothing else to do may go on.
+                // Release the claim, so that an idle gateway can continue.
                 let by = Claimant {
                     holds_ms: 0,
                     ..self.claimant()
@@ -226,7 +226,7 @@ impl<'a> Worker<'a> {
                     metrics::lifecycle_removed(of_key.counts(), of_key.bytes);
                     *removed += of_key;
                 }
-                // By the replicas' clocks a lock has not ended yet.
+                // By the replicas' clocks, a lock has not expired yet.
                 Err(error) if is_locked(&error) => {}
                 Err(error) if concerns_one_key(&error) => {
                     metrics::lifecycle_failed();
@@ -248,10 +248,10 @@ impl<'a> Worker<'a> {
     }
 }
 
-/// What came of looking up the bucket of a name.
+/// The result of looking up a bucket, and its name.
 type LookedUp = (Result<Option<Arc<Bucket>>, CatalogError>, BucketName);
 
-/// The buckets with rules, and whether these are all: some may be between two states, and are left out.
+/// The buckets with rules, and whether the list is complete: buckets that are between two states are left out.
 fn with_rules(found: Vec<LookedUp>) -> (Vec<Arc<Bucket>>, bool) {
     let (mut buckets, mut are_all) = (Vec::new(), true);
     for (bucket, name) in found {
@@ -271,8 +271,8 @@ fn is_locked(failure: &Failure) -> bool {
     matches!(failure, Failure::Refused(error) if error.code == ErrorCode::AccessDenied)
 }
 
-/// Whether others can go on: the key is written all the time, cannot be read, or is too large to be changed while disks are
-/// full, which other deletions may end.
+/// Whether the other keys can still be processed: this one is constantly being written, cannot be read, or is too large to change
+/// while disks are full (which other deletions may fix).
 fn concerns_one_key(failure: &Failure) -> bool {
     matches!(
         failure,

@@ -1,4 +1,4 @@
-//! Goes through a bucket page by page and says what rules will remove, and when.
+//! Scans a bucket page by page and reports what the rules will remove, and when.
 
 use crate::catalog::Bucket;
 use crate::coordinator::{
@@ -49,13 +49,13 @@ pub(crate) struct Found {
     pub(crate) rule: String,
 }
 
-/// How far a survey is. Objects come first, then uploads; each kind by the prefixes that rules name.
+/// A survey's position. Objects come first, then uploads; each kind is scanned by the prefixes that the rules name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Place {
     is_at_uploads: bool,
     prefix: usize,
     after: After,
-    /// Among the versions of a key: behind this one.
+    /// If within the versions of a key: resume after this one.
     within: Option<(String, Ballot, Behind)>,
 }
 
@@ -71,7 +71,7 @@ impl Place {
         }
     }
 
-    /// Goes on behind a key whose versions are all judged by now, not within it.
+    /// Skips the rest of the current key if all its versions have been evaluated by now.
     pub(crate) fn past(mut self, found: &[Found]) -> Self {
         let within = self.within.as_ref().map(|(key, ..)| key.as_str());
         let is_judged = |it: &Found| {
@@ -79,7 +79,7 @@ impl Place {
                 && matches!(it.what, What::OlderVersion | What::DeleteMarker)
         };
         if let Some(found) = found.iter().find(|it| is_judged(it)) {
-            // Rows of versions begin like this.
+            // The prefix of the key's version rows.
             self.after = After::Prefix(format!("{}\0", found.key));
             self.within = None;
         }
@@ -97,12 +97,12 @@ impl Place {
         next
     }
 
-    /// In bytes, for whoever continues.
+    /// Encodes the position for the caller that resumes.
     pub(crate) fn encode(&self) -> Vec<u8> {
         postcard::to_allocvec(self).expect("serialising plain data to a vector does not fail")
     }
 
-    /// What [`Place::encode`] wrote; else the start, which costs nothing but time.
+    /// Decodes what [`Place::encode`] wrote. Falls back to the start, which only costs time.
     pub(crate) fn decode(bytes: &[u8]) -> Self {
         postcard::from_bytes(bytes).unwrap_or(Self::START)
     }
@@ -121,14 +121,14 @@ pub(crate) struct Survey<'a> {
     pub(crate) bucket: &'a Bucket,
     pub(crate) lifecycle: &'a Lifecycle,
     pub(crate) day: Day,
-    /// Only what goes until then.
+    /// Report only what is removed by this time.
     pub(crate) until_ms: u64,
 }
 
-/// Something that may go, as a listing shows it.
+/// A candidate for removal, as a listing shows it.
 struct Candidate {
     key: ObjectKey,
-    /// Of an older version.
+    /// Set for an older version.
     id: Option<Ballot>,
     made_ms: u64,
     size: Option<u64>,
@@ -319,7 +319,7 @@ impl Survey<'_> {
             .windows(2)
             .map(|two| is_newest_marker(&two[0]) && two[1].id.is_some())
             .collect();
-        // What follows the last one, the page does not show.
+        // The page does not show what follows the last candidate.
         if let Some(last) = candidates.last().filter(|last| is_newest_marker(last)) {
             let below = self
                 .coordinator
@@ -340,7 +340,7 @@ impl Survey<'_> {
         Ok(found.into_iter().flatten().collect())
     }
 
-    /// Reads the tags only where they decide.
+    /// Reads the tags only if they affect the result.
     async fn judge(&self, candidate: &Candidate) -> Result<Option<Found>, ReadError> {
         let perhaps = self.found(candidate, None);
         let is_marker = candidate.size.is_none();
@@ -424,7 +424,7 @@ mod tests {
         };
         let judged = [found("j", What::Object), found("k", What::OlderVersion)];
         assert_eq!(within.clone().past(&judged), behind);
-        // Nothing has looked at the versions of this key yet.
+        // The versions of this key have not been evaluated yet.
         let others = [found("j", What::OlderVersion), found("k", What::Object)];
         assert_eq!(within.clone().past(&others), within);
         assert_eq!(Place::START.past(&judged), Place::START);

@@ -12,13 +12,13 @@ use std::ops::RangeInclusive;
 
 const DEFAULT_S: u64 = 3_600;
 const LEAST_S: u64 = 900;
-/// What somebody who has assumed a role can assume next ends sooner.
+/// A role that is assumed from another role's session has a shorter maximum duration.
 const CHAINED_MAX_S: u64 = 3_600;
 const PLAIN_DEFAULT_S: u64 = 43_200;
 const PLAIN_MAX_S: u64 = 129_600;
 const POLICY_CHARS_MAX: usize = 2_048;
 
-/// What would change a session's rights and is not understood is refused.
+/// Parameters that would change a session's rights but are not implemented, so they are refused.
 const NOT_SUPPORTED: [&str; 6] = [
     "PolicyArns.member.1.arn",
     "ProvidedContexts.member.1.ProviderArn",
@@ -31,13 +31,13 @@ const NOT_SUPPORTED: [&str; 6] = [
 /// Who wants temporary credentials.
 #[derive(Clone, Copy)]
 pub(super) enum Requester<'a> {
-    /// Whoever has this access key.
+    /// The holder of this access key.
     Key(&'a AccessKey),
-    /// Somebody whom a provider of identities knows.
+    /// Somebody whom an identity provider vouches for.
     Person { provider: &'a str, subject: &'a str },
 }
 
-/// What every way to assume a role asks for.
+/// The parameters that all ways of assuming a role share.
 pub(super) struct Wanted<'a> {
     pub(super) arn: &'a str,
     pub(super) session: &'a str,
@@ -57,7 +57,7 @@ impl<'a> Wanted<'a> {
             let why = "RoleSessionName must have 2 to 64 letters, digits or characters of +=,.@-_";
             return Err(QueryError::invalid(why));
         }
-        // An empty one is a mistake: it must not give all rights of the role.
+        // An empty policy is an error: it must not grant all of the role's rights.
         let limit = form.get("Policy");
         if let Some(text) = limit {
             if text.chars().count() > POLICY_CHARS_MAX {
@@ -75,7 +75,7 @@ impl<'a> Wanted<'a> {
         })
     }
 
-    /// The role; `None`: there is none. Who may not assume it learns no difference.
+    /// The role; `None`: there is none. A requester that may not assume it cannot tell the difference.
     pub(super) async fn role(&self, call: &QueryCall) -> Result<Option<Identity>, QueryError> {
         if read_role_arn(self.arn).is_none() {
             let why = format!("{:?} is not a role ARN", self.arn);
@@ -130,7 +130,7 @@ fn is_session_name(name: &str) -> bool {
     (2..=64).contains(&name.len()) && name.bytes().all(is_allowed)
 }
 
-/// How long the credentials are to last.
+/// How long the credentials should last.
 fn duration(form: &Form, default_s: u64, allowed: RangeInclusive<u64>) -> Result<u64, QueryError> {
     let asked = form.number("DurationSeconds")?;
     let lasts_s = asked.unwrap_or(default_s.min(*allowed.end()));
@@ -144,7 +144,7 @@ fn duration(form: &Form, default_s: u64, allowed: RangeInclusive<u64>) -> Result
     }
 }
 
-/// `secret`: that of the access key or the role that the session comes from.
+/// `secret`: the secret of the access key or the role that the session comes from.
 async fn issue(
     call: &QueryCall,
     requester: Requester<'_>,
@@ -180,14 +180,14 @@ async fn issue(
     Ok(reply)
 }
 
-/// When what a key gets has to end. Nothing outlasts an access key with an end, also not by way of several roles.
+/// The latest expiry for credentials that this key obtains. Nothing outlasts an expiring access key, even through several roles.
 fn end_of(key: &AccessKey) -> Option<u64> {
     let session = key.session.as_ref().filter(|_| key.is_limited());
     let ends_ms = session.map(|session| session.expires_ms);
     key.terms.expires_ms.or(ends_ms)
 }
 
-/// Writes into the audit log who got these credentials: their requests name nothing but the new access key id.
+/// Records in the audit log who got these credentials: their later requests name only the new access key id.
 fn note(call: &QueryCall, requester: Requester<'_>, claims: &Claims) {
     let person;
     let (by, owner) = match requester {
@@ -221,12 +221,12 @@ fn note(call: &QueryCall, requester: Requester<'_>, claims: &Claims) {
     .write();
 }
 
-/// What policies can ask about a request for something of this account. `requester`: whoever is judged, if it has an access key.
+/// The condition values for a request to a resource of this account. `requester`: who is checked, if it has an access key.
 pub(super) fn context(call: &QueryCall, requester: Option<&AccessKey>, account: &str) -> Context {
     call.facts(requester, &Query::default()).context_in(account)
 }
 
-/// Gives the requester credentials of a role that trusts it.
+/// Gives the requester credentials for a role that trusts it.
 pub(super) async fn assume_role(call: &QueryCall, key: &AccessKey) -> Result<Reply, QueryError> {
     let wanted = Wanted::read(&call.form)?;
     let denied = || {
@@ -236,7 +236,7 @@ pub(super) async fn assume_role(call: &QueryCall, key: &AccessKey) -> Result<Rep
             wanted.arn
         ))
     };
-    // With a role, it could do what its policy does not allow.
+    // Otherwise a role would let it do what its own policy does not allow.
     if key.terms.policy.is_some() {
         return Err(QueryError::denied(
             "sts:AssumeRole needs an access key without a policy of its own",
@@ -270,8 +270,8 @@ pub(super) async fn assume_role(call: &QueryCall, key: &AccessKey) -> Result<Rep
     wanted.issue(call, &role, most_s, requester).await
 }
 
-/// Within an account, a trust policy that means the requester itself suffices; what it leaves to the account, and what another
-/// account leaves to this one, the requester's own rights must allow as well: its policies, or an administrator's key.
+/// Within an account, a trust policy that covers the requester directly is enough. If it only trusts the account, or the role
+/// belongs to another account, the requester's own rights must allow it too: its policies, or an administrator's key.
 fn may_assume(trust: Verdict, own: Own, is_admin: bool, is_of_account: bool) -> bool {
     let Verdict::Allowed(_, grant) = trust else {
         return false;

@@ -1,9 +1,9 @@
 //! STS: temporary credentials (<https://docs.aws.amazon.com/STS/latest/APIReference/>).
 //!
-//! A session token carries all that a gateway must know of a session, sealed with a key of the cluster: nothing is stored, and
-//! every gateway accepts it at once ([`token`]). What can change, the role or the access key behind it, is looked up and cached
-//! like access keys ([`requester`]). A role's trust policy says who may assume it ([`assume`]), including people and programs
-//! that an OpenID Connect provider knows ([`web_identity`], [`crate::oidc`]).
+//! A session token carries everything that a gateway needs to know about a session, sealed with a cluster key: nothing is stored,
+//! and every gateway accepts it at once ([`token`]). What can change (the role or the access key behind it) is looked up and
+//! cached like access keys ([`requester`]). A role's trust policy says who may assume it ([`assume`]), including people and
+//! programs that an OpenID Connect provider knows ([`web_identity`], [`crate::oidc`]).
 
 mod assume;
 mod requester;
@@ -24,10 +24,10 @@ pub(crate) const ACTIONS: &[&str] = &[
     "GetSessionToken",
 ];
 
-/// Does what is asked.
+/// Runs an action.
 ///
 /// # Errors
-/// What the client is told.
+/// The error to send to the client.
 pub(crate) async fn run(action: &str, call: &QueryCall) -> Result<Reply, QueryError> {
     match action {
         "AssumeRoleWithWebIdentity" => web_identity::assume_role(call).await,
@@ -44,7 +44,7 @@ fn signed(call: &QueryCall) -> Result<&AccessKey, QueryError> {
     call.key.as_deref().ok_or_else(missing)
 }
 
-/// Says who asks. Nobody is refused that.
+/// Identifies the caller. Needs no permission.
 fn get_caller_identity(key: &AccessKey) -> Reply {
     let account = account_id(&key.owner);
     let session = key.session.as_ref();
@@ -59,7 +59,7 @@ fn get_caller_identity(key: &AccessKey) -> Reply {
     reply
 }
 
-/// What a session of a role is called. `account` is its number.
+/// The ARN of a role's session. `account` is the account's number.
 fn session_arn(account: &str, role: &str, session: &str) -> String {
     format!("arn:aws:sts::{account}:assumed-role/{role}/{session}")
 }

@@ -1,4 +1,4 @@
-//! Whose credentials a request has: an access key's, or those of a session.
+//! Resolves a request's credentials to an access key or a session.
 
 use super::token::{self, Opened, RoleSource, Source};
 use crate::catalog::{
@@ -10,7 +10,7 @@ use crate::s3::error::{ErrorCode, S3Error};
 use crate::state::Gateway;
 use std::sync::Arc;
 
-/// The access key that a request names, or the session where it brings a token.
+/// The access key that a request names, or its session if it carries a token.
 ///
 /// # Errors
 /// `InvalidAccessKeyId`, `InvalidToken` and `ExpiredToken`; or where the catalog could not be read.
@@ -41,11 +41,11 @@ pub(crate) async fn signer(
     Ok(key)
 }
 
-/// A token is good for the access key id that came with it, until it expires.
+/// A token is valid for the access key id that was issued with it, until it expires.
 fn check(key: &AccessKey, key_id: &str, now_ms: u64) -> Result<(), S3Error> {
     let expires_ms = key.session.as_ref().map_or(0, |session| session.expires_ms);
     check_claims(&key.id, expires_ms, key_id, now_ms)?;
-    // The access key behind it may end sooner.
+    // The underlying access key may expire sooner.
     match key.terms.hold_at(now_ms) {
         true => Ok(()),
         false => Err(no_such_key(key_id)),
@@ -96,7 +96,7 @@ async fn session(
     })
 }
 
-/// A key that may do what this one may, and that policies take for it, whether it has a name or only its id.
+/// A key with the same rights and the same identity in policies as `parent`, whether that has a name or only an id.
 fn of_key(parent: &AccessKey) -> AccessKey {
     let itself = || Principal {
         kind: "User",
@@ -114,7 +114,7 @@ fn of_key(parent: &AccessKey) -> AccessKey {
     }
 }
 
-/// A key that may do what the role's policies allow, and what its secret key depends on.
+/// A key with the rights of the role's policies, and the seed for its secret key.
 async fn of_role(
     catalog: &Catalog,
     source: RoleSource,
@@ -161,7 +161,7 @@ async fn of_role(
     Ok((key, role, seed))
 }
 
-/// An access key; `shown`: the id that the request names.
+/// Looks up an access key. `shown`: the id in the request, for the error.
 async fn access_key(
     catalog: &Catalog,
     key_id: &str,

@@ -1,8 +1,8 @@
-//! Session tokens: what they say, sealed so that only this cluster can have written it.
+//! Session tokens: claims, sealed so that only this cluster can have issued them.
 //!
-//! The payload is authenticated, not encrypted: whoever has the token may know what it says. The secret key is derived from it
-//! with two keys that never leave the cluster: one for all sessions, which stays for ever, and one of the access key or the role
-//! that the session comes from. So whoever has learned the first cannot make up sessions of an access key or a role that is newer.
+//! The payload is authenticated, not encrypted: the token's holder may read it. The secret key is derived from it with two keys
+//! that never leave the cluster: a permanent one shared by all sessions, and one that belongs to the session's access key or
+//! role. So somebody who has learned the first cannot forge sessions for an access key or a role that was created later.
 //!
 //! ```text
 //! url-safe base64, no padding, of:  version (1) | tag (32) | payload
@@ -22,7 +22,7 @@ const TOKEN: &[u8] = b"ringfort session token 1";
 const SECRET: &[u8] = b"ringfort session secret 1";
 const SECRET_BYTES: usize = 30;
 
-/// The largest: a policy of 2 KB and some names. It has to fit into a request's head.
+/// Enough for a policy of 2 KB and some names. A token must fit into a request's head.
 const TOKEN_BYTES_MAX: usize = 6 * 1024;
 
 /// What a token says.
@@ -49,20 +49,20 @@ pub(super) enum Source {
 pub(super) struct RoleSource {
     pub(super) account: String,
     pub(super) name: String,
-    /// Another role of the same name has another one.
+    /// Distinguishes the role from others that have had the same name.
     pub(super) id: String,
     pub(super) session: String,
     /// The session's own policy.
     pub(super) limit: Option<String>,
-    /// The provider of identities that vouched for it.
+    /// The identity provider that vouched for it.
     pub(super) provider: Option<String>,
-    /// The access key that asked for it, also through other sessions: its rate limit counts, and it must still be valid.
+    /// The access key that requested it, directly or through other sessions. Its rate limit applies, and it must still be valid.
     pub(super) key: Option<String>,
-    /// Whether the credentials that asked for it were temporary ones of an access key, had an end or a policy, or came from such.
+    /// Whether the requesting credentials came from GetSessionToken, had an expiry or a policy, or were derived from such ones.
     pub(super) is_limited: bool,
 }
 
-/// A token that this cluster has written.
+/// A token that this cluster has issued.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Opened {
     pub(super) claims: Claims,
@@ -70,7 +70,7 @@ pub(super) struct Opened {
 }
 
 impl Opened {
-    /// The secret key that belongs to it. `source`: the secret of the access key or the role that the claims name.
+    /// The token's secret key. `source`: the secret of the access key or the role that the claims name.
     pub(super) fn secret(&self, key: &[u8], source: &[u8]) -> String {
         secret(key, source, &self.payload)
     }
@@ -85,7 +85,7 @@ fn mac(key: &[u8], parts: &[&[u8]]) -> Hmac<Sha256> {
 }
 
 fn secret(key: &[u8], source: &[u8], payload: &[u8]) -> String {
-    // Hashed, it has one length: where it ends and the payload begins is never in doubt.
+    // Hashing gives it a fixed length, so the boundary between it and the payload is unambiguous.
     let source: [u8; 32] = Sha256::digest(source).into();
     let derived = mac(key, &[SECRET, &source, payload]).finalize();
     URL_SAFE_NO_PAD.encode(&derived.into_bytes()[..SECRET_BYTES])
@@ -102,7 +102,7 @@ pub(super) fn seal(key: &[u8], source: &[u8], claims: &Claims) -> Option<(String
     (token.len() <= TOKEN_BYTES_MAX).then(|| (token, secret(key, source, &payload)))
 }
 
-/// What a token says; `None`: this cluster has not written it.
+/// Verifies and decodes a token; `None`: this cluster did not issue it.
 pub(super) fn open(key: &[u8], token: &str) -> Option<Opened> {
     if token.len() > TOKEN_BYTES_MAX {
         return None;
@@ -150,12 +150,12 @@ mod tests {
         assert_eq!(opened.claims, claims());
         assert_eq!(opened.secret(b"key", b"source"), secret);
         assert_eq!(secret.len(), 40);
-        // Who knows the token alone does not know it.
+        // The token alone does not reveal the secret.
         assert_ne!(seal(b"yek", b"source", &claims()).unwrap().1, secret);
         assert_eq!(open(b"yek", &token), None);
     }
 
-    /// Its own key is in every backup, and cannot be changed.
+    /// The cluster's key is in every backup, and cannot be changed.
     #[test]
     fn who_knows_the_clusters_key_alone_cannot_make_up_a_secret() {
         let (token, secret) = seal(b"key", b"source", &claims()).unwrap();

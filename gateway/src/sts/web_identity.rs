@@ -1,5 +1,5 @@
-//! AssumeRoleWithWebIdentity (<https://docs.aws.amazon.com/STS/latest/APIReference/API_AssumeRoleWithWebIdentity.html>): who has
-//! a token of an OpenID Connect provider needs no access key.
+//! AssumeRoleWithWebIdentity (<https://docs.aws.amazon.com/STS/latest/APIReference/API_AssumeRoleWithWebIdentity.html>): a caller
+//! with a token from an OpenID Connect provider needs no access key.
 
 use super::assume::{Requester, Wanted, context};
 use crate::catalog::Kind;
@@ -18,7 +18,7 @@ impl From<Refusal> for QueryError {
     }
 }
 
-/// Gives whoever a provider vouches for credentials of a role that trusts it.
+/// Issues credentials for a role to a caller that a provider vouches for, if the role trusts that caller.
 pub(super) async fn assume_role(call: &QueryCall) -> Result<Reply, QueryError> {
     let wanted = Wanted::read(&call.form)?;
     if call.form.get("ProviderId").is_some() {
@@ -31,7 +31,7 @@ pub(super) async fn assume_role(call: &QueryCall) -> Result<Reply, QueryError> {
     let Identity { provider, claims } = &providers.identify(token, call.now_ms()).await?;
     let denied = || QueryError::denied("Not authorized to perform sts:AssumeRoleWithWebIdentity");
     let role = wanted.role(call).await?.ok_or_else(denied)?;
-    // If somebody has signed the request, that is not who asks for the role.
+    // Even if the request is signed, the signer is not the one asking for the role.
     let mut context = context(call, None, &role.account);
     context.add("sts:RoleSessionName", wanted.session);
     context.add("aws:FederatedProvider", provider.as_str());
@@ -47,7 +47,7 @@ pub(super) async fn assume_role(call: &QueryCall) -> Result<Reply, QueryError> {
         resource: &role.arn(Kind::Role),
         context: &context,
     });
-    // Everyone is not everyone whom some provider knows: it must be named.
+    // Trusting everyone does not include a provider's users: the policy must name the provider.
     if !matches!(trust, Verdict::Allowed(_, Grant::User)) {
         return Err(denied());
     }
