@@ -23,7 +23,7 @@ impl BucketRecord {
     /// The policy; `None`: there is none.
     ///
     /// # Errors
-    /// Where it does not read back.
+    /// If it cannot be decoded.
     pub(super) fn policy(&self) -> Result<Option<BucketPolicy>, RecordError> {
         let malformed = |why: String| RecordError::Malformed(format!("its policy: {why}"));
         let Some(bytes) = self.extension(Form::BUCKET_POLICY) else {
@@ -37,7 +37,7 @@ impl BucketRecord {
     /// The public access block; `None`: there is none.
     ///
     /// # Errors
-    /// Where it says what no release has written.
+    /// If it holds a value that no release writes.
     pub(super) fn access_block(&self) -> Result<Option<PublicAccessBlock>, RecordError> {
         let block = self.extension(Form::PUBLIC_ACCESS_BLOCK).map(|bytes| {
             let [bits] = bytes[..] else { return None };
@@ -72,8 +72,8 @@ impl Catalog {
     /// Replaces a bucket's policy with one that has already been validated; `None` removes it.
     ///
     /// # Errors
-    /// `NoSuchBucket`; or where the register or the rows' nodes could not be asked: then whoever meets the bucket next ends
-    /// what was begun.
+    /// `NoSuchBucket`; or if the register or the rows' nodes could not be reached, in which case the next lookup of the bucket
+    /// finishes the change.
     pub async fn set_policy(
         &self,
         bucket: &Bucket,

@@ -131,7 +131,7 @@ impl Catalog {
     /// Creates an access key. Repeating the call with the same id and secret returns the same key, so a retry is safe.
     ///
     /// # Errors
-    /// `KeyExists` where the id has another secret, role or list; `Invalid`; or where registers could not be changed.
+    /// `KeyExists` if the id has another secret, role or list; `Invalid`; or if registers could not be changed.
     pub async fn create_key(&self, spec: NewKey) -> Result<AccessKey, CatalogError> {
         self.create_key_with(spec, KeyTerms::default()).await
     }
@@ -176,7 +176,7 @@ impl Catalog {
     /// All access keys, in the byte order of their ids.
     ///
     /// # Errors
-    /// Where a register could not be read.
+    /// If a register could not be read.
     pub async fn list_keys(&self) -> Result<Vec<AccessKey>, CatalogError> {
         let mut keys = Vec::new();
         let mut after: Option<String> = None;
@@ -239,7 +239,7 @@ impl Catalog {
     /// A key as it is stored, usable or not. Its policies are not looked up.
     ///
     /// # Errors
-    /// Where the register could not be read.
+    /// If the register could not be read.
     pub async fn stored_key(&self, id: &str) -> Result<Option<AccessKey>, CatalogError> {
         let found: Found<KeyRecord> = self.registers.read(&register_name(id)?).await?;
         found.record.map(to_key).transpose()
@@ -248,7 +248,7 @@ impl Catalog {
     /// Enables or disables a key. When this returns, every gateway enforces the change.
     ///
     /// # Errors
-    /// `NoSuchKey`; or where registers could not be changed: then it should be repeated.
+    /// `NoSuchKey`; or if registers could not be changed, in which case the call should be repeated.
     pub async fn set_key_active(&self, id: &str, is_active: bool) -> Result<(), CatalogError> {
         if !self.may_have_identities() {
             let why = "switching keys off needs feature level 1: ringfort layout apply --level 1";

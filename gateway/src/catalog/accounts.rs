@@ -8,7 +8,7 @@ impl Catalog {
     /// Whether an account exists.
     ///
     /// # Errors
-    /// Where the access keys or the names of registers could not be read.
+    /// If the access keys or the names of registers could not be read.
     pub async fn has_account(&self, name: &str) -> Result<bool, CatalogError> {
         if self.accounts.get(name).is_some() {
             return Ok(true);

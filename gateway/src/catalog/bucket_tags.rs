@@ -11,7 +11,7 @@ impl Catalog {
     /// A bucket's tags, read fresh from its register.
     ///
     /// # Errors
-    /// `NoSuchBucket`; or where the register could not be read.
+    /// `NoSuchBucket`; or if the register could not be read.
     pub async fn bucket_tags(&self, bucket: &Bucket) -> Result<Tags, CatalogError> {
         let found = self.settled_bucket(&bucket.name).await?;
         Ok(labels::tags(&same(bucket, &found)?.extensions))
@@ -20,7 +20,7 @@ impl Catalog {
     /// Replaces a bucket's tags.
     ///
     /// # Errors
-    /// `NoSuchBucket`; or where the register could not be read or changed.
+    /// `NoSuchBucket`; or if the register could not be read or changed.
     pub async fn set_bucket_tags(&self, bucket: &Bucket, tags: &Tags) -> Result<(), CatalogError> {
         let register = bucket_register::register_name(&bucket.name);
         for _ in 0..ATTEMPTS_MAX {

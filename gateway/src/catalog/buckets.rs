@@ -87,7 +87,7 @@ impl Catalog {
     /// storage nodes.
     ///
     /// # Errors
-    /// Where the register could not be read, or is between two states.
+    /// If the register could not be read, or is between two states.
     pub async fn bucket(&self, name: &BucketName) -> Result<Option<Arc<Bucket>>, CatalogError> {
         match self.live.get(name) {
             Some(bucket) => Ok(Some(bucket)),
@@ -118,7 +118,7 @@ impl Catalog {
     /// made-up names would cause one read per request.
     ///
     /// # Errors
-    /// As [`Catalog::bucket`]; `Busy` where too many are being looked up.
+    /// As [`Catalog::bucket`]; `Busy` if too many are being looked up.
     pub async fn bucket_for_anyone(
         &self,
         name: &BucketName,
@@ -139,7 +139,7 @@ impl Catalog {
     /// Creates a bucket with these tags, object lock and sharing. It gets a new id even if the name was used before.
     ///
     /// # Errors
-    /// Where the register could not be read or changed.
+    /// If the register could not be read or changed.
     pub async fn create_bucket(
         &self,
         name: &BucketName,
@@ -179,8 +179,8 @@ impl Catalog {
     /// Removes a bucket that holds no object. Open uploads do not prevent that.
     ///
     /// # Errors
-    /// `BucketNotEmpty`, `NoSuchBucket`; or where the registers or rows could not be read or changed: then whoever
-    /// meets the bucket next ends what was begun.
+    /// `BucketNotEmpty`, `NoSuchBucket`; or if the registers or rows could not be read or changed, in which case the next lookup
+    /// of the bucket finishes the removal.
     pub async fn delete_bucket(&self, bucket: &Bucket) -> Result<(), CatalogError> {
         let name = &bucket.name;
         let register = bucket_register::register_name(name);
@@ -242,7 +242,7 @@ impl Catalog {
     /// All buckets, in the byte order of their names.
     ///
     /// # Errors
-    /// Where a register could not be read.
+    /// If a register could not be read.
     pub async fn list_buckets(&self) -> Result<Vec<Arc<Bucket>>, CatalogError> {
         let found: Vec<Option<Arc<Bucket>>> = stream::iter(self.bucket_names().await?)
             .map(|name| async move { self.bucket_fresh(&name).await }.boxed())
@@ -255,7 +255,7 @@ impl Catalog {
     /// The names of all buckets, in byte order, including any that are being removed.
     ///
     /// # Errors
-    /// Where the registers could not be listed.
+    /// If the registers could not be listed.
     pub async fn bucket_names(&self) -> Result<Vec<BucketName>, CatalogError> {
         let mut buckets = Vec::new();
         let mut after: Option<String> = None;

@@ -45,7 +45,7 @@ impl Catalog {
     /// Whether a token was claimed for exactly that joiner. Claims nothing.
     ///
     /// # Errors
-    /// Where the register could not be read.
+    /// If the register could not be read.
     pub async fn is_join_token_of(
         &self,
         token: [u8; 32],

@@ -25,7 +25,7 @@ impl Catalog {
     /// The access key with this id, if it can be used now.
     ///
     /// # Errors
-    /// Where a register could not be read; `Busy` where too many unknown keys are being looked up.
+    /// If a register could not be read; `Busy` if too many unknown keys are being looked up.
     pub async fn access_key(&self, id: &str) -> Result<Option<Arc<AccessKey>>, CatalogError> {
         let key = self.known_key(id).await?;
         let now_ms = self.coordinator.environment().now_ms();
@@ -35,7 +35,7 @@ impl Catalog {
     /// The access key with this id. Uses the cache only while the last check of the keys' epoch is valid.
     ///
     /// # Errors
-    /// Where the register could not be read; `Busy` where too many unknown keys are being looked up.
+    /// If the register could not be read; `Busy` if too many unknown keys are being looked up.
     async fn known_key(&self, id: &str) -> Result<Option<Arc<AccessKey>>, CatalogError> {
         match self.keys.get(id, self.moment()) {
             Some(key) => Ok(Some(key)),

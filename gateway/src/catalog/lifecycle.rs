@@ -15,7 +15,7 @@ impl BucketRecord {
     /// The rules; `None`: there are none.
     ///
     /// # Errors
-    /// Where they do not read back.
+    /// If they cannot be decoded.
     pub(super) fn lifecycle(&self) -> Result<Option<Lifecycle>, RecordError> {
         let noted = self.extensions.iter().find(|(tag, _)| *tag == FORM.tag());
         let rules = noted.map(|(_, bytes)| postcard::from_bytes(bytes));
@@ -46,8 +46,8 @@ impl Catalog {
     /// Replaces the rules of a bucket; `None`: removes them.
     ///
     /// # Errors
-    /// `NoSuchBucket`; or where the register or the rows' nodes could not be asked: then whoever meets the bucket next ends
-    /// what was begun.
+    /// `NoSuchBucket`; or if the register or the rows' nodes could not be reached, in which case the next lookup of the bucket
+    /// finishes the change.
     pub async fn set_lifecycle(
         &self,
         bucket: &Bucket,

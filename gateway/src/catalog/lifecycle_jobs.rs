@@ -163,7 +163,7 @@ impl Catalog {
     /// Claims a day's work on a bucket's rules; `None`: it is done, or somebody else is working on it.
     ///
     /// # Errors
-    /// Where the register could not be read or changed.
+    /// If the register could not be read or changed.
     pub async fn take_lifecycle_job(
         &self,
         bucket: &Bucket,
@@ -184,7 +184,7 @@ impl Catalog {
     /// the job.
     ///
     /// # Errors
-    /// Where the register could not be changed.
+    /// If the register could not be changed.
     pub async fn save_lifecycle_job(
         &self,
         job: Job,
@@ -225,7 +225,7 @@ impl Catalog {
     /// Deletes the jobs of buckets that no longer have rules.
     ///
     /// # Errors
-    /// Where a register could not be read or changed.
+    /// If a register could not be read or changed.
     pub async fn forget_lifecycle_jobs(
         &self,
         with_rules: &BTreeSet<BucketId>,

@@ -12,7 +12,7 @@ impl BucketRecord {
     /// The bucket's object lock; `None`: it has none.
     ///
     /// # Errors
-    /// Where it does not read back.
+    /// If it cannot be decoded.
     pub(super) fn lock(&self) -> Result<Option<BucketLock>, RecordError> {
         locks::bucket_lock(&self.extensions)
             .map_err(|error| RecordError::Malformed(format!("its object lock: {error}")))
@@ -38,7 +38,7 @@ impl Catalog {
     /// Enables object lock on a bucket, or changes its default for new versions.
     ///
     /// # Errors
-    /// `NoSuchBucket`; `InvalidState` where versions are not enabled; as [`Catalog::set_versioning`].
+    /// `NoSuchBucket`; `InvalidState` if versions are not enabled; as [`Catalog::set_versioning`].
     pub async fn set_object_lock(
         &self,
         bucket: &Bucket,

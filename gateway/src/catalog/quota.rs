@@ -53,7 +53,7 @@ impl BucketRecord {
     /// The quota.
     ///
     /// # Errors
-    /// Where it does not read back.
+    /// If it cannot be decoded.
     pub(super) fn quota(&self) -> Result<Quota, RecordError> {
         let noted = self.extensions.iter().find(|(tag, _)| *tag == FORM.tag());
         let quota = noted.map(|(_, bytes)| postcard::from_bytes(bytes));
@@ -85,8 +85,8 @@ impl Catalog {
     /// Replaces a bucket's quota.
     ///
     /// # Errors
-    /// `NoSuchBucket`; or where the register or the rows' nodes could not be asked: then whoever meets the bucket next ends
-    /// what was begun.
+    /// `NoSuchBucket`; or if the register or the rows' nodes could not be reached, in which case the next lookup of the bucket
+    /// finishes the change.
     pub async fn set_bucket_quota(
         &self,
         bucket: &Bucket,
@@ -111,7 +111,7 @@ impl Catalog {
     /// Replaces an account's quota.
     ///
     /// # Errors
-    /// `Invalid` where no account can have that name; or where the register could not be read or changed.
+    /// `Invalid` if no account can have that name; or if the register could not be read or changed.
     pub async fn set_account_quota(&self, account: &str, quota: Quota) -> Result<(), CatalogError> {
         check_owner(account)?;
         let register = register_of(account);
@@ -141,7 +141,7 @@ impl Catalog {
     /// The accounts that have a quota, by name.
     ///
     /// # Errors
-    /// Where a register could not be read.
+    /// If a register could not be read.
     pub async fn account_quotas(&self) -> Result<Vec<(String, Quota)>, CatalogError> {
         let mut quotas = Vec::new();
         let mut after: Option<String> = None;

@@ -71,7 +71,7 @@ impl BucketRecord {
     /// The rate limit.
     ///
     /// # Errors
-    /// Where it does not read back.
+    /// If it cannot be decoded.
     pub(super) fn rate_limit(&self) -> Result<RateLimit, RecordError> {
         RateLimit::read(&self.extensions)
     }
@@ -81,7 +81,7 @@ impl KeyRecord {
     /// The rate limit.
     ///
     /// # Errors
-    /// Where it does not read back.
+    /// If it cannot be decoded.
     pub(super) fn rate_limit(&self) -> Result<RateLimit, RecordError> {
         RateLimit::read(&self.extensions)
     }
@@ -98,8 +98,8 @@ impl Catalog {
     /// Replaces a bucket's rate limit.
     ///
     /// # Errors
-    /// `Invalid`, `NoSuchBucket`; or where the register or the rows' nodes could not be asked: then whoever meets the bucket next
-    /// ends what was begun.
+    /// `Invalid`, `NoSuchBucket`; or if the register or the rows' nodes could not be reached, in which case the next lookup of
+    /// the bucket finishes the change.
     pub async fn set_bucket_rate_limit(
         &self,
         bucket: &Bucket,

@@ -131,7 +131,7 @@ impl Catalog {
     /// The system bucket's registers after `after`, in name order, and where to continue. They contain secrets.
     ///
     /// # Errors
-    /// Where one could not be read.
+    /// If one could not be read.
     pub async fn save_registers(
         &self,
         after: Option<&str>,

@@ -54,7 +54,7 @@ impl BucketRecord {
     /// The sharing stored in the record.
     ///
     /// # Errors
-    /// Where it says what no release has written.
+    /// If it holds a value that no release writes.
     pub(super) fn sharing(&self) -> Result<Sharing, RecordError> {
         let tag = Form::OBJECT_OWNERSHIP.tag();
         let noted = self.extensions.iter().find(|(other, _)| *other == tag);

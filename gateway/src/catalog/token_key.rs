@@ -16,7 +16,7 @@ impl Catalog {
     /// The key that seals the continuation tokens of listings. Once created, it never changes.
     ///
     /// # Errors
-    /// Where the register could not be read or written.
+    /// If the register could not be read or written.
     pub async fn token_key(&self) -> Result<Arc<[u8]>, CatalogError> {
         self.secret(LISTINGS, &self.token_key).await
     }

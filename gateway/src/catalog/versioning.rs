@@ -14,7 +14,7 @@ impl BucketRecord {
     /// The versioning state stored in the record.
     ///
     /// # Errors
-    /// Where it says what no release has written.
+    /// If it holds a value that no release writes.
     pub(super) fn versioning(&self) -> Result<Versioning, RecordError> {
         let tag = Form::BUCKET_VERSIONING.tag();
         let noted = self.extensions.iter().find(|(other, _)| *other == tag);
@@ -52,8 +52,8 @@ impl Catalog {
     /// Changes what happens to objects that are replaced from now on.
     ///
     /// # Errors
-    /// `NoSuchBucket`; or where the register or the rows' nodes could not be asked: then whoever meets the bucket next ends
-    /// what was begun.
+    /// `NoSuchBucket`; or if the register or the rows' nodes could not be reached, in which case the next lookup of the bucket
+    /// finishes the change.
     pub async fn set_versioning(
         &self,
         bucket: &Bucket,
@@ -77,8 +77,8 @@ impl Catalog {
     /// or `None` if nothing needs to change.
     ///
     /// # Errors
-    /// Those of `change`; `NoSuchBucket`; or where the register or the rows' nodes could not be asked: then whoever meets the
-    /// bucket next ends what was begun.
+    /// Those of `change`; `NoSuchBucket`; or if the register or the rows' nodes could not be reached, in which case the next
+    /// lookup of the bucket finishes the change.
     pub(super) async fn change_rules(
         &self,
         bucket: &Bucket,

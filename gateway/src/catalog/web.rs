@@ -16,7 +16,7 @@ impl BucketRecord {
     /// The CORS rules; `None`: there are none.
     ///
     /// # Errors
-    /// Where they do not read back.
+    /// If they cannot be decoded.
     pub(super) fn cors(&self) -> Result<Option<Cors>, RecordError> {
         self.noted(Form::CORS)
             .map_err(|error| RecordError::Malformed(format!("its CORS rules: {error}")))
@@ -25,7 +25,7 @@ impl BucketRecord {
     /// The bucket's website configuration; `None`: it has none.
     ///
     /// # Errors
-    /// Where it does not read back.
+    /// If it cannot be decoded.
     pub(super) fn website(&self) -> Result<Option<Website>, RecordError> {
         self.noted(Form::WEBSITE)
             .map_err(|error| RecordError::Malformed(format!("its website: {error}")))
@@ -59,8 +59,8 @@ impl Catalog {
     /// Replaces the CORS rules of a bucket; `None`: removes them.
     ///
     /// # Errors
-    /// `NoSuchBucket`; or where the register or the rows' nodes could not be asked: then whoever meets the bucket next ends
-    /// what was begun.
+    /// `NoSuchBucket`; or if the register or the rows' nodes could not be reached, in which case the next lookup of the bucket
+    /// finishes the change.
     pub async fn set_cors(&self, bucket: &Bucket, cors: Option<&Cors>) -> Result<(), CatalogError> {
         self.change_rules(bucket, |record| {
             let is_same = record.cors().is_ok_and(|there| there.as_ref() == cors);

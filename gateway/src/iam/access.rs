@@ -171,7 +171,7 @@ pub(super) fn new_principal(
 /// The user or group that the form names, if the requester may perform the action on it.
 ///
 /// # Errors
-/// `AccessDenied`, whether it exists or not; `NoSuchEntity`; or where its register could not be read.
+/// `AccessDenied`, whether it exists or not; `NoSuchEntity`; or if its register could not be read.
 pub(super) async fn subject(call: &QueryCall, kind: Kind) -> Result<Identity, QueryError> {
     named(call, kind, call.form.require(name_of(kind))?).await
 }

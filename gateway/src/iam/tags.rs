@@ -10,7 +10,7 @@ use crate::query_api::{Form, QueryCall, QueryError, Reply};
 /// The tags in a form.
 ///
 /// # Errors
-/// `ValidationError` where one has no value.
+/// `ValidationError` if one has no value.
 pub(super) fn of_form(form: &Form) -> Result<Vec<(String, String)>, QueryError> {
     let (keys, values) = (
         form.list("Tags", Some("Key")),

@@ -13,7 +13,7 @@ use std::sync::Arc;
 /// The access key that a request names, or its session if it carries a token.
 ///
 /// # Errors
-/// `InvalidAccessKeyId`, `InvalidToken` and `ExpiredToken`; or where the catalog could not be read.
+/// `InvalidAccessKeyId`, `InvalidToken` and `ExpiredToken`; or if the catalog could not be read.
 pub(crate) async fn signer(
     gateway: &Gateway,
     key_id: &str,

@@ -39,7 +39,7 @@ impl Catalog {
     /// Creates a user or a group, without any rights.
     ///
     /// # Errors
-    /// `AlreadyExists`, `Invalid`; or where the register could not be changed.
+    /// `AlreadyExists`, `Invalid`; or if the register could not be changed.
     pub async fn create_identity(
         &self,
         account: &str,
@@ -86,7 +86,7 @@ impl Catalog {
     /// Sets tags on a user or a group, and removes the tags whose keys are in `gone`.
     ///
     /// # Errors
-    /// `NoSuchEntity`, `Invalid`, `LimitExceeded`; or where the register could not be changed.
+    /// `NoSuchEntity`, `Invalid`, `LimitExceeded`; or if the register could not be changed.
     pub async fn set_tags(
         &self,
         whose: (&str, Kind, &str),
@@ -116,7 +116,7 @@ impl Catalog {
     /// The users that are in a group, by name.
     ///
     /// # Errors
-    /// Where a register could not be read.
+    /// If a register could not be read.
     pub async fn members(&self, group: &Identity) -> Result<Vec<Identity>, CatalogError> {
         let mut users = self.identities(&group.account, Kind::User).await?;
         users.retain(|user| user.groups.iter().any(|link| link.id == group.id));
@@ -126,7 +126,7 @@ impl Catalog {
     /// Adds a user to a group, or removes it.
     ///
     /// # Errors
-    /// `NoSuchEntity`, `LimitExceeded`; or where a register could not be read or changed.
+    /// `NoSuchEntity`, `LimitExceeded`; or if a register could not be read or changed.
     pub async fn set_membership(
         &self,
         account: &str,
@@ -150,7 +150,7 @@ impl Catalog {
     /// Gives a user or a group an inline policy, replacing any with the same name.
     ///
     /// # Errors
-    /// `NoSuchEntity`, `MalformedPolicy`, `LimitExceeded`, `Invalid`; or where the register could not be changed.
+    /// `NoSuchEntity`, `MalformedPolicy`, `LimitExceeded`, `Invalid`; or if the register could not be changed.
     pub async fn put_inline(
         &self,
         whose: (&str, Kind, &str),
@@ -173,7 +173,7 @@ impl Catalog {
     /// Deletes an inline policy.
     ///
     /// # Errors
-    /// `NoSuchEntity`; or where the register could not be changed.
+    /// `NoSuchEntity`; or if the register could not be changed.
     pub async fn delete_inline(&self, whose: (&str, Kind, &str), policy: &str) -> Done<()> {
         let change = |identity: &mut Identity| {
             let before = identity.inline.len();
@@ -190,7 +190,7 @@ impl Catalog {
     /// The link to a managed policy: one of the account's, or one of AWS's.
     ///
     /// # Errors
-    /// `NoSuchEntity`; or where the register could not be read.
+    /// `NoSuchEntity`; or if the register could not be read.
     pub async fn link_to_policy(&self, account: &str, name: &str, is_of_aws: bool) -> Done<Link> {
         if is_of_aws {
             return managed::link_to(name).ok_or_else(|| missing("policy of AWS", name));
@@ -205,7 +205,7 @@ impl Catalog {
     /// Attaches a managed policy to a user or a group.
     ///
     /// # Errors
-    /// `NoSuchEntity`, `LimitExceeded`; or where the register could not be changed.
+    /// `NoSuchEntity`, `LimitExceeded`; or if the register could not be changed.
     pub async fn attach(&self, whose: (&str, Kind, &str), policy: &Link) -> Done<()> {
         let change = |identity: &mut Identity| {
             // Policies cannot be renamed, so any other with this name was deleted. AWS's may share a name with the account's.
@@ -221,7 +221,7 @@ impl Catalog {
     /// Detaches a managed policy.
     ///
     /// # Errors
-    /// `NoSuchEntity` where it is not attached; or where the register could not be changed.
+    /// `NoSuchEntity` if it is not attached; or if the register could not be changed.
     pub async fn detach(&self, whose: (&str, Kind, &str), policy: &Link) -> Done<()> {
         let change = |identity: &mut Identity| {
             let before = identity.attached.len();

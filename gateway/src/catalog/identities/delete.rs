@@ -11,7 +11,7 @@ impl Catalog {
     /// Deletes a user or a group that has no keys, groups, members or policies left.
     ///
     /// # Errors
-    /// `NoSuchEntity`, `DeleteConflict`; or where the register could not be changed.
+    /// `NoSuchEntity`, `DeleteConflict`; or if the register could not be changed.
     pub async fn delete_identity(&self, account: &str, kind: Kind, name: &str) -> Done<()> {
         let deleted = self.remove_unused((account, kind, name)).await;
         self.settled(deleted).await
@@ -73,7 +73,7 @@ impl Catalog {
     /// Deletes a user with its keys, or a group, regardless of what it still has. Its access ends with it.
     ///
     /// # Errors
-    /// `NoSuchEntity`; or where a register could not be changed: then it should be repeated.
+    /// `NoSuchEntity`; or if a register could not be changed, in which case the call should be repeated.
     pub async fn purge_identity(&self, account: &str, kind: Kind, name: &str) -> Done<()> {
         let removed = match kind == Kind::Group {
             true => self.remove_group(account, name).await,

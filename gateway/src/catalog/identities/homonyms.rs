@@ -36,7 +36,7 @@ impl Catalog {
     /// Refuses a user name that policies already use for an access key: the user would get the key's rights.
     ///
     /// # Errors
-    /// `AlreadyExists`; or where the access keys could not be read.
+    /// `AlreadyExists`; or if the access keys could not be read.
     pub(super) async fn check_homonyms(
         &self,
         account: &str,

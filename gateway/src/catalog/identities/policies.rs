@@ -11,7 +11,7 @@ impl Catalog {
     /// Creates a managed policy.
     ///
     /// # Errors
-    /// `AlreadyExists`, `MalformedPolicy`, `Invalid`; or where the register could not be changed.
+    /// `AlreadyExists`, `MalformedPolicy`, `Invalid`; or if the register could not be changed.
     pub async fn create_policy(
         &self,
         account: &str,
@@ -54,7 +54,7 @@ impl Catalog {
     /// that is not the default.
     ///
     /// # Errors
-    /// `NoSuchEntity`, `MalformedPolicy`, `LimitExceeded`; or where the register could not be changed.
+    /// `NoSuchEntity`, `MalformedPolicy`, `LimitExceeded`; or if the register could not be changed.
     pub async fn add_policy_version(
         &self,
         account: &str,
@@ -101,7 +101,7 @@ impl Catalog {
     /// Sets the default version of a managed policy.
     ///
     /// # Errors
-    /// `NoSuchEntity`; or where the register could not be changed.
+    /// `NoSuchEntity`; or if the register could not be changed.
     pub async fn set_default_version(&self, account: &str, name: &str, number: u32) -> Done<()> {
         let change = |policy: &mut ManagedPolicy| {
             policy
@@ -117,7 +117,7 @@ impl Catalog {
     /// Deletes a version of a managed policy, other than the default.
     ///
     /// # Errors
-    /// `NoSuchEntity`, `DeleteConflict`; or where the register could not be changed.
+    /// `NoSuchEntity`, `DeleteConflict`; or if the register could not be changed.
     pub async fn delete_policy_version(&self, account: &str, name: &str, number: u32) -> Done<()> {
         let change = |policy: &mut ManagedPolicy| {
             policy
@@ -136,7 +136,7 @@ impl Catalog {
     /// The links to managed policies from the account's users, groups and roles: one per attachment.
     ///
     /// # Errors
-    /// Where a register could not be read.
+    /// If a register could not be read.
     pub async fn attachments(&self, account: &str) -> Result<Vec<Link>, CatalogError> {
         let mut links = Vec::new();
         for kind in [Kind::User, Kind::Group, Kind::Role] {
@@ -150,7 +150,7 @@ impl Catalog {
     /// Deletes a managed policy that is not attached to anything.
     ///
     /// # Errors
-    /// `NoSuchEntity`, `DeleteConflict`; or where a register could not be read or changed.
+    /// `NoSuchEntity`, `DeleteConflict`; or if a register could not be read or changed.
     pub async fn delete_policy(&self, account: &str, name: &str) -> Done<()> {
         // It may have been attached concurrently, and so have been in effect for a moment.
         let deleted = self.remove_unattached(account, name).await;

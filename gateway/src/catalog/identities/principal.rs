@@ -141,7 +141,7 @@ impl Catalog {
     /// The account's policy that a link points to; `None`: it is gone.
     ///
     /// # Errors
-    /// Where the register could not be read.
+    /// If the register could not be read.
     pub async fn policy_by(
         &self,
         account: &str,

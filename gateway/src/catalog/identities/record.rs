@@ -182,7 +182,7 @@ impl KeyRecord {
     /// The terms of the key.
     ///
     /// # Errors
-    /// Where they do not read back.
+    /// If they cannot be decoded.
     pub(in crate::catalog) fn terms(&self) -> Result<KeyTerms, RecordError> {
         let mut extensions = self.extensions.iter();
         let noted = extensions.find(|(tag, _)| *tag == Form::KEY_TERMS.tag());

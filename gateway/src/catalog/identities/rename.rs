@@ -16,8 +16,8 @@ impl Catalog {
     /// Renames a user or a group, and changes its path if one is given. Its keys, groups, members and policies are kept.
     ///
     /// # Errors
-    /// `NoSuchEntity`, `AlreadyExists`, `Invalid`: nothing was changed. Or where a register could not be changed: then it should be
-    /// repeated.
+    /// `NoSuchEntity`, `AlreadyExists`, `Invalid`: nothing was changed. Or if a register could not be changed, in which case the
+    /// call should be repeated.
     pub async fn rename_identity(
         &self,
         whose: (&str, Kind, &str),

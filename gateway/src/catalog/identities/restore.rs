@@ -14,7 +14,7 @@ impl Catalog {
     /// Restores a user, a group or a role from a backup, unless it exists under any name. Returns whether it was missing.
     ///
     /// # Errors
-    /// `AlreadyExists` where another one has its name; or where the register could not be changed.
+    /// `AlreadyExists` if another one has its name; or if the register could not be changed.
     pub async fn restore_identity(
         &self,
         kind: Kind,

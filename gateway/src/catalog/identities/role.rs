@@ -124,7 +124,7 @@ impl Catalog {
     /// Creates a role with these named inline policies. It can be assumed at once, so it has all of them from the start.
     ///
     /// # Errors
-    /// `AlreadyExists`, `Invalid`, `MalformedPolicy`, `LimitExceeded`; or where the register could not be changed.
+    /// `AlreadyExists`, `Invalid`, `MalformedPolicy`, `LimitExceeded`; or if the register could not be changed.
     pub async fn create_role(
         &self,
         account: &str,
@@ -149,7 +149,7 @@ impl Catalog {
     /// Changes who may assume a role, or its maximum session duration. Existing sessions continue.
     ///
     /// # Errors
-    /// `NoSuchEntity`, `Invalid`, `MalformedPolicy`; or where the register could not be changed.
+    /// `NoSuchEntity`, `Invalid`, `MalformedPolicy`; or if the register could not be changed.
     pub async fn change_role(
         &self,
         account: &str,
@@ -170,7 +170,7 @@ impl Catalog {
     /// The role with this ARN; `None`: there is none. `asker`: the requester's account, if it has one.
     ///
     /// # Errors
-    /// Where a register could not be read.
+    /// If a register could not be read.
     pub(crate) async fn role_by_arn(
         &self,
         arn: &str,
@@ -204,7 +204,7 @@ impl Catalog {
     /// also allow each request.
     ///
     /// # Errors
-    /// Where a register could not be read.
+    /// If a register could not be read.
     pub(crate) async fn principal_of_session(
         &self,
         account: &str,

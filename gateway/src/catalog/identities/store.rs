@@ -82,7 +82,7 @@ impl Catalog {
     /// A user or a group.
     ///
     /// # Errors
-    /// `NoSuchEntity`; or where the register could not be read.
+    /// `NoSuchEntity`; or if the register could not be read.
     pub async fn identity(
         &self,
         account: &str,
@@ -98,7 +98,7 @@ impl Catalog {
     /// The user or group that a link points to, even if it has been renamed; `None`: it is gone.
     ///
     /// # Errors
-    /// Where a register could not be read.
+    /// If a register could not be read.
     pub async fn identity_by(
         &self,
         account: &str,
@@ -117,7 +117,7 @@ impl Catalog {
     /// The accounts that have users, groups, roles or managed policies. Reads none of their records.
     ///
     /// # Errors
-    /// Where the registers could not be listed.
+    /// If the registers could not be listed.
     pub(in crate::catalog) async fn accounts_with_identities(
         &self,
     ) -> Result<Vec<String>, CatalogError> {
@@ -128,7 +128,7 @@ impl Catalog {
     /// All users or groups of an account, by name.
     ///
     /// # Errors
-    /// Where a register could not be read.
+    /// If a register could not be read.
     pub async fn identities(
         &self,
         account: &str,
@@ -140,7 +140,7 @@ impl Catalog {
     /// A managed policy of the account.
     ///
     /// # Errors
-    /// `NoSuchEntity`; or where the register could not be read.
+    /// `NoSuchEntity`; or if the register could not be read.
     pub async fn managed_policy(
         &self,
         account: &str,
@@ -155,7 +155,7 @@ impl Catalog {
     /// All managed policies of an account, by name.
     ///
     /// # Errors
-    /// Where a register could not be read.
+    /// If a register could not be read.
     pub async fn managed_policies(
         &self,
         account: &str,

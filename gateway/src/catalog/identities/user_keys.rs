@@ -55,7 +55,7 @@ impl Catalog {
     /// The key with this id, if it belongs to this user.
     ///
     /// # Errors
-    /// Where its register could not be read.
+    /// If its register could not be read.
     pub async fn key_of(
         &self,
         user: &Identity,
@@ -71,7 +71,7 @@ impl Catalog {
     /// Revokes an access key, and takes it off its user's list.
     ///
     /// # Errors
-    /// `NoSuchKey`; or where a register could not be changed: then it should be repeated.
+    /// `NoSuchKey`; or if a register could not be changed, in which case the call should be repeated.
     pub async fn delete_any_key(&self, id: &str) -> Done<()> {
         let key = self.stored_key(id).await?;
         let user = match key.as_ref().map(|key| (&key.owner, &key.terms.user)) {
@@ -87,7 +87,7 @@ impl Catalog {
     /// The same for a key on this user's list, whether or not the key exists.
     ///
     /// # Errors
-    /// Where a register could not be changed: then it should be repeated.
+    /// If a register could not be changed, in which case the call should be repeated.
     pub async fn delete_user_key(&self, user: &Identity, id: &str) -> Done<()> {
         match self.key_of(user, id).await? {
             Some(_) => self.delete_key(id).await?,
