@@ -1,4 +1,4 @@
-//! The ballot: what orders proposals on one register (Rystsov, CASPaxos, 2018; DESIGN 4.1).
+//! The ballot: it orders the proposals on one register (Rystsov, CASPaxos, 2018; DESIGN 4.1).
 
 use crate::hlc::Timestamp;
 use crate::id::Incarnation;
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 pub struct Ballot {
     /// Hybrid time at which the attempt began.
     pub time: Timestamp,
-    /// The life of the proposing process.
+    /// Identifies this run of the proposing process.
     pub incarnation: Incarnation,
 }
 
@@ -29,9 +29,9 @@ impl Ballot {
     /// The prefix of the incarnation of a ballot that a replica has asked for.
     const ASKED: [u8; 6] = *b"\xffasked";
 
-    /// A ballot just above `past`, which a replica wants exceeded, however far ahead of all clocks that is. So a wrong clock
-    /// blocks nobody once it is corrected: what was promised and accepted under it stays, and is built on. `random` makes the
-    /// ballot unique, because no process's clock issued it.
+    /// A ballot just above `past`, which a replica requires the proposer to exceed, however far ahead of all clocks that is. So a
+    /// wrong clock blocks nobody once it is corrected: what was promised and accepted under it stays, and later ballots build on
+    /// it. `random` makes the ballot unique, because no process's clock issued it.
     #[must_use]
     pub const fn asked_past(past: Self, random: [u8; 10]) -> Self {
         let mut incarnation = [0; 16];
@@ -44,7 +44,7 @@ impl Ballot {
         }
     }
 
-    /// Whether a replica asked for it: then its time does not come from any clock.
+    /// Whether a replica asked for it, in which case its time does not come from any clock.
     #[must_use]
     pub fn is_asked(&self) -> bool {
         self.incarnation.0.starts_with(&Self::ASKED)
@@ -56,7 +56,7 @@ impl Ballot {
         *self == Self::ZERO
     }
 
-    /// The greatest ballot of a stamp: everything at that time or before compares at or below it.
+    /// The greatest ballot with this timestamp: everything at that time or before compares at or below it.
     #[must_use]
     pub const fn last_at(time: Timestamp) -> Self {
         Self {

@@ -1,12 +1,12 @@
-//! One process's ballots: by its hybrid clock, or past what replicas ask for.
+//! Issues one process's ballots, either from its hybrid clock or just above what the replicas ask for.
 //!
-//! Clocks are wrong now and then, by seconds or by days, and what was promised and accepted by a clock that ran ahead stays
-//! promised and accepted. Two rules keep that from holding anybody up once the clock is right again:
-//! 1. stamps that stand far ahead of the wall clock go back to it as soon as replicas refuse them, with a new incarnation;
-//! 2. where a majority wants to be moved past what is far ahead of the clock, the next attempt goes just above that: for
-//!    this one register, while the clock stays where it is.
+//! Clocks are sometimes wrong, by seconds or by days, and what was promised and accepted under a fast clock stays promised and
+//! accepted. Two rules keep that from blocking anyone once the clock is corrected:
+//! 1. timestamps far ahead of the wall clock fall back to it, with a new incarnation, as soon as replicas refuse them;
+//! 2. if a majority requires a ballot far ahead of the clock, the next attempt goes just above that ballot. This affects only
+//!    that register; the clock does not move.
 //!
-//! No rule here decides what happened. Ballots may come in any order, for acceptors judge each by what they hold.
+//! Neither rule decides an outcome. Ballots may arrive in any order, because acceptors check each against their own state.
 
 use crate::ballot::Ballot;
 use crate::hlc::{Clock, Timestamp};
@@ -20,14 +20,14 @@ pub struct Ballots {
     incarnation: Incarnation,
 }
 
-/// What is known of an attempt that has failed.
+/// What is known about a failed attempt.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Failed {
-    /// What the replicas that answered want the next ballot to be above.
+    /// The ballot that the replicas which answered require the next one to exceed.
     pub past: Ballot,
     /// The lowest bound that satisfies a majority of all replicas; `None` if too few answered.
     pub asked: Option<Ballot>,
-    /// The most telling refusal's reason.
+    /// The reason for the most informative refusal.
     pub why: Option<Reason>,
 }
 
@@ -41,12 +41,12 @@ impl Ballots {
         }
     }
 
-    /// A fresh stamp of the clock.
+    /// A fresh timestamp from the clock.
     pub fn tick(&mut self, now_ms: u64) -> Timestamp {
         self.clock.tick(now_ms)
     }
 
-    /// A ballot that nobody has used, above `past`: by the clock where that stands above it, else one that was asked for.
+    /// An unused ballot above `past`: from the clock if that is far enough along, otherwise from [`Ballot::asked_past`].
     pub fn fresh(
         &mut self,
         now_ms: u64,
@@ -63,8 +63,8 @@ impl Ballots {
         Ballot::asked_past(past, random())
     }
 
-    /// What the next ballot must exceed, apart from the clock's stamps; zero for nothing. `incarnation` is drawn if this
-    /// process's stamps go back, because some may repeat.
+    /// Returns what the next ballot must exceed besides the clock's timestamps, or zero for nothing. Calls `incarnation` if the
+    /// clock falls back, because timestamps may then repeat.
     pub fn learn(
         &mut self,
         now_ms: u64,
@@ -137,7 +137,7 @@ mod tests {
         for asked in [None, Some(NOW_MS)] {
             assert!(learn(&mut ballots, far, asked, Reason::Horizon).is_zero());
         }
-        // Every other register goes by the clock, which nobody has dragged along.
+        // Other registers still use the clock, which has not been dragged forward.
         let other = fresh(&mut ballots, Ballot::ZERO);
         assert_eq!(other.time.ms(), NOW_MS);
     }
@@ -147,7 +147,7 @@ mod tests {
         let mut ballots = ballots();
         let before = fresh(&mut ballots, Ballot::ZERO);
         let ahead = ballots.fresh(NOW_MS + DAY_MS, Ballot::ZERO, || [7; 10]);
-        // Its own ballot is the highest that it has heard of; nobody asks to be moved past it.
+        // Its own ballot is the highest that it has heard of; no replica requires a higher one.
         let past = learn(
             &mut ballots,
             NOW_MS + DAY_MS,

@@ -1,31 +1,30 @@
 //! The control register: one CASPaxos register whose value is the whole layout (DESIGN 3.3).
 //!
-//! Its acceptors are the *control set* that a layout names, and, while that set changes, the one before it too: whatever
-//! is decided takes a majority of each of these sets by itself. [`Acceptor`] is what one node promises, accepts and
-//! refuses; [`Proposer`] is one attempt at one ballot. Every promise and every accept is durable before it is answered:
-//! layouts change rarely.
+//! Its acceptors are the *control set* named in a layout and, while that set is changing, the previous set too. Every decision
+//! needs a separate majority of each of these sets. [`Acceptor`] is what one node promises, accepts and refuses; [`Proposer`] is
+//! one attempt at one ballot. Layouts change rarely, so every promise and every accept is made durable before the reply is sent.
 //!
-//! *Chosen* is a layout that a majority of each of its own sets has accepted at one ballot. The rules, and the interleaving
-//! that each closes:
+//! A layout is *chosen* once a majority of each of its own sets has accepted it at one ballot. These are the rules, with the race
+//! that each one prevents:
 //!
-//! - A successor is proposed only from a *base* that is known to be chosen, and only where a majority of each of base's
-//!   sets has promised and the highest ballot among these promises shows nothing newer. So of two proposers from one base
-//!   the later one meets what the earlier one may have brought through.
-//! - What is newer than base is settled first: accepted again as it is, at the own ballot, and only where a majority of
-//!   each of *its* sets has promised this ballot too and still nothing with a higher ballot came up. Without the second
-//!   half, a proposer that slept while the control set moved on would overwrite, with an old layout, what the new members
-//!   have chosen since.
+//! - A successor is proposed only from a *base* that is known to be chosen, and only if a majority of each of the base's sets has
+//!   promised and the highest ballot among those promises carries nothing newer. So if two proposers start from the same base,
+//!   the later one sees whatever the earlier one may have got chosen.
+//! - A layout newer than the base is settled first: it is accepted again, unchanged, at the proposer's ballot. This happens only
+//!   if a majority of each of *its* sets has also promised this ballot, and still nothing with a higher ballot has turned up.
+//!   Without that condition, a proposer that was paused while the control set moved on would overwrite what the new members have
+//!   since chosen with an old layout.
 //! - A proposer's own proposal, too, is accepted only if a majority of each of its sets has promised. Otherwise a layout whose
 //!   new control set is unreachable, once accepted by one member, would block everything else for ever.
-//! - An Accept counts on base's sets and on those of the layout itself. Two layouts that may follow the same one always
-//!   share a set with it and with each other ([`check_successor`]), so each version meets the ones beside it.
-//! - A node that knows of a chosen layout newer than the asker's says so instead of promising. It may be a member of no
-//!   control set any more: this is the forward pointer that a proposer from long ago finds.
-//! - A node that has lost what it promised and accepted must not answer as an acceptor; its driver sees to that.
-//! - What was accepted in an older era is over once a layout of a newer one is known to be chosen: that one was formed
-//!   without it, perhaps without this register, and it must not outrank by its ballot what is accepted now.
+//! - An Accept needs majorities of the base's sets and of the layout's own. Two possible successors of a layout always share a
+//!   set with it and with each other ([`check_successor`]), so the quorums of neighbouring versions intersect.
+//! - A node that knows of a chosen layout newer than the proposer's returns it instead of promising, even if the node is no
+//!   longer in any control set. This is the forward pointer that a long-outdated proposer follows.
+//! - A node that has lost what it promised and accepted must not answer as an acceptor; its driver enforces that.
+//! - A value accepted in an older era is void once a layout of a newer era is known to be chosen. That layout was formed without
+//!   the value, perhaps without this register, so the old value's ballot must not outrank what is accepted now.
 //!
-//! No rule here depends on time: ballots only order.
+//! No rule here depends on time: ballots only establish an order.
 
 mod acceptor;
 mod proposer;

@@ -1,7 +1,7 @@
 //! The hybrid logical clock (Kulkarni et al., 2014): wall time that never goes back and never repeats.
 //!
-//! A [`Timestamp`] is 48 bits of milliseconds since 1970 and 16 bits of a counter, so it compares as one
-//! integer. The clock reads no time by itself: every call is handed the wall clock.
+//! A [`Timestamp`] is 48 bits of milliseconds since 1970 and 16 bits of a counter, so it compares as one integer. The clock never
+//! reads the time itself: callers pass in the wall clock.
 
 use core::fmt;
 use serde::{Deserialize, Serialize};
@@ -39,7 +39,7 @@ impl Timestamp {
         Self(self.0.saturating_add(1))
     }
 
-    /// This stamp moved on by `ms` milliseconds.
+    /// This stamp advanced by `ms` milliseconds.
     #[must_use]
     pub const fn plus_ms(self, ms: u64) -> Self {
         match Self::from_ms(ms) {
@@ -69,7 +69,7 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// How many milliseconds its stamps may run ahead of the wall clock because peers showed later ones: as far as the promise
+    /// How many milliseconds its stamps may run ahead of the wall clock because peers sent later ones: as far as the promise
     /// horizon of a correct clock reaches.
     pub const REACH_MS: u64 = 1_500;
 
@@ -79,14 +79,14 @@ impl Clock {
         self.last
     }
 
-    /// Moves the clock past a stamp that someone else showed.
+    /// Moves the clock past a stamp received from a peer.
     pub fn observe(&mut self, seen: Timestamp) {
         self.last = self.last.max(seen);
     }
 
-    /// Falls back to the wall clock if the stamps are out of [reach](Clock::REACH_MS) of it, and returns whether it did. The
-    /// wall clock was wrong then, and is right again. Some stamps may repeat, so anything that relies on their uniqueness needs
-    /// a new mark from now on.
+    /// Falls back to the wall clock if the stamps are out of [reach](Clock::REACH_MS) of it, and returns whether it did. That
+    /// means the wall clock was wrong and has been corrected. Some stamps may repeat, so anything that relies on their uniqueness
+    /// needs a new identifier from now on.
     pub fn fall_back(&mut self, now_ms: u64) -> bool {
         let now = Timestamp::from_ms(now_ms);
         let is_ahead = self.last > now.plus_ms(Self::REACH_MS);

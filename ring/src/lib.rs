@@ -1,5 +1,5 @@
-//! Who holds what, who is alive, what is enough: layout, placement, quorum verdicts and the register, as pure
-//! state machines. No clock, no IO, no randomness, no hash order: all of it is handed in.
+//! Layout, placement, liveness, quorum verdicts and the register, as pure state machines. No clock, no IO, no randomness, no hash
+//! order: the caller passes all of that in.
 #![no_std]
 extern crate alloc;
 

@@ -1,7 +1,7 @@
-//! What is enough: majorities, and majorities of two sets while a partition moves (DESIGN 3 and 4.7).
+//! Quorums: a majority, or a majority of each of two sets while a partition moves (DESIGN 3 and 4.7).
 //!
-//! Replies are counted once per replica identity, in each half by itself. Everything that the design calls a
-//! "majority" goes through [`Tally`].
+//! Replies are counted once per replica identity, separately in each half. Everything that the design calls a "majority" goes
+//! through [`Tally`].
 
 use crate::id::{DiskId, Epoch};
 use alloc::vec::Vec;
@@ -26,11 +26,11 @@ pub struct QuorumRule {
 /// Whether enough replies are in.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Verdict {
-    /// Not yet; it may still become either.
+    /// Undecided: it can still go either way.
     Pending,
     /// A majority (of each half) said yes.
     Reached,
-    /// So many said no that a majority cannot be reached any more.
+    /// Too many said no for a majority to be reached.
     Impossible,
 }
 
@@ -151,7 +151,7 @@ impl Tally {
         }
     }
 
-    /// Counts one reply; the first of a replica stands.
+    /// Counts one reply; only a replica's first reply counts.
     pub fn record(&mut self, replica: Replica, is_yes: bool) -> Verdict {
         if self.rule.contains(replica) && !self.has_heard(replica) {
             if is_yes {

@@ -7,34 +7,34 @@ use crate::layout::Layout;
 use alloc::boxed::Box;
 use serde::{Deserialize, Serialize};
 
-/// An acceptor's state: small, and durable before anything that it says.
+/// An acceptor's state: small, and made durable before any reply is sent.
 ///
-/// Invariant: `accepted` is at most `promised`, and zero exactly where there is no `value`.
+/// Invariant: `accepted` is at most `promised`, and zero exactly when there is no `value`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Acceptor {
     /// The highest ballot promised.
     promised: Ballot,
     /// The highest ballot accepted.
     accepted: Ballot,
-    /// What was accepted at it.
+    /// The layout accepted at that ballot.
     value: Option<Layout>,
 }
 
-/// A promise: nothing below the asked ballot will be accepted from here on.
+/// A promise: nothing below the requested ballot will be accepted from now on.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Promise {
-    /// The ballot accepted last; zero: none.
+    /// The last ballot accepted, or zero if there is none.
     pub accepted: Ballot,
-    /// What was accepted at it, where it is newer than what the asker knows to be chosen.
+    /// The layout accepted at that ballot, if it is newer than the one the proposer knows to be chosen.
     pub newer: Option<Layout>,
 }
 
-/// A refusal, and what to move past.
+/// A refusal, with the ballot to move past.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Refusal {
     /// The highest ballot promised here.
     pub past: Ballot,
-    /// A chosen layout, where one newer than the asker's is known here.
+    /// The chosen layout, if this node knows of one newer than the proposer's.
     pub newer: Option<Box<Layout>>,
     /// Always false; kept for the wire format. It meant that the ballot was far ahead of this node's clock.
     pub is_ahead: bool,
@@ -47,15 +47,15 @@ impl Acceptor {
         self.value.as_ref()
     }
 
-    /// Whether something was accepted that is newer than `chosen`: it may be chosen, and nobody has said so.
+    /// Whether the accepted layout is newer than `chosen`. If so, it may have been chosen without this node being told.
     #[must_use]
     pub fn is_ahead_of(&self, chosen: Option<&Layout>) -> bool {
         let accepted = self.value.as_ref().map(place);
         accepted.is_some() && accepted > chosen.map(place)
     }
 
-    /// Answers a Prepare of an asker that knows `known` to be chosen; `chosen` is what this node knows to be. A changed
-    /// state must be durable before the promise leaves.
+    /// Answers a Prepare. `known` is what the proposer knows to be chosen, and `chosen` is what this node does. Any state change
+    /// must be durable before the promise is sent.
     ///
     /// A repeated Prepare is promised again: a ballot belongs to one proposer.
     ///
@@ -84,8 +84,8 @@ impl Acceptor {
         })
     }
 
-    /// Takes an Accept; `chosen` is what this node knows to be chosen. A changed state must be durable before the answer
-    /// leaves.
+    /// Handles an Accept. `chosen` is what this node knows to be chosen. Any state change must be durable before the reply is
+    /// sent.
     ///
     /// # Errors
     /// The refusal to send back. It also refuses if a different layout of the same version is chosen.

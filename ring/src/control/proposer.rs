@@ -1,8 +1,8 @@
 //! One attempt to read or change the layout, at one ballot.
 //!
-//! A driver sends what [`Step`] says and feeds back what returns. The machine alone decides who must be asked, whether
-//! something unsettled stands in the way, and when a layout is chosen. Only answers to the round under way are handed
-//! in: once a step says Accept, what still comes of the Prepares is dropped.
+//! A driver sends what [`Step`] says and feeds the replies back. The state machine alone decides whom to ask, whether an
+//! unsettled layout is in the way, and when a layout is chosen. Only replies to the current round may be fed in: once a step says
+//! Accept, the driver drops late replies to the Prepares.
 
 use super::acceptor::{Promise, Refusal};
 use super::sets::ControlSets;
@@ -18,24 +18,24 @@ use alloc::vec::Vec;
 /// What the driver does next.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Step {
-    /// Nothing: more replies are awaited.
+    /// Wait for more replies.
     Wait,
-    /// Send a Prepare of the attempt's ballot to these nodes, which were not asked yet: members of base's sets, or of those
-    /// of [`Proposer::unsettled`] or [`Proposer::proposal`].
+    /// Send a Prepare of the attempt's ballot to these nodes, which have not been asked yet. They belong to the sets of the base,
+    /// [`Proposer::unsettled`] or [`Proposer::proposal`].
     Prepare(Vec<NodeId>),
-    /// Base is the newest chosen layout there is: end here, or [`Proposer::propose`].
+    /// The base is the newest chosen layout: stop here, or call [`Proposer::propose`].
     Decide,
     /// Send an Accept of this layout, at the attempt's ballot, to these nodes.
     Accept(Arc<Layout>, Vec<NodeId>),
-    /// This layout is chosen: the own proposal, or what was found unsettled. Keep it; where it is not what was wanted,
-    /// start over with it as base.
+    /// This layout is chosen: either our proposal or one that was found unsettled. Store it and, if it is not the intended one,
+    /// start over with it as the base.
     Chosen(Arc<Layout>),
-    /// A node knows of this chosen layout, newer than base: keep it, and start over with it as base.
+    /// A node reported this chosen layout, which is newer than the base. Store it and start over with it as the base.
     Newer(Arc<Layout>),
-    /// This attempt cannot succeed: back off, then start over with a ballot above `past`. Where an Accept has left, what
-    /// it carried may still be chosen.
+    /// This attempt cannot succeed: back off, then start over with a ballot above `past`. If an Accept was sent, its layout may
+    /// still be chosen.
     Failed {
-        /// What the next ballot must be above.
+        /// The next ballot must exceed this.
         past: Ballot,
     },
 }
@@ -49,10 +49,10 @@ pub struct Proposer {
     /// The nodes that have answered in the current round, and whether they said yes.
     heard: BTreeMap<NodeId, bool>,
     asked: ControlSets,
-    /// The highest ballot that a promise showed, and what was accepted at it, where it is newer than base.
+    /// The highest accepted ballot among the promises. `unsettled` is its layout, if that is newer than the base.
     highest: Ballot,
     unsettled: Option<Arc<Layout>>,
-    /// What is to follow base, where nothing is unsettled.
+    /// The base's proposed successor, used only if nothing is unsettled.
     proposal: Option<Arc<Layout>>,
     past: Ballot,
     phase: Phase,
@@ -102,19 +102,19 @@ impl Proposer {
         &self.base
     }
 
-    /// What a Prepare says is known to be chosen.
+    /// The era and version that a Prepare reports as known to be chosen.
     #[must_use]
     pub fn known(&self) -> (Era, u64) {
         place(&self.base)
     }
 
-    /// What the promises show that may be chosen and is newer than base: its sets may have to be asked too.
+    /// A layout from the promises that is newer than the base and may be chosen. Its sets may have to be asked too.
     #[must_use]
     pub fn unsettled(&self) -> Option<&Arc<Layout>> {
         self.unsettled.as_ref()
     }
 
-    /// What was proposed: its sets may have to be asked too. It is accepted only where nothing unsettled comes up.
+    /// The proposed layout. Its sets may have to be asked too. It is accepted only if no unsettled layout turns up.
     #[must_use]
     pub fn proposal(&self) -> Option<&Arc<Layout>> {
         self.proposal.as_ref()
@@ -125,7 +125,7 @@ impl Proposer {
         self.go_on_preparing()
     }
 
-    /// A promise has come.
+    /// Handles a promise.
     pub fn promised(&mut self, from: NodeId, promise: Promise) -> Step {
         if self.phase != Phase::Preparing || !self.hear(from, true) {
             return Step::Wait;
@@ -138,7 +138,7 @@ impl Proposer {
         self.go_on_preparing()
     }
 
-    /// An Accept was accepted.
+    /// Handles the acknowledgement of an Accept.
     pub fn accepted(&mut self, from: NodeId) -> Step {
         if !matches!(self.phase, Phase::Accepting(_)) || !self.hear(from, true) {
             return Step::Wait;
@@ -146,7 +146,7 @@ impl Proposer {
         self.go_on_accepting()
     }
 
-    /// A refusal has come.
+    /// Handles a refusal.
     pub fn refused(&mut self, from: NodeId, refusal: Refusal) -> Step {
         if self.phase == Phase::Over {
             return Step::Wait;
@@ -160,7 +160,7 @@ impl Proposer {
         self.silent(from)
     }
 
-    /// No answer will come from a node: whether it promised or accepted is not known.
+    /// Handles a node that will not reply. It may or may not have promised or accepted.
     pub fn silent(&mut self, from: NodeId) -> Step {
         if !self.hear(from, false) {
             return Step::Wait;
@@ -172,8 +172,8 @@ impl Proposer {
         }
     }
 
-    /// Proposes base's successor, after [`Step::Decide`]. Where it has another control set, a majority of that promises
-    /// first: once anybody has accepted a layout, nothing can be decided without its sets.
+    /// Proposes the base's successor, after [`Step::Decide`]. If it has a different control set, a majority of that set must
+    /// promise first: once any node has accepted a layout, nothing can be decided without that layout's sets.
     ///
     /// # Errors
     /// If it is not a valid successor.
@@ -188,7 +188,7 @@ impl Proposer {
     }
 
     fn go_on_preparing(&mut self) -> Step {
-        // Whoever was asked first has answered first, so `unsettled` is what the sets asked so far show.
+        // Sets that were asked earlier have already answered, so `unsettled` reflects all the sets asked so far.
         let next = self.unsettled.clone().or_else(|| self.proposal.clone());
         let mut wanted = (self.sets_of)(&self.base);
         if self.verdict(&wanted) == Verdict::Reached

@@ -1,11 +1,11 @@
-//! Who must agree on a layout: a majority of each of some sets of nodes.
+//! Who must agree on a layout: a majority of each of several sets of nodes.
 
 use crate::id::NodeId;
 use crate::layout::Layout;
 use crate::quorum::{Verdict, majority};
 use alloc::vec::Vec;
 
-/// Sets of nodes, each with the number of its members that is enough. A node counts once in each set.
+/// Sets of nodes, each with its quorum size. A node counts once in each set.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ControlSets {
     sets: Vec<Set>,
@@ -13,13 +13,13 @@ pub struct ControlSets {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Set {
-    /// Sorted, each once.
+    /// Sorted, without duplicates.
     members: Vec<NodeId>,
     enough: usize,
 }
 
 impl ControlSets {
-    /// A layout's control set, and the one before it while it changes: a majority of each.
+    /// A layout's control set, plus the previous one during a change. Each needs a majority.
     #[must_use]
     pub fn of(layout: &Layout) -> Self {
         let (control, before) = Self::ids(layout);
@@ -40,7 +40,7 @@ impl ControlSets {
         (sorted(control), sorted(before))
     }
 
-    /// Adds a set, and how many of its members are enough.
+    /// Adds a set, with a quorum of `enough` members.
     pub fn add(&mut self, members: Vec<NodeId>, enough: usize) {
         let set = Set {
             members: sorted(members),
@@ -62,7 +62,7 @@ impl ControlSets {
         self
     }
 
-    /// Every node of them, once.
+    /// The nodes of all sets, without duplicates.
     #[must_use]
     pub fn members(&self) -> Vec<NodeId> {
         sorted(
@@ -74,13 +74,13 @@ impl ControlSets {
         )
     }
 
-    /// Whether a node is in one of them.
+    /// Whether a node is in any of the sets.
     #[must_use]
     pub fn contains(&self, node: NodeId) -> bool {
         self.sets.iter().any(|set| set.members.contains(&node))
     }
 
-    /// Where a vote stands: `yes` and `no` say who has answered how.
+    /// Where a vote stands: `yes` and `no` say how each node has answered.
     #[must_use]
     pub fn verdict(&self, yes: impl Fn(NodeId) -> bool, no: impl Fn(NodeId) -> bool) -> Verdict {
         let mut verdict = Verdict::Reached;

@@ -1,8 +1,8 @@
 //! The acceptor: what one replica promises, accepts and refuses for one register.
 //!
-//! Pure decisions: the caller hands in what it stores for the register ([`Slot`]) and for the partition replica
-//! ([`Guard`]), and carries out what is allowed, in this order: raise the promise in memory, append the record,
-//! fsync, only then acknowledge. Every refusal carries all that the proposer must move past.
+//! These are pure decisions. The caller passes in what it stores for the register ([`Slot`]) and for the partition replica
+//! ([`Guard`]), then carries out what is allowed, in this order: raise the promise in memory, append the record, fsync, and only
+//! then acknowledge. Every refusal carries everything that the proposer must move past.
 
 use crate::ballot::Ballot;
 use crate::hlc::Timestamp;
@@ -27,19 +27,19 @@ pub struct Guard {
     pub epoch: Epoch,
     /// The generation of the bucket that this replica durably holds.
     pub generation: Generation,
-    /// Refuses everything at or below it; only rises.
+    /// Ballots at or below this are refused. Never decreases.
     pub floor: Ballot,
-    /// Refuses new values of operations born before it; only rises.
+    /// New values from operations born before this are refused. Never decreases.
     pub bound: Timestamp,
-    /// Promises made before the last restart reach up to here: everything at or below is refused.
+    /// Upper limit of the promises made before the last restart. Everything at or below it is refused.
     pub horizon: Timestamp,
     /// The replica's own wall clock, in milliseconds since 1970.
     pub now_ms: u64,
-    /// How far a ballot made by a clock may be ahead of the wall clock, in milliseconds.
+    /// How far a clock-issued ballot may be ahead of the wall clock, in milliseconds.
     pub max_skew_ms: u64,
 }
 
-/// What every request to a register names.
+/// The fields that every request to a register carries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Claim {
     /// The epoch of the partition's row, as the proposer knows it.
@@ -48,16 +48,16 @@ pub struct Claim {
     pub generation: Generation,
     /// The attempt's ballot.
     pub ballot: Ballot,
-    /// For a proposal of a new value: the birth of its operation. `None` for identity rounds and repair.
+    /// For a proposal of a new value: the birth time of its operation. `None` for identity rounds and repair.
     pub born: Option<Timestamp>,
 }
 
-/// A refusal: the reason, and all that the proposer must move past.
+/// A refusal: the reason, and everything that the proposer must move past.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Refusal {
     /// The rule that refused.
     pub reason: Reason,
-    /// A ballot above this one passes promise and horizon.
+    /// A ballot above this one clears both the promise and the horizon.
     pub past: Ballot,
     /// The replica's floor.
     pub floor: Ballot,
@@ -76,19 +76,19 @@ pub struct Refusal {
 pub enum Reason {
     /// Another ballot was promised or accepted.
     Promised,
-    /// Promises from before a restart may reach this far.
+    /// The ballot may be covered by a promise made before a restart.
     Horizon,
     /// At or below the floor.
     Floor,
     /// The operation was born before the bound.
     Bound,
-    /// The epoch is not the replica's.
+    /// The epoch differs from the replica's.
     Epoch,
     /// The bucket's generation is older than the replica's.
     Generation,
     /// The ballot is too far ahead of the replica's clock.
     ClockAhead,
-    /// The value ends a lock that lasts by the replica's clock.
+    /// The value ends a lock that has not yet expired by the replica's clock.
     Locked,
 }
 
@@ -97,9 +97,9 @@ pub enum Reason {
 pub enum Accepting {
     /// Append, fsync, acknowledge.
     Append,
-    /// The same ballot is durable already: acknowledge again.
+    /// The same ballot is already durable: acknowledge again.
     AlreadyDurable,
-    /// The same ballot is on its way to disk: acknowledge when it is there.
+    /// The same ballot is on its way to disk: acknowledge once it is durable.
     AlreadyQueued,
 }
 
@@ -118,9 +118,9 @@ fn refusal(slot: &Slot, guard: &Guard, reason: Reason) -> Refusal {
     }
 }
 
-/// The rules that hold for every request, reads too: epoch and generation.
+/// Checks the rules that apply to every request, including reads: epoch and generation.
 ///
-/// A claim with a *higher* generation must be adopted durably by the caller before it asks.
+/// If the claim has a *higher* generation, the caller must durably adopt it before calling this.
 ///
 /// # Errors
 /// The refusal to send back.
@@ -142,7 +142,8 @@ pub fn admit(
 fn admit_ballot(slot: &Slot, guard: &Guard, claim: &Claim) -> Result<(), Refusal> {
     admit(slot, guard, claim.epoch, claim.generation)?;
     let latest = Timestamp::from_ms(guard.now_ms).plus_ms(guard.max_skew_ms);
-    // A ballot that a replica asked for was not made by a clock. It stems from a wrong one, and is here to stay.
+    // A ballot that a replica asked for was not issued by a clock. It results from an earlier clock error, which cannot be
+    // undone.
     if claim.ballot.time > latest && !claim.ballot.is_asked() {
         return Err(refusal(slot, guard, Reason::ClockAhead));
     }
@@ -170,8 +171,8 @@ pub fn prepare(slot: &Slot, guard: &Guard, claim: &Claim) -> Result<(), Refusal>
     Ok(())
 }
 
-/// Whether it is time to take a value that names the end of a lock. Nobody else's clock counts, and no Accept is exempt: what
-/// reached a minority too early would be made chosen by the next identity round.
+/// Checks that a value which depends on a lock's expiry may be accepted yet. Only this replica's clock counts, and no Accept is
+/// exempt: a value that reached a minority too early would become chosen in the next identity round.
 ///
 /// # Errors
 /// The refusal to send back.
@@ -182,8 +183,8 @@ pub fn await_time(slot: &Slot, guard: &Guard, not_before_ms: u64) -> Result<(), 
     }
 }
 
-/// Whether an Accept (or the replay of one) may be taken. If [`Accepting::Append`], raise `slot.promised` and
-/// `slot.accepted` to the claim's ballot at once, and `slot.durable` after the fsync.
+/// Whether an Accept (or the replay of one) may be accepted. If [`Accepting::Append`], raise `slot.promised` and `slot.accepted`
+/// to the claim's ballot at once, and `slot.durable` after the fsync.
 ///
 /// # Errors
 /// The refusal to send back.

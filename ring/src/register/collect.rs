@@ -1,27 +1,28 @@
 //! When a tombstone may be dropped (DESIGN 4.10).
 //!
-//! Order: every member, in one epoch and not in `Joint`, durably holds it at the same ballot with nothing queued; then a
-//! floor at or above it is durable on all; then it is dropped, by exactly that ballot. Each step closes an interleaving:
+//! There are three steps. First, in one epoch and not in `Joint`, every member durably holds the tombstone at the same ballot
+//! with nothing queued. Then a floor at or above that ballot becomes durable on all members. Finally the tombstone is dropped, at
+//! exactly that ballot. Each condition rules out a race:
 //!
 //! - *every member*: a member that missed the delete holds an older value, and a majority that has dropped the tombstone
 //!   could not tell it from a newer one;
-//! - *nothing queued*: what is on its way to disk is newer, and the tombstone is not the last word;
+//! - *nothing queued*: a write on its way to disk is newer, and supersedes the tombstone;
 //! - *one epoch, not `Joint`*: a member that joined meanwhile may have copied something older;
-//! - *the floor*: a delayed Accept or replay of an older value finds an empty register after the drop, and would be
-//!   taken; below the floor it is refused for ever;
-//! - *exactly that ballot*: what was written between the check and the drop stays.
+//! - *the floor*: a delayed Accept or replay of an older value would find an empty register after the drop, and be accepted;
+//!   below the floor it is always refused;
+//! - *exactly that ballot*: a value written between the check and the drop survives.
 
 use crate::ballot::Ballot;
 use crate::quorum::{QuorumRule, Replica};
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// What a member durably holds of a tombstone that it is asked for.
+/// What a member durably holds, compared with the tombstone that it was asked about.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Holding {
-    /// Exactly that ballot, and nothing of the row is on its way to disk.
+    /// Exactly that ballot, and no write to the row is on its way to disk.
     Same,
-    /// Something newer, or something is on its way.
+    /// Something newer, or a write is queued.
     Newer,
     /// Something older, or nothing: the member missed the delete.
     Older,
@@ -30,10 +31,9 @@ pub enum Holding {
 /// The conclusion from the members' answers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Verdict<K> {
-    /// Nothing can be dropped: not every member has answered, or the row moves.
+    /// Nothing can be dropped: not every member has answered, or the partition is moving.
     No,
-    /// A member missed some of it. What it lacks is to be replayed to it first: below a floor a replay costs an
-    /// identity round.
+    /// A member missed some of the deletes. Replay them to it first: below a floor, a replay costs an identity round.
     Behind,
     /// Raise this floor on all members, then drop these rows.
     Collect {
@@ -44,7 +44,7 @@ pub enum Verdict<K> {
     },
 }
 
-/// Judges the answers of the members to one list of rows, given by each in its order.
+/// Evaluates the members' answers about a list of rows. Each member answers in the order of `rows`.
 #[must_use]
 pub fn judge<K: Clone>(
     rule: &QuorumRule,
@@ -83,7 +83,7 @@ pub fn judge<K: Clone>(
     }
 }
 
-/// Whether every member of a row that does not move is among `done`.
+/// Whether the partition is not moving and every member is in `done`.
 #[must_use]
 pub fn is_on_all(rule: &QuorumRule, done: &[Replica]) -> bool {
     let members = rule.members();
@@ -136,7 +136,7 @@ mod tests {
     fn a_member_that_is_away_or_missed_a_delete_keeps_all_of_them() {
         let away = judged(&[(1, &[Same, Same]), (2, &[Same, Same])]);
         assert_eq!(away, Verdict::No);
-        // A stranger is no member, and half an answer is none.
+        // Neither a non-member nor a partial answer counts.
         let stranger = judged(&[(1, &[Same, Same]), (2, &[Same, Same]), (4, &[Same, Same])]);
         assert_eq!(stranger, Verdict::No);
         let half = judged(&[(1, &[Same, Same]), (2, &[Same, Same]), (3, &[Same])]);

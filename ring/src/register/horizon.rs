@@ -1,7 +1,7 @@
-//! The promise horizon (DESIGN 4.2): no fsync for a Prepare, yet no promise forgotten by a restart.
+//! The promise horizon (DESIGN 4.2): a Prepare needs no fsync, yet a restart forgets no promise.
 //!
-//! A disk durably records "may have promised up to T" ahead of need and grants nothing above T. After a restart
-//! everything at or below the T that it finds is refused.
+//! A disk durably records "may have promised up to T" in advance and promises nothing above T. After a restart it refuses
+//! everything at or below the recorded T.
 
 use crate::hlc::Timestamp;
 
@@ -18,7 +18,7 @@ impl Horizon {
     /// How far ahead of a promise the horizon is recorded, in milliseconds.
     pub const AHEAD_MS: u64 = 1_000;
 
-    /// After a start that found `recorded` on disk ([`Timestamp::ZERO`] on a new disk).
+    /// The horizon at startup, given the `recorded` value found on disk ([`Timestamp::ZERO`] on a new disk).
     #[must_use]
     pub fn after_start(recorded: Timestamp) -> Self {
         Self {
@@ -27,7 +27,7 @@ impl Horizon {
         }
     }
 
-    /// Everything at or below is refused: promises of an earlier life may reach so far.
+    /// Everything at or below is refused: promises made before the restart may reach this far.
     #[must_use]
     pub fn refused_up_to(&self) -> Timestamp {
         self.restart
@@ -52,7 +52,7 @@ impl Horizon {
         self.recorded.max(wanted.plus_ms(Self::AHEAD_MS))
     }
 
-    /// Whether less than half of the lead is left after a promise at `time`, so that a busy disk should renew early.
+    /// Whether less than half of the lead remains after a promise at `time`, so that a busy disk should renew early.
     #[must_use]
     pub fn wants_renewal(&self, time: Timestamp) -> bool {
         self.recorded < time.plus_ms(Self::AHEAD_MS / 2)

@@ -1,8 +1,8 @@
 //! Object lock: which versions may be removed, and how a retention may change (DESIGN 4.18).
 //!
-//! Whether a version is locked is decided like a condition, on the value that the promises show. Only the time is in no
-//! value. So a change that is allowed because a retention has ended says when that was, and each acceptor waits for it by
-//! its own clock ([`super::acceptor::await_time`]).
+//! Like any condition, a lock is checked against the value that the promises report. The current time, however, is not part of
+//! any value. So a change that is allowed because a retention has expired carries the expiry time, and each acceptor waits for
+//! that time by its own clock ([`super::acceptor::await_time`]).
 
 use serde::{Deserialize, Serialize};
 
@@ -11,11 +11,11 @@ use serde::{Deserialize, Serialize};
 pub enum Mode {
     /// Users with the right permission may end it early.
     Governance,
-    /// Nobody may.
+    /// Nobody may end it early.
     Compliance,
 }
 
-/// Until when a version has to stay.
+/// How long a version must be kept.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Retention {
     /// How strict it is.
@@ -27,9 +27,9 @@ pub struct Retention {
 /// What keeps a version from being removed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Lock {
-    /// For a time.
+    /// Protects it until a fixed time.
     pub retention: Option<Retention>,
-    /// Until it is lifted; `None` if it was never set.
+    /// Protects it until lifted; `None` if it was never set.
     pub legal_hold: Option<bool>,
 }
 
@@ -43,7 +43,7 @@ pub enum Held {
 }
 
 impl Lock {
-    /// Whether the version may be removed. The time that each acceptor has to wait for; 0: none.
+    /// Checks that the version may be removed. Returns the time that each acceptor must wait for, or 0 for none.
     ///
     /// # Errors
     /// What protects it.
@@ -54,8 +54,8 @@ impl Lock {
         self.retention.map_or(Ok(0), |held| held.end(now_ms))
     }
 
-    /// Whether `next` may take the place of the version's retention; `may_bypass`: by somebody who may end governance early.
-    /// The time as above.
+    /// Checks that `next` may replace the version's retention. `may_bypass` is set if the requester may end governance early.
+    /// Returns a time as [`Lock::removal`] does.
     ///
     /// # Errors
     /// What protects it.

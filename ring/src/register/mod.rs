@@ -4,10 +4,10 @@
 //! - [`horizon`]: promises that survive a restart without an fsync each;
 //! - [`proposer`]: the rounds of one operation over all its attempts;
 //! - [`reader`]: when a read may be answered;
-//! - [`operations`]: which operations a value has seen;
+//! - [`operations`]: which operations a value already includes;
 //! - [`collect`]: when a tombstone may be dropped;
-//! - [`bound`]: when the chunks of an operation that never happened may go;
-//! - [`versions`]: what a key's register says of its versions.
+//! - [`bound`]: when the chunks of an operation that never took effect may be deleted;
+//! - [`versions`]: what a key's register records about its versions.
 
 pub mod acceptor;
 pub mod bound;

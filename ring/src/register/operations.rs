@@ -1,19 +1,19 @@
-//! Which operations a value has seen (DESIGN 4.8): so that a retry is known, and absence can be proof.
+//! The operations that a value includes (DESIGN 4.8), kept to recognise a retry and to prove that an operation was not applied.
 
 use crate::ballot::Ballot;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// One operation that a value was made by.
+/// One operation that contributed to a value.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct OperationRecord {
-    /// The operation's random identity, the same over all its attempts.
+    /// The operation's random id, the same across all its attempts.
     pub id: [u8; 16],
-    /// Digest of an SDK's invocation and of all that the request asked; `None` where the client named none.
+    /// Digest of the SDK's invocation id and the request's parameters; `None` if the client sent no such id.
     pub invocation: Option<[u8; 16]>,
     /// The ballot of the proposal that applied it.
     pub ballot: Ballot,
-    /// What the client was told, for the answer to a retry: opaque here.
+    /// The answer given to the client, kept for retries. Opaque to this module.
     pub answer: Vec<u8>,
 }
 
@@ -28,8 +28,8 @@ impl RecentOperations {
     /// How many operations a value remembers.
     pub const KEPT: usize = 8;
 
-    /// The memory of a value created over an empty register: what happened at or below `floor`, the highest floor
-    /// of its promise quorum, is not known.
+    /// The history of a value created in an empty register. Nothing is known at or below `floor`, the highest floor in its
+    /// promise quorum.
     #[must_use]
     pub fn after_empty(floor: Ballot) -> Self {
         Self {
@@ -47,13 +47,13 @@ impl RecentOperations {
         }
     }
 
-    /// The record of an operation, by its own identity.
+    /// The record of an operation, by its id.
     #[must_use]
     pub fn find(&self, id: [u8; 16]) -> Option<&OperationRecord> {
         self.recent.iter().find(|record| record.id == id)
     }
 
-    /// The record of an SDK's earlier try of the same invocation. It can prove presence, never absence.
+    /// The record of an SDK's earlier attempt at the same invocation. It can prove presence, never absence.
     #[must_use]
     pub fn find_invocation(&self, invocation: [u8; 16]) -> Option<&OperationRecord> {
         self.recent
@@ -62,8 +62,8 @@ impl RecentOperations {
             .find(|record| record.invocation == Some(invocation))
     }
 
-    /// The ballot of the newest operation that was trimmed: absence of an operation whose first Accept is above it
-    /// proves that it was not applied.
+    /// The ballot of the newest trimmed operation. If an operation's first Accept is above it, the operation's absence proves
+    /// that it was not applied.
     #[must_use]
     pub fn since(&self) -> Ballot {
         self.since

@@ -1,8 +1,8 @@
 //! The proposer: the rounds of one operation on one register, over all its attempts (DESIGN 4.3, 4.7, 4.8).
 //!
-//! A driver sends what [`Step`] says and feeds back what returns. The values themselves stay with the driver; this
-//! machine only knows ballots and counts, and it alone decides what may be *answered*: nothing definite comes from
-//! a Prepare alone, and once an Accept has left, a "no" is given only after it was written above all own attempts.
+//! A driver sends what [`Step`] says and feeds the replies back. The values stay with the driver. This state machine knows only
+//! ballots and counts, and it alone decides what the client may be *told*: a Prepare alone yields nothing definite, and once an
+//! Accept has been sent, a "no" is returned only after it has been written above all of the operation's own attempts.
 
 use crate::ballot::Ballot;
 use crate::hlc::Timestamp;
@@ -24,20 +24,20 @@ pub struct Promise<S> {
 /// What the driver does next.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Step {
-    /// Nothing: more replies are awaited.
+    /// Wait for more replies.
     Wait,
     /// Look at [`Proposer::view`] and call [`Proposer::decide`].
     Decide,
     /// Send an Accept of this value, at the attempt's ballot, to every member.
     SendAccept(Value),
-    /// It is over; answer this.
+    /// The operation is finished; return this outcome.
     Done(Outcome),
-    /// This attempt has failed: back off, then [`Proposer::start`] with a ballot above `past`, in a newer epoch
-    /// or generation where `why` says so.
+    /// This attempt has failed: back off, then [`Proposer::start`] with a ballot above `past`, in a newer epoch or generation if
+    /// `why` calls for one.
     Retry {
-        /// What the next ballot must be above, for a majority to take it.
+        /// The next ballot must exceed this for a majority to accept it.
         past: Ballot,
-        /// The most telling refusal; `None` where the members could not be reached.
+        /// The most informative refusal; `None` if the members could not be reached.
         why: Option<Refusal>,
     },
 }
@@ -47,24 +47,24 @@ pub enum Step {
 pub enum Value {
     /// The operation's own new value.
     New,
-    /// The highest value that the promises showed, unchanged, body and all: an identity write. Over the empty
-    /// register it is a tombstone.
+    /// The highest value among the promises, unchanged and including its body: an identity write. For an empty register this is a
+    /// tombstone.
     Same,
 }
 
-/// What the operation makes of the value that the promises showed.
+/// What the operation decides to do with the value that the promises reported.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Decision {
     /// Write a new value.
     Write,
-    /// The value has seen this operation already.
+    /// The value already includes this operation.
     AlreadyDone,
     /// A condition fails (412, 404), or there is nothing to do.
     Refuse,
-    /// Make the value chosen, as it is: an identity round, where it is not known to be chosen.
+    /// Make sure the value is chosen, unchanged: run an identity round unless it is known to be chosen.
     Settle,
-    /// Write the value again at this ballot, chosen or not: an identity round that also mends replicas which the
-    /// replay of the original Accept cannot reach any more (DESIGN 4.6).
+    /// Rewrite the value at this ballot, whether or not it is chosen. This identity round also repairs replicas that a replay of
+    /// the original Accept can no longer reach (DESIGN 4.6).
     Rewrite,
 }
 
@@ -73,17 +73,17 @@ pub enum Decision {
 pub enum Outcome {
     /// The new value is chosen at this ballot.
     Written(Ballot),
-    /// An earlier attempt is what the register holds; it is chosen.
+    /// The register holds the result of an earlier attempt, and it is chosen.
     AlreadyDone,
     /// The refusal is definite.
     Refused,
-    /// The value of the view is chosen (at the ballot, where it had to be written again).
+    /// The view's value is chosen at this ballot (the attempt's own, if the value had to be rewritten).
     Settled(Ballot),
-    /// An Accept has left, and whether it was applied cannot be told: answer 503.
+    /// An Accept was sent and may or may not have been applied: answer 503.
     Unknown,
 }
 
-/// What the promises of a majority showed.
+/// What a majority's promises reported.
 #[derive(Debug)]
 pub struct View<'a, S> {
     /// The highest accepted ballot; zero for the empty register.
@@ -94,7 +94,7 @@ pub struct View<'a, S> {
     pub holder: Option<Replica>,
     /// Whether a majority durably holds exactly that ballot, so that it is known to be chosen.
     pub is_settled: bool,
-    /// The highest floor of the promises.
+    /// The highest floor among the promises.
     pub floor: Ballot,
 }
 
@@ -116,16 +116,16 @@ pub struct Proposer<S> {
     tally: Tally,
     promises: Vec<(Replica, Promise<S>)>,
     refusal: Option<Refusal>,
-    /// What each member that has answered wants the next ballot to be above; one that said yes, this one.
+    /// For each member that replied, the ballot that the next attempt must exceed: the current one if it said yes.
     pasts: Vec<(Replica, Ballot)>,
-    /// Values from this ballot on are ignored in this attempt: none of them was ever chosen.
+    /// This attempt ignores values at or above this ballot: none of them was ever chosen.
     passed_over: Option<Ballot>,
-    /// The ballot of the first Accept of the operation's own value that left, in any attempt.
+    /// The ballot of the first Accept of the operation's own value that was sent, in any attempt.
     first_accept: Option<Ballot>,
 }
 
 impl<S> Proposer<S> {
-    /// A proposer that has not begun.
+    /// A proposer that has not started.
     #[must_use]
     pub fn new(rule: QuorumRule) -> Self {
         Self {
@@ -141,8 +141,7 @@ impl<S> Proposer<S> {
         }
     }
 
-    /// Begins an attempt at a fresh ballot: send a Prepare to every member. Replies of earlier attempts must not
-    /// be fed in any more.
+    /// Begins an attempt at a fresh ballot: send a Prepare to every member. Replies to earlier attempts must no longer be fed in.
     pub fn start(&mut self, ballot: Ballot) {
         self.ballot = ballot;
         self.phase = Phase::Preparing;
@@ -165,13 +164,13 @@ impl<S> Proposer<S> {
         self.ballot
     }
 
-    /// Whom to ask.
+    /// The replicas to ask.
     #[must_use]
     pub fn members(&self) -> Vec<Replica> {
         self.rule.members()
     }
 
-    /// The ballot of the first Accept of the operation's own value that left.
+    /// The ballot of the first Accept of the operation's own value that was sent.
     #[must_use]
     pub fn first_accept(&self) -> Option<Ballot> {
         self.first_accept
@@ -184,8 +183,8 @@ impl<S> Proposer<S> {
         }
         match reply {
             Ok(promise) if promise.accepted >= self.ballot => {
-                // The replica has accepted past this attempt since it promised (it waited for an fsync, say):
-                // what is built on that cannot be chosen at this lower ballot any more. Start over above it.
+                // Since promising, the replica has accepted past this attempt (while waiting for an fsync, say). A value built on
+                // that can no longer be chosen at this lower ballot, so start over above it.
                 self.note_past(from, promise.accepted.max(promise.floor));
                 let verdict = self.tally.record(from, false);
                 self.after(verdict)
@@ -219,7 +218,7 @@ impl<S> Proposer<S> {
         self.after(verdict)
     }
 
-    /// What the promises showed; `None` before a majority promised.
+    /// What the promises reported; `None` until a majority has promised.
     #[must_use]
     pub fn view(&self) -> Option<View<'_, S>> {
         if self.phase != Phase::Deciding {
@@ -246,7 +245,7 @@ impl<S> Proposer<S> {
         })
     }
 
-    /// The replicas whose promises showed the view's ballot: who has its body.
+    /// The replicas whose promises reported the view's ballot, and which therefore have its body.
     #[must_use]
     pub fn holders(&self) -> Vec<Replica> {
         let highest = self.counted().map(|(_, promise)| promise.accepted);
@@ -263,7 +262,7 @@ impl<S> Proposer<S> {
         promises.filter(move |(_, promise)| passed_over.is_none_or(|over| promise.accepted < over))
     }
 
-    /// One more promise for this attempt, after a majority's: it may be what [`Proposer::pass_over`] needs.
+    /// Records a promise that arrived after the majority was reached: [`Proposer::pass_over`] may need it.
     pub fn on_late_promise(&mut self, from: Replica, promise: Promise<S>) {
         let is_new = !self.promises.iter().any(|(known, _)| *known == from);
         if is_new && self.rule.contains(from) && promise.accepted < self.ballot {
@@ -275,8 +274,8 @@ impl<S> Proposer<S> {
     /// majority has accepted that value, none ever will, because they were given at a higher ballot: the value is then skipped,
     /// and [`Proposer::decide`] must be called again for the one below. `full` is the size of a full row.
     ///
-    /// Whatever is chosen is at most as high as the new view: each ballot in between is known to those only who hold it or
-    /// a higher one.
+    /// No chosen value is higher than the new view: a ballot in between can have been accepted only by replicas that now hold it
+    /// or a higher one.
     pub fn pass_over(&mut self, full: usize) -> bool {
         let highest = self.counted().map(|(_, promise)| promise.accepted).max();
         let Some(highest) = highest.filter(|highest| !highest.is_zero()) else {
@@ -285,7 +284,7 @@ impl<S> Proposer<S> {
         let is_without = |replica: Replica| {
             let mut promises = self.promises.iter();
             promises.any(|(from, promise)| {
-                // Below a floor a row may have been dropped that was there.
+                // A row below the floor may have existed and been dropped.
                 *from == replica && promise.accepted.max(promise.floor) < highest
             })
         };
@@ -300,8 +299,8 @@ impl<S> Proposer<S> {
         true
     }
 
-    /// The operation's decision about the view. `since` is what the view's value remembers back to
-    /// ([`super::operations::RecentOperations::since`]; over the empty register the view's floor).
+    /// Applies the operation's decision about the view. `since` is how far back the history of the view's value goes
+    /// ([`super::operations::RecentOperations::since`]; for an empty register, the view's floor).
     pub fn decide(&mut self, decision: Decision, since: Ballot) -> Step {
         let Some(view) = self.view() else {
             return Step::Wait;
@@ -313,7 +312,7 @@ impl<S> Proposer<S> {
                 return self.done(Outcome::Unknown);
             }
         }
-        // What was passed over is still there, and would be met again.
+        // A skipped value is still stored, and a later round would find it again.
         let is_settled = is_settled && self.passed_over.is_none();
         let needs_no_write = is_settled && self.first_accept.is_none();
         match decision {
@@ -358,7 +357,7 @@ impl<S> Proposer<S> {
         }
     }
 
-    /// The deadline has passed: what may be said. `Err` means that nothing was, or will be, applied.
+    /// Returns what may be reported once the deadline has passed. `Err` means that nothing was or will be applied.
     pub fn give_up(&mut self) -> Result<Outcome, Option<Refusal>> {
         self.phase = Phase::Done;
         match self.first_accept {
@@ -367,7 +366,7 @@ impl<S> Proposer<S> {
         }
     }
 
-    /// The members that did not acknowledge the Accept (yet): whom to leave hints for.
+    /// The members that have not (yet) acknowledged the Accept, and so need hints.
     #[must_use]
     pub fn missing(&self) -> Vec<Replica> {
         self.rule
@@ -412,15 +411,15 @@ impl<S> Proposer<S> {
         wanted.iter().copied().find(passes)
     }
 
-    /// What a majority asks for; where too few have answered, the most that any of them wants.
+    /// The bound that a majority asks for or, if too few have answered, the highest that any of them asks for.
     fn past(&self) -> Ballot {
         let wanted = self.pasts.iter().map(|(_, past)| *past);
         let asked = self.asked().or_else(|| wanted.max());
         asked.unwrap_or(self.ballot).max(self.ballot)
     }
 
-    /// Gives up the attempt, because a row that belongs to its new value was refused. The next one goes past what a majority
-    /// of the replicas wants for the key and for the row.
+    /// Abandons the attempt because a row that belongs to its new value was refused. The next ballot exceeds what a majority of
+    /// the replicas requires for both the key and the row.
     pub fn refuse_row(&mut self, refusals: Vec<(Replica, Refusal)>) -> Step {
         for (from, refusal) in refusals {
             self.note(from, refusal);
@@ -461,7 +460,7 @@ impl<S> Proposer<S> {
     }
 }
 
-/// A ballot's time for the next attempt: above `past`, and above the clock's last stamp.
+/// The next attempt's ballot time: above both `past` and the clock's last timestamp.
 #[must_use]
 pub fn time_above(past: Ballot, last: Timestamp) -> Timestamp {
     past.time.max(last).next()

@@ -1,8 +1,7 @@
 //! The reader: when a read may be answered (DESIGN 4.5).
 //!
-//! A read is done when any majority agrees on one accepted *ballot*, even if a straggler shows a higher one: what
-//! they agree on is chosen, and nothing higher was chosen before the read began. The empty register is ballot zero,
-//! a state like any other.
+//! A read is done when any majority agrees on one accepted *ballot*, even if a straggler reports a higher one: the agreed value
+//! is chosen, and nothing higher was chosen before the read began. The empty register is ballot zero, and is not a special case.
 
 use crate::ballot::Ballot;
 use crate::quorum::{QuorumRule, Replica, Tally, Verdict};
@@ -11,11 +10,11 @@ use alloc::vec::Vec;
 /// Where a read stands.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Reading {
-    /// More replies are awaited.
+    /// Wait for more replies.
     Wait,
-    /// A majority durably holds this ballot: answer it.
+    /// A majority durably holds this ballot: return its value.
     Agreed(Ballot),
-    /// Everybody has answered or cannot, a majority answered, and no majority agrees: an identity round decides.
+    /// Every member has answered or failed, and a majority answered, but no majority agrees: an identity round decides.
     Split,
     /// A majority cannot be reached.
     Impossible,
@@ -80,7 +79,7 @@ impl Reader {
         }
     }
 
-    /// The members whose durable ballot is below the agreed one: whom to repair.
+    /// The members whose durable ballot is below the agreed one, and which need repair.
     #[must_use]
     pub fn behind(&self, agreed: Ballot) -> Vec<Replica> {
         self.answers

@@ -1,17 +1,17 @@
-//! The versions of one key: what its register says of them, and what each change does to their rows.
+//! The versions of one key: what its register records about them, and how each change affects their rows.
 //!
-//! The key's register holds the newest version. Every older one has a *row*: a register of its own, at an address that
-//! its id gives. All that a client sees changes by one proposal on the key's register; rows follow:
+//! The key's register holds the newest version. Every older version has a *row*: a register of its own, at an address derived
+//! from its id. Every change that a client can see is a single proposal on the key's register; the rows follow:
 //!
-//! - before a proposal that puts something in front of the newest version, that version is written to its row. The writer has
-//!   seen it chosen, so a row never holds a version that never existed;
-//! - a removal names the version in the register. Its row may still be there, and does not count. Before the next change
-//!   the row becomes a tombstone; only then does the register forget the name;
-//! - rows are written at the ballot of the proposal that they belong to. So a writer that was overtaken finds, however
-//!   late, something newer in the row, or a floor above it.
+//! - before a proposal supersedes the newest version, that version is written to its row. The writer has seen it chosen, so a row
+//!   never holds a version that never existed;
+//! - a removal records the version's id in the register. Its row may still exist, but is ignored. Before the next change the row
+//!   becomes a tombstone; only then does the register forget the id;
+//! - rows are written at the ballot of the proposal that they belong to. So an overtaken writer, however late it arrives, finds
+//!   something newer in the row, or a floor above it.
 //!
-//! A proposal that fails leaves rows behind that say nothing new: the newest version once more, or a tombstone of what was
-//! gone before.
+//! A failed proposal leaves only redundant rows behind: a copy of the newest version, or a tombstone for a version that was
+//! already removed.
 
 use crate::ballot::Ballot;
 use serde::{Deserialize, Serialize};
@@ -19,42 +19,42 @@ use serde::{Deserialize, Serialize};
 /// One version of a key, an object or a delete marker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Version {
-    /// The ballot of the proposal that first made it: versions are as old as their ids say.
+    /// The ballot of the proposal that created it, so ids order versions by age.
     pub id: Ballot,
     /// Whether it is the null version, of which a key has one at most.
     pub is_null: bool,
-    /// When it was made, in milliseconds since 1970, for people and for rules that go by age. The time of its id is that of a
-    /// ballot, which may be ahead of every clock.
+    /// Creation time in milliseconds since 1970, for display and for age-based rules. The time in `id` is a ballot's time, which
+    /// may be ahead of every clock.
     pub made_ms: u64,
 }
 
-/// What a key's register says of its versions. An empty one says nothing: the register may go.
+/// What a key's register records about its versions. If this is empty, the register may be dropped.
 ///
-/// - An older null version is named only where the newest one is not null.
+/// - An older null version is recorded only if the newest one is not null.
 /// - No version is newer than the newest.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Versions {
     /// The newest, which the register itself holds.
     pub newest: Option<Version>,
-    /// The null version, where it is an older one. It may have been removed since.
+    /// The null version, if it is not the newest. It may have been removed since.
     pub null: Option<Ballot>,
-    /// The version that was removed last. Its row may still be there.
+    /// The version that was removed last. Its row may still exist.
     pub removed: Option<Ballot>,
 }
 
 /// A change of a key's versions, and what has to be written before it is proposed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Change {
-    /// What the register says afterwards.
+    /// What the register records afterwards.
     pub next: Versions,
-    /// The newest version until now, which goes to its row.
+    /// The previously newest version, which moves to its row.
     pub keeps: Option<Ballot>,
-    /// A version that is gone already, whose row becomes a tombstone.
+    /// A version that was already removed, whose row becomes a tombstone.
     pub drops: Option<Ballot>,
 }
 
 impl Versions {
-    /// Puts a new version in front. A null version replaces the existing one.
+    /// Adds a new newest version. A null version replaces the existing one.
     #[must_use]
     pub fn put(&self, version: Version) -> Change {
         let keeps = self
@@ -80,7 +80,7 @@ impl Versions {
         }
     }
 
-    /// Removes a version. Where it is the newest, `before` is the newest of the others.
+    /// Removes a version. If it is the newest, `before` is the newest of the others.
     #[must_use]
     pub fn remove(&self, id: Ballot, before: Option<Version>) -> Change {
         let newest = match self.newest {
@@ -99,7 +99,7 @@ impl Versions {
         }
     }
 
-    /// Forgets the version that was removed last, so that the register of a key without versions can go.
+    /// Forgets the version that was removed last, so that the register of a key without versions can be dropped.
     #[must_use]
     pub fn tidy(&self) -> Change {
         Change {
@@ -176,13 +176,13 @@ mod tests {
         let behind = old.put(version(2));
         assert_eq!(behind.keeps, Some(at(1)));
         assert_eq!(behind.next.null_version(), Some(at(1)));
-        // Another null version: the one that is there goes, by name, for its row is still there.
+        // A second null version removes the first, whose id is recorded because its row still exists.
         let again = behind.next.put(null(3));
         assert_eq!((again.keeps, again.drops), (Some(at(2)), None));
         assert_eq!(again.next.null_version(), Some(at(3)));
         assert!(!again.next.counts_row(at(1)));
         assert!(again.next.counts_row(at(2)));
-        // In place of itself: nothing is kept, and a row that it may have had is named.
+        // Null replaces null: nothing is kept, and the old id is recorded in case it had a row.
         let over = again.next.put(null(4));
         assert_eq!((over.keeps, over.drops), (None, Some(at(1))));
         assert_eq!(over.next.removed, Some(at(3)));
