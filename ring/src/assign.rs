@@ -1,12 +1,12 @@
-//! Assignment: which disks shall hold which partition, and how to get there (DESIGN 3).
+//! Assignment: which disks should hold which partition, and how to get there (DESIGN 3).
 //!
 //! A layout's tables describe the goal: nodes with zones and standings, disks with weights. Its rows follow step by step, and
 //! this module knows only the layout it is given:
-//! - [`first_layout`]: a fresh cluster's;
-//! - [`target`]: the rows that the tables ask for, with as little movement from the present ones as can be;
-//! - [`advance`]: the next step there, some rows made `Joint`, repair before balance;
+//! - [`first_layout`]: the layout of a new cluster;
+//! - [`target`]: the rows that the tables ask for, with as little movement from the current ones as possible;
+//! - [`advance`]: the next step towards them, which makes some rows `Joint`, repairs first;
 //! - [`settle`] and [`abort`]: the two ways out of `Joint`;
-//! - [`remove_node`] and [`remove_disk`]: what holds nothing leaves the tables.
+//! - [`remove_node`] and [`remove_disk`]: remove empty nodes and disks from the tables.
 //!
 //! Each disk gets a target number of partitions, in proportion to its weight as far as the failure domains allow.
 //! The outcome depends on nothing but the arguments.
@@ -36,7 +36,7 @@ pub use target::{shares, target};
 pub struct Move {
     /// Its partition.
     pub partition: PartitionId,
-    /// The disk that it leaves; `None` for a replica that is added. The same disk where only its identity was lost.
+    /// The disk that it leaves; `None` for a replica that is added. The same disk if only its identity was lost.
     pub from: Option<DiskId>,
     /// The disk that it goes to.
     pub to: DiskId,
@@ -135,7 +135,7 @@ impl Caps {
         (candidates.len() >= replicas).then(|| Self::of(&candidates, replicas))
     }
 
-    /// Whether copies may share a zone, or a node, that `other` keeps them apart in.
+    /// Whether these caps allow more copies in one zone, or on one node, than `other` does.
     pub(crate) const fn is_looser_than(self, other: Self) -> bool {
         self.zone > other.zone || self.node > other.node
     }

@@ -1,7 +1,7 @@
 //! A change of the layout's tables, as an operator or a conductor asks for it.
 //!
-//! A change states the goal; [`crate::assign::advance`] then moves the rows. It is applied to one version and makes the next,
-//! or is refused with a sentence that says what to do. It travels as postcard: append variants, never reorder or remove them.
+//! A change states the goal; [`crate::assign::advance`] then moves the rows. It is applied to one version and makes the next, or
+//! is refused with a sentence that says what to do. It is sent as postcard: append variants, never reorder or remove them.
 
 use crate::assign::{self, Caps};
 use crate::class::{self, ClassName, ClassRule};
@@ -12,8 +12,7 @@ use alloc::format;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// A change. Several at once are [`Change::Apply`], which cannot hold another one of its kind: what comes from the
-/// network nests no deeper.
+/// A change. [`Change::Apply`] groups several, but cannot contain another `Apply`, which limits the nesting of network input.
 pub type LayoutChange = Change<Change<Never>>;
 
 /// A change; `Inner` is what [`Change::Apply`] holds. See [`LayoutChange`].
@@ -48,12 +47,12 @@ pub enum Change<Inner> {
         /// Which disk.
         disk: DiskId,
     },
-    /// A node that holds nothing leaves the tables.
+    /// Removes a node that holds nothing from the tables.
     RemoveNode {
         /// Which node.
         node: NodeId,
     },
-    /// A disk that holds nothing leaves the tables.
+    /// Removes a disk that holds nothing from the tables.
     RemoveDisk {
         /// Which disk.
         disk: DiskId,
@@ -66,8 +65,8 @@ pub enum Change<Inner> {
     Resume,
     /// Reverts all moves except repairs, restores the weights from before their last change, and pauses balancing.
     Abort,
-    /// The nodes that decide the layout. A later version clears `control_before`, when a majority of the new ones has
-    /// what the old ones decided.
+    /// The nodes that decide the layout. A later version clears `control_before`, once a majority of the new set has what the old
+    /// set decided.
     SetControl {
         /// 1, 3 or 5 nodes.
         nodes: Vec<NodeId>,
@@ -98,12 +97,12 @@ pub enum Drained {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Never {}
 
-/// What [`apply`] says if a change is already in place. Other releases compare this text, so it never changes.
+/// The error from [`apply`] if a change is already in place. Other releases compare this text, so it never changes.
 pub const UNCHANGED: &str = "the layout is so already: nothing was changed";
 
-/// What a process says of a change that its release cannot read.
+/// The error for a change that this release cannot decode.
 pub const UNSUPPORTED: &str = "this release does not support this change";
-/// The same in the words of the first release.
+/// The first release's wording of that error.
 const UNSUPPORTED_FIRST: &str = "this release does not know such a change";
 
 /// Whether a refusal means that a process of a newer release may carry the change out.
@@ -112,14 +111,14 @@ pub fn is_for_newer_releases(refusal: &str) -> bool {
     [UNSUPPORTED, UNSUPPORTED_FIRST].contains(&refusal)
 }
 
-/// What can be done to a layout's tables.
+/// An operation on a layout's tables.
 trait Step {
     fn apply_to(&self, layout: &mut Layout) -> Result<(), LayoutError>;
 
-    /// Whether it is a request, which may be refused. Facts may not: a lost disk is lost.
+    /// Whether it is a request, which may be refused. A statement of fact may not: a lost disk is lost.
     fn is_wish(&self) -> bool;
 
-    /// Whether it goes back to the weights before.
+    /// Whether it restores the previous weights.
     fn aborts(&self) -> bool;
 
     /// The highest feature level that it asks for.
@@ -132,7 +131,7 @@ pub fn level_of(change: &LayoutChange) -> Option<Level> {
     change.level()
 }
 
-/// The successor of `layout` with the change made.
+/// The successor of `layout` with the change applied.
 ///
 /// # Errors
 /// A sentence for an operator: something it names is missing, too few disks would be left, it changes nothing, or the result
@@ -140,7 +139,7 @@ pub fn level_of(change: &LayoutChange) -> Option<Level> {
 pub fn apply(layout: &Layout, change: &LayoutChange) -> Result<Layout, LayoutError> {
     let mut next = layout.clone();
     change.apply_to(&mut next)?;
-    // A step that is a version by itself (a removal) leaves it to this function to count.
+    // Some steps (removals) bump the version themselves. Undo that: this function bumps it once.
     next.version = layout.version;
     if next == *layout {
         return Err(UNCHANGED.into());
@@ -148,7 +147,7 @@ pub fn apply(layout: &Layout, change: &LayoutChange) -> Result<Layout, LayoutErr
     if change.is_wish() {
         check_room(layout, &next)?;
     }
-    // A later abort must not undo this one.
+    // Remember the previous weights, unless this is an abort: a later abort must not undo it.
     if !change.aborts() && changes_weights(layout, &next) {
         for disk in &mut next.disks {
             let before = layout
@@ -195,8 +194,8 @@ fn no_room(needed: usize, left: usize) -> LayoutError {
     .into()
 }
 
-/// Whether, after the change, copies of a partition would share a node or a zone that is kept apart before; `None`
-/// where fewer than N disks have a weight.
+/// Whether the change would let copies of a partition share a node or a zone where they previously could not; `None` if fewer
+/// than N disks have a weight.
 #[must_use]
 pub fn loosens_domains(before: &Layout, after: &Layout) -> Option<bool> {
     let caps = |layout: &Layout| {
@@ -246,8 +245,7 @@ impl<Inner: Step> Step for Change<Inner> {
             Self::SetLevel(level) => set_level(layout, *level)?,
             Self::SetClass { name, rule } => class::define(layout, *name, rule)?,
             Self::Apply(changes) => {
-                // Each sees the version that the first one saw, so that rows and control set of the outcome carry
-                // the one version that it is given.
+                // Every change starts from the same version, so the resulting rows and control set all carry the one new version.
                 let version = layout.version;
                 for change in changes {
                     change.apply_to(layout)?;
@@ -331,7 +329,8 @@ fn set_weight(layout: &mut Layout, disk: DiskId, bytes: u64) -> Result<(), Layou
     Ok(())
 }
 
-/// A partition without a majority of members that take part can neither move nor be repaired, also while they all serve.
+/// A partition without a majority of members that take part can neither move nor be repaired, even if all of them are still
+/// serving.
 fn put_out(layout: &mut Layout, disk: DiskId) -> Result<(), LayoutError> {
     let is_in = disk_mut(layout, disk)?.standing == DiskStanding::In;
     if is_in && !layout.can_lose(disk) {

@@ -186,7 +186,7 @@ impl Layout {
         })
     }
 
-    /// The class of that name, if it was ever defined.
+    /// The class with this name, if it was ever defined.
     #[must_use]
     pub fn class(&self, name: ClassName) -> Option<&StorageClass> {
         self.classes.iter().find(|class| class.name == name)
@@ -368,7 +368,7 @@ pub(crate) fn define(
     Ok(())
 }
 
-/// Says that the disks of a class's pool are too few.
+/// The error for a class whose pool has too few disks.
 pub(crate) fn no_room(name: ClassName, pool: &Layout) -> LayoutError {
     format!(
         "the storage class {name} needs a disk with a weight for each of its replicas ({}), but could use only {}: \

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 mod bytes;
 
-/// Who holds what, in one version.
+/// One version of the layout: which disks hold which partitions.
 ///
 /// Invariants, checked by [`Layout::check`]:
 /// - at least one node, one disk, one row; ids are unique; every index points into its table;
@@ -33,23 +33,23 @@ pub struct Layout {
     pub cluster: ClusterId,
     /// Raised by `unsafe-recover` only.
     pub era: Era,
-    /// Rises by one with every change. The first is 1.
+    /// Incremented by every change, starting at 1.
     pub version: u64,
     /// N, the replicas that a partition is meant to have: 1, 3 or 5.
     pub replicas: u8,
-    /// Which stored forms may be written: those that every process can read. It only rises.
+    /// Which stored forms may be written: those that every process can read. Never decreases.
     pub level: Level,
     /// The version that last changed the control set.
     pub control_epoch: Epoch,
     /// The nodes that decide the layout, by index: 1, 3 or 5.
     pub control: Vec<u16>,
-    /// While the control set changes, the one before: whatever is decided then takes a majority of each. Else empty.
+    /// The previous control set during a change, when every decision needs a majority of both. Otherwise empty.
     pub control_before: Vec<u16>,
-    /// Whether an operator has paused the moves that only balance. Repair continues.
+    /// Whether an operator has paused the moves that only rebalance. Repair continues.
     pub is_balancing_paused: bool,
     /// The nodes.
     pub nodes: Vec<NodeEntry>,
-    /// The disks, of all nodes.
+    /// The disks of all nodes.
     pub disks: Vec<DiskEntry>,
     /// One row per partition: the standard ones, then those of each class.
     pub rows: Vec<Row>,
@@ -62,9 +62,9 @@ pub struct Layout {
 pub struct NodeEntry {
     /// Its id.
     pub id: NodeId,
-    /// Its name, for people.
+    /// Its human-readable name.
     pub name: String,
-    /// Where its internode listener is reached: `host:port`.
+    /// The address of its internode listener: `host:port`.
     pub address: String,
     /// Its failure domain.
     pub zone: String,
@@ -80,7 +80,7 @@ pub enum NodeStanding {
     In,
     /// It is in maintenance: it keeps its partitions however long it is silent.
     Maintenance,
-    /// It was silent for too long: its partitions go to others. It comes in again when it is back.
+    /// It was silent for too long, so its partitions move to other nodes. It is marked in again when it returns.
     Out,
 }
 
@@ -90,7 +90,7 @@ pub enum DiskStanding {
     /// It does.
     #[default]
     In,
-    /// It is lost, or its identity is over: its partitions go to others, and it never comes back under this id.
+    /// It is lost, or its identity has ended. Its partitions move to other disks, and it never returns under this id.
     Out,
 }
 
@@ -101,15 +101,15 @@ pub struct DiskEntry {
     pub id: DiskId,
     /// Index of its node.
     pub node: u16,
-    /// Its weight, in bytes, as an operator wants it. A disk of weight 0 holds nothing: it is new, or drained.
+    /// Its weight, in bytes, as set by an operator. A disk of weight 0 holds nothing: it is new, or drained.
     pub capacity_bytes: u64,
-    /// The weight before the last change that an operator applied: what an abort goes back to.
+    /// The weight before the last change that an operator applied: an abort restores it.
     pub capacity_before_bytes: u64,
     /// The size that it reported when it joined, in bytes.
     pub size_bytes: u64,
     /// Whether it takes part.
     pub standing: DiskStanding,
-    /// Its last start that may vote; `None`: it has not started yet. A disk that does not know it is an old copy.
+    /// Its latest boot that may vote; `None` if it has not started yet. A disk that does not know this id is an old copy.
     pub boot: Option<BootId>,
     /// The version at which it was found to be an old copy and started over: its identities in rows that it joined at or before
     /// this version have ended. 0 if it never did.
@@ -147,7 +147,7 @@ impl DiskEntry {
     }
 }
 
-/// A partition's line in the layout.
+/// A partition's entry in the layout.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Row {
     /// The layout version that last changed this row.
@@ -175,7 +175,7 @@ impl Row {
         }
     }
 
-    /// The members that decide without having to copy first: while the partition moves, the old ones.
+    /// The members that can vote without copying first: the old ones if the partition is moving.
     #[must_use]
     pub fn deciders(&self) -> &[Member] {
         match &self.members {
@@ -183,7 +183,7 @@ impl Row {
         }
     }
 
-    /// Whether the partition moves.
+    /// Whether the partition is moving.
     #[must_use]
     pub const fn is_joint(&self) -> bool {
         matches!(self.members, Members::Joint { .. })
@@ -195,7 +195,7 @@ impl Row {
 pub enum Members {
     /// One set; a quorum is a majority of it.
     Stable(Vec<Member>),
-    /// The partition moves: a quorum is a majority of each set.
+    /// The partition is moving: a quorum is a majority of each set.
     Joint {
         /// The members that are leaving, or staying.
         old: Vec<Member>,
@@ -275,7 +275,7 @@ impl Layout {
         u32::try_from(self.rows.len()).unwrap_or(u32::MAX)
     }
 
-    /// The row of a partition; `None` where there is no such partition.
+    /// The row of a partition; `None` if there is no such partition.
     #[must_use]
     pub fn row(&self, partition: PartitionId) -> Option<&Row> {
         self.rows.get(usize::try_from(partition.0).ok()?)
@@ -317,7 +317,7 @@ impl Layout {
         }
     }
 
-    /// The node of that id, with its index.
+    /// The node with this id, with its index.
     #[must_use]
     pub fn node(&self, id: NodeId) -> Option<(usize, &NodeEntry)> {
         self.nodes
@@ -326,7 +326,7 @@ impl Layout {
             .find(|(_, node)| node.id == id)
     }
 
-    /// The disk of that id, with its index.
+    /// The disk with this id, with its index.
     #[must_use]
     pub fn disk(&self, id: DiskId) -> Option<(usize, &DiskEntry)> {
         self.disks
@@ -364,15 +364,15 @@ impl Layout {
         })
     }
 
-    /// Whether every partition that a disk decides for keeps a majority of its members on other disks that take part. If not,
-    /// giving up the disk gives up data, which a person must decide. Storage classes with one replica do not count: every disk
-    /// holds some of their only copies, so no lost disk could ever be replaced.
+    /// Whether every partition that a disk votes on keeps a majority of its members on other disks that take part. If not, giving
+    /// up the disk gives up data, which a person must decide. Storage classes with one replica do not count: every disk holds
+    /// some of their only copies, so no lost disk could ever be replaced.
     #[must_use]
     pub fn can_lose(&self, disk: DiskId) -> bool {
         self.can_lose_beside(disk, |_, _| false)
     }
 
-    /// The same, not counting members that have lost their state of a partition.
+    /// Like [`Layout::can_lose`], but does not count members that have lost their state of a partition.
     #[must_use]
     pub fn can_lose_beside(
         &self,
@@ -406,7 +406,7 @@ impl Layout {
         disks.filter(|disk| self.weight_bytes(disk) > 0).count()
     }
 
-    /// The weight by which a disk gets partitions, in bytes: 0 where it, or its node, does not take part.
+    /// A disk's effective weight in bytes: 0 if it or its node does not take part.
     #[must_use]
     pub fn weight_bytes(&self, disk: &DiskEntry) -> u64 {
         let node = self.nodes.get(usize::from(disk.node));
@@ -446,7 +446,7 @@ impl Layout {
     /// Checks the invariants.
     ///
     /// # Errors
-    /// The first one that does not hold, in words.
+    /// A description of the first invariant that is violated.
     pub fn check(&self) -> Result<(), LayoutError> {
         let fail = |what: &'static str| Err(LayoutError::from(what));
         if self.nodes.is_empty() || self.disks.is_empty() || self.rows.is_empty() {

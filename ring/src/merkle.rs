@@ -1,10 +1,9 @@
 //! Sums over what replicas hold, so that they can compare it without listing it (DESIGN 4.6: anti-entropy).
 //!
-//! A partition has a tree of two levels for its rows and one for its chunks: [`LEAVES`] sums under their total. A sum
-//! is kept up to date with every change (an entry's term is added when it comes and taken away when it goes), so it
-//! costs no reading; addition is commutative, so the order of changes does not matter. SipHash with fixed keys, as in
-//! [`crate::placement`]: the numbers go between processes of different releases and can never change. That two sets
-//! differ and their sums do not is as likely as 64 random bits agreeing.
+//! A partition has a tree of two levels for its rows and one for its chunks: [`LEAVES`] sums under their total. A sum is kept up
+//! to date with every change (an entry's term is added on insertion and subtracted on removal), so it needs no reads; addition is
+//! commutative, so the order of changes does not matter. SipHash with fixed keys, as in [`crate::placement`]: the sums are
+//! exchanged between releases and can never change. Different sets have equal sums with a probability of 2^-64.
 
 use crate::ballot::Ballot;
 use core::hash::Hasher;
@@ -25,8 +24,8 @@ pub struct Term {
     pub value: u64,
 }
 
-/// The term of a row: its key's bytes, in any form that all replicas use alike, and its accepted ballot. The leaf
-/// depends on the key alone.
+/// The term of a row: its key's bytes, in any form that is the same on all replicas, and its accepted ballot. The leaf depends on
+/// the key alone.
 #[must_use]
 pub fn row_term(key: &[u8], accepted: Ballot) -> Term {
     let mut hasher = SipHasher24::new_with_keys(ROW_DOMAIN.0, ROW_DOMAIN.1);
@@ -69,7 +68,7 @@ fn leaf_of(hash: u64) -> usize {
 pub struct Leaves([u64; LEAVES]);
 
 impl Leaves {
-    /// From sums as [`Leaves::sums`] gave them; `None` where there are not as many.
+    /// Builds a tree from the output of [`Leaves::sums`]; `None` if the length is wrong.
     #[must_use]
     pub fn from_sums(sums: &[u64]) -> Option<Self> {
         if sums.is_empty() {
@@ -98,14 +97,14 @@ impl Leaves {
         }
     }
 
-    /// Whether there is nothing.
+    /// Whether the tree is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.iter().all(|sum| *sum == 0)
     }
 
-    /// What this tree has more than another, leaf by leaf: the sum of the terms of what only this one holds, less those
-    /// of what only the other holds.
+    /// This tree minus another, leaf by leaf: the terms of entries that only this one holds, minus those that only the other
+    /// holds.
     #[must_use]
     pub fn less(&self, other: &Self) -> Self {
         let mut difference = self.clone();

@@ -1,8 +1,8 @@
 //! Where a key and a chunk live: keyed, seed-stable hashes (DESIGN 3).
 //!
-//! `partition = hash(bucket, hash(key) mod K) mod P`, so that one bucket's keys touch at most K partitions and a
-//! LIST asks no more of them. SipHash-2-4 (Aumasson and Bernstein, 2012) with fixed keys: the numbers are part of
-//! the format and can never change; the golden vectors below hold them.
+//! `partition = hash(bucket, hash(key) mod K) mod P`, so that one bucket's keys touch at most K partitions and a LIST asks no
+//! more than that. SipHash-2-4 (Aumasson and Bernstein, 2012) with fixed keys: the numbers are part of the format and can never
+//! change; the golden vectors below pin them.
 
 use crate::id::{DiskId, PartitionId, Shard};
 use core::hash::Hasher;

@@ -13,27 +13,27 @@ use alloc::vec::Vec;
 /// The effect of a change.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Preview {
-    /// The layout when all is done.
+    /// The layout once all moves are done.
     pub outcome: Layout,
     /// Partitions with a member that changes.
     pub partitions: u64,
-    /// Replicas to be made.
+    /// Replicas to create.
     pub replicas: u64,
-    /// The fewest replicas that lead to the outcome's balance from what there is: what disks hold below their share.
+    /// The fewest new replicas that could reach the outcome's balance: the sum of the disks' shortfalls from their shares.
     pub replicas_least: u64,
     /// Bytes to be copied.
     pub bytes: u64,
     /// Bytes that the busiest node receives: with a rate limit per node, this determines the duration.
     pub busiest_node_bytes: u64,
-    /// What it means for each disk, in the order of the outcome's disks.
+    /// The effect on each disk, in the order of the outcome's disks.
     pub disks: Vec<DiskPreview>,
-    /// Where everything is now, by the wishes that the change makes.
+    /// The current placement, measured against the changed tables.
     pub before: Standing,
-    /// Where everything will be.
+    /// The final placement.
     pub after: Standing,
 }
 
-/// What it means for one disk.
+/// The effect on one disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DiskPreview {
     /// Which one.
@@ -53,7 +53,7 @@ pub struct DiskPreview {
 pub struct Standing {
     /// The largest deviation of a disk's partitions from its share by weight alone, in hundredths of a percent.
     pub off_weight: u64,
-    /// The same from its share as far as the failure domains allow it.
+    /// The same, relative to its share as limited by the failure domains.
     pub off_share: u64,
     /// The fewest distinct nodes that a partition has.
     pub nodes: u64,
@@ -68,7 +68,7 @@ pub struct Standing {
 /// The number of steps after which an unfinished plan is cut off. A handful is usual.
 const STEPS_MAX: usize = 64;
 
-/// How many replicas wait to be made because balancing is paused: those that repair are made all the same.
+/// How many replicas are waiting to be created because balancing is paused. Repairs proceed regardless.
 #[must_use]
 pub fn paused_moves(layout: &Layout) -> u64 {
     replicas_to_make(layout, false).saturating_sub(replicas_to_make(layout, true))
@@ -167,7 +167,7 @@ fn wide(count: usize) -> u64 {
     u64::try_from(count).unwrap_or(u64::MAX)
 }
 
-/// The replicas that rows on the move have yet to get.
+/// The replicas that moving rows have yet to receive.
 fn under_way(layout: &Layout) -> Vec<(PartitionId, usize)> {
     let rows = layout.rows.iter().enumerate();
     rows.flat_map(|(number, row)| {
@@ -189,7 +189,7 @@ fn newcomers(row: &Row) -> impl Iterator<Item = usize> {
     wanted.filter(move |disk| is_new(*disk)).map(usize::from)
 }
 
-/// How many partitions each disk of `layout` is a member of in `before`, which may number disks in another way.
+/// How many partitions each disk of `layout` is a member of in `before`, which may number disks differently.
 fn loads(before: &Layout, layout: &Layout) -> Vec<usize> {
     let place: Vec<Option<usize>> = before
         .disks
@@ -263,8 +263,8 @@ fn disk_previews(
         .collect()
 }
 
-/// How even the standard partitions are, and how far apart their copies; `incomplete` counts those of storage classes too.
-/// Rows on the move count as what they will be.
+/// How even the standard partitions are, and how far apart their copies; `incomplete` counts those of storage classes too. Moving
+/// rows count with their new members.
 #[must_use]
 pub fn standing(layout: &Layout) -> Standing {
     let mut pools = layout.pools().map(|pool| standing_of_pool(&pool));
@@ -289,7 +289,7 @@ fn standing_of_pool(layout: &Layout) -> Standing {
     };
     for (at, share) in shares(layout).into_iter().enumerate() {
         let load = u128::from(wide(loads[at]));
-        // load against all · weight / total, both sides times total.
+        // Compares load with all · weight / total, with both sides multiplied by total.
         let (held, fair) = (load * total, all * u128::from(weights[at]));
         standing.off_weight = standing.off_weight.max(deviation(held, fair));
         let share = u128::from(wide(share));
@@ -328,7 +328,7 @@ fn zones_possible(layout: &Layout, weights: &[u64]) -> u64 {
     wide(zones.len()).min(u64::from(layout.replicas))
 }
 
-/// How far `held` is from `fair`, in hundredths of a percent of it. Where nothing is fair and something is held, all.
+/// How far `held` is from `fair`, in hundredths of a percent of it. 100 % if `fair` is zero and `held` is not.
 fn deviation(held: u128, fair: u128) -> u64 {
     if fair == 0 {
         return if held == 0 { 0 } else { 10_000 };

@@ -15,7 +15,7 @@ pub struct Rate {
 }
 
 impl Rate {
-    /// A rate of at least 1. What passes in `burst` may pass at once after a pause.
+    /// A rate of at least 1. After a pause, `burst`'s worth may pass at once.
     #[must_use]
     pub fn new(per_second: u64, burst: Duration) -> Self {
         Self {
@@ -37,11 +37,11 @@ pub struct Turn(u128);
 /// What has passed recently. All amounts are in billionths, so that nothing is rounded.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Meter {
-    /// All that was ever taken.
+    /// The total ever taken.
     taken: u128,
-    /// Of this, what is paid off.
+    /// How much of that is paid off.
     paid: u128,
-    /// Until when that is known.
+    /// When `paid` was last updated.
     at: Duration,
 }
 

@@ -1,10 +1,10 @@
-//! What `unsafe-recover` makes of a layout (DESIGN 3.5): the first layout of a new era, in which the surviving replicas
-//! continue with the data they have.
+//! How `unsafe-recover` transforms a layout (DESIGN 3.5). The result is the first layout of a new era, in which the surviving
+//! replicas continue with the data they have.
 //!
-//! Nothing here decides that anything is lost: a person does. Rows with a majority left stay as they are, and what is
-//! given up in them is replaced by ordinary moves. Of a row without one, at most two survivors become its members, so that
-//! a quorum is all of them: whatever one of them holds is seen, and what they differ in is settled by identity rounds, as
-//! in any row. A row with nobody left begins empty.
+//! Only an operator decides that something is lost; this module never does. Rows that still have a majority stay as they are, and
+//! ordinary moves replace their lost members. In a row without a majority, at most two survivors become the members, so that a
+//! quorum is all of them: whatever either holds is seen, and identity rounds settle their differences, as in any row. A row with
+//! no survivors starts empty.
 //!
 //! Each era's versions are above those of all earlier eras, whatever an old member decided without the survivors' knowledge. So
 //! a version, or a row's epoch, is enough to tell older from newer.
@@ -34,15 +34,15 @@ pub fn first_version(era: Era) -> u64 {
     }
 }
 
-/// Whether a row is as its era's recovery wrote it, and nothing has changed it since.
+/// Whether a row is unchanged since its era's recovery wrote it.
 #[must_use]
 pub fn is_recovered(era: Era, row: &Row) -> bool {
     era > Era(0) && row.epoch == Epoch(first_version(era))
 }
 
-/// Whether a replica that has not voted yet may begin without adopting anything. A move makes a member a decider only after it has
-/// copied, so such a decider was placed by a recovery. That stays true if the row starts to move, or another recovery
-/// follows, before the member has begun: neither can go on without its vote.
+/// Whether a replica that has not voted yet may start without adopting anything. A move makes a member a decider only after it
+/// has copied, so such a decider was placed by a recovery. That stays true if the row starts to move, or another recovery
+/// follows, before the member has started: neither can proceed without its vote.
 #[must_use]
 pub fn may_begin_alone(layout: &Layout, row: &Row, replica: Replica) -> bool {
     // The first version of the era in which the row last changed.
@@ -67,13 +67,13 @@ const fn joins_as_it_reads(version: u64) -> Epoch {
     Epoch(version - 1)
 }
 
-/// Whether a member that a recovery has put into a row begins empty: nobody was left to copy from.
+/// Whether a member that a recovery has put into a row starts empty, because no replica was left to copy from.
 #[must_use]
 pub fn begins_empty(joined: Epoch) -> bool {
     joined > Epoch(0) && joined.0.is_multiple_of(VERSIONS_OF_AN_ERA)
 }
 
-/// What is given up for ever.
+/// What is permanently given up.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Loss {
     /// Nodes, with all their disks.
@@ -85,13 +85,13 @@ pub struct Loss {
     pub unwell: BTreeSet<(PartitionId, Replica)>,
 }
 
-/// What nodes that are left say of their part in the control register.
+/// What the remaining nodes report about their role in the control register.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Deciders {
-    /// Those that decide nothing: they have lost what they promised, or have taken a recovery.
+    /// Nodes that cannot vote: they have lost their promises, or have accepted a recovery.
     pub aside: BTreeSet<NodeId>,
-    /// Sets of nodes of which a majority each has to agree before anything can be decided: somebody has accepted a layout
-    /// that names them, and nobody knows whether it is chosen.
+    /// Sets that each need a majority before anything can be decided: some node has accepted a layout that names them, and nobody
+    /// knows whether it is chosen.
     pub awaited: Vec<Vec<NodeId>>,
 }
 
@@ -100,18 +100,18 @@ pub struct Deciders {
 pub enum Fate {
     /// A majority is left: only the lost members are replaced.
     Untouched,
-    /// It was moving, and a majority of the old members is left but not of the new ones: it goes back.
+    /// It was moving, and a majority of the old members is left but not of the new ones: the move is reverted.
     TurnedBack,
-    /// This many replicas continue without having been a majority: what they missed is lost.
+    /// This many replicas continue although they were not a majority. Any writes that they missed are lost.
     Survivors(usize),
     /// It was moving, and no old member is left: this many new members continue, which were still copying. What they had not
     /// received is lost, perhaps everything.
     Newcomers(usize),
-    /// Nobody is left: it begins empty.
+    /// No replica is left: it starts empty.
     Empty,
 }
 
-/// A recovery, worked out.
+/// A computed recovery.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Recovery {
     /// The first layout of the new era.
@@ -137,8 +137,8 @@ impl Loss {
             || node.is_none_or(|node| self.nodes.contains(&node.id))
     }
 
-    /// Whether the control register can still decide: a majority of each of a layout's control sets is left and may vote,
-    /// and of whatever else has to agree.
+    /// Whether the control register can still decide: in each of the layout's control sets, and in each awaited set, a majority
+    /// is left and may vote.
     #[must_use]
     pub fn leaves_control(&self, layout: &Layout, deciders: &Deciders) -> bool {
         let mut sets = ControlSets::of(layout);
@@ -185,12 +185,12 @@ pub fn suggest_control(layout: &Layout, loss: &Loss) -> Result<Vec<NodeId>, Layo
     Ok(chosen)
 }
 
-/// Works a recovery out: the layout of `era` in which `loss` is given up. `control` is the new control set where the one
-/// before has no majority any more, and `None` where it has.
+/// Computes a recovery: the layout of `era` in which `loss` is given up. `control` is the new control set if the old one has lost
+/// its majority, and `None` otherwise.
 ///
 /// # Errors
-/// In a sentence for an operator: nothing is given up, the era is not newer, the control set is none, or nobody is left to
-/// hold partitions.
+/// A sentence for an operator: nothing is given up, the era is not newer, the control set is invalid, or no disk is left to hold
+/// partitions.
 pub fn recover(
     layout: &Layout,
     era: Era,
@@ -223,7 +223,7 @@ pub fn recover(
     for (at, disk) in (0_u16..).zip(&mut next.disks) {
         if loss.takes_disk(layout, at) {
             disk.standing = DiskStanding::Out;
-            // Whatever it was, in rows that stay as they are too: should it come back, it has no vote there.
+            // End all of its identities, even in unchanged rows: if it comes back, it has no vote there.
             disk.given_up = Epoch(version);
         }
     }
@@ -286,7 +286,7 @@ fn set_control(
     Ok(())
 }
 
-/// What becomes of a row, and its new members where they change. An empty row gets its own later.
+/// A row's fate, and its new members if they change. An empty row gets its members later.
 fn judge(
     layout: &Layout,
     loss: &Loss,
@@ -305,7 +305,7 @@ fn judge(
             disk: entry.id,
             joined: member.joined,
         };
-        // An old copy of a disk has given up what it was, whether its node says so now or not.
+        // An old copy of a disk has given up its identities, whether or not its node reports that now.
         let has_given_up = member.joined <= entry.given_up;
         has_given_up || loss.unwell.contains(&(PartitionId(number), replica))
     };
@@ -324,7 +324,7 @@ fn judge(
     if has_old {
         return match has_new {
             true => (Fate::Untouched, None),
-            // What was chosen while it moved is on a majority of the old ones too.
+            // Anything chosen during the move is also on a majority of the old members.
             false => (Fate::TurnedBack, Some(Members::Stable(old.to_vec()))),
         };
     }
@@ -356,8 +356,8 @@ fn judge(
     }
 }
 
-/// Gives rows without anybody left members that begin empty, as the tables ask for. A storage class that has lost all disks
-/// of its zones gets others: it must not keep the rest of the cluster from recovering.
+/// Gives rows without survivors new, empty members, placed according to the tables. A storage class that has lost every disk in
+/// its zones gets disks elsewhere: it must not keep the rest of the cluster from recovering.
 fn fill(next: &mut Layout, empty: &[usize]) -> Result<(), LayoutError> {
     if empty.is_empty() {
         return Ok(());

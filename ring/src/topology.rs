@@ -9,16 +9,16 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// The nodes and disks that a cluster shall use.
+/// The nodes and disks that a cluster should use.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Topology {
     /// The cluster.
     pub cluster: ClusterId,
-    /// N, how many replicas a partition shall have: 1, 3 or 5.
+    /// N, how many replicas a partition should have: 1, 3 or 5.
     pub replicas: u8,
     /// The nodes, in any order: the outcome does not depend on it.
     pub nodes: Vec<NodeSpec>,
-    /// The nodes that decide the layout: 1, 3 or 5. [`Topology::suggest_control`] names a fair choice.
+    /// The nodes that decide the layout: 1, 3 or 5. [`Topology::suggest_control`] suggests a reasonable set.
     pub control: Vec<NodeId>,
 }
 
@@ -27,9 +27,9 @@ pub struct Topology {
 pub struct NodeSpec {
     /// Its id.
     pub id: NodeId,
-    /// Its name, for people.
+    /// Its human-readable name.
     pub name: String,
-    /// Where its internode listener is reached: `host:port`.
+    /// The address of its internode listener: `host:port`.
     pub address: String,
     /// Its failure domain.
     pub zone: String,
@@ -50,7 +50,7 @@ impl Topology {
     /// Checks that ids are unique, N is allowed and the control set is 1, 3 or 5 of the nodes.
     ///
     /// # Errors
-    /// The first rule that is broken, in words.
+    /// A description of the first rule that is broken.
     pub fn check(&self) -> Result<(), LayoutError> {
         let fail = |what: &'static str| Err(LayoutError::from(what));
         if !matches!(self.replicas, 1 | 3 | 5) {

@@ -17,21 +17,21 @@ use crate::quorum::{Replica, majority};
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-/// What bounds a step.
+/// The limits on one step.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits<'a> {
     /// The most rows that are `Joint` at a time. Stalled rows do not count.
     pub joint_max: usize,
     /// Whether to start moves other than repairs.
     pub balances: bool,
-    /// Replicas that lost their identity for a partition, though their disk takes part. One that the row does not
-    /// name any more says nothing.
+    /// Replicas that lost their identity for a partition, although their disk takes part. Those that are no longer in the row are
+    /// ignored.
     pub lost: &'a [(PartitionId, Replica)],
     /// Nodes that do not answer at present. Nothing new is placed on them.
     pub silent: &'a [NodeId],
 }
 
-/// In what order steps are begun.
+/// The order in which steps are started.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Class {
     Repair,
@@ -39,8 +39,7 @@ enum Class {
     Balance,
 }
 
-/// The successor of `layout` in which further rows move, and the replicas to be made; `None` where nothing is to be
-/// begun now.
+/// The successor of `layout` in which more rows move, and the replicas to create; `None` if there is nothing to start now.
 #[must_use]
 pub fn advance(layout: &Layout, limits: &Limits<'_>) -> Option<(Layout, Vec<Move>)> {
     let stepper = Stepper::new(layout, limits);
@@ -59,7 +58,7 @@ pub fn advance(layout: &Layout, limits: &Limits<'_>) -> Option<(Layout, Vec<Move
                     continue;
                 }
                 let repaired = stepper.repaired(number, old, new, wanted);
-                // A new member is lost, and there is nobody else to take its place: the row stays as it is for now.
+                // A new member is lost, and no disk can replace it: the row stays as it is for now.
                 let is_stuck = repaired.is_none() && stepper.is_coming_lost(number, old, new);
                 let waits = stepper.waits(old, new) || stepper.is_class_silent(number, old);
                 under_way += usize::from(!is_stuck && !waits);
@@ -159,7 +158,7 @@ impl<'a> Stepper<'a> {
         self.is_silent.get(usize::from(member.disk)) != Some(&false)
     }
 
-    /// Whether a majority of a set is left to copy from. Where it is not, only `unsafe-recover` helps.
+    /// Whether a majority of a set is left to copy from. If not, only `unsafe-recover` helps.
     fn has_majority(&self, row: usize, set: &[Member]) -> bool {
         let left = set.iter().filter(|member| !self.is_gone(row, member));
         left.count() >= majority(set.len())
@@ -191,7 +190,7 @@ impl<'a> Stepper<'a> {
         entry.is_some_and(|entry| is_receiving(self.layout, entry))
     }
 
-    /// The step of a row that does not move.
+    /// The next step for a row that is not moving.
     fn step(&self, row: usize, present: &[Member], wanted: &[u16]) -> Option<(Class, Members)> {
         if present.iter().any(|member| self.is_gone(row, member)) {
             if !self.has_majority(row, present) {
@@ -230,7 +229,7 @@ impl<'a> Stepper<'a> {
         entry.map_or(0, |entry| self.layout.weight_bytes(entry))
     }
 
-    /// A new member on a disk that the row is not on its way to; or the one that decides there, where it is good still.
+    /// The member for a disk that the row is not moving to: its member in `old` if that is still usable, otherwise a new one.
     fn member_on(&self, row: usize, disk: u16, old: &[Member]) -> Member {
         let same = old.iter().find(|member| member.disk == disk);
         let usable = same.filter(|member| !self.is_gone(row, member));
@@ -250,9 +249,8 @@ impl<'a> Stepper<'a> {
         wanted.iter().copied().filter(move |disk| !has(*disk))
     }
 
-    /// The members with those that are gone replaced, and nothing else: `old` are those that decide until then,
-    /// `present` those that the row has or is on its way to. `None` where nothing is gone, or nobody is there to take
-    /// the place.
+    /// Replaces the members that are gone, and changes nothing else. `old` are the members that vote until the move ends;
+    /// `present` are those that the row has or is moving to. Returns `None` if none is gone, or there is no replacement.
     fn repaired(
         &self,
         row: usize,
@@ -272,8 +270,8 @@ impl<'a> Stepper<'a> {
             }
             let may_rejoin = !is_out(self.layout, member.disk) && !self.is_silent(member);
             if may_rejoin && wanted.contains(&member.disk) {
-                // The same disk, as another replica: it starts empty. Never as the one that `old` may have there: that
-                // one was lost before, or the disk would not have come anew.
+                // The same disk rejoins as a new, empty replica. It never reuses an identity that `old` may have on it: that one
+                // was already lost, or the disk would not have rejoined.
                 new.push(self.newcomer(member.disk));
             } else if surplus > 0 {
                 surplus -= 1;
@@ -315,7 +313,7 @@ impl<'a> Stepper<'a> {
         new
     }
 
-    /// The members with one of them replaced: of the choices that there are, one that keeps the copies far apart.
+    /// The members with one of them replaced, choosing the swap that keeps the copies furthest apart.
     fn swapped(&self, present: &[Member], wanted: &[u16]) -> Option<Vec<Member>> {
         let added: Vec<u16> = Self::additions(present, wanted).collect();
         let leaving = |member: &Member| !wanted.contains(&member.disk);
@@ -333,7 +331,7 @@ impl<'a> Stepper<'a> {
         best.map(|(_, new)| new)
     }
 
-    /// How close members stand to each other: pairs that share a zone, and much more so a node.
+    /// How close the members are: counts the pairs that share a zone and, weighted far more, those that share a node.
     fn closeness(&self, members: &[Member]) -> usize {
         let node = |member: &Member| {
             let disk = self.layout.disks.get(usize::from(member.disk))?;

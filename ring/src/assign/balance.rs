@@ -61,7 +61,7 @@ impl Plan {
         self.loads[disk] + slack.max(1) < self.targets[disk]
     }
 
-    /// Moves along chains what cannot move directly.
+    /// Uses chains for members that cannot move directly.
     fn chain(&mut self) {
         let all = 0..self.candidates.len();
         let takes = |plan: &Self, disk: usize| plan.takers.takes(disk);
@@ -79,8 +79,8 @@ impl Plan {
                 rows_of[*disk].push(row);
             }
         }
-        // From these no chain leads anywhere, for what was reached from them was searched too: to a disk far below
-        // its target (the first list), to any below it (the second).
+        // Disks from which no chain exists, because a failed search already covered everything reachable from them. The first
+        // list is for chains to a disk far below its target, the second for chains to any disk below it.
         let nothing = vec![false; self.candidates.len()];
         let mut is_dead = [nothing.clone(), nothing];
         for source in all.clone() {
@@ -100,7 +100,7 @@ impl Plan {
         }
     }
 
-    /// The shortest chain of moves from a disk above its target to one below, each in another row.
+    /// The shortest chain of moves from a disk above its target to one below, each in a different row.
     fn find_chain(
         &self,
         source: usize,
@@ -161,7 +161,7 @@ impl Plan {
     }
 }
 
-/// The steps that lead to a disk, the first one first.
+/// The steps that lead to a disk, in order.
 fn path(came_by: &[Option<(usize, Step)>], to: usize) -> Vec<Step> {
     let mut steps = Vec::new();
     let mut at = to;

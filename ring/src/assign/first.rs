@@ -1,8 +1,8 @@
 //! The first layout: every target is met exactly.
 //!
-//! McNaughton's wrap-around rule (1959): all copies are dealt out to the rows in turn, disk after disk, node after
-//! node, zone after zone, so that copies of one disk (node, zone) fall on rows as far apart as can be. Swaps then mix
-//! who shares rows with whom, for repair draws on all partners.
+//! McNaughton's wrap-around rule (1959): all copies are dealt out to the rows in turn, disk after disk, node after node, zone
+//! after zone, so that copies of one disk (node, zone) fall on rows as far apart as possible. Swaps then vary which disks share
+//! rows, because repair reads from all of a disk's partners.
 
 use super::targets::targets;
 use super::{Candidate, Caps, candidates, fits};
@@ -45,8 +45,8 @@ pub fn first_layout(topology: &Topology, partition_count: u32) -> Result<Layout,
     Ok(layout)
 }
 
-/// Rows for `count` new partitions on the disks of `tables`, with members that join at `epoch`; `None` where fewer than N
-/// disks have a weight.
+/// Rows for `count` new partitions on the disks of `tables`, with members that join at `epoch`; `None` if fewer than N disks have
+/// a weight.
 pub(crate) fn first_rows(tables: &Layout, count: u32, epoch: Epoch) -> Option<Vec<Row>> {
     let rows = usize::try_from(count).ok()?;
     let candidates = candidates(&tables.nodes, &tables.disks, |disk| {
@@ -115,7 +115,7 @@ pub(crate) fn control_of(ids: &[NodeId], nodes: &[NodeEntry]) -> Vec<u16> {
         .collect()
 }
 
-/// Swaps members between rows, counts and caps kept, so that a disk shares rows with many others.
+/// Swaps members between rows, preserving counts and caps, so that a disk shares rows with many others.
 fn mix(table: &mut [Vec<usize>], candidates: &[Candidate], caps: Caps) {
     let mut random = SplitMix(0x5249_4e47_464f_5254);
     for _ in 0..4 {
@@ -135,7 +135,7 @@ fn mix(table: &mut [Vec<usize>], candidates: &[Candidate], caps: Caps) {
             }
         }
     }
-    // The first member is the one that is asked for a body: take turns.
+    // The first member is asked for the body, so spread that role.
     for row in table {
         let by = random.below(row.len());
         row.rotate_left(by);

@@ -65,7 +65,7 @@ pub fn remove_disk(layout: &Layout, disk: DiskId) -> Result<Layout, LayoutError>
     Ok(without(layout, |_| false, |at| at == index))
 }
 
-/// How many partitions have a member on such a disk.
+/// How many partitions have a member on a disk that satisfies `is_such`.
 fn held_by(layout: &Layout, is_such: impl Fn(usize) -> bool) -> usize {
     let holds = |member: &Member| is_such(usize::from(member.disk));
     let rows = layout.rows.iter();
@@ -97,14 +97,14 @@ fn without(
             Members::Joint { old, new } => [old, new],
         };
         for member in sets.into_iter().flatten() {
-            // An index without a place would be a mistake of ours: `Layout::check` refuses it.
+            // An unmapped index would be a bug here, and `Layout::check` would refuse it.
             member.disk = new_disk(member.disk).unwrap_or(u16::MAX);
         }
     }
     next
 }
 
-/// The new index of each, `None` for those that leave.
+/// The new index of each entry; `None` for those that are removed.
 fn renumbered(count: usize, leaves: impl Fn(usize) -> bool) -> Vec<Option<u16>> {
     let mut next: u16 = 0;
     (0..count)

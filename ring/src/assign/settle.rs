@@ -1,7 +1,7 @@
-//! The two ways out of `Joint`: on to the new members, or back to the old ones.
+//! The two ways out of `Joint`: forward to the new members, or back to the old ones.
 //!
-//! Both are safe at any time: what was chosen while the row was `Joint` is on a majority of each set. Going on requires the new
-//! members to report that they have all of it; going back requires nothing, because the old ones never stopped deciding.
+//! Both are safe at any time: what was chosen while the row was `Joint` is on a majority of each set. Going forward requires the
+//! new members to report that they have all of it; going back requires nothing, because the old ones never stopped deciding.
 
 use super::Move;
 use super::target::is_out;
@@ -9,8 +9,8 @@ use crate::id::{DiskId, Epoch, PartitionId};
 use crate::layout::{Layout, Member, Members, Row};
 use alloc::vec::Vec;
 
-/// The successor of `layout` in which each row that moves, and whose new members have synced in the row's present
-/// epoch, belongs to them; `None` where there is none.
+/// The successor of `layout` in which every moving row whose new members have synced in its current epoch is handed over to them;
+/// `None` if there is no such row.
 #[must_use]
 pub fn settle(layout: &Layout, synced: impl Fn(PartitionId) -> bool) -> Option<Layout> {
     let mut next = layout.clone();
@@ -30,8 +30,8 @@ pub fn settle(layout: &Layout, synced: impl Fn(PartitionId) -> bool) -> Option<L
     is_changed.then_some(next)
 }
 
-/// The successor of `layout` in which no row moves but for repair: the others go back to the members that they had,
-/// weights go back to what they were before the last change of them, and balancing is paused.
+/// The successor of `layout` in which only repairs keep moving. Other rows revert to their old members, weights revert to their
+/// values before the last change, and balancing is paused.
 ///
 /// N stays as it is; rows that have not reached it wait until balancing is resumed.
 #[must_use]
@@ -72,7 +72,7 @@ fn replaces_gone(layout: &Layout, old: &[Member], new: &[Member]) -> bool {
     })
 }
 
-/// Lists the replicas that a row gains: who is in `after` and not in `before`.
+/// Lists the replicas that a row gains: those in `after` but not in `before`.
 pub(super) fn joined_moves(
     layout: &Layout,
     row: usize,

@@ -1,9 +1,9 @@
-//! The rows that a layout's tables ask for, with as little movement from its present rows as can be.
+//! The rows that a layout's tables ask for, with as little movement from its current rows as possible.
 //!
-//! A member stays where it may: on a disk with a weight, within the failure domains. What lacks members is filled
-//! with the disks that are furthest below their share; then single members move from disks above their share to disks
-//! below it (`assign/balance.rs`), at most one a row, so that the others stay to copy from. A row that is moving
-//! already keeps its new members, but for those that are gone.
+//! A member stays if it can: on a disk with a weight, within the limits of the failure domains. Rows that lack members are filled
+//! with the disks furthest below their share. Then individual members move from disks above their share to disks below it
+//! (`assign/balance.rs`), at most one per row, so that the others remain to copy from. A row that is already moving keeps its new
+//! members, except those that are gone.
 
 use super::targets::{targets, widen};
 use super::{Candidate, Caps, candidates, fits, is_receiving};
@@ -12,9 +12,9 @@ use alloc::collections::BTreeSet;
 use alloc::vec;
 use alloc::vec::Vec;
 
-/// The rows that the tables of `layout` ask for: members as indexes into its disks, one list a partition.
+/// The rows that the tables of `layout` ask for: members as indexes into its disks, one list per partition.
 ///
-/// With fewer than N weighted disks, members that ought to go stay, because nothing could replace them.
+/// With fewer than N weighted disks, members that should leave are kept, because nothing could replace them.
 #[must_use]
 pub fn target(layout: &Layout) -> Vec<Vec<u16>> {
     target_avoiding(layout, |_| false)
@@ -31,8 +31,7 @@ pub(super) fn target_avoiding(layout: &Layout, avoids: impl Fn(u16) -> bool) -> 
     rows.collect()
 }
 
-/// How many partitions each disk of the layout shall hold, by index: its share by weight, as far as the failure
-/// domains allow.
+/// How many partitions each disk of the layout should hold, by index: its share by weight, as far as the failure domains allow.
 #[must_use]
 pub fn shares(layout: &Layout) -> Vec<usize> {
     let mut shares = vec![0; layout.disks.len()];
@@ -55,32 +54,32 @@ pub(crate) fn is_out(layout: &Layout, disk: u16) -> bool {
         || node.is_none_or(|node| node.standing == NodeStanding::Out)
 }
 
-/// A row while it is worked on: members as indexes into the candidates.
+/// A row under construction: members as indexes into the candidates.
 pub(super) struct Draft {
     pub(super) members: Vec<usize>,
-    /// Which of them the partition does not have at present.
+    /// Which of them do not hold the partition yet.
     pub(super) is_fresh: Vec<bool>,
     /// Whether members that could stay are left where they are.
     pub(super) is_settled: bool,
-    /// How many members it shall have.
+    /// How many members it should have.
     wanted: usize,
 }
 
 impl Draft {
-    /// Whether the member at `slot` may go to another disk: one that is not there yet may; of the others, one a row.
+    /// Whether the member at `slot` may move to another disk. A fresh member always may; of the others, only one per row.
     pub(super) fn may_move(&self, slot: usize) -> bool {
         self.is_fresh[slot] || !(self.is_settled || self.is_fresh.contains(&true))
     }
 }
 
-/// The whole assignment while it is worked on.
+/// The whole assignment under construction.
 pub(super) struct Plan {
     pub(super) candidates: Vec<Candidate>,
     pub(super) caps: Caps,
     pub(super) targets: Vec<usize>,
     pub(super) loads: Vec<usize>,
     pub(super) rows: Vec<Draft>,
-    /// The candidates that take something new, the one that is furthest below its target first.
+    /// The candidates that accept new partitions, furthest below their target first.
     pub(super) takers: Takers,
 }
 
@@ -112,7 +111,7 @@ impl Takers {
         below.map(|(_, disk)| *disk)
     }
 
-    /// Whether this one takes something new at all.
+    /// Whether this candidate accepts new partitions at all.
     pub(super) fn takes(&self, disk: usize) -> bool {
         self.is_taker[disk]
     }
@@ -169,8 +168,8 @@ impl Plan {
             let mut draft = Draft {
                 is_fresh: vec![false; known_count],
                 members,
-                // A row that moves goes where it is going, but for members that are gone; and a row that has to be
-                // repaired is not balanced in the same step.
+                // A moving row keeps its destination, except for members that are gone. A row that needs repair is not balanced
+                // in the same step.
                 is_settled: row.is_joint() || has_gone,
                 wanted: if row.is_joint() {
                     let gone = present.iter().filter(|m| is_out(layout, m.disk)).count();
@@ -242,7 +241,7 @@ impl Plan {
         self.list(disk);
     }
 
-    /// Puts another disk in the place of a row's member.
+    /// Replaces a row's member with another disk.
     pub(super) fn replace(&mut self, row: usize, slot: usize, to: usize) {
         let draft = &mut self.rows[row];
         let from = core::mem::replace(&mut draft.members[slot], to);
@@ -258,9 +257,9 @@ impl Plan {
                 let members = &self.rows[row].members;
                 let fitting =
                     |disk: &usize| fits(members, None, *disk, &self.candidates, self.caps);
-                // Where all candidates take, there always is one: caps on nested domains are a laminar matroid, in
-                // which every set that is within the caps extends to a largest one, and `Caps::of` made sure that
-                // that has N members. Else the row waits with the members that it has.
+                // If all candidates accept partitions, one always fits: caps on nested domains form a laminar matroid, in which
+                // every set within the caps extends to a largest one, and `Caps::of` ensured that this has N members. Otherwise
+                // the row waits with the members it has.
                 let Some(disk) = self.takers.all().find(fitting) else {
                     break;
                 };
@@ -285,7 +284,7 @@ impl Plan {
             } else {
                 usize::from(layout.replicas)
             };
-            // Where nobody could be found, members that ought to go stay, those that still answer before the others.
+            // If no replacement was found, keep members that should leave, preferring those that are not out.
             for keeps_out in [false, true] {
                 for member in row.wanted() {
                     let is_next = is_out(layout, member.disk) == keeps_out;

@@ -1,4 +1,4 @@
-//! How much each disk shall hold: in proportion to its capacity, as far as the failure domains allow.
+//! How much each disk should hold: in proportion to its capacity, as far as the failure domains allow.
 
 use super::{Candidate, Caps, groups};
 use alloc::vec;
@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 /// One share of what is divided.
 struct Share {
-    /// What it is given in proportion to; above 0.
+    /// Its weight in the division; above 0.
     weight: u128,
     /// The most that it can take.
     most: usize,
@@ -14,8 +14,8 @@ struct Share {
     present: usize,
 }
 
-/// How many partitions each candidate shall hold; they sum up to rows times replicas. `present` says how many each
-/// one holds, or is empty.
+/// How many partitions each candidate should hold; the total is rows times replicas. `present` says how many each one holds, or
+/// is empty.
 pub(super) fn targets(
     candidates: &[Candidate],
     caps: Caps,
@@ -70,9 +70,9 @@ fn ranges(
         .collect()
 }
 
-/// Divides `total` among shares, which have room for it, in proportion to their weights. What a full share cannot
-/// take goes to the others; remainders go to the largest fractions, then to who has more than its floor at present,
-/// then to the first ones.
+/// Divides `total` among shares, which have room for it, in proportion to their weights. What a full share cannot take goes to
+/// the others; remainders go to the largest fractions, then to shares that currently hold more than their floor, then to the
+/// first ones.
 fn divide(total: usize, shares: &[Share]) -> Vec<usize> {
     let mut parts = vec![0; shares.len()];
     let mut is_full = vec![false; shares.len()];

@@ -1,8 +1,8 @@
-//! The bytes of a layout: its fields in their order, as postcard writes them, but for N and the feature level, which
-//! share a byte. The storage classes are there only from the level that introduced them.
+//! The encoding of a layout: its fields in order, as postcard writes them, except that N and the feature level share a byte.
+//! Storage classes are encoded only from the level that introduced them.
 //!
-//! The first release knows no levels and takes that byte for N, which must be 1, 3 or 5 there: it accepts layouts of level
-//! 0, whose bytes are as they always were, and refuses all others, wherever one comes from.
+//! The first release has no levels and reads that byte as N, which must be 1, 3 or 5. So it accepts layouts of level 0, whose
+//! encoding is unchanged, and refuses all others, wherever they come from.
 
 use super::{DiskEntry, Layout, NodeEntry, Row};
 use crate::class;
@@ -13,7 +13,7 @@ use core::fmt;
 use serde::de::{Error as _, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// The level stands above these bits, N in them.
+/// N occupies this many low bits, and the level the bits above them.
 const LEVEL_SHIFT: u32 = 3;
 const REPLICAS_MASK: u8 = (1 << LEVEL_SHIFT) - 1;
 

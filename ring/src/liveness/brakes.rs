@@ -15,9 +15,9 @@ use core::fmt;
 /// Why a node that is down is not out.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Brake {
-    /// There is one copy of everything: nobody could make another.
+    /// Everything has a single copy, so there is nothing to rebuild from.
     OnlyCopy,
-    /// Nodes of another zone are out, and their partitions are not yet elsewhere.
+    /// Nodes of another zone are out, and their partitions have not been rebuilt yet.
     OtherZone,
     /// Too few nodes would stay in.
     TooManyOut,
@@ -54,7 +54,7 @@ pub(super) struct Brakes<'a> {
     replicas: Vec<u64>,
     is_out: Vec<bool>,
     is_silent: Vec<bool>,
-    /// Whether a node holds standard partitions. Those of a storage class may have nowhere to go, so they hold nothing up.
+    /// Whether a node holds standard partitions. Those of a storage class may have nowhere to go, so they do not count.
     holds: Vec<bool>,
 }
 
@@ -125,7 +125,7 @@ impl<'a> Brakes<'a> {
         (!self.is_there_room(node)).then_some(Brake::TooFewBytes)
     }
 
-    /// Whether a node of another zone is out whose partitions are not all elsewhere yet.
+    /// Whether a node in another zone is out and still holds partitions.
     fn is_other_zone_out(&self, node: usize) -> bool {
         let zone = &self.layout.nodes[node].zone;
         let nodes = self.layout.nodes.iter().enumerate();
@@ -150,7 +150,7 @@ impl<'a> Brakes<'a> {
         disks.any(|disk| disk.standing == DiskStanding::In && disk.capacity_bytes > 0)
     }
 
-    /// Whether those that would be left, and answer, can keep copies as far apart as those that are in now.
+    /// Whether the remaining, responsive nodes could keep copies as far apart as the nodes that are in now.
     fn are_copies_apart(&self, node: usize) -> bool {
         let is_in = |disk: &DiskEntry| {
             let index = usize::from(disk.node);
@@ -186,8 +186,8 @@ impl<'a> Brakes<'a> {
         needed * 100 <= free * FILL_PERCENT
     }
 
-    /// The estimated size of that many replicas, from the disks that have reported theirs: a node that left before the watch
-    /// began may never have reported.
+    /// The estimated size of that many replicas, from the disks that have reported theirs: a node that left before monitoring
+    /// started may never have reported.
     fn mean_bytes(&self, replicas: u64) -> u128 {
         let disks = self.layout.disks.iter().zip(&self.replicas);
         let known = disks.filter_map(|(disk, count)| Some((self.used_bytes.get(&disk.id)?, count)));

@@ -22,9 +22,9 @@ pub(super) struct Evidence {
     pub(super) is_heard: bool,
     /// At least as many miss it as hear it.
     pub(super) is_suspect: bool,
-    /// Enough have missed it for long, and more than hear it.
+    /// Enough reporters have long missed it, and they outnumber those that hear it.
     pub(super) is_down: bool,
-    /// How long all of the former have missed it.
+    /// The shortest silence among those reporters.
     pub(super) agreed_ms: u64,
 }
 

@@ -1,13 +1,14 @@
 //! Who is alive (DESIGN 7): suspect, down, out, and in again.
 //!
-//! A state machine: nodes report how long others have been silent ([`Liveness::observe`]), disks how long their syncs
-//! take ([`Liveness::observe_sync`]); [`Liveness::tick`] says what follows. Nothing here is remembered anywhere else: a
-//! new conductor starts with an empty one and is as careful as if everything had just begun.
+//! This is a state machine. Nodes report how long others have been silent ([`Liveness::observe`]), disks report how long their
+//! syncs take ([`Liveness::observe_sync`]), and [`Liveness::tick`] returns the verdicts. The state is not stored anywhere else: a
+//! new conductor starts empty, and is as cautious as if everything had just started.
 //!
-//! - *suspect*: more reporters miss it than hear it. It is routed around;
-//! - *down*: enough reporters, in distinct zones where there are several, have missed it for long, and more than hear it;
+//! - *suspect*: some reporters miss it, at least as many as hear it. It is routed around;
+//! - *down*: enough reporters, in distinct zones if there are several, have long missed it, and they outnumber those that hear
+//!   it;
 //! - *out*: down for so long that its partitions go to others, unless a brake ([`Brake`]) holds it;
-//! - *returning*: heard again, and not yet for long enough. The more often a node came and went, the longer that takes.
+//! - *returning*: heard again, but not yet for long enough. The more often a node has flapped, the longer that takes.
 //!
 //! A verdict holds for the layout version that [`Liveness::tick`] was given. A caller that acts on [`Verdict::Out`] proposes
 //! exactly the next version, and drops the verdict if another change wins; so the brakes count correctly either way.
@@ -29,7 +30,7 @@ use brakes::Brakes;
 use evidence::{Evidence, Reports};
 use slow::SlowDisk;
 
-/// What follows from what was observed.
+/// A conclusion drawn from the observations.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Verdict {
     /// Some nodes miss this one: route around it. Reported once.
@@ -48,7 +49,7 @@ pub enum Verdict {
     BackIn(NodeId),
     /// The disk is lost: set its standing to out. Repeated until the layout says so.
     DiskOut(DiskId),
-    /// The disk's syncs are slow: route around it. This alone never makes it out. Reported once.
+    /// The disk's syncs are slow: route around it. This alone never marks it out. Reported once.
     Slow(DiskId),
     /// The disk's syncs are fast again. Reported once.
     Quick(DiskId),
@@ -59,33 +60,33 @@ pub enum Verdict {
 pub enum Health {
     /// Heard.
     Up,
-    /// Missed by some.
+    /// Some reporters miss it.
     Suspect,
-    /// Missed for long by enough.
+    /// Enough reporters have missed it for a long time.
     Down,
-    /// Heard again, not for long enough yet.
+    /// Heard again, but not yet for long enough.
     Returning,
 }
 
-/// What is known of a node, for people.
+/// A node's state, for display.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct NodeState {
-    /// How it is.
+    /// Its health.
     pub health: Health,
-    /// Since when, by the clock that `tick` is given; if it is down, since when nobody has heard it.
+    /// When it entered this state, by the clock passed to `tick`. If it is down, when it was last heard.
     pub since_ms: u64,
-    /// When it is out, if it stays down and no brake holds it; when it is up, if it stays heard.
+    /// When it will be out, if it stays down and no brake holds it; or when it will be up, if it is still heard.
     pub due_ms: Option<u64>,
     /// How often it went down recently.
     pub flaps: u32,
-    /// What keeps it from being out, or would if that were due now.
+    /// The brake that keeps it from being marked out, or would if that were due now.
     pub held: Option<Brake>,
 }
 
-/// What else is known when a verdict is given.
+/// Other inputs to the verdicts.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Facts<'a> {
-    /// Disks whose identity is over: a failed sync, an old copy, rot that cannot be named.
+    /// Disks whose identity has ended: a failed sync, an old copy, or bit rot that cannot be pinpointed.
     pub lost: &'a [DiskId],
     /// How many bytes each disk holds, if known. If none is known, free space is not checked.
     pub used_bytes: &'a [(DiskId, u64)],
@@ -97,8 +98,8 @@ pub struct Liveness {
     settings: LivenessSettings,
     watched: BTreeMap<NodeId, Watched>,
     disks: BTreeMap<DiskId, SlowDisk>,
-    /// Nodes that were said to be out, and for which version of the layout. Until there is another version they count
-    /// as out: somebody may be proposing it.
+    /// Nodes that were reported out at layout version `proposed_for`. They count as out until the version changes, because the
+    /// caller may be proposing that change.
     proposed: BTreeSet<NodeId>,
     proposed_for: u64,
     last_tick_ms: Option<u64>,
@@ -109,26 +110,26 @@ struct Watched {
     reports: Reports,
     health: Health,
     since_ms: u64,
-    /// When it was heard for the last time before it was last down.
+    /// When it was last heard before it most recently went down.
     silent_since_ms: u64,
     /// Since when it has been down; kept while it is returning, so that a flapping node is eventually out.
     down_since_ms: u64,
-    /// Since when it was seen to be down without a gap in the watch.
+    /// Since when it has been continuously observed to be down.
     confirmed_since_ms: u64,
     flaps: u32,
     last_flap_ms: u64,
     held: Option<Brake>,
-    /// The brake on a node that is down and not yet to be out.
+    /// The brake that would apply to a node that is down but not yet due to be out.
     would_hold: Option<Brake>,
     was_out: bool,
-    /// When the layout began to name it; `None`: before anybody watched.
+    /// When it first appeared in the layout; `None` if that was before monitoring started.
     joined_ms: Option<u64>,
-    /// Whether a layout that was watched named it.
+    /// Whether it has appeared in a layout passed to `tick`.
     is_known: bool,
 }
 
 impl Liveness {
-    /// One that has seen nothing yet.
+    /// A state machine with no observations yet.
     #[must_use]
     pub const fn new(settings: LivenessSettings) -> Self {
         Self {
@@ -170,7 +171,7 @@ impl Liveness {
         })
     }
 
-    /// Whether a disk's syncs take long.
+    /// Whether a disk's syncs are slow.
     #[must_use]
     pub fn is_slow(&self, disk: DiskId) -> bool {
         self.disks.get(&disk).is_some_and(SlowDisk::is_slow)
@@ -184,13 +185,13 @@ impl Liveness {
         nodes.map(|(id, _)| *id).collect()
     }
 
-    /// Says what follows from everything so far. Call it about once a second.
+    /// Returns the verdicts for everything observed so far. Call it about once a second.
     pub fn tick(&mut self, now_ms: u64, layout: &Layout, facts: &Facts<'_>) -> Vec<Verdict> {
         let mut verdicts = Vec::new();
         let is_first = self.last_tick_ms.is_none();
         let last = self.last_tick_ms.replace(now_ms).unwrap_or(now_ms);
         if now_ms.saturating_sub(last) > self.settings.report_ttl_ms {
-            // There was a gap in the watch: restart whatever must be observed continuously.
+            // There was a gap in monitoring: restart whatever must be observed continuously.
             for watched in self.watched.values_mut() {
                 watched.restart(now_ms);
             }
@@ -249,8 +250,8 @@ impl Liveness {
         };
         let nodes = layout.nodes.iter().filter_map(|node| {
             let watched = self.watched.get(&node.id)?;
-            // A node that has just joined was not missed before that.
-            // Clocks may be set back: ignore times in the future.
+            // A node that has just joined cannot have been silent before it joined. Clocks may be set back: ignore times in the
+            // future.
             let joined_ms = watched.joined_ms.filter(|joined_ms| *joined_ms <= now_ms);
             let most_ms = joined_ms.map_or(u64::MAX, |joined_ms| now_ms.saturating_sub(joined_ms));
             let reports = &watched.reports;
@@ -261,7 +262,7 @@ impl Liveness {
         nodes.collect()
     }
 
-    /// Says who is out, as far as the brakes allow.
+    /// Reports nodes as out, as far as the brakes allow.
     fn put_out(
         &mut self,
         now_ms: u64,
@@ -302,7 +303,7 @@ impl Liveness {
             .collect();
         let mut would_hold = BTreeMap::new();
         if !due.is_empty() || !waiting.is_empty() {
-            // Who was named before is named first: it may be on its way.
+            // Nodes that were already reported come first: their change may be in progress.
             due.sort_unstable();
             let silent = self.silent();
             let mut brakes = Brakes::new(layout, facts, &silent, &self.proposed);
@@ -357,11 +358,11 @@ impl Watched {
         }
     }
 
-    /// Restarts whatever has to be watched without a gap.
+    /// Restarts whatever must be observed continuously.
     const fn restart(&mut self, now_ms: u64) {
         self.confirmed_since_ms = now_ms;
         if matches!(self.health, Health::Down) {
-            // It may have been back meanwhile: whether and for how long it is gone is judged by what is said now.
+            // It may have come back in the meantime, so let fresh reports decide whether it is down, and for how long.
             self.health = Health::Suspect;
         }
         if matches!(self.health, Health::Returning) {
@@ -369,7 +370,7 @@ impl Watched {
         }
     }
 
-    /// A node that is out has to show that it is back, whatever it was before.
+    /// A node that is out must prove that it is back, whatever its health was before.
     const fn note_standing(&mut self, now_ms: u64, is_out: bool) {
         if is_out && !self.was_out && !matches!(self.health, Health::Down) {
             self.health = Health::Returning;
@@ -429,7 +430,7 @@ impl Watched {
         self.confirmed_since_ms = now_ms;
     }
 
-    /// When it is out, or up, if all stays as it is.
+    /// When it will be out, or up, if nothing changes.
     fn due_ms(&self, settings: &LivenessSettings) -> Option<u64> {
         match self.health {
             Health::Up | Health::Suspect => None,
@@ -441,7 +442,7 @@ impl Watched {
         }
     }
 
-    /// Whether it is down for so long that it ought to be out.
+    /// Whether it has been down long enough to be marked out.
     fn is_due(&self, now_ms: u64, settings: &LivenessSettings) -> bool {
         self.health == Health::Down
             && now_ms.saturating_sub(self.down_since_ms) >= settings.out_after_ms

@@ -11,12 +11,12 @@ pub struct LivenessSettings {
     pub out_after_ms: u64,
     /// The age at which a report is ignored, in milliseconds.
     pub report_ttl_ms: u64,
-    /// How long a node is heard again without a break before it counts as back, in milliseconds. Twice as long each
-    /// time that it goes down again.
+    /// How long a node must be heard continuously before it counts as back, in milliseconds. Doubles each time it goes down
+    /// again.
     pub steady_ms: u64,
     /// The upper limit for that time, in milliseconds.
     pub steady_max_ms: u64,
-    /// The time without going down that makes up for having gone down once, in milliseconds.
+    /// How long a node must avoid going down for one flap to be forgotten, in milliseconds.
     pub flap_forget_ms: u64,
     /// The minimum percentage of nodes that stay in.
     pub in_min_percent: u64,
@@ -44,7 +44,7 @@ impl Default for LivenessSettings {
 }
 
 impl LivenessSettings {
-    /// How long a node that went down so often has to be heard before it counts as back.
+    /// How long a node that went down `flaps` times has to be heard before it counts as back.
     pub(super) fn steady_for(&self, flaps: u32) -> u64 {
         let doublings = flaps.saturating_sub(1).min(32);
         let steady_ms = self.steady_ms.saturating_mul(1 << doublings);

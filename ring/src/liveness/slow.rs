@@ -24,7 +24,7 @@ impl SlowDisk {
             self.differs_since_ms = None;
             return;
         }
-        // What was not watched does not count.
+        // Time without reports does not count.
         let since_ms = self.differs_since_ms.filter(|_| !has_gap).unwrap_or(now_ms);
         self.differs_since_ms = Some(since_ms);
         if now_ms.saturating_sub(since_ms) >= settings.slow_for_ms {
@@ -33,7 +33,7 @@ impl SlowDisk {
         }
     }
 
-    /// Whether it has become slow, or quick, since this was last asked. A disk that syncs no more is not slow.
+    /// Whether it has become slow or fast since the last call. A disk that has stopped syncing is not slow.
     pub(super) fn change(&mut self, now_ms: u64, settings: &LivenessSettings) -> Option<bool> {
         let quiet_ms = now_ms.saturating_sub(self.last_ms);
         if quiet_ms > settings.slow_for_ms.saturating_mul(10) {
