@@ -1,7 +1,7 @@
 //! S3's object checksums: the algorithms, their headers, and how parts' checksums become an object's.
 //!
-//! Rules from <https://docs.aws.amazon.com/AmazonS3/latest/userguide/checking-object-integrity.html>. Leaves out the
-//! headers of a request (`checksum_headers`) and the feeding of bodies (`payload`).
+//! Rules from <https://docs.aws.amazon.com/AmazonS3/latest/userguide/checking-object-integrity.html>. Request headers are handled
+//! in `checksum_headers`, and bodies in `payload`.
 
 use super::error::{ErrorCode, S3Error};
 use base64::Engine as _;
@@ -27,7 +27,7 @@ pub enum ChecksumAlgorithm {
     Sha256,
     /// SHA-512.
     Sha512,
-    /// MD5, as `Content-MD5` has it.
+    /// MD5, as in `Content-MD5`.
     Md5,
     /// XXH64 with the seed 0.
     XxHash64,
@@ -106,7 +106,7 @@ impl ChecksumAlgorithm {
         }
     }
 
-    /// The algorithm of this name, in any case as S3 takes it.
+    /// The algorithm with this name; case-insensitive, as in S3.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL
@@ -192,7 +192,7 @@ impl ChecksumType {
         }
     }
 
-    /// The kind of this name.
+    /// The type with this name.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         [Self::Composite, Self::FullObject]
@@ -219,7 +219,7 @@ impl ChecksumValue {
         Self::from_bytes(algorithm, BASE64.decode(text).ok()?)
     }
 
-    /// The value with these raw bytes; `None` if their number is not the algorithm's.
+    /// The value with these raw bytes; `None` if the length is wrong for the algorithm.
     #[must_use]
     pub fn from_bytes(algorithm: ChecksumAlgorithm, bytes: impl Into<Vec<u8>>) -> Option<Self> {
         let bytes = bytes.into();
@@ -257,7 +257,7 @@ impl ChecksumValue {
     }
 }
 
-/// The checksum of an object put together from parts.
+/// The checksum of an object assembled from parts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MultipartChecksum {
     /// The value, over the parts' values or over all bytes.
@@ -291,7 +291,7 @@ pub struct PartChecksum {
 /// The checksum of an object from those of its parts, in order.
 ///
 /// # Errors
-/// `InvalidRequest` if S3 does not have the kind for the algorithm, or a part has another algorithm.
+/// `InvalidRequest` if S3 does not support the type with this algorithm, or a part uses a different algorithm.
 pub fn combine(
     algorithm: ChecksumAlgorithm,
     checksum_type: ChecksumType,
@@ -334,7 +334,7 @@ pub fn combine(
     })
 }
 
-/// The refusal of a kind that S3 does not have for the algorithm.
+/// The error for a checksum type that S3 does not support with this algorithm.
 pub(super) fn unsupported_type(
     algorithm: ChecksumAlgorithm,
     checksum_type: ChecksumType,
@@ -369,7 +369,7 @@ enum HasherState {
 }
 
 impl Hasher {
-    /// A hasher that has seen nothing.
+    /// A new hasher.
     #[must_use]
     pub fn new(algorithm: ChecksumAlgorithm) -> Self {
         let crc = |crc| HasherState::Crc(Box::new(crc_fast::Digest::new(crc)));
@@ -394,7 +394,7 @@ impl Hasher {
         self.algorithm
     }
 
-    /// Takes in more bytes.
+    /// Hashes more bytes.
     pub fn update(&mut self, bytes: &[u8]) {
         match &mut self.state {
             HasherState::Crc(digest) => digest.update(bytes),

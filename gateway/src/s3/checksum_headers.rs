@@ -1,7 +1,7 @@
 //! What a request's headers say about checksums: `Content-MD5`, `x-amz-checksum-*`, `x-amz-trailer`,
 //! `x-amz-sdk-checksum-algorithm`, and a multipart upload's `x-amz-checksum-algorithm` and `-type`.
 //!
-//! Every header listed is understood or refused, never ignored. Leaves out comparing (`payload`).
+//! Every header listed is understood or refused, never ignored. The comparison happens in `payload`.
 
 use super::checksum::{
     ChecksumAlgorithm, ChecksumType, ChecksumValue, MultipartChecksum, unsupported_type,
@@ -31,8 +31,8 @@ impl RequestChecksums {
     /// Reads the headers of any request that has a body.
     ///
     /// # Errors
-    /// `InvalidDigest` for a malformed `Content-MD5`; `InvalidRequest` for a malformed, unknown or second checksum, and
-    /// for an announcement that nothing follows.
+    /// `InvalidDigest` for a malformed `Content-MD5`; `InvalidRequest` for a malformed, unknown or second checksum, and for an
+    /// algorithm that is announced without a value.
     pub fn parse(headers: &HeaderMap) -> Result<Self, S3Error> {
         let declared = declared(headers)?;
         let trailer = announced(headers)?;
@@ -71,13 +71,13 @@ impl RequestChecksums {
         self.declared.as_ref()
     }
 
-    /// The algorithm whose value the trailer is to bring.
+    /// The algorithm whose value the trailer will carry.
     #[must_use]
     pub const fn trailer(&self) -> Option<ChecksumAlgorithm> {
         self.trailer
     }
 
-    /// The algorithm that the client chose, in whichever way.
+    /// The algorithm that the client chose, by header or by trailer.
     #[must_use]
     pub fn algorithm(&self) -> Option<ChecksumAlgorithm> {
         self.declared
@@ -86,14 +86,14 @@ impl RequestChecksums {
             .or(self.trailer)
     }
 
-    /// Whether the body is vouched for at all, as DeleteObjects and some configuration calls demand.
+    /// Whether the request has any integrity check for its body, as DeleteObjects and some configuration calls require.
     #[must_use]
     pub fn is_some(&self) -> bool {
         self.content_md5.is_some() || self.algorithm().is_some()
     }
 }
 
-/// The checksum that CreateMultipartUpload settles for its parts and its object; `None`: none was named.
+/// The checksum that CreateMultipartUpload selects for its parts and its object; `None`: none was named.
 ///
 /// # Errors
 /// `InvalidRequest` for an unknown name, a type without an algorithm, or a pair that S3 does not have.
@@ -117,7 +117,7 @@ pub fn multipart_checksum(
     }
 }
 
-/// `x-amz-checksum-algorithm`: what an object to come is to have.
+/// `x-amz-checksum-algorithm`: the algorithm requested for the new object.
 ///
 /// # Errors
 /// `InvalidRequest` for an unknown name.
@@ -167,7 +167,7 @@ impl ObjectChecksum {
     }
 }
 
-/// The one `x-amz-checksum-<algorithm>` header of CompleteMultipartUpload, which speaks of the object.
+/// The one `x-amz-checksum-<algorithm>` header of CompleteMultipartUpload, which describes the whole object.
 ///
 /// # Errors
 /// `InvalidRequest` for a malformed, unknown or second checksum.
@@ -234,7 +234,7 @@ fn only_checksum<T>(
 /// The header that names an algorithm which the first release cannot store, if any does.
 #[must_use]
 pub fn newer_algorithm(headers: &HeaderMap) -> Option<&'static str> {
-    // Every request comes here, and one pass over its names is cheaper than a look-up for each algorithm.
+    // This runs for every request, and one pass over its names is cheaper than a look-up for each algorithm.
     let may_name = |name: &str| name == TRAILER || name.starts_with(CHECKSUM_PREFIX);
     if !headers.keys().any(|name| may_name(name.as_str())) {
         return None;
@@ -259,7 +259,7 @@ pub fn newer_algorithm(headers: &HeaderMap) -> Option<&'static str> {
     })
 }
 
-/// The one checksum that `x-amz-trailer` announces. S3 knows no other trailers.
+/// The one checksum that `x-amz-trailer` announces. S3 supports no other trailers.
 fn announced(headers: &HeaderMap) -> Result<Option<ChecksumAlgorithm>, S3Error> {
     let mut announced = None;
     for value in headers.get_all(TRAILER) {
@@ -275,8 +275,8 @@ fn announced(headers: &HeaderMap) -> Result<Option<ChecksumAlgorithm>, S3Error> 
     Ok(announced)
 }
 
-/// SDKs name the algorithm they send a value of; a name without its value means the value was lost. The model of S3 says
-/// `BadDigest` where the two differ, S3 itself `InvalidRequest` (<https://github.com/versity/versitygw/issues/1598>).
+/// SDKs name the algorithm they send a value of; a name without its value means the value was lost. If the two differ, S3's API
+/// model says `BadDigest`, but S3 itself returns `InvalidRequest` (<https://github.com/versity/versitygw/issues/1598>).
 fn check_sdk_algorithm(
     headers: &HeaderMap,
     named: Option<ChecksumAlgorithm>,
@@ -287,7 +287,7 @@ fn check_sdk_algorithm(
     let algorithm =
         ChecksumAlgorithm::from_name(name).ok_or_else(|| invalid_value(SDK_ALGORITHM))?;
     match named {
-        // The JavaScript SDK sends this one's value as it always was.
+        // The JavaScript SDK sends an MD5 in the traditional `Content-MD5` header.
         None if algorithm == ChecksumAlgorithm::Md5 && headers.contains_key(CONTENT_MD5) => Ok(()),
         None => Err(invalid(
             "x-amz-sdk-checksum-algorithm specified, but no corresponding x-amz-checksum-* or x-amz-trailer headers \
@@ -298,7 +298,7 @@ fn check_sdk_algorithm(
     }
 }
 
-/// A header that may stand once, as text.
+/// The text of a header that may appear only once.
 fn single<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'a str>, S3Error> {
     let mut values = headers.get_all(name).iter();
     let first = values.next().map(HeaderValue::to_str).transpose();

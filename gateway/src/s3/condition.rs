@@ -1,9 +1,8 @@
 //! Conditional requests: what a client demands of the current object, and the verdict.
 //!
-//! Reads follow S3's precedence (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/conditional-reads.html>);
-//! writes know `If-Match` and `If-None-Match: *` only
-//! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/conditional-writes.html>). Pure: the coordinator evaluates
-//! a write's condition inside its round. Dates have whole seconds, as HTTP's have.
+//! Reads follow S3's precedence (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/conditional-reads.html>); writes support
+//! `If-Match` and `If-None-Match: *` only (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/conditional-writes.html>).
+//! Pure: the coordinator evaluates a write's condition inside its round. Dates are in whole seconds, as in HTTP.
 
 use super::error::{ErrorCode, S3Error};
 use super::etag::{ETag, ETagMatch};
@@ -37,9 +36,9 @@ pub struct ReadCondition {
 pub enum ReadVerdict {
     /// Serve it.
     Proceed,
-    /// 304, by the header named.
+    /// 304, because of the named header.
     NotModified(&'static str),
-    /// 412, by the header named.
+    /// 412, because of the named header.
     PreconditionFailed(&'static str),
 }
 
@@ -90,9 +89,9 @@ impl ReadCondition {
     }
 }
 
-/// Judges a read of an object with this tag and time. `If-Match` that holds outranks `If-Unmodified-Since`, and
-/// `If-None-Match` outranks `If-Modified-Since`, which does not count with a date in the future: RFC 9110 has no such rule
-/// any more, and S3 keeps to it (<https://github.com/apache/opendal/pull/5500>).
+/// Evaluates a read of an object with this tag and time. A satisfied `If-Match` overrides `If-Unmodified-Since`, and
+/// `If-None-Match` overrides `If-Modified-Since`. The latter is ignored if its date is in the future: RFC 9110 dropped that rule,
+/// but S3 still follows it (<https://github.com/apache/opendal/pull/5500>).
 #[must_use]
 pub fn evaluate_read(
     condition: &ReadCondition,
@@ -101,7 +100,7 @@ pub fn evaluate_read(
     now: SystemTime,
 ) -> ReadVerdict {
     let modified_unix_s = unix_s(last_modified);
-    // The object's own date always counts, though the clock that made it be a little ahead of this one.
+    // The object's own date never counts as future, even if the clock that set it is slightly ahead of this one.
     let present_unix_s = unix_s(now).max(modified_unix_s);
     match (&condition.if_match, condition.if_unmodified_since_unix_s) {
         (Some(wanted), _) if !wanted.matches_strongly(etag) => {
@@ -121,9 +120,9 @@ pub fn evaluate_read(
     }
 }
 
-/// Whether a `Range` counts. `If-Range` names the object that the client has the rest of: where another one is there now,
-/// the answer is the whole of that one (RFC 9110, 13.1.5), or the client would put two objects together. A date names none,
-/// for two objects may have been written within its second.
+/// Whether to honour a `Range`. `If-Range` names the object that the client already has part of. If it has been replaced, the
+/// whole new object is returned (RFC 9110, 13.1.5); otherwise the client would splice two objects together. A date never matches,
+/// because two objects may have been written in the same second.
 #[must_use]
 pub fn range_counts(headers: &HeaderMap, etag: &ETag) -> bool {
     let Some(value) = headers.get(IF_RANGE) else {
@@ -134,7 +133,7 @@ pub fn range_counts(headers: &HeaderMap, etag: &ETag) -> bool {
     matches!(&wanted, ETagMatch::OneOf(tags) if tags.len() == 1) && wanted.matches_strongly(etag)
 }
 
-/// Judges a copy's source: what a read would call not modified fails a copy too.
+/// Evaluates the conditions on a copy's source. What would be a 304 for a read fails the copy too.
 ///
 /// # Errors
 /// `PreconditionFailed` (412).
@@ -152,7 +151,7 @@ pub fn evaluate_copy_source(
     }
 }
 
-/// `PreconditionFailed`, by the header named.
+/// `PreconditionFailed`, because of the named header.
 #[must_use]
 pub fn failed(header: impl Into<String>) -> S3Error {
     S3Error::new(ErrorCode::PreconditionFailed).with_extra("Condition", header)
@@ -164,9 +163,9 @@ pub enum WriteCondition {
     /// Nothing.
     #[default]
     None,
-    /// An object is there, with one of these tags.
+    /// An object exists and has one of these tags.
     IfMatch(ETagMatch),
-    /// No object is there.
+    /// No object exists.
     IfAbsent,
 }
 
@@ -185,8 +184,8 @@ impl WriteCondition {
     /// The condition of PUT, Copy, Complete or DELETE.
     ///
     /// # Errors
-    /// `NotImplemented` for `If-None-Match` with a tag, for both headers at once, for conditions by date, and for the
-    /// conditions that only directory buckets have: none is ignored in silence.
+    /// `NotImplemented` for `If-None-Match` with a tag, for both headers at once, for conditions by date, and for the conditions
+    /// that only directory buckets have: none is silently ignored.
     pub fn parse(headers: &HeaderMap) -> Result<Self, S3Error> {
         for header in [
             &IF_MODIFIED_SINCE,

@@ -1,8 +1,8 @@
 //! Bucket and object settings that Ringfort does not have, and what S3 answers when they are unset.
 //!
-//! Terraform, rclone and `mc` read them all before they do anything. Each answer is true of a store in which no such setting can
-//! be in force. So is the success of removing one, or of setting what a read shows anyway; requests that would set anything else
-//! get [`super::operation`]'s 501.
+//! Terraform, rclone and `mc` read them all before they do anything. Each answer is accurate for a store in which no such setting
+//! can be in force. For the same reason, removing a setting or setting its current value succeeds. Requests that would set
+//! anything else get [`super::operation`]'s 501.
 
 use super::error::{ErrorCode, S3Error};
 use super::operation::not_implemented;
@@ -15,7 +15,7 @@ use super::xml::write::Document;
 pub struct Configuration {
     /// The sub-resource that names it.
     pub sub_resource: &'static str,
-    /// AWS's name of the read.
+    /// AWS's name for the read.
     pub operation: &'static str,
     /// AWS's name for the removal, if there is one.
     pub delete: Option<&'static str>,
@@ -39,11 +39,11 @@ pub enum Owner {
 
 #[derive(Debug, PartialEq, Eq, Hash)]
 enum Absence {
-    /// 200 with this root and what is in it.
+    /// 200, with this root element and content.
     Document(&'static str, &'static str),
-    /// S3's error for it, with the code's own sentence or another.
+    /// S3's error for it, with the code's default message or a custom one.
     Error(ErrorCode, Option<&'static str>),
-    /// An empty list with this root, and an error for the one that a parameter names.
+    /// An empty list with this root, or an error if a parameter names a specific entry.
     List {
         root: &'static str,
         inner: &'static str,
@@ -53,7 +53,7 @@ enum Absence {
 }
 
 impl Configuration {
-    /// The setting of this name, if it can be read.
+    /// The setting with this name, if it can be read.
     #[must_use]
     pub fn find(of: Owner, sub_resource: &str) -> Option<&'static Self> {
         TABLE
@@ -61,7 +61,7 @@ impl Configuration {
             .find(|row| row.of == of && row.sub_resource == sub_resource)
     }
 
-    /// The document that says there is none.
+    /// The document that describes the unset state.
     ///
     /// # Errors
     /// If S3 reports it with an error.
@@ -87,7 +87,7 @@ impl Configuration {
         }
     }
 
-    /// Accepts a document that states what a read shows anyway.
+    /// Accepts a document that restates the current value.
     ///
     /// # Errors
     /// `NotImplemented` for any other setting, `MalformedXML` for an invalid document.
@@ -177,7 +177,7 @@ static TABLE: &[Configuration] = &[
         "default-storage-class", "GetBucketDefaultStorageClass", "DefaultStorageClassConfiguration",
         "<DefaultStorageClass>STANDARD</DefaultStorageClass>",
     ).put_by("PutBucketDefaultStorageClass"),
-    // AWS encrypts every bucket since 2023 and says so; here nothing is encrypted, which is what this says.
+    // AWS has encrypted every bucket since 2023, and reports that. Nothing is encrypted here, so this reports no configuration.
     error("encryption", "GetBucketEncryption", ErrorCode::ServerSideEncryptionConfigurationNotFoundError)
         .deleted_by("DeleteBucketEncryption"),
     list(

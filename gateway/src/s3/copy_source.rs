@@ -26,14 +26,14 @@ pub struct CopySource {
 }
 
 impl CopySource {
-    /// Reads the header's value: `bucket/key` or `/bucket/key`, percent-encoded, with `?versionId=` at the end or not.
+    /// Reads the header's value: `bucket/key` or `/bucket/key`, percent-encoded, optionally followed by `?versionId=`.
     pub fn parse(value: &str) -> Result<Self, S3Error> {
         let refuse = |message: &'static str| S3Error::invalid_argument(message, COPY_SOURCE, value);
         let (path, version) = match value.split_once("?versionId=") {
             Some((path, version)) => (path, Some(VersionId::parse(version)?)),
             None => (value, None),
         };
-        // Any other raw `?` is a query that S3 does not know here; taking it for a part of the key would be a guess.
+        // Any other raw `?` starts a query that S3 does not support here; treating it as part of the key would be a guess.
         if path.contains('?') {
             return Err(refuse("Invalid copy source query string"));
         }
@@ -58,8 +58,8 @@ impl CopySource {
         })
     }
 
-    /// Refuses a copy of an object onto itself that asks for no change. To name a storage class is to ask for one, even
-    /// where the object has it already: tools write objects anew in this way.
+    /// Refuses a copy of an object onto itself that asks for no change. Naming a storage class counts as a change, even if the
+    /// object already has it: tools rewrite objects this way.
     pub fn refuse_onto_itself(
         &self,
         bucket: &BucketName,

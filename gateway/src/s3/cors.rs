@@ -12,22 +12,21 @@ use http::header::{
 use http::{HeaderMap, HeaderValue, Method};
 use serde::{Deserialize, Serialize};
 
-/// The rules of a bucket, as PutBucketCors has set them. Stored in the bucket's record: a field that is added needs a stored
-/// form of its own.
+/// The rules of a bucket, as set by PutBucketCors. Stored in the bucket's record, so adding a field requires a new stored form.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cors {
-    /// In the order of the document; the first that matches counts.
+    /// In document order; the first match wins.
     pub rules: Vec<CorsRule>,
 }
 
 /// One rule.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CorsRule {
-    /// For people.
+    /// A human-readable name.
     pub id: Option<String>,
     /// Origins, each with one `*` at most.
     pub origins: Vec<String>,
-    /// Methods, in capitals.
+    /// Methods, in upper case.
     pub methods: Vec<String>,
     /// Request headers, each with one `*` at most.
     pub headers: Vec<String>,
@@ -46,7 +45,7 @@ pub struct Asked {
     headers: Vec<String>,
 }
 
-/// No page needs more; each is compared with each allowed one.
+/// No page needs more request headers. Each one is compared with every allowed header.
 const HEADERS_ASKED_MAX: usize = 100;
 
 impl Asked {
@@ -70,7 +69,7 @@ impl Asked {
     /// Reads a preflight: the question whether a request may follow.
     ///
     /// # Errors
-    /// `BadRequest` where it says too little.
+    /// `BadRequest` if a required header is missing.
     pub fn of_preflight(headers: &HeaderMap) -> Result<Self, S3Error> {
         let refused = |message| Err(S3Error::with_message(ErrorCode::BadRequest, message));
         let Some(asked) = Self::of(&Method::OPTIONS, headers) else {
@@ -89,7 +88,7 @@ fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
 }
 
 impl Cors {
-    /// Whether a preflight allows the request, as headers of the answer.
+    /// Checks a preflight, and writes the response headers if the request is allowed.
     ///
     /// # Errors
     /// `AccessForbidden`.
@@ -135,7 +134,7 @@ impl CorsRule {
     fn allows(&self, asked: &Asked) -> Option<&str> {
         let mut origins = self.origins.iter();
         let origin = origins.find(|origin| matches(origin, &asked.origin))?;
-        // The names of headers have no case.
+        // Header names are case-insensitive.
         let headers = self.headers.iter().map(|name| name.to_ascii_lowercase());
         let headers: Vec<String> = headers.collect();
         let is_allowed = |name: &String| headers.iter().any(|header| matches(header, name));
@@ -168,7 +167,7 @@ impl CorsRule {
     }
 }
 
-/// Puts a header that says something.
+/// Sets a header, unless the value is empty.
 fn put(answer: &mut HeaderMap, name: HeaderName, value: &str) {
     if !value.is_empty()
         && let Ok(value) = HeaderValue::from_str(value)
@@ -177,7 +176,7 @@ fn put(answer: &mut HeaderMap, name: HeaderName, value: &str) {
     }
 }
 
-/// Whether a text is of a form with at most one `*`.
+/// Whether a text matches a pattern with at most one `*`.
 fn matches(form: &str, text: &str) -> bool {
     match form.split_once('*') {
         None => form == text,

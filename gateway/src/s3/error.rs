@@ -15,7 +15,7 @@ pub use super::error_code::ErrorCode;
 pub struct S3Error {
     /// Which of S3's codes.
     pub code: ErrorCode,
-    /// The sentence for people.
+    /// The human-readable message.
     pub message: Cow<'static, str>,
     /// Further elements inside `<Error>`, name and text, in order (`Region`, `HeadersNotSigned`, …).
     pub extra: Vec<(&'static str, String)>,
@@ -24,7 +24,7 @@ pub struct S3Error {
 }
 
 impl S3Error {
-    /// An error with the code's own message.
+    /// An error with the code's default message.
     #[must_use]
     pub fn new(code: ErrorCode) -> Self {
         Self {
@@ -35,7 +35,7 @@ impl S3Error {
         }
     }
 
-    /// An error with a message of its own.
+    /// An error with a custom message.
     #[must_use]
     pub fn with_message(code: ErrorCode, message: impl Into<Cow<'static, str>>) -> Self {
         Self {

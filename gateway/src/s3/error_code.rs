@@ -1,11 +1,11 @@
 //! The table of S3's error codes: each with its HTTP status and S3's own sentence.
 //!
-//! Codes and sentences are those of <https://docs.aws.amazon.com/AmazonS3/latest/API/ErrorResponses.html>; where that
-//! page and the service differ, the service's answer stands. Leaves out codes for features that Ringfort does not know.
+//! Codes and sentences are those of <https://docs.aws.amazon.com/AmazonS3/latest/API/ErrorResponses.html>; where that page and
+//! the service differ, the service wins. Codes for features that Ringfort lacks are omitted.
 
 macro_rules! error_codes {
     ($($code:ident $status:literal $message:literal;)+) => {
-        /// S3's error codes that Ringfort answers.
+        /// S3's error codes that Ringfort returns.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         #[non_exhaustive]
         pub enum ErrorCode {
@@ -16,7 +16,7 @@ macro_rules! error_codes {
             /// Every code, in the table's order.
             pub const ALL: &'static [Self] = &[$(Self::$code),+];
 
-            /// The code as it stands in `<Code>`.
+            /// The code as it appears in `<Code>`.
             #[must_use]
             pub const fn as_str(self) -> &'static str {
                 match self { $(Self::$code => stringify!($code),)+ }

@@ -1,8 +1,8 @@
 //! Entity tags: how S3 makes them, quotes them, and reads them back in conditions.
 //!
 //! A tag is the MD5 of the body in hex, or for a multipart object the MD5 of the parts' MD5s followed by `-N`
-//! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_Object.html>). Stored and compared without quotes.
-//! Leaves out what a matching tag means: that is `condition`'s.
+//! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_Object.html>). Stored and compared without quotes. What a match means is
+//! decided in `condition`.
 
 use md5::{Digest, Md5};
 use std::fmt;
@@ -18,7 +18,7 @@ impl ETag {
         Self(hex::encode(md5))
     }
 
-    /// The tag of an object put together from parts with these MD5s, in order.
+    /// The tag of an object assembled from parts with these MD5s, in order.
     #[must_use]
     pub fn multipart(part_md5s: &[[u8; 16]]) -> Self {
         let digest = Md5::digest(part_md5s.as_flattened());
@@ -58,7 +58,7 @@ impl fmt::Display for ETag {
     }
 }
 
-/// What `If-Match` and `If-None-Match` name (RFC 9110, 13.1). S3 also takes a tag without quotes.
+/// What `If-Match` and `If-None-Match` name (RFC 9110, 13.1). S3 also accepts a tag without quotes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ETagMatch {
     /// `*`: any object that exists.
@@ -70,15 +70,14 @@ pub enum ETagMatch {
 /// One tag of a list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NamedTag {
-    /// `W/` stood before it: it cannot match strongly.
+    /// It had a `W/` prefix, so it cannot match strongly.
     pub is_weak: bool,
     /// The tag.
     pub tag: ETag,
 }
 
 impl ETagMatch {
-    /// Reads a header's value. Bytes that are no list become tags that match nothing, which for a condition is the
-    /// safe reading.
+    /// Reads a header's value. A malformed list yields tags that match nothing, which is the safe interpretation for a condition.
     #[must_use]
     pub fn parse(value: &[u8]) -> Self {
         let text = String::from_utf8_lossy(value);
@@ -95,7 +94,7 @@ impl ETagMatch {
         Self::OneOf(tags)
     }
 
-    /// Strong comparison, as `If-Match` wants it.
+    /// Strong comparison, as `If-Match` requires.
     #[must_use]
     pub fn matches_strongly(&self, current: &ETag) -> bool {
         match self {
@@ -104,7 +103,7 @@ impl ETagMatch {
         }
     }
 
-    /// Weak comparison, as `If-None-Match` wants it.
+    /// Weak comparison, as `If-None-Match` requires.
     #[must_use]
     pub fn matches_weakly(&self, current: &ETag) -> bool {
         match self {
@@ -125,7 +124,7 @@ fn next_tag(list: &str) -> (Option<NamedTag>, &str) {
     } else {
         let end = list.find(',').unwrap_or(list.len());
         let (text, rest) = list.split_at(end);
-        // S3 takes a tag that lacks one of its quotes, too.
+        // S3 also accepts a tag with one quote missing.
         let text = text.trim();
         (text.strip_suffix('"').unwrap_or(text), rest)
     };

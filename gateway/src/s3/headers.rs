@@ -1,4 +1,4 @@
-//! The headers that S3 keeps with an object: what is stored, what a request may override, and how they are answered.
+//! The headers that S3 keeps with an object: what is stored, what a request may override, and how they are returned.
 //!
 //! A stored value is the header's bytes, each as the character of the same number (U+0000 to U+00FF): UTF-8 and Latin-1
 //! both come back exactly as they were sent, RFC 2047 words included. Promises: no stored value and no override ever
@@ -44,7 +44,7 @@ pub struct ObjectHeaders {
 }
 
 impl ObjectHeaders {
-    /// Takes them from a PUT, a CreateMultipartUpload, or a copy that replaces metadata.
+    /// Reads them from a PUT, a CreateMultipartUpload, or a copy that replaces metadata.
     pub fn from_request(headers: &HeaderMap) -> Result<Self, S3Error> {
         let standard = standard_headers(headers).into_iter();
         Ok(Self {
@@ -148,9 +148,9 @@ fn text_of(bytes: &[u8]) -> String {
 /// What a copy does with the source's metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MetadataDirective {
-    /// The source's headers and metadata, the request's ignored.
+    /// Use the source's headers and metadata, and ignore the request's.
     Copy,
-    /// The request's, the source's ignored.
+    /// Use the request's, and ignore the source's.
     Replace,
 }
 
@@ -207,7 +207,7 @@ impl ResponseOverrides {
         Ok(())
     }
 
-    /// Puts them over what the answer has.
+    /// Applies the overrides to a response's headers.
     pub fn apply(&self, answer: &mut HeaderMap) {
         for (name, value) in &self.overrides {
             answer.insert(*name, value.clone());

@@ -14,7 +14,7 @@ use std::net::Ipv4Addr;
 /// The part of the Host before the longest base domain that it ends with.
 pub(super) fn bucket_label(host: &str, base_domains: &[String]) -> Option<String> {
     let name = name_of(host)?;
-    // The Host that is a base domain itself is path style, even where a shorter base domain would make it a bucket.
+    // A Host that is itself a base domain is path style, even if a shorter base domain would make it a bucket.
     if is_base_domain(&name, base_domains) {
         return None;
     }
@@ -76,7 +76,7 @@ impl UnknownHost {
         }
     }
 
-    /// In path style the request makes no sense, or another one than its client means.
+    /// The error for a request that, read in path style, makes no sense or is not what the client meant.
     pub(super) fn refuse(&self, error: Option<S3Error>) -> S3Error {
         let error = error.unwrap_or_else(|| ErrorCode::InvalidRequest.into());
         S3Error {
@@ -86,10 +86,11 @@ impl UnknownHost {
     }
 }
 
-/// What the client addressed: its Host and a path, path style or virtual-host style. `is_secure`: it speaks TLS.
+/// What the client addressed: its Host and a path, path style or virtual-host style. `is_secure` is set if the connection uses
+/// TLS.
 ///
-/// Only the client itself reads this, so a proxy's word (or the client's own) that it came by TLS can be taken: a false
-/// one deceives nobody else.
+/// Only the client reads this, so a claim by a proxy (or the client) that TLS was used can be trusted: a false one deceives
+/// nobody else.
 #[must_use]
 pub fn address(is_secure: bool, headers: &HeaderMap, path: &str) -> String {
     let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
@@ -117,8 +118,7 @@ pub fn object_address(
     }
 }
 
-/// The bucket whose website a visitor wants: the Host's part before a domain of websites, or a name of its own that is the
-/// bucket's.
+/// The bucket whose website is requested: the part of the Host before a website domain, or else the whole host name.
 ///
 /// # Errors
 /// `InvalidBucketName`.
@@ -127,7 +127,7 @@ pub fn website_bucket(host: &str, domains: &[String]) -> Result<BucketName, S3Er
     BucketName::parse(&label.unwrap_or_default())
 }
 
-/// Whether a request for the list of buckets has parameters that only the list of a bucket's objects has.
+/// Whether a ListBuckets request has parameters that only an object listing takes.
 pub(super) fn lists_objects(query: &Query) -> bool {
     let names = [
         "delimiter",
@@ -139,7 +139,7 @@ pub(super) fn lists_objects(query: &Query) -> bool {
     names.iter().any(|name| query.has(name))
 }
 
-/// Whether a request that would make a bucket has headers that only an object's upload has.
+/// Whether a CreateBucket request has headers that only an object upload takes.
 pub(super) fn is_upload(headers: &HeaderMap) -> bool {
     let has_document = headers
         .get(CONTENT_LENGTH)

@@ -1,8 +1,7 @@
 //! The names in a request: buckets, keys, version ids, and their percent-encoding.
 //!
-//! Promises: a name is decoded exactly once and never normalised, so that `a`, `a/`, `a//b`, `/a`, `./a` and `//` are
-//! all different keys; keys from every source (path, copy source, XML) pass [`object_key`]. Leaves out whether the
-//! named thing exists.
+//! Promises: a name is decoded exactly once and never normalised, so that `a`, `a/`, `a//b`, `/a`, `./a` and `//` are all
+//! different keys; keys from every source (path, copy source, XML) pass [`object_key`]. Existence is checked elsewhere.
 
 use super::error::{ErrorCode, S3Error};
 use ringfort_wire::id::ObjectKey;
@@ -13,7 +12,7 @@ use std::fmt;
 ///
 /// - 3 to 63 bytes of `a-z`, `0-9`, `.` and `-`, the first and last a letter or digit;
 /// - no two adjacent periods, not formed as an IPv4 address;
-/// - none of the prefixes and suffixes that S3 keeps for itself.
+/// - none of the prefixes and suffixes that S3 reserves.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BucketName(String);
 
@@ -36,7 +35,7 @@ impl BucketName {
         &self.0
     }
 
-    /// As policies name the bucket.
+    /// The bucket's ARN, as used in policies.
     #[must_use]
     pub fn arn(&self) -> String {
         format!("arn:aws:s3:::{}", self.0)
@@ -86,7 +85,7 @@ fn is_like_ipv4(text: &str) -> bool {
     groups == 4
 }
 
-/// A `%` that two hexadecimal digits do not follow.
+/// A `%` that is not followed by two hexadecimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BadPercent;
 
@@ -134,7 +133,7 @@ pub fn decode_bucket(raw: &str) -> Result<BucketName, S3Error> {
     BucketName::parse(&decode_text(raw)?)
 }
 
-/// The key in the raw rest of a path, the bucket and its slash taken off.
+/// The key in what remains of a raw path after the bucket and its slash.
 pub fn decode_key(raw: &str) -> Result<ObjectKey, S3Error> {
     object_key(decode_text(raw)?)
 }
@@ -168,12 +167,12 @@ pub(super) fn invalid_id(message: &'static str, id: &str) -> S3Error {
 pub enum VersionId {
     /// `null`: the version of an object that was put while versions were not enabled.
     Null,
-    /// Formed as S3's ids are (32 letters, digits, `.`, `_` or `-`): whether it names one, the key says.
+    /// In the format of S3's ids (32 letters, digits, `.`, `_` or `-`). Whether it exists depends on the key.
     Id(String),
 }
 
 impl VersionId {
-    /// S3 answers 400 to an id that is not formed as its ids are, and 404 to a well-formed one that it has not made.
+    /// S3 answers 400 to a malformed id, and 404 to a well-formed one that it never issued.
     pub fn parse(text: &str) -> Result<Self, S3Error> {
         let refuse = |message| invalid_id(message, text);
         match text {

@@ -17,7 +17,7 @@ const LEGAL_HOLD: HeaderName = HeaderName::from_static("x-amz-object-lock-legal-
 
 const DAY_MS: u64 = 86_400_000;
 
-/// The mode of this name.
+/// The mode with this name.
 #[must_use]
 pub fn parse_mode(name: &str) -> Option<Mode> {
     match name {
@@ -71,7 +71,7 @@ pub fn is_on(headers: &HeaderMap, name: &'static str) -> Result<bool, S3Error> {
     }
 }
 
-/// The lock that a request gives the object to come.
+/// The lock that a request gives the new object.
 ///
 /// # Errors
 /// `InvalidArgument`.
@@ -118,7 +118,7 @@ pub fn from_headers(headers: &HeaderMap, now_ms: u64) -> Result<Lock, S3Error> {
     })
 }
 
-/// Refuses a retention that would be over already.
+/// Refuses a retention that has already expired.
 ///
 /// # Errors
 /// `InvalidArgument`.
@@ -146,7 +146,7 @@ pub fn write_headers(lock: &Lock, headers: &mut HeaderMap) {
     }
 }
 
-/// The retention of a version that was made at this time and is given none.
+/// The default retention for a version created at `made_ms` without one of its own.
 #[must_use]
 pub fn begin(default: &DefaultRetention, made_ms: u64) -> Retention {
     let until_ms = match default.period {

@@ -1,6 +1,6 @@
 //! The operations of S3, by AWS's names.
 //!
-//! One variant for each operation that Ringfort answers, and one for all that it knows and does not offer.
+//! One variant for each operation that Ringfort answers, and one for all those that it recognises but does not offer.
 
 use super::configuration::Configuration;
 use super::error::{ErrorCode, S3Error};
@@ -11,13 +11,13 @@ macro_rules! operations {
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         pub enum Operation {
             $(#[doc = concat!("<https://docs.aws.amazon.com/AmazonS3/latest/API/API_", stringify!($name), ".html>")] $name,)+
-            /// A read of a setting that nothing can have.
+            /// A read of a setting that Ringfort does not support.
             GetConfiguration(&'static Configuration),
-            /// A write of such a setting, which may state what is the case.
+            /// A write of such a setting, which may only restate the current value.
             PutConfiguration(&'static Configuration),
             /// A removal of such a setting.
             DeleteConfiguration(&'static Configuration),
-            /// A feature of S3 that Ringfort does not offer: 501, never the operation it would be without the name.
+            /// A feature of S3 that Ringfort does not offer: 501, and never the base operation.
             Unsupported {
                 /// The sub-resource that asks for it, or the operation's name.
                 name: &'static str,
@@ -25,7 +25,7 @@ macro_rules! operations {
         }
 
         impl Operation {
-            /// Every operation but reads of settings and what is not offered.
+            /// Every operation except those on unsupported settings and features.
             pub const SERVED: &'static [Self] = &[$(Self::$name),+];
 
             /// AWS's name, for logs and metrics.
@@ -224,7 +224,7 @@ impl Operation {
         }
     }
 
-    /// The 501 of an operation that is not offered; `Ok` for every other.
+    /// Returns 501 for an unsupported operation, and `Ok` for any other.
     pub fn require_supported(self) -> Result<(), S3Error> {
         match self {
             Self::Unsupported { name } => Err(not_implemented(name)),

@@ -4,13 +4,13 @@
 use super::error::S3Error;
 use http::HeaderMap;
 
-/// The header in which CreateBucket chooses.
+/// The header that sets it in CreateBucket.
 pub const OBJECT_OWNERSHIP: &str = "x-amz-object-ownership";
 
 /// What a bucket's ownership controls say.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ObjectOwnership {
-    /// The bucket's owner owns everything, and no list counts.
+    /// The bucket's owner owns everything, and ACLs are disabled.
     #[default]
     BucketOwnerEnforced,
     /// The writer owns an object, unless the request gives the bucket owner full control with a canned ACL.
@@ -37,7 +37,7 @@ impl ObjectOwnership {
         }
     }
 
-    /// The one of this name.
+    /// The value with this name.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|known| known.name() == name)

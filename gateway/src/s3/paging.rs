@@ -1,6 +1,6 @@
 //! The parameters of listings: how many, from where, in which encoding.
 //!
-//! Every number is checked and capped here; what a token means is for [`super::token`] and whoever made it.
+//! Every number is checked and capped here; tokens are interpreted by [`super::token`] and the code that issued them.
 
 use super::error::S3Error;
 use super::query::Query;
@@ -31,7 +31,7 @@ fn page_size(query: &Query, name: &'static str) -> Result<u32, S3Error> {
     Ok(number(query, name)?.map_or(PAGE_MAX, |size| size.min(PAGE_MAX)))
 }
 
-/// `max-buckets`, 1 to 10,000. `None` asks for all buckets in one answer, as clients older than the paging expect.
+/// `max-buckets`, 1 to 10,000. `None` asks for all buckets in one answer, as clients that predate paging expect.
 pub fn max_buckets(query: &Query) -> Result<Option<u32>, S3Error> {
     match number(query, "max-buckets")? {
         Some(0) => Err(S3Error::invalid_argument(

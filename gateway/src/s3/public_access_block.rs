@@ -4,25 +4,25 @@
 /// What is blocked, whatever policies and access lists say.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PublicAccessBlock {
-    /// Nobody sets a public access list.
+    /// Setting a public ACL is refused.
     pub block_acls: bool,
-    /// Public access lists give nothing.
+    /// Public ACLs grant nothing.
     pub ignore_acls: bool,
-    /// Nobody sets a public policy.
+    /// Setting a public policy is refused.
     pub block_policy: bool,
-    /// A public policy allows the owner's account alone.
+    /// A public policy grants access only to the owner's account.
     pub restrict: bool,
 }
 
 impl PublicAccessBlock {
-    /// As it is stored: a bit for each.
+    /// The stored form: one bit per setting.
     #[must_use]
     pub fn bits(self) -> u8 {
         let all = self.all().into_iter().enumerate();
         all.fold(0, |bits, (index, is_on)| bits | u8::from(is_on) << index)
     }
 
-    /// From what is stored; `None`: there are bits that nothing has written.
+    /// Reads the stored form; `None` if unknown bits are set.
     #[must_use]
     pub const fn from_bits(bits: u8) -> Option<Self> {
         if bits > 0b1111 {

@@ -22,7 +22,7 @@ impl Query {
         parameters: Vec::new(),
     };
 
-    /// Reads the raw query. In it, `+` is a space, as S3 has it; a plus is sent as `%2B`.
+    /// Reads the raw query. In it, `+` is a space, as in S3; a plus is sent as `%2B`.
     pub fn parse(raw: &str) -> Result<Self, S3Error> {
         if raw.len() > TARGET_BYTES_MAX {
             return Err(ErrorCode::URITooLong.into());
@@ -59,7 +59,7 @@ impl Query {
             .map(|(_, value)| value.as_str())
     }
 
-    /// The value of an optional parameter; one without a value says nothing.
+    /// The value of an optional parameter; an empty one counts as absent.
     #[must_use]
     pub fn get_spoken(&self, name: &str) -> Option<&str> {
         self.get(name).filter(|value| !value.is_empty())

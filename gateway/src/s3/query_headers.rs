@@ -2,7 +2,7 @@
 //! `x-amz-*` (metadata, access list, storage class, encryption, copy source, …), and conditions.
 //!
 //! Promises: none is ignored, so one that asks for what Ringfort does not offer is refused like the header; a header and a
-//! parameter never contradict each other. Leaves out the fields of the signature itself.
+//! parameter never contradict each other. The fields of the signature itself are not treated as headers.
 
 use super::checksum::{ChecksumAlgorithm, ChecksumValue, Hasher};
 use super::error::S3Error;
@@ -20,14 +20,14 @@ const SIGNATURE_FIELDS: [&str; 8] = [
     "x-amz-signature",
     "x-amz-signedheaders",
 ];
-/// They move only into a URL: a request that is signed by its headers has them there.
+/// Read from the query only for presigned URLs: a header-signed request sends them as headers.
 const CONDITIONS: [&str; 2] = ["if-match", "if-none-match"];
 const SDK_ALGORITHM: &str = "x-amz-sdk-checksum-algorithm";
 
 /// The request's headers together with those in its query; `None` where the query has none.
 ///
 /// # Errors
-/// `InvalidArgument` for a parameter that cannot be a header, or that is a header too with another value.
+/// `InvalidArgument` for a parameter that cannot be a header, or that is also sent as a header with a different value.
 pub fn with_query_headers(
     headers: &HeaderMap,
     query: &Query,
@@ -60,7 +60,7 @@ pub fn with_query_headers(
         }
     }
     if moved.contains_key(SDK_ALGORITHM) && !has_checksum(&moved) && !has_checksum(headers) {
-        // It names the algorithm of the value that was passed over above.
+        // It names the algorithm of the value that was skipped above.
         moved.remove(SDK_ALGORITHM);
     }
     if moved.is_empty() {
@@ -73,9 +73,9 @@ pub fn with_query_headers(
     Ok(Some(all))
 }
 
-/// The JavaScript SDK puts a checksum into every URL that it presigns for an upload, and computes it before there is a
-/// body: over nothing. It says nothing of the body to come, and S3 ignores it
-/// (<https://github.com/localstack/localstack/pull/12164>). A checksum of some bytes was put there on purpose.
+/// The JavaScript SDK puts a checksum into every URL that it presigns for an upload, and computes it over an empty body. It says
+/// nothing about the actual body, and S3 ignores it (<https://github.com/localstack/localstack/pull/12164>). Any other checksum
+/// was put there on purpose.
 fn is_of_no_body(name: &str, value: &str) -> bool {
     let Some(algorithm) = ChecksumAlgorithm::from_header_name(name) else {
         return false;

@@ -1,8 +1,8 @@
 //! Byte ranges: `Range` on GET and HEAD, and `x-amz-copy-source-range`.
 //!
-//! S3 serves one range; a header it cannot read, or one that names several ranges, gets the whole object, never more
-//! bytes than it has. Only a readable range that lies wholly outside is an error. The copy range is read strictly: a
-//! silent part or whole would corrupt the copy.
+//! S3 serves one range; a header it cannot read, or one that names several ranges, gets the whole object, never more bytes than
+//! it has. Only a readable range that lies wholly outside is an error. The copy range is read strictly: silently copying the
+//! wrong bytes would corrupt the copy.
 
 use super::error::{ErrorCode, S3Error};
 use http::header::CONTENT_RANGE;
@@ -87,7 +87,7 @@ impl RangeSpec {
         }
     }
 
-    /// The bytes of an object of `size` that are meant; `None` if there are none.
+    /// The selected bytes of an object of `size`; `None` if there are none.
     #[must_use]
     pub fn within(self, size: u64) -> Option<ByteRange> {
         let end = size.checked_sub(1)?;
@@ -106,8 +106,8 @@ impl RangeSpec {
     }
 }
 
-/// Judges a `Range` header against an object's size. The last bytes of an empty object are all of it (RFC 9110, 14.1.2),
-/// as S3 has it; every other range of it is outside.
+/// Resolves a `Range` header against an object's size. A suffix range of an empty object is the whole object (RFC 9110, 14.1.2),
+/// as in S3; any other range of it is unsatisfiable.
 ///
 /// # Errors
 /// `InvalidRange` (416) for a readable range without a byte inside the object.
@@ -124,7 +124,7 @@ pub fn resolve_range(header: Option<&[u8]>, size: u64) -> Result<Extent, S3Error
                 String::from_utf8_lossy(value).into_owned(),
             )
             .with_extra("ActualObjectSize", size.to_string())
-            // A HEAD has no document that could say it (RFC 9110, 15.5.17).
+            // A HEAD response has no error document to carry the size (RFC 9110, 15.5.17).
             .with_header(CONTENT_RANGE, format!("bytes */{size}"))),
     }
 }

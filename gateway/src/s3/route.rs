@@ -1,8 +1,8 @@
-//! From method, target and Host to the operation: pure, before any authentication.
+//! Maps method, target and Host to an operation. Pure; runs before authentication.
 //!
 //! Promises: a sub-resource that Ringfort does not know how to serve never falls through to the base operation
-//! (`DELETE /bucket?website` deletes no bucket); a request that means two things is refused. Leaves out whether the
-//! caller may do it and whether the names exist.
+//! (`DELETE /bucket?website` deletes no bucket); an ambiguous request is refused. Permissions and the existence of buckets and
+//! keys are checked elsewhere.
 
 use super::configuration::{Configuration, Owner};
 use super::copy_source::COPY_SOURCE;
@@ -91,10 +91,10 @@ pub fn route(
     })
 }
 
-/// The parameter in which SDKs name the operation that they mean.
+/// The parameter in which SDKs name the intended operation.
 const MEANT: &str = "x-id";
 
-/// Whether the client says that it means an operation on an object.
+/// Whether `x-id` names an operation on an object.
 fn is_named_after_an_object(query: &Query) -> bool {
     let names = [
         "CopyObject",
@@ -106,7 +106,7 @@ fn is_named_after_an_object(query: &Query) -> bool {
     query.get(MEANT).is_some_and(|meant| names.contains(&meant))
 }
 
-/// Whether the request is the operation that the client says it means.
+/// Whether `x-id`, if present, agrees with the operation.
 fn is_named(operation: Operation, query: &Query) -> bool {
     let names: &[&str] = match operation {
         Operation::PutObject | Operation::CopyObject => &["PutObject", "CopyObject"],
@@ -178,8 +178,8 @@ fn check_copy_header(method: &Method, has_key: bool, headers: &HeaderMap) -> Res
     Ok(())
 }
 
-/// A setting that nothing can have: it is read as absent, its removal is a success, and so is setting what holds anyway.
-/// HEAD is none of S3's for them.
+/// The operation on an unsupported setting: it reads as absent, and removing it or setting its current value succeeds. S3 has no
+/// HEAD for these settings.
 fn configured(method: &Method, of: Owner, name: &str) -> Option<Operation> {
     let configuration = Configuration::find(of, name)?;
     match method.as_str() {
@@ -219,7 +219,7 @@ fn allowed(resource: &str) -> &'static str {
     }
 }
 
-/// S3 knows five methods; whatever the sub-resource, another one is a 405.
+/// S3 supports five methods. Any other gets a 405, whatever the sub-resource.
 fn require_known_method(method: &Method, resource: &'static str) -> Result<(), S3Error> {
     if [
         Method::GET,

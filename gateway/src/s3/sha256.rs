@@ -1,10 +1,10 @@
-//! SHA-256 and its HMAC, for what every request and body passes through.
+//! SHA-256 and its HMAC, for the hot path of every request and body.
 //!
 //! They come from aws-lc, whose code is twice as fast as `sha2` on processors without SHA instructions.
 
 use aws_lc_rs::{digest, hmac};
 
-/// A hash in the making.
+/// An incremental hash.
 #[derive(Clone)]
 pub(crate) struct Sha256(digest::Context);
 

@@ -1,7 +1,7 @@
 //! Empty headers. SDKs send optional headers empty if the program left a field empty, and S3 ignores them.
 //!
-//! Promises: an empty header changes nothing on any operation. Leaves out those that must have a value if present: headers that
-//! vouch for a body or name the bytes of a copy. Ignoring them would store the wrong bytes.
+//! Promises: an empty header changes nothing on any operation. The exceptions are headers that must have a value if present:
+//! those that verify a body or select the bytes of a copy. Ignoring them would store the wrong bytes.
 
 use http::{HeaderMap, HeaderName};
 
@@ -42,7 +42,7 @@ fn is_optional(name: &str) -> bool {
     match feature {
         "checksum-algorithm" | "checksum-mode" | "checksum-type" => true,
         "copy-source" | "copy-source-range" | "decoded-content-length" | "trailer" => false,
-        // An empty value is a value of metadata.
+        // An empty metadata value is still a value.
         _ => !feature.starts_with("checksum-") && !feature.starts_with("meta-"),
     }
 }

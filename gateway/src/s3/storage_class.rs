@@ -7,10 +7,10 @@ use ringfort_ring::class::ClassName;
 
 /// The header in which a request chooses a class, and an answer names one.
 pub const STORAGE_CLASS: &str = "x-amz-storage-class";
-/// The class of what names none.
+/// The default class.
 pub const STANDARD: &str = "STANDARD";
 
-/// The class of this name; `None`: `STANDARD`.
+/// The class with this name; `None`: `STANDARD`.
 ///
 /// # Errors
 /// `InvalidStorageClass` for every other name.
@@ -24,7 +24,7 @@ pub fn parse(name: &str) -> Result<Option<&'static str>, S3Error> {
     })
 }
 
-/// The class that a request chooses for the object to come; `None`: `STANDARD`.
+/// The class that a request chooses for the new object; `None`: `STANDARD`.
 ///
 /// # Errors
 /// As [`parse`].

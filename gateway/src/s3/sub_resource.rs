@@ -31,7 +31,7 @@ pub(super) const SERVED: &[&str] = &[
     "publicAccessBlock",
 ];
 
-/// Sub-resources of S3 that Ringfort does not serve, but for what is the case anyway ([`Configuration`]).
+/// Sub-resources of S3 that Ringfort does not serve, except to report or restate their fixed value ([`Configuration`]).
 pub(super) const NOT_SERVED: &[&str] = &[
     "abac",
     "accelerate",
@@ -81,7 +81,7 @@ pub(super) fn sub_resource(query: &Query) -> Result<Option<&'static str>, S3Erro
             found.retain(|found| !companions.contains(found));
         }
     }
-    // S3 names all of them, in the order of the alphabet.
+    // S3 names all of them, in alphabetical order.
     found.sort_unstable();
     match found[..] {
         [] => Ok(None),
@@ -102,7 +102,7 @@ pub(super) fn not_served(name: &str) -> Option<Operation> {
         .map(|name| Operation::Unsupported { name })
 }
 
-/// Parameters of reads. Without a value they say nothing, and are no sub-resources.
+/// Parameters of reads. An empty one counts as absent, and is not a sub-resource.
 const OF_READS: [&str; 20] = [
     "annotation-prefix",
     "bucket-region",
@@ -126,11 +126,11 @@ const OF_READS: [&str; 20] = [
     "version-id-marker",
 ];
 
-/// Whether the request asks for a sub-resource that is not known here. Those that S3 gets after this was written look like
-/// the plain operations: `PUT /bucket/key?new-thing` must not overwrite the object, nor `GET` answer its bytes.
+/// Whether the request asks for an unknown sub-resource. Any that S3 adds in future would look like the plain operations:
+/// `PUT /bucket/key?new-thing` must not overwrite the object, nor `GET` return its bytes.
 pub(super) fn has_unknown_sub_resource(operation: Operation, query: &Query) -> bool {
     query.iter().any(|(name, value)| {
-        // What is signed into a URL may be empty.
+        // Headers that were moved into a presigned URL may be empty.
         let is_header = name.get(..2).is_some_and(|x| x.eq_ignore_ascii_case("x-"))
             || name.get(..3).is_some_and(|x| x.eq_ignore_ascii_case("if-"));
         let is_known = is_header
@@ -138,7 +138,7 @@ pub(super) fn has_unknown_sub_resource(operation: Operation, query: &Query) -> b
             || SERVED.contains(&name)
             || NOT_SERVED.contains(&name)
             || !operation.is_write() && (OF_READS.contains(&name) || name.starts_with("response-"));
-        // A name with a value is a parameter, and S3 passes over those that it does not know.
+        // A name with a value is a parameter, and S3 ignores unknown ones.
         value.is_empty() && !is_known
     })
 }

@@ -10,7 +10,7 @@ use ringfort_wire::labels::Tags;
 pub const TAGGING: &str = "x-amz-tagging";
 const DIRECTIVE: &str = "x-amz-tagging-directive";
 
-/// In the units in which S3 counts: those of UTF-16.
+/// In UTF-16 code units, as S3 counts.
 const KEY_MAX: usize = 128;
 const VALUE_MAX: usize = 256;
 
@@ -23,7 +23,7 @@ pub enum Tagged {
     Bucket,
 }
 
-/// Makes a set of what a client has sent.
+/// Validates the tags that a client sent, and sorts them.
 ///
 /// # Errors
 /// `BadRequest` if there are too many, `InvalidTag` if one is invalid or a key is repeated.
@@ -72,7 +72,7 @@ fn invalid(message: &'static str, key: &str) -> S3Error {
     S3Error::with_message(ErrorCode::InvalidTag, message).with_extra("TagKey", key)
 }
 
-/// Letters, numbers and separators of any script, and a few signs.
+/// Letters, numbers and separators of any script, and a few symbols.
 fn is_text(text: &str, units_max: usize) -> bool {
     let is_allowed = |c: char| {
         c.is_alphanumeric() || c.is_whitespace() && !c.is_control() || "_.:/=+-@".contains(c)
@@ -80,7 +80,7 @@ fn is_text(text: &str, units_max: usize) -> bool {
     text.encode_utf16().count() <= units_max && text.chars().all(is_allowed)
 }
 
-/// The tags that a request names for the object to come.
+/// The tags that a request names for the new object.
 ///
 /// # Errors
 /// `InvalidArgument` if the header is not a parameter list or repeats a key; as [`to_set`].
@@ -100,7 +100,7 @@ pub fn from_headers(headers: &HeaderMap) -> Result<Tags, S3Error> {
     let mut tags = Tags::new();
     for parameter in text.split('&').filter(|parameter| !parameter.is_empty()) {
         let (key, value) = parameter.split_once('=').unwrap_or((parameter, ""));
-        // A list with other separators, more likely than one tag.
+        // More likely a list with the wrong separators than a single tag.
         if value.contains('=') {
             return Err(refused());
         }

@@ -8,7 +8,7 @@ const MS_PER_DAY: u64 = 86_400_000;
 /// 9999-12-31T23:59:59.999Z.
 const LAST_MS: u64 = 253_402_300_799_999;
 
-/// An instant taken apart, in UTC.
+/// An instant as UTC calendar fields.
 #[derive(Clone, Copy)]
 struct Civil {
     year: u64,

@@ -10,7 +10,7 @@ use super::storage_class;
 use http::HeaderMap;
 use ringfort_policy::account_id;
 
-/// Refuses headers whose meaning Ringfort cannot keep.
+/// Refuses headers that Ringfort cannot honour.
 pub fn refuse_unsupported_headers(
     operation: Operation,
     headers: &HeaderMap,
@@ -18,7 +18,7 @@ pub fn refuse_unsupported_headers(
     for (name, value) in headers {
         let name = name.as_str();
         if let Some(feature) = name.strip_prefix("x-amz-") {
-            // Bytes outside ASCII are no value that S3 knows for any of these headers.
+            // No valid value of any of these headers has non-ASCII bytes.
             let value = value.to_str().unwrap_or("\u{fffd}");
             refuse_header(operation, name, feature, value)?;
         }
@@ -32,7 +32,7 @@ fn refuse_header(
     feature: &str,
     value: &str,
 ) -> Result<(), S3Error> {
-    // Whether lists count, the bucket says.
+    // The bucket's settings decide whether ACLs apply.
     let is_list = feature == "acl" || feature.starts_with("grant-");
     if is_list && takes_list(operation) {
         return Ok(());
@@ -90,7 +90,7 @@ fn refuse_header(
             "BucketOwnerEnforced" => Ok(()),
             _ => Err(not_implemented(name)),
         },
-        // Never a silent part of a whole copy, never a plain PUT that was meant to be a copy.
+        // Ignoring the range would silently copy the whole object, or run a plain PUT that was meant to be a copy.
         "copy-source-range" if operation != Operation::UploadPartCopy => {
             Err(S3Error::invalid_argument(
                 "A copy source range is only allowed when copying a part",
@@ -131,7 +131,7 @@ fn refuse_encryption(name: &str, value: &str) -> Result<(), S3Error> {
     }
 }
 
-/// A list on a request that makes or changes nothing with one.
+/// Checks a canned ACL on an operation that takes no ACL.
 fn refuse_acl(operation: Operation, name: &str) -> Result<(), S3Error> {
     match Canned::parse(name)? {
         Canned::Private | Canned::BucketOwnerFullControl => Ok(()),
@@ -140,8 +140,8 @@ fn refuse_acl(operation: Operation, name: &str) -> Result<(), S3Error> {
 }
 
 /// Whether a bucket may be made in the namespace that the client names
-/// (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/gpbucketnamespaces.html>). Each cluster is a namespace of its
-/// owner's, so both kinds are the same here; a name must only be of the form that S3 has for it.
+/// (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/gpbucketnamespaces.html>). Each cluster is its owner's own namespace,
+/// so both kinds are the same here; the name only has to follow S3's format.
 pub fn check_namespace(headers: &HeaderMap, bucket: &str) -> Result<(), S3Error> {
     const NAME: &str = "x-amz-bucket-namespace";
     let Some(value) = headers.get(NAME) else {
@@ -163,7 +163,8 @@ pub fn check_namespace(headers: &HeaderMap, bucket: &str) -> Result<(), S3Error>
     }
 }
 
-/// Refuses a request made for a bucket of another account, which it names or gives the number of. `source_owner` is the copy source's, for copies.
+/// Refuses a request whose expected bucket owner, given by name or account id, is not the actual one. For copies, `source_owner`
+/// owns the source bucket.
 ///
 /// The check protects a client from writing into a stranger's bucket, so an odd value is a refusal too.
 pub fn check_expected_owner(

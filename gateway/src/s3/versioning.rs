@@ -64,8 +64,8 @@ impl VersionId {
         }
     }
 
-    /// Whether the id looks like none that was given out. It can still be one: of a version that was made while all clocks were
-    /// far ahead.
+    /// Whether the id looks as if it was never issued. It may still be real, if its version was created while all clocks were far
+    /// ahead.
     #[must_use]
     pub fn is_foreign(&self) -> bool {
         match self {

@@ -4,8 +4,7 @@
 use super::form::encoded_key;
 use serde::{Deserialize, Serialize};
 
-/// The settings, as PutBucketWebsite has made them. Stored in the bucket's record: a field that is added needs a stored form of
-/// its own.
+/// The settings, as set by PutBucketWebsite. Stored in the bucket's record, so adding a field requires a new stored form.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Website {
     /// Every request is sent to another host.
@@ -15,21 +14,21 @@ pub enum Website {
         /// `http` or `https`; `None`: as the request came.
         protocol: Option<String>,
     },
-    /// The bucket's objects answer.
+    /// Requests are served from the bucket's objects.
     Here {
         /// What is appended to a path that ends with a slash.
         index: String,
         /// The object that is shown with an error.
         error: Option<String>,
-        /// In the order of the document; the first that matches counts.
+        /// In document order; the first match wins.
         rules: Vec<RoutingRule>,
     },
 }
 
-/// When a visitor is sent to another place, and to which.
+/// When a visitor is redirected, and where to.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RoutingRule {
-    /// How the key begins.
+    /// The key's prefix.
     pub key_prefix: Option<String>,
     /// The status that the key would be answered with.
     pub error_status: Option<u16>,
@@ -66,7 +65,7 @@ pub struct Visit<'a> {
     pub key: &'a str,
 }
 
-/// Another place for the visitor.
+/// A redirect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Redirect {
     /// The status.
@@ -80,7 +79,7 @@ pub struct Redirect {
 pub enum Next {
     /// This object.
     Object(String),
-    /// Another place.
+    /// A redirect.
     Redirect(Redirect),
 }
 
@@ -111,7 +110,7 @@ impl Website {
         }
     }
 
-    /// The index of a folder that the visitor has named without its slash, and where that is.
+    /// For a folder requested without its trailing slash: the key of its index, and the redirect to the folder.
     #[must_use]
     pub fn folder(&self, visit: Visit<'_>) -> Option<(String, Redirect)> {
         match self {

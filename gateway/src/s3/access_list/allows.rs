@@ -1,15 +1,15 @@
 //! What access control lists allow by themselves
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/acl-overview.html#permissions>). Policies and the rights of access
-//! keys are judged elsewhere.
+//! keys are evaluated elsewhere.
 
 use ringfort_wire::access_list::{AccessList, Grantee, Permission};
 
-/// Who asks for something.
+/// The requester.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Asker<'a> {
-    /// Somebody with an access key of this account.
+    /// A requester with an access key of this account.
     Account(&'a str),
-    /// Somebody without a signature.
+    /// An anonymous requester.
     Anybody,
 }
 
@@ -27,7 +27,7 @@ const BY_BUCKET: [(Permission, &[&str]); 4] = [
         Permission::Write,
         &[
             "PutObject",
-            // The list that the object is made with.
+            // For the ACL that the object is created with.
             "PutObjectAcl",
             "DeleteObject",
             "AbortMultipartUpload",
@@ -38,7 +38,7 @@ const BY_BUCKET: [(Permission, &[&str]); 4] = [
     (Permission::WriteAcp, &["PutBucketAcl"]),
 ];
 
-/// And of an object's.
+/// The same for an object's ACL.
 const BY_OBJECT: [(Permission, &[&str]); 3] = [
     (
         Permission::Read,
@@ -59,19 +59,19 @@ const BY_OBJECT: [(Permission, &[&str]); 3] = [
     ),
 ];
 
-/// Whether an object's list can grant what policies call so.
+/// Whether an object's ACL can grant this policy action.
 #[must_use]
 pub fn is_by_object(name: &str) -> bool {
     BY_OBJECT.iter().any(|(_, names)| names.contains(&name))
 }
 
-/// What a bucket's list grants, as policies name it.
+/// The policy actions that a bucket's ACL grants.
 #[must_use]
 pub fn granted_by_bucket(list: &AccessList, asker: Asker<'_>) -> Vec<&'static str> {
     granted(&BY_BUCKET, list, asker)
 }
 
-/// What an object's list grants, as policies name it.
+/// The policy actions that an object's ACL grants.
 #[must_use]
 pub fn granted_by_object(list: &AccessList, asker: Asker<'_>) -> Vec<&'static str> {
     granted(&BY_OBJECT, list, asker)
@@ -88,9 +88,9 @@ fn granted(
         .collect()
 }
 
-/// Whether a list gives somebody a permission.
+/// Whether an ACL grants the requester a permission.
 fn allows(list: &AccessList, asker: Asker<'_>, permission: Permission) -> bool {
-    // An owner can always see and change who may do what.
+    // An owner can always read and change the ACL.
     let is_of_list = matches!(permission, Permission::ReadAcp | Permission::WriteAcp);
     if is_of_list && asker == Asker::Account(&list.owner) {
         return true;

@@ -19,17 +19,17 @@ static GROUPS: [(Grantee, &str); 3] = [
     ),
 ];
 
-/// The address by which documents name a group; `None`: it is an account.
+/// The URI that names a group in documents; `None` for an account.
 #[must_use]
 pub fn group_uri(grantee: &Grantee) -> Option<&'static str> {
     let found = GROUPS.iter().find(|(group, _)| group == grantee);
     found.map(|(_, uri)| *uri)
 }
 
-/// The grantee that is named by `kind`: `id`, `uri` or `emailAddress`, as headers write them and documents do.
+/// The grantee identified by `kind` (`id`, `uri` or `emailAddress`), in a header or a document.
 ///
 /// # Errors
-/// `InvalidArgument`, `UnresolvableGrantByEmailAddress`: accounts have no address.
+/// `InvalidArgument`, `UnresolvableGrantByEmailAddress`: accounts have no email address.
 pub fn grantee(kind: &str, value: &str) -> Result<Grantee, S3Error> {
     if kind.eq_ignore_ascii_case("emailAddress") {
         return Err(ErrorCode::UnresolvableGrantByEmailAddress.into());
@@ -53,7 +53,7 @@ pub fn grantee(kind: &str, value: &str) -> Result<Grantee, S3Error> {
     }
 }
 
-/// Those of a header: `id="one", uri=two`.
+/// Parses the grantees in a header: `id="one", uri=two`.
 pub(super) fn grantees(name: &str, text: &str) -> Result<Vec<Grantee>, S3Error> {
     let refused = || S3Error::invalid_argument("Argument format not recognized", name, text);
     let mut found = Vec::new();

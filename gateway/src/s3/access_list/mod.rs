@@ -16,13 +16,13 @@ use ringfort_wire::access_list::{AccessList, Grant, Grantee, Permission};
 /// The header that names a canned list.
 pub const CANNED: &str = "x-amz-acl";
 const GRANT: &str = "x-amz-grant-";
-/// S3's own limit of a list.
+/// S3's limit on the grants in one ACL.
 const GRANTS_MAX: usize = 100;
 
 /// The list that a request asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Asked {
-    /// One of S3's own.
+    /// A canned ACL.
     Canned(Canned),
     /// These grants and no others.
     Grants(Vec<Grant>),
@@ -31,7 +31,7 @@ pub enum Asked {
 /// S3's canned lists (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/acl-overview.html#canned-acl>).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Canned {
-    /// The owner's alone.
+    /// Only the owner has access.
     Private,
     /// Everybody may read.
     PublicRead,
@@ -50,7 +50,7 @@ pub enum Canned {
 }
 
 impl Canned {
-    /// The list of this name.
+    /// The canned ACL with this name.
     ///
     /// # Errors
     /// `InvalidArgument`.
@@ -151,7 +151,7 @@ impl Asked {
         }
     }
 
-    /// The list that this makes of something that belongs to `owner`, in a bucket of `bucket_owner`.
+    /// The resulting ACL for a resource that belongs to `owner`, in a bucket that belongs to `bucket_owner`.
     ///
     /// # Errors
     /// `MalformedACLError` for more grants than a list can have; `NotImplemented`.
@@ -177,7 +177,7 @@ impl Asked {
         Ok(AccessList::new(owner, grants))
     }
 
-    /// Whether it grants anything to strangers.
+    /// Whether it grants anything to the public.
     #[must_use]
     pub fn is_public(&self) -> bool {
         match self {
@@ -222,7 +222,7 @@ pub fn of_new_object(
     }
 }
 
-/// Whether the headers of an operation ask for a list, of the object or the bucket that it makes or changes.
+/// Whether an operation takes ACL headers for the object or bucket that it creates or changes.
 #[must_use]
 pub const fn takes_list(operation: Operation) -> bool {
     matches!(
@@ -236,8 +236,8 @@ pub const fn takes_list(operation: Operation) -> bool {
     )
 }
 
-/// What S3 answers where the bucket's owner owns everything. Applications that ask for a list by habit try again without
-/// one on these codes (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/about-object-ownership.html>).
+/// S3's error if the bucket owner owns everything. Applications that always send an ACL retry without one on these codes
+/// (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/about-object-ownership.html>).
 #[must_use]
 pub fn no_access_list(operation: Operation) -> S3Error {
     match operation {

@@ -1,4 +1,4 @@
-//! The state machine: line, data, line end, and again, then the trailer.
+//! The state machine: header line, data and CRLF for each chunk, then the trailer.
 
 use super::header_line::{ChunkHeader, LINE_BYTES_MAX, malformed};
 use super::trailer::{TrailerSection, Trailers};
@@ -8,7 +8,7 @@ use crate::s3::sha256::Sha256;
 use crate::s3::sigv4::ChunkSigner;
 use bytes::{Buf, Bytes};
 
-/// In what form the chunks come.
+/// How the chunks are framed.
 #[derive(Clone, Debug)]
 pub enum ChunkFraming {
     /// Signed chunks, and nothing after the last.
@@ -19,7 +19,7 @@ pub enum ChunkFraming {
     UnsignedWithTrailer(Option<ChecksumAlgorithm>),
 }
 
-/// Takes one body apart.
+/// Decodes one body.
 pub struct ChunkedDecoder {
     signer: Option<ChunkSigner>,
     trailer: Option<TrailerSection>,
@@ -27,7 +27,7 @@ pub struct ChunkedDecoder {
     decoded_length: u64,
     decoded: u64,
     chunks_seen: u64,
-    /// A chunk below the minimum: it has to be the last with data. Its number and size.
+    /// The number and size of a chunk below the minimum size, which must be the last one with data.
     short_chunk: Option<(u64, u64)>,
     hasher: Sha256,
 }
@@ -49,7 +49,7 @@ enum State {
     Trailer,
     Done {
         trailers: Trailers,
-        /// What may follow, all of it or nothing.
+        /// Optional bytes that may still follow: all of them or none.
         rest: &'static [u8],
     },
     Refused(S3Error),
@@ -85,7 +85,7 @@ impl ChunkedDecoder {
         }
     }
 
-    /// Takes in raw bytes and appends the data in them to `data`, without copying it.
+    /// Consumes raw bytes and appends the data in them to `data`, without copying it.
     ///
     /// # Errors
     /// S3's error for a body that is not as announced; every later call returns it again.
@@ -105,10 +105,10 @@ impl ChunkedDecoder {
     /// Ends the body.
     ///
     /// # Errors
-    /// `IncompleteBody` if it has not come to its end, or an earlier refusal.
+    /// `IncompleteBody` if the body is truncated, or an earlier error.
     pub fn finish(self) -> Result<Trailers, S3Error> {
         match self.state {
-            // All of it, or nothing.
+            // The optional empty line must be complete or absent.
             State::Done { trailers, rest } if rest.is_empty() || rest == EMPTY_LINE => Ok(trailers),
             State::Refused(error) => Err(error),
             _ => Err(malformed()),
@@ -226,7 +226,7 @@ impl ChunkedDecoder {
         }
         self.state = State::Done {
             trailers: complete.trailers,
-            // minio-go ends an unsigned trailer with one empty line more than there has to be, and S3 takes it.
+            // minio-go ends an unsigned trailer with an extra empty line, and S3 accepts it.
             rest: if self.signer.is_some() {
                 &[]
             } else {
@@ -237,7 +237,7 @@ impl ChunkedDecoder {
     }
 }
 
-/// The announced length is of the data, not of the body on the wire.
+/// The announced length counts the data, not the body on the wire.
 fn wrong_length() -> S3Error {
     S3Error::with_message(
         ErrorCode::IncompleteBody,

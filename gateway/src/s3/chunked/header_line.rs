@@ -2,7 +2,7 @@
 
 use crate::s3::error::{ErrorCode, S3Error};
 
-/// A chunk's line, read.
+/// A parsed chunk header line.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct ChunkHeader {
     pub(super) size: u64,
@@ -12,7 +12,7 @@ pub(super) struct ChunkHeader {
 const SIGNATURE_FIELD: &[u8] = b";chunk-signature=";
 const SIZE_DIGITS_MAX: usize = 16;
 
-/// The longest line there is, without its end.
+/// The longest valid line, without its CRLF.
 pub(super) const LINE_BYTES_MAX: usize = SIZE_DIGITS_MAX + SIGNATURE_FIELD.len() + 64;
 
 impl ChunkHeader {

@@ -15,7 +15,7 @@ const SECTION_BYTES_MAX: usize = 8 * 1024;
 
 const SIGNATURE_NAME: &str = "x-amz-trailer-signature";
 
-/// Takes in a trailer section byte by byte.
+/// Parses a trailer section byte by byte.
 pub(super) struct TrailerSection {
     announced: Option<ChecksumAlgorithm>,
     is_signed: bool,
@@ -49,10 +49,10 @@ impl TrailerSection {
         }
     }
 
-    /// Takes in one byte; gives the section back once it is complete.
+    /// Consumes one byte, and returns the section once it is complete.
     ///
-    /// Some clients end a trailer line with a bare LF and set the signature off with an empty line; S3 takes both, and
-    /// neither can change what is read.
+    /// Some clients end a trailer line with a bare LF and put an empty line before the signature. S3 accepts both, and neither
+    /// can change what is read.
     pub(super) fn push(&mut self, byte: u8) -> Result<Option<Complete>, S3Error> {
         self.bytes_seen += 1;
         if self.bytes_seen > SECTION_BYTES_MAX {

@@ -13,9 +13,9 @@ use http::{HeaderMap, Uri};
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode, utf8_percent_encode};
 use ringfort_wire::id::ObjectKey;
 
-/// It stands for the name of the file, in every field.
+/// Replaced by the file's name in every field.
 const FILE_NAME: &str = "${filename}";
-/// What the name of a file may make of all fields together.
+/// The most bytes that substituting the file name may add, across all fields.
 const WRITTEN_BYTES_MAX: usize = 64 * 1024;
 /// Fields about the signature.
 const OF_SIGNATURE: [&str; 6] = [
@@ -26,7 +26,7 @@ const OF_SIGNATURE: [&str; 6] = [
     "x-amz-date",
     "x-amz-signature",
 ];
-/// Headers of the request that only restrict what happens, or say who asks. No policy covers the others.
+/// Headers of the request that only restrict what happens, or identify the requester. No policy covers the others.
 const KEPT: [&str; 8] = [
     "host",
     "if-match",
@@ -38,7 +38,7 @@ const KEPT: [&str; 8] = [
     "x-forwarded-proto",
 ];
 
-/// The fields in front of the file: names in lower case, each once.
+/// The fields that precede the file, with unique lower-case names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Form {
     fields: Vec<(String, String)>,
@@ -47,7 +47,7 @@ pub struct Form {
 /// The answer that a browser gets for a stored file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Success {
-    /// It is sent to this address.
+    /// A redirect to this URL.
     Redirect(String),
     /// 200 or 204.
     Empty(u16),
@@ -106,10 +106,10 @@ impl Form {
         object_key(key.ok_or_else(|| missing("key"))?.to_owned())
     }
 
-    /// The headers of a PutObject that asks for the same; `request`: those that the form came with.
+    /// The headers of an equivalent PutObject. `request` holds the headers that the form was sent with.
     ///
     /// # Errors
-    /// `InvalidArgument` for a field that cannot be a header, or means nothing here; those of tags.
+    /// `InvalidArgument` for a field that cannot be a header, or means nothing here; also the errors for invalid tags.
     pub fn headers(&self, request: &HeaderMap) -> Result<HeaderMap, S3Error> {
         let mut headers = HeaderMap::new();
         for name in KEPT {
@@ -161,7 +161,7 @@ impl Form {
     }
 }
 
-/// The document of tags as the header that has them.
+/// Converts a tagging document to the value of the tagging header.
 fn tagging(document: &str) -> Result<String, S3Error> {
     let tags = read_tagging(document.as_bytes(), Tagged::Object)?;
     let encoded = |text: &str| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
@@ -171,7 +171,7 @@ fn tagging(document: &str) -> Result<String, S3Error> {
     Ok(pairs.collect::<Vec<_>>().join("&"))
 }
 
-/// The address with what was stored in its query.
+/// The redirect URL, with the stored object's bucket, key and ETag added to its query.
 fn redirect(address: &str, bucket: &str, key: &str, etag: &str) -> Option<String> {
     let (address, fragment) = address.split_at(address.find('#').unwrap_or(address.len()));
     let uri: Uri = address.parse().ok()?;
@@ -185,7 +185,7 @@ fn redirect(address: &str, bucket: &str, key: &str, etag: &str) -> Option<String
     ))
 }
 
-/// A key as it stands in an address.
+/// A key, percent-encoded for a URL.
 #[must_use]
 pub fn encoded_key(key: &str) -> String {
     const KEPT: &percent_encoding::AsciiSet = &NON_ALPHANUMERIC

@@ -10,10 +10,11 @@ use memchr::memrchr;
 /// What may follow the file: fields that S3 ignores, such as the form's button.
 pub const BEHIND_BYTES_MAX: usize = 20 * 1024;
 
-/// Takes in what follows the fields.
+/// Reads the part of the body that follows the fields.
 pub struct FileReader {
     delimiter: Finder<'static>,
-    /// The bytes so far end with so many of the delimiter's. They are the file's if the rest of it does not follow.
+    /// The length of the partial delimiter at the end of the input so far. Those bytes belong to the file if the rest of the
+    /// delimiter does not follow.
     held: usize,
     /// What followed the delimiter; `None`: it has not arrived yet.
     behind: Option<Behind>,
@@ -37,10 +38,10 @@ impl FileReader {
         }
     }
 
-    /// Takes in more of the body, and appends what is of the file to `data`.
+    /// Consumes more of the body, and appends the file's bytes to `data`.
     ///
     /// # Errors
-    /// `MalformedPOSTRequest` for what cannot follow a file.
+    /// `MalformedPOSTRequest` for invalid data after the file.
     pub fn push(&mut self, mut input: Bytes, data: &mut Vec<Bytes>) -> Result<(), S3Error> {
         if let Some(behind) = &mut self.behind {
             return behind.take(&input);
@@ -57,7 +58,7 @@ impl FileReader {
                 self.held += same;
                 return Ok(());
             }
-            // The delimiter's first byte stands only once in it, so none begins among those that were held.
+            // The delimiter's first byte occurs only once in it, so no other delimiter can start within the held bytes.
             data.push(Bytes::copy_from_slice(&delimiter[..self.held]));
             self.held = 0;
         }
@@ -83,7 +84,7 @@ impl FileReader {
         Ok(())
     }
 
-    /// Judges the end of the body.
+    /// Checks the end of the body.
     ///
     /// # Errors
     /// `MalformedPOSTRequest` if the file has not ended. None of it may be kept then.

@@ -20,7 +20,7 @@ fn malformed() -> S3Error {
     ErrorCode::MalformedPOSTRequest.into()
 }
 
-/// S3's refusal of a form without a field.
+/// S3's error for a form that lacks a field.
 fn missing(name: &str) -> S3Error {
     S3Error::invalid_argument(
         format!(

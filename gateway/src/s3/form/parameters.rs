@@ -29,7 +29,7 @@ fn unquoted(quoted: &str) -> Option<(String, &str)> {
     while let Some((at, c)) = chars.next() {
         match c {
             '"' => return Some((text, &quoted[at + 1..])),
-            // Only these two are ever escaped: a path of Windows has backslashes of its own.
+            // Only these two are ever escaped: a Windows path has backslashes of its own.
             '\\' => {
                 let escaped = chars.next_if(|(_, next)| matches!(next, '"' | '\\'));
                 text.push(escaped.map_or('\\', |(_, next)| next));

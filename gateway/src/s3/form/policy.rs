@@ -10,7 +10,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use serde::Deserialize;
 use serde_json::Value;
 
-/// A policy that was read.
+/// A parsed policy.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Policy {
     expires_ms: u64,
@@ -22,14 +22,14 @@ pub struct Policy {
 struct Condition {
     /// The field's name, in lower case.
     field: String,
-    /// Only its beginning counts.
+    /// Whether this is a prefix match.
     is_start: bool,
     value: String,
-    /// As it stands in the policy.
+    /// The condition as written in the policy.
     shown: String,
 }
 
-/// Names have a case here, as on S3.
+/// Names are case-sensitive here, as on S3.
 #[derive(Deserialize)]
 struct Document {
     expiration: Option<String>,
@@ -38,11 +38,11 @@ struct Document {
 
 /// Fields that need no condition, besides checksums, which can only get a file refused.
 const FREE: [&str; 4] = ["awsaccesskeyid", "policy", "signature", "x-amz-signature"];
-/// Fields whose value is a list where a condition names its beginning.
+/// The field whose value `starts-with` treats as a comma-separated list.
 const LISTS: &str = "content-type";
 
 impl Policy {
-    /// Reads a policy as the form has it.
+    /// Reads a policy from the form's base64 field.
     ///
     /// # Errors
     /// `InvalidPolicyDocument`.
@@ -112,7 +112,7 @@ impl Policy {
         }
     }
 
-    /// Whether the policy allows the form in this bucket; how large the file may be.
+    /// Checks that the policy allows the form in this bucket, and returns the allowed file size.
     ///
     /// # Errors
     /// `AccessDenied`, naming what is not allowed.

@@ -9,12 +9,12 @@ use http::HeaderMap;
 use http::header::CONTENT_TYPE;
 use memchr::memmem;
 
-/// What may come before the file; S3's limit.
+/// S3's limit on the bytes before the file.
 const FIELDS_BYTES_MAX: usize = 20 * 1024;
 /// RFC 2046, 5.1.1.
 const BOUNDARY_BYTES_MAX: usize = 70;
 
-/// What separates the parts of a form, by its Content-Type.
+/// The boundary between a form's parts, from its Content-Type.
 ///
 /// # Errors
 /// `PreconditionFailed` for a body that is not a form, `MalformedPOSTRequest` for one without a boundary.
@@ -44,7 +44,7 @@ fn no_file() -> S3Error {
     )
 }
 
-/// What separates two parts. It includes one line end and no other.
+/// The delimiter between two parts. Its only line end is the one at its start.
 pub(super) fn delimiter(boundary: &str) -> Vec<u8> {
     format!("\r\n--{boundary}").into_bytes()
 }
@@ -56,7 +56,7 @@ pub struct FormReader {
     buffer: BytesMut,
     /// How many bytes of the buffer are known not to hold the start of a match.
     searched: usize,
-    /// So many bytes were understood.
+    /// How many bytes have been parsed.
     taken: usize,
     next: Next,
     fields: Vec<(String, String)>,
@@ -89,11 +89,11 @@ impl FormReader {
         }
     }
 
-    /// Takes in more of the body. Once the file begins: the form, and what is there of the file already.
+    /// Consumes more of the body. Once the file begins, returns the form and the file's bytes so far.
     ///
     /// # Errors
-    /// `MalformedPOSTRequest`; `MaxPostPreDataLengthExceededError` for too much in front of the file; `InvalidArgument` for a
-    /// form without a file, or with one field twice.
+    /// `MalformedPOSTRequest`; `MaxPostPreDataLengthExceededError` for too much data before the file; `InvalidArgument` for a
+    /// form without a file, or with a repeated field.
     pub fn push(&mut self, input: &[u8]) -> Result<Option<(Form, Bytes)>, S3Error> {
         self.buffer.extend_from_slice(input);
         loop {

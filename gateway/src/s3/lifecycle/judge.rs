@@ -5,7 +5,7 @@ use ringfort_wire::labels::Tags;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// The days by which rules count. Each begins at midnight, UTC, as long as it lasts 24 hours; only tests shorten it.
+/// The day that rules count in. A 24-hour day begins at midnight UTC; only tests shorten it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Day {
     ms: u64,
@@ -19,13 +19,13 @@ impl Day {
         Self { ms: ms.max(1) }
     }
 
-    /// The number of the day of a time.
+    /// The number of the day that contains a time.
     #[must_use]
     pub const fn of(self, time_ms: u64) -> u64 {
         time_ms / self.ms
     }
 
-    /// The first midnight after a time and so many days.
+    /// The first midnight after `time_ms` plus `days` days.
     #[must_use]
     pub fn midnight_after(self, time_ms: u64, days: u32) -> u64 {
         let midnights = self.of(time_ms).saturating_add(u64::from(days) + 1);
@@ -38,9 +38,9 @@ impl Day {
 pub struct Subject<'a> {
     /// Its key.
     pub key: &'a str,
-    /// Its bytes; a delete marker has none.
+    /// Its size in bytes; 0 for a delete marker.
     pub size: u64,
-    /// Its tags; `None`: not known. Then a rule that asks for tags counts as if it had them.
+    /// Its tags; `None` if unknown, in which case every tag filter is assumed to match.
     pub tags: Option<&'a Tags>,
 }
 
@@ -60,9 +60,9 @@ impl<'a> Subject<'a> {
 /// An older version's position relative to the newer ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Behind {
-    /// When the version before it was made, and this one became an older one.
+    /// When its successor was created, which made this version noncurrent.
     pub since_ms: u64,
-    /// How many older versions are newer.
+    /// How many noncurrent versions are newer than this one.
     pub newer: u32,
 }
 
@@ -122,7 +122,7 @@ impl Lifecycle {
         })
     }
 
-    /// When a delete marker that is all there is of its key is removed.
+    /// When a delete marker that is its key's only version is removed.
     #[must_use]
     pub fn lone_marker_expires(&self, day: Day, key: &str, made_ms: u64) -> Option<Fate<'_>> {
         self.earliest(|rule| match rule.expiration? {
@@ -133,7 +133,7 @@ impl Lifecycle {
         })
     }
 
-    /// When an older version is removed, an object or a delete marker.
+    /// When a noncurrent version (an object or a delete marker) is removed.
     #[must_use]
     pub fn older_expires(
         &self,
@@ -165,7 +165,7 @@ impl Lifecycle {
         rules.any(|rule| !rule.filter.tags.is_empty() && rule.filter.covers_key(key))
     }
 
-    /// How the keys begin that rules with this effect are for, in order: none of them begins like another.
+    /// The sorted key prefixes of the rules with this effect. None is a prefix of another.
     #[must_use]
     pub fn prefixes(&self, has_effect: impl Fn(&Rule) -> bool) -> Vec<&str> {
         let rules = self.enabled().filter(|rule| has_effect(rule));

@@ -11,8 +11,8 @@ use ringfort_wire::labels::Tags;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// All rules of a bucket, as PutBucketLifecycleConfiguration has set them. Stored in the bucket's record: a field that is added
-/// needs a stored form of its own.
+/// All rules of a bucket, as set by PutBucketLifecycleConfiguration. Stored in the bucket's record, so adding a field requires a
+/// new stored form.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lifecycle {
     /// In the order of the document.
@@ -44,26 +44,26 @@ pub struct Rule {
     pub expiration: Option<Expiration>,
     /// When older versions are removed.
     pub older: Option<OlderExpiration>,
-    /// So many days after its creation an upload is aborted.
+    /// An upload is aborted this many days after its creation.
     pub abort_days: Option<u32>,
 }
 
-/// Which objects a rule is for: those for which all of this holds.
+/// Which objects a rule applies to: those that meet all of these conditions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Filter {
-    /// Where the document has it.
+    /// Where the conditions appear in the document.
     pub place: FilterPlace,
-    /// How the key begins.
+    /// The key's prefix.
     pub prefix: Option<String>,
     /// Tags that the object has, among others.
     pub tags: Tags,
-    /// It has more bytes.
+    /// The object is larger than this, in bytes.
     pub size_above: Option<u64>,
-    /// It has fewer bytes.
+    /// The object is smaller than this, in bytes.
     pub size_below: Option<u64>,
 }
 
-/// Where the document has the conditions of a rule. Clients expect to read what they have set.
+/// Where a rule's conditions appear in the document. Clients expect to read back what they set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FilterPlace {
     /// In `Filter`: one condition or none.
@@ -78,26 +78,26 @@ pub enum FilterPlace {
 /// When the newest version expires. In a bucket with versions, a delete marker takes its place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Expiration {
-    /// So many days after it was made.
+    /// This many days after it was created.
     Days(u32),
     /// From this time on, in milliseconds since 1970.
     From(u64),
-    /// Objects never; a delete marker at once, if it is all that is left of its key and this is `true`.
+    /// Objects never expire. If `true`, a delete marker expires as soon as it is its key's only version.
     LoneMarker(bool),
 }
 
-/// When an older version is removed: when both hold.
+/// A noncurrent version is removed once both conditions hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OlderExpiration {
-    /// It was replaced so many days ago.
+    /// It was replaced at least this many days ago.
     pub days: u32,
-    /// So many older versions of the key are newer than it.
+    /// At least this many noncurrent versions of the key are newer.
     pub newer: Option<u32>,
 }
 
 impl Lifecycle {
-    /// Rules that came without an id, and got one of `made`, keep the one that they have in `before`: where the same rule stands
-    /// at the same place. So a document that is set again changes nothing.
+    /// A rule that was given a generated id (one in `made`) keeps its id from `before`, if the same rule is at the same position
+    /// there. So setting the same document again changes nothing.
     pub fn keep_ids(&mut self, before: &Self, made: &BTreeSet<String>) {
         let given = self.rules.iter().map(|rule| &rule.id);
         let given: BTreeSet<String> = given.filter(|id| !made.contains(*id)).cloned().collect();
@@ -115,7 +115,7 @@ impl Lifecycle {
 }
 
 impl Smallest {
-    /// The header that says it, in requests and answers.
+    /// The header that carries it, in requests and responses.
     pub const HEADER: &str = "x-amz-transition-default-minimum-object-size";
 
     /// As S3 writes it.
@@ -127,7 +127,7 @@ impl Smallest {
         }
     }
 
-    /// The value of this name.
+    /// The value with this name.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         [Self::AllStorageClasses128K, Self::VariesByStorageClass]

@@ -1,8 +1,8 @@
-//! From the raw bytes of a request's body to verified data and its digests, in whatever mode the body comes.
+//! From the raw bytes of a request's body to verified data and its digests, in any payload mode.
 //!
 //! Promises: data passes through in order, without a copy; nothing counts until `finish` succeeds, which it does only if length,
-//! signatures, SHA-256, `Content-MD5` and checksum are all as promised. Bounded memory. Leaves out reading from the network, and
-//! moving the digests to another thread: a reader is `Send`.
+//! signatures, SHA-256, `Content-MD5` and checksum are all as promised. Bounded memory. The caller reads from the network, and
+//! may move the hashing to another thread: a reader is `Send`.
 
 mod length;
 mod reader;

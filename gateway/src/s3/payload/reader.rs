@@ -40,8 +40,8 @@ impl PayloadReader {
         )
     }
 
-    /// A reader for the document of CompleteMultipartUpload, whose `x-amz-checksum-*` header speaks of the object and
-    /// not of the document ([`crate::s3::checksum_headers::object_checksum`] reads it).
+    /// A reader for the document of CompleteMultipartUpload, whose `x-amz-checksum-*` header describes the object and not the
+    /// document ([`crate::s3::checksum_headers::object_checksum`] reads it).
     ///
     /// # Errors
     /// What S3 answers to a body without a length, or with a malformed `Content-MD5`.
@@ -109,7 +109,7 @@ impl PayloadReader {
         })
     }
 
-    /// How many bytes of data the body holds; of a form's file, the most that it may.
+    /// How many bytes of data the body holdsor, for a form's file, the most that it may hold.
     #[must_use]
     pub const fn length(&self) -> u64 {
         self.length
@@ -121,7 +121,7 @@ impl PayloadReader {
         &self.checksums
     }
 
-    /// Takes in raw bytes and appends the data in them to `data`. The data is not final before `finish`.
+    /// Consumes raw bytes and appends the data in them to `data`. The data is not final before `finish`.
     ///
     /// # Errors
     /// What S3 answers to a body that is not as promised; the same again on every later call. `data` then holds nothing

@@ -7,7 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use md5::{Digest as _, Md5};
 
-/// What a body has to be.
+/// The expectations that a body must meet.
 #[derive(Clone, Debug)]
 pub struct BodyExpectation {
     /// How many bytes of data.
@@ -20,7 +20,7 @@ pub struct BodyExpectation {
     pub default_checksum: Option<ChecksumAlgorithm>,
 }
 
-/// What a body was, once all of it is verified.
+/// The digests and size of a fully verified body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BodyDigests {
     /// The MD5, for the entity tag.
@@ -42,7 +42,7 @@ pub struct BodyVerifier {
 }
 
 impl BodyVerifier {
-    /// A verifier that has seen nothing.
+    /// A new verifier.
     #[must_use]
     pub fn new(expectation: BodyExpectation) -> Self {
         let algorithm = expectation
@@ -62,7 +62,7 @@ impl BodyVerifier {
         }
     }
 
-    /// Takes in more data.
+    /// Consumes more data.
     ///
     /// # Errors
     /// `IncompleteBody` once there is more than announced.
@@ -79,13 +79,13 @@ impl BodyVerifier {
         Ok(())
     }
 
-    /// How many bytes have come.
+    /// How many bytes have arrived.
     #[must_use]
     pub const fn size(&self) -> u64 {
         self.size
     }
 
-    /// The body ends here, and no length was announced.
+    /// Ends a body whose length was not announced.
     pub const fn end(&mut self) {
         self.expectation.length = self.size;
     }

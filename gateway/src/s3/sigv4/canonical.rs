@@ -88,7 +88,7 @@ fn canonical_header(out: &mut Vec<u8>, headers: &HeaderMap, name: &HeaderName) -
     Some(())
 }
 
-/// Appends a value with every run of spaces made one.
+/// Appends a value with each run of spaces collapsed to one.
 fn squeeze(out: &mut Vec<u8>, value: &[u8]) {
     let mut after_space = false;
     for &byte in value {

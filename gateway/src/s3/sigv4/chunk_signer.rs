@@ -89,7 +89,7 @@ impl ChunkSigner {
     }
 }
 
-/// Whether the key signs the text so; compared in constant time.
+/// Whether `signature` is the key's signature of the text; compared in constant time.
 pub(super) fn is_signature(key: &Hmac, text: &str, signature: &[u8; 32]) -> bool {
     key.sign(text.as_bytes()).ct_eq(signature).into()
 }

@@ -22,14 +22,14 @@ pub struct FormAuth {
 /// How many bytes a file may have. The length of a form's file is known only at its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FileSize {
-    /// So many at least.
+    /// The minimum.
     pub least: u64,
-    /// So many at most.
+    /// The maximum.
     pub most: u64,
 }
 
 impl FileSize {
-    /// Whatever comes.
+    /// Any size.
     pub const ANY: Self = Self {
         least: 0,
         most: u64::MAX,
@@ -108,7 +108,7 @@ impl FormAuth {
         &self.access_key_id
     }
 
-    /// The token that comes with temporary credentials. The policy covers it, as every field.
+    /// The token that comes with temporary credentials. The policy covers it, like every other field.
     #[must_use]
     pub fn session_token(&self) -> Option<&str> {
         self.session_token.as_deref()
@@ -122,7 +122,7 @@ impl FormAuth {
 }
 
 impl Verifier {
-    /// Proves the claim of a form. Leaves out what its policy says.
+    /// Verifies a form's signature. Does not evaluate its policy.
     ///
     /// # Errors
     /// `SignatureDoesNotMatch`; `InvalidArgument` for another region, `InvalidRequest` for a version that is not allowed.

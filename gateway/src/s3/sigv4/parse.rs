@@ -21,7 +21,7 @@ pub enum AuthRequest {
     Header(HeaderAuth),
     /// Signed in the query: a presigned URL.
     Presigned(PresignedAuth),
-    /// Signed by the version before this one, in either way.
+    /// Signed with Signature Version 2, in the header or the query.
     Version2(Version2Auth),
 }
 
@@ -43,14 +43,14 @@ impl AuthRequest {
 #[derive(Debug)]
 pub struct HeaderAuth(pub(super) Claim);
 
-/// A claim made in the query, good for a while.
+/// A claim made in the query, valid for a limited time.
 #[derive(Debug)]
 pub struct PresignedAuth {
     pub(super) claim: Claim,
     pub(super) expires_s: u32,
 }
 
-/// What both ways have in common.
+/// What header and query signatures have in common.
 #[derive(Debug)]
 pub(super) struct Claim {
     pub(super) credential: Credential,
@@ -62,7 +62,7 @@ pub(super) struct Claim {
     pub(super) payload: PayloadClaim,
 }
 
-/// A longer list costs more than any client needs.
+/// More than any client needs; a longer list would only add cost.
 const SIGNED_HEADERS_MAX: usize = 100;
 
 const CONTENT_SHA256: &str = "x-amz-content-sha256";
@@ -122,7 +122,7 @@ pub(super) fn payload_header(parts: &Parts) -> Result<Option<PayloadClaim>, S3Er
 /// Reads the claim of a request to another service, whose body is signed without a header that says so.
 ///
 /// # Errors
-/// As [`parse`]; also where it is not signed in its header.
+/// As [`parse`]; also if it is not signed in its `Authorization` header.
 pub fn parse_for(
     service: Service,
     parts: &Parts,

@@ -20,14 +20,14 @@ pub(super) enum PayloadKind {
     StreamingUnsignedTrailer,
 }
 
-/// How the body of a verified request comes, and what it has to prove.
+/// How the body of a verified request is encoded, and how it must be verified.
 #[derive(Clone)]
 pub enum PayloadMode {
     /// Plain bytes with this SHA-256.
     Hash([u8; 32]),
     /// Plain bytes that the signature does not cover.
     Unsigned,
-    /// The file of a form, whose length shows at its end.
+    /// The file of a form, whose length is known only at its end.
     File(FileSize),
     /// `aws-chunked`, each chunk signed.
     StreamingSigned(ChunkSigner),
@@ -52,7 +52,7 @@ impl PayloadKind {
 }
 
 impl PayloadClaim {
-    /// `UNSIGNED-PAYLOAD`, which is also what a presigned URL means by silence.
+    /// `UNSIGNED-PAYLOAD`, which is also the default for a presigned URL.
     pub(super) fn unsigned() -> Self {
         Self {
             text: "UNSIGNED-PAYLOAD".to_owned(),

@@ -7,8 +7,8 @@ use crate::s3::error::{ErrorCode, S3Error};
 use crate::s3::sha256::Hmac;
 use aws_sigv4::sign::v4::generate_signing_key;
 
-/// Checks a form policy's signature. `day` is `YYYYMMDD`, from the form's credential. Leaves out the policy's
-/// conditions, its expiry, and whether the credential's region is ours.
+/// Checks a form policy's signature. `day` is `YYYYMMDD`, from the form's credential. Does not check the policy's conditions, its
+/// expiry, or whether the credential's region is ours.
 ///
 /// # Errors
 /// `SignatureDoesNotMatch`.

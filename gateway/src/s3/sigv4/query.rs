@@ -1,6 +1,6 @@
 //! The query as signing sees it: decoded pairs, sorted again when they are spelt canonically.
 //!
-//! `+` is a space here, as in every form encoding. Leaves out what the parameters mean (`route`).
+//! `+` is a space here, as in every form encoding. The parameters are interpreted in `route`.
 
 use super::canonical::{decode, encode};
 use crate::s3::error::{ErrorCode, S3Error};
@@ -40,7 +40,7 @@ impl Query {
             .map(|(_, v)| v.as_slice())
     }
 
-    /// The first value of a parameter whose name is spelt in any case.
+    /// The first value of a parameter, matching its name case-insensitively.
     pub(super) fn get_in_any_case(&self, name: &str) -> Option<&[u8]> {
         self.0
             .iter()
@@ -53,7 +53,7 @@ impl Query {
         std::str::from_utf8(self.get(name)?).ok()
     }
 
-    /// Whether any parameter that begins with `X-Amz-`, in any case, stands there twice.
+    /// Whether any parameter that begins with `X-Amz-`, in any case, appears twice.
     pub(super) fn has_repeated_amz_parameter(&self) -> bool {
         let mut names: Vec<Vec<u8>> = self
             .0

@@ -80,7 +80,7 @@ impl Credential {
         })
     }
 
-    /// The scope as it stands in a string to sign.
+    /// The scope as it appears in a string to sign.
     pub(super) fn scope(&self) -> String {
         let (day, region) = (self.day.as_str(), self.region.as_str());
         [day, region, self.service.name(), "aws4_request"].join("/")

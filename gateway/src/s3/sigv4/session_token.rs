@@ -6,8 +6,8 @@ use http::request::Parts;
 
 pub(super) const HEADER: &str = "x-amz-security-token";
 
-/// The session token of a signed request, from its header or its query. An empty one is none: some SDKs send what the
-/// environment has.
+/// The session token of a signed request, from its header or its query. An empty one counts as absent: some SDKs send whatever is
+/// in the environment.
 ///
 /// # Errors
 /// `InvalidToken` if there are two, or one that is not text.

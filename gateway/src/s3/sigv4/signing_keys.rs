@@ -6,7 +6,7 @@ use aws_sigv4::sign::v4::generate_signing_key;
 use quick_cache::sync::Cache;
 use std::sync::Arc;
 
-/// Some 1.5 MiB of keys.
+/// About 1.5 MiB of keys.
 const SIGNING_KEYS_MAX: usize = 1024;
 
 pub(super) struct SigningKey {
@@ -15,7 +15,7 @@ pub(super) struct SigningKey {
     pub(super) hmac: Hmac,
 }
 
-/// The keys of late, each under a hash of the four things that it is derived from.
+/// Recently used keys, indexed by a hash of the four values that each is derived from.
 pub(super) struct SigningKeys(Cache<[u8; 32], Arc<SigningKey>>);
 
 impl SigningKeys {
@@ -28,7 +28,7 @@ impl SigningKeys {
         let (region, service) = (&claim.credential.region, claim.credential.service.name());
         let mut hasher = blake3::Hasher::new();
         for field in [claim.time.day(), region.as_str(), service, secret] {
-            // A length in front keeps two lists from running into the same bytes.
+            // The length prefix keeps different lists of fields from producing the same bytes.
             hasher.update(&u64::try_from(field.len()).unwrap_or(u64::MAX).to_le_bytes());
             hasher.update(field.as_bytes());
         }

@@ -1,4 +1,4 @@
-//! Proves a claim with the signer's secret.
+//! Verifies a claim with the signer's secret.
 
 use super::MAX_SKEW_S;
 use super::canonical::{canonical_request, decode};
@@ -23,8 +23,8 @@ use std::borrow::Cow;
 use std::time::SystemTime;
 use time::OffsetDateTime;
 
-/// A request that is what it says it is. Invariants: only this file makes one; with an access key id, the signature was
-/// right, covers `host` and every `x-amz-*` header, and is of this time.
+/// An authenticated or anonymous request. Invariants: only this file creates one; if it has an access key id, the signature was
+/// correct, covers `host` and every `x-amz-*` header, and is current.
 pub struct Verified {
     access_key_id: Option<String>,
     payload: PayloadMode,
@@ -69,7 +69,7 @@ impl Verified {
         self.access_key_id.as_deref()
     }
 
-    /// How the body comes.
+    /// How the body is encoded.
     #[must_use]
     pub const fn payload(&self) -> &PayloadMode {
         &self.payload
@@ -87,7 +87,7 @@ impl Verified {
         self.is_presigned
     }
 
-    /// The sender of a form. The signature covers the form's policy, and that every field.
+    /// The sender of a form. The signature covers the form's policy, which in turn covers every field.
     pub(super) fn of_form(access_key_id: Option<String>, signing: Signing) -> Self {
         Self {
             access_key_id,
@@ -98,7 +98,7 @@ impl Verified {
         }
     }
 
-    /// The same for a form whose file may have so many bytes.
+    /// The same request, with limits on the size of its form's file.
     #[must_use]
     pub fn with_file_size(self, size: FileSize) -> Self {
         Self {
@@ -119,11 +119,11 @@ impl Verified {
     }
 }
 
-/// Proves claims made to one region; keeps the signing keys of late, which are good for a day.
+/// Verifies signatures for one region. Caches recent signing keys, which are valid for a day.
 pub struct Verifier {
     region: String,
     signing_keys: SigningKeys,
-    /// The domains under which buckets are names; `None`: Signature Version 2 is refused.
+    /// The base domains for virtual-hosted buckets; `None` if Signature Version 2 is refused.
     version_2: Option<Vec<String>>,
 }
 
@@ -138,7 +138,7 @@ impl Verifier {
         }
     }
 
-    /// Takes Signature Version 2 as well. It signs the bucket that the Host names, by these domains.
+    /// Also accepts Signature Version 2. That version signs the bucket in the Host, which is found with these domains.
     #[must_use]
     pub fn allowing_version_2(self, base_domains: Vec<String>) -> Self {
         Self {
@@ -147,7 +147,7 @@ impl Verifier {
         }
     }
 
-    /// Refuses what is not allowed, before its key is looked up.
+    /// Refuses a disallowed signature version before the access key is looked up.
     ///
     /// # Errors
     /// `InvalidRequest`.
@@ -183,10 +183,10 @@ impl Verifier {
         })
     }
 
-    /// Proves what [`super::parse`] read from the same request, with the secret of the access key id it named.
+    /// Verifies what [`super::parse`] read from the same request, with the secret of the access key id it named.
     ///
     /// # Errors
-    /// S3's error for a claim that is false, late, or for another region, and for unsigned headers.
+    /// S3's error for a claim that is false, expired, or for another region, and for unsigned headers.
     pub fn verify(
         &self,
         auth: &AuthRequest,
@@ -242,7 +242,7 @@ impl Verifier {
     /// SDKs read the region from the error and try again there.
     fn check_region(&self, claim: &Claim, error: impl Fn(&str) -> S3Error) -> Result<(), S3Error> {
         let region = &claim.credential.region;
-        // The others have no regions: clients name that of AWS's endpoint.
+        // The other services have no regions: clients send the region of AWS's endpoint.
         if *region == self.region || claim.credential.service != Service::S3 {
             return Ok(());
         }
@@ -253,7 +253,7 @@ impl Verifier {
         Err(error(&why).with_extra("Region", self.region.clone()))
     }
 
-    /// Gives back the signing key and the signature, which seed a chain of chunk signatures.
+    /// Returns the signing key and the signature, which seed a chain of chunk signatures.
     fn check_signature(
         &self,
         claim: &Claim,
@@ -301,7 +301,7 @@ impl Verifier {
         if is_signed(&string_to_sign) || is_signed_with_spaces() {
             return Ok((key.bytes, signature));
         }
-        // What the client sent, spelt as we signed it: the one way to find where the two spellings part.
+        // Show our canonical request: it is the only way for a client to find where its own differs.
         let shown = &canonical[..canonical.len().min(CANONICAL_SHOWN_BYTES_MAX)];
         Err(S3Error::new(ErrorCode::SignatureDoesNotMatch)
             .with_extra("AWSAccessKeyId", claim.credential.access_key_id.clone())
@@ -316,8 +316,8 @@ impl Verifier {
 
 const CANONICAL_SHOWN_BYTES_MAX: usize = 8 * 1024;
 
-/// The headers as the maker of a presigned URL had them. Some SDKs (version 2 of JavaScript's, .NET's) move `x-amz-*`
-/// headers into the query and sign them by name all the same, so that whoever holds the URL need not send them.
+/// The headers as the presigner of a URL saw them. Some SDKs (version 2 of JavaScript's, .NET's) move `x-amz-*` headers into the
+/// query but still sign them by name, so that whoever holds the URL need not send them.
 fn with_moved<'a>(
     headers: &'a HeaderMap,
     query: &Query,
@@ -354,7 +354,7 @@ fn with_spaces_for_tabs(headers: &HeaderMap) -> Option<HeaderMap> {
     Some(spaced)
 }
 
-/// Lets an anonymous request in as far as its policy will: reads how its body comes.
+/// Admits an anonymous request, subject to policies, and reads how its body is encoded.
 ///
 /// # Errors
 /// `InvalidRequest` for signed chunks, which have no seed, and for chunks where no object is uploaded;
@@ -411,8 +411,8 @@ fn check_lifetime(claim: &Claim, expires_s: u32, now_s: i64) -> Result<(), S3Err
     Ok(())
 }
 
-/// Anyone on the way could add meaning to a signed request by a header that the signature does not cover.
-/// `x-amz-content-sha256` is covered in any case: its value stands in the canonical request, as S3 knows too.
+/// An intermediary could change a signed request's meaning by adding a header that the signature does not cover.
+/// `x-amz-content-sha256` is exempt, as in S3, because its value is always part of the canonical request.
 fn check_all_signed(headers: &HeaderMap, signed: &[HeaderName]) -> Result<(), S3Error> {
     let must_be_signed = |name: &HeaderName| {
         let name = name.as_str();
@@ -436,7 +436,7 @@ fn check_all_signed(headers: &HeaderMap, signed: &[HeaderName]) -> Result<(), S3
     .with_extra("HeadersNotSigned", unsigned.join(", ")))
 }
 
-/// Objects and parts, which alone may come in chunks, are PUT; signed chunks hang on an `Authorization` header.
+/// Only objects and parts may be chunked, and both use PUT. Signed chunks need an `Authorization` header to seed them.
 fn check_streaming(kind: PayloadKind, method: &Method, has_no_seed: bool) -> Result<(), S3Error> {
     if kind.is_streaming() && method != Method::PUT {
         return Err(streaming_not_allowed());

@@ -71,7 +71,7 @@ const SIGNED: &[&str] = &[
 pub struct Version2Auth {
     pub(super) access_key_id: String,
     signature: String,
-    /// When a presigned URL ends, as it was signed; `None`: signed in the header.
+    /// When a presigned URL expires, as it was signed; `None`: signed in the header.
     expires: Option<String>,
 }
 
@@ -110,7 +110,7 @@ impl Version2Auth {
         self.expires.is_some()
     }
 
-    /// Proves the claim.
+    /// Verifies the signature.
     pub(super) fn check(
         &self,
         parts: &Parts,
@@ -125,7 +125,7 @@ impl Version2Auth {
             }
             None => check_time(&parts.headers, now_s)?,
         }
-        // A bucket may be signed as if a slash followed. Behind a key, that would be another object.
+        // A bucket may be signed as if a slash followed. After a key, the slash would name a different object.
         let host = parts.headers.get(HOST).and_then(|host| host.to_str().ok());
         let is_in_host = host.is_some_and(|host| bucket_label(host, base_domains).is_some());
         let has_key = is_in_host || parts.uri.path().trim_start_matches('/').contains('/');
@@ -151,7 +151,7 @@ impl Version2Auth {
         end: &str,
     ) -> Result<Vec<u8>, S3Error> {
         let raw_query = parts.uri.query().unwrap_or_default();
-        // A presigned URL has them as parameters.
+        // A presigned URL carries headers as query parameters.
         let merged = with_query_headers(&parts.headers, &Parameters::parse(raw_query)?)?;
         let mut headers = merged.unwrap_or_else(|| parts.headers.clone());
         // The token is signed as a header, too.

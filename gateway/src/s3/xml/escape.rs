@@ -1,4 +1,4 @@
-//! Text into XML: whatever the text, it stays text.
+//! XML escaping: no text can become markup.
 
 use std::fmt::Write as _;
 
@@ -11,17 +11,17 @@ pub const fn is_xml_char(c: char) -> bool {
 
 /// Appends `text` as character data, fit for element content and for attribute values.
 ///
-/// A character that XML 1.0 forbids becomes U+FFFD, so that every parser reads the document: this is for what the client
-/// knows, or people read.
+/// A character that XML 1.0 forbids becomes U+FFFD, so that every parser reads the document: use this for text that the client
+/// already knows, or that only people read.
 pub fn push_text(xml: &mut String, text: &str) {
     push(xml, text, |xml, _| xml.push('\u{fffd}'));
 }
 
 /// The same for a name that the client learns from the document, and will use.
 ///
-/// A character that XML 1.0 forbids becomes a reference such as `&#x1;`, as S3 writes it. Parsers that are strict refuse the
-/// document (<https://github.com/boto/botocore/issues/3496>), the others get the very name; by another one a client would
-/// delete, or keep, what it does not mean. `encoding-type=url` serves them all.
+/// A character that XML 1.0 forbids becomes a reference such as `&#x1;`, as S3 writes it. Strict parsers refuse the document
+/// (<https://github.com/boto/botocore/issues/3496>), and the others get the exact name. With an altered name, a client would
+/// delete or keep the wrong object. `encoding-type=url` works for all parsers.
 pub fn push_name(xml: &mut String, name: &str) {
     // Writing to a string cannot fail.
     push(xml, name, |xml, c| {

@@ -13,7 +13,7 @@ const ROOT: &str = "LifecycleConfiguration";
 pub const LIFECYCLE_BYTES_MAX: usize = 1024 * 1024;
 const RULES_MAX: usize = 1_000;
 
-/// Reads the body of a request that sets rules. One that comes without an id gets it from `new_id`.
+/// Reads the body of a request that sets rules. A rule without an id gets one from `new_id`.
 ///
 /// # Errors
 /// S3's error for a malformed document or invalid rules; `NotImplemented` for transitions.

@@ -10,13 +10,13 @@ use crate::s3::time::parse_iso8601;
 use ringfort_wire::labels::Tags;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// In the units in which S3 counts: those of UTF-16.
+/// In UTF-16 code units, as S3 counts.
 const ID_MAX: usize = 255;
 const PREFIX_BYTES_MAX: usize = 1_024;
 const DAY_MS: u64 = 86_400_000;
 const SIZE_MAX: u64 = 1_099_511_627_776_000;
 
-/// Elements that hold others, and text that holds none.
+/// Elements that contain other elements, but no text.
 const CONTAINERS: [&str; 4] = [
     "Expiration",
     "NoncurrentVersionExpiration",
@@ -84,7 +84,7 @@ impl Conditions {
 }
 
 impl Draft {
-    /// Takes in an element below the rule that has ended.
+    /// Handles the end of an element inside the rule.
     pub(super) fn take(&mut self, path: &[&str], text: String) -> Result<(), S3Error> {
         match path {
             ["Filter", "And"] if !self.has_and => {
@@ -286,7 +286,7 @@ fn check_filter(filter: &Filter) -> Result<(), S3Error> {
     }
 }
 
-/// Tags as objects may have them, though any number.
+/// Checks tags as for an object, but without a limit on their number.
 fn check_tags(tags: Tags) -> Result<Tags, S3Error> {
     let mut keys = BTreeSet::new();
     for tag in &tags {
@@ -324,7 +324,7 @@ fn number(text: &str) -> Result<u64, S3Error> {
     text.trim().parse().map_err(|_| malformed())
 }
 
-/// A number of days or versions. `path`: its element is the last name.
+/// A number of days or versions. The last name in `path` is its element.
 fn positive(text: &str, path: &str, action: &str) -> Result<u32, S3Error> {
     let number: i32 = text.parse().map_err(|_| malformed())?;
     let name = path.rsplit('/').next().unwrap_or(path);

@@ -94,7 +94,7 @@ pub fn read_retention(document: &[u8]) -> Result<Option<Retention>, S3Error> {
 pub fn write_retention(retention: &Retention) -> String {
     let mut document = Document::new("Retention");
     document.text("Mode", mode_name(retention.mode));
-    // With its fraction of a second: what is asked for comes back.
+    // Keep the fraction of a second, so that the client reads back what it set.
     document.text("RetainUntilDate", &iso8601(retention.until_ms));
     document.finish()
 }

@@ -1,14 +1,14 @@
 //! Walks an XML body event by event, with nothing kept but the path to the current element and its text.
 //!
-//! Promises: size and depth are capped; a DOCTYPE is refused, and with it every entity but XML's own five; a document
-//! that is not well-formed, not UTF-8 or has another root is `MalformedXML`, whole or not at all. Namespaces and
-//! attributes are not looked at. No recursion on input.
+//! Promises: size and depth are capped; a DOCTYPE is refused, and with it every entity but XML's own five; a document that is not
+//! well-formed, not UTF-8 or has another root is `MalformedXML`, whole or not at all. Namespaces and attributes are ignored. No
+//! recursion on input.
 
 use crate::s3::error::{ErrorCode, S3Error};
 use quick_xml::Reader;
 use quick_xml::events::{BytesStart, Event};
 
-/// Elements inside each other, the root included.
+/// The maximum nesting depth, including the root.
 pub const DEPTH_MAX: usize = 16;
 const NAME_BYTES_MAX: usize = 128;
 
@@ -17,7 +17,7 @@ const NAME_BYTES_MAX: usize = 128;
 pub(super) enum Step<'a> {
     /// The element begins.
     Open(&'a [&'a str]),
-    /// The element ends; `text` is what stood in it. Blank text around child elements is dropped.
+    /// The element ends; `text` is its content. Blank text around child elements is dropped.
     Close(&'a [&'a str], String),
 }
 
@@ -57,7 +57,7 @@ pub(super) fn walk(
             Event::CData(text) => walk.cdata(&text.xml10_content())?,
             Event::GeneralRef(reference) => {
                 let c = match reference.resolve_char_ref().map_err(|_| malformed())? {
-                    // XML 1.0 has no reference to a control character, but keys have them and SDKs send them so.
+                    // XML 1.0 has no reference to a control character, but keys have them and SDKs send them this way.
                     Some('\0') => return Err(malformed()),
                     Some(c) => c,
                     None => predefined_entity(&reference.xml10_content()).ok_or_else(malformed)?,

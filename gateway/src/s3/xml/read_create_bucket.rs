@@ -10,7 +10,7 @@ use ringfort_wire::labels::Tags;
 /// What a client asks for in a new bucket. An empty body asks for nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewBucket {
-    /// Where it is to be.
+    /// The requested region.
     pub location: Option<String>,
     /// Its tags.
     pub tags: Tags,
@@ -47,8 +47,8 @@ pub fn read_create_bucket(body: &[u8]) -> Result<NewBucket, S3Error> {
 
 /// Whether a bucket may be made with the location asked for, in a cluster of the given region.
 ///
-/// `us-east-1` has no name as a location, and `EU` is `eu-west-1`'s old one. Its own region is the only one that a cluster
-/// can keep data in, so a client that names none gets that one.
+/// `us-east-1` has no name as a location, and `EU` is `eu-west-1`'s old one. A cluster can store data only in its own region,
+/// which is therefore the default.
 pub fn check_location(location: Option<&str>, region: &str) -> Result<(), S3Error> {
     match location {
         None => Ok(()),

@@ -16,7 +16,7 @@ pub const KEYS_MAX: usize = 1_000;
 /// A whole request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeleteRequest {
-    /// Only failures are answered.
+    /// Only failures are reported.
     pub is_quiet: bool,
     /// 1 to 1,000, in the order sent.
     pub objects: Vec<DeleteEntry>,
@@ -38,12 +38,12 @@ pub struct DeleteEntry {
 }
 
 impl DeleteEntry {
-    /// The key as a key: the same check as for one in a path. Its refusal is this entry's error, not the request's.
+    /// The validated key, checked like one in a path. An error applies to this entry, not to the whole request.
     pub fn object_key(&self) -> Result<ObjectKey, S3Error> {
         names::object_key(self.key.clone())
     }
 
-    /// The version. An id that S3 cannot have made is refused in a query, and here names a version that does not exist.
+    /// The version. A malformed id, which would be refused in a query, counts as a nonexistent version here.
     pub fn version(&self) -> Result<Option<VersionId>, S3Error> {
         let version = self.version_id.as_deref().map(VersionId::parse);
         version.transpose().map_err(|_| self.no_such_version())

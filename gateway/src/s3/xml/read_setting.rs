@@ -4,8 +4,8 @@ use super::OTHER_BYTES_MAX;
 use super::read::{Step, malformed, walk};
 use crate::s3::error::{ErrorCode, S3Error};
 
-/// Whether the document says the same as the one with this root and `inner` in it. The order of elements says nothing, nor
-/// does the case of a value: SDKs write booleans in each.
+/// Whether the document is equivalent to one with this root and the content `inner`. The order of elements is ignored, and so is
+/// the case of values, because SDKs capitalise booleans differently.
 ///
 /// # Errors
 /// `MissingRequestBodyError`, `MalformedXML`.

@@ -39,7 +39,7 @@ pub(super) struct TagList {
 }
 
 impl TagList {
-    /// Takes an element inside the list that has ended.
+    /// Handles the end of an element inside the list.
     pub(super) fn close(&mut self, path: &[&str], text: String) -> Result<(), S3Error> {
         match path {
             ["Tag", "Key"] => set_once(&mut self.key, text),

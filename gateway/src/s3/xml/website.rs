@@ -10,7 +10,7 @@ use crate::s3::website::{NewKey, RoutingRule, Website};
 const ROOT: &str = "WebsiteConfiguration";
 const RULES_MAX: usize = 50;
 
-/// A rule as far as it was read.
+/// A partially read rule.
 #[derive(Default)]
 struct Draft {
     rule: RoutingRule,
@@ -22,7 +22,7 @@ struct Draft {
 /// Reads the body of a request that makes a website of a bucket.
 ///
 /// # Errors
-/// `MissingRequestBodyError`, `MalformedXML`; `InvalidRequest` and `InvalidArgument` for what no website can be.
+/// `MissingRequestBodyError`, `MalformedXML`; `InvalidRequest` and `InvalidArgument` for invalid settings.
 pub fn read_website(body: &[u8]) -> Result<Website, S3Error> {
     if body.is_empty() {
         return Err(ErrorCode::MissingRequestBodyError.into());
@@ -181,7 +181,7 @@ fn invalid(message: impl Into<std::borrow::Cow<'static, str>>) -> S3Error {
     S3Error::with_message(ErrorCode::InvalidRequest, message)
 }
 
-/// Writes the settings as they were made.
+/// Writes the settings as they were set.
 #[must_use]
 pub fn write_website(website: &Website) -> String {
     let mut document = Document::new(ROOT);

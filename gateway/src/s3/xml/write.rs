@@ -15,7 +15,7 @@ pub const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
 pub struct Owner {
     /// The canonical id.
     pub id: String,
-    /// A name for people.
+    /// A human-readable name.
     pub display_name: String,
 }
 
@@ -64,7 +64,7 @@ impl Document {
         self.xml.push('>');
     }
 
-    /// Markup of our own, as it stands.
+    /// Our own markup, written verbatim.
     pub(in crate::s3) fn literal(&mut self, xml: &'static str) {
         self.xml.push_str(xml);
     }
@@ -102,7 +102,7 @@ impl Document {
         self.close("Size");
     }
 
-    /// An element that is there only with a value.
+    /// An element that is omitted if there is no value.
     pub(super) fn optional(&mut self, name: &str, text: Option<&str>) {
         if let Some(text) = text {
             self.text(name, text);

@@ -1,7 +1,7 @@
 //! The answers of ListObjects and ListObjectsV2
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListObjectsV2.html>).
 //!
-//! A key may hold characters that XML 1.0 cannot say. Without `encoding-type=url` they are written as S3 writes them
+//! A key may hold characters that XML 1.0 cannot represent. Without `encoding-type=url` they are written as S3 writes them
 //! ([`super::escape::push_name`]); with it (every AWS SDK's listing asks for it) every parser reads them.
 
 use super::write::{Document, Owner};
@@ -27,7 +27,7 @@ pub struct ListedObject {
     pub owner: Option<Owner>,
 }
 
-/// About the bytes of an entry without its key and owner.
+/// The approximate size of an entry without its key and owner.
 pub(super) const USUAL_DETAILS_BYTES: usize = 320;
 
 impl ListedObject {
@@ -69,7 +69,7 @@ pub struct ListPage {
     pub max_keys: u32,
     /// Whether names are percent-encoded.
     pub encodes_url: bool,
-    /// More would follow.
+    /// Whether more pages follow.
     pub is_truncated: bool,
     /// In byte order.
     pub objects: Vec<ListedObject>,
@@ -93,7 +93,7 @@ pub fn list_objects(page: &ListPage, marker: &str, next_marker: Option<&str>) ->
 /// What version 2 adds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ListV2 {
-    /// Echo of the token this page was asked with.
+    /// Echo of the token this page was requested with.
     pub continuation_token: Option<String>,
     /// The next page's; `None` on the last.
     pub next_continuation_token: Option<String>,

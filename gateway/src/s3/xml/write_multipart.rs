@@ -64,7 +64,7 @@ pub struct ListParts {
     pub next_part_number_marker: u16,
     /// As capped.
     pub max_parts: u32,
-    /// More would follow.
+    /// Whether more pages follow.
     pub is_truncated: bool,
     /// Whether the key is percent-encoded.
     pub encodes_url: bool,
@@ -85,7 +85,7 @@ pub fn list_parts(answer: &ListParts) -> String {
     document.text("Bucket", &answer.bucket);
     match answer.encodes_url {
         true => document.name("Key", &answer.key, true),
-        // The client has named it.
+        // The client already knows the key.
         false => document.text("Key", &answer.key),
     }
     document.text("UploadId", &answer.upload_id);
@@ -159,7 +159,7 @@ pub struct ListMultipartUploads {
     pub max_uploads: u32,
     /// Whether names are percent-encoded.
     pub encodes_url: bool,
-    /// More would follow.
+    /// Whether more pages follow.
     pub is_truncated: bool,
     /// By key, then by the time they were begun.
     pub uploads: Vec<ListedUpload>,

@@ -35,7 +35,7 @@ pub struct DeleteOutcome {
     pub key: String,
     /// The version id as sent.
     pub version_id: Option<String>,
-    /// Gone, with the delete marker that was made or removed; or why not.
+    /// On success, the delete marker that was created or removed, if any; otherwise the error.
     pub result: Result<Option<String>, S3Error>,
 }
 
@@ -58,7 +58,7 @@ pub fn delete_objects(outcomes: &[DeleteOutcome], is_quiet: bool) -> String {
             }
             Err(error) => {
                 document.open("Error");
-                // Which of the keys is still there has to be certain.
+                // The client must know exactly which key was not deleted.
                 document.exact("Key", &outcome.key);
                 document.optional("VersionId", outcome.version_id.as_deref());
                 document.text("Code", error.code.as_str());
@@ -142,7 +142,7 @@ pub struct AttributesParts {
     pub next_part_number_marker: u16,
     /// As capped.
     pub max_parts: u32,
-    /// More would follow.
+    /// Whether more pages follow.
     pub is_truncated: bool,
     /// The page.
     pub parts: Vec<AttributesPart>,

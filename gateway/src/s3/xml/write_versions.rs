@@ -43,7 +43,7 @@ pub struct VersionsPage {
     pub key_marker: String,
     /// Echo.
     pub version_id_marker: String,
-    /// Where the next page begins: the last key or prefix, and the last version where it is one.
+    /// Where the next page begins: the last key or prefix, and the last version id, if the page ends with a version.
     pub next: Option<(String, Option<String>)>,
     /// Echo.
     pub delimiter: Option<String>,
@@ -51,7 +51,7 @@ pub struct VersionsPage {
     pub max_keys: u32,
     /// Whether names are percent-encoded.
     pub encodes_url: bool,
-    /// By key, those of a key from the newest to the oldest.
+    /// Sorted by key, then from newest to oldest.
     pub versions: Vec<ShownVersion>,
     /// In byte order.
     pub common_prefixes: Vec<String>,
