@@ -1,7 +1,7 @@
 //! The rate limits of buckets and access keys, each stored in its own record.
 //!
-//! Changing a bucket's limit raises the generation, and changing a key's raises the keys' epoch, so every gateway learns of it
-//! with the next request.
+//! Changing a bucket's limit raises its generation, so every gateway learns of it with the next request. Changing a key's limit
+//! raises the keys' epoch, which gateways notice within a second.
 
 use super::Catalog;
 use super::access_keys::{ATTEMPTS_MAX, register_name};

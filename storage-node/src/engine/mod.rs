@@ -267,7 +267,7 @@ impl Engine {
     /// # Errors
     /// `WritesClosed`, `Full`.
     pub async fn record_horizon(&self, horizon: Timestamp) -> Result<(), EngineError> {
-        // Not behind the reads that wait: writes wait for it.
+        // Skips the queue of reads: writes wait for it.
         self.on_a_thread(move |inner| inner.store.write_anchor(horizon))
             .await
     }
@@ -393,7 +393,7 @@ impl Engine {
     /// # Errors
     /// `Full`, `WritesClosed`, `Io`.
     pub async fn compact_once(&self, max_bytes: u64) -> Result<CompactReport, EngineError> {
-        // Not behind the reads that wait: a full disk takes no writes before it has made room.
+        // Skips the queue of reads: a full disk takes no writes before it has made room.
         self.on_a_thread(move |inner| {
             inner
                 .reclaimer
