@@ -64,6 +64,12 @@ pub struct Rotten {
 }
 
 impl Rotten {
+    /// The number of its segment.
+    #[must_use]
+    pub fn segment(&self) -> u64 {
+        self.at.position.segment
+    }
+
     /// Whether it starts within `place`.
     #[must_use]
     pub fn lies_in(&self, place: &BadPlace) -> bool {

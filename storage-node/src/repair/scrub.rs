@@ -14,7 +14,7 @@ use crate::engine::scrub::{BadPlace, Rotten, ScrubCursor};
 use crate::engine::{Engine, EngineError};
 use crate::replica::DiskReplica;
 use board::{Going, Kept, Next, UnderWay};
-use mend::Mending;
+use mend::{Mending, describe_unmended};
 use parking_lot::Mutex;
 use ringfort_coordinator::Coordinator;
 use ringfort_ring::id::DiskId;
@@ -231,9 +231,10 @@ impl Pass<'_> {
         self.found(lost).await?;
         self.check_anchor().await?;
         let doubt = self.read_index().await?;
+        let mut pinned = 0;
         if self.is_mending() {
             self.await_mended().await?;
-            self.leave_bad_segments().await?;
+            pinned = self.leave_bad_segments().await?;
         }
         if let Some(why) = doubt {
             self.under_way.pass.trouble = Some(if self.is_mending() {
@@ -246,13 +247,8 @@ impl Pass<'_> {
         }
         let left = self.under_way.pass.counts.unmended();
         if left > 0 && self.is_mending() && self.under_way.pass.trouble.is_none() {
-            self.under_way.pass.trouble = Some(match self.mending.hopeless(self.disk) {
-                0 => format!("{left} damaged places could not be repaired yet"),
-                hopeless => format!(
-                    "{left} damaged places could not be repaired yet. No other disk has {hopeless} of them, which are \
-                     chunks: those of unfinished writes disappear by themselves; objects that need the others cannot be read"
-                ),
-            });
+            let hopeless = self.mending.hopeless(self.disk).len() as u64;
+            self.under_way.pass.trouble = Some(describe_unmended(left, hopeless, pinned));
         }
         Ok(Going::On)
     }
@@ -420,7 +416,7 @@ impl Pass<'_> {
             if left < last {
                 (last, progress) = (left, Instant::now());
             }
-            if left == self.mending.hopeless(self.disk) {
+            if left == self.mending.hopeless(self.disk).len() {
                 tracing::error!(disk = %self.id, left, "no other disk has a copy of some damaged chunks");
                 return Ok(());
             }
@@ -438,8 +434,9 @@ impl Pass<'_> {
         }
     }
 
-    /// Empties and removes the segments that contain unidentifiable bytes, so that no later start runs into them.
-    async fn leave_bad_segments(&mut self) -> Result<(), EngineError> {
+    /// Empties and removes the segments that contain unidentifiable bytes, so that no later start runs into them. Returns
+    /// how many such places stay because their segment also holds a damaged chunk that no other disk has.
+    async fn leave_bad_segments(&mut self) -> Result<u64, EngineError> {
         const PIECE_BYTES: u64 = 16 << 20;
         /// Give up on emptying the segments after this many pieces without progress.
         const IDLE_MAX: u32 = 3;
@@ -460,17 +457,23 @@ impl Pass<'_> {
             self.show();
             self.pace(report.bytes_copied).await;
         }
+        let hopeless = self.mending.hopeless(self.disk);
+        let (mut pinned, mut stuck) = (0, BTreeSet::new());
         for (number, places) in bad_segments {
             if self.engine().segments_left(&[number]) == 0 {
                 self.under_way.pass.counts.mended += places;
+            } else if hopeless.iter().any(|chunk| chunk.segment() == number) {
+                pinned += places;
+            } else {
+                stuck.insert(number);
             }
         }
-        let left = self.engine().segments_left(&numbers);
-        if left > 0 {
+        if !stuck.is_empty() {
+            let left = stuck.len();
             self.under_way.pass.trouble =
                 Some(format!("{left} damaged segments could not be emptied yet"));
         }
-        Ok(())
+        Ok(pinned)
     }
 }
 

@@ -105,16 +105,15 @@ struct Pass {
 impl Pass {
     /// Whether nothing damaged is left but chunks that no other disk has. An acknowledged object has each of its chunks on a
     /// majority: these are of unfinished writes, and are deleted when they are old enough. After wrong clocks that takes as
-    /// long as the clocks were ahead.
+    /// long as the clocks were ahead. Until then, their segments cannot be removed, and keep other damage without live data.
     fn is_clean(&self) -> bool {
         let left = self.found.saturating_sub(self.mended);
         match &self.trouble {
             None => left == 0,
             Some(why) => {
+                let all_chunks = format!("No other disk has {left} of them, which are chunks");
                 left > 0
-                    && why.contains(&format!(
-                        "No other disk has {left} of them, which are chunks"
-                    ))
+                    && (why.contains(&all_chunks) || why.ends_with("disappear with these chunks"))
             }
         }
     }

@@ -2,7 +2,7 @@
 //! A node whose disk holds something that no other has.
 
 use super::ScrubPace;
-use crate::engine::{Caching, EngineOptions};
+use crate::engine::{Caching, EngineOptions, Mutation};
 use crate::node::{Node, NodeConfig};
 use crate::repair::join::tests::rot_nines;
 use crate::repair::{GarbagePace, JoinPace, SweepPace};
@@ -18,15 +18,16 @@ use ringfort_wire::environment::Environment;
 use ringfort_wire::id::{BucketId, ChunkId, ObjectKey, OperationId};
 use ringfort_wire::local::LocalTransport;
 use ringfort_wire::manifest::{BodyOwner, ChunkOwner, ChunkRef};
-use ringfort_wire::message::{StoreChunkReply, StoreChunkRequest};
+use ringfort_wire::message::{ScrubPass, StoreChunkReply, StoreChunkRequest};
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-const DATA: [u8; 5_000] = [9; 5_000];
-
-/// What a write left behind that broke off.
-async fn store_chunk(node: &Node) {
+/// Stores what an unfinished write leaves behind: a chunk whose id and data repeat this byte.
+async fn store_chunk(node: &Node, byte: u8) -> ChunkId {
+    let (id, data) = (ChunkId([byte; 16]), Bytes::from(vec![byte; 5_000]));
     let partition = PartitionId(0);
     let operation = OperationId {
         id: [4; 16],
@@ -40,9 +41,9 @@ async fn store_chunk(node: &Node) {
         partition,
         epoch: Epoch(1),
         chunk: ChunkRef {
-            id: ChunkId([8; 16]),
+            id,
             len: 5_000,
-            blake3: *blake3::hash(&DATA).as_bytes(),
+            blake3: *blake3::hash(&data).as_bytes(),
         },
         owner: ChunkOwner {
             bucket: BucketId([3; 16]),
@@ -51,14 +52,27 @@ async fn store_chunk(node: &Node) {
             owner: BodyOwner::Operation(operation),
         },
     };
-    let stored =
-        node.disks_open()[0].store_chunk(request, Bytes::from_static(&DATA), Caching::Keep);
+    let stored = node.disks_open()[0].store_chunk(request, data, Caching::Keep);
     assert_eq!(stored.await.unwrap(), StoreChunkReply::Stored);
+    id
 }
 
-/// Nothing can mend it, and to wait for that is of no use: the pass ends, and says so.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_rotten_chunk_that_no_other_disk_has_holds_no_scrub_up() {
+/// Makes the record of the chunk of sevens unrecognisable.
+#[allow(clippy::disallowed_methods, reason = "the test damages a segment")]
+fn rot_head_of_sevens(folder: &Path) {
+    for entry in std::fs::read_dir(folder).unwrap() {
+        let path = entry.unwrap().path();
+        let bytes = std::fs::read(&path).unwrap();
+        if let Some(data) = bytes.windows(64).position(|it| it == [7; 64]) {
+            let head = bytes[..data].windows(4).rposition(|it| it == b"RFr1");
+            let file = std::fs::File::options().write(true).open(&path).unwrap();
+            file.write_all_at(b"x", head.unwrap() as u64).unwrap();
+        }
+    }
+}
+
+/// The first scrub of a disk with a deleted chunk of sevens and a damaged chunk of nines, after `damage` to its folder.
+async fn first_scrub(damage: fn(&Path)) -> ScrubPass {
     let folder = tempfile::tempdir().unwrap();
     let (layouts, shown) = watch::channel(None);
     let (transport, environment) = (LocalTransport::new(), Environment::os());
@@ -90,8 +104,14 @@ async fn a_rotten_chunk_that_no_other_disk_has_holds_no_scrub_up() {
     let layout = Arc::new(layout(node.disks_open()[0].id()));
     node.disks_open()[0].adopt_layout(&layout).await.unwrap();
     layouts.send_replace(Some(layout));
-    store_chunk(&node).await;
+    let id = store_chunk(&node, 7).await;
+    let deleted = node.disks_open()[0]
+        .engine()
+        .submit(Mutation::DeleteChunk { id });
+    deleted.await.unwrap();
+    store_chunk(&node, 9).await;
     rot_nines(&folder.path().join("disk"));
+    damage(&folder.path().join("disk"));
 
     let options = CoordinatorOptions::default();
     let coordinator = Coordinator::new(transport.clone(), shown, environment, options);
@@ -104,12 +124,30 @@ async fn a_rotten_chunk_that_no_other_disk_has_holds_no_scrub_up() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    let last = tokio::select! {
+    tokio::select! {
         () = node.run(transport.clone(), Arc::new(coordinator), stops) => panic!("the node stopped"),
         // Only so that the test ends where the pass does not.
         last = tokio::time::timeout(Duration::from_secs(120), scrubbed) => last.expect("the scrub waits for nothing"),
-    };
+    }
+}
+
+/// Nothing can repair it, so waiting is pointless: the pass ends, and says so.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rotten_chunk_that_no_other_disk_has_holds_no_scrub_up() {
+    let last = first_scrub(|_| {}).await;
     assert_eq!((last.counts.rotten_chunks, last.counts.mended), (1, 0));
     let trouble = last.trouble.unwrap_or_default();
     assert!(trouble.contains("No other disk has 1"), "{trouble}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_scrub_names_the_chunk_that_keeps_a_damaged_segment() {
+    let last = first_scrub(rot_head_of_sevens).await;
+    assert_eq!((last.counts.found(), last.counts.mended), (2, 0));
+    let trouble = last.trouble.unwrap_or_default();
+    assert!(trouble.contains("No other disk has 1"), "{trouble}");
+    assert!(
+        trouble.ends_with("disappear with these chunks"),
+        "{trouble}"
+    );
 }

@@ -65,13 +65,13 @@ impl Mending {
         self.open.len()
     }
 
-    /// How many damaged chunks no other replica has; waiting for them is pointless.
-    pub(super) fn hopeless(&self, disk: &DiskReplica) -> usize {
+    /// The damaged chunks that no other replica has; waiting for them is pointless.
+    pub(super) fn hopeless(&self, disk: &DiskReplica) -> Vec<&Rotten> {
         let is_hopeless = |rotten: &&Rotten| match &rotten.record {
             RottenRecord::Chunk { id } => disk.is_nowhere_else(*id),
             RottenRecord::Row { .. } | RottenRecord::Fact => false,
         };
-        self.open.iter().filter(is_hopeless).count()
+        self.open.iter().filter(is_hopeless).collect()
     }
 
     /// Makes one attempt to repair each open record.
@@ -137,4 +137,20 @@ impl Mending {
         counts.mended += (before - self.open.len()) as u64;
         Ok(())
     }
+}
+
+/// Tells the operator what is `left`. Of that, `hopeless` are chunks without another copy, and `pinned` are places without live
+/// data in the segments of these chunks.
+pub(super) fn describe_unmended(left: u64, hopeless: u64, pinned: u64) -> String {
+    let mut text = format!("{left} damaged places could not be repaired yet");
+    if hopeless > 0 {
+        text += &format!(
+            ". No other disk has {hopeless} of them, which are chunks: those of unfinished writes disappear by themselves; \
+             objects that need the others cannot be read"
+        );
+    }
+    if pinned > 0 && left == hopeless + pinned {
+        text += ". The remaining places hold no data, and disappear with these chunks";
+    }
+    text
 }
