@@ -114,6 +114,8 @@ fn a_bucket_full_of_deleted_keys_can_be_removed() {
             let deleted = status(&mut client, 0, Method::DELETE, &key).await;
             assert_eq!(deleted, StatusCode::NO_CONTENT);
         }
+        // Otherwise garbage collection would drop the rows during the first scan.
+        cluster.world.network.lose_answers("SurveyTombstones");
         cluster.world.network.list_slowly();
         // At the first try.
         let removal = client.ask(0, Request::new(Method::DELETE, "/bucket"));
