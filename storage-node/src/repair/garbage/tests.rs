@@ -24,7 +24,7 @@ use ringfort_wire::local::LocalTransport;
 use ringfort_wire::manifest::{
     BodyList, BodyOwner, BodyPlace, KeyState, ObjectHead, OpenUpload, PartHead, PartState,
 };
-use ringfort_wire::message::{Request, Response};
+use ringfort_wire::message::{PingRequest, Request, Response};
 use ringfort_wire::transport::{BoxFuture, Lane, Transport};
 use std::ops::Deref;
 use std::sync::Arc;
@@ -194,7 +194,21 @@ impl Collected {
             done,
             Proposed::Written { .. } | Proposed::AlreadyDone { .. }
         ));
+        self.await_all_replicas(row).await;
         Ok(())
+    }
+
+    /// A write returns at a majority. This waits for the other replicas too, unless they are unreachable.
+    async fn await_all_replicas(&self, row: &RowKey) {
+        let ballot = |disk: &DiskReplica| disk.engine().row(row).unwrap().map(|it| it.ballot);
+        let written = self.disks().iter().filter_map(ballot).max();
+        for (node, disk) in self.nodes.iter().zip(self.disks()) {
+            let ping = self.coordinator().ask_node(node.id(), PingRequest {});
+            let is_reachable = ping.await.is_ok();
+            while is_reachable && ballot(&disk) < written {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+        }
     }
 
     async fn put(&self, bucket: BucketRef, key: &str, bytes: &[u8]) {
@@ -261,6 +275,7 @@ impl Collected {
             .coordinator()
             .propose(BUCKET, &part, &operation, decide);
         stored.await.unwrap();
+        self.await_all_replicas(&part).await;
         part
     }
 

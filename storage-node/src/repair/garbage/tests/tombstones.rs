@@ -8,11 +8,12 @@ async fn old_tombstones_go_from_all_replicas_and_what_they_hid_stays_away() {
     for n in 0..20 {
         cluster.put(BUCKET, &format!("k{n}"), b"value").await;
     }
-    // On a majority by now, not on every disk.
     let first_key = row(BUCKET.id, "k0");
-    let mut disks = cluster.disks().into_iter();
-    let first = disks.find_map(|disk| disk.engine().row(&first_key).unwrap());
-    let first = first.unwrap();
+    let first = cluster.disks()[0]
+        .engine()
+        .row(&first_key)
+        .unwrap()
+        .unwrap();
     for n in 0..19 {
         cluster.delete(BUCKET, &format!("k{n}")).await;
     }
