@@ -238,8 +238,10 @@ def test_flipped_bits_are_found_and_mended_by_one_scrub(own_cluster):
     assert seen[0]["found"] > 0 and seen[0]["mended"] == 0, seen
     for thread in threads:
         thread.start()
-    first = admin(cluster, "scrub", "--wait")
-    stop.set()
+    try:
+        first = admin(cluster, "scrub", "--wait")
+    finally:
+        stop.set()
     for thread in threads:
         thread.join()
     assert not wrong, wrong[:10]

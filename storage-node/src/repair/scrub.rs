@@ -452,8 +452,9 @@ impl Pass<'_> {
         let mut idle = 0;
         while self.engine().segments_left(&numbers) > 0 && idle < IDLE_MAX {
             let report = self.engine().compact_once(PIECE_BYTES).await?;
-            let is_done = report.bytes_copied + report.bytes_freed > 0;
-            idle = if is_done { 0 } else { idle + 1 };
+            // Repeating a segment's removals takes pieces that neither copy nor free anything.
+            let is_busy = report.has_more || report.bytes_copied + report.bytes_freed > 0;
+            idle = if is_busy { 0 } else { idle + 1 };
             self.show();
             self.pace(report.bytes_copied).await;
         }
