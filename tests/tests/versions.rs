@@ -114,14 +114,18 @@ fn a_client_that_deletes_each_page_sees_every_version() {
 fn removed_newer_versions_slow_down_neither_removals_nor_listings() {
     on_cluster(5, async |cluster| {
         let (mut client, kept) = with_versions(&cluster, 1).await;
-        // Tombstones stay while a replica is away, and a request has time for ten of them.
+        // Tombstones stay while a replica is away.
         cluster.machines[2].lock().crash(false);
         cluster.world.network.list_slowly();
         for round in 0..16 {
             let mut two = [put(&mut client).await, put(&mut client).await];
             two.rotate_left(round % 2);
             for id in two {
+                let began = tokio::time::Instant::now();
                 remove(&mut client, &id.unwrap()).await;
+                // Simulated time: each row that a listing examines takes a second.
+                let rows = began.elapsed().as_secs();
+                assert!(rows < 10, "round {round} examined {rows} rows");
             }
         }
         assert_eq!(page(&mut client, None).await, (kept, None));
