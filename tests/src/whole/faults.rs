@@ -95,7 +95,7 @@ impl Fault {
         all.find(|one| format!("{one:?}") == name)
     }
 
-    /// Whether it is drawn with the others. `Settings` draws resizes and classes apart; the rest come by `--fault` alone.
+    /// Whether it is drawn with the others. `Settings` draws the rest separately.
     pub(super) fn is_drawn(self) -> bool {
         !matches!(
             self,

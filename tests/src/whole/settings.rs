@@ -26,6 +26,10 @@ pub const DISK_BYTES: u64 = 1 << 30;
 const RESIZES: u64 = 0x7265_7369_7a65;
 /// The same for the draw about versions.
 const VERSIONS: u64 = 0x7665_7273;
+/// For the draw about clocks that are far off.
+const FAR_CLOCKS: u64 = 0x63_6c6f_636b;
+/// For the draw about damage to small files.
+const FLIPS: u64 = 0x666c_6970;
 /// And for the draw about storage classes.
 const CLASSES: u64 = 0x63_6c61_7373;
 /// The storage class that clients use in seeds that define it.
@@ -121,9 +125,14 @@ impl Settings {
                 faults.extend([*fault].repeat(random.index(3) + 1));
             }
         }
-        // Not by itself yet, only by `--fault Rot`: a chunk that nothing names, left on one disk alone, stays there for ever
-        // when its record rots, and the cluster never comes to rest.
-        faults.retain(|fault| *fault != Fault::Rot);
+        if Random::new(mix(seed ^ FAR_CLOCKS)).chance(120) {
+            faults.extend([Fault::ClocksFar; 3]);
+        }
+        // Its check is that no disk is given up, which does not hold beside faults that destroy data.
+        let destroys = faults.iter().any(|fault| fault.destroys());
+        if !destroys && Random::new(mix(seed ^ FLIPS)).chance(400) {
+            faults.extend([Fault::FlippedBit; 3]);
+        }
         // Partitions move only where there is a place to go.
         let nodes: &[u8] = match faults.contains(&Fault::Reweighed) {
             true => &[4, 4, 5],

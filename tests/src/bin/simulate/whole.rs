@@ -1,6 +1,7 @@
 //! `simulate --whole`: many seeds of the real code, on all cores. `--fault NAME`, also several times: these go wrong, in
 //! the place of those that the seeds say.
 
+use parking_lot::Mutex;
 use ringfort_tests::whole::faults::{Fault, Happened};
 use ringfort_tests::whole::many::{CHILD, child, kept, run_seed};
 use ringfort_tests::whole::mutation::Mutation;
@@ -14,6 +15,8 @@ use std::time::Instant;
 
 /// Of so many seeds one is run twice: its trace must be the same.
 const TWICE_EVERY: usize = 8;
+/// A long run reports its progress after this many seeds.
+const PROGRESS_EVERY: u64 = 500;
 
 struct Arguments {
     seeds: u64,
@@ -21,9 +24,10 @@ struct Arguments {
     bias: Bias,
 }
 
-/// What the seeds of one worker came to.
+/// Totals over all seeds.
 #[derive(Default)]
 struct Sums {
+    seeds: u64,
     broken: u64,
     twice: u64,
     events: u64,
@@ -34,6 +38,7 @@ struct Sums {
     lost: u64,
     layouts: u64,
     lasted_ms: u64,
+    /// In how many seeds each fault happened.
     faults: Happened,
     asked: Asked,
 }
@@ -118,25 +123,28 @@ fn run_many(arguments: &Arguments) -> ExitCode {
     seeds.extend(arguments.first..arguments.first + arguments.seeds);
     let next = AtomicUsize::new(0);
     let workers = std::thread::available_parallelism().map_or(1, usize::from);
-    let all = std::thread::scope(|scope| {
-        let work = || {
-            let mut sums = Sums::default();
-            loop {
-                let place = next.fetch_add(1, Ordering::Relaxed);
-                let Some(seed) = seeds.get(place).copied() else {
-                    return sums;
-                };
-                let is_twice = place.is_multiple_of(TWICE_EVERY);
-                judge(&binary, (seed, &arguments.bias), is_twice, &mut sums);
+    let all = Mutex::new(Sums::default());
+    let work = || {
+        loop {
+            let place = next.fetch_add(1, Ordering::Relaxed);
+            let Some(seed) = seeds.get(place).copied() else {
+                return;
+            };
+            let is_twice = place.is_multiple_of(TWICE_EVERY);
+            let (report, is_broken) = judge(&binary, (seed, &arguments.bias), is_twice);
+            let mut all = all.lock();
+            all.count(&report, is_twice, is_broken);
+            if all.seeds.is_multiple_of(PROGRESS_EVERY) {
+                eprintln!("{} done, {} broken", all.seeds, all.broken);
             }
-        };
-        let threads: Vec<_> = (0..workers).map(|_| scope.spawn(work)).collect();
-        let joined = threads.into_iter().map(std::thread::ScopedJoinHandle::join);
-        joined.fold(Sums::default(), |mut all, sums| {
-            all.add(&sums.expect("a worker without a panic"));
-            all
-        })
+        }
+    };
+    std::thread::scope(|scope| {
+        for _ in 0..workers {
+            scope.spawn(work);
+        }
     });
+    let all = all.into_inner();
     let seconds = began.elapsed().as_secs_f64();
     println!(
         "{} seeds from {}, and {kept} that once found something, {} of them run twice: {} broken; {seconds:.1} s, \
@@ -145,7 +153,7 @@ fn run_many(arguments: &Arguments) -> ExitCode {
         arguments.first,
         all.twice,
         all.broken,
-        super::count(u64::try_from(seeds.len()).unwrap_or(0)) / seconds,
+        super::count(all.seeds) / seconds,
     );
     println!(
         "{} operations ({} writes acknowledged, {} of unknown outcome), {} messages ({} lost), {} layouts, {} events, \
@@ -159,15 +167,16 @@ fn run_many(arguments: &Arguments) -> ExitCode {
         all.events,
         all.lasted_ms / 1_000,
     );
-    println!("{:?}", all.asked);
-    println!("{:?}", all.faults);
+    println!("operations by kind: {:?}", all.asked);
+    println!("seeds by fault: {:?}", all.faults);
     match all.broken {
         0 => ExitCode::SUCCESS,
         _ => ExitCode::FAILURE,
     }
 }
 
-fn judge(binary: &Path, (seed, bias): (u64, &Bias), is_twice: bool, sums: &mut Sums) {
+/// Runs a seed and prints what it breaks. Returns its report, and whether it failed.
+fn judge(binary: &Path, (seed, bias): (u64, &Bias), is_twice: bool) -> (Report, bool) {
     let report = run_seed(binary, seed, bias);
     let mut is_broken = !report.violations.is_empty();
     // Idle clients break no promise, so such a run would pass without testing anything.
@@ -175,21 +184,17 @@ fn judge(binary: &Path, (seed, bias): (u64, &Bias), is_twice: bool, sums: &mut S
         println!("seed {seed}: the clients performed no operations");
         is_broken = true;
     }
-    if is_twice {
-        sums.twice += 1;
-        if run_seed(binary, seed, bias) != report {
-            println!("seed {seed}: two runs differ");
-            is_broken = true;
-        }
+    if is_twice && run_seed(binary, seed, bias) != report {
+        println!("seed {seed}: two runs differ");
+        is_broken = true;
     }
-    sums.broken += u64::from(is_broken);
     for (promise, excerpt) in &report.violations {
         println!("seed {seed}: {promise}");
         for line in excerpt {
             println!("    {line}");
         }
     }
-    sums.count(&report);
+    (report, is_broken)
 }
 
 /// Which lies are seen, and after how many seeds.
@@ -232,7 +237,10 @@ fn first_caught(binary: &Path, arguments: &Arguments, lie: Mutation) -> Option<(
 }
 
 impl Sums {
-    fn count(&mut self, report: &Report) {
+    fn count(&mut self, report: &Report, is_twice: bool, is_broken: bool) {
+        self.seeds += 1;
+        self.twice += u64::from(is_twice);
+        self.broken += u64::from(is_broken);
         self.events += report.events;
         self.operations += report.operations;
         self.acknowledged += report.acknowledged;
@@ -241,29 +249,10 @@ impl Sums {
         self.lost += report.messages.1;
         self.layouts += report.layouts;
         self.lasted_ms += report.lasted_ms;
-        for (fault, times) in &report.faults {
-            *self.faults.entry(*fault).or_default() += times;
+        for fault in report.faults.keys() {
+            *self.faults.entry(*fault).or_default() += 1;
         }
         for (kind, times) in &report.asked {
-            *self.asked.entry(kind.clone()).or_default() += times;
-        }
-    }
-
-    fn add(&mut self, other: &Self) {
-        self.broken += other.broken;
-        self.twice += other.twice;
-        self.events += other.events;
-        self.operations += other.operations;
-        self.acknowledged += other.acknowledged;
-        self.unknown += other.unknown;
-        self.messages += other.messages;
-        self.lost += other.lost;
-        self.layouts += other.layouts;
-        self.lasted_ms += other.lasted_ms;
-        for (fault, times) in &other.faults {
-            *self.faults.entry(*fault).or_default() += times;
-        }
-        for (kind, times) in &other.asked {
             *self.asked.entry(kind.clone()).or_default() += times;
         }
     }
