@@ -35,6 +35,9 @@ const MARK_BYTES: usize = 4;
 const MINUTE_MS: u64 = 60_000;
 /// RFC 5280, 4.1.2.5: the date that means "never expires".
 const NEVER: (i32, u8, u8) = (9999, 12, 31);
+/// What to do about a folder whose key is not that of its certificate.
+const MIXED_FILES: &str = "authority.key is not the key of authority.crt, so this node cannot admit members: copy both files \
+    from a backup or from another node of the control set, and restart the node";
 
 /// The authority: its key, its certificate, its cluster.
 pub struct Authority {
@@ -100,8 +103,11 @@ impl Authority {
     /// Signs the key of a request (PKCS #10, DER) under a name. Returns the certificate as DER.
     ///
     /// # Errors
-    /// If the request is not one, or is not signed by its own key.
+    /// If the request is not one, or is not signed by its own key; or if the authority's key and certificate do not match.
     pub fn issue(&self, request: &[u8], id: NodeId, role: Role) -> Result<Vec<u8>, IdentityError> {
+        // Nobody would trust the certificate, and the applicant's token would be used up.
+        check_pair(self.issuer.key(), &self.certificate)
+            .map_err(|_| IdentityError::Malformed(MIXED_FILES.to_owned()))?;
         let request = read_request(request)?;
         let name = Name {
             id,
@@ -215,6 +221,9 @@ impl Authority {
 
     /// Loads the authority from a folder. `None` if there is none.
     ///
+    /// A key that does not match the certificate is only logged, because a node serves its data without the authority. Such an
+    /// authority issues nothing.
+    ///
     /// # Errors
     /// If a file cannot be read, or is malformed.
     pub fn load(folder: &Path) -> Result<Option<Self>, IdentityError> {
@@ -232,6 +241,9 @@ impl Authority {
             .ok_or_else(|| malformed(&key_path, "the private key is missing".to_owned()))?;
         let key = KeyPair::from_pem(&key)
             .map_err(|error| malformed(&key_path, format!("not a private key: {error}")))?;
+        if check_pair(&key, &certificate).is_err() {
+            tracing::error!(folder = %folder.display(), "{MIXED_FILES}");
+        }
         Self::of(key, certificate).map(Some)
     }
 }
@@ -315,6 +327,19 @@ mod tests {
         let identity =
             crate::identity::Identity::new(key, certificate, authority.certificate().to_vec());
         assert_eq!(identity.unwrap().name().id, id);
+    }
+
+    #[test]
+    fn mixed_files_load_but_issue_nothing_and_say_what_to_do() {
+        let folder = tempfile::tempdir().unwrap();
+        let authority = Authority::create(CLUSTER).unwrap();
+        authority.save(folder.path()).unwrap();
+        let other_key = Authority::create(CLUSTER).unwrap().key_pem();
+        write_private(&folder.path().join(KEY_FILE), other_key.as_bytes()).unwrap();
+        let mixed = Authority::load(folder.path()).unwrap().unwrap();
+        let request = NodeKey::generate().unwrap().signing_request().unwrap();
+        let issued = mixed.issue(&request, NodeId([4; 16]), Role::Node);
+        assert_eq!(issued.unwrap_err().to_string(), MIXED_FILES);
     }
 
     #[test]
