@@ -117,15 +117,18 @@ async fn account_unless_last(catalog: &Catalog, id: &str) -> Result<String, Prob
     let is_lasting =
         |key: &AccessKey| key.role == Role::Admin && key.buckets.is_none() && key.terms.are_plain();
     let keys = catalog.list_keys().await?;
-    if keys.iter().all(|key| (key.id == id) == is_lasting(key)) {
+    let Some(key) = keys.iter().find(|key| key.id == id) else {
+        // The change that follows reports the unknown key.
+        return Ok(String::new());
+    };
+    if is_lasting(key) && !keys.iter().any(|other| other.id != id && is_lasting(other)) {
         return Err(ProblemAnswer::new(
             StatusCode::CONFLICT,
             "LastAdminKey",
             "this is the last key with the role admin and without a list of buckets: create another one first, with `ringfort key create --role admin`",
         ));
     }
-    let key = keys.into_iter().find(|key| key.id == id);
-    Ok(key.map(|key| key.owner).unwrap_or_default())
+    Ok(key.owner.clone())
 }
 
 fn check_terms(terms: &KeyTerms, now_ms: u64) -> Result<(), ProblemAnswer> {

@@ -19,3 +19,13 @@ async fn the_last_key_that_can_do_everything_stays() {
     make(None).await;
     assert!(account_unless_last(&catalog, &all).await.is_ok());
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_unknown_key_is_not_the_last_one_where_no_key_can_do_everything() {
+    let catalog = OneNode::default().catalog();
+    let unknown = "RFAAAAAAAAAAAAAAAAAA";
+    assert!(account_unless_last(&catalog, unknown).await.is_ok());
+    let reader = NewKey::drawn(Role::ReadOnly);
+    catalog.create_key(reader).await.unwrap();
+    assert!(account_unless_last(&catalog, unknown).await.is_ok());
+}
