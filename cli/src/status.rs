@@ -6,6 +6,7 @@ use crate::layout_wait;
 use crate::remote::{AdminArgs, bytes, moment, print_json, print_table, span};
 use clap::Args;
 use ringfort_admin::health::{ControlState, ReplicationState};
+use ringfort_admin::layout::LayoutPlan;
 use ringfort_admin::message::{ClusterStatus, DiskState, NodeState};
 use std::process::ExitCode;
 
@@ -25,14 +26,19 @@ pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, Failure> {
     } else {
         print_status(&status);
         let left = layout_wait::left(&client).await;
-        if let Some(left) = left.ok().filter(|left| left.replicas > 0) {
-            anstream::println!("\n{}", layout_wait::in_words(&left));
+        if let Some(line) = left.ok().as_ref().and_then(still_to_move) {
+            anstream::println!("\n{line}");
         }
     }
     Ok(match status.is_ready {
         true => ExitCode::SUCCESS,
         false => ExitCode::from(FAILED),
     })
+}
+
+/// What is left to move, if anything. Between two waves, "0 moving" alone would look like the end.
+fn still_to_move(left: &LayoutPlan) -> Option<String> {
+    (left.replicas > 0).then(|| layout_wait::in_words(left))
 }
 
 fn print_status(status: &ClusterStatus) {
@@ -305,6 +311,38 @@ fn disk_row(node: &NodeState, disk: &DiskState) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ringfort_admin::layout::Evenness;
+
+    #[test]
+    fn what_is_left_to_move_is_told_until_nothing_is() {
+        let even = Evenness {
+            off_weight: 0,
+            off_share: 0,
+            nodes: 3,
+            zones: 1,
+            zones_possible: 1,
+            incomplete: 0,
+        };
+        let left = |partitions, replicas| LayoutPlan {
+            version: 1,
+            partitions,
+            replicas,
+            replicas_least: replicas,
+            replica_bytes: 0,
+            bytes: 0,
+            busiest_node_bytes: 0,
+            node_bytes_per_s: 1,
+            seconds: 0,
+            before: even,
+            after: even,
+            disks: Vec::new(),
+            warnings: Vec::new(),
+        };
+        let line = still_to_move(&left(1633, 1700)).unwrap_or_default();
+        let told = "1633 partitions still have to move: 1700 replicas";
+        assert!(line.starts_with(told), "{line}");
+        assert_eq!(still_to_move(&left(0, 0)), None);
+    }
 
     #[test]
     fn a_cluster_that_is_only_uncompared_is_not_called_unreplicated() {
