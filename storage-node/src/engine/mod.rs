@@ -330,18 +330,13 @@ impl Engine {
         let counters = &store.counters;
         let index_doubt = store.index_doubt.lock().clone();
         let state = store.state.read();
-        let live_bytes = state.segments.values().map(|it| it.live_bytes).sum();
-        let written: u64 = state
-            .segments
-            .values()
-            .map(|it| it.end.saturating_sub(segment::file::HEADER_LEN))
-            .sum();
+        let totals = state.segments.totals();
         EngineStats {
             rows: state.counts.objects,
             parts: state.counts.parts,
             chunks: state.counts.chunks,
-            live_bytes,
-            garbage_bytes: written.saturating_sub(live_bytes),
+            live_bytes: totals.live_bytes,
+            garbage_bytes: totals.written_bytes.saturating_sub(totals.live_bytes),
             segments: state.segments.len() as u64,
             free_bytes: counters.free_bytes.load(Ordering::Relaxed),
             total_bytes: counters.total_bytes.load(Ordering::Relaxed),

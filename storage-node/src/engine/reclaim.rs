@@ -171,9 +171,9 @@ impl Reclaimer {
                     let work = Work::Unlink;
                     *cursor = Some(Cursor { work, ..at });
                     report.bytes_freed = self.unlink(&segment)?;
-                } else if let Some(segment) = self.store.state.write().segments.get_mut(at.segment)
-                {
-                    segment.is_damaged = true;
+                } else {
+                    let mut state = self.store.state.write();
+                    state.segments.change(at.segment, |it| it.is_damaged = true);
                 }
                 *cursor = None;
                 report.has_more = self.choose().is_some();
@@ -268,9 +268,8 @@ impl Reclaimer {
 
     /// Flags a segment with unparsable bytes. They may have been removals, which are repeated before it is deleted.
     fn suspect(&self, number: u64) {
-        if let Some(segment) = self.store.state.write().segments.get_mut(number) {
-            segment.is_to_be_left = true;
-        }
+        let mut state = self.store.state.write();
+        state.segments.change(number, |it| it.is_to_be_left = true);
     }
 
     fn live_records_left(&self, number: u64) -> Result<Vec<Rot>, EngineError> {
@@ -324,10 +323,10 @@ impl Reclaimer {
     fn unlink(&self, segment: &SegmentFile) -> Result<u64, EngineError> {
         {
             let mut state = self.store.state.write();
-            if let Some(state) = state.segments.get_mut(segment.number) {
+            state.segments.change(segment.number, |state| {
                 // Its removals are copied or obsolete, so from this checkpoint on the file is not reported as missing.
                 state.live_bytes = 0;
-            }
+            });
         }
         self.checkpointer.run_one()?;
         let freed = segment

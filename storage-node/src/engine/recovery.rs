@@ -406,10 +406,10 @@ impl Opening {
                 end = seal().map_err(io_failure("seal a segment"))?;
             }
             let mut state = self.store.state.write();
-            if let Some(state) = state.segments.get_mut(segment.number) {
+            state.segments.change(segment.number, |state| {
                 state.end = end;
                 state.is_sealed = true;
-            }
+            });
         }
         Ok(())
     }

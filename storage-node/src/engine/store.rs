@@ -161,22 +161,22 @@ impl State {
     }
 
     fn add_live(&mut self, location: &Location) {
-        if let Some(segment) = self.segments.get_mut(location.position.segment) {
+        self.segments.change(location.position.segment, |segment| {
             segment.live_bytes += location.record_len();
-        }
+        });
     }
 
     fn add_removal(&mut self, location: &Location) {
         self.add_live(location);
-        if let Some(segment) = self.segments.get_mut(location.position.segment) {
+        self.segments.change(location.position.segment, |segment| {
             segment.removal_bytes += location.record_len();
-        }
+        });
     }
 
     fn take_live(&mut self, location: &Location) {
-        if let Some(segment) = self.segments.get_mut(location.position.segment) {
+        self.segments.change(location.position.segment, |segment| {
             segment.live_bytes = segment.live_bytes.saturating_sub(location.record_len());
-        }
+        });
     }
 
     fn set_row(
@@ -490,9 +490,9 @@ impl Store {
     pub(crate) fn set_applied(&self, end: Position) {
         let mut state = self.state.write();
         state.applied = state.applied.max(end);
-        if let Some(segment) = state.segments.get_mut(end.segment) {
+        state.segments.change(end.segment, |segment| {
             segment.end = segment.end.max(end.offset);
-        }
+        });
     }
 
     /// Handles a failed write that touched no acknowledged data: a full disk or a transient error refuses only this change, and

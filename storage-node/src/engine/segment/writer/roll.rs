@@ -108,11 +108,11 @@ impl Writer {
         let end = write_seal(segment, self.offset, self.next_sequence, synced);
         let end = end.map_err(|error| self.store.refuse("seal a segment", &error))?;
         let mut state = self.store.state.write();
-        if let Some(state) = state.segments.get_mut(segment.number) {
+        state.segments.change(segment.number, |state| {
             state.is_sealed = true;
             state.end = end;
             state.file = Arc::new(segment.to_read(&self.store.files));
-        }
+        });
         Ok(())
     }
 }
