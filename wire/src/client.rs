@@ -169,7 +169,8 @@ impl TcpTransport {
         self.enter(&mut self.book.write(), node, address, false);
     }
 
-    /// Asks whichever node of the cluster answers at an address, over a dedicated connection.
+    /// Asks whichever node of the cluster answers at an address. A handshake costs far more than a call, so it uses an open
+    /// connection to that address if one has room, and otherwise a dedicated one.
     pub fn ask(
         &self,
         address: &str,
@@ -177,19 +178,34 @@ impl TcpTransport {
         deadline: Duration,
     ) -> BoxFuture<Result<(NodeId, Response), CallError>> {
         let deadline = Instant::now() + deadline;
+        let open = self.open_at(address);
         let dialler = self.dialler(address, None, Lane::Metadata);
         let connect_max = self.options.connect_max;
         Box::pin(async move {
             let exchange = async {
-                let (connection, node) = timeout(connect_max, dialler.dial())
-                    .await
-                    .unwrap_or_else(|_| Err(broken("connecting took too long")))?;
+                let (connection, node) = match open {
+                    Some(open) => open,
+                    None => timeout(connect_max, dialler.dial())
+                        .await
+                        .unwrap_or_else(|_| Err(broken("connecting took too long")))?,
+                };
                 let (response, _) = connection.call(request, Payload::new(), deadline).await?;
                 Ok((node, response))
             };
             timeout_at(deadline, exchange)
                 .await
                 .unwrap_or(Err(CallError::TimedOut))
+        })
+    }
+
+    /// An open metadata connection to an address that is not busy, and the node at its other end.
+    fn open_at(&self, address: &str) -> Option<(Connection, NodeId)> {
+        let book = self.book.read();
+        let mut there = book.nodes.iter().filter(|(_, it)| *it.address == *address);
+        there.find_map(|(id, node)| {
+            let slots = &node.pools[Lane::Metadata as usize].slots;
+            let mut open = slots.iter().filter_map(Slot::open);
+            Some((open.find(|it| !it.is_busy())?, *id))
         })
     }
 

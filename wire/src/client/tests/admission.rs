@@ -89,6 +89,32 @@ async fn any_node_of_the_cluster_answers_at_an_address_and_says_who_it_is() {
     assert_unreachable(&answer);
 }
 
+#[tokio::test]
+async fn asking_at_an_address_needs_no_handshake_if_a_connection_is_open() {
+    let authority = authority();
+    let served = Served::start(identity(&authority, A, Role::Node), Echo::shared()).await;
+    // A relay in front of the node counts the connections.
+    let relay = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = relay.local_addr().unwrap().to_string();
+    let connections = Arc::new(AtomicUsize::new(0));
+    let (counted, behind) = (Arc::clone(&connections), served.address);
+    tokio::spawn(async move {
+        while let Ok((mut near, _)) = relay.accept().await {
+            counted.fetch_add(1, Ordering::Relaxed);
+            let mut far = TcpStream::connect(behind).await.unwrap();
+            tokio::spawn(async move { tokio::io::copy_bidirectional(&mut near, &mut far).await });
+        }
+    });
+    let member = transport(&authority, &served);
+    member.set_address(A, &address);
+    assert_eq!(member.ask(&address, ping(), LONG).await, Ok((A, pong())));
+    let sent = member.send(A, Lane::Metadata, ping(), Payload::new(), LONG);
+    sent.await.unwrap();
+    assert_eq!(connections.load(Ordering::Relaxed), 2);
+    assert_eq!(member.ask(&address, ping(), LONG).await, Ok((A, pong())));
+    assert_eq!(connections.load(Ordering::Relaxed), 2);
+}
+
 /// The first release says nothing of levels in its hello and its welcome, and may be connected when the level rises: then it
 /// could write over what it cannot read, or be counted on for what it does not keep.
 #[tokio::test]
