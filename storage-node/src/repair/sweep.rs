@@ -14,7 +14,7 @@ use super::sweep_board::SweepProgress;
 use crate::replica::DiskReplica;
 use ringfort_coordinator::Coordinator;
 use ringfort_ring::id::{DiskId, Epoch, NodeId, PartitionId};
-use ringfort_ring::layout::Layout;
+use ringfort_ring::layout::{Layout, Member, Row};
 use ringfort_ring::merkle::Leaves;
 use ringfort_ring::quorum::Replica;
 use ringfort_wire::environment::Environment;
@@ -192,9 +192,9 @@ pub(crate) async fn sweep_disk(
     let mut report = SweepReport::default();
     for (neighbour, pairs) in comparisons.0 {
         let Some(node) = layout.node_of(neighbour).map(|node| node.id) else {
+            progress.advance(pairs.len());
             continue;
         };
-        let pair_count = pairs.len();
         let differing = sweeper
             .differing(disk, node, &pairs, takes_all, &mut report)
             .await;
@@ -208,42 +208,51 @@ pub(crate) async fn sweep_disk(
                 report.failed += 1;
             }
         }
-        progress.advance(pair_count);
+        progress.advance(pairs.len());
     }
     report
 }
 
-/// A disk's partitions, grouped by the member that follows it in each.
+/// A disk's partitions, grouped by the member that follows it in each. Every disk reads all rows in every sweep, so they are read
+/// in place.
 fn neighbours(disk: DiskId, layout: &Layout) -> BTreeMap<DiskId, Vec<Pair>> {
     let mut found: BTreeMap<DiskId, Vec<Pair>> = BTreeMap::new();
-    for number in 0..layout.partition_count() {
-        let partition = PartitionId(number);
-        let (Some(row), Some(rule)) = (layout.row(partition), layout.rule(partition)) else {
-            continue;
-        };
-        let members = rule.members();
-        let Some(at) = members.iter().position(|one| one.disk == disk) else {
-            continue;
-        };
-        let (Some(mine), Some(theirs)) = (
-            members.get(at).copied(),
-            members.get((at + 1) % members.len()).copied(),
-        ) else {
-            continue;
-        };
-        // A new member is still copying, so comparing with it is meaningless.
-        let newcomers = rule.newcomers();
-        let is_settled = ![mine, theirs].iter().any(|one| newcomers.contains(one));
-        if theirs.disk != disk && is_settled {
-            found.entry(theirs.disk).or_default().push(Pair {
-                partition,
+    let index = layout.disk(disk).and_then(|(at, _)| u16::try_from(at).ok());
+    let Some(index) = index else {
+        return found;
+    };
+    for (number, row) in (0_u32..).zip(&layout.rows) {
+        if let Some((mine, theirs)) = compared_in(row, index)
+            && let Some(neighbour) = layout.disks.get(usize::from(theirs.disk))
+        {
+            found.entry(neighbour.id).or_default().push(Pair {
+                partition: PartitionId(number),
                 epoch: row.epoch,
-                mine,
-                theirs,
+                mine: Replica {
+                    disk,
+                    joined: mine.joined,
+                },
+                theirs: Replica {
+                    disk: neighbour.id,
+                    joined: theirs.joined,
+                },
             });
         }
     }
     found
+}
+
+/// The member of a row on the disk with that index, and the member that follows it. New members come last in the ring. They are
+/// still copying, so comparing with them is meaningless.
+fn compared_in(row: &Row, disk: u16) -> Option<(&Member, &Member)> {
+    let settled = row.deciders();
+    let at = settled.iter().position(|member| member.disk == disk)?;
+    let theirs = match settled.get(at + 1) {
+        Some(next) => next,
+        None if row.wanted().iter().any(|one| !settled.contains(one)) => return None,
+        None => settled.first()?,
+    };
+    (theirs.disk != disk).then_some((settled.get(at)?, theirs))
 }
 
 impl Sweeper {
@@ -351,7 +360,70 @@ fn leaf_sets(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::repair::SweepBoard;
+    use crate::repair::testing::Cluster;
+    use ringfort_coordinator::CoordinatorOptions;
+    use ringfort_ring::layout::Members;
     use ringfort_ring::merkle::chunk_term;
+
+    fn members(disks: &[u16], joined: u64) -> Vec<Member> {
+        let member = |disk: &u16| Member {
+            disk: *disk,
+            joined: Epoch(joined),
+        };
+        disks.iter().map(member).collect()
+    }
+
+    #[test]
+    fn settled_members_compare_in_a_ring() {
+        let followers = |members: Members| {
+            let epoch = Epoch(2);
+            let row = Row { epoch, members };
+            [0, 1, 2, 3].map(|disk| compared_in(&row, disk).map(|(_, theirs)| theirs.disk))
+        };
+        let stable = |disks: &[u16]| followers(Members::Stable(members(disks, 1)));
+        assert_eq!(stable(&[2, 0, 1]), [Some(1), Some(2), Some(0), None]);
+        assert_eq!(stable(&[1]), [None; 4]);
+        let moving = |staying: &[u16], coming: &[u16]| {
+            followers(Members::Joint {
+                old: members(&[0, 1, 2], 1),
+                new: [members(staying, 1), members(coming, 2)].concat(),
+            })
+        };
+        assert_eq!(moving(&[1, 2], &[3]), [Some(1), Some(2), None, None]);
+        // A disk that joins again is a new member.
+        assert_eq!(moving(&[1, 2], &[0]), [Some(1), Some(2), None, None]);
+        assert_eq!(moving(&[1], &[]), [Some(1), Some(2), Some(0), None]);
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn progress_ends_complete_even_if_a_neighbour_has_no_node() {
+        let environment = Environment::os();
+        let cluster =
+            Cluster::open(3, &environment, CoordinatorOptions::default(), |_, _| {}).await;
+        let row = Row {
+            epoch: Epoch(1),
+            members: Members::Stable(members(&[0, 1, 2], 1)),
+        };
+        let layout = cluster.layout_of(1, vec![row; 4]);
+        cluster.take_in_all(&layout).await;
+        let sweeper = Sweeper {
+            transport: cluster.transport.clone(),
+            coordinator: Arc::clone(&cluster.coordinator),
+            environment,
+            pace: SweepPace::default(),
+        };
+        let mut without_nodes = Layout::clone(&layout);
+        without_nodes.nodes.clear();
+        for (layout, compared) in [(&*layout, 4), (&without_nodes, 0)] {
+            let (board, disk) = (SweepBoard::default(), cluster.disk(0));
+            let planned = expect_of(disk, layout, board.progress());
+            let sweep = sweep_disk(&sweeper, disk, layout, planned, false, board.progress());
+            assert_eq!(Box::pin(sweep).await.compared, compared);
+            let status = board.status(0, 0);
+            assert_eq!((status.replicas_done, status.replicas_total), (4, 4));
+        }
+    }
 
     fn digest(rows: &[[u8; 16]]) -> PartitionDigest {
         let mut leaves = Leaves::default();
