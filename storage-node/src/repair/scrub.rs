@@ -97,10 +97,11 @@ impl Scrubber<'_> {
         const LOOK_MS: u64 = 60_000;
         loop {
             let ordered = self.ordered.notified();
-            let next = self.board.lock().next(self.environment.now_ms());
+            let disks = disks();
+            let open: Vec<DiskId> = disks.iter().map(DiskReplica::id).collect();
+            let next = self.board.lock().next(self.environment.now_ms(), &open);
             match next {
                 Next::Run(id, under_way) => {
-                    let disks = disks();
                     if let Some(disk) = disks.iter().find(|disk| disk.id() == id) {
                         self.scrub_disk(disk, &disks, *under_way).await;
                     }

@@ -113,9 +113,19 @@ impl Board {
         number
     }
 
-    /// What to do at this time.
-    pub(crate) fn next(&mut self, now_ms: u64) -> Next {
-        let ordered = self.disks.iter_mut().find(|(_, it)| it.order.is_some());
+    /// The entries of these disks.
+    fn among<'a>(
+        &'a mut self,
+        disks: &'a [DiskId],
+    ) -> impl Iterator<Item = (&'a DiskId, &'a mut Entry)> {
+        self.disks
+            .iter_mut()
+            .filter(move |(id, _)| disks.contains(id))
+    }
+
+    /// What to do at this time. A disk is on the board a moment before it is `open`, and its passes wait until then.
+    pub(crate) fn next(&mut self, now_ms: u64, open: &[DiskId]) -> Next {
+        let ordered = self.among(open).find(|(_, it)| it.order.is_some());
         if let Some((disk, entry)) = ordered
             && let Some(order) = entry.order.take()
         {
@@ -136,13 +146,12 @@ impl Board {
             }
             return Next::Run(*disk, Box::new(begun));
         }
-        let interrupted = self.disks.iter_mut();
-        for (disk, entry) in interrupted {
+        for (disk, entry) in self.among(open) {
             if let Some(pass) = entry.kept.interrupted.take() {
                 return Next::Run(*disk, Box::new(pass));
             }
         }
-        let next = self.disks.iter_mut().min_by_key(|(_, it)| it.next_ms);
+        let next = self.among(open).min_by_key(|(_, it)| it.next_ms);
         let Some((disk, entry)) = next else {
             return Next::Wait(u64::MAX);
         };
@@ -245,6 +254,7 @@ mod tests {
     use super::*;
 
     const EVERY: u64 = 1_000_000;
+    const BOTH: [DiskId; 2] = [DiskId([1; 16]), DiskId([2; 16])];
 
     fn disk(n: u8) -> DiskId {
         DiskId([n; 16])
@@ -268,14 +278,14 @@ mod tests {
     fn each_disk_has_its_turn_and_then_waits_for_its_time() {
         let mut board = two();
         for n in [1, 2] {
-            let (at, begun) = run(board.next(100));
+            let (at, begun) = run(board.next(100, &BOTH));
             assert_eq!((at, begun.pass.number), (disk(n), 1));
             assert!(begun.pass.is_mending && !begun.pass.is_ordered);
             let kept = board.end(at, begun.pass, EVERY);
             assert_eq!((kept.number, kept.interrupted), (1, None));
         }
-        assert_eq!(board.next(600), Next::Wait(EVERY - 500));
-        assert_eq!(run(board.next(100 + EVERY)).0, disk(1));
+        assert_eq!(board.next(600, &BOTH), Next::Wait(EVERY - 500));
+        assert_eq!(run(board.next(100 + EVERY, &BOTH)).0, disk(1));
     }
 
     #[test]
@@ -291,39 +301,55 @@ mod tests {
             interrupted: None,
         };
         board.take_up(disk(1), kept, EVERY);
-        assert_eq!(board.next(600), Next::Wait(EVERY - 100));
+        assert_eq!(board.next(600, &BOTH), Next::Wait(EVERY - 100));
         assert_eq!(board.order(disk(1), 0, true), 8);
+    }
+
+    #[test]
+    fn saved_progress_waits_until_its_disk_is_open() {
+        let saved = UnderWay {
+            at: (3, 4096),
+            ..UnderWay::default()
+        };
+        let kept = Kept {
+            interrupted: Some(saved.clone()),
+            ..Kept::default()
+        };
+        let mut board = Board::default();
+        board.take_up(disk(1), kept, EVERY);
+        assert_eq!(board.next(100, &[]), Next::Wait(u64::MAX));
+        assert_eq!(run(board.next(100, &BOTH)), (disk(1), saved));
     }
 
     #[test]
     fn an_order_interrupts_what_runs_by_itself_elsewhere_and_that_goes_on_later() {
         let mut board = two();
-        let (at, mut begun) = run(board.next(100));
+        let (at, mut begun) = run(board.next(100, &BOTH));
         assert_eq!(board.going(at, &begun.pass), Going::On);
         let number = board.order(disk(2), 5, false);
         assert_eq!(board.going(at, &begun.pass), Going::Interrupted);
         begun.at = (3, 4096);
         assert_eq!(board.kept_with(at, &begun).interrupted, Some(begun.clone()));
         board.interrupt(at, begun.clone());
-        let (ordered_at, ordered) = run(board.next(101));
+        let (ordered_at, ordered) = run(board.next(101, &BOTH));
         assert_eq!((ordered_at, ordered.pass.number), (disk(2), number));
         assert_eq!((ordered.bytes_per_s, ordered.pass.is_mending), (5, false));
         board.end(ordered_at, ordered.pass, EVERY);
-        assert_eq!(run(board.next(102)), (at, begun.clone()));
+        assert_eq!(run(board.next(102, &BOTH)), (at, begun.clone()));
         board.end(at, begun.pass, EVERY);
         // The pass that only looked was none: the disk is still due.
-        assert_eq!(run(board.next(103)).0, disk(2));
+        assert_eq!(run(board.next(103, &BOTH)).0, disk(2));
     }
 
     #[test]
     fn an_order_for_the_same_disk_takes_the_place_of_what_runs() {
         let mut board = two();
-        let (at, mut begun) = run(board.next(100));
+        let (at, mut begun) = run(board.next(100, &BOTH));
         let number = board.order(at, 0, true);
         assert_eq!(board.going(at, &begun.pass), Going::GivenUp);
         begun.pass.counts.records = 9;
         board.give_up(at, &begun.pass);
-        let (again, ordered) = run(board.next(100));
+        let (again, ordered) = run(board.next(100, &BOTH));
         assert_eq!((again, ordered.pass.number), (at, number));
         // Nobody else's order interrupts what was ordered.
         board.order(disk(2), 0, true);
@@ -337,12 +363,12 @@ mod tests {
     #[test]
     fn a_pass_that_broke_off_is_tried_again_before_its_time() {
         let mut board = two();
-        let (at, mut begun) = run(board.next(100));
+        let (at, mut begun) = run(board.next(100, &BOTH));
         begun.pass.trouble = Some("the disk does not answer".to_owned());
         begun.pass.ended_ms = 200;
         board.end(at, begun.pass, 100 * AGAIN_MS);
-        let (other, begun) = run(board.next(300));
+        let (other, begun) = run(board.next(300, &BOTH));
         board.end(other, begun.pass, 100 * AGAIN_MS);
-        assert_eq!(board.next(200), Next::Wait(AGAIN_MS));
+        assert_eq!(board.next(200, &BOTH), Next::Wait(AGAIN_MS));
     }
 }
