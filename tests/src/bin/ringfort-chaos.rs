@@ -157,7 +157,11 @@ fn run(options: &Options) -> Result<ExitCode, String> {
             let mut rows = run_all(options, &mut rounds, &entries)?;
             // The verdict stands already, and a broken cluster would let every further check wait for its deadline.
             if !rows.iter().any(Row::is_broken) {
-                rows.push(look_back(&mut rounds));
+                let last = look_back(&mut rounds);
+                if last.is_broken() {
+                    keep_logs(&options.reports);
+                }
+                rows.push(last);
             }
             Ok(rows)
         });
