@@ -68,7 +68,7 @@ impl Slots {
     pub(super) fn lock(&self, key: &RowKey) -> MutexGuard<'_, Shard> {
         let mut hasher = DefaultHasher::new();
         key.hash(&mut hasher);
-        let index = hasher.finish() % 64;
+        let index = hasher.finish() % SHARDS as u64;
         self.shards[usize::try_from(index).unwrap_or(0)].lock()
     }
 }

@@ -59,9 +59,9 @@ async fn read(node: Node, request: ReadRequest) -> Answer {
 async fn answer(node: &Node, peer: &Peer, request: Request, payload: Payload) -> Answer {
     let plain = |response| Ok((response, Payload::new()));
     match request {
-        Request::Prepare(request) => prepare(node.clone(), request).await,
-        Request::Accept(request) => accept(node.clone(), request, payload).await,
-        Request::Read(request) => read(node.clone(), request).await,
+        Request::Prepare(_) | Request::Accept(_) | Request::Read(_) => {
+            unreachable!("`handle` answers these itself")
+        }
         Request::ReadParts(request) => {
             let disk = node.disk(request.to.disk)?;
             plain(Response::ReadParts(disk.read_parts(request).await?))

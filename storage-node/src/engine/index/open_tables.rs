@@ -2,8 +2,8 @@
 
 use super::IndexError;
 use super::chunks::ChunkEntry;
-use super::redb_handle::{Handle, failed, fenced};
-use super::redb_snapshot::ReadTable;
+use super::redb_handle::{Handle, fenced};
+use super::redb_snapshot::{ReadTable, look_up};
 use super::rows::{RowEntry, RowTable};
 use super::tables::{self, Definition};
 use ringfort_wire::id::ChunkId;
@@ -61,11 +61,7 @@ fn get<T>(
                 open.get_or_init(|| table)
             }
         };
-        let Some(table) = table else {
-            return Ok(None);
-        };
-        let value = table.get(key).map_err(failed("read"))?;
-        value.map(|value| decode(key, value.value())).transpose()
+        look_up(table.as_ref(), key, decode)
     })
 }
 

@@ -34,6 +34,19 @@ pub(super) struct Page {
     pub(super) is_last: bool,
 }
 
+/// The entry of a key, in a table that may not exist yet. Call it inside [`fenced`].
+pub(super) fn look_up<T>(
+    table: Option<&ReadTable>,
+    key: &[u8],
+    decode: impl Fn(&[u8], &[u8]) -> Result<T, IndexError>,
+) -> Result<Option<T>, IndexError> {
+    let Some(table) = table else {
+        return Ok(None);
+    };
+    let value = table.get(key).map_err(failed("read"))?;
+    value.map(|value| decode(key, value.value())).transpose()
+}
+
 impl RedbSnapshot {
     pub(super) fn new(transaction: ReadTransaction, handle: Arc<Handle>) -> Self {
         Self {
@@ -64,11 +77,7 @@ impl RedbSnapshot {
         decode: impl Fn(&[u8], &[u8]) -> Result<T, IndexError>,
     ) -> Result<Option<T>, IndexError> {
         fenced("read", || {
-            let Some(table) = self.table(definition)? else {
-                return Ok(None);
-            };
-            let value = table.get(key).map_err(failed("read"))?;
-            value.map(|value| decode(key, value.value())).transpose()
+            look_up(self.table(definition)?.as_ref(), key, decode)
         })
     }
 
