@@ -195,6 +195,8 @@ impl Owner {
         let (exchange, _) = self.ask(Request::new(Method::GET, &path)).await;
         match exchange.answer {
             Ok(answer) if answer.status() == StatusCode::OK && answer.etag() == etag => {}
+            // The cluster's list of surprises judges whether a clock was that wrong.
+            Ok(answer) if answer.code() == "RequestTimeTooSkewed" => {}
             Ok(answer) if !answer.status().is_server_error() => self.lost(&path, &answer),
             _ => {}
         }

@@ -36,6 +36,7 @@ pub fn run_seed(binary: &Path, seed: u64, bias: &Bias) -> Report {
     for fault in &bias.faults {
         command.args(["--fault", &format!("{fault:?}")]);
     }
+    command.args(["--pause-ms", &bias.least_pause_ms.to_string()]);
     let ran = command.args([CHILD, &seed.to_string()]).output();
     let told = ran.map_err(|error| error.to_string()).and_then(|output| {
         let last = output

@@ -38,12 +38,14 @@ pub const CLASS: &str = "REDUCED_REDUNDANCY";
 pub const LIFECYCLE_DAY: Duration = Duration::from_secs(2);
 
 /// What is decided in a seed's place.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Bias {
     /// A lie that the checkers must see.
     pub lie: Option<Mutation>,
     /// What goes wrong; nothing here: what the seed says.
     pub faults: Vec<Fault>,
+    /// Clients pause at least this long on average, in milliseconds. A seed then has the same faults and takes less CPU time.
+    pub least_pause_ms: u64,
 }
 
 /// A seed's cluster.
@@ -59,6 +61,8 @@ pub struct Settings {
     pub keys: u32,
     /// How long a client waits between its requests, on average, in milliseconds.
     pub pause_ms: u64,
+    /// The same for the clients of versions.
+    pub versions_pause_ms: u64,
     /// What they ask, and how often.
     pub mix: Mix,
     /// What others do beside them.
@@ -83,6 +87,7 @@ impl Settings {
             clients: 1,
             keys: 1,
             pause_ms: 0,
+            versions_pause_ms: 0,
             mix: Mix::default(),
             beside: Vec::new(),
             has_versions: false,
@@ -104,6 +109,8 @@ impl Settings {
                 self.beside.push(Beside::Buckets);
             }
         }
+        self.pause_ms = self.pause_ms.max(bias.least_pause_ms);
+        self.versions_pause_ms = self.versions_pause_ms.max(bias.least_pause_ms);
         // Lies are there to test the checker of the register's history.
         self.has_versions &= bias.lie.is_none();
         if matches!(
@@ -125,7 +132,8 @@ impl Settings {
                 faults.extend([*fault].repeat(random.index(3) + 1));
             }
         }
-        if Random::new(mix(seed ^ FAR_CLOCKS)).chance(120) {
+        // Garbage from a clock that ran ahead stays for days. If it is damaged and has no other copy, no scrub is clean.
+        if !faults.contains(&Fault::Rot) && Random::new(mix(seed ^ FAR_CLOCKS)).chance(180) {
             faults.extend([Fault::ClocksFar; 3]);
         }
         // Its check is that no disk is given up, which does not hold beside faults that destroy data.
@@ -141,12 +149,18 @@ impl Settings {
         if Random::new(mix(seed ^ CLASSES)).chance(250) {
             faults.extend([Fault::Reclassed; 3]);
         }
+        let nodes = random.pick(nodes);
+        let gateways = random.pick(&[1, 2, 2]);
+        let clients = u32::try_from(random.between(2, 5)).unwrap_or(2);
+        let keys = u32::try_from(random.between(1, 5)).unwrap_or(1);
+        let pause_ms = random.pick(&[10, 60, 200]);
         let settings = Self {
-            nodes: random.pick(nodes),
-            gateways: random.pick(&[1, 2, 2]),
-            clients: u32::try_from(random.between(2, 5)).unwrap_or(2),
-            keys: u32::try_from(random.between(1, 5)).unwrap_or(1),
-            pause_ms: random.pick(&[10, 60, 200]),
+            nodes,
+            gateways,
+            clients,
+            keys,
+            pause_ms,
+            versions_pause_ms: pause_ms.clamp(30, 60),
             mix: draw_mix(&mut random),
             beside: draw_beside(&mut random),
             has_versions: Random::new(mix(seed ^ VERSIONS)).chance(300),

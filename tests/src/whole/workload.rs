@@ -116,7 +116,7 @@ pub(super) async fn versions(
         return None;
     }
     let workload = Workload {
-        pause: Duration::from_millis(settings.pause_ms.clamp(30, 60)),
+        pause: Duration::from_millis(settings.versions_pause_ms),
         ..workload(settings, seed ^ 7)
     };
     Some(Versioned::run(clients, &workload, stop).await)

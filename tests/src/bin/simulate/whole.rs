@@ -1,5 +1,7 @@
-//! `simulate --whole`: many seeds of the real code, on all cores. `--fault NAME`, also several times: these go wrong, in
-//! the place of those that the seeds say.
+//! `simulate --whole`: runs many seeds of the real code, on all cores.
+//!
+//! `--fault NAME`, which can be repeated, replaces the faults that a seed draws. `--pause-ms N` makes clients pause at least that
+//! long between requests: with 200, a seed has the same faults, fewer operations, and takes less time.
 
 use parking_lot::Mutex;
 use ringfort_tests::whole::faults::{Fault, Happened};
@@ -86,6 +88,7 @@ fn parse(words: &[String]) -> Result<Wish, String> {
             "--whole" => {}
             "--seeds" => many.seeds = number(value()?)?,
             "--first" => many.first = number(value()?)?,
+            "--pause-ms" => bias.least_pause_ms = number(value()?)?,
             "--mutations" => runs_mutations = true,
             "--mutation" => {
                 let name = value()?;
@@ -114,7 +117,7 @@ fn run_many(arguments: &Arguments) -> ExitCode {
     let binary = std::env::current_exe().expect("a process knows its program");
     let began = Instant::now();
     // First those that once found something; not where one seed is looked at.
-    let is_unbiased = arguments.bias.lie.is_none() && arguments.bias.faults.is_empty();
+    let is_unbiased = arguments.bias == Bias::default();
     let mut seeds = match arguments.seeds > 1 && is_unbiased {
         true => kept(),
         false => Vec::new(),
