@@ -449,14 +449,26 @@ impl<S> Proposer<S> {
     }
 
     fn after(&mut self, verdict: Verdict) -> Step {
-        if verdict != Verdict::Impossible {
+        if verdict != Verdict::Impossible || self.may_learn_more() {
             return Step::Wait;
         }
-        self.phase = Phase::Idle;
-        Step::Retry {
-            past: self.past(),
-            why: self.refusal,
-        }
+        self.abandon()
+    }
+
+    /// Whether the ballot was too low, and the answers still to come can tell what a majority asks for. If a member is
+    /// unreachable, the first refusal already dooms the attempt. But one refusal never justifies a ballot far ahead of the clock
+    /// (DESIGN 4.16), so every further attempt would fail in the same way.
+    fn may_learn_more(&self) -> bool {
+        let is_too_low = self.refusal.is_some_and(|why| {
+            matches!(
+                why.reason,
+                Reason::Promised | Reason::Horizon | Reason::Floor
+            )
+        });
+        let may_answer = |replica: Replica| {
+            !self.tally.has_heard(replica) || self.pasts.iter().any(|(from, _)| *from == replica)
+        };
+        is_too_low && self.asked().is_none() && self.rule.holds(may_answer)
     }
 }
 

@@ -363,8 +363,9 @@ fn one_replica_far_ahead_does_not_hold_the_others_up() {
     // Where the others are not there, it is needed.
     let mut proposer = started(3);
     assert_eq!(proposer.on_promise(replica(1), ahead()), Step::Wait);
-    let Step::Retry { past, .. } = proposer.on_unreachable(replica(2)) else {
-        panic!("a majority cannot promise any more");
+    assert_eq!(proposer.on_unreachable(replica(2)), Step::Wait);
+    let Step::Retry { past, .. } = proposer.on_unreachable(replica(3)) else {
+        panic!("a majority cannot answer any more");
     };
     assert_eq!(past, ballot(90_000));
 }
@@ -450,4 +451,25 @@ fn what_a_recovery_or_a_move_may_have_taken_witnesses_of_is_not_passed_over() {
         }
         assert_eq!(proposer.pass_over(3), may_pass);
     }
+}
+
+#[test]
+fn with_a_member_down_a_doomed_attempt_still_learns_what_the_majority_asks_for() {
+    let doomed = |reason| {
+        let mut proposer = started(3);
+        assert_eq!(proposer.on_unreachable(replica(1)), Step::Wait);
+        let step = proposer.on_promise(replica(2), Err(refusal(reason, 900_000)));
+        (proposer, step)
+    };
+    let (mut proposer, step) = doomed(Reason::Horizon);
+    assert_eq!(step, Step::Wait);
+    let step = proposer.on_promise(replica(3), promise(0));
+    assert!(matches!(step, Step::Retry { .. }));
+    assert_eq!(proposer.asked(), Some(ballot(900_000)));
+
+    // Without a majority there is nothing to wait for, nor in an epoch that has ended.
+    let (mut proposer, _) = doomed(Reason::Horizon);
+    let step = proposer.on_unreachable(replica(3));
+    assert!(matches!(step, Step::Retry { .. }));
+    assert!(matches!(doomed(Reason::Epoch).1, Step::Retry { .. }));
 }

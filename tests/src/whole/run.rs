@@ -136,8 +136,8 @@ async fn whole(seed: u64, bias: &Bias, folder: &Path, is_shown: bool) -> Report 
     report
 }
 
-/// Whoever writes is served soon after the last fault, whatever clocks have shown meanwhile, with a restart of all nodes and
-/// without one.
+/// Writes succeed soon after the last fault, whatever the clocks have shown meanwhile. They also do after a restart of all nodes,
+/// and then with one node down.
 async fn await_writes(
     cluster: &Cluster,
     register: &Arc<Register>,
@@ -154,6 +154,14 @@ async fn await_writes(
             machine.start()?;
         }
         served = register.write_all(WITHIN).await;
+    }
+    let may_have_one_replica = [Fault::Resized, Fault::Reclassed]
+        .iter()
+        .any(|fault| report.faults.contains_key(fault));
+    if served.is_ok() && is_whole && !may_have_one_replica {
+        cluster.machines[0].lock().crash(false);
+        served = register.write_all(WITHIN).await;
+        cluster.machines[0].lock().start()?;
     }
     if let Err(why) = served {
         let broken = ("writes go on after the last fault".to_owned(), vec![why]);
