@@ -30,9 +30,15 @@ def cluster():
     cluster.stop()
 
 
+def without_invocation_id(request, **_):
+    del request.headers["amz-sdk-invocation-id"], request.headers["amz-sdk-request"]
+
+
 def test_a_client_that_waits_less_than_a_copy_takes_is_kept_waiting(cluster):
     patient = s3_client(cluster.endpoints[0], cluster.keys)
     hasty = s3_client(cluster.endpoints[0], cluster.keys, read_timeout=READ_TIMEOUT_SECONDS)
+    # Like curl and minio-go, which send no invocation id: only the open connection keeps this copy going.
+    hasty.meta.events.register_last("before-send.s3.UploadPartCopy", without_invocation_id)
     bucket, body = fresh_name(), made_bytes(1, SOURCE_MIB * MIB)
     patient.create_bucket(Bucket=bucket)
     patient.put_object(Bucket=bucket, Key="source", Body=body)

@@ -102,7 +102,7 @@ impl Work {
 /// A caller waiting for an outcome.
 #[derive(Clone)]
 pub(crate) struct Waiting {
-    pub(crate) stage: watch::Receiver<Stage>,
+    stage: watch::Receiver<Stage>,
     _wants: watch::Receiver<()>,
 }
 
@@ -121,9 +121,19 @@ impl Waiting {
             Stage::Judged | Stage::Working => None,
         }
     }
+
+    /// The outcome. The work stays wanted until this future ends or is dropped.
+    pub(crate) async fn outcome(self) -> Result<Made, S3Error> {
+        self.watch().await
+    }
+
+    /// The outcome, for an observer that is no reason to keep working.
+    pub(crate) fn watch(&self) -> impl Future<Output = Result<Made, S3Error>> + use<> {
+        outcome(self.stage.clone())
+    }
 }
 
-pub(crate) async fn outcome(mut stage: watch::Receiver<Stage>) -> Result<Made, S3Error> {
+async fn outcome(mut stage: watch::Receiver<Stage>) -> Result<Made, S3Error> {
     match stage.wait_for(Stage::is_done).await.as_deref() {
         Ok(Stage::Done(outcome)) => outcome.clone(),
         // The task ended without an outcome: the process is shutting down.

@@ -27,7 +27,7 @@ fn run(
 }
 
 async fn document_of(waiting: Waiting) -> Bytes {
-    outcome(waiting.stage.clone()).await.unwrap().document
+    waiting.outcome().await.unwrap().document
 }
 
 #[tokio::test(start_paused = true)]
@@ -90,7 +90,7 @@ async fn a_try_behind_a_failure_begins_anew() {
         let failure = Err(S3Error::new(ErrorCode::ServiceUnavailable));
         let work = run(&runs, &own, 2 * MOMENT, failure);
         let waiting = works.enter(CALL, &own, work);
-        assert!(outcome(waiting.stage.clone()).await.is_err());
+        assert!(waiting.watch().await.is_err());
     }
     assert_eq!(runs.load(Ordering::Relaxed), 2);
 }

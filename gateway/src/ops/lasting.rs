@@ -11,7 +11,7 @@
 use super::invocation::Invocation;
 use super::{Call, act_on, client_error};
 use crate::catalog::Bucket;
-use crate::exchange::{Answer, AnswerBody, Lasting, Made, Waiting, caught, outcome, xml};
+use crate::exchange::{Answer, AnswerBody, Lasting, Made, Waiting, caught, xml};
 use crate::s3::error::S3Error;
 use crate::s3::operation::Operation;
 use bytes::Bytes;
@@ -68,15 +68,14 @@ fn answer_meanwhile(
     waiting: Waiting,
     inside: impl FnOnce(S3Error) -> Option<String> + Send + 'static,
 ) -> Answer {
-    let stage = waiting.stage.clone();
+    let watched = waiting.watch();
     let document = async move {
-        match outcome(waiting.stage.clone()).await {
+        match waiting.outcome().await {
             Ok(made) => Some(made.document),
             Err(error) => inside(error).map(Bytes::from),
         }
     };
-    // Does not count as a waiter: recording the outcome is no reason to keep working.
-    let error = async move { outcome(stage).await.err().map(|error| error.code) };
+    let error = async move { watched.await.err().map(|error| error.code) };
     let mut answer = xml(String::new());
     *answer.body_mut() = AnswerBody::Lasting(Lasting::new(document, error));
     // nginx buffers small answers until they are complete, and strips this header.
@@ -92,6 +91,26 @@ mod tests {
     use super::*;
     use crate::exchange::{Failure, Work, WorkRegistry};
     use crate::s3::error::ErrorCode;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_without_an_invocation_id_keeps_its_copy_alive() {
+        let (works, own): (Arc<WorkRegistry>, Arc<Work>) = (Arc::default(), Arc::default());
+        let work = Arc::clone(&own);
+        let copying = async move {
+            let slow = async {
+                tokio::time::sleep(std::time::Duration::from_secs(60)).await;
+                Ok(())
+            };
+            let copied = work.while_wanted(slow).await;
+            copied.map_err(|_| S3Error::new(ErrorCode::RequestTimeout))?;
+            Made::of(xml("copy".to_owned()))
+        };
+        let mut answer = answer_meanwhile(works.enter(None, &own, copying), |_| None);
+        let AnswerBody::Lasting(lasting) = answer.body_mut() else {
+            panic!("the work is not done");
+        };
+        assert_eq!(lasting.take_outcome().unwrap().await, None);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn whoever_notes_the_outcome_does_not_keep_the_work_alive() {
