@@ -13,7 +13,7 @@ use super::types::{ChunkFacts, EngineError, StoredRow};
 use super::{Engine, Inner};
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
-use ringfort_ring::id::{Epoch, PartitionId};
+use ringfort_ring::id::PartitionId;
 use ringfort_wire::id::{BucketId, ChunkId, ObjectKey, RowKey, UploadId};
 use std::ops::{Bound, Range};
 use std::sync::Arc;
@@ -187,18 +187,6 @@ impl Engine {
         Ok(self.inner.store.chunk(id)?.is_some())
     }
 
-    /// A chunk's partition, and the epoch in which it was stored here. Does not read its record.
-    ///
-    /// # Errors
-    /// `Corrupt` if the index does not read back.
-    pub(crate) fn chunk_stored_in(
-        &self,
-        id: ChunkId,
-    ) -> Result<Option<(PartitionId, Epoch)>, EngineError> {
-        let chunk = self.inner.store.chunk(id)?;
-        Ok(chunk.map(|chunk| (chunk.partition, chunk.epoch)))
-    }
-
     /// Reads a range of a chunk, clamped to its length, and verifies every 64 KiB frame that the range touches. `None` if the
     /// chunk is not here.
     ///
@@ -231,22 +219,22 @@ impl Engine {
         self.blocking(move |inner| {
             inner.with_chunk(id, |segment, chunk| {
                 let what = "a chunk's owner";
-                match read_meta(&*segment.file, &segment.salt, &chunk.location, what)? {
-                    Entry::Chunk {
-                        partition,
-                        epoch,
-                        blake3,
-                        owner,
-                        ..
-                    } => Ok(ChunkFacts {
-                        partition,
-                        epoch,
-                        owner,
-                        blake3,
-                        len_bytes: chunk.location.payload_len,
-                    }),
-                    _ => Err(corrupt(what, &chunk.location)),
-                }
+                let (blake3, owner) = match &chunk.described {
+                    Some(described) => described.clone(),
+                    None => {
+                        match read_meta(&*segment.file, &segment.salt, &chunk.location, what)? {
+                            Entry::Chunk { blake3, owner, .. } => (blake3, owner),
+                            _ => return Err(corrupt(what, &chunk.location)),
+                        }
+                    }
+                };
+                Ok(ChunkFacts {
+                    partition: chunk.partition,
+                    epoch: chunk.epoch,
+                    owner,
+                    blake3,
+                    len_bytes: chunk.location.payload_len,
+                })
             })
         })
         .await
@@ -313,7 +301,7 @@ mod tests {
     use crate::engine::{ChunkOwner, EngineOptions, Mutation};
     use futures_util::FutureExt;
     use ringfort_ring::hlc::Timestamp;
-    use ringfort_ring::id::{ClusterId, DiskId};
+    use ringfort_ring::id::{ClusterId, DiskId, Epoch};
     use ringfort_wire::id::OperationId;
     use ringfort_wire::manifest::BodyOwner;
 

@@ -424,7 +424,8 @@ impl Store {
                 id,
                 partition,
                 epoch,
-                ..
+                blake3,
+                owner,
             } => {
                 let old = self.chunk(*id)?;
                 let new = ChunkEntry {
@@ -432,6 +433,7 @@ impl Store {
                     epoch: *epoch,
                     sequence: record.sequence,
                     location,
+                    described: Some((*blake3, owner.clone())),
                 };
                 let is_news = old.as_ref().is_none_or(|old| {
                     new.sequence > old.sequence

@@ -129,7 +129,7 @@ impl DiskReplica {
         let count = named.len();
         let mut chunks = Vec::with_capacity(count);
         for (at, (id, _)) in named.into_iter().enumerate() {
-            // A chunk whose record is unreadable counts as missing here, and is left to the scrub.
+            // A chunk whose owner is unreadable counts as missing here, and is left to the scrub.
             if let Ok(Some(facts)) = self.inner.engine.chunk_facts(id).await {
                 let chunk = ringfort_wire::manifest::ChunkRef {
                     id,

@@ -5,7 +5,7 @@ use super::slots::Shard;
 use super::{DiskReplica, check_epoch, node_error, stale_epoch};
 use crate::engine::compare::Scanned;
 use crate::engine::walk::{Place, WalkedRow};
-use crate::engine::{Commit, EngineError, Mutation, StoredRow};
+use crate::engine::{Commit, Mutation, StoredRow};
 use parking_lot::MutexGuard;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
@@ -24,8 +24,6 @@ use ringfort_wire::message::{
 use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
-
-type ChunksWithOwners = Scanned<(ChunkRef, ChunkOwner), ChunkId>;
 
 impl DiskReplica {
     /// Reports which of the tombstones this disk holds, from durable state only.
@@ -193,39 +191,34 @@ impl DiskReplica {
         walked.await?.map_err(node_error)
     }
 
-    /// Chunks after `after` whose partition is `wanted`, with their owners; examines at most `examine`. Those whose owner is
-    /// lost to damage are returned apart.
+    /// Chunks after `after` whose partition is `wanted`, with their owners; examines at most `examine`. A chunk whose record is
+    /// unreadable is left to the scrub.
     pub(crate) async fn walk_chunks(
         &self,
         after: Option<ChunkId>,
         examine: usize,
         wanted: impl Fn(ChunkId, PartitionId) -> bool,
-    ) -> Result<(ChunksWithOwners, Vec<ChunkId>), NodeError> {
+    ) -> Result<Scanned<(ChunkRef, ChunkOwner), ChunkId>, NodeError> {
         let engine = self.inner.engine.clone();
         let examine = examine.max(1);
         let walked = on_blocking_thread(move || engine.scan_chunks(after, examine));
         let walked = walked.await?.map_err(node_error)?;
         let last = walked.last().map(|(id, _)| *id);
         let examined = last.filter(|_| walked.len() == examine);
-        let (mut found, mut ownerless) = (Vec::new(), Vec::new());
+        let mut found = Vec::new();
         for (id, partition) in walked {
-            if !wanted(id, partition) {
-                continue;
-            }
-            match self.inner.engine.chunk_facts(id).await {
-                Ok(Some(facts)) => {
-                    let chunk = ChunkRef {
-                        id,
-                        len: facts.len_bytes,
-                        blake3: facts.blake3,
-                    };
-                    found.push((chunk, facts.owner));
-                }
-                Err(EngineError::Corrupt { .. }) => ownerless.push(id),
-                Ok(None) | Err(_) => {}
+            if wanted(id, partition)
+                && let Ok(Some(facts)) = self.inner.engine.chunk_facts(id).await
+            {
+                let chunk = ChunkRef {
+                    id,
+                    len: facts.len_bytes,
+                    blake3: facts.blake3,
+                };
+                found.push((chunk, facts.owner));
             }
         }
-        Ok((Scanned { found, examined }, ownerless))
+        Ok(Scanned { found, examined })
     }
 
     /// A key's state as this disk durably holds it, chosen or not; `None` if it is missing or unreadable.

@@ -50,8 +50,10 @@ impl Table {
     }
 
     pub(crate) fn set_chunk(&mut self, id: ChunkId, chunk: Option<ChunkEntry>) {
+        let described = chunk.as_ref().and_then(|chunk| chunk.described.as_ref());
+        let key_len = described.map_or(0, |(_, owner)| owner.key.as_str().len());
         if self.chunks.insert(id, chunk).is_none() {
-            self.bytes += ENTRY_BYTES;
+            self.bytes += key_len + ENTRY_BYTES;
         }
     }
 

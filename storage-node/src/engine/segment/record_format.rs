@@ -367,7 +367,7 @@ fn put_row_key(to: &mut Vec<u8>, key: &RowKey) {
     }
 }
 
-fn put_owner(to: &mut Vec<u8>, owner: &ChunkOwner) {
+pub(crate) fn put_owner(to: &mut Vec<u8>, owner: &ChunkOwner) {
     to.push(match owner.owner {
         BodyOwner::Operation(_) => 1,
         BodyOwner::Upload(_) => 2,
@@ -423,7 +423,7 @@ impl Fields<'_> {
         Some(RowKey { bucket, key, part })
     }
 
-    fn owner(&mut self) -> Option<ChunkOwner> {
+    pub(crate) fn owner(&mut self) -> Option<ChunkOwner> {
         let tag = self.array::<1>()?;
         Some(ChunkOwner {
             bucket: BucketId(self.array()?),

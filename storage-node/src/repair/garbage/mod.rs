@@ -9,7 +9,6 @@
 //! It skips moving partitions, and leaves freeing the space to compaction.
 
 mod orphans;
-mod ownerless;
 mod pass;
 mod rules;
 #[cfg(test)]

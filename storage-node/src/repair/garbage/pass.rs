@@ -1,7 +1,6 @@
 //! One pass over one disk, step by step: rows, the tombstones found among them, chunks.
 
 use super::orphans::Judged;
-use super::ownerless::Ownerless;
 use super::rules::{Kind, has_turn, is_first, kind_of};
 use super::tombstones::{Dropped, Tombstones, collect_partition};
 use super::{GarbagePace, GarbageReport};
@@ -68,7 +67,6 @@ pub(crate) struct Memory {
     chunks_after: Option<ChunkId>,
     /// Chunks that will be deleted when their grace period ends.
     condemned: HashMap<ChunkId, Instant>,
-    pub(super) ownerless: Ownerless,
 }
 
 impl Memory {
@@ -448,10 +446,9 @@ impl Pass<'_> {
         };
         let examine = CHUNKS_A_STEP.min(self.collector.pace.chunks_at_once);
         match disk.walk_chunks(after, examine, wanted).await {
-            Ok((walked, ownerless)) => {
-                self.chunks_read += walked.found.len() + ownerless.len();
+            Ok(walked) => {
+                self.chunks_read += walked.found.len();
                 self.judge_chunks(walked.found).await;
-                self.judge_ownerless(ownerless).await;
                 let has_read_enough = self.chunks_read >= self.collector.pace.chunks_at_once;
                 self.stage = match walked.examined {
                     Some(examined) if !has_read_enough => Stage::Chunks(Some(examined)),

@@ -3,7 +3,6 @@
 
 mod buckets;
 mod orphans;
-mod ownerless;
 mod tombstones;
 
 use super::{Collector, GarbagePace, GarbageReport, Memory, collect_disk};

@@ -1,6 +1,8 @@
 //! Chunks and parts that nothing names any more.
 
 use super::*;
+use crate::engine::Mutation;
+use ringfort_wire::id::ChunkId;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_write_left_behind_goes_when_it_is_old_and_can_never_happen() {
@@ -198,4 +200,38 @@ async fn chunks_that_are_too_many_for_one_pass_are_the_next_ones() {
         passes += 1;
     }
     assert!(passes > 1, "{passes}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[allow(clippy::disallowed_methods, reason = "the test damages a segment")]
+async fn a_leftover_goes_even_if_its_only_record_is_damaged() {
+    use std::os::unix::fs::FileExt as _;
+    let mut cluster = Collected::new().await;
+    let (id, key) = (ChunkId([5; 16]), ObjectKey::parse("k").unwrap());
+    let owner = BodyOwner::Operation(cluster.coordinator().operation(None).id);
+    let owner = cluster.coordinator().chunk_owner(BUCKET, &key, owner);
+    let stored = cluster.disk(0).engine().submit(Mutation::Chunk {
+        id,
+        partition: cluster.layout.chunk_placement().partition_of(id.0),
+        epoch: Epoch(1),
+        owner: owner.unwrap(),
+        blake3: *blake3::hash(&[7; 5_000]).as_bytes(),
+        data: Bytes::from(vec![7; 5_000]),
+    });
+    stored.await.unwrap();
+    let mut damaged = 0;
+    for entry in std::fs::read_dir(cluster.folder.path().join("d0")).unwrap() {
+        let path = entry.unwrap().path();
+        let bytes = std::fs::read(&path).unwrap_or_default();
+        if let Some(data) = bytes.windows(64).position(|it| it == [7; 64]) {
+            let head = bytes[..data].windows(4).rposition(|it| it == b"RFr1");
+            let file = std::fs::File::options().write(true).open(&path).unwrap();
+            file.write_all_at(b"x", head.unwrap() as u64).unwrap();
+            damaged += 1;
+        }
+    }
+    assert_eq!(damaged, 1);
+    cluster.pass(AGE + Duration::from_secs(2));
+    assert_eq!(cluster.collect(3).await.chunks_deleted, 1);
+    cluster.comes_to_chunks([0; 3]).await;
 }
