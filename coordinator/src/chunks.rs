@@ -2,6 +2,7 @@
 
 use super::fanout::{Answers, first_of};
 use super::patience::Patience;
+use super::propose::STRAGGLER;
 use super::view::Place;
 use super::{Coordinator, ReadError, WriteError};
 use bytes::Bytes;
@@ -102,7 +103,8 @@ impl Coordinator {
             let mut is_stale = false;
             // Whether every failure was an unreachable replica.
             let mut are_gone = true;
-            while let Ok(Some((from, reply))) = timeout_at(deadline, answers.next()).await {
+            let mut until = deadline;
+            while let Ok(Some((from, reply))) = timeout_at(until, answers.next()).await {
                 let is_stored = match reply {
                     Ok((StoreChunkReply::Stored, _)) => true,
                     Ok((StoreChunkReply::Refused(refusal), _)) => {
@@ -129,6 +131,10 @@ impl Coordinator {
                             .collect();
                         self.let_straggle(chunk, owner, &late, answers);
                         return Ok(());
+                    }
+                    // The remaining answers tell whether a majority is full. If so, retrying is pointless.
+                    Verdict::Impossible if (1..=targets.len() / 2).contains(&full) => {
+                        until = until.min(Instant::now() + STRAGGLER);
                     }
                     Verdict::Impossible => break,
                     Verdict::Pending => {}

@@ -31,8 +31,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// How long to wait for the last answers if full disks may rule out a majority, or a body is unavailable.
-const STRAGGLER: Duration = Duration::from_millis(250);
+/// How long to wait for the last answers when the others already suggest what to do.
+pub(super) const STRAGGLER: Duration = Duration::from_millis(250);
 
 /// A value to send: the encoded state and the inline body.
 struct Encoded {
@@ -280,7 +280,12 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
                 }),
         };
         let mut deadline = self.attempt_deadline();
+        let mut is_too_low = false;
         loop {
+            // A higher ballot will get past a horizon or a floor, which is quicker than waiting for a silent replica.
+            if is_too_low && self.proposer.asked().is_some() {
+                deadline = deadline.min(Instant::now() + STRAGGLER);
+            }
             let Ok(Some((from, reply))) = timeout_at(deadline, answers.next()).await else {
                 return self.proposer.abandon();
             };
@@ -303,6 +308,7 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
                         self.proposer.on_promise(from, Ok(promise))
                     }
                     PrepareReply::Refused(refusal) => {
+                        is_too_low |= matches!(refusal.reason, Reason::Horizon | Reason::Floor);
                         // Another writer got in first. A higher ballot is quicker than waiting for a silent replica.
                         if refusal.reason == Reason::Promised
                             && !self.is_retry

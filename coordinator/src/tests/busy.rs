@@ -144,3 +144,15 @@ async fn a_chunk_is_always_read_from_the_same_replica_and_from_the_own_one_first
         assert_eq!(Vec::from_iter(used), expected);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_replica_does_not_hold_up_a_write_that_must_pass_a_horizon() {
+    let (rig, began) = (special(Some(node_id(0)), None), Instant::now());
+    let tomorrow_ms = Environment::os().now_ms() + 86_400_000;
+    rig.cluster.nodes.lock()[1].horizon = ringfort_ring::hlc::Timestamp::from_ms(tomorrow_ms);
+    rig.put("k", "new").await.unwrap();
+    assert!(
+        began.elapsed() < Duration::from_secs(1),
+        "by the paused clock"
+    );
+}

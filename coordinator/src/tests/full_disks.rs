@@ -82,3 +82,17 @@ async fn a_full_disk_that_is_behind_is_asked_once_and_gets_what_is_small() {
     let slot_of = |name: &str| rig.cluster.nodes.lock()[2].rows[&row(name)].state.len();
     assert!(slot_of("dead") > 0 && slot_of("live") == 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn two_full_disks_refuse_a_chunk_while_the_third_is_down() {
+    for down in 0..3 {
+        let rig = Rig::new();
+        rig.cluster.script(move |node, _| match node == down {
+            true => Some(Err(CallError::Unreachable("it is down".to_owned()))),
+            false => Some(Err(full())),
+        });
+        let (owner, data) = (owner(), Bytes::from_static(b"body"));
+        let stored = rig.coordinator.store_chunk(chunk(9, b"body"), data, &owner);
+        assert_eq!(stored.await, Err(WriteError::Full));
+    }
+}
