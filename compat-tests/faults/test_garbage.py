@@ -59,8 +59,7 @@ def living(collecting):
 
 
 def sizes(cluster):
-    names = ("rows", "chunks")
-    return [tuple(cluster.metric(n, f"ringfort_disk_{name}") for name in names) for n in cluster.nodes]
+    return [cluster.sums(n, "ringfort_disk_rows", "ringfort_disk_chunks") for n in cluster.nodes]
 
 
 def gc(cluster, name):

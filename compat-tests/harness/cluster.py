@@ -29,13 +29,14 @@ WEBSITE_DOMAIN = "web.localhost"
 READY_SECONDS = 60
 # What moves, or is compared, is so by partitions: with fewer of them a cluster of a few hundred objects has nothing to wait for.
 FEW_PARTITIONS = {} if os.environ.get("RINGFORT_FULL") == "1" else {"RINGFORT_PARTITIONS": "256"}
+# Made once: newer Pythons load the system's certificates for each opener.
+_opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
 def http_status(url, timeout_seconds=2):
     """Status of a plain GET, or None when nothing answers."""
-    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     try:
-        with opener.open(url, timeout=timeout_seconds) as answer:
+        with _opener.open(url, timeout=timeout_seconds) as answer:
             return answer.status
     except urllib.error.HTTPError as e:
         return e.code
@@ -180,14 +181,18 @@ class Cluster:
     def metrics(self, process):
         """Every sample of the process's /metrics: {'name{labels}': value}."""
         admin = [*self.node_admin, *self.gateway_admin][self.processes.index(process)]
-        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        with opener.open(f"http://{admin}/metrics", timeout=60) as answer:
+        with _opener.open(f"http://{admin}/metrics", timeout=60) as answer:
             lines = answer.read().decode().splitlines()
         return {k: float(v) for k, _, v in (x.rpartition(" ") for x in lines if x and x[0] != "#")}
 
     def metric(self, process, name):
         """The sum of one metric over its labels."""
-        return sum(v for k, v in self.metrics(process).items() if k.partition("{")[0] == name)
+        return self.sums(process, name)[0]
+
+    def sums(self, process, *names):
+        """`metric` for each name, from one request."""
+        samples = self.metrics(process)
+        return tuple(sum(v for k, v in samples.items() if k.partition("{")[0] == name) for name in names)
 
     def wait_converged(self, timeout_seconds=120):
         """Until no hint waits, no disk owes a chunk, and all nodes have as many registers and chunks.
@@ -199,7 +204,7 @@ class Cluster:
 
         def probe():
             waiting = [self.metric(g, "ringfort_hints_waiting") for g in self.gateways]
-            disks = [tuple(self.metric(n, name) for name in names) for n in self.nodes]
+            disks = [self.sums(n, *names) for n in self.nodes]
             probe.last = {"hints": waiting, "rows_chunks_missing": disks}
             return not any(waiting) and len(set(disks)) == 1 and disks[0][2] == 0
 
@@ -228,8 +233,7 @@ class Cluster:
         """What `ringfort status --json` says, without a process for each look."""
         url = f"http://{self.node_admin[asked]}/admin/v1/status"
         request = urllib.request.Request(url, headers={"Authorization": f"Bearer {self.admin_token}"})
-        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        with opener.open(request, timeout=60) as answer:
+        with _opener.open(request, timeout=60) as answer:
             return json.load(answer)
 
     def is_whole(self, asked=0):

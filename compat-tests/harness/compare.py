@@ -9,10 +9,10 @@ def all_compared_equal(cluster, nodes, rounds=2, timeout_seconds=300):
 
     def probe():
         probe.last = {
-            n.name: tuple(cluster.metric(n, f"ringfort_sweep{x}") for x in ("s_total", "_differing", "_failed")) for n in nodes
+            n.name: cluster.sums(n, "ringfort_sweeps_total", "ringfort_sweep_differing", "ringfort_sweep_failed") for n in nodes
         }
-        missing = sum(cluster.metric(n, "ringfort_disk_missing_chunks") for n in nodes)
-        return missing == 0 and all(s >= before[k] + rounds and d == 0 and f == 0 for k, (s, d, f) in probe.last.items())
+        are_equal = all(s >= before[k] + rounds and d == 0 and f == 0 for k, (s, d, f) in probe.last.items())
+        return are_equal and not any(cluster.metric(n, "ringfort_disk_missing_chunks") for n in nodes)
 
     probe.last = None
     try:
