@@ -12,7 +12,7 @@ HERE = Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE))
 
 from harness.clients import empty_bucket, s3_client  # noqa: E402
-from harness.cluster import Cluster, ExternalCluster, make_cluster  # noqa: E402
+from harness.cluster import FEW_PARTITIONS, Cluster, ExternalCluster, make_cluster  # noqa: E402
 from harness.haproxy import HaProxy, haproxy_binary  # noqa: E402
 from harness.names import fresh_name  # noqa: E402
 
@@ -100,7 +100,7 @@ def own_cluster():
     """A cluster for one file of tests that kill processes."""
     if os.environ.get("RINGFORT_ENDPOINTS"):
         pytest.skip("needs processes of its own")
-    made = Cluster().start()
+    made = Cluster(settings=FEW_PARTITIONS).start()
     _live_clusters.append(made)
     yield made
     _live_clusters.remove(made)

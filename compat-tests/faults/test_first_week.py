@@ -4,7 +4,7 @@ import shutil
 import subprocess
 
 import pytest
-from harness.cluster import Cluster
+from harness.cluster import FEW_PARTITIONS, Cluster
 from harness.process import wait_until
 
 pytestmark = pytest.mark.timeout(1200)
@@ -12,7 +12,7 @@ pytestmark = pytest.mark.timeout(1200)
 
 @pytest.fixture(scope="module")
 def three():
-    made = Cluster(gateways=1).start()
+    made = Cluster(gateways=1, settings=FEW_PARTITIONS).start()
     yield made
     panics = made.panics()
     made.stop()

@@ -14,6 +14,8 @@ from harness.process import wait_until
 
 FULL = os.environ.get("RINGFORT_FULL") == "1"
 OBJECTS = 3_000 if FULL else 300
+# As with the defaults, an eighth moves at a time. With fewer partitions, 2 % of a step's copies would be only a handful.
+PARTITIONS = {} if FULL else {"RINGFORT_PARTITIONS": "1024", "RINGFORT_MOVES_AT_ONCE": "128"}
 QUIET_SECONDS = 20 if FULL else 2
 # What a disk has left it keeps for readers, half a minute long; bytes are compared once it is gone.
 LEFT_SECONDS = 60
@@ -24,7 +26,7 @@ pytestmark = pytest.mark.timeout(3600 if FULL else 1800)
 
 @pytest.fixture
 def three():
-    made = Cluster(settings={"RINGFORT_SWEEP_INTERVAL": "2s"}).start()
+    made = Cluster(settings={**PARTITIONS, "RINGFORT_SWEEP_INTERVAL": "2s"}).start()
     yield made
     panics = made.panics()
     made.stop()

@@ -3,7 +3,7 @@
 
 import pytest
 from harness.clients import s3_client
-from harness.cluster import Cluster
+from harness.cluster import FEW_PARTITIONS, Cluster
 from harness.made import made_bytes
 from harness.names import fresh_name
 from harness.process import wait_until
@@ -13,7 +13,7 @@ pytestmark = pytest.mark.timeout(1200)
 
 @pytest.fixture(scope="module")
 def growing():
-    made = Cluster().start()
+    made = Cluster(settings=FEW_PARTITIONS).start()
     yield made
     panics = made.panics()
     made.stop()

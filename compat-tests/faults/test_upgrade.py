@@ -9,17 +9,18 @@ import threading
 
 import pytest
 from harness.clients import s3_client
-from harness.cluster import Cluster, http_status
+from harness.cluster import FEW_PARTITIONS, Cluster, http_status
 from harness.haproxy import HaProxy, haproxy_binary
 from harness.made import made_bytes
 from harness.names import fresh_name
 from harness.process import wait_until
 from harness.release import binary_of
 
+FULL = os.environ.get("RINGFORT_FULL") == "1"
 FIRST_RELEASE = "4182d6f"
 CLIENTS = 3
 # Inline, in one chunk, in several.
-SIZES = (300, 300, 20_000, 200_000, 5 << 20)
+SIZES = (300, 300, 20_000, 200_000) * (1 if FULL else 3) + (5 << 20,)
 
 pytestmark = pytest.mark.timeout(1200)
 
@@ -103,7 +104,7 @@ def old():
 
 def test_a_cluster_goes_to_a_newer_release_and_back_and_nobody_notices(old):
     new = os.environ["RINGFORT_BIN"]
-    cluster = Cluster()
+    cluster = Cluster(settings=FEW_PARTITIONS)
     cluster.binary = old
     cluster.start()
     proxy, clients = None, []
