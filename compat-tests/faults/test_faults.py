@@ -342,10 +342,11 @@ def test_if_match_increments_lose_no_update(whole, new_bucket):
     workers, each = 8, INCREMENTS // 8
     clients = [patient_client(e, whole) for e in whole.endpoints]
     clients[0].put_object(Bucket=new_bucket, Key="counter", Body=json.dumps({"n": 0, "marks": []}))
+    once = [s3_client(e, whole.keys, retries={"total_max_attempts": 1, "mode": "standard"}) for e in whole.endpoints]
     done, lock, doubtful = [0], threading.Lock(), [0]
 
     def raise_once(w, i):
-        mark, s3 = f"{w}.{i}", s3_client(whole.endpoints[w % 2], whole.keys, retries={"total_max_attempts": 1, "mode": "standard"})
+        mark, s3 = f"{w}.{i}", once[w % 2]
         deadline = time.monotonic() + 600
         while time.monotonic() < deadline:
             try:

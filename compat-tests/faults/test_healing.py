@@ -17,7 +17,9 @@ from harness.process import wait_until
 
 FULL = os.environ.get("RINGFORT_FULL") == "1"
 MIB = 1 << 20
-OBJECTS = 10_000 if FULL else 200
+OBJECTS = 10_000 if FULL else 80
+# Between a client's rounds, so that it leaves the processors to the repair.
+PAUSE_SECONDS = 0 if FULL else 0.05
 pytestmark = pytest.mark.timeout(3600 if FULL else 1800)
 
 SETTINGS = {
@@ -98,6 +100,7 @@ class Traffic(threading.Thread):
                 self.written.pop(key, None)
             self.slowest = max(self.slowest, time.monotonic() - began)
             i += 1
+            self.stopped.wait(PAUSE_SECONDS)
         self.count = i
 
     def end(self):

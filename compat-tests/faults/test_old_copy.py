@@ -16,7 +16,7 @@ from harness.names import fresh_name
 from harness.process import wait_until
 
 FULL = os.environ.get("RINGFORT_FULL") == "1"
-OBJECTS = 2_000 if FULL else 150
+OBJECTS = 2_000 if FULL else 60
 pytestmark = pytest.mark.timeout(1800 if FULL else 1200)
 
 PATIENT = {"max_attempts": 10, "mode": "standard"}

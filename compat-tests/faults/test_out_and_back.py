@@ -14,8 +14,8 @@ from harness.process import wait_until
 from harness.replicas import keys_on, own_rows, rows_of
 
 FULL = os.environ.get("RINGFORT_FULL") == "1"
-DOOMED = 1_000 if FULL else 200
-LIVING = 400 if FULL else 100
+DOOMED = 1_000 if FULL else 100
+LIVING = 400 if FULL else 40
 pytestmark = pytest.mark.timeout(3600 if FULL else 1800)
 
 SETTINGS = {

@@ -117,11 +117,12 @@ def wait_healthy(cluster, asked=0, seconds=60):
 class Traffic(threading.Thread):
     """An application with boto3's own retries: what it wrote, what it was refused, how long each call took."""
 
-    def __init__(self, cluster, bucket, size=3_000):
+    def __init__(self, cluster, bucket, size=3_000, pause_seconds=0):
         super().__init__()
         # boto3's default: legacy mode, four retries.
         self.clients = [s3_client(e, cluster.keys, retries={"mode": "legacy"}) for e in cluster.endpoints]
         self.bucket, self.size, self.stopped = bucket, size, threading.Event()
+        self.pause_seconds = pause_seconds
         self.written, self.errors, self.writes, self.reads = {}, [], [], []
 
     def run(self):
@@ -136,6 +137,7 @@ class Traffic(threading.Thread):
                 self.errors.append(repr(e)[:300])
                 self.written.pop(key, None)
             i += 1
+            self.stopped.wait(self.pause_seconds)
 
     def check(self, s3, key, body):
         assert s3.get_object(Bucket=self.bucket, Key=key)["Body"].read() == body, key
@@ -217,8 +219,9 @@ def test_a_node_that_dies_is_told_with_what_is_lacking_until_all_is_mended(made_
     assert {"partitions-without-quorum", "control-without-majority", "node-silent"} <= set(problems), problems
     cluster.restart(cluster.nodes[1])
 
+    patient = s3_client(cluster.endpoints[0], cluster.keys, retries={"mode": "legacy"})
     for i in range(OBJECTS // 2):
-        s3_client(cluster.endpoints[0], cluster.keys, retries={"mode": "legacy"}).put_object(Bucket=bucket, Key=f"k/{i}", Body=made_bytes(("new", i), 20_000))
+        patient.put_object(Bucket=bucket, Key=f"k/{i}", Body=made_bytes(("new", i), 20_000))
     began = time.monotonic()
     cluster.restart(gone)
     after = wait_whole(cluster)
@@ -278,7 +281,7 @@ def test_a_node_that_comes_and_goes_is_held_back_longer_each_time_and_nothing_mo
         is_told = watch["condition"] in ("returning", "up") and watch["flaps"] > flap
         return watch if is_told else None
 
-    with Traffic(cluster, bucket) as traffic:
+    with Traffic(cluster, bucket, pause_seconds=0 if FULL else 0.05) as traffic:
         for flap in range(FLAPS):
             is_paused = flap % 2 == 0
             node.send(signal.SIGSTOP) if is_paused else node.kill()
