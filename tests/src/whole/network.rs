@@ -245,6 +245,10 @@ impl Network {
             &[&number, &from.0, &to.0, &request.encode(), &payload],
             || format!("#{} {}>{} {request:?}", fate.number, short(from), short(to)),
         );
+        // A real link knows that its peer is down, so its failure comes before every other replica's answer.
+        if self.end(to).is_none() && !self.is_cut(from, to) {
+            return Err(CallError::Unreachable("not connected".to_owned()));
+        }
         sleep(fate.there).await;
         if fate.is_request_lost || self.is_cut(from, to) {
             return self.silence(fate).await;
