@@ -171,7 +171,7 @@ fn run_many(arguments: &Arguments) -> ExitCode {
         all.lasted_ms / 1_000,
     );
     println!("operations by kind: {:?}", all.asked);
-    println!("seeds by fault: {:?}", all.faults);
+    println!("number of seeds with each fault: {:?}", all.faults);
     match all.broken {
         0 => ExitCode::SUCCESS,
         _ => ExitCode::FAILURE,
