@@ -117,3 +117,21 @@ impl Cluster {
         self.layouts.send_replace(Some(Arc::clone(layout)));
     }
 }
+
+/// Makes the record of the chunk of sevens unrecognisable. Exactly one file in the disk's folder must hold it.
+#[allow(clippy::disallowed_methods, reason = "the test damages a segment")]
+pub(crate) fn rot_head_of_sevens(folder: &std::path::Path) {
+    use std::os::unix::fs::FileExt as _;
+    let mut damaged = 0;
+    for entry in std::fs::read_dir(folder).unwrap() {
+        let path = entry.unwrap().path();
+        let bytes = std::fs::read(&path).unwrap();
+        if let Some(data) = bytes.windows(64).position(|it| it == [7; 64]) {
+            let head = bytes[..data].windows(4).rposition(|it| it == b"RFr1");
+            let file = std::fs::File::options().write(true).open(&path).unwrap();
+            file.write_all_at(b"x", head.unwrap() as u64).unwrap();
+            damaged += 1;
+        }
+    }
+    assert_eq!(damaged, 1);
+}

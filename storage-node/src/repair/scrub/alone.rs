@@ -5,6 +5,7 @@ use super::ScrubPace;
 use crate::engine::{Caching, EngineOptions, Mutation};
 use crate::node::{Node, NodeConfig};
 use crate::repair::join::tests::rot_nines;
+use crate::repair::testing::rot_head_of_sevens;
 use crate::repair::{GarbagePace, JoinPace, SweepPace};
 use crate::replica::tests::layout;
 use bytes::Bytes;
@@ -19,7 +20,6 @@ use ringfort_wire::id::{BucketId, ChunkId, ObjectKey, OperationId};
 use ringfort_wire::local::LocalTransport;
 use ringfort_wire::manifest::{BodyOwner, ChunkOwner, ChunkRef};
 use ringfort_wire::message::{ScrubPass, StoreChunkReply, StoreChunkRequest};
-use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,20 +55,6 @@ async fn store_chunk(node: &Node, byte: u8) -> ChunkId {
     let stored = node.disks_open()[0].store_chunk(request, data, Caching::Keep);
     assert_eq!(stored.await.unwrap(), StoreChunkReply::Stored);
     id
-}
-
-/// Makes the record of the chunk of sevens unrecognisable.
-#[allow(clippy::disallowed_methods, reason = "the test damages a segment")]
-fn rot_head_of_sevens(folder: &Path) {
-    for entry in std::fs::read_dir(folder).unwrap() {
-        let path = entry.unwrap().path();
-        let bytes = std::fs::read(&path).unwrap();
-        if let Some(data) = bytes.windows(64).position(|it| it == [7; 64]) {
-            let head = bytes[..data].windows(4).rposition(|it| it == b"RFr1");
-            let file = std::fs::File::options().write(true).open(&path).unwrap();
-            file.write_all_at(b"x", head.unwrap() as u64).unwrap();
-        }
-    }
 }
 
 /// The first scrub of a disk with a deleted chunk of sevens and a damaged chunk of nines, after `damage` to its folder.

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::engine::Mutation;
+use crate::repair::testing::rot_head_of_sevens;
 use ringfort_wire::id::ChunkId;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -203,9 +204,7 @@ async fn chunks_that_are_too_many_for_one_pass_are_the_next_ones() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[allow(clippy::disallowed_methods, reason = "the test damages a segment")]
 async fn a_leftover_goes_even_if_its_only_record_is_damaged() {
-    use std::os::unix::fs::FileExt as _;
     let mut cluster = Collected::new().await;
     let (id, key) = (ChunkId([5; 16]), ObjectKey::parse("k").unwrap());
     let owner = BodyOwner::Operation(cluster.coordinator().operation(None).id);
@@ -219,18 +218,7 @@ async fn a_leftover_goes_even_if_its_only_record_is_damaged() {
         data: Bytes::from(vec![7; 5_000]),
     });
     stored.await.unwrap();
-    let mut damaged = 0;
-    for entry in std::fs::read_dir(cluster.folder.path().join("d0")).unwrap() {
-        let path = entry.unwrap().path();
-        let bytes = std::fs::read(&path).unwrap_or_default();
-        if let Some(data) = bytes.windows(64).position(|it| it == [7; 64]) {
-            let head = bytes[..data].windows(4).rposition(|it| it == b"RFr1");
-            let file = std::fs::File::options().write(true).open(&path).unwrap();
-            file.write_all_at(b"x", head.unwrap() as u64).unwrap();
-            damaged += 1;
-        }
-    }
-    assert_eq!(damaged, 1);
+    rot_head_of_sevens(&cluster.folder.path().join("d0"));
     cluster.pass(AGE + Duration::from_secs(2));
     assert_eq!(cluster.collect(3).await.chunks_deleted, 1);
     cluster.comes_to_chunks([0; 3]).await;
