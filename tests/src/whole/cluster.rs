@@ -69,6 +69,7 @@ impl Cluster {
             trace: trace.clone(),
             folder: folder.to_owned(),
             seeds: nodes.clone().map(|number| address(id(number))).collect(),
+            engine: settings.engine(),
             seed,
         };
         let start = Instant::now();

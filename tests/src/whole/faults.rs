@@ -5,6 +5,7 @@
 
 use super::cluster::Cluster;
 use super::damage::{Damage, Written};
+use super::fault::Fault;
 use super::mutation::Mutation;
 use super::network::{Weather, short};
 use super::settings::{CLASS, DISK_BYTES, REPLICAS, Settings};
@@ -12,108 +13,10 @@ use crate::random::Random;
 use ringfort_ring::change::LayoutChange;
 use ringfort_ring::class::{ClassName, ClassRule};
 use ringfort_ring::id::NodeId;
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
-
-/// A kind of fault.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Fault {
-    /// One process does not reach another, which does reach it, or does not.
-    Cut,
-    /// A node reaches nobody, and nobody it.
-    Isolated,
-    /// Many messages are late, and some are lost.
-    Storm,
-    /// A node loses power.
-    PowerLoss,
-    /// A node loses power in the middle of an operation of its disk.
-    TornWrite,
-    /// A node's process dies, and its machine goes on.
-    Killed,
-    /// All nodes lose power at once.
-    Blackout,
-    /// A gateway dies.
-    GatewayKilled,
-    /// A disk's syncs take long.
-    SlowDisk,
-    /// A disk has no room left.
-    FullDisk,
-    /// A clock is wrong, within the bound.
-    ClockWithin,
-    /// A clock is wrong by more than that.
-    ClockBeyond,
-    /// Clocks are wrong by minutes or days, one or most or all of them together, and right again while everything runs.
-    ClocksFar,
-    /// A node dies, and one bit flips in one of its small files, or in its disk's anchor.
-    FlippedBit,
-    /// Bits flip in what a disk holds.
-    Rot,
-    /// A disk's syncs fail.
-    FailedSync,
-    /// A disk is exchanged for an empty one.
-    EmptyDisk,
-    /// A disk gets another share of the partitions, or gives up all that it has, and takes them back.
-    Reweighed,
-    /// Partitions get another number of replicas, and theirs back.
-    Resized,
-    /// The storage class of the clients' objects is defined, or gets other replicas or zones.
-    Reclassed,
-}
-
-impl Fault {
-    /// All of them.
-    pub const ALL: &[Self] = &[
-        Self::Cut,
-        Self::Isolated,
-        Self::Storm,
-        Self::PowerLoss,
-        Self::TornWrite,
-        Self::Killed,
-        Self::Blackout,
-        Self::GatewayKilled,
-        Self::SlowDisk,
-        Self::FullDisk,
-        Self::ClockWithin,
-        Self::ClockBeyond,
-        Self::ClocksFar,
-        Self::FlippedBit,
-        Self::Rot,
-        Self::FailedSync,
-        Self::EmptyDisk,
-        Self::Reweighed,
-        Self::Resized,
-        Self::Reclassed,
-    ];
-
-    /// The fault of that name.
-    #[must_use]
-    pub fn parse(name: &str) -> Option<Self> {
-        let mut all = Self::ALL.iter().copied();
-        all.find(|one| format!("{one:?}") == name)
-    }
-
-    /// Whether it is drawn with the others. `Settings` draws the rest separately.
-    pub(super) fn is_drawn(self) -> bool {
-        !matches!(
-            self,
-            Self::Resized | Self::Reclassed | Self::ClocksFar | Self::FlippedBit
-        )
-    }
-
-    /// Whether a disk may lose what it had synced.
-    pub(super) fn destroys(self) -> bool {
-        matches!(self, Self::Rot | Self::FailedSync | Self::EmptyDisk)
-    }
-
-    /// Whether people may have to do something afterwards.
-    #[must_use]
-    pub fn needs_operator(self) -> bool {
-        self.destroys() || matches!(self, Self::Reweighed | Self::Resized)
-    }
-}
 
 /// What is to rot was written so long ago, in milliseconds: rot of a last commit before a crash cannot be told from a write
 /// that was torn (docs/SEMANTICS.md, "Exceptions to the guarantees").
@@ -131,8 +34,12 @@ enum End {
     Weather,
     /// A machine's node is started.
     Start(usize),
+    /// The same several times, without a write in between, and with more damage to its small files.
+    Restarts(usize),
     /// The power of a machine goes, if it has not, and its node is started a moment later.
     Torn(usize),
+    /// A machine's node is started, and its power goes after a few operations of its disk.
+    TornStart(usize),
     Gateway(usize),
     Disk(usize),
     Clocks(Vec<usize>),
@@ -288,19 +195,27 @@ impl<'a> Faults<'a> {
                 self.cluster.gateways.0[gateway].lock().crash();
                 self.later(short_ms, End::Gateway(gateway));
             }
-            Fault::SlowDisk => {
-                let most_ms = self.random.pick(&[30, 150, 800]);
-                let machine_there = self.cluster.machines[machine].lock();
-                machine_there.disk.set_sync_max_ms(Some(most_ms));
-                drop(machine_there);
+            Fault::SlowDisk | Fault::FullDisk | Fault::FullAndSlow => {
+                let disk = self.cluster.machines[machine].lock().disk.clone();
+                if fault != Fault::FullDisk {
+                    disk.set_sync_max_ms(Some(self.random.pick(&[30, 150, 800])));
+                }
+                if fault != Fault::SlowDisk {
+                    let capacity = disk.platter.used_bytes() + 100_000;
+                    disk.platter.set_capacity(Some(capacity));
+                }
                 self.later(long_ms, End::Disk(machine));
             }
-            Fault::FullDisk => {
-                let machine_there = self.cluster.machines[machine].lock();
-                let platter = &machine_there.disk.platter;
-                platter.set_capacity(Some(platter.used_bytes() + 100_000));
-                drop(machine_there);
-                self.later(long_ms, End::Disk(machine));
+            Fault::FailedCheckpoint => {
+                let is_copied = self.random.chance(500);
+                let wait = Duration::from_millis(self.random.between(0, 100));
+                let mut there = self.cluster.machines[machine].lock();
+                there.fail_index_write(is_copied, wait);
+            }
+            Fault::TornRebuild => {
+                self.cluster.machines[machine].lock().doubt_index();
+                self.crash(machine, false);
+                self.later(short_ms, End::TornStart(machine));
             }
             Fault::ClockWithin | Fault::ClockBeyond => {
                 let most_ms = if fault == Fault::ClockWithin {
@@ -330,11 +245,8 @@ impl<'a> Faults<'a> {
             }
             Fault::FlippedBit => {
                 self.crash(machine, false);
-                let mut there = self.cluster.machines[machine].lock();
-                let flipped = there.flip_one_bit(&mut self.random);
-                drop(there);
-                trace.note("flipped", &[], || format!("{flipped:?}"));
-                self.later(short_ms, End::Start(machine));
+                self.damage_small_file(machine);
+                self.later(short_ms, End::Restarts(machine));
             }
             Fault::Rot => {
                 self.damage.rots();
@@ -366,6 +278,13 @@ impl<'a> Faults<'a> {
             }
             Fault::Reclassed => self.redefine_class(node),
         }
+    }
+
+    fn damage_small_file(&mut self, machine: usize) {
+        let mut machine = self.cluster.machines[machine].lock();
+        let damaged = machine.damage_small_file(&mut self.random);
+        let trace = &self.cluster.world.trace;
+        trace.note("damaged", &[], || format!("{damaged:?}"));
     }
 
     /// One replica only where no fault takes a disk's bytes away; then sometimes in the zone of `node` alone.
@@ -437,6 +356,24 @@ impl<'a> Faults<'a> {
                 self.later(wait_ms, End::Start(machine));
             }
             End::Start(machine) => self.start(machine)?,
+            End::Restarts(machine) => {
+                for _ in 0..self.random.below(3) {
+                    self.start(machine)?;
+                    let with_power = self.random.chance(500);
+                    self.crash(machine, with_power);
+                    if self.random.chance(500) {
+                        self.damage_small_file(machine);
+                    }
+                }
+                self.start(machine)?;
+            }
+            End::TornStart(machine) => {
+                let platter = self.cluster.machines[machine].lock().disk.platter.clone();
+                platter.crash_after(self.random.between(1, 60));
+                self.start(machine)?;
+                // If the start took fewer operations than that.
+                self.later(100, End::Torn(machine));
+            }
             End::Gateway(gateway) => {
                 let mut gateway = self.cluster.gateways.0[gateway].lock();
                 if gateway.running.is_none() {

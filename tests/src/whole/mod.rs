@@ -13,7 +13,7 @@
 //! - [`cluster`]: all of them;
 //! - [`workload`]: what clients do;
 //! - [`joins`]: who joins meanwhile;
-//! - [`faults`]: what goes wrong meanwhile; `damage`: what takes away synced bytes, and whose;
+//! - [`fault`], [`faults`]: what goes wrong meanwhile; `damage`: what takes away synced bytes, and whose;
 //! - [`operator`]: what people do about it;
 //! - [`mutation`]: lies that the checkers must see;
 //! - [`calm`]: a cluster on which nothing goes wrong but what a test does to it;
@@ -26,6 +26,7 @@ pub mod clock;
 pub mod cluster;
 mod damage;
 pub mod disk;
+pub mod fault;
 pub mod faults;
 pub mod gateway;
 pub mod joins;

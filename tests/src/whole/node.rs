@@ -16,7 +16,9 @@ use ringfort_control::layout_store::LayoutStore;
 use ringfort_gateway::catalog::Catalog;
 use ringfort_ring::id::{ClusterId, NodeId};
 use ringfort_storage_node::assembly::{Admitting, Assembly, OpenNode, Options, Others, Started};
+use ringfort_storage_node::disk::Disk as _;
 use ringfort_storage_node::disk::simulated::SimulatedDisk;
+use ringfort_storage_node::engine::EngineOptions;
 use ringfort_storage_node::node::{Node, NodeConfig};
 use ringfort_wire::authority::Authority;
 use ringfort_wire::id::Payload;
@@ -44,6 +46,8 @@ pub struct World {
     pub authority: Arc<Authority>,
     /// Where other processes are asked for the layout first.
     pub seeds: Vec<String>,
+    /// The options of every disk's engine.
+    pub engine: EngineOptions,
     /// The run's seed.
     pub seed: u64,
 }
@@ -106,8 +110,8 @@ pub struct Machine {
     starts: u64,
     /// Its disk as it was once, for a lie.
     before: Option<SimulatedDisk>,
-    /// Whether a bit has flipped that no start has seen yet.
-    has_flipped: bool,
+    /// Whether a small file has damage that no start has seen yet.
+    is_damaged: bool,
 }
 
 /// A node that runs.
@@ -216,7 +220,7 @@ impl Machine {
             world: world.clone(),
             starts: 0,
             before: None,
-            has_flipped: false,
+            is_damaged: false,
         }
     }
 
@@ -240,7 +244,7 @@ impl Machine {
             cluster: world.cluster,
             disks: vec![folder.join("disk")],
             max_clock_skew_ms: settings::MAX_CLOCK_SKEW_MS,
-            engine: settings::engine(),
+            engine: world.engine.clone(),
             sweep: settings::sweep(),
             join: settings::join(),
             scrub: settings::scrub(),
@@ -309,7 +313,7 @@ impl Machine {
             service,
             admission,
         });
-        self.has_flipped = false;
+        self.is_damaged = false;
         Ok(())
     }
 
@@ -329,37 +333,81 @@ impl Machine {
         copy_folder(&from, &to).expect("the folder of the simulation can be written");
     }
 
-    /// One bit flips in one of the small files of a dead node, or in a slot of its disk's anchor; which. No second one before
-    /// the node has started: what one bit has damaged, a start makes whole again.
+    /// Damages one copy of a dead node's small files, or one slot of its disk's anchor, and says which: a bit flips, or all of it
+    /// turns to zeros. Nothing more is damaged before the node has started, which makes the copy whole again.
     #[allow(
         clippy::disallowed_methods,
         reason = "the folder is the simulation's own"
     )]
-    pub fn flip_one_bit(&mut self, random: &mut Random) -> Option<String> {
+    pub fn damage_small_file(&mut self, random: &mut Random) -> Option<String> {
         /// Each is there twice.
         const FILES: [&str; 4] = ["layout", "control", "horizons", "disk/boot"];
-        const SLOT_BYTES: u64 = 80;
-        if self.has_flipped {
+        const SLOT_BYTES: usize = 80;
+        if self.is_damaged {
             return None;
         }
-        let bit = u8::try_from(random.below(8)).unwrap_or(0);
         let number = random.index(2 * FILES.len() + 4);
         let Some(file) = FILES.get(number / 2) else {
-            let slot = u64::try_from(number % 2).unwrap_or(0) * 4_096;
-            let at = slot + random.below(SLOT_BYTES);
-            self.has_flipped = self.disk.platter.flip_bit("anchor", at, bit);
-            return Some(format!("anchor {at}"));
+            let slot = number % 2 * 4_096;
+            let anchor = self.disk.platter.bytes("anchor")?;
+            let before = anchor.get(slot..slot + SLOT_BYTES)?;
+            let mut after = before.to_vec();
+            let how = spoil(&mut after, random);
+            for ((at, before), after) in (slot as u64..).zip(before).zip(after) {
+                for bit in (0..8).filter(|bit| (before ^ after) >> bit & 1 == 1) {
+                    self.is_damaged |= self.disk.platter.flip_bit("anchor", at, bit);
+                }
+            }
+            return Some(format!("anchor {slot}: {how}"));
         };
         let copy = if number.is_multiple_of(2) { "" } else { ".new" };
         let folder = folder_of(&self.world, self.id, self.starts);
         let path = folder.join(format!("{file}{copy}"));
         // Absent: the node has never written it.
         let mut bytes = std::fs::read(&path).ok()?;
-        let at = random.index(bytes.len());
-        *bytes.get_mut(at)? ^= 1 << bit;
+        let how = spoil(&mut bytes, random);
         std::fs::write(&path, bytes).expect("the folder of the simulation can be written");
-        self.has_flipped = true;
-        Some(format!("{file}{copy} {at}"))
+        self.is_damaged = true;
+        Some(format!("{file}{copy}: {how}"))
+    }
+
+    /// After `wait`, a write to the index fails, in a checkpoint. With `is_copied`, the index is being copied meanwhile.
+    pub fn fail_index_write(&mut self, is_copied: bool, wait: Duration) {
+        let Some(running) = &mut self.running else {
+            return;
+        };
+        for engine in running.node.engines() {
+            let (platter, trace) = (self.disk.platter.clone(), self.world.trace.clone());
+            running.process.spawn(async move {
+                let copy = async {
+                    match is_copied {
+                        true => engine.renew_index(Some(20 << 20)).await,
+                        false => Ok(()),
+                    }
+                };
+                let checkpoint = async {
+                    tokio::time::sleep(wait).await;
+                    platter.fail_next_write("index");
+                    engine.checkpoint().await
+                };
+                let outcomes = tokio::join!(copy, checkpoint);
+                trace.note("index", &[], || format!("{outcomes:?}"));
+            });
+        }
+    }
+
+    /// Makes a running node rebuild its index at its next start.
+    pub fn doubt_index(&self) {
+        for engine in self.running.iter().flat_map(|it| it.node.engines()) {
+            engine.doubt_index("the simulation doubts it");
+        }
+    }
+
+    /// The number of segments on its disk.
+    #[must_use]
+    pub fn segments(&self) -> usize {
+        let names = self.disk.platter.list().unwrap_or_default();
+        names.iter().filter(|it| it.starts_with("segment-")).count()
     }
 
     /// The disk of a dead node is exchanged for an empty one.
@@ -399,6 +447,21 @@ impl Machine {
     pub fn is_up(&self) -> bool {
         let running = self.running.as_ref();
         running.is_some_and(|running| !running.process.life.is_over())
+    }
+}
+
+/// Flips one bit, or sets all bytes to zero, and says which.
+fn spoil(bytes: &mut [u8], random: &mut Random) -> String {
+    let at = random.index(bytes.len().max(1));
+    match bytes.get_mut(at) {
+        Some(byte) if random.chance(650) => {
+            *byte ^= 1 << random.below(8);
+            format!("a bit of byte {at}")
+        }
+        _ => {
+            bytes.fill(0);
+            "zeros".to_owned()
+        }
     }
 }
 

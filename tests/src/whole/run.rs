@@ -1,7 +1,8 @@
 //! One seed: a cluster is formed, used while things go wrong, left alone, and judged.
 
 use super::cluster::Cluster;
-use super::faults::{Fault, Faults, Happened, NOT_STARTED};
+use super::fault::Fault;
+use super::faults::{Faults, Happened, NOT_STARTED};
 use super::joins::join_in_pairs;
 use super::rest::{await_rest, await_scrubbed};
 use super::settings::{Bias, Settings};
@@ -56,6 +57,8 @@ pub struct Report {
     pub messages: (u64, u64),
     /// Versions of the layout.
     pub layouts: u64,
+    /// The most segments that a disk had when the faults ended.
+    pub segments: u64,
     /// What went wrong, by plan.
     pub faults: Happened,
     /// Broken promises, each with what shows it.
@@ -212,6 +215,8 @@ async fn use_it(
     let (happened, (), beside, joins, versions) =
         tokio::join!(going_wrong, register.run(stops), beside, joining, versions);
     report.faults = happened?;
+    let segments = cluster.machines.iter().map(|it| it.lock().segments());
+    report.segments = count(segments.max().unwrap_or(0));
     report.asked.insert("join".to_owned(), joins.decided);
     if !joins.broken.is_empty() {
         let broken = ("a join token admits once".to_owned(), joins.broken);

@@ -1,6 +1,6 @@
 //! What a seed decides before anything runs: how large the cluster is, how long it is used, what may go wrong.
 
-use super::faults::Fault;
+use super::fault::Fault;
 use super::mutation::Mutation;
 use super::workload::{draw_beside, draw_mix};
 use crate::clients::beside::Beside;
@@ -30,6 +30,10 @@ const VERSIONS: u64 = 0x7665_7273;
 const FAR_CLOCKS: u64 = 0x63_6c6f_636b;
 /// For the draw about damage to small files.
 const FLIPS: u64 = 0x666c_6970;
+/// For the draws about faults that strain the engine.
+const STRAINS: u64 = 0x73_7472_6169;
+/// For the draw about the size of segments.
+const SEGMENTS: u64 = 0x7365_676d;
 /// And for the draw about storage classes.
 const CLASSES: u64 = 0x63_6c61_7373;
 /// The storage class that clients use in seeds that define it.
@@ -69,7 +73,9 @@ pub struct Settings {
     pub beside: Vec<Beside>,
     /// Whether clients also use versions, locks and lifecycle rules.
     pub has_versions: bool,
-    /// How long they do.
+    /// Whether a segment holds about one commit, so that a disk has hundreds, and only a few may be open.
+    pub has_tiny_segments: bool,
+    /// How long clients work.
     pub lasts: Duration,
     /// What goes wrong meanwhile, each as often as it is named.
     pub faults: Vec<Fault>,
@@ -91,6 +97,7 @@ impl Settings {
             mix: Mix::default(),
             beside: Vec::new(),
             has_versions: false,
+            has_tiny_segments: false,
             lasts: Duration::ZERO,
             faults: Vec::new(),
             calm_ms: 0,
@@ -149,6 +156,12 @@ impl Settings {
         if Random::new(mix(seed ^ CLASSES)).chance(250) {
             faults.extend([Fault::Reclassed; 3]);
         }
+        let mut strains = Random::new(mix(seed ^ STRAINS));
+        for fault in Fault::OF_THE_ENGINE {
+            if strains.chance(130) {
+                faults.extend([fault; 3]);
+            }
+        }
         let nodes = random.pick(nodes);
         let gateways = random.pick(&[1, 2, 2]);
         let clients = u32::try_from(random.between(2, 5)).unwrap_or(2);
@@ -164,6 +177,7 @@ impl Settings {
             mix: draw_mix(&mut random),
             beside: draw_beside(&mut random),
             has_versions: Random::new(mix(seed ^ VERSIONS)).chance(300),
+            has_tiny_segments: Random::new(mix(seed ^ SEGMENTS)).chance(200),
             lasts: Duration::from_millis(random.between(4_000, 16_000)),
             faults,
             calm_ms: random.between(300, 3_000),
@@ -171,33 +185,42 @@ impl Settings {
         settings.with_resizes(&mut Random::new(mix(seed ^ RESIZES)))
     }
 
+    /// Small segments and early checkpoints, so that all of the engine has its part in a short run.
+    #[must_use]
+    pub fn engine(&self) -> EngineOptions {
+        let usual = EngineOptions {
+            segment_bytes: 128 << 10,
+            commit_bytes: 64 << 10,
+            checkpoint_bytes: 256 << 10,
+            checkpoint_rows: 150,
+            reserve_bytes: 256 << 10,
+            index_cache_bytes: 256 << 10,
+            is_driven_by_caller: true,
+            ..EngineOptions::default()
+        };
+        match self.has_tiny_segments {
+            true => EngineOptions {
+                segment_bytes: 5 << 10,
+                segments_open: 4,
+                removals_at_once: 16,
+                ..usual
+            },
+            false => usual,
+        }
+    }
+
     /// In some seeds partitions get more or fewer replicas while buckets come and go. Drawn apart, so that the others stay as
     /// they were. Not beside what takes a disk's bytes away: the only replica may be on it.
     fn with_resizes(mut self, random: &mut Random) -> Self {
-        if self.faults.iter().any(|fault| fault.destroys()) || !random.chance(300) {
+        if self.faults.iter().any(|fault| fault.destroys()) || !random.chance(400) {
             return self;
         }
-        let resizes = random.index(2) + 1;
+        let resizes = random.index(2) + 2;
         self.faults.extend([Fault::Resized].repeat(resizes));
         if !self.beside.contains(&Beside::Buckets) {
             self.beside.push(Beside::Buckets);
         }
         self
-    }
-}
-
-/// Small segments and early checkpoints, so that all of the engine has its part in a short run.
-#[must_use]
-pub fn engine() -> EngineOptions {
-    EngineOptions {
-        segment_bytes: 128 << 10,
-        commit_bytes: 64 << 10,
-        checkpoint_bytes: 256 << 10,
-        checkpoint_rows: 150,
-        reserve_bytes: 256 << 10,
-        index_cache_bytes: 256 << 10,
-        is_driven_by_caller: true,
-        ..EngineOptions::default()
     }
 }
 

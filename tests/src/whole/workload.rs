@@ -1,7 +1,7 @@
 //! What clients do in a run: the register workload, in one of several mixtures, and beside it some of those that judge
 //! themselves.
 
-use super::faults::Fault;
+use super::fault::Fault;
 use super::settings::{CLASS, Settings};
 use crate::clients::beside::{self, Beside};
 use crate::clients::client::create_bucket;

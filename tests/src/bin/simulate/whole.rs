@@ -4,7 +4,8 @@
 //! long between requests: with 200, a seed has the same faults, fewer operations, and takes less time.
 
 use parking_lot::Mutex;
-use ringfort_tests::whole::faults::{Fault, Happened};
+use ringfort_tests::whole::fault::Fault;
+use ringfort_tests::whole::faults::Happened;
 use ringfort_tests::whole::many::{CHILD, child, kept, run_seed};
 use ringfort_tests::whole::mutation::Mutation;
 use ringfort_tests::whole::run::{LIVENESS, Report};
@@ -19,6 +20,8 @@ use std::time::Instant;
 const TWICE_EVERY: usize = 8;
 /// A long run reports its progress after this many seeds.
 const PROGRESS_EVERY: u64 = 500;
+/// A disk with at least this number of segments has many.
+const MANY_SEGMENTS: u64 = 200;
 
 struct Arguments {
     seeds: u64,
@@ -40,6 +43,8 @@ struct Sums {
     lost: u64,
     layouts: u64,
     lasted_ms: u64,
+    /// In how many seeds a disk had [`MANY_SEGMENTS`].
+    with_many_segments: u64,
     /// In how many seeds each fault happened.
     faults: Happened,
     asked: Asked,
@@ -172,6 +177,10 @@ fn run_many(arguments: &Arguments) -> ExitCode {
     );
     println!("operations by kind: {:?}", all.asked);
     println!("number of seeds with each fault: {:?}", all.faults);
+    println!(
+        "number of seeds with at least {MANY_SEGMENTS} segments on a disk: {}",
+        all.with_many_segments
+    );
     match all.broken {
         0 => ExitCode::SUCCESS,
         _ => ExitCode::FAILURE,
@@ -252,6 +261,7 @@ impl Sums {
         self.lost += report.messages.1;
         self.layouts += report.layouts;
         self.lasted_ms += report.lasted_ms;
+        self.with_many_segments += u64::from(report.segments >= MANY_SEGMENTS);
         for fault in report.faults.keys() {
             *self.faults.entry(*fault).or_default() += 1;
         }

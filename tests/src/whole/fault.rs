@@ -1,0 +1,113 @@
+//! The kinds of fault that a seed can draw.
+
+use serde::{Deserialize, Serialize};
+
+/// A kind of fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Fault {
+    /// One process does not reach another, which does reach it, or does not.
+    Cut,
+    /// A node reaches nobody, and nobody it.
+    Isolated,
+    /// Many messages are late, and some are lost.
+    Storm,
+    /// A node loses power.
+    PowerLoss,
+    /// A node loses power in the middle of an operation of its disk.
+    TornWrite,
+    /// A node's process dies, and its machine goes on.
+    Killed,
+    /// All nodes lose power at once.
+    Blackout,
+    /// A gateway dies.
+    GatewayKilled,
+    /// A disk's syncs take long.
+    SlowDisk,
+    /// A disk has no room left.
+    FullDisk,
+    /// A clock is wrong, within the bound.
+    ClockWithin,
+    /// A clock is wrong by more than that.
+    ClockBeyond,
+    /// Clocks are wrong by minutes or days, one or most or all of them together, and right again while everything runs.
+    ClocksFar,
+    /// A node dies, and one bit or one whole copy of a small file is damaged. It may be restarted several times in a row.
+    FlippedBit,
+    /// Bits flip in what a disk holds.
+    Rot,
+    /// A disk's syncs fail.
+    FailedSync,
+    /// A disk is exchanged for an empty one.
+    EmptyDisk,
+    /// A disk gets another share of the partitions, or gives up all that it has, and takes them back.
+    Reweighed,
+    /// Partitions get another number of replicas, and theirs back.
+    Resized,
+    /// The storage class of the clients' objects is defined, or gets other replicas or zones.
+    Reclassed,
+    /// A disk has no room left, and its syncs take long.
+    FullAndSlow,
+    /// The next write to a disk's index fails while clients read: in a checkpoint, or while the index is being copied.
+    FailedCheckpoint,
+    /// A node rebuilds its index, and loses power in the middle of that.
+    TornRebuild,
+}
+
+impl Fault {
+    /// All of them.
+    pub const ALL: &[Self] = &[
+        Self::Cut,
+        Self::Isolated,
+        Self::Storm,
+        Self::PowerLoss,
+        Self::TornWrite,
+        Self::Killed,
+        Self::Blackout,
+        Self::GatewayKilled,
+        Self::SlowDisk,
+        Self::FullDisk,
+        Self::ClockWithin,
+        Self::ClockBeyond,
+        Self::ClocksFar,
+        Self::FlippedBit,
+        Self::Rot,
+        Self::FailedSync,
+        Self::EmptyDisk,
+        Self::Reweighed,
+        Self::Resized,
+        Self::Reclassed,
+        Self::FullAndSlow,
+        Self::FailedCheckpoint,
+        Self::TornRebuild,
+    ];
+
+    /// Those that strain the engine. Each is drawn by itself.
+    pub(super) const OF_THE_ENGINE: [Self; 3] =
+        [Self::FullAndSlow, Self::FailedCheckpoint, Self::TornRebuild];
+
+    /// The fault of that name.
+    #[must_use]
+    pub fn parse(name: &str) -> Option<Self> {
+        let mut all = Self::ALL.iter().copied();
+        all.find(|one| format!("{one:?}") == name)
+    }
+
+    /// Whether it is drawn with the others. `Settings` draws the rest separately.
+    pub(super) fn is_drawn(self) -> bool {
+        !matches!(
+            self,
+            Self::Resized | Self::Reclassed | Self::ClocksFar | Self::FlippedBit
+        ) && !Self::OF_THE_ENGINE.contains(&self)
+    }
+
+    /// Whether a disk may lose what it had synced.
+    pub(super) fn destroys(self) -> bool {
+        matches!(self, Self::Rot | Self::FailedSync | Self::EmptyDisk)
+    }
+
+    /// Whether people may have to do something afterwards.
+    #[must_use]
+    pub fn needs_operator(self) -> bool {
+        self.destroys() || matches!(self, Self::Reweighed | Self::Resized)
+    }
+}
