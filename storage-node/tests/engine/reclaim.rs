@@ -6,7 +6,7 @@ use ringfort_storage_node::engine::{Engine, Held, Mutation, Rot};
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
-fn compact_all(engine: &Engine) -> u64 {
+pub(crate) fn compact_all(engine: &Engine) -> u64 {
     let mut freed = 0;
     for _ in 0..1000 {
         let report = now(engine.compact_once(10_000)).unwrap();

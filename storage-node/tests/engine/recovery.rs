@@ -1,9 +1,10 @@
 //! Tear or rot: what recovery cuts, what it names, and when it gives up a disk.
+use crate::reclaim::compact_all;
 use crate::support::*;
 use ringfort_ring::id::PartitionId;
 use ringfort_storage_node::disk::Disk;
 use ringfort_storage_node::disk::simulated::SimulatedDisk;
-use ringfort_storage_node::engine::{Engine, EngineError, Held, Mutation};
+use ringfort_storage_node::engine::{Engine, EngineError, EngineOptions, Held, Mutation};
 
 fn is_lost(result: Result<impl Sized, EngineError>) -> bool {
     matches!(result, Err(EngineError::Corrupt { .. }))
@@ -309,4 +310,110 @@ fn a_body_that_rots_later_is_not_served() {
     let (name, at) = find(&disk, &pattern(20, 150_000)).pop().unwrap();
     disk.fail_reads(&name, at..at + 512);
     assert!(is_lost(now(engine.chunk(chunk_id(1), 0..10))));
+}
+
+/// A stopped disk with gaps between its segments. The first segment still holds a row and a chunk that were removed, and a row
+/// that was removed and written again with a lower ballot.
+fn compacted() -> SimulatedDisk {
+    let disk = SimulatedDisk::new(1);
+    let engine = create(&disk, options());
+    let put = |mutation: Mutation| write(&engine, mutation).unwrap();
+    put(row(&object("again"), 50, 100));
+    put(row(&object("gone"), 50, 100));
+    put(chunk(chunk_id(9), 9, 100));
+    for number in 0..4_u8 {
+        put(chunk(chunk_id(number), u64::from(number), 4500));
+    }
+    for time in 1000..1010 {
+        put(row(&object("filler"), time, 4000));
+    }
+    for name in ["again", "gone"] {
+        let (key, ballot) = (object(name), ballot(50));
+        put(Mutation::DropRow { key, ballot });
+    }
+    put(Mutation::DeleteChunk { id: chunk_id(9) });
+    put(row(&object("again"), 40, 100));
+    for time in 1010..1025 {
+        put(row(&object("filler"), time, 4000));
+    }
+    now(engine.checkpoint()).unwrap();
+    let before = segments(&disk);
+    compact_all(&engine);
+    now(engine.checkpoint()).unwrap();
+    engine.quiet();
+    drop(engine);
+    disk.crash();
+    let after = segments(&disk);
+    let has_gap = after.contains(&before[0]) && before.iter().any(|it| !after.contains(it));
+    assert!(has_gap, "{before:?} became {after:?}");
+    disk
+}
+
+/// With these, a rebuild makes its first checkpoint before the first gap of [`compacted`].
+fn early_checkpoints() -> EngineOptions {
+    EngineOptions {
+        checkpoint_rows: 6,
+        ..options()
+    }
+}
+
+/// Opens the disk in the ordinary way, and checks that it holds what [`compacted`] left, and nothing else.
+fn check_compacted(disk: &SimulatedDisk, case: &str) {
+    let opened = Engine::open(shared(disk), options());
+    let (engine, report) = opened.unwrap_or_else(|error| panic!("{case}: {error:?}"));
+    assert!(report.lost_partitions.is_empty(), "{case}");
+    assert!(report.missing_segments.is_empty(), "{case}");
+    assert!(read_row(&engine, &object("gone")).is_none(), "{case}");
+    for (name, time, len) in [("again", 40, 100), ("filler", 1024, 4000)] {
+        let stored = read_row(&engine, &object(name)).expect(case);
+        assert_eq!(stored.ballot, ballot(time), "{case}");
+        assert_eq!(stored.state, pattern(time, 40), "{case}");
+        let body = now(engine.body(&stored)).unwrap();
+        assert_eq!(body, pattern(time + 1, len), "{case}");
+    }
+    assert_eq!(engine.scan_chunks(None, 100).unwrap().len(), 4, "{case}");
+    for number in 0..4_u8 {
+        let expected = Some(pattern(u64::from(number), 4500));
+        assert_eq!(read_chunk(&engine, chunk_id(number)), expected, "{case}");
+    }
+}
+
+/// The gaps that compaction left above the checkpoint of an unfinished rebuild are not missing segments.
+#[test]
+fn a_power_loss_at_any_step_of_a_rebuild_costs_nothing() {
+    let original = compacted();
+    for after in 1..5_000 {
+        let disk = original.copy_of_synced();
+        disk.crash_after(after);
+        let rebuilt = Engine::rebuild_index(shared(&disk), early_checkpoints());
+        let is_over = !disk.is_down();
+        assert!(rebuilt.is_ok() || !is_over, "step {after}");
+        drop(rebuilt);
+        disk.crash();
+        check_compacted(&disk, &format!("power loss at step {after}"));
+        if is_over {
+            assert!(after > 10, "{after}");
+            return;
+        }
+    }
+    panic!("it never ends");
+}
+
+#[test]
+fn a_rebuild_that_runs_out_of_space_costs_nothing() {
+    const STEPS: u64 = 12;
+    let original = compacted();
+    let index_bytes = original.bytes("index.redb").unwrap().len() as u64;
+    let log_bytes = original.used_bytes() - index_bytes;
+    let mut failed = 0;
+    for step in 0..=STEPS {
+        let disk = original.copy_of_synced();
+        let room = index_bytes * step / STEPS;
+        disk.set_capacity(Some(log_bytes + room));
+        failed += u32::from(Engine::rebuild_index(shared(&disk), early_checkpoints()).is_err());
+        disk.kill();
+        disk.set_capacity(None);
+        check_compacted(&disk, &format!("{room} bytes for the index"));
+    }
+    assert!(failed > 0);
 }

@@ -59,9 +59,10 @@ fn find(disk: &Arc<dyn Disk>, options: &EngineOptions, names: &[String]) -> Vec<
         .collect();
     // Compaction had finished with any segment that has no live records.
     let listed = listed.into_iter().filter(|(_, entry)| entry.live_bytes > 0);
-    // Compaction removes no segment above the checkpoint, so the numbers there have no gaps.
+    // Compaction removes no segment above the checkpoint, so the numbers there have no gaps. That does not hold for the
+    // checkpoint of an unfinished rebuild, which is somewhere in the old log.
     let newest = there.last().copied().unwrap_or(0);
-    let above = checkpoint.position.segment..=newest;
+    let above = (checkpoint.position.segment..=newest).filter(|_| !checkpoint.is_rebuilding);
     let expected: BTreeSet<u64> = listed.map(|(number, _)| number).chain(above).collect();
     expected.difference(&there).copied().collect()
 }
