@@ -33,11 +33,44 @@ pub(crate) fn open(path: &Path) -> Result<FolderLock, Failure> {
         })
 }
 
+/// The length of a JSON file's last line, without its line break.
+const CHECKSUM_LEN: usize = 32;
+
+/// The last line of a JSON file: the CRC32C of all before it, lowest bit first, with a space for 0 and a tab for 1. It is white
+/// space so that older releases, which reject unknown keys, and any JSON parser can read the file.
+fn checksum_line(content: &[u8]) -> Vec<u8> {
+    let checksum = crc32c::crc32c(content);
+    let letter = |bit: usize| match (checksum >> bit) & 1 {
+        0 => b' ',
+        _ => b'\t',
+    };
+    (0..CHECKSUM_LEN).map(letter).chain([b'\n']).collect()
+}
+
+/// Whether a file has a checksum that does not match. Older releases write none.
+fn has_wrong_checksum(bytes: &[u8]) -> bool {
+    let Some(content_len) = bytes.len().checked_sub(CHECKSUM_LEN + 1) else {
+        return false;
+    };
+    let (content, line) = bytes.split_at(content_len);
+    let is_checksum = line[..CHECKSUM_LEN]
+        .iter()
+        .all(|it| matches!(it, b' ' | b'\t'));
+    is_checksum && checksum_line(content) != line
+}
+
 /// Reads a JSON file of the folder; `None` if it is missing.
 pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, Failure> {
     let Some(bytes) = file::read(path).map_err(Failure::start)? else {
         return Ok(None);
     };
+    if has_wrong_checksum(&bytes) {
+        return Err(Failure::usage(format!(
+            "{} is damaged (its checksum does not match): restore a copy of the file. If you edited it on purpose, delete its \
+             last line, which looks empty and holds the checksum",
+            path.display()
+        )));
+    }
     serde_json::from_slice(&bytes).map(Some).map_err(|error| {
         Failure::usage(format!(
             "{} is damaged ({error}): restore a copy of the file, or start with an empty folder",
@@ -54,6 +87,8 @@ pub(crate) fn write_json<T: Serialize>(
 ) -> Result<(), Failure> {
     let mut bytes = serde_json::to_vec_pretty(value).map_err(Failure::failed)?;
     bytes.push(b'\n');
+    let line = checksum_line(&bytes);
+    bytes.extend(line);
     file::write_durably(path, &bytes, secrecy).map_err(Failure::failed)
 }
 
@@ -159,9 +194,82 @@ pub(crate) fn write_admin_token(folder: &Path, token: &str) -> Result<(), Failur
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "test code")]
+#[allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "test code")]
 mod tests {
     use super::*;
+    use crate::member::{self, Membership};
+    use crate::node::NodeArgs;
+    use ringfort_ring::id::ClusterId;
+    use ringfort_wire::message::Role;
+
+    /// Flips each bit of a file in turn: `read` must return what it did before, or refuse and leave the file alone.
+    fn flip_each_bit<T: PartialEq>(path: &Path, read: impl Fn() -> Result<T, Failure>) {
+        let right = read().unwrap();
+        let whole = std::fs::read(path).unwrap();
+        for bit in 0..whole.len() * 8 {
+            let mut bytes = whole.clone();
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            std::fs::write(path, &bytes).unwrap();
+            match read() {
+                Ok(value) => assert!(value == right, "bit {bit} of {}", path.display()),
+                Err(refusal) => {
+                    let names_it = refusal.message.contains(path.to_str().unwrap());
+                    assert!(
+                        names_it && refusal.message.contains("restore a copy"),
+                        "{refusal}"
+                    );
+                }
+            }
+            assert_eq!(std::fs::read(path).unwrap(), bytes);
+        }
+    }
+
+    #[test]
+    fn no_flipped_bit_gives_a_process_another_identity_or_setting() {
+        let folder = tempfile::tempdir().unwrap();
+        let (data, environment) = (folder.path(), Environment::os());
+        flip_each_bit(&data.join("identity.json"), || {
+            member::own_id(data, &environment)
+        });
+
+        let path = data.join("settings.json");
+        let settings = NodeArgs {
+            name: Some("n1".to_owned()),
+            disk: vec![PathBuf::from("/srv/disk1")],
+            ..NodeArgs::default()
+        };
+        write_json(&path, &settings, Secrecy::Plain).unwrap();
+        flip_each_bit(&path, || read_json::<NodeArgs>(&path));
+
+        let seeds = vec!["n1:9010".to_owned()];
+        let membership = Membership::new(ClusterId::from_u128(7), Role::Node, seeds, [1; 32]);
+        membership.save(data).unwrap();
+        flip_each_bit(&data.join("membership.json"), || {
+            member::load(data, Role::Node)
+        });
+
+        write_json(
+            &root_key_path(data),
+            &draw_key(&environment),
+            Secrecy::Secret,
+        )
+        .unwrap();
+        flip_each_bit(&root_key_path(data), || root_key(data));
+    }
+
+    #[test]
+    fn releases_with_and_without_checksums_read_each_others_files() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = root_key_path(folder.path());
+        let key = draw_key(&Environment::os());
+        write_json(&path, &key, Secrecy::Secret).unwrap();
+        let bytes = std::fs::read(&path).unwrap();
+        assert!(serde_json::from_slice::<RootKey>(&bytes).unwrap() == key);
+        let mut older = serde_json::to_vec_pretty(&key).unwrap();
+        older.push(b'\n');
+        std::fs::write(&path, older).unwrap();
+        assert!(root_key(folder.path()).unwrap() == Some(key));
+    }
 
     #[test]
     fn keys_and_tokens_are_drawn_once_and_kept_to_their_owner() {
