@@ -115,6 +115,8 @@ struct Made {
     cluster_id: String,
     access_key: String,
     secret_key: String,
+    #[serde(skip)]
+    is_key_given: bool,
     admin_token: String,
     join_tokens: Tokens,
 }
@@ -196,6 +198,7 @@ fn init(args: &InitArgs) -> Result<ExitCode, Failure> {
         cluster_id: made.cluster.to_string(),
         access_key: key.access_key,
         secret_key: key.secret_key,
+        is_key_given: key.is_given,
         admin_token,
         join_tokens: Tokens {
             nodes: texts(Role::Node),
@@ -253,6 +256,7 @@ fn first_access_key(data: &Path, environment: &Environment) -> Result<RootKey, F
         Some(given) if given.is_ours => RootKey {
             access_key: given.access_key,
             secret_key: given.secret_key,
+            is_given: true,
         },
         _ => folder::draw_key(environment),
     };
@@ -282,6 +286,7 @@ fn keys_of(made: &Made, data: &Path, is_terminal: bool) -> String {
     let key = RootKey {
         access_key: made.access_key.clone(),
         secret_key: made.secret_key.clone(),
+        is_given: made.is_key_given,
     };
     let keys = match is_terminal && folder::is_drawn(&key) {
         true => format!(
@@ -347,6 +352,7 @@ mod tests {
             cluster_id: "c".to_owned(),
             access_key: key.access_key.clone(),
             secret_key: key.secret_key.clone(),
+            is_key_given: false,
             admin_token: "the-admin-token".to_owned(),
             join_tokens: Tokens {
                 nodes: Vec::new(),
@@ -358,5 +364,10 @@ mod tests {
         let logged = keys_of(&made, Path::new("/d"), false);
         assert!(!logged.contains(&key.secret_key) && !logged.contains("the-admin-token"));
         assert!(logged.contains("/d/root-key.json") && logged.contains("/d/admin-token"));
+        let given = Made {
+            is_key_given: true,
+            ..made
+        };
+        assert!(!keys_of(&given, Path::new("/d"), true).contains(&key.secret_key));
     }
 }

@@ -99,6 +99,9 @@ pub(crate) struct RootKey {
     pub(crate) access_key: String,
     /// Its secret half.
     pub(crate) secret_key: String,
+    /// Whether it came from the environment. Older releases neither write nor read this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_given: bool,
 }
 
 /// Where the first access key is.
@@ -145,16 +148,18 @@ pub(crate) fn draw_key(environment: &Environment) -> RootKey {
     RootKey {
         access_key: format!("{DRAWN_PREFIX}{}", draw(environment, UPPER, DRAWN_LETTERS)),
         secret_key: draw(environment, LOWER, SECRET_LETTERS),
+        is_given: false,
     }
 }
 
-/// Whether a key has the form of those that [`draw_key`] makes; else it came from outside, and is no business of a log.
+/// Whether [`draw_key`] made a key; one from outside is never printed. For a key that an older release stored, only its form tells.
 pub(crate) fn is_drawn(key: &RootKey) -> bool {
     let is_of = |text: &str, length, alphabet: &[u8]| {
         text.len() == length && text.bytes().all(|letter| alphabet.contains(&letter))
     };
     let rest = key.access_key.strip_prefix(DRAWN_PREFIX);
-    rest.is_some_and(|rest| is_of(rest, DRAWN_LETTERS, UPPER))
+    !key.is_given
+        && rest.is_some_and(|rest| is_of(rest, DRAWN_LETTERS, UPPER))
         && is_of(&key.secret_key, SECRET_LETTERS, LOWER)
 }
 

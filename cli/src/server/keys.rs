@@ -18,6 +18,7 @@ pub(super) fn first_access_key(data: &Path, environment: &Environment) -> Result
         Some(given) => RootKey {
             access_key: given.access_key,
             secret_key: given.secret_key,
+            is_given: true,
         },
         None => folder::draw_key(environment),
     };
@@ -62,6 +63,7 @@ mod tests {
         let kept = RootKey {
             access_key: "one".to_owned(),
             secret_key: "secretone".to_owned(),
+            is_given: true,
         };
         let given = |access: &str, is_ours| GivenKeys {
             access_key: access.to_owned(),

@@ -168,6 +168,7 @@ fn lines_to_copy(key: &RootKey, endpoint: &Endpoint, region: &str) -> String {
     let RootKey {
         access_key,
         secret_key,
+        ..
     } = key;
     let s3 = &endpoint.s3;
     let (bundle, verify) = match &endpoint.authority {
@@ -274,8 +275,19 @@ mod tests {
         let given = RootKey {
             access_key: "AKIDSOMEBODYS".to_owned(),
             secret_key: "secretofsomebody".to_owned(),
+            // As an older release stored it.
+            is_given: false,
         };
-        for (key, is_terminal) in [(&drawn, false), (&given, true), (&given, false)] {
+        let alike = RootKey {
+            is_given: true,
+            ..drawn.clone()
+        };
+        for (key, is_terminal) in [
+            (&drawn, false),
+            (&given, true),
+            (&given, false),
+            (&alike, true),
+        ] {
             let text = text(Some(key), is_terminal);
             assert!(!text.contains(&key.secret_key) && !text.contains(&key.access_key));
             assert!(text.contains("in /d/root-key.json"), "{text}");
