@@ -44,7 +44,7 @@ fn checksum_line(content: &[u8]) -> Vec<u8> {
         0 => b' ',
         _ => b'\t',
     };
-    (0..CHECKSUM_LEN).map(letter).chain([b'\n']).collect()
+    (0..CHECKSUM_LEN).map(letter).chain(*b"\n").collect()
 }
 
 /// Whether a file has a checksum that does not match. Older releases write none.
