@@ -72,6 +72,13 @@ fn the_compose_file_gives_no_privileges() {
     }
 }
 
+#[test]
+fn run_server_builds_what_the_lock_file_names() {
+    let mut lines = include_str!("../../run-server").lines();
+    let build = lines.find(|line| line.starts_with("exec cargo run "));
+    assert!(build.unwrap().contains(" --locked "));
+}
+
 /// No node is ready before it has reached the others.
 #[test]
 fn the_charts_nodes_start_and_find_each_other_before_they_are_ready() {
