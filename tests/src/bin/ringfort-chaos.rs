@@ -46,6 +46,9 @@ struct Options {
     /// All pairs too, in an order drawn by the seed, or so many of them
     #[arg(long, num_args = 0..=1, default_missing_value = "1000000")]
     pairs: Option<usize>,
+    /// Only pairs that contain one of these faults: `small-files,clock-far`
+    #[arg(long, value_delimiter = ',', value_name = "NAME,...")]
+    with: Vec<String>,
     /// How long each fault lasts, in seconds
     #[arg(long, default_value_t = 5.0)]
     seconds: f64,
@@ -173,33 +176,42 @@ fn run(options: &Options) -> Result<ExitCode, String> {
 type Entry = (Vec<Nemesis>, u32);
 
 fn entries(options: &Options, seed: u64) -> Result<Vec<Entry>, String> {
+    let parse = |name: &str| {
+        Nemesis::parse(name).ok_or_else(|| format!("no fault is called {name}: see --list"))
+    };
+    let mut all = Nemesis::ALL.to_vec();
+    all.retain(|it| it.fits(options.nodes, options.replicas));
     let mut entries = Vec::new();
     for names in &options.only {
         let nemeses = names.split('+').filter(|name| *name != "calm");
-        let parse =
-            |name| Nemesis::parse(name).ok_or(format!("no fault is called {name}: see --list"));
-        entries.push((nemeses.map(parse).collect::<Result<_, _>>()?, 1));
+        let mut nemeses = nemeses.map(parse).collect::<Result<Vec<_>, _>>()?;
+        nemeses.sort_by_key(|it| !it.strikes_first());
+        entries.push((nemeses, 1));
     }
     if options.power_cuts > 0 {
         entries.push((vec![Nemesis::PowerLossAll], options.power_cuts));
     }
     if entries.is_empty() {
         entries.push((Vec::new(), 1));
-        entries.extend(Nemesis::ALL.map(|nemesis| (vec![nemesis], 1)));
+        entries.extend(all.iter().map(|nemesis| (vec![*nemesis], 1)));
     }
     let pairs = options.pairs.or(options.ci.then_some(4)).unwrap_or(0);
-    entries.extend(drawn_pairs(seed, pairs).into_iter().map(|pair| (pair, 1)));
+    let with = options.with.iter().map(String::as_str).map(parse);
+    let with = with.collect::<Result<Vec<_>, _>>()?;
+    let drawn = drawn_pairs(&all, &with, seed, pairs);
+    entries.extend(drawn.into_iter().map(|pair| (pair, 1)));
     Ok(entries)
 }
 
-/// Pairs that make sense.
-fn drawn_pairs(seed: u64, count: usize) -> Vec<Vec<Nemesis>> {
-    let mut pairs = Vec::new();
-    for (at, one) in Nemesis::ALL.into_iter().enumerate() {
-        let others = Nemesis::ALL[at + 1..].iter();
+/// Pairs that make sense. Each contains one of `with`, unless that is empty.
+fn drawn_pairs(all: &[Nemesis], with: &[Nemesis], seed: u64, count: usize) -> Vec<Vec<Nemesis>> {
+    let mut pairs: Vec<Vec<Nemesis>> = Vec::new();
+    for (at, one) in all.iter().copied().enumerate() {
+        let others = all[at + 1..].iter();
         let others = others.filter(|other| one.goes_with(**other));
         pairs.extend(others.map(|other| vec![one, *other]));
     }
+    pairs.retain(|pair| with.is_empty() || pair.iter().any(|it| with.contains(it)));
     let mut random = Random::new(seed);
     let mut drawn = Vec::new();
     while drawn.len() < count && !pairs.is_empty() {

@@ -1,5 +1,8 @@
 //! Machines that are a cluster, made as a user makes one: `ringfort cluster init`, nodes, gateways.
 
+mod replicas;
+mod restarts;
+
 use super::machine::Machine;
 use super::network::{PORT, make_bridge};
 use super::tool;
@@ -63,9 +66,16 @@ struct Tokens {
 /// What `ringfort status` says, as far as it is of use here.
 #[derive(Deserialize)]
 struct Status {
+    replicas: u8,
+    control: Control,
     partitions: Partitions,
     replication: Replication,
     nodes: Vec<Node>,
+}
+
+#[derive(Deserialize)]
+struct Control {
+    members: Vec<String>,
 }
 
 #[derive(Deserialize, Debug)]
@@ -90,6 +100,8 @@ struct Node {
 
 #[derive(Deserialize)]
 struct NodeDisk {
+    id: String,
+    partitions: u64,
     standing: String,
 }
 
@@ -127,10 +139,16 @@ pub struct Cluster {
     pub gateways: Vec<Machine>,
     /// Of the first key.
     pub access: AccessKey,
+    /// Whether bits have ever flipped in its segments.
+    pub has_rotted: bool,
     ringfort: PathBuf,
     admin_token: String,
     /// Nodes that were asked to give up what they hold.
     drained: Vec<String>,
+    /// What is to be set back after a change of the number of replicas.
+    before: Option<replicas::Before>,
+    /// What went wrong while a fault struck, and never may.
+    wrongs: Vec<String>,
 }
 
 impl Cluster {
@@ -172,6 +190,9 @@ impl Cluster {
             ringfort: plan.ringfort.clone(),
             admin_token: made.admin_token,
             drained: Vec::new(),
+            has_rotted: false,
+            before: None,
+            wrongs: Vec::new(),
         };
         cluster.wait_ready(Duration::from_secs(60))?;
         for (gateway, token) in gateways.iter_mut().zip(&made.join_tokens.gateways) {
@@ -362,13 +383,14 @@ impl Cluster {
             wait(Duration::from_secs(30), || self.change("--use", &what))?;
             self.drained.pop();
         }
-        Ok(())
+        self.restore_replicas()
     }
 
     /// What processes did since the last look and never may: see [`Machine::misdeeds`].
     pub fn misdeeds(&mut self) -> Vec<String> {
         let all = self.nodes.iter_mut().chain(&mut self.gateways);
-        all.flat_map(Machine::misdeeds).collect()
+        let of_machines = all.flat_map(Machine::misdeeds);
+        of_machines.chain(self.wrongs.drain(..)).collect()
     }
 }
 

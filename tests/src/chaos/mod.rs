@@ -32,6 +32,7 @@ pub mod process;
 pub mod round;
 pub mod sandbox;
 pub mod segments;
+mod small_files;
 pub mod table;
 pub mod tool;
 pub mod trace;

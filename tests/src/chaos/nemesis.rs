@@ -1,5 +1,7 @@
 //! Each fault by its name. A nemesis strikes; the way back is the same for all: [`Cluster::mend`].
 
+mod pairs;
+
 use super::cluster::Cluster;
 use super::machine::Machine;
 use super::network::Fault;
@@ -41,6 +43,11 @@ pub enum Nemesis {
     ClockJump,
     ClockGateway,
     ClockAll,
+    ClockFar,
+    ClockFarGateway,
+    SmallFiles,
+    OneReplica,
+    FiveReplicas,
     Drain,
     LyingDisks,
 }
@@ -54,6 +61,8 @@ pub enum Suffers {
     Bystander,
     /// A gateway.
     Gateway,
+    /// No machine: the layout changes.
+    Nobody,
     /// All.
     Everybody,
 }
@@ -71,8 +80,12 @@ pub struct Victims {
 
 impl Nemesis {
     /// All that a cluster must survive.
-    pub const ALL: [Self; 30] = [
-        // First, so that what nobody else keeps is gone with the garbage before the last scrub.
+    pub const ALL: [Self; 35] = [
+        // While there is little to copy. Of a pair, these strike first.
+        Self::OneReplica,
+        Self::FiveReplicas,
+        Self::SmallFiles,
+        // Early, so that what nobody else keeps is gone with the garbage before the last scrub.
         Self::BitFlips,
         Self::Kill,
         Self::Pause,
@@ -102,6 +115,8 @@ impl Nemesis {
         Self::ClockJump,
         Self::ClockGateway,
         Self::ClockAll,
+        Self::ClockFar,
+        Self::ClockFarGateway,
         Self::Drain,
     ];
 
@@ -172,6 +187,23 @@ impl Nemesis {
                 "clock-all",
                 "all clocks jump together, by 2 to 13 minutes, as after a wrong server of time",
             ),
+            Self::ClockFar => (
+                "clock-far",
+                "a node's clock is wrong by 2 minutes to 3 days",
+            ),
+            Self::ClockFarGateway => (
+                "clock-far-gateway",
+                "a gateway's clock is wrong by 2 minutes to 3 days",
+            ),
+            Self::SmallFiles => (
+                "small-files",
+                "a node is killed, one of its small files or anchor slots is damaged, and it starts twice",
+            ),
+            Self::OneReplica => ("one-replica", "the number of replicas goes to 1, and back"),
+            Self::FiveReplicas => (
+                "five-replicas",
+                "the number of replicas goes to 5, and back",
+            ),
             Self::Drain => ("drain", "a node gives up what it holds, and takes it back"),
             Self::LyingDisks => (
                 "lying-disks",
@@ -194,65 +226,19 @@ impl Nemesis {
             Self::KillGateway
             | Self::PauseGateway
             | Self::PartitionGateway
-            | Self::ClockGateway => Suffers::Gateway,
+            | Self::ClockGateway
+            | Self::ClockFarGateway => Suffers::Gateway,
+            Self::OneReplica | Self::FiveReplicas => Suffers::Nobody,
             Self::PowerLossAll | Self::LyingDisks | Self::ClockAll => Suffers::Everybody,
             Self::Drain | Self::ClockSkew => Suffers::Bystander,
             _ => Suffers::Node,
         }
     }
 
-    /// Whether it can strike beside another, so that both are felt. `other` strikes second.
+    /// Whether it means anything in a cluster of this size.
     #[must_use]
-    pub fn goes_with(self, other: Self) -> bool {
-        // Where all are gone, nothing else happens.
-        let is_over = |it: Self| it.suffers() == Suffers::Everybody;
-        if is_over(self) || is_over(other) {
-            return false;
-        }
-        let is_same_machine = self.suffers() == other.suffers();
-        let are_both = |what: fn(Self) -> bool| what(self) && what(other);
-        // A process that has ended cannot be held up, too; nor can two look at its calls.
-        let is_in_vain = self.ends_process() && other.holds_process()
-            || other.ends_process() && self.holds_process()
-            || are_both(Self::is_traced)
-            // What is lost with the power, or cannot be written, does not change any more.
-            || self.ends_disk() && other.changes_disk()
-            || self == Self::BitFlips && matches!(other, Self::PowerLoss | Self::Wipe);
-        !(is_same_machine && is_in_vain)
-    }
-
-    const fn ends_process(self) -> bool {
-        matches!(
-            self,
-            Self::Kill | Self::KillGateway | Self::PowerLoss | Self::TornTail | Self::Wipe
-        )
-    }
-
-    const fn holds_process(self) -> bool {
-        matches!(self, Self::Pause | Self::PauseGateway) || self.is_traced()
-    }
-
-    /// Whether it is made by strace.
-    const fn is_traced(self) -> bool {
-        matches!(
-            self,
-            Self::FsyncError
-                | Self::FsyncSlow
-                | Self::ReadError
-                | Self::ReadSlow
-                | Self::WriteError
-        )
-    }
-
-    const fn ends_disk(self) -> bool {
-        matches!(self, Self::PowerLoss | Self::DiskReadOnly)
-    }
-
-    const fn changes_disk(self) -> bool {
-        matches!(
-            self,
-            Self::DiskFull | Self::DiskReadOnly | Self::TornTail | Self::Wipe
-        )
+    pub fn fits(self, nodes: u8, replicas: u8) -> bool {
+        self != Self::FiveReplicas || nodes >= 5 && replicas < 5
     }
 
     /// How long it has to last before a node feels it, whatever is asked for.
@@ -276,6 +262,7 @@ impl Nemesis {
                 | Self::DiskReadOnly
                 | Self::BitFlips
                 | Self::Wipe
+                | Self::OneReplica
         )
     }
 
@@ -286,8 +273,12 @@ impl Nemesis {
     pub fn prepare(self, cluster: &mut Cluster, victims: Victims) -> Result<(), String> {
         match self {
             Self::ClockSkew => cluster.nodes[victims.bystander].take_clock(),
-            Self::ClockJump => cluster.nodes[victims.node].take_clock(),
-            Self::ClockGateway => cluster.gateways[victims.gateway].take_clock(),
+            Self::ClockJump | Self::ClockFar => cluster.nodes[victims.node].take_clock(),
+            Self::ClockGateway | Self::ClockFarGateway => {
+                cluster.gateways[victims.gateway].take_clock()
+            }
+            // The replica that stays must not be one that an earlier round has let rot.
+            Self::OneReplica if cluster.has_rotted => cluster.scrub_all(),
             Self::ClockAll => {
                 let machines = cluster.nodes.iter_mut().chain(&mut cluster.gateways);
                 machines.into_iter().try_for_each(Machine::take_clock)
@@ -297,6 +288,7 @@ impl Nemesis {
                 nodes.try_for_each(|node| node.strike_files(Trouble::LyingSyncs))
             }
             Self::BitFlips => {
+                cluster.has_rotted = true;
                 // After a start the last segment is written to no more.
                 let node = &mut cluster.nodes[victims.node];
                 node.kill();
@@ -328,8 +320,12 @@ impl Nemesis {
         if self == Self::PowerLossAll || self == Self::LyingDisks {
             return cluster.lose_power();
         }
-        if self == Self::Drain {
-            return cluster.drain(victims.bystander);
+        match self {
+            Self::Drain => return cluster.drain(victims.bystander),
+            Self::OneReplica => return cluster.change_replicas(1),
+            Self::FiveReplicas => return cluster.change_replicas(5),
+            Self::SmallFiles => return cluster.damage_small_file(victims.node, random),
+            _ => {}
         }
         let sign = random.pick(&[-1, 1]);
         let millis = |random: &mut Random, low, high| {
@@ -395,7 +391,18 @@ impl Nemesis {
             Self::ClockSkew => machine.move_clock(millis(random, 50, 400)),
             Self::ClockJump => machine.move_clock(millis(random, 2_000, 30_000)),
             Self::ClockGateway => machine.move_clock(millis(random, 1_000, 30_000)),
-            Self::PowerLossAll | Self::LyingDisks | Self::ClockAll | Self::Drain => Ok(()),
+            Self::ClockFar | Self::ClockFarGateway => {
+                // Minutes, hours and days are equally likely.
+                let (low, high) = random.pick(&[(2, 14), (20, 12 * 60), (24 * 60, 72 * 60)]);
+                machine.move_clock(millis(random, low * 60_000, high * 60_000))
+            }
+            Self::PowerLossAll
+            | Self::LyingDisks
+            | Self::ClockAll
+            | Self::Drain
+            | Self::OneReplica
+            | Self::FiveReplicas
+            | Self::SmallFiles => Ok(()),
         }
     }
 }

@@ -165,6 +165,14 @@ impl Rounds {
                 std::thread::sleep(lasts);
                 let served = self.serves(nemeses, victims, &register, from);
                 unserved = unserved.or(served.err());
+                if nemeses.iter().any(|it| it.suffers() == Suffers::Nobody)
+                    && nemeses
+                        .iter()
+                        .all(|it| matches!(it.suffers(), Suffers::Nobody | Suffers::Gateway))
+                {
+                    // All nodes are well, so the change must come to its end before it is undone.
+                    unserved = unserved.or_else(|| self.cluster.wait_replicas(PATIENCE).err());
+                }
             }
             if time + 1 < times {
                 self.cluster.mend()?;
@@ -346,6 +354,10 @@ impl Rounds {
         self.cluster.mend()?;
         self.cluster.wait_ready(patience)?;
         self.cluster.wait_whole(patience)?;
+        if nemeses.iter().any(|it| it.suffers() == Suffers::Nobody) {
+            self.cluster.wait_replicas(patience)?;
+            self.cluster.restore_control()?;
+        }
         if nemeses.contains(&Nemesis::BitFlips) {
             self.cluster.begin_scrub()?;
         }
@@ -392,8 +404,10 @@ impl Rounds {
     /// What no fault excuses: panics, processes that end by themselves, answers that S3 does not owe.
     fn misdeeds(&mut self, nemeses: &[Nemesis]) -> Option<String> {
         let mut misdeeds = self.cluster.misdeeds();
-        misdeeds.extend(match nemeses.contains(&Nemesis::ClockAll) {
-            // One that is told to be behind when the next is ahead is out by more than a quarter of an hour for a moment.
+        // A gateway can be out by more than a quarter of an hour. When all clocks jump, that is for a moment: one is told
+        // to be behind when the next is ahead.
+        let far = [Nemesis::ClockAll, Nemesis::ClockFarGateway];
+        misdeeds.extend(match nemeses.iter().any(|it| far.contains(it)) {
             true => self.clients.take_surprises_of_wrong_clocks(),
             false => self.clients.take_surprises(),
         });

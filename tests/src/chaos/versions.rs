@@ -40,8 +40,7 @@ impl Recorded {
         clients: &Cluster,
         nemeses: &[Nemesis],
     ) -> Result<(), String> {
-        let jumps = [Nemesis::ClockJump, Nemesis::ClockGateway, Nemesis::ClockAll];
-        if !nemeses.iter().any(|it| jumps.contains(it)) {
+        if !nemeses.iter().any(|it| it.jumps_clock()) {
             return Ok(());
         }
         let expired = self.await_expiry(clients).await;
