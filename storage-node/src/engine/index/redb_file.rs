@@ -332,16 +332,17 @@ impl StorageBackend for RedbFileReread {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "test code")]
     use super::*;
-    use std::sync::mpsc;
+    use tokio::sync::mpsc;
 
-    /// A file of which a read waits until somebody lets it through.
+    /// A file of which a read waits until somebody lets it through. It panics rather than block an async thread.
     #[derive(Debug)]
-    struct Slow(Mutex<mpsc::Receiver<()>>);
+    struct Slow(Mutex<mpsc::UnboundedReceiver<()>>);
 
     impl DiskFile for Slow {
         fn read_exact_at(&self, _offset: u64, into: &mut [u8]) -> io::Result<()> {
             into.fill(0);
-            self.0.lock().recv().map_err(io::Error::other)
+            self.0.lock().blocking_recv().unwrap();
+            Ok(())
         }
 
         fn write_all_at(&self, _offset: u64, _parts: &[IoSlice<'_>]) -> io::Result<()> {
@@ -363,7 +364,7 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn a_read_that_waits_for_the_disk_holds_up_no_other_task() {
-        let (let_through, waits) = mpsc::channel();
+        let (let_through, waits) = mpsc::unbounded_channel();
         let file = RedbFile {
             file: Arc::new(Slow(Mutex::new(waits))),
             hold: Arc::default(),
