@@ -115,7 +115,7 @@ pub enum Call {
     Remove,
 }
 
-type Inode = u64;
+type Inode = usize;
 
 #[derive(Debug, Default)]
 struct World {
@@ -178,17 +178,19 @@ impl World {
 
     /// Once its removal is synced, a file uses no space, even while it is open.
     fn used(&self) -> u64 {
-        let names = self.names.values().chain(self.synced_names.values());
-        let named: BTreeSet<Inode> = names.copied().collect();
-        let files = named.iter().filter_map(|inode| self.inodes.get(inode));
-        files.map(|content| content.current.len() as u64).sum()
+        let mut is_named = vec![false; self.next_inode];
+        for inode in self.names.values().chain(self.synced_names.values()) {
+            is_named[*inode] = true;
+        }
+        let files = self.inodes.iter().filter(|(inode, _)| is_named[**inode]);
+        files.map(|(_, content)| content.current.len() as u64).sum()
     }
 
     fn check_room(&self, grow: usize) -> io::Result<()> {
         let is_full = self
             .capacity
-            .is_some_and(|capacity| self.used() + grow as u64 > capacity);
-        if is_full && grow > 0 {
+            .is_some_and(|capacity| grow > 0 && self.used() + grow as u64 > capacity);
+        if is_full {
             return Err(io::ErrorKind::StorageFull.into());
         }
         Ok(())

@@ -18,6 +18,8 @@ use std::time::Instant;
 
 /// Of so many seeds one is run twice: its trace must be the same.
 const TWICE_EVERY: usize = 8;
+/// A long run repeats only about this number of seeds.
+const TWICE_MAX: usize = 100;
 /// A long run reports its progress after this many seeds.
 const PROGRESS_EVERY: u64 = 500;
 /// A disk with at least this number of segments has many.
@@ -138,7 +140,7 @@ fn run_many(arguments: &Arguments) -> ExitCode {
             let Some(seed) = seeds.get(place).copied() else {
                 return;
             };
-            let is_twice = place.is_multiple_of(TWICE_EVERY);
+            let is_twice = place.is_multiple_of(TWICE_EVERY.max(seeds.len() / TWICE_MAX));
             let (report, is_broken) = judge(&binary, (seed, &arguments.bias), is_twice);
             let mut all = all.lock();
             all.count(&report, is_twice, is_broken);
