@@ -36,6 +36,7 @@ def apply(cluster, *flags):
     """Changes the layout, waits for the moves and for the gateways, and returns the warnings."""
     done = command(cluster, "layout", "apply", "--yes", "--wait", *flags)
     assert done.returncode == 0, done.stderr
+    assert cluster.admin("layout", "plan")["replicas"] == 0, "--wait returned before the moves were done"
     version = cluster.status()["layout_version"]
     for admin in cluster.gateway_admin:
         show = ["layout", "show", "--json", "--admin-endpoint", f"http://{admin}", "--admin-token", cluster.admin_token]
