@@ -14,10 +14,11 @@ run:
 test:
     cargo test --workspace
 
-# Formatting, lints, licences.
+# Formatting, lints, licences, and whether one crate's tests compile without the other crates.
 check:
     cargo fmt --all --check
     cargo clippy --workspace --all-targets
+    cargo check -p ringfort-storage-node --tests
     cargo deny check
 
 # Inject deliberate defects into the product and its models, and show which check catches each.
@@ -35,7 +36,7 @@ chaos *options='--ci':
     cargo test --workspace --profile checked --no-run
     target/checked/ringfort-chaos {{options}}
 
-# Long runs with fresh seeds (all simulations, S3 model, policies, fuzzing): `just soak 100000`.
+# Long runs with fresh seeds (all simulations, S3 model, policies, fuzzing, and as root real faults): `just soak 100000`.
 soak seeds='100000':
     cargo test --workspace --profile checked --no-run
     target/checked/simulate --whole --first now --seeds {{seeds}}
@@ -45,6 +46,7 @@ soak seeds='100000':
     RINGFORT_MODEL_SEQUENCES=3000 cargo test --profile checked -p ringfort-tests --test model
     RINGFORT_POLICY_CASES=1000000 cargo test --profile checked -p ringfort-tests --test policies
     just fuzz {{seeds}}
+    [ "$(id -u)" -ne 0 ] || target/checked/ringfort-chaos --pairs 40
 
 # Fuzz the parsers of untrusted input, with this many executions each.
 fuzz runs='100000' seed=`date +%s`:
