@@ -13,7 +13,7 @@
 //! ```
 //!
 //! If both slots are bad, the disk's promises are unknown, so its identity is lost. One bad slot loses nothing: a horizon is
-//! neither used for promises nor reported until both slots hold it.
+//! neither used for promises nor reported until both slots hold it, and a segment is not deleted while a slot points into it.
 
 use super::segment::location::Position;
 use super::segment::record_format::Fields;
@@ -47,8 +47,8 @@ pub(crate) struct Anchor {
     file: Arc<dyn DiskFile>,
     pub(crate) facts: AnchorFacts,
     pub(crate) is_slot_bad: bool,
-    /// The horizon in each slot, or `None` if the slot is bad.
-    horizons: [Option<Timestamp>; 2],
+    /// What each slot holds, or `None` if the slot is bad.
+    slots: [Option<AnchorFacts>; 2],
 }
 
 impl Anchor {
@@ -76,7 +76,7 @@ impl Anchor {
         Ok(newest.map(|facts| Self {
             facts: *facts,
             is_slot_bad: slots.iter().any(Option::is_none),
-            horizons: slots.map(|slot| slot.map(|facts| facts.horizon)),
+            slots,
             file: Arc::clone(&file),
         }))
     }
@@ -102,8 +102,16 @@ impl Anchor {
 
     /// Whether `horizon` would survive the loss of either slot.
     pub(crate) fn holds_twice(&self, horizon: Timestamp) -> bool {
-        let mut held = self.horizons.iter();
-        held.all(|held| held.is_some_and(|held| held >= horizon))
+        self.both(|slot| slot.horizon >= horizon)
+    }
+
+    /// Whether the known-synced position would be beyond `segment` after the loss of either slot.
+    pub(crate) fn is_past(&self, segment: u64) -> bool {
+        self.both(|slot| slot.synced.segment > segment)
+    }
+
+    fn both(&self, holds: impl Fn(AnchorFacts) -> bool) -> bool {
+        self.slots.iter().all(|slot| slot.is_some_and(&holds))
     }
 
     /// Durably writes the horizon and position to the older slot. Neither ever decreases. A new horizon is [held
@@ -118,11 +126,11 @@ impl Anchor {
         };
         // Odd counters go in slot 0, even ones in slot 1.
         let slot = usize::from(facts.counter.is_multiple_of(2));
-        self.horizons[slot] = None;
+        self.slots[slot] = None;
         self.file
             .write_all_at(SLOTS_AT[slot], &[IoSlice::new(&encode(&facts))])?;
         self.file.sync().map_err(sync_failed)?;
-        self.horizons[slot] = Some(facts.horizon);
+        self.slots[slot] = Some(facts);
         self.facts = facts;
         Ok(())
     }

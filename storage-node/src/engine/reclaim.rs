@@ -329,6 +329,7 @@ impl Reclaimer {
             });
         }
         self.checkpointer.run_one()?;
+        self.store.anchor_past(segment.number)?;
         let freed = segment
             .file
             .len()

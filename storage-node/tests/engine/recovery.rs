@@ -136,6 +136,28 @@ fn one_bad_anchor_slot_is_reported_and_two_end_the_disk() {
     );
 }
 
+/// Each start begins a segment, and compaction deletes the empty ones. No record then proves a later position than the anchor's.
+#[test]
+fn a_bad_anchor_slot_and_a_lost_index_cost_nothing_after_compaction() {
+    for slot in [0, 4096] {
+        let disk = written();
+        for _ in 0..2 {
+            drop(open(&disk, options()));
+        }
+        let (engine, _) = open(&disk, options());
+        let before = engine.stats().segments;
+        compact_all(&engine);
+        assert!(engine.stats().segments < before);
+        drop(engine);
+        disk.crash();
+        assert!(disk.flip_bit("anchor", slot + 30, 1));
+        disk.remove("index.redb").unwrap();
+        let (engine, report) = open(&disk, options());
+        assert!(report.is_anchor_slot_bad && report.lost_partitions.is_empty());
+        assert!(read_row(&engine, &object("b")).is_some());
+    }
+}
+
 /// Rows in segments of a few each, behind the note of when the disk joined two partitions. The first segment is gone.
 fn without_its_first_segment() -> SimulatedDisk {
     let disk = SimulatedDisk::new(1);
@@ -312,7 +334,7 @@ fn a_body_that_rots_later_is_not_served() {
     assert!(is_lost(now(engine.chunk(chunk_id(1), 0..10))));
 }
 
-/// A stopped disk with gaps between its segments. The first segment still holds a row and a chunk that were removed, and a row
+/// A stopped disk with gaps between its segments. The oldest one still holds a row and a chunk that were removed, and a row
 /// that was removed and written again with a lower ballot.
 fn compacted() -> SimulatedDisk {
     let disk = SimulatedDisk::new(1);
@@ -344,7 +366,8 @@ fn compacted() -> SimulatedDisk {
     drop(engine);
     disk.crash();
     let after = segments(&disk);
-    let has_gap = after.contains(&before[0]) && before.iter().any(|it| !after.contains(it));
+    let (oldest, _) = find(&disk, &pattern(9, 100)).remove(0);
+    let has_gap = before.iter().any(|it| *it > oldest && !after.contains(it));
     assert!(has_gap, "{before:?} became {after:?}");
     disk
 }

@@ -19,6 +19,19 @@ impl Store {
         Ok(())
     }
 
+    /// Moves both slots beyond a sealed segment, so that it can be deleted. Without an index, recovery would take a slot that
+    /// points to a missing segment for proof that acknowledged records are lost.
+    pub(crate) fn anchor_past(&self, segment: u64) -> Result<(), EngineError> {
+        let mut anchor = self.anchor.lock();
+        let (horizon, synced) = (anchor.facts.horizon, *self.synced.lock());
+        while synced.segment > segment && !anchor.is_past(segment) {
+            self.gate.check()?;
+            let written = anchor.write(horizon, synced);
+            written.map_err(|error| self.refuse("write the anchor", &error))?;
+        }
+        Ok(())
+    }
+
     /// Returns whether either anchor slot was bad. If so, and `mends` is set, rewrites both.
     pub(crate) fn check_anchor(&self, mends: bool) -> Result<bool, EngineError> {
         let mut anchor = self.anchor.lock();
