@@ -146,6 +146,10 @@ impl Reclaimer {
         if self.checkpointer.reached().segment <= at.segment {
             self.checkpointer.run_one()?;
         }
+        if self.checkpointer.reached().segment <= at.segment {
+            // The writer has only just sealed it, and has not moved on yet.
+            return Ok(report);
+        }
         let next = match at.work {
             Work::Copy(offset) => {
                 let reached = self.copy(&segment, offset, max_bytes, drive, &mut report)?;

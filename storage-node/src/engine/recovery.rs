@@ -273,6 +273,16 @@ impl Opening {
                 state.segments.insert(number, segment);
             }
         }
+        // Compaction may have deleted the records with the highest numbers. It drops a removal whose number is below the first one
+        // of every other segment, so numbers must never go back.
+        if let Some(begun) = state
+            .segments
+            .values()
+            .map(|it| it.file.first_sequence)
+            .max()
+        {
+            state.next_sequence = state.next_sequence.max(begun + 1);
+        }
         report.missing_segments = missing.iter().map(|(number, _)| *number).collect();
         gone.extend(&report.missing_segments);
         // Existing segments already count as changed, so the first checkpoint writes the whole list.

@@ -3,6 +3,7 @@
 //! What was acknowledged is there; what was not is wholly there or wholly absent, and once seen after a start it stays
 //! so; the highest ballot counts; an index built anew from the segments says the same.
 
+use crate::reclaim::compact_all;
 use crate::support::*;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
@@ -407,6 +408,50 @@ fn run(seed: u64) -> (u64, usize) {
     (step, segments(&disk).len())
 }
 
+/// Many starts with few changes in between, so that compaction deletes the newest records too. The disk goes on with a rebuilt
+/// index, and with one damaged slot of its anchor.
+fn run_short_lives(seed: u64) {
+    let mut random = Random::new(seed.wrapping_mul(0x5851_f42d_4c95_7f2d));
+    let disk = SimulatedDisk::new(seed);
+    let mut engine = create(&disk, options());
+    let mut model = Model::new();
+    // A large chunk keeps its segment, and the small rows in it, from being compacted.
+    let rows = (0..KEYS).map(|number| Change::Row(key(number), ballot(1), 50));
+    let chunks = [
+        Change::Chunk(0, 1, 8_000),
+        Change::Chunk(1, 2, 8_000),
+        Change::DeleteChunk(1),
+    ];
+    let mut changes: Vec<_> = rows.chain(chunks).collect();
+    for life in 1..8 {
+        for change in changes {
+            write(&engine, body_len_of(&change)).unwrap();
+            model.change(&change, true);
+        }
+        if random.chance(2, 3) {
+            compact_all(&engine);
+        }
+        engine.quiet();
+        drop(engine);
+        disk.crash();
+        if random.chance(1, 3) {
+            assert!(disk.flip_bit("anchor", random.below(2) * 4096 + 30, 1));
+        }
+        let opened = match random.chance(1, 2) {
+            true => Engine::rebuild_index(shared(&disk), options()),
+            false => Engine::open(shared(&disk), options()),
+        };
+        (engine, _) = opened.unwrap_or_else(|error| panic!("seed {seed}: {error}"));
+        let found = held(&engine, &model);
+        settle(&mut model, &found, seed);
+        changes = match random.below(5) {
+            0 => vec![random_change(&mut random, life, &model)],
+            1 | 2 => vec![Change::Drop(key(random.below(KEYS)), ballot(1))],
+            _ => Vec::new(),
+        };
+    }
+}
+
 fn seeds() -> (u64, u64) {
     let number = |name: &str| std::env::var(name).ok().and_then(|it| it.parse().ok());
     (
@@ -420,6 +465,14 @@ fn nothing_acknowledged_is_lost_wherever_the_power_goes() {
     let (first, count) = seeds();
     for seed in first..first + count {
         run(seed);
+    }
+}
+
+#[test]
+fn restarts_and_rebuilds_change_nothing() {
+    let (first, count) = seeds();
+    for seed in first..first + count.div_ceil(10) {
+        run_short_lives(seed);
     }
 }
 

@@ -158,6 +158,39 @@ fn a_bad_anchor_slot_and_a_lost_index_cost_nothing_after_compaction() {
     }
 }
 
+/// Compaction deletes the records with the highest sequence numbers, so a rebuild cannot take the next number from records alone.
+#[test]
+fn a_row_removed_after_a_rebuild_stays_removed() {
+    let disk = SimulatedDisk::new(1);
+    let remove = |engine: &Engine, name: &str| {
+        let (key, ballot) = (object(name), ballot(10));
+        write(engine, Mutation::DropRow { key, ballot }).unwrap();
+    };
+    let stop = |engine: Engine| engine.quiet();
+    let compact = || {
+        let (engine, _) = open(&disk, options());
+        compact_all(&engine);
+        stop(engine);
+    };
+    let rebuild = || Engine::rebuild_index(shared(&disk), options()).unwrap().0;
+
+    let engine = create(&disk, options());
+    for (name, len) in [("stay", 4000), ("gone", 100), ("junk", 8000)] {
+        write(&engine, row(&object(name), 10, len)).unwrap();
+    }
+    remove(&engine, "junk");
+    stop(engine);
+    compact();
+    let engine = rebuild();
+    remove(&engine, "gone");
+    stop(engine);
+    compact();
+
+    let engine = rebuild();
+    assert!(read_row(&engine, &object("stay")).is_some());
+    assert!(read_row(&engine, &object("gone")).is_none());
+}
+
 /// Rows in segments of a few each, behind the note of when the disk joined two partitions. The first segment is gone.
 fn without_its_first_segment() -> SimulatedDisk {
     let disk = SimulatedDisk::new(1);
