@@ -471,7 +471,7 @@ fn nothing_acknowledged_is_lost_wherever_the_power_goes() {
 #[test]
 fn restarts_and_rebuilds_change_nothing() {
     let (first, count) = seeds();
-    for seed in first..first + count.div_ceil(10) {
+    for seed in first..first + count.div_ceil(4) {
         run_short_lives(seed);
     }
 }
