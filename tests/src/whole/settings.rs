@@ -73,7 +73,7 @@ pub struct Settings {
     pub beside: Vec<Beside>,
     /// Whether clients also use versions, locks and lifecycle rules.
     pub has_versions: bool,
-    /// Whether a segment holds about one commit, so that a disk has hundreds, and only a few may be open.
+    /// Whether a segment holds only a few commits, so that a disk has hundreds, and only a few may be open.
     pub has_tiny_segments: bool,
     /// How long clients work.
     pub lasts: Duration,
@@ -200,7 +200,8 @@ impl Settings {
         };
         match self.has_tiny_segments {
             true => EngineOptions {
-                segment_bytes: 5 << 10,
+                // Two small commits must fit. One alone is mostly padding, and compaction would move it for ever.
+                segment_bytes: 8 << 10,
                 segments_open: 4,
                 removals_at_once: 16,
                 ..usual
