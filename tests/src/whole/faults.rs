@@ -105,6 +105,10 @@ impl<'a> Faults<'a> {
                 next = self.next_at();
             }
         }
+        // Time stands still from here on. A start that waits for room would be repeated for ever, ahead of the end of its fault.
+        for machine in &self.cluster.machines {
+            machine.lock().disk.platter.set_capacity(Some(DISK_BYTES));
+        }
         while let Some(((at, _), end)) = self.ends.pop_first() {
             // What is not old yet does not rot any more.
             if at <= until || !matches!(end, End::Rot(_)) {
