@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 use time::OffsetDateTime;
 use tokio::time::Instant;
 
@@ -29,6 +30,8 @@ pub struct Cluster {
     environment: Environment,
     stamps: Arc<Stamps>,
     surprises: Arc<Mutex<BTreeMap<String, u64>>>,
+    /// How long a replaced object stays readable. A read or copy that takes longer may fail.
+    pub(super) delete_grace: Duration,
 }
 
 struct Stamps {
@@ -49,6 +52,16 @@ impl Cluster {
                 last: AtomicU64::new(0),
             }),
             surprises: Arc::default(),
+            delete_grace: Duration::MAX,
+        }
+    }
+
+    /// The same, where replaced objects are deleted so soon that a slow request can miss them.
+    #[must_use]
+    pub fn with_delete_grace(self, delete_grace: Duration) -> Self {
+        Self {
+            delete_grace,
+            ..self
         }
     }
 

@@ -155,7 +155,8 @@ impl Cluster {
         };
         let reach: Arc<dyn Reach> = Arc::clone(&self.gateways) as _;
         let environment = self.client_clock.environment(seed);
-        clients::cluster::Cluster::new(reach, access, environment)
+        let grace = super::settings::coordinator().delete_grace;
+        clients::cluster::Cluster::new(reach, access, environment).with_delete_grace(grace)
     }
 
     async fn make_key(&self) -> Result<(), String> {
