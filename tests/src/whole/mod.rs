@@ -11,7 +11,7 @@
 //! - [`disk`]: disks that lose power, fill up and rot, and whoever drives their engines;
 //! - [`node`], [`gateway`]: one process each, started, crashed and started again;
 //! - [`cluster`]: all of them;
-//! - [`workload`]: what clients do;
+//! - [`workload`]: what clients do; `ballast`: a large object that is there before they begin;
 //! - [`joins`]: who joins meanwhile;
 //! - [`fault`], [`faults`]: what goes wrong meanwhile; `damage`: what takes away synced bytes, and whose;
 //! - [`operator`]: what people do about it;
@@ -21,6 +21,7 @@
 //! - [`run`](mod@run): one seed from its begin to its verdict;
 //! - [`many`]: many seeds, each in a process of its own.
 
+mod ballast;
 pub mod calm;
 pub mod clock;
 pub mod cluster;

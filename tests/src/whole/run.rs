@@ -1,5 +1,6 @@
 //! One seed: a cluster is formed, used while things go wrong, left alone, and judged.
 
+use super::ballast::Ballast;
 use super::cluster::Cluster;
 use super::fault::Fault;
 use super::faults::{Faults, Happened, NOT_STARTED};
@@ -201,6 +202,7 @@ async fn use_it(
     cluster.form().await?;
     let clients = cluster.clients(seed);
     let register = workload::register(&clients, settings, seed).await?;
+    let ballast = Ballast::put(&clients, settings).await?;
     let until = Instant::now() + settings.lasts;
     let faults = Faults::new(cluster, settings, mix(seed ^ 2));
     let (stop, stops) = watch::channel(false);
@@ -248,6 +250,12 @@ async fn use_it(
     if let Some(versions) = versions {
         let checked = check_versions(&clients, versions, report).await;
         at_rest = at_rest.and(checked);
+    }
+    if let Some(ballast) = ballast
+        && let Err(why) = ballast.check(&clients).await
+    {
+        let broken = ("a large object stays whole".to_owned(), vec![why]);
+        report.violations.push(broken);
     }
     let layout = cluster.layout();
     let disks = layout.iter().flat_map(|layout| &layout.disks);

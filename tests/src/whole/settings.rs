@@ -73,8 +73,10 @@ pub struct Settings {
     pub beside: Vec<Beside>,
     /// Whether clients also use versions, locks and lifecycle rules.
     pub has_versions: bool,
-    /// Whether a segment holds only a few commits, so that a disk has hundreds, and only a few may be open.
+    /// Whether a segment holds only a few commits, and only a few may be open.
     pub has_tiny_segments: bool,
+    /// Whether a large object fills hundreds of tiny segments on each disk.
+    pub has_ballast: bool,
     /// How long clients work.
     pub lasts: Duration,
     /// What goes wrong meanwhile, each as often as it is named.
@@ -98,6 +100,7 @@ impl Settings {
             beside: Vec::new(),
             has_versions: false,
             has_tiny_segments: false,
+            has_ballast: false,
             lasts: Duration::ZERO,
             faults: Vec::new(),
             calm_ms: 0,
@@ -120,6 +123,7 @@ impl Settings {
         self.versions_pause_ms = self.versions_pause_ms.max(bias.least_pause_ms);
         // Lies are there to test the checker of the register's history.
         self.has_versions &= bias.lie.is_none();
+        self.has_ballast &= bias.lie.is_none();
         if matches!(
             bias.lie,
             Some(Mutation::SyncsThatLie | Mutation::DisksThatForget)
@@ -167,6 +171,8 @@ impl Settings {
         let clients = u32::try_from(random.between(2, 5)).unwrap_or(2);
         let keys = u32::try_from(random.between(1, 5)).unwrap_or(1);
         let pause_ms = random.pick(&[10, 60, 200]);
+        let mut segments = Random::new(mix(seed ^ SEGMENTS));
+        let has_tiny_segments = segments.chance(200);
         let settings = Self {
             nodes,
             gateways,
@@ -177,7 +183,8 @@ impl Settings {
             mix: draw_mix(&mut random),
             beside: draw_beside(&mut random),
             has_versions: Random::new(mix(seed ^ VERSIONS)).chance(300),
-            has_tiny_segments: Random::new(mix(seed ^ SEGMENTS)).chance(200),
+            has_tiny_segments,
+            has_ballast: has_tiny_segments && segments.chance(330),
             lasts: Duration::from_millis(random.between(4_000, 16_000)),
             faults,
             calm_ms: random.between(300, 3_000),
