@@ -425,6 +425,18 @@ mod tests {
     }
 
     #[test]
+    fn a_plan_warns_of_a_single_replica() {
+        let layout = layout();
+        let warns = |text| {
+            let next = apply(&layout, &request(text).resolve(&layout).unwrap()).unwrap();
+            let plan = LayoutPlan::new(&layout, &preview(&layout, &next, |_| 1), 1, 1);
+            plan.warnings.join("\n").contains("losing any disk")
+        };
+        assert!(warns(r#"{"changes": [{"replicas": {"count": 1}}]}"#));
+        assert!(!warns(r#"{"changes": ["pause"]}"#));
+    }
+
+    #[test]
     fn a_plan_shows_what_moves_and_warns_of_what_it_costs() {
         let layout = layout();
         let request = request(

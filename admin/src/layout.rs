@@ -322,6 +322,7 @@ impl LayoutPlan {
                 .collect(),
             warnings: level_warning(before, outcome)
                 .into_iter()
+                .chain(replicas_warning(before, outcome))
                 .chain(class_warnings(before, outcome))
                 .chain(warnings(preview, replica_bytes))
                 .collect(),
@@ -337,6 +338,18 @@ fn level_warning(before: &Layout, outcome: &Layout) -> Option<String> {
             "the feature level rises to {level}, which cannot be undone: releases that do not support it are refused from \
              then on, and no longer start on these folders"
         )
+    })
+}
+
+/// Fewer replicas move nothing, so the rest of a plan looks harmless.
+fn replicas_warning(before: &Layout, outcome: &Layout) -> Option<String> {
+    let (from, to) = (before.replicas, outcome.replicas);
+    (to < from).then(|| {
+        let risk = match to {
+            1 => "losing any disk will lose data",
+            _ => "fewer disks can fail without an outage or data loss",
+        };
+        format!("the number of replicas falls from {from} to {to}: {risk}")
     })
 }
 

@@ -36,7 +36,7 @@ pub(crate) fn control_for(
     };
     let most = usize::from(replicas).min(control.len() + others.len());
     // An even number outlives no more than the odd one below it.
-    let size = most - usize::from(most.is_multiple_of(2));
+    let size = most.saturating_sub(usize::from(most.is_multiple_of(2)));
     if size <= control.len() || !layout.control_before.is_empty() {
         return None;
     }
@@ -97,6 +97,7 @@ mod tests {
         assert_eq!(control_for(&four, 3), ids(&["n1", "n3", "n4"]));
         assert_eq!(control_for(&four, 5), ids(&["n1", "n3", "n4"]));
         assert_eq!(control_for(&four, 1), None);
+        assert_eq!(control_for(&four, 0), None);
         assert_eq!(control_for(&layout(&["n1"], &nodes[..2]), 3), None);
         let mut without = nodes;
         without[2].2 = "out";
