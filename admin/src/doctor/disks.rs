@@ -85,13 +85,28 @@ fn writes(node: &NodeState, disk: &DiskState, findings: &mut Vec<Finding>) {
         "disk-closed",
         &disk.id,
         format!("{} takes no writes: {why}.", name(node, disk)),
-        format!(
-            "If the reason mentions a restart, restart {0}. Otherwise check the device and the log of {0}. If the disk is \
-             broken, stop the node, put an empty disk in its place, create a file named `new-disk` in its folder, and start \
-             the node: the data is copied from the other replicas.",
-            node.name
-        ),
+        remedy_for_closed(node, disk, short),
     ));
+}
+
+fn remedy_for_closed(node: &NodeState, disk: &DiskState, short: &str) -> String {
+    let node = &node.name;
+    match (disk.is_absent, disk.partitions) {
+        (false, _) => format!(
+            "If the reason mentions a restart, restart {node}. Otherwise check the device and the log of {node}. If the disk is \
+             broken, stop the node, put an empty disk in its place, create a file named `new-disk` in its folder, and start \
+             the node: the data is copied from the other replicas."
+        ),
+        (true, 0) => format!(
+            "It holds nothing. Put it back, or remove it from the layout: `ringfort layout apply --remove {short}`."
+        ),
+        // It was swapped while the cluster could not do without it.
+        (true, _) => format!(
+            "The cluster still counts on its data. If the disk works, stop {node}, put the disk back, and start {node}. If it \
+             is lost, give it up with `ringfort layout apply --out {short}`, or with `ringfort unsafe-recover` if too few \
+             other replicas are left."
+        ),
+    }
 }
 
 fn room(node: &NodeState, disk: &DiskState, findings: &mut Vec<Finding>) {

@@ -392,6 +392,22 @@ fn disks_are_named_by_their_first_digits() {
 }
 
 #[test]
+fn a_disk_that_was_swapped_too_early_is_asked_back() {
+    let absent = |partitions| {
+        move |status: &mut ClusterStatus| {
+            let disk = &mut status.nodes[0].disks[0];
+            disk.is_absent = true;
+            disk.writes_closed = Some("the node does not have this disk".to_owned());
+            disk.partitions = partitions;
+        }
+    };
+    let closed = ["disk-closed 1111aaaa-rest"];
+    check(absent(1), &closed, &["put the disk back", "--out 1111aaaa"]);
+    check(absent(0), &closed, &["--remove 1111aaaa"]);
+    assert!(!found(absent(1)).1[0].remedy.contains("new-disk"));
+}
+
+#[test]
 fn scrubs_that_are_late_or_left_something_are_found() {
     let scrub = |change: fn(&mut DiskScrubState)| {
         move |status: &mut ClusterStatus| {
