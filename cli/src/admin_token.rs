@@ -41,6 +41,12 @@ pub(crate) fn read_or_create(data: &Path, environment: &Environment) -> Result<S
     Ok(token)
 }
 
+/// Whether the environment holds this token.
+pub(crate) fn is_given(token: &str) -> bool {
+    let given = secrets::variable(&secrets::environment, VARIABLE);
+    given.is_ok_and(|given| given.as_deref() == Some(token))
+}
+
 /// Rejects a token in the environment that a start would reject.
 pub(crate) fn check(data: &Path) -> Result<(), Failure> {
     chosen_for_new_folder(data).map(drop)

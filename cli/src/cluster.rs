@@ -11,7 +11,6 @@ use crate::settings::{Span, listen_at};
 use clap::{Args, Subcommand, ValueEnum};
 use ringfort_admin::message::{CreateToken, TokenRole};
 use ringfort_control::authority::{Authority, ClusterPlan, Member, check_sizes};
-use ringfort_control::file::Secrecy;
 use ringfort_control::token::JoinToken;
 use ringfort_gateway::admin::hash_token;
 use ringfort_wire::authority::Authority as CertificateAuthority;
@@ -73,7 +72,7 @@ pub(crate) struct InitArgs {
     /// Number of join tokens for gateways
     #[arg(long, env = "RINGFORT_GATEWAYS", default_value_t = 1)]
     gateways: u16,
-    /// Print JSON
+    /// Print JSON, with all keys and tokens: keep it out of logs
     #[arg(long)]
     json: bool,
 }
@@ -118,6 +117,8 @@ struct Made {
     #[serde(skip)]
     is_key_given: bool,
     admin_token: String,
+    #[serde(skip)]
+    is_token_given: bool,
     join_tokens: Tokens,
 }
 
@@ -199,6 +200,7 @@ fn init(args: &InitArgs) -> Result<ExitCode, Failure> {
         access_key: key.access_key,
         secret_key: key.secret_key,
         is_key_given: key.is_given,
+        is_token_given: admin_token::is_given(&admin_token),
         admin_token,
         join_tokens: Tokens {
             nodes: texts(Role::Node),
@@ -252,16 +254,8 @@ fn first_access_key(data: &Path, environment: &Environment) -> Result<RootKey, F
     if let Some(kept) = folder::root_key(data)? {
         return Ok(kept);
     }
-    let key = match secrets::root_keys(&secrets::environment)? {
-        Some(given) if given.is_ours => RootKey {
-            access_key: given.access_key,
-            secret_key: given.secret_key,
-            is_given: true,
-        },
-        _ => folder::draw_key(environment),
-    };
-    folder::write_json(&folder::root_key_path(data), &key, Secrecy::Secret)?;
-    Ok(key)
+    let given = secrets::root_keys(&secrets::environment)?.filter(|given| given.is_ours);
+    folder::create_root_key(data, given, environment)
 }
 
 fn print_made(made: &Made, data: &Path) {
@@ -298,7 +292,7 @@ fn keys_of(made: &Made, data: &Path, is_terminal: bool) -> String {
             folder::root_key_path(data).display()
         ),
     };
-    let admin_token = match is_terminal {
+    let admin_token = match is_terminal && !made.is_token_given {
         true => made.admin_token.clone(),
         false => format!("in {}", folder::admin_token_path(data).display()),
     };
@@ -354,6 +348,7 @@ mod tests {
             secret_key: key.secret_key.clone(),
             is_key_given: false,
             admin_token: "the-admin-token".to_owned(),
+            is_token_given: false,
             join_tokens: Tokens {
                 nodes: Vec::new(),
                 gateways: Vec::new(),
@@ -366,8 +361,10 @@ mod tests {
         assert!(logged.contains("/d/root-key.json") && logged.contains("/d/admin-token"));
         let given = Made {
             is_key_given: true,
+            is_token_given: true,
             ..made
         };
-        assert!(!keys_of(&given, Path::new("/d"), true).contains(&key.secret_key));
+        let shown = keys_of(&given, Path::new("/d"), true);
+        assert!(!shown.contains(&key.secret_key) && !shown.contains("the-admin-token"));
     }
 }

@@ -14,6 +14,7 @@
 //! ```
 
 use crate::failure::Failure;
+use crate::secrets::GivenKeys;
 use ringfort_control::file::{self, FolderLock, Secrecy};
 use ringfort_wire::environment::Environment;
 use serde::de::DeserializeOwned;
@@ -59,6 +60,9 @@ fn has_wrong_checksum(bytes: &[u8]) -> bool {
     is_checksum && checksum_line(content) != line
 }
 
+/// What to do about a damaged file. Never "empty the folder": it may contain a disk.
+const REMEDY: &str = "restore a copy of the file. A server with several folders may have one in `store/` of the others";
+
 /// Reads a JSON file of the folder; `None` if it is missing.
 pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, Failure> {
     let Some(bytes) = file::read(path).map_err(Failure::start)? else {
@@ -66,16 +70,13 @@ pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, F
     };
     if has_wrong_checksum(&bytes) {
         return Err(Failure::usage(format!(
-            "{} is damaged (its checksum does not match): restore a copy of the file. If you edited it on purpose, delete its \
-             last line, which looks empty and holds the checksum",
+            "{} is damaged (its checksum does not match): {REMEDY}. If you edited it on purpose, delete its last line, which \
+             looks empty and holds the checksum",
             path.display()
         )));
     }
     serde_json::from_slice(&bytes).map(Some).map_err(|error| {
-        Failure::usage(format!(
-            "{} is damaged ({error}): restore a copy of the file, or start with an empty folder",
-            path.display()
-        ))
+        Failure::usage(format!("{} is damaged ({error}): {REMEDY}", path.display()))
     })
 }
 
@@ -120,6 +121,24 @@ pub(crate) fn host_name() -> Option<String> {
 /// Where the admin token is.
 pub(crate) fn admin_token_path(folder: &Path) -> PathBuf {
     folder.join("admin-token")
+}
+
+/// Stores the folder's first access key, durably: the given one, or a drawn one.
+pub(crate) fn create_root_key(
+    folder: &Path,
+    given: Option<GivenKeys>,
+    environment: &Environment,
+) -> Result<RootKey, Failure> {
+    let key = match given {
+        Some(given) => RootKey {
+            access_key: given.access_key,
+            secret_key: given.secret_key,
+            is_given: true,
+        },
+        None => draw_key(environment),
+    };
+    write_json(&root_key_path(folder), &key, Secrecy::Secret)?;
+    Ok(key)
 }
 
 /// The folder's first access key, if it has one.
@@ -184,7 +203,10 @@ fn draw(environment: &Environment, alphabet: &[u8], length: usize) -> String {
 pub(crate) fn admin_token(folder: &Path, environment: &Environment) -> Result<String, Failure> {
     let path = admin_token_path(folder);
     if file::read(&path).map_err(Failure::start)?.is_some() {
-        return crate::secrets::read_secret(&path);
+        return crate::secrets::read_secret(&path).map_err(|failure| Failure {
+            message: format!("{failure}. `ringfort cluster admin-token` replaces the token"),
+            ..failure
+        });
     }
     let token = draw_token(environment);
     write_admin_token(folder, &token)?;
@@ -223,10 +245,19 @@ mod tests {
                         names_it && refusal.message.contains("restore a copy"),
                         "{refusal}"
                     );
+                    assert!(!refusal.message.contains("empty folder"), "{refusal}");
                 }
             }
             assert_eq!(std::fs::read(path).unwrap(), bytes);
         }
+    }
+
+    #[test]
+    fn a_damaged_admin_token_names_the_command_that_replaces_it() {
+        let folder = tempfile::tempdir().unwrap();
+        std::fs::write(admin_token_path(folder.path()), b"ab\xe3d").unwrap();
+        let refusal = admin_token(folder.path(), &Environment::os()).unwrap_err();
+        assert!(refusal.message.contains("cluster admin-token"), "{refusal}");
     }
 
     #[test]

@@ -34,7 +34,24 @@ pub(crate) fn read_file<T: DeserializeOwned>(path: &Path) -> Result<T, Failure> 
 
 /// Reads settings from TOML.
 pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, String> {
-    toml::from_str(text).map_err(|error| in_words(error.to_string()))
+    toml::from_str(text).map_err(|error| {
+        let why = in_words(error.message().to_owned());
+        match error.span() {
+            Some(span) => format!("{}: {why}", place_in(text, span.start)),
+            None => why,
+        }
+    })
+}
+
+/// The number and the key of the line at an offset. Never its value, which may be a token.
+fn place_in(text: &str, offset: usize) -> String {
+    let before = text.bytes().take(offset);
+    let index = before.filter(|byte| *byte == b'\n').count();
+    let line = text.lines().nth(index).unwrap_or_default();
+    match line.split_once('=') {
+        Some((key, _)) => format!("line {} ({})", index + 1, key.trim()),
+        None => format!("line {}", index + 1),
+    }
 }
 
 /// Puts Rust type names in TOML errors into plain words.
@@ -310,6 +327,13 @@ mod tests {
         assert_eq!(read.drain_delay, Some(Span(Duration::from_secs(2))));
         let refusal = parse::<Some3>("lisen = 'a'").unwrap_err();
         assert!(refusal.contains("lisen"), "{refusal}");
+    }
+
+    #[test]
+    fn a_line_with_a_mistake_is_named_without_its_value() {
+        let refusal = parse::<Some3>("drain-delay = 2\nlisten = \"rfjoin1-0123\n").unwrap_err();
+        assert!(refusal.starts_with("line 2 (listen): "), "{refusal}");
+        assert!(!refusal.contains("rfjoin1"), "{refusal}");
     }
 
     #[test]

@@ -3,7 +3,6 @@
 use crate::failure::Failure;
 use crate::folder::{self, RootKey};
 use crate::secrets::{self, GivenKeys};
-use ringfort_control::file::Secrecy;
 use ringfort_wire::environment::Environment;
 use std::path::Path;
 
@@ -14,16 +13,7 @@ pub(super) fn first_access_key(data: &Path, environment: &Environment) -> Result
         agree(&kept, given.as_ref())?;
         return Ok(kept);
     }
-    let key = match given {
-        Some(given) => RootKey {
-            access_key: given.access_key,
-            secret_key: given.secret_key,
-            is_given: true,
-        },
-        None => folder::draw_key(environment),
-    };
-    folder::write_json(&folder::root_key_path(data), &key, Secrecy::Secret)?;
-    Ok(key)
+    folder::create_root_key(data, given, environment)
 }
 
 /// Whether the keys of the environment are ones that a start would take.
