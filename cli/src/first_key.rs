@@ -7,6 +7,7 @@ use crate::folder::RootKey;
 use ringfort_control::file::{self, Secrecy};
 use ringfort_gateway::audit::Changed;
 use ringfort_gateway::catalog::{Catalog, CatalogError, NewKey, Role};
+use ringfort_gateway::coordinator::WriteError;
 use std::path::Path;
 use std::time::Duration;
 
@@ -42,7 +43,14 @@ pub(crate) async fn propose(folder: &Path, catalog: &Catalog) -> Result<(), Fail
                 // A cluster that forms says so many times a second.
                 let why = error.to_string();
                 if why != last {
-                    tracing::info!(%why, "waiting for a quorum to create the first access key");
+                    match error {
+                        CatalogError::Write(WriteError::Full) => tracing::warn!(
+                            "the disks are too full to create the first access key: free some space, or lower --disk-reserve-mib"
+                        ),
+                        _ => {
+                            tracing::info!(%why, "waiting for a quorum to create the first access key")
+                        }
+                    }
                     last = why;
                 }
                 tokio::time::sleep(AGAIN_AFTER).await;

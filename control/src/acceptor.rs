@@ -72,8 +72,8 @@ impl ControlAcceptor {
         let path = folder.join(FILE_NAME);
         let kept = match sealed::read(&path, Secrecy::Plain, |bytes| decode(&path, bytes)) {
             Ok(kept) => kept,
-            Err(error @ FileError::Damaged { .. }) => {
-                tracing::error!(%error, "the `control` file is damaged");
+            Err(FileError::Damaged { why, .. }) => {
+                tracing::error!(path = %path.display(), %why, "the `control` file is damaged");
                 Some(State {
                     is_lost: true,
                     ..State::default()

@@ -219,8 +219,7 @@ impl Admission {
         if !decided((self.claim)(claim)).await? {
             return Ok(refused(
                 &name,
-                "the token has already been used, and admits only one process: create another one with `ringfort cluster \
-                 token`",
+                "the token has already been used or was revoked: create another one with `ringfort cluster token`",
             ));
         }
         let layout = match request.role {

@@ -66,10 +66,7 @@ pub enum FileError {
         source: io::Error,
     },
     /// The content is not what was written.
-    #[error(
-        "{} is damaged ({why}): restore a copy of it, or start with an empty folder",
-        path.display()
-    )]
+    #[error("{} is damaged ({why}): restore a copy of it", path.display())]
     Damaged {
         /// Where.
         path: PathBuf,

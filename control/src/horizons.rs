@@ -53,8 +53,8 @@ impl Horizons {
         let path = folder.join(FILE_NAME);
         let kept = match sealed::read(&path, Secrecy::Plain, |bytes| decode(&path, bytes)) {
             Ok(kept) => kept.map_or_else(Vec::new, |kept| kept.of),
-            Err(error @ FileError::Damaged { .. }) => {
-                tracing::error!(%error, "the list of the disks' horizons is damaged; starting a new one");
+            Err(FileError::Damaged { why, .. }) => {
+                tracing::error!(path = %path.display(), %why, "the list of the disks' horizons is damaged; starting a new one");
                 Vec::new()
             }
             Err(error) => return Err(error),

@@ -61,8 +61,8 @@ impl Start {
         let path = folder.join(FILE_NAME);
         let mut noted = match sealed::read(&path, Secrecy::Plain, |bytes| decode(&path, bytes)) {
             Ok(noted) => noted.unwrap_or_default(),
-            Err(error @ FileError::Damaged { .. }) => {
-                tracing::error!(%error, "the record of the disk's last start is damaged");
+            Err(FileError::Damaged { why, .. }) => {
+                tracing::error!(path = %path.display(), %why, "the record of the disk's last start is damaged");
                 Noted::default()
             }
             Err(error) => return Err(error),
