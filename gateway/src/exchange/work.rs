@@ -116,6 +116,17 @@ impl Waiting {
             // Done, timed out or shutting down: the stage tells which.
             let _ = timeout_at(began + MOMENT, done).await;
         }
+        self.so_far()
+    }
+
+    /// The same for an answer whose headers matter: waits as long as clients do.
+    pub(crate) async fn at_length(&mut self, began: Instant) -> Option<Result<Made, S3Error>> {
+        // Done, timed out or shutting down: the stage tells which.
+        let _ = timeout_at(began + JUDGED_WITHIN, self.stage.wait_for(Stage::is_done)).await;
+        self.so_far()
+    }
+
+    fn so_far(&self) -> Option<Result<Made, S3Error>> {
         match &*self.stage.borrow() {
             Stage::Done(outcome) => Some(outcome.clone()),
             Stage::Judged | Stage::Working => None,

@@ -44,6 +44,17 @@ async fn what_ends_within_a_moment_has_its_own_status_and_what_lasts_is_begun_wi
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn an_answer_whose_headers_matter_is_held_back_longer_but_not_until_clients_give_up() {
+    for (takes, is_told) in [(3 * MOMENT, true), (2 * JUDGED_WITHIN, false)] {
+        let (works, own, runs) = (Arc::default(), Arc::default(), Arc::default());
+        let work = run(&runs, &own, takes, made("copy"));
+        let mut waiting = WorkRegistry::enter(&works, None, &own, work);
+        let outcome = waiting.at_length(Instant::now()).await;
+        assert_eq!(outcome.is_some(), is_told);
+    }
+}
+
 /// An SDK takes an error inside a 200 for a fault of the server, and sends the whole request again.
 #[tokio::test(start_paused = true)]
 async fn a_refusal_that_is_found_late_still_has_its_own_status() {

@@ -14,6 +14,7 @@ use crate::catalog::Bucket;
 use crate::exchange::{Answer, AnswerBody, Lasting, Made, Waiting, caught, xml};
 use crate::s3::error::S3Error;
 use crate::s3::operation::Operation;
+use crate::s3::versioning::Versioning;
 use bytes::Bytes;
 use http::HeaderValue;
 use std::sync::Arc;
@@ -32,6 +33,15 @@ fn has_errors_inside(operation: Operation) -> bool {
     )
 }
 
+/// Whether the answer has a new version's id in a header. The id is the ballot of the final write, so an early answer lacks it.
+fn makes_version(operation: Operation, versioning: Versioning) -> bool {
+    versioning == Versioning::Enabled
+        && matches!(
+            operation,
+            Operation::CopyObject | Operation::CompleteMultipartUpload
+        )
+}
+
 /// Does what the request asks, and answers in time.
 pub(super) async fn answer(
     call: &Arc<Call>,
@@ -40,6 +50,7 @@ pub(super) async fn answer(
 ) -> Result<Answer, S3Error> {
     let began = Instant::now();
     let invocation = Invocation::of_request(call, &bucket, &document).digest();
+    let makes_version = makes_version(call.routed.operation, bucket.versioning);
     let own = Arc::clone(call);
     let run = async move {
         caught(&own.request_id, async {
@@ -50,7 +61,11 @@ pub(super) async fn answer(
         .await
     };
     let mut waiting = call.gateway.works().enter(invocation, &call.work, run);
-    match waiting.for_a_moment(began).await {
+    let outcome = match makes_version {
+        true => waiting.at_length(began).await,
+        false => waiting.for_a_moment(began).await,
+    };
+    match outcome {
         Some(outcome) => outcome.map(Made::into_answer),
         None => {
             let has_errors_inside = has_errors_inside(call.routed.operation);
