@@ -9,7 +9,6 @@ use crate::authorization::{
 use crate::catalog::{AccessKey, Bucket, Role};
 use crate::exchange::Failure;
 use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::host::UnknownHost;
 use crate::s3::names::{BucketName, VersionId};
 use crate::s3::object_lock;
 use crate::s3::operation::Operation;
@@ -20,7 +19,6 @@ use crate::s3::unsupported::check_expected_owner;
 use crate::s3::xml::object_lock::{read_legal_hold, read_retention};
 use crate::s3::xml::tagging::read_tagging;
 use futures_util::FutureExt as _;
-use http::header::HOST;
 use ringfort_policy::{Context, Verdict};
 use ringfort_ring::register::lock::Lock;
 use ringfort_wire::id::ObjectKey;
@@ -366,8 +364,7 @@ impl Call {
     /// `NoSuchBucket`. If the Host starts with the name of an existing bucket, the client probably means that one.
     async fn no_such_bucket(&self, name: &BucketName) -> S3Error {
         let refused = S3Error::new(ErrorCode::NoSuchBucket).with_extra("BucketName", name.as_str());
-        let host = self.headers().get(HOST).and_then(|host| host.to_str().ok());
-        let Some(host) = UnknownHost::find(host, &self.gateway.config().base_domains) else {
+        let Some(host) = self.unknown_host() else {
             return refused;
         };
         let Ok(meant) = BucketName::parse(&host.label) else {

@@ -72,7 +72,11 @@ pub(super) async fn create_bucket(call: &Call, document: &Bytes) -> Result<Answe
     }
     check_namespace(call.headers(), name.as_str())?;
     let region = &call.gateway.config().region;
-    let asked = read_create_bucket(document)?;
+    let asked = read_create_bucket(document).map_err(|error| match call.unknown_host() {
+        // The document may be an object's body.
+        Some(host) => host.explain(error),
+        None => error,
+    })?;
     check_location(asked.location.as_deref(), region)?;
     if !asked.tags.is_empty() && !may(call, key, "s3:TagResource", name.as_str()) {
         return Err(ErrorCode::AccessDenied.into());

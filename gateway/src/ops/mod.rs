@@ -66,6 +66,7 @@ use crate::exchange::{Answer, Failure, Incoming, Work, refusal, throttle};
 use crate::origin::Origin;
 use crate::rate_limits::Pace;
 use crate::s3::error::{ErrorCode, S3Error};
+use crate::s3::host::UnknownHost;
 use crate::s3::operation::Operation;
 use crate::s3::payload::PayloadReader;
 use crate::s3::route::Routed;
@@ -75,7 +76,7 @@ use crate::s3::xml::write::Owner;
 use crate::state::Gateway;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
-use http::header::{CONTENT_LENGTH, HeaderValue};
+use http::header::{CONTENT_LENGTH, HOST, HeaderValue};
 use http::request::Parts;
 use http::{HeaderMap, Method};
 use ringfort_ring::register::lock::Lock;
@@ -129,6 +130,12 @@ impl Call {
 
     fn now(&self) -> SystemTime {
         UNIX_EPOCH + Duration::from_millis(self.now_ms())
+    }
+
+    /// The Host, if it may begin with a bucket although the request was read in path style.
+    fn unknown_host(&self) -> Option<UnknownHost> {
+        let host = self.headers().get(HOST).and_then(|host| host.to_str().ok());
+        UnknownHost::find(host, &self.gateway.config().base_domains)
     }
 
     fn object_key(&self) -> Result<&ObjectKey, Failure> {
