@@ -48,8 +48,10 @@ fn place_in(text: &str, offset: usize) -> String {
     let before = text.bytes().take(offset);
     let index = before.filter(|byte| *byte == b'\n').count();
     let line = text.lines().nth(index).unwrap_or_default();
-    match line.split_once('=') {
-        Some((key, _)) => format!("line {} ({})", index + 1, key.trim()),
+    let is_key = |key: &&str| key.bytes().all(|it| it.is_ascii_lowercase() || it == b'-');
+    let key = line.split_once('=').map(|(key, _)| key.trim());
+    match key.filter(is_key) {
+        Some(key) => format!("line {} ({key})", index + 1),
         None => format!("line {}", index + 1),
     }
 }
@@ -334,6 +336,8 @@ mod tests {
         let refusal = parse::<Some3>("drain-delay = 2\nlisten = \"rfjoin1-0123\n").unwrap_err();
         assert!(refusal.starts_with("line 2 (listen): "), "{refusal}");
         assert!(!refusal.contains("rfjoin1"), "{refusal}");
+        let refusal = parse::<Some3>("listen: rfjoin1-0123 # ttl=7d").unwrap_err();
+        assert!(refusal.starts_with("line 1: "), "{refusal}");
     }
 
     #[test]
