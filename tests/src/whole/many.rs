@@ -11,7 +11,7 @@ use std::time::Duration;
 /// The argument that makes this binary run one seed: see [`child`].
 pub const CHILD: &str = "--whole-seed";
 
-/// A run that takes longer than this, by the real clock, hangs. It takes seconds, but a busy machine may give it little time.
+/// A run that takes longer than this hangs: it needs seconds. Time spent waiting for a processor does not count.
 const HANGS_AFTER: Duration = Duration::from_secs(1_200);
 
 /// Seeds that once found something, in the order of their finding.
@@ -69,7 +69,11 @@ pub fn child(seed: u64, bias: Bias, is_shown: bool) -> io::Result<()> {
             .init();
     }
     std::thread::spawn(|| {
-        std::thread::sleep(HANGS_AFTER);
+        let (step, mut slept) = (HANGS_AFTER / 20, Duration::ZERO);
+        while slept < HANGS_AFTER + waited_for_a_processor() {
+            std::thread::sleep(step);
+            slept += step;
+        }
         eprintln!("it hangs");
         std::process::exit(3);
     });
@@ -83,6 +87,19 @@ pub fn child(seed: u64, bias: Bias, is_shown: bool) -> io::Result<()> {
     let report = report.map_err(|_| io::Error::other("the run itself panicked"))?;
     println!("{}", serde_json::to_string(&report)?);
     Ok(())
+}
+
+/// How long this process's threads were ready but did not run; zero where the system does not tell. At idle priority on a busy
+/// machine, that is nearly all the time.
+#[allow(clippy::disallowed_methods, reason = "the kernel's counters")]
+fn waited_for_a_processor() -> Duration {
+    let of = |task: io::Result<std::fs::DirEntry>| {
+        let counters = std::fs::read_to_string(task.ok()?.path().join("schedstat")).ok()?;
+        counters.split(' ').nth(1)?.parse::<u64>().ok()
+    };
+    let tasks = std::fs::read_dir("/proc/self/task").into_iter().flatten();
+    // The longest, so that threads which wait side by side cannot put off the limit for ever.
+    Duration::from_nanos(tasks.filter_map(of).max().unwrap_or(0))
 }
 
 /// A place for the files of nodes, which sync often: in memory where the system has such a place.
