@@ -105,7 +105,9 @@ class Machine:
             raise AssertionError(f"{error}\n{self.logs()}") from error
 
     def logs(self):
-        return self.run("tail -n 30 /run/*.log 2>/dev/null || true", check=False).stdout if hasattr(self, "inside") else ""
+        """Warnings first: under load, the last lines are all requests."""
+        show = "{ grep -E ' (WARN|ERROR) ' /run/*.log | tail -n 30; tail -n 30 /run/*.log; } 2>/dev/null || true"
+        return self.run(show, check=False).stdout if hasattr(self, "inside") else ""
 
     def stop(self):
         self.holder.stdin.close()
