@@ -33,6 +33,7 @@ pub(super) struct FakeNode {
     pub(super) noted: Vec<ChunkId>,
     /// What it found on its disk when it started.
     pub(super) horizon: Timestamp,
+    pub(super) floor: Ballot,
     pub(super) bound: Timestamp,
     pub(super) is_full: bool,
     /// How far its clock is behind the others'.
@@ -146,7 +147,7 @@ impl FakeNode {
         let guard = Guard {
             epoch: Epoch(1),
             generation: Generation(0),
-            floor: Ballot::ZERO,
+            floor: self.floor,
             bound: self.bound,
             horizon: self.horizon,
             now_ms: now_ms - self.behind_ms,
@@ -163,7 +164,7 @@ impl FakeNode {
                 plain(Response::Prepare(PrepareReply::Promised {
                     accepted: row.slot.durable,
                     state: row.state(),
-                    floor: Ballot::ZERO,
+                    floor: self.floor,
                     is_full: self.is_full,
                 }))
             }

@@ -20,7 +20,7 @@ use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::acceptor::{Claim, Reason};
 use ringfort_ring::register::operations::{OperationRecord, RecentOperations};
-use ringfort_ring::register::proposer::{Decision, Outcome, Promise, Proposer, Step, Value};
+use ringfort_ring::register::proposer::{Decision, Outcome, Promise, Proposer, Step, Value, View};
 use ringfort_wire::id::{BucketId, RowKey};
 use ringfort_wire::message::{
     AcceptReply, AcceptRequest, PrepareBoundRequest, PrepareReply, PrepareRequest,
@@ -196,6 +196,7 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
             Step::Decide => {}
             step => return Err(self.setback(step, &reached)),
         }
+        self.hear_of_lower_floors().await;
         let mut settles_first = false;
         let step = loop {
             let (mut step, mut encoded) = match self.decide(&mut decide) {
@@ -345,9 +346,44 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
     async fn hear_of_full_disks(&mut self, answers: &mut Answers<PrepareReply>) {
         let deadline = Instant::now() + STRAGGLER;
         while let Ok(Some((from, reply))) = timeout_at(deadline, answers.next()).await {
-            if let Ok((PrepareReply::Promised { is_full: true, .. }, _)) = reply {
-                self.full.push(from);
+            if let Ok((reply, _)) = reply {
+                self.note_late(from, reply);
             }
+        }
+    }
+
+    /// Records an answer to the Prepare that came after the majority's. Returns whether it is a promise.
+    fn note_late(&mut self, from: Replica, reply: PrepareReply) -> bool {
+        let PrepareReply::Promised {
+            accepted,
+            state,
+            floor,
+            is_full,
+        } = reply
+        else {
+            return false;
+        };
+        if is_full {
+            self.full.push(from);
+        }
+        let promise = Promise {
+            accepted,
+            state,
+            floor,
+        };
+        self.proposer.on_late_promise(from, promise);
+        true
+    }
+
+    /// Members that have just joined have floors above an Accept from before the move, so their empty registers do not prove
+    /// that it had no effect. Waits briefly for a member whose promise does.
+    async fn hear_of_lower_floors(&mut self) {
+        let Some(first) = self.proposer.first_accept() else {
+            return;
+        };
+        let is_enough = |view: View<'_, Bytes>| view.state.is_some() || view.floor < first;
+        if !self.proposer.view().is_some_and(is_enough) {
+            self.hear_late(is_enough).await;
         }
     }
 

@@ -7,6 +7,7 @@ mod full_disks;
 mod layout_changes;
 mod listings;
 mod locks;
+mod moves;
 mod repair;
 mod retries;
 mod versions;

@@ -8,8 +8,8 @@ use super::{Encoded, Round, STRAGGLER};
 use bytes::Bytes;
 use ringfort_ring::quorum::{Replica, Tally, Verdict};
 use ringfort_ring::register::acceptor::{Claim, Refusal};
-use ringfort_ring::register::proposer::{Decision, Promise, Step, View};
-use ringfort_wire::message::{AcceptReply, PrepareReply};
+use ringfort_ring::register::proposer::{Decision, Step, View};
+use ringfort_wire::message::AcceptReply;
 use tokio::time::{Instant, timeout_at};
 
 /// The result of trying to write the rows first.
@@ -48,23 +48,8 @@ impl<S: RegisterState, R: Send> Round<'_, S, R> {
         let deadline = Instant::now() + STRAGGLER;
         let mut has_heard = false;
         while let Ok(Some((from, reply))) = timeout_at(deadline, late.next()).await {
-            if let Ok((
-                PrepareReply::Promised {
-                    accepted,
-                    state,
-                    floor,
-                    ..
-                },
-                _,
-            )) = reply
-            {
-                let promise = Promise {
-                    accepted,
-                    state,
-                    floor,
-                };
-                self.proposer.on_late_promise(from, promise);
-                has_heard = true;
+            if let Ok((reply, _)) = reply {
+                has_heard |= self.note_late(from, reply);
             }
             if self.proposer.view().is_some_and(&is_enough) {
                 break;

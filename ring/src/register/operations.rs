@@ -28,8 +28,8 @@ impl RecentOperations {
     /// How many operations a value remembers.
     pub const KEPT: usize = 8;
 
-    /// The history of a value created in an empty register. Nothing is known at or below `floor`, the highest floor in its
-    /// promise quorum.
+    /// The history of a value created in an empty register. Nothing is known at or below `floor`
+    /// ([`super::proposer::View::floor`]).
     #[must_use]
     pub fn after_empty(floor: Ballot) -> Self {
         Self {

@@ -94,7 +94,8 @@ pub struct View<'a, S> {
     pub holder: Option<Replica>,
     /// Whether a majority durably holds exactly that ballot, so that it is known to be chosen.
     pub is_settled: bool,
-    /// The highest floor among the promises.
+    /// No tombstone above this ballot has been dropped. It is the lowest floor among the promises, because a drop raises the
+    /// floors of all members. A higher one may only come from a move (DESIGN 4.11).
     pub floor: Ballot,
 }
 
@@ -231,17 +232,14 @@ impl<S> Proposer<S> {
                 .iter()
                 .any(|(from, promise)| *from == replica && promise.accepted == highest.accepted)
         };
+        // Not a promise that was passed over: its replica may have promised before it raised its floor.
+        let floor = self.counted().map(|(_, promise)| promise.floor).min()?;
         Some(View {
             accepted: highest.accepted,
             state: highest.state.as_ref(),
             holder: (!highest.accepted.is_zero()).then_some(*holder),
             is_settled: self.rule.holds(at),
-            floor: self
-                .promises
-                .iter()
-                .map(|(_, promise)| promise.floor)
-                .max()
-                .unwrap_or(Ballot::ZERO),
+            floor,
         })
     }
 

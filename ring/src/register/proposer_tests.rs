@@ -93,7 +93,7 @@ fn a_write_is_done_when_a_majority_accepted_it() {
     let view = proposer.view().unwrap();
     assert_eq!((view.accepted, view.state), (ballot(700), Some(&700)));
     assert_eq!((view.holder, view.is_settled), (Some(replica(2)), false));
-    assert_eq!(view.floor, ballot(70));
+    assert_eq!(view.floor, ballot(50));
     assert_eq!(proposer.holders(), [replica(2)]);
     let step = proposer.decide(Decision::Write, Ballot::ZERO);
     assert_eq!(step, Step::SendAccept(Value::New));
@@ -472,4 +472,39 @@ fn with_a_member_down_a_doomed_attempt_still_learns_what_the_majority_asks_for()
     let step = proposer.on_unreachable(replica(3));
     assert!(matches!(step, Step::Retry { .. }));
     assert!(matches!(doomed(Reason::Epoch).1, Step::Retry { .. }));
+}
+
+fn empty(floor: u64) -> Promise<u64> {
+    Promise {
+        accepted: Ballot::ZERO,
+        state: None,
+        floor: ballot(floor),
+    }
+}
+
+#[test]
+fn one_floor_below_an_accept_proves_that_no_tombstone_has_hidden_it() {
+    for (floors, step) in [
+        ([1_900, 999], Step::SendAccept(Value::New)),
+        ([1_900, 1_000], Step::Done(Outcome::Unknown)),
+    ] {
+        let mut proposer = with_own_accept([0, 0]);
+        proposer.start(ballot(2_000));
+        proposer.on_promise(replica(1), Ok(empty(floors[0])));
+        proposer.on_promise(replica(2), Ok(empty(floors[1])));
+        let since = proposer.view().unwrap().floor;
+        assert_eq!(proposer.decide(Decision::Write, since), step);
+    }
+}
+
+/// Replica 1 promised while all still held a tombstone at 500. The others have dropped it since.
+#[test]
+fn the_floor_of_a_promise_that_is_passed_over_does_not_count() {
+    let mut proposer = started(3);
+    proposer.on_promise(replica(1), promise(700));
+    proposer.on_promise(replica(2), Ok(empty(500)));
+    proposer.on_late_promise(replica(3), empty(500));
+    assert!(proposer.pass_over(3));
+    let view = proposer.view().unwrap();
+    assert_eq!((view.state, view.floor), (None, ballot(500)));
 }

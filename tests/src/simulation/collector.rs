@@ -102,6 +102,7 @@ impl Collector {
             return;
         }
         if self.stage == Stage::Looking && !world.has(Mutation::DropWithoutFloor) {
+            world.collected = world.collected.max(self.ballot);
             let request = Request::RaiseFloor {
                 partition: world.partition_of(self.key),
                 epoch: self.epoch,

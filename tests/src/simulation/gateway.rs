@@ -6,6 +6,7 @@
 use super::message::{Answered, Caller, Process, Reply, Request, Shared, Value, content_of};
 use super::mutation::Mutation;
 use super::world::{Event, World};
+use crate::checkers::Violation;
 use crate::checkers::history::{Answer, Condition, Request as Asked};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::ballots::{Ballots, Failed};
@@ -62,7 +63,7 @@ struct Active {
     rows: Vec<(Identity, Ballot, Option<Shared>)>,
     /// The value that the last promises showed, and the one that was sent.
     seen: Option<Shared>,
-    /// The highest floor of the last promises.
+    /// The floor that the last promises showed.
     floor: Ballot,
     sent: Option<Shared>,
     past: Ballot,
@@ -702,6 +703,7 @@ impl Gateway {
         };
         op.seen = view.state.cloned();
         op.floor = view.floor;
+        Self::check_floor(world, op.key, view.floor);
         let mut since = match view.state {
             Some(state) => state.operations.since(),
             None if world.has(Mutation::SinceIgnoredOverEmpty) => Ballot::ZERO,
@@ -745,6 +747,18 @@ impl Gateway {
         }
         let step = op.proposer.decide(decision, since);
         self.after_step(world, op, step);
+    }
+
+    /// A retry over an empty register gives up on an Accept below the floor. During a partition's first move, every quorum has an
+    /// old member that has adopted no horizon, so only a dropped tombstone is a reason for that.
+    fn check_floor(world: &mut World, key: usize, floor: Ballot) {
+        let is_first_move = world.rows[world.partition_of(key)].len() == 2;
+        if is_first_move && floor > world.collected {
+            world.violations.push(Violation {
+                promise: "a move leaves no write in doubt",
+                what: format!("key {key}: no tombstone explains the floor {floor:?}"),
+            });
+        }
     }
 
     /// The value of an Accept: the seen one again (over the empty register a tombstone), or the operation's own.

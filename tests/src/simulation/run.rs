@@ -72,6 +72,7 @@ fn report(seed: u64, mut simulation: Simulation) -> Report {
     let mut violations = checkers::check(&simulation.history);
     violations.append(&mut simulation.world.chunks.violations);
     violations.append(&mut simulation.world.rules.violations);
+    violations.append(&mut simulation.world.violations);
     violations.append(&mut simulation.violations);
     let ahead_ms = simulation.majority_ahead_ms();
     let of_versions = simulation.shelves.as_ref();

@@ -6,6 +6,7 @@ use super::message::{Answered, Caller, Process, Request, Shared};
 use super::mutation::Mutation;
 use super::rules::Rules;
 use super::settings::Settings;
+use crate::checkers::Violation;
 use crate::random::{Random, mix};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{DiskId, Epoch};
@@ -120,6 +121,10 @@ pub(super) struct World {
     pub(super) chunks: Chunks,
     /// By which requests are judged.
     pub(super) rules: Rules,
+    /// The highest floor that was asked for to drop a tombstone.
+    pub(super) collected: Ballot,
+    /// Promises that gateways saw broken.
+    pub(super) violations: Vec<Violation>,
     trace: u64,
     pub(super) events_done: u64,
     next_call: u64,
@@ -177,6 +182,8 @@ impl World {
             rows: vec![vec![(Epoch(1), first)]],
             chunks: Chunks::default(),
             rules: Rules::default(),
+            collected: Ballot::ZERO,
+            violations: Vec::new(),
             trace: mix(seed),
             events_done: 0,
             next_call: 1,
