@@ -15,4 +15,4 @@ pub(crate) use body::{Copied, Incoming, Progress, Stored, pump};
 pub(crate) use failure::{Failure, refusal};
 pub(crate) use lasting::Lasting;
 pub(crate) use throttle::throttle;
-pub(crate) use work::{Made, Waiting, Work, WorkRegistry, caught};
+pub(crate) use work::{JUDGED_WITHIN, MOMENT, Made, Waiting, Work, WorkRegistry, caught};

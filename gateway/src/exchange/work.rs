@@ -16,9 +16,9 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
 /// How long an answer is held back so that its status can still reflect the outcome.
-const MOMENT: Duration = Duration::from_secs(5);
+pub(crate) const MOMENT: Duration = Duration::from_secs(5);
 /// The same while the request may still be refused: shorter than any SDK's timeout (AWS SDK for Java: 30 s).
-const JUDGED_WITHIN: Duration = Duration::from_secs(20);
+pub(crate) const JUDGED_WITHIN: Duration = Duration::from_secs(20);
 /// How long a slow success is kept for a client that has timed out and retries.
 const KEPT: Duration = Duration::from_secs(60);
 
@@ -107,22 +107,19 @@ pub(crate) struct Waiting {
 }
 
 impl Waiting {
-    /// The outcome, if it is ready before something must be sent to the client.
-    pub(crate) async fn for_a_moment(&mut self, began: Instant) -> Option<Result<Made, S3Error>> {
+    /// The outcome, if it is ready before something must be sent to the client. Work that can no longer be refused gets `limit`.
+    pub(crate) async fn within(
+        &mut self,
+        began: Instant,
+        limit: Duration,
+    ) -> Option<Result<Made, S3Error>> {
         let is_begun = |stage: &Stage| !matches!(stage, Stage::Judged);
         let begun = timeout_at(began + JUDGED_WITHIN, self.stage.wait_for(is_begun)).await;
         if begun.is_ok_and(|begun| begun.is_ok()) {
             let done = self.stage.wait_for(Stage::is_done);
             // Done, timed out or shutting down: the stage tells which.
-            let _ = timeout_at(began + MOMENT, done).await;
+            let _ = timeout_at(began + limit, done).await;
         }
-        self.so_far()
-    }
-
-    /// The same for an answer whose headers matter: waits as long as clients do.
-    pub(crate) async fn at_length(&mut self, began: Instant) -> Option<Result<Made, S3Error>> {
-        // Done, timed out or shutting down: the stage tells which.
-        let _ = timeout_at(began + JUDGED_WITHIN, self.stage.wait_for(Stage::is_done)).await;
         self.so_far()
     }
 

@@ -38,7 +38,7 @@ async fn what_ends_within_a_moment_has_its_own_status_and_what_lasts_is_begun_wi
         let work = run(&runs, &own, takes, refused.clone());
         let mut waiting = WorkRegistry::enter(&works, None, &own, work);
         let began = Instant::now();
-        let outcome = waiting.for_a_moment(began).await;
+        let outcome = waiting.within(began, MOMENT).await;
         assert_eq!(outcome.is_some(), is_told);
         assert!(began.elapsed() < MOMENT + Duration::from_secs(1));
     }
@@ -50,7 +50,7 @@ async fn an_answer_whose_headers_matter_is_held_back_longer_but_not_until_client
         let (works, own, runs) = (Arc::default(), Arc::default(), Arc::default());
         let work = run(&runs, &own, takes, made("copy"));
         let mut waiting = WorkRegistry::enter(&works, None, &own, work);
-        let outcome = waiting.at_length(Instant::now()).await;
+        let outcome = waiting.within(Instant::now(), JUDGED_WITHIN).await;
         assert_eq!(outcome.is_some(), is_told);
     }
 }
@@ -64,7 +64,7 @@ async fn a_refusal_that_is_found_late_still_has_its_own_status() {
         Err(ErrorCode::PreconditionFailed.into())
     };
     let mut waiting = WorkRegistry::enter(&works, None, &own, judging);
-    let outcome = waiting.for_a_moment(Instant::now()).await.unwrap();
+    let outcome = waiting.within(Instant::now(), MOMENT).await.unwrap();
     assert_eq!(outcome.unwrap_err().code, ErrorCode::PreconditionFailed);
 }
 

@@ -11,13 +11,16 @@
 use super::invocation::Invocation;
 use super::{Call, act_on, client_error};
 use crate::catalog::Bucket;
-use crate::exchange::{Answer, AnswerBody, Lasting, Made, Waiting, caught, xml};
+use crate::exchange::{
+    Answer, AnswerBody, JUDGED_WITHIN, Lasting, MOMENT, Made, Waiting, caught, xml,
+};
 use crate::s3::error::S3Error;
 use crate::s3::operation::Operation;
 use crate::s3::versioning::Versioning;
 use bytes::Bytes;
 use http::HeaderValue;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::time::Instant;
 
 /// Whether the operation is answered this way.
@@ -33,13 +36,14 @@ fn has_errors_inside(operation: Operation) -> bool {
     )
 }
 
-/// Whether the answer has a new version's id in a header. The id is the ballot of the final write, so an early answer lacks it.
-fn makes_version(operation: Operation, versioning: Versioning) -> bool {
-    versioning == Versioning::Enabled
-        && matches!(
-            operation,
-            Operation::CopyObject | Operation::CompleteMultipartUpload
-        )
+/// How long the answer is held back. A new version's id is the ballot of the final write, so an early answer lacks that header.
+fn held_back(operation: Operation, versioning: Versioning) -> Duration {
+    match (operation, versioning) {
+        (Operation::CopyObject | Operation::CompleteMultipartUpload, Versioning::Enabled) => {
+            JUDGED_WITHIN
+        }
+        _ => MOMENT,
+    }
 }
 
 /// Does what the request asks, and answers in time.
@@ -50,7 +54,7 @@ pub(super) async fn answer(
 ) -> Result<Answer, S3Error> {
     let began = Instant::now();
     let invocation = Invocation::of_request(call, &bucket, &document).digest();
-    let makes_version = makes_version(call.routed.operation, bucket.versioning);
+    let limit = held_back(call.routed.operation, bucket.versioning);
     let own = Arc::clone(call);
     let run = async move {
         caught(&own.request_id, async {
@@ -61,11 +65,7 @@ pub(super) async fn answer(
         .await
     };
     let mut waiting = call.gateway.works().enter(invocation, &call.work, run);
-    let outcome = match makes_version {
-        true => waiting.at_length(began).await,
-        false => waiting.for_a_moment(began).await,
-    };
-    match outcome {
+    match waiting.within(began, limit).await {
         Some(outcome) => outcome.map(Made::into_answer),
         None => {
             let has_errors_inside = has_errors_inside(call.routed.operation);
@@ -107,13 +107,25 @@ mod tests {
     use crate::exchange::{Failure, Work, WorkRegistry};
     use crate::s3::error::ErrorCode;
 
+    #[test]
+    fn only_an_answer_with_a_new_version_id_is_held_back_longer() {
+        for operation in [Operation::CopyObject, Operation::CompleteMultipartUpload] {
+            assert_eq!(held_back(operation, Versioning::Enabled), JUDGED_WITHIN);
+            assert_eq!(held_back(operation, Versioning::Suspended), MOMENT);
+        }
+        assert_eq!(
+            held_back(Operation::UploadPartCopy, Versioning::Enabled),
+            MOMENT
+        );
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_client_without_an_invocation_id_keeps_its_copy_alive() {
         let (works, own): (Arc<WorkRegistry>, Arc<Work>) = (Arc::default(), Arc::default());
         let work = Arc::clone(&own);
         let copying = async move {
             let slow = async {
-                tokio::time::sleep(std::time::Duration::from_secs(60)).await;
+                tokio::time::sleep(Duration::from_secs(60)).await;
                 Ok(())
             };
             let copied = work.while_wanted(slow).await;
