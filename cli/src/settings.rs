@@ -6,6 +6,7 @@
 
 use crate::failure::Failure;
 use ringfort_control::file;
+use ringfort_control::token::without_tokens;
 use ringfort_gateway::origin::Network;
 use ringfort_gateway::s3::ownership::ObjectOwnership;
 use serde::de::DeserializeOwned;
@@ -35,7 +36,7 @@ pub(crate) fn read_file<T: DeserializeOwned>(path: &Path) -> Result<T, Failure> 
 /// Reads settings from TOML.
 pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, String> {
     toml::from_str(text).map_err(|error| {
-        let why = in_words(error.message().to_owned());
+        let why = in_words(without_tokens(error.message()));
         match error.span() {
             Some(span) => format!("{}: {why}", place_in(text, span.start)),
             None => why,
@@ -354,6 +355,12 @@ mod tests {
         assert!(refusal("nodes = '3'").contains("whole number"));
         assert!(refusal("base-domain = 's3.x'").contains("in brackets"));
         assert!(refusal("drain-delay = true").contains("30s"));
+        // A token under the wrong key is not quoted.
+        let misplaced = refusal("nodes = 'rfjoin1-0a1b'");
+        assert!(
+            misplaced.contains("\"rfjoin1-...\", expected"),
+            "{misplaced}"
+        );
     }
 
     #[test]

@@ -45,6 +45,18 @@ pub enum TokenError {
     Damaged,
 }
 
+/// The text with the digits of every token left out, for messages that quote an operator's input.
+#[must_use]
+pub fn without_tokens(text: &str) -> String {
+    let mut pieces = text.split(PREFIX);
+    let mut shown = pieces.next().unwrap_or_default().to_owned();
+    for piece in pieces {
+        let rest = piece.trim_start_matches(|it: char| it.is_ascii_alphanumeric());
+        shown.extend([PREFIX, "...", rest]);
+    }
+    shown
+}
+
 impl JoinToken {
     /// Parses a token, ignoring white space around it.
     ///
