@@ -1,6 +1,6 @@
 //! Measures, without asserting, what a disk with three million small rows costs its node. The first run fills a folder with about
 //! 2.5 GB and exits as if killed; later runs measure. An interrupted run is resumed.
-//! `RINGFORT_FOLDER=/a/folder cargo test -p ringfort-storage-node --profile checked --lib -- --ignored --nocapture three_million`
+//! `RINGFORT_FOLDER=/a/folder cargo test -p ringfort-storage-node --release --lib -- --ignored --nocapture three_million`
 #![allow(clippy::unwrap_used, reason = "test code")]
 #![allow(
     clippy::disallowed_methods,
