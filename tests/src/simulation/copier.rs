@@ -219,6 +219,7 @@ impl Copier {
             return;
         }
         match (self.stage, &answered.reply) {
+            // A wiped disk may answer as a new member. A real node reports nothing for the replica that it was.
             (
                 Stage::Asking,
                 Reply::Guard {
@@ -227,7 +228,7 @@ impl Copier {
                     bound,
                     generations,
                 },
-            ) => {
+            ) if self.old.contains(from) => {
                 self.heard.push(from);
                 self.floor = self.floor.max(*floor);
                 self.horizon = self.horizon.max(*horizon);
