@@ -18,7 +18,7 @@ use outcome::{Reached, Sent, Setback, is_full};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::quorum::Replica;
-use ringfort_ring::register::acceptor::{Claim, Reason};
+use ringfort_ring::register::acceptor::{Claim, Reason, Refusal};
 use ringfort_ring::register::operations::{OperationRecord, RecentOperations};
 use ringfort_ring::register::proposer::{Decision, Outcome, Promise, Proposer, Step, Value, View};
 use ringfort_wire::id::{BucketId, RowKey};
@@ -291,24 +291,9 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
                 return self.proposer.abandon();
             };
             let step = match reply {
-                Ok((reply, _)) => match reply {
-                    PrepareReply::Promised {
-                        accepted,
-                        state,
-                        floor,
-                        is_full,
-                    } => {
-                        if is_full {
-                            self.full.push(from);
-                        }
-                        let promise = Promise {
-                            accepted,
-                            state,
-                            floor,
-                        };
-                        self.proposer.on_promise(from, Ok(promise))
-                    }
-                    PrepareReply::Refused(refusal) => {
+                Ok((reply, _)) => match self.take_promise(from, reply) {
+                    Ok(promise) => self.proposer.on_promise(from, Ok(promise)),
+                    Err(refusal) => {
                         is_too_low |= matches!(refusal.reason, Reason::Horizon | Reason::Floor);
                         // Another writer got in first. A higher ballot is quicker than waiting for a silent replica.
                         if refusal.reason == Reason::Promised
@@ -352,24 +337,36 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
         }
     }
 
+    /// The promise in an answer to the Prepare. Notes a full disk.
+    fn take_promise(
+        &mut self,
+        from: Replica,
+        reply: PrepareReply,
+    ) -> Result<Promise<Bytes>, Refusal> {
+        match reply {
+            PrepareReply::Promised {
+                accepted,
+                state,
+                floor,
+                is_full,
+            } => {
+                if is_full {
+                    self.full.push(from);
+                }
+                Ok(Promise {
+                    accepted,
+                    state,
+                    floor,
+                })
+            }
+            PrepareReply::Refused(refusal) => Err(refusal),
+        }
+    }
+
     /// Records an answer to the Prepare that came after the majority's. Returns whether it is a promise.
     fn note_late(&mut self, from: Replica, reply: PrepareReply) -> bool {
-        let PrepareReply::Promised {
-            accepted,
-            state,
-            floor,
-            is_full,
-        } = reply
-        else {
+        let Ok(promise) = self.take_promise(from, reply) else {
             return false;
-        };
-        if is_full {
-            self.full.push(from);
-        }
-        let promise = Promise {
-            accepted,
-            state,
-            floor,
         };
         self.proposer.on_late_promise(from, promise);
         true
