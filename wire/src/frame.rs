@@ -14,6 +14,7 @@
 //!
 //! What a body means is left to `message/` and `hello.rs`.
 
+use crate::crc;
 use bytes::Bytes;
 use ringfort_ring::id::Era;
 
@@ -312,11 +313,11 @@ impl Header {
 pub(crate) const OF_CHUNKS: [u16; 2] = [10, 11];
 
 fn data_crc(kind: u16, body: &[u8], payload: &[u8], sums: Sums) -> u32 {
-    let of_body = crc32c::crc32c(body);
+    let of_body = crc::append(0, body);
     if sums == Sums::Short && OF_CHUNKS.contains(&kind) && payload.len() > SUMMED_MAX_BYTES {
         return of_body;
     }
-    crc32c::crc32c_append(of_body, payload)
+    crc::append(of_body, payload)
 }
 
 fn limited(len: usize, max: u32) -> Result<u32, u32> {

@@ -5,6 +5,7 @@ pub mod authority;
 pub mod blocking;
 pub mod catalog;
 pub mod client;
+pub mod crc;
 pub mod environment;
 pub mod error;
 pub mod form;

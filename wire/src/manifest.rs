@@ -310,7 +310,10 @@ impl Extended for BodyList {
 }
 
 fn encode<T: Serialize + Extended>(value: &T) -> Bytes {
-    let bytes = postcard::to_extend(value, vec![version_of(value.extensions())])
+    // Room for most values, so that the vector does not grow byte by byte.
+    let mut bytes = Vec::with_capacity(384);
+    bytes.push(version_of(value.extensions()));
+    let bytes = postcard::to_extend(value, bytes)
         .expect("serialising plain data to a vector does not fail");
     Bytes::from(bytes)
 }

@@ -254,8 +254,8 @@ pub const fn may_answer_in_any_era(kind: u16) -> bool {
 }
 
 pub(crate) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
-    // Room for most messages: growing from nothing takes six allocations.
-    postcard::to_extend(value, Vec::with_capacity(256))
+    // Room for most messages: growing from nothing takes seven allocations.
+    postcard::to_extend(value, Vec::with_capacity(512))
         .expect("serialising plain data to a vector does not fail")
 }
 

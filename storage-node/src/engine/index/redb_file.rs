@@ -15,6 +15,7 @@ use crate::disk::DiskFile;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use redb::StorageBackend;
 use ringfort_wire::blocking::wait_in_place;
+use ringfort_wire::crc;
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
 use std::sync::Arc;
@@ -102,7 +103,7 @@ pub(super) struct RedbFile {
 }
 
 fn trailer(number: u64, data: &[u8]) -> [u8; TRAILER_LEN] {
-    let crc = crc32c::crc32c_append(crc32c::crc32c(&number.to_le_bytes()), data);
+    let crc = crc::append(crc32c::crc32c(&number.to_le_bytes()), data);
     let mut trailer = [0; TRAILER_LEN];
     trailer[..4].copy_from_slice(&crc.to_le_bytes());
     trailer[4..].copy_from_slice(&1_u32.to_le_bytes());

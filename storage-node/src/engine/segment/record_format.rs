@@ -42,6 +42,7 @@ pub(crate) use entry::{Entry, FactKey, number, split};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Epoch, PartitionId};
+use ringfort_wire::crc;
 use ringfort_wire::id::{BucketId, ChunkId, ObjectKey, OperationId, PartKey, RowKey, UploadId};
 
 use ringfort_wire::manifest::{BodyOwner, ChunkOwner};
@@ -130,9 +131,9 @@ pub(crate) fn named_crc(head: &[u8; HEAD_LEN]) -> u32 {
     u32::from_le_bytes(crc)
 }
 
-/// The CRC-32C of a frame. On long input this library is several times as fast as the one for heads.
+/// The CRC-32C of a frame.
 pub(crate) fn frame_sum(frame: &[u8]) -> u32 {
-    crc_fast::crc32_iscsi(frame)
+    crc::append(0, frame)
 }
 
 /// The checksum of each frame of a payload that comes in two pieces.
@@ -142,10 +143,7 @@ pub(crate) fn frame_sums(first: &[u8], second: &[u8]) -> Vec<u32> {
     for mut piece in [first, second] {
         while !piece.is_empty() {
             let (now, later) = piece.split_at(piece.len().min(FRAME_LEN - filled));
-            crc = match filled {
-                0 => frame_sum(now),
-                _ => crc32c::crc32c_append(crc, now),
-            };
+            crc = crc::append(crc, now);
             filled += now.len();
             piece = later;
             if filled == FRAME_LEN {
