@@ -1,7 +1,6 @@
 //! Sends one request to many replicas and yields the answers as they arrive.
 //!
-//! Each call runs to completion in its own task. A majority is enough to answer the client, but the other replicas must still get
-//! the write.
+//! Each call runs to completion. A majority is enough to answer the client, but the other replicas must still get the write.
 //!
 //! A Read or a Prepare needs no more than a majority. A busy coordinator sends it to the others only if that is not enough.
 
@@ -27,7 +26,8 @@ pub(super) type Answer<R> = (Replica, Result<(R, Bytes), CallError>);
 /// The pending answers to a request.
 pub(super) struct Answers<R> {
     receiver: mpsc::UnboundedReceiver<Answer<R>>,
-    calls: Vec<AbortHandle>,
+    /// The tasks of calls that carry chunks. Other calls have none.
+    transfers: Vec<AbortHandle>,
     /// Calls whose answers have not been taken.
     awaited: usize,
     reserve: Option<Reserve>,
@@ -41,14 +41,15 @@ struct Reserve {
     ask: Box<AskReserve>,
 }
 
-type AskReserve = dyn FnOnce(&[Replica]) -> Vec<AbortHandle> + Send + Sync;
+/// Returns how many replicas it has asked.
+type AskReserve = dyn FnOnce(&[Replica]) -> usize + Send + Sync;
 
 impl<R> Answers<R> {
-    fn new(receiver: mpsc::UnboundedReceiver<Answer<R>>, calls: Vec<AbortHandle>) -> Self {
+    fn new(receiver: mpsc::UnboundedReceiver<Answer<R>>, awaited: usize) -> Self {
         Self {
             receiver,
-            awaited: calls.len(),
-            calls,
+            transfers: Vec::new(),
+            awaited,
             reserve: None,
         }
     }
@@ -65,9 +66,7 @@ impl<R> Answers<R> {
             return answer.inspect(|_| self.awaited -= 1);
         }
         if let Some(reserve) = self.reserve.take() {
-            let calls = (reserve.ask)(&reserve.heard);
-            self.awaited += calls.len();
-            self.calls.extend(calls);
+            self.awaited += (reserve.ask)(&reserve.heard);
         }
         self.receiver.recv().await.inspect(|_| self.awaited -= 1)
     }
@@ -83,10 +82,10 @@ impl<R> Answers<R> {
         self.receiver.try_recv().ok().inspect(|_| self.awaited -= 1)
     }
 
-    /// Cancels the calls still in progress. Neither the caller nor the watcher sees their answers.
+    /// Cancels the transfers of chunks that are still in progress. Neither the caller nor the watcher sees their answers.
     pub(super) fn abort(self) {
-        for call in self.calls {
-            call.abort();
+        for transfer in self.transfers {
+            transfer.abort();
         }
     }
 }
@@ -99,10 +98,8 @@ impl<R> Answers<R> {
         for answer in answers {
             let _ = sender.send(answer);
         }
-        Self {
-            awaited: receiver.len(),
-            ..Self::new(receiver, Vec::new())
-        }
+        let awaited = receiver.len();
+        Self::new(receiver, awaited)
     }
 }
 
@@ -206,9 +203,14 @@ impl Coordinator {
     ) -> Answers<C::Reply> {
         let (sender, receiver) = mpsc::unbounded_channel();
         let (coordinator, inner) = (self.clone(), Arc::clone(&self.inner));
-        let ask = move |targets: &[_]| {
-            let request = |to| (request(to), Bytes::new());
-            coordinator.start_calls(Lane::Metadata, targets, request, |_, _| {}, &sender)
+        let ask = move |targets: &[(Replica, NodeId)]| {
+            for &(replica, node) in targets {
+                let (request, sender) = ((request(replica), Bytes::new()), sender.clone());
+                // The receiver may be gone once a majority has answered.
+                let done = move |reply| drop(sender.send((replica, reply)));
+                coordinator.start_call(node, Lane::Metadata, request, done);
+            }
+            targets.len()
         };
         let mut answers = Answers::new(receiver, ask(&targets[..count]));
         answers.reserve = (count < targets.len()).then(|| Reserve {
@@ -241,38 +243,32 @@ impl Coordinator {
         &self,
         lane: Lane,
         targets: &[(Replica, NodeId)],
-        request: impl FnMut(Replica) -> (C, Bytes),
+        mut request: impl FnMut(Replica) -> (C, Bytes),
         watch: impl Fn(Replica, &Result<(C::Reply, Bytes), CallError>) + Clone + Send + 'static,
     ) -> Answers<C::Reply> {
         let (sender, receiver) = mpsc::unbounded_channel();
-        Answers::new(
-            receiver,
-            self.start_calls(lane, targets, request, watch, &sender),
-        )
-    }
-
-    fn start_calls<C: Call>(
-        &self,
-        lane: Lane,
-        targets: &[(Replica, NodeId)],
-        mut request: impl FnMut(Replica) -> (C, Bytes),
-        watch: impl Fn(Replica, &Result<(C::Reply, Bytes), CallError>) + Clone + Send + 'static,
-        sender: &mpsc::UnboundedSender<Answer<C::Reply>>,
-    ) -> Vec<AbortHandle> {
-        let mut calls = Vec::with_capacity(targets.len());
-        for (replica, node) in targets {
-            let (replica, node) = (*replica, *node);
-            let (request, payload) = request(replica);
-            let (coordinator, sender, watch) = (self.clone(), sender.clone(), watch.clone());
-            let call = tokio::spawn(async move {
-                let reply = coordinator.call(node, lane, request, payload).await;
+        let mut answers = Answers::new(receiver, targets.len());
+        for &(replica, node) in targets {
+            let (sender, watch) = (sender.clone(), watch.clone());
+            let done = move |reply| {
                 watch(replica, &reply);
                 // The receiver may be gone once a majority has answered.
                 let _ = sender.send((replica, reply));
-            });
-            calls.push(call.abort_handle());
+            };
+            if lane == Lane::Chunks {
+                let (coordinator, (request, chunk)) = (self.clone(), request(replica));
+                let transfer = async move {
+                    let reply = coordinator.call(node, lane, request, chunk).await;
+                    done(reply);
+                };
+                answers
+                    .transfers
+                    .push(tokio::spawn(transfer).abort_handle());
+            } else {
+                self.start_call(node, lane, request(replica), done);
+            }
         }
-        calls
+        answers
     }
 }
 

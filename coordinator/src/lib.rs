@@ -53,7 +53,7 @@ use ringfort_wire::message::{
     Call, ChangeLayoutReply, ChangeLayoutRequest, GarbageStatusReply, GarbageStatusRequest,
     NodeStatusReply, NodeStatusRequest,
 };
-use ringfort_wire::transport::{Lane, Transport, call};
+use ringfort_wire::transport::{Lane, Transport, call, typed};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, Semaphore, watch};
@@ -324,13 +324,35 @@ impl Coordinator {
             deadline,
         )
         .await;
-        self.inner.health.note(node, &reply);
-        if let Err(CallError::Refused(refusal)) = &reply
+        self.note_reply(node, &reply);
+        reply
+    }
+
+    /// Like [`Self::call`], for a call that runs to its end whatever the caller does next. `done` must be quick.
+    fn start_call<C: Call>(
+        &self,
+        node: NodeId,
+        lane: Lane,
+        (request, payload): (C, Bytes),
+        done: impl FnOnce(Result<(C::Reply, Bytes), CallError>) + Send + 'static,
+    ) {
+        let coordinator = self.clone();
+        let done = Box::new(move |outcome| {
+            let reply = typed::<C>(outcome);
+            coordinator.note_reply(node, &reply);
+            done(reply);
+        });
+        let (request, deadline) = (request.into_request(), self.inner.options.call_timeout);
+        Arc::clone(&self.inner.transport).start(node, lane, request, payload, deadline, done);
+    }
+
+    fn note_reply<T>(&self, node: NodeId, reply: &Result<T, CallError>) {
+        self.inner.health.note(node, reply);
+        if let Err(CallError::Refused(refusal)) = reply
             && refusal.code == NodeErrorCode::NotMember
         {
             // The node has left or joined the partition, so there is probably a newer layout.
             self.inner.layout_wanted.notify_one();
         }
-        reply
     }
 }

@@ -3,6 +3,7 @@
 //! Each node has separate connections for each lane, so that repair never blocks clients, and each connection carries many calls.
 //! A call's deadline covers everything that it waits for. Calls to an unreachable node fail at once.
 
+mod calls;
 mod connection;
 mod slot;
 
@@ -20,8 +21,8 @@ use crate::message::{Request, Response, Role};
 use crate::metrics;
 use crate::socket::{BATCH_BYTES, ReadAhead};
 use crate::tls::{self, TlsError};
-use crate::transport::{BoxFuture, Lane, Transport};
-use connection::{Connection, ConnectionOptions, node_of};
+use crate::transport::{BoxFuture, Done, Lane, Outcome, Transport};
+use connection::{Answer, Connection, ConnectionOptions, node_of};
 use parking_lot::RwLock;
 use ringfort_ring::id::{ClusterId, Era, NodeId};
 use ringfort_ring::layout::Layout;
@@ -290,7 +291,7 @@ impl Transport for TcpTransport {
         request: Request,
         payload: Payload,
         deadline: Duration,
-    ) -> BoxFuture<Result<(Response, Payload), CallError>> {
+    ) -> BoxFuture<Outcome> {
         let started = Instant::now();
         let deadline = started + deadline;
         let (pools, calls) = (self.pools_of(node), Arc::clone(&self.calls));
@@ -314,16 +315,45 @@ impl Transport for TcpTransport {
             outcome
         })
     }
+
+    /// Needs no task if a connection is open.
+    fn start(
+        self: Arc<Self>,
+        node: NodeId,
+        lane: Lane,
+        request: Request,
+        payload: Payload,
+        deadline: Duration,
+        done: Done,
+    ) {
+        let pools = self.pools_of(node);
+        let Some(connection) = pools.and_then(|pools| pools[lane as usize].open(lane).ok()) else {
+            let sent = self.send(node, lane, request, payload, deadline);
+            tokio::spawn(async move { done(sent.await) });
+            return;
+        };
+        let (asked, started) = ((request.kind(), request.name()), Instant::now());
+        connection.start(&request, payload, started + deadline, move |answer| {
+            let outcome = answer.and_then(Answer::decode);
+            let label = metrics::outcome_of(&outcome);
+            self.calls.note(asked, lane, started.elapsed(), label);
+            done(outcome);
+        });
+    }
 }
 
 impl Pool {
-    /// The next connection in turn or, if that one is not open, any open one.
-    async fn connection(&self, lane: Lane, deadline: Instant) -> Result<Connection, CallError> {
+    /// The next connection in turn or, if that one is not open, any open one. If there is none, the slot to wait for.
+    fn open(&self, lane: Lane) -> Result<Connection, &Slot> {
         let slot = &self.slots[self.turn(lane)];
         let other = || self.slots.iter().find_map(Slot::open);
-        match slot.ready().or_else(other) {
-            Some(connection) => Ok(connection),
-            None => Box::pin(slot.connection(deadline)).await,
+        slot.ready().or_else(other).ok_or(slot)
+    }
+
+    async fn connection(&self, lane: Lane, deadline: Instant) -> Result<Connection, CallError> {
+        match self.open(lane) {
+            Ok(connection) => Ok(connection),
+            Err(slot) => Box::pin(slot.connection(deadline)).await,
         }
     }
 

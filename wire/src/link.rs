@@ -157,23 +157,41 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 }
 
-/// Accompanies a queued frame, and is dropped once the frame has been written.
-pub(crate) trait Hold: Send {
-    /// Whether the frame is still worth sending.
-    fn is_wanted(&self) -> bool;
-}
-
-/// A frame in the queue of a connection.
+/// A frame to send.
 pub(crate) struct Outgoing<H> {
     pub(crate) frame: Frame,
+    /// Dropped once the frame has been written.
     pub(crate) hold: H,
 }
 
-/// Writes queued frames, and heartbeats while there are none, until all senders are dropped. Not cancel-safe: cancelling it ends
-/// the connection.
-pub(crate) async fn write_frames<W: AsyncWrite + Unpin, H: Hold>(
+/// Where the frames of a connection come from.
+pub(crate) trait Outbox {
+    type Hold;
+
+    /// Waits for the next frame; `None` if no more will come. Cancel-safe.
+    async fn next(&mut self) -> Option<Outgoing<Self::Hold>>;
+
+    /// The next frame, if there is one now.
+    fn ready(&mut self) -> Option<Outgoing<Self::Hold>>;
+}
+
+impl<H> Outbox for mpsc::Receiver<Outgoing<H>> {
+    type Hold = H;
+
+    async fn next(&mut self) -> Option<Outgoing<H>> {
+        self.recv().await
+    }
+
+    fn ready(&mut self) -> Option<Outgoing<H>> {
+        self.try_recv().ok()
+    }
+}
+
+/// Writes frames, and heartbeats while there are none, until no more will come. Not cancel-safe: cancelling it ends the
+/// connection.
+pub(crate) async fn write_frames<W: AsyncWrite + Unpin>(
     stream: &mut W,
-    queue: &mut mpsc::Receiver<Outgoing<H>>,
+    mut outbox: impl Outbox,
     liveness: Liveness,
     era: &CurrentEra,
 ) -> Result<(), LinkError> {
@@ -184,7 +202,7 @@ pub(crate) async fn write_frames<W: AsyncWrite + Unpin, H: Hold>(
     // No sooner, because the other end may be leaving TLS, which discards what it has read ahead.
     let mut beat_at = Instant::now() + liveness.heartbeat;
     loop {
-        let mut next = match timeout_at(beat_at, queue.recv()).await {
+        let mut next = match timeout_at(beat_at, outbox.next()).await {
             Ok(Some(outgoing)) => {
                 // Let other tasks that are about to send join this batch.
                 tokio::task::yield_now().await;
@@ -197,22 +215,20 @@ pub(crate) async fn write_frames<W: AsyncWrite + Unpin, H: Hold>(
                 None
             }
         };
-        while let Some(outgoing) = next {
-            if outgoing.hold.is_wanted() {
-                let Frame { head, payload } = outgoing.frame;
-                gathered.extend_from_slice(&head);
-                holds.push(outgoing.hold);
-                if payload.len() <= COPY_MAX_BYTES {
-                    gathered.extend_from_slice(&payload);
-                } else {
-                    write_all(stream, &mut Buf::chain(&gathered[..], payload), stall_max).await?;
-                    gathered.clear();
-                }
+        while let Some(Outgoing { frame, hold }) = next {
+            let Frame { head, payload } = frame;
+            gathered.extend_from_slice(&head);
+            holds.push(hold);
+            if payload.len() <= COPY_MAX_BYTES {
+                gathered.extend_from_slice(&payload);
+            } else {
+                write_all(stream, &mut Buf::chain(&gathered[..], payload), stall_max).await?;
+                gathered.clear();
             }
             if gathered.len() >= GATHER_BYTES {
                 break;
             }
-            next = queue.try_recv().ok();
+            next = outbox.ready();
         }
         write_all(stream, &mut &gathered[..], stall_max).await?;
         gathered.clear();

@@ -4,7 +4,7 @@
 use crate::error::CallError;
 use crate::id::Payload;
 use crate::message::{Request, Response};
-use crate::transport::{BoxFuture, Lane, Peer, Service, Transport};
+use crate::transport::{BoxFuture, Done, Lane, Peer, Service, Transport};
 use parking_lot::RwLock;
 use ringfort_ring::id::NodeId;
 use std::collections::HashMap;
@@ -94,6 +94,23 @@ impl Transport for SwitchTransport {
             &*self.remote
         };
         target.send(node, lane, request, payload, deadline)
+    }
+
+    fn start(
+        self: Arc<Self>,
+        node: NodeId,
+        lane: Lane,
+        request: Request,
+        payload: Payload,
+        deadline: Duration,
+        done: Done,
+    ) {
+        let target = if self.is_local(node) {
+            Arc::clone(&self.local) as Arc<dyn Transport>
+        } else {
+            Arc::clone(&self.remote)
+        };
+        target.start(node, lane, request, payload, deadline, done);
     }
 
     fn is_local(&self, node: NodeId) -> bool {

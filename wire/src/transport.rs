@@ -8,10 +8,17 @@ use crate::release::Release;
 use ringfort_ring::id::NodeId;
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A boxed future.
 pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send + 'static>>;
+
+/// How a call ended.
+pub type Outcome = Result<(Response, Payload), CallError>;
+
+/// Takes the outcome of a call. It may run in a connection's task, so it must be quick.
+pub type Done = Box<dyn FnOnce(Outcome) + Send>;
 
 /// The connection pool that a call uses. Repair must never starve clients, and chunks must never starve registers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -65,7 +72,20 @@ pub trait Transport: Send + Sync + 'static {
         request: Request,
         payload: Payload,
         deadline: Duration,
-    ) -> BoxFuture<Result<(Response, Payload), CallError>>;
+    ) -> BoxFuture<Outcome>;
+
+    /// Like [`Self::send`], for a call that runs to its end whatever the caller does next.
+    fn start(
+        self: Arc<Self>,
+        node: NodeId,
+        lane: Lane,
+        request: Request,
+        payload: Payload,
+        deadline: Duration,
+        done: Done,
+    ) {
+        tokio::spawn(async move { done(self.send(node, lane, request, payload, deadline).await) });
+    }
 
     /// Whether the node is in this process, so that a body from it crosses no network.
     fn is_local(&self, _node: NodeId) -> bool {
@@ -121,9 +141,16 @@ pub async fn call<C: Call>(
     payload: Payload,
     deadline: Duration,
 ) -> Result<(C::Reply, Payload), CallError> {
-    let (response, payload) = transport
-        .send(node, lane, request.into_request(), payload, deadline)
-        .await?;
+    let request = request.into_request();
+    typed::<C>(transport.send(node, lane, request, payload, deadline).await)
+}
+
+/// The outcome of a typed request.
+///
+/// # Errors
+/// The call's own; an answer of another kind is `Malformed`.
+pub fn typed<C: Call>(outcome: Outcome) -> Result<(C::Reply, Payload), CallError> {
+    let (response, payload) = outcome?;
     let reply = C::reply(response)
         .ok_or_else(|| NodeError::new(NodeErrorCode::Malformed, "an unexpected answer"))?;
     Ok((reply, payload))

@@ -1,25 +1,27 @@
 //! One connection to a node, shared by many calls at once: answers come in any order and are told apart by id.
+//!
+//! The connection's task sends the requests, watches their deadlines and hands out the answers, so a call needs neither a task nor
+//! a timer of its own.
 
+use super::calls::{Calls, Next};
 use crate::error::{CallError, NodeError, NodeErrorCode};
-use crate::frame::{Frame, FrameError, FrameType, Label, Sums};
+use crate::frame::{Frame, FrameError, FrameType, Header, Label, Sums};
 use crate::hello::{CurrentEra, Hello, PROTOCOLS, UNENCRYPTED, Welcome};
 use crate::id::Payload;
 use crate::identity::Name;
-use crate::link::{FrameReader, Hold, LinkError, Liveness, Outgoing, write_frames, write_one};
+use crate::link::{FrameReader, LinkError, Liveness, Outbox, Outgoing, write_frames, write_one};
 use crate::message::{self, Request, Response};
 use crate::metrics;
 use crate::release::Release;
 use crate::socket::{Encrypted, Stream};
-use crate::transport::Lane;
+use crate::transport::{Lane, Outcome};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use ringfort_ring::id::{ClusterId, Era, NodeId};
-use std::collections::HashMap;
+use ringfort_ring::id::{ClusterId, NodeId};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
-use tokio::sync::{Semaphore, mpsc, oneshot, watch};
+use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
 /// Options for one connection.
@@ -33,11 +35,16 @@ pub(crate) struct ConnectionOptions {
     pub(crate) era: Arc<CurrentEra>,
 }
 
-/// A handle on a connection. The connection closes when the last handle is gone.
+/// A handle on a connection. The connection closes when the last handle is gone and all calls have ended.
 #[derive(Clone)]
-pub(crate) struct Connection {
-    queue: mpsc::Sender<Outgoing<QueuedRequest>>,
-    shared: Arc<Shared>,
+pub(crate) struct Connection(Arc<Handle>);
+
+struct Handle(Arc<Shared>);
+
+impl Drop for Handle {
+    fn drop(&mut self) {
+        self.0.change(|state| state.is_abandoned = true);
+    }
 }
 
 struct Shared {
@@ -47,31 +54,52 @@ struct Shared {
     release: Release,
     sums: Sums,
     traffic: metrics::Traffic,
-    next_id: AtomicU64,
-    in_flight_max: usize,
-    permits: Semaphore,
-    pending: Mutex<Pending>,
+    state: Mutex<State>,
+    /// Notified when there is something to send, or nothing is left to do.
+    writer: Notify,
+    /// Notified when a call has to end before the time that the task sleeps until.
+    timer: Notify,
     /// True once the node has asked for no new calls, or the connection has ended.
     leaving: watch::Sender<bool>,
 }
 
-#[derive(Default)]
-struct Pending {
-    waiting: HashMap<u64, oneshot::Sender<Answer>>,
+struct State {
+    calls: Calls<Encoded, Waiter>,
+    /// When the task next looks for overdue calls.
+    checks_at: Option<Instant>,
+    is_abandoned: bool,
     ended: Option<CallError>,
 }
 
-/// What came back for a request.
-type Answer = Result<(FrameType, u16, Era, Bytes, Payload), CallError>;
+impl State {
+    fn is_done(&self) -> bool {
+        self.is_abandoned && self.calls.is_empty()
+    }
+}
 
-/// A request in the queue: not worth sending when its caller has gone.
-pub(crate) struct QueuedRequest(Option<Arc<AtomicBool>>);
+/// A request that waits for its turn.
+struct Encoded {
+    kind: u16,
+    body: Vec<u8>,
+    payload: Payload,
+}
 
-impl Hold for QueuedRequest {
-    fn is_wanted(&self) -> bool {
-        self.0
-            .as_ref()
-            .is_none_or(|is_dropped| !is_dropped.load(Ordering::Acquire))
+/// Whoever gets the answer. It may hold a handle, so it must be neither called nor dropped while the state is locked.
+struct Waiter {
+    kind: u16,
+    done: Box<dyn FnOnce(Result<Answer, CallError>) + Send>,
+}
+
+/// An answer of the right kind, not yet decoded.
+pub(crate) struct Answer {
+    kind: u16,
+    body: Bytes,
+    payload: Payload,
+}
+
+impl Answer {
+    pub(crate) fn decode(self) -> Outcome {
+        Ok((Response::decode(self.kind, &self.body)?, self.payload))
     }
 }
 
@@ -115,42 +143,43 @@ impl Connection {
         let mut reader = FrameReader::new(read, liveness.silence_max);
         let sums = release.sums(is_unencrypted);
         reader.expect(sums);
-        // Room for every call, so that all go out together, and for its cancellation.
-        let (queue, queued) = mpsc::channel(2 * options.in_flight_max);
         let shared = Arc::new(Shared {
             lane: options.lane,
             era: options.era,
             release,
             sums,
             traffic: metrics::Traffic::of(options.lane),
-            next_id: AtomicU64::new(1),
-            in_flight_max: options.in_flight_max,
-            permits: Semaphore::new(options.in_flight_max),
-            pending: Mutex::default(),
+            state: Mutex::new(State {
+                calls: Calls::new(options.in_flight_max),
+                checks_at: None,
+                is_abandoned: false,
+                ended: None,
+            }),
+            writer: Notify::new(),
+            timer: Notify::new(),
             leaving: watch::Sender::new(false),
         });
-        tokio::spawn(run(Arc::clone(&shared), reader, write, queued, liveness));
-        Ok(Self { queue, shared })
+        tokio::spawn(run(Running(Arc::clone(&shared)), reader, write, liveness));
+        Ok(Self(Arc::new(Handle(shared))))
+    }
+
+    fn shared(&self) -> &Shared {
+        &self.0.0
     }
 
     /// Whether new calls may use it.
     pub(crate) fn is_open(&self) -> bool {
-        !*self.shared.leaving.borrow()
+        !*self.shared().leaving.borrow()
     }
 
     /// Whether at least a quarter of its call slots are in use.
     pub(crate) fn is_busy(&self) -> bool {
-        let Shared {
-            in_flight_max,
-            permits,
-            ..
-        } = &*self.shared;
-        4 * (in_flight_max - permits.available_permits()) >= *in_flight_max
+        self.shared().state.lock().calls.is_busy()
     }
 
     /// Waits until it stops taking new calls.
     pub(crate) fn left(&self) -> impl Future<Output = ()> + Send + 'static {
-        let mut leaving = self.shared.leaving.subscribe();
+        let mut leaving = self.shared().leaving.subscribe();
         async move {
             // An error means that the connection is gone.
             let _ = leaving.wait_for(|is_leaving| *is_leaving).await;
@@ -163,102 +192,207 @@ impl Connection {
         request: Request,
         payload: Payload,
         deadline: Instant,
-    ) -> Result<(Response, Payload), CallError> {
-        let shared = &self.shared;
+    ) -> Outcome {
+        let (sender, answered) = oneshot::channel();
+        // A caller that has gone needs no answer.
+        let done = |answer| drop(sender.send(answer));
+        let id = self.start(&request, payload, deadline, done);
+        let _call = id.map(|id| CancelOnDrop(self.shared(), id));
+        answered.await.unwrap_or_else(|_| Err(closed()))?.decode()
+    }
+
+    /// Starts a call, and returns its id unless it fails at once. `done` is called exactly once, unless the call is cancelled. It
+    /// usually runs in the connection's task, so it must be quick.
+    pub(crate) fn start(
+        &self,
+        request: &Request,
+        payload: Payload,
+        deadline: Instant,
+        done: impl FnOnce(Result<Answer, CallError>) + Send + 'static,
+    ) -> Option<u64> {
+        let shared = self.shared();
         // A node that cannot read the current stored formats counts as absent.
-        let admitted = shared.release.admit("the node", shared.era.level());
-        admitted.map_err(|why| broken(&why.message))?;
-        let permit = match shared.permits.try_acquire() {
-            Ok(permit) => permit,
-            Err(_) => timeout_at(deadline, shared.permits.acquire())
-                .await
-                .map_err(|_| CallError::TimedOut)?
-                .map_err(|_| broken("the connection was closed"))?,
-        };
-        let id = shared.next_id.fetch_add(1, Ordering::Relaxed);
-        let left = deadline.saturating_duration_since(Instant::now());
-        let label = Label {
-            frame_type: FrameType::Request,
-            kind: request.kind(),
-            id,
-            deadline_ms: u32::try_from(left.as_millis()).unwrap_or(u32::MAX).max(1),
-            era: shared.era.get(),
-        };
-        let frame =
-            Frame::summed(label, &request.encode(), payload, shared.sums).map_err(too_long)?;
-        shared.traffic.sent(frame.head.len() + frame.payload.len());
-        let (answer, answered) = oneshot::channel();
-        let is_dropped = Arc::new(AtomicBool::new(false));
-        let call = OpenCall {
-            connection: &self,
-            id,
-            is_dropped: Arc::clone(&is_dropped),
-        };
-        {
-            let mut pending = shared.pending.lock();
-            if let Some(error) = &pending.ended {
-                return Err(error.clone());
-            }
-            pending.waiting.insert(id, answer);
+        if let Err(why) = shared.release.admit("the node", shared.era.level()) {
+            done(Err(broken(&why.message)));
+            return None;
         }
-        let outgoing = Outgoing {
-            frame,
-            hold: QueuedRequest(Some(is_dropped)),
+        let (kind, body) = (request.kind(), request.encode());
+        let mut state = shared.state.lock();
+        if let Some(error) = state.ended.clone() {
+            drop(state);
+            done(Err(error));
+            return None;
+        }
+        let done = Box::new(done);
+        let request = Encoded {
+            kind,
+            body,
+            payload,
         };
-        let exchange = async {
-            // If the queue is closed, the connection's task reports the error below.
-            let _ = self.queue.send(outgoing).await;
-            answered
-                .await
-                .unwrap_or_else(|_| Err(broken("the connection was closed")))
-        };
-        let outcome = timeout_at(deadline, exchange).await;
-        drop(call);
-        drop(permit);
-        let (frame_type, kind, era, body, payload) = outcome.map_err(|_| CallError::TimedOut)??;
-        shared.traffic.received(body.len() + payload.len());
-        let own_era = shared.era.get();
-        if era < own_era && !message::may_answer_in_any_era(label.kind) {
-            let what = format!(
-                "the answer is from era {}, but this is era {}",
-                era.0, own_era.0
-            );
-            return Err(NodeError::new(NodeErrorCode::WrongCluster, what).into());
+        let id = state.calls.add(request, deadline, Waiter { kind, done });
+        let is_earliest = state.checks_at.is_none_or(|at| deadline < at);
+        drop(state);
+        shared.writer.notify_one();
+        if is_earliest {
+            shared.timer.notify_one();
         }
-        if frame_type == FrameType::Error {
-            return Err(CallError::Refused(message::decode(&body)?));
-        }
-        if kind != label.kind {
-            let what = format!("asked for kind {}, answered with kind {kind}", label.kind);
-            return Err(NodeError::new(NodeErrorCode::Malformed, what).into());
-        }
-        Ok((Response::decode(kind, &body)?, payload))
+        Some(id)
     }
 }
 
-/// A call in progress. If dropped before its answer, it is forgotten here and cancelled on the node.
-struct OpenCall<'a> {
-    connection: &'a Connection,
-    id: u64,
-    is_dropped: Arc<AtomicBool>,
+/// A call that is awaited. If dropped before its answer, it is forgotten here and cancelled on the node.
+struct CancelOnDrop<'a>(&'a Shared, u64);
+
+impl Drop for CancelOnDrop<'_> {
+    fn drop(&mut self) {
+        drop(self.0.change(|state| state.calls.cancel(self.1)));
+    }
 }
 
-impl Drop for OpenCall<'_> {
-    fn drop(&mut self) {
-        let shared = &self.connection.shared;
-        let was_waiting = shared.pending.lock().waiting.remove(&self.id).is_some();
-        if was_waiting {
-            self.is_dropped.store(true, Ordering::Release);
-            let cancel = Label {
-                id: self.id,
-                ..Label::plain(FrameType::Cancel, shared.era.get())
-            };
-            // A full queue drops the cancellation: the request then ends on the node at its deadline.
-            let _ = self.connection.queue.try_send(Outgoing {
-                frame: Frame::bare(cancel),
-                hold: QueuedRequest(None),
-            });
+impl Shared {
+    /// Changes the state, and wakes the writer if that gives it something to do.
+    fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = self.state.lock();
+        let changed = change(&mut state);
+        let has_work = state.calls.has_next() || state.is_done();
+        drop(state);
+        if has_work {
+            self.writer.notify_one();
         }
+        changed
+    }
+
+    /// Ends a call with what `outcome` makes of its kind. Does nothing if the caller has given up.
+    fn finish(&self, id: u64, outcome: impl FnOnce(u16) -> Result<Answer, CallError>) {
+        if let Some(Waiter { kind, done }) = self.change(|state| state.calls.finish(id)) {
+            done(outcome(kind));
+        }
+    }
+
+    /// Checks the answer to a request of this kind.
+    fn judge(
+        &self,
+        kind: u16,
+        header: &Header,
+        body: Bytes,
+        payload: Payload,
+    ) -> Result<Answer, CallError> {
+        self.traffic.received(body.len() + payload.len());
+        let own_era = self.era.get();
+        if header.era < own_era && !message::may_answer_in_any_era(kind) {
+            let what = format!(
+                "the answer is from era {}, but this is era {}",
+                header.era.0, own_era.0
+            );
+            return Err(NodeError::new(NodeErrorCode::WrongCluster, what).into());
+        }
+        if header.frame_type == FrameType::Error {
+            return Err(CallError::Refused(message::decode(&body)?));
+        }
+        if header.kind != kind {
+            let what = format!("asked for kind {kind}, answered with kind {}", header.kind);
+            return Err(NodeError::new(NodeErrorCode::Malformed, what).into());
+        }
+        Ok(Answer {
+            kind,
+            body,
+            payload,
+        })
+    }
+
+    /// The frame to send. `None` if the request does not fit in one, which ends its call.
+    fn frame_of(&self, next: Next<Encoded>) -> Option<Frame> {
+        let era = self.era.get();
+        let (id, deadline, request) = match next {
+            Next::Request {
+                id,
+                deadline,
+                request,
+            } => (id, deadline, request),
+            Next::Cancel(id) => {
+                let cancel = Label::plain(FrameType::Cancel, era);
+                return Some(Frame::bare(Label { id, ..cancel }));
+            }
+        };
+        let left = deadline.saturating_duration_since(Instant::now());
+        let label = Label {
+            frame_type: FrameType::Request,
+            kind: request.kind,
+            id,
+            deadline_ms: u32::try_from(left.as_millis()).unwrap_or(u32::MAX).max(1),
+            era,
+        };
+        Frame::summed(label, &request.body, request.payload, self.sums)
+            .inspect(|frame| self.traffic.sent(frame.head.len() + frame.payload.len()))
+            .map_err(|error| self.finish(id, |_| Err(too_long(error))))
+            .ok()
+    }
+
+    /// Ends calls at their deadlines. It sleeps until the earliest one, even if that call is answered meanwhile, so it wakes
+    /// about once per timeout.
+    async fn expire_calls(&self) -> ! {
+        loop {
+            let (overdue, checks_at) = self.change(|state| {
+                let overdue = state.calls.expire(Instant::now());
+                state.checks_at = state.calls.deadline();
+                (overdue, state.checks_at)
+            });
+            for waiter in overdue {
+                (waiter.done)(Err(CallError::TimedOut));
+            }
+            match checks_at {
+                Some(at) => drop(timeout_at(at, self.timer.notified()).await),
+                None => self.timer.notified().await,
+            }
+        }
+    }
+
+    /// Fails all calls, now and in future. Only the first error counts.
+    fn end(&self, error: CallError) {
+        let (error, waiters) = self.change(|state| {
+            (
+                state.ended.get_or_insert(error).clone(),
+                state.calls.drain(),
+            )
+        });
+        self.leaving.send_replace(true);
+        for waiter in waiters {
+            (waiter.done)(Err(error.clone()));
+        }
+    }
+}
+
+impl Outbox for &Shared {
+    type Hold = ();
+
+    async fn next(&mut self) -> Option<Outgoing<()>> {
+        loop {
+            if let Some(outgoing) = self.ready() {
+                return Some(outgoing);
+            }
+            if self.state.lock().is_done() {
+                return None;
+            }
+            self.writer.notified().await;
+        }
+    }
+
+    fn ready(&mut self) -> Option<Outgoing<()>> {
+        loop {
+            let next = self.state.lock().calls.next()?;
+            if let Some(frame) = self.frame_of(next) {
+                return Some(Outgoing { frame, hold: () });
+            }
+        }
+    }
+}
+
+/// Belongs to the connection's task, so that no call is left waiting however that ends.
+struct Running(Arc<Shared>);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.0.end(closed());
     }
 }
 
@@ -302,37 +436,21 @@ fn expect_cluster(welcome: &Welcome, cluster: ClusterId) -> Result<(), CallError
     Err(NodeError::new(NodeErrorCode::WrongCluster, what).into())
 }
 
-async fn run<R, W>(
-    shared: Arc<Shared>,
-    mut reader: FrameReader<R>,
-    mut write: W,
-    mut queued: mpsc::Receiver<Outgoing<QueuedRequest>>,
-    liveness: Liveness,
-) where
+async fn run<R, W>(running: Running, mut reader: FrameReader<R>, mut write: W, liveness: Liveness)
+where
     R: AsyncRead + Unpin,
     W: AsyncWrite + Unpin,
 {
+    let shared = &*running.0;
     let _open = metrics::OpenConnection::new(shared.lane);
     // Both halves live in one task: they share the TLS state, and would wait for each other's lock otherwise. When one half ends,
     // the other is dropped.
     let end = tokio::select! {
-        end = read_answers(&shared, &mut reader) => end,
-        end = write_frames(&mut write, &mut queued, liveness, &shared.era) => end,
+        end = read_answers(shared, &mut reader) => end,
+        end = write_frames(&mut write, shared, liveness, &shared.era) => end,
+        never = shared.expire_calls() => never,
     };
-    let error = match end {
-        Ok(()) => broken("the connection was closed"),
-        Err(error) => unreachable(error),
-    };
-    let waiting = {
-        let mut pending = shared.pending.lock();
-        pending.ended = Some(error.clone());
-        std::mem::take(&mut pending.waiting)
-    };
-    shared.leaving.send_replace(true);
-    for (_, answer) in waiting {
-        // A caller that has gone needs no answer.
-        let _ = answer.send(Err(error.clone()));
-    }
+    shared.end(end.map_or_else(unreachable, |()| closed()));
     // Shut down cleanly, so that the node does not mistake this for a failure.
     let _ = timeout(liveness.stall_max, write.shutdown()).await;
 }
@@ -346,17 +464,7 @@ async fn read_answers<R: AsyncRead + Unpin>(
         let (body, payload) = reader.data(&header).await?;
         match header.frame_type {
             FrameType::Response | FrameType::Error if header.id != 0 => {
-                let answer = shared.pending.lock().waiting.remove(&header.id);
-                // `None` if the caller gave up while the answer was already in flight.
-                if let Some(answer) = answer {
-                    let _ = answer.send(Ok((
-                        header.frame_type,
-                        header.kind,
-                        header.era,
-                        body,
-                        payload,
-                    )));
-                }
+                shared.finish(header.id, |kind| shared.judge(kind, &header, body, payload));
             }
             FrameType::Heartbeat => {}
             FrameType::GoAway => {
@@ -365,6 +473,10 @@ async fn read_answers<R: AsyncRead + Unpin>(
             other => return Err(LinkError::Protocol(format!("an unexpected {other:?}"))),
         }
     }
+}
+
+fn closed() -> CallError {
+    broken("the connection was closed")
 }
 
 pub(crate) fn broken(why: &str) -> CallError {

@@ -192,6 +192,29 @@ async fn a_call_ends_at_its_deadline_and_the_node_stops_working_on_it() {
 }
 
 #[tokio::test]
+async fn a_call_that_nobody_awaits_is_answered_or_times_out_even_if_its_transport_is_gone() {
+    let authority = authority();
+    let served = Served::start(identity(&authority, A, Role::Node), Echo::shared()).await;
+    let transport = transport(&authority, &served);
+    let start = |request, within| {
+        let (sender, outcome) = tokio::sync::oneshot::channel();
+        let done = Box::new(|outcome| sender.send(outcome).unwrap());
+        Arc::clone(&transport).start(A, Lane::Metadata, request, Payload::new(), within, done);
+        outcome
+    };
+    // The first call has to wait for the connection.
+    assert_eq!(start(ping(), LONG).await.unwrap().unwrap().0, pong());
+    // The connection's timer is set for the later deadline by now.
+    let mut patient = start(fetch(HANG), LONG * 1_000);
+    assert!(start(ping(), LONG).await.unwrap().is_ok());
+    let hasty = start(fetch(HANG), Duration::from_millis(50));
+    drop(transport);
+    let outcome = timeout(LONG / 2, hasty).await.unwrap();
+    assert_eq!(outcome.unwrap(), Err(CallError::TimedOut));
+    assert!(patient.try_recv().is_err());
+}
+
+#[tokio::test]
 async fn a_call_that_its_caller_drops_is_cancelled_at_the_node() {
     let authority = authority();
     let (service, mut events) = Echo::watched();

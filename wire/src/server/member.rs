@@ -7,7 +7,7 @@ use crate::frame::{Frame, FrameType, Header, Label, OF_CHUNKS};
 use crate::hello::Accepted;
 use crate::id::Payload;
 use crate::identity::Name;
-use crate::link::{FrameReader, Hold, LinkError, Outgoing, write_frames};
+use crate::link::{FrameReader, LinkError, Outgoing, write_frames};
 use crate::message::{Request, Response, may_ask_in_any_era};
 use crate::metrics;
 use crate::release::Release;
@@ -26,12 +26,6 @@ use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout, timeout_at};
 
 type Queue = mpsc::Sender<Outgoing<Option<RequestPermit>>>;
-
-impl Hold for Option<RequestPermit> {
-    fn is_wanted(&self) -> bool {
-        true
-    }
-}
 
 struct Connection {
     shared: Arc<Shared>,
@@ -62,7 +56,7 @@ pub(super) async fn serve(
         ..
     } = accepted;
     let on_connection_max = shared.options.lane(lane).on_connection_max;
-    let (queue, mut queued) = mpsc::channel(on_connection_max + 1);
+    let (queue, queued) = mpsc::channel(on_connection_max + 1);
     let connection = Arc::new(Connection {
         shared: Arc::clone(shared),
         name,
@@ -79,7 +73,7 @@ pub(super) async fn serve(
     // One task for both halves: they share the TLS state, and would wait for each other's lock otherwise.
     let end = tokio::select! {
         end = connection.read_requests(&mut reader) => end,
-        end = write_frames(&mut write, &mut queued, liveness, &shared.era) => end,
+        end = write_frames(&mut write, queued, liveness, &shared.era) => end,
         () = connection.drain() => Ok(()),
     };
     match end {
