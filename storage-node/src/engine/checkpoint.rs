@@ -75,13 +75,7 @@ impl Checkpointer {
     /// Requests a checkpoint if enough changes have accumulated.
     pub(crate) fn note_appended(&self, bytes: u64) {
         let since = self.bytes_since.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        let options = &self.store.options;
-        let is_due = since >= options.checkpoint_bytes || {
-            let state = self.store.state.read();
-            state.active.len() >= options.checkpoint_rows
-                || state.active.bytes() >= options.checkpoint_table_bytes
-        };
-        if is_due {
+        if since >= self.store.options.checkpoint_bytes || self.holds_tables(1) {
             self.orders.lock().is_due = true;
             self.wake.notify_one();
         }
@@ -105,10 +99,15 @@ impl Checkpointer {
 
     /// Whether so many changes await a checkpoint that memory is at risk.
     pub(crate) fn is_overrun(&self) -> bool {
+        self.holds_tables(OVERRUN)
+    }
+
+    /// Whether the changes in memory are enough for this many checkpoints.
+    pub(crate) fn holds_tables(&self, count: usize) -> bool {
         let options = &self.store.options;
         let state = self.store.state.read();
-        state.active.len() >= options.checkpoint_rows.saturating_mul(OVERRUN)
-            || state.active.bytes() >= options.checkpoint_table_bytes.saturating_mul(OVERRUN)
+        state.active.len() >= options.checkpoint_rows.saturating_mul(count)
+            || state.active.bytes() >= options.checkpoint_table_bytes.saturating_mul(count)
     }
 
     /// Blocks the writer until a checkpoint has freed memory. Returns at once if checkpoints are stuck.

@@ -161,6 +161,8 @@ impl Engine {
             Arc::clone(&queue),
             Arc::clone(&checkpointer),
         );
+        // The replay may have left enough changes for a checkpoint.
+        checkpointer.note_appended(0);
         let inner = Inner {
             queue,
             reclaimer,

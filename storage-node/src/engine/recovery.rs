@@ -492,19 +492,11 @@ impl Opening {
             let mut state = self.store.state.write();
             state.applied = state.applied.max(end);
         }
-        let is_due = {
-            let state = self.store.state.read();
-            let options = &self.store.options;
-            state.active.len() >= options.checkpoint_rows
-                || state.active.bytes() >= options.checkpoint_table_bytes
-        };
-        if !is_due {
-            return Ok(());
-        }
-        if self.is_rebuild {
+        if self.is_rebuild && self.checkpointer.holds_tables(1) {
             return self.checkpointer.run_one_with(true);
         }
-        if self.has_evidence {
+        // A checkpoint takes much longer than the replay, so it is left to the open engine if memory allows.
+        if self.has_evidence || !self.checkpointer.is_overrun() {
             return Ok(());
         }
         match self.checkpointer.run_one() {

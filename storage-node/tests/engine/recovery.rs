@@ -40,6 +40,47 @@ fn a_bad_tail_above_the_known_synced_position_is_cut() {
     assert!(read_row(&engine, &object("b")).is_none());
 }
 
+/// A synced log of this many rows and no checkpoint, and options with which ten rows are enough for one.
+fn long_log(rows: u64) -> (SimulatedDisk, EngineOptions) {
+    let disk = SimulatedDisk::new(1);
+    let engine = create(&disk, options());
+    now(engine.checkpoint()).unwrap();
+    for number in 1..=rows {
+        write(
+            &engine,
+            row(&object(&format!("k{number}")), 10 * number, 300),
+        )
+        .unwrap();
+    }
+    engine.quiet();
+    let options = EngineOptions {
+        checkpoint_rows: 10,
+        ..options()
+    };
+    (disk, options)
+}
+
+#[test]
+fn a_start_waits_for_a_checkpoint_only_if_memory_runs_short() {
+    for (rows, at_start) in [(35, 0), (55, 1)] {
+        let (disk, options) = long_log(rows);
+        let (engine, _) = open(&disk, options);
+        assert_eq!(engine.stats().checkpoints, at_start);
+        engine.step();
+        assert_eq!(engine.stats().checkpoints, at_start + 1);
+    }
+}
+
+/// The thread that writes checkpoints does not run yet, so a start that waited for one would never end.
+#[test]
+fn damage_is_recorded_before_any_checkpoint_however_long_the_log_is() {
+    let (disk, options) = long_log(55);
+    rot(&disk, &pattern(31, 300));
+    let (engine, report) = open(&disk, options);
+    assert_eq!(report.lost_partitions, [PartitionId(5)].into());
+    assert_eq!(engine.stats().checkpoints, 0);
+}
+
 #[test]
 fn the_same_bytes_below_it_are_rot_and_end_the_partition() {
     let disk = written();

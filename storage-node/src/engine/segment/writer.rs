@@ -50,6 +50,7 @@ pub(crate) struct Writer {
     room_end: u64,
     zeros: ZerosAhead,
     next_sequence: u64,
+    is_recovering: bool,
     /// Set while recovery re-appends records: the lowest sequence number among them.
     lowest_recovered: Option<u64>,
     free_asked_at: u64,
@@ -82,6 +83,7 @@ impl Writer {
             room_end: 0,
             zeros: ZerosAhead::default(),
             next_sequence,
+            is_recovering: true,
             lowest_recovered: None,
             free_asked_at: 0,
         }
@@ -129,8 +131,9 @@ impl Writer {
             return true;
         }
         self.ask_free_bytes_now_and_then();
-        // No checkpoint during recovery: a later replay would skip the records not yet re-appended.
-        if self.lowest_recovered.is_none() && self.checkpointer.is_overrun() {
+        // No checkpoint during recovery: a later replay would skip the records not yet re-appended, and any damage that is not
+        // recorded yet.
+        if !self.is_recovering && self.checkpointer.is_overrun() {
             self.checkpointer.wait_or_give_up();
         }
         let needed = self.item_len(&first);

@@ -45,7 +45,7 @@ impl Writer {
                 })
             })?;
         }
-        self.lowest_recovered = None;
+        (self.is_recovering, self.lowest_recovered) = (false, None);
         if let Some(segment) = &self.segment {
             *self.store.synced.lock() = Position {
                 segment: segment.number,
