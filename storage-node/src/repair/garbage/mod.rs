@@ -80,6 +80,8 @@ fn millis(span: Duration) -> u64 {
 /// What a pass found and did.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct GarbageReport {
+    /// Rows that were read.
+    pub rows_read: u64,
     /// Tombstones found, including young ones, in partitions of which this disk is the first member.
     pub tombstones: u64,
     /// Tombstones that were dropped from all replicas.
@@ -105,6 +107,7 @@ pub struct GarbageReport {
 impl GarbageReport {
     /// Adds what another disk's pass found.
     pub(crate) fn add(&mut self, other: &Self) {
+        self.rows_read += other.rows_read;
         self.tombstones += other.tombstones;
         self.rows_dropped += other.rows_dropped;
         self.floors_raised += other.floors_raised;

@@ -227,13 +227,29 @@ impl Pass<'_> {
                 return;
             }
         };
+        self.report.rows_read += walked.found.len() as u64;
+        let reached = walked.found.last().map(|row| row.key.bucket);
         for row in walked.found {
             self.look_at(row).await;
+        }
+        if let Some(bucket) = reached.filter(|_| walked.examined.is_some()) {
+            self.skip_rest_if_there(bucket).await;
         }
         self.stage = match walked.examined {
             Some(examined) if self.gathered < gathered_max => Stage::Rows(Some(examined)),
             examined => Stage::Tombstones(examined),
         };
+    }
+
+    /// Most changes of a bucket's settings raise its generation too, so a suspicious bucket usually still exists. Its objects
+    /// need not be read then.
+    async fn skip_rest_if_there(&mut self, bucket: BucketId) {
+        if self.suspicious.contains(&bucket) {
+            let generation = self.disk.generation_of(bucket);
+            if !self.is_removed(bucket, generation).await && self.buckets.contains(&bucket) {
+                Arc::make_mut(&mut self.suspicious).retain(|it| !self.buckets.contains(it));
+            }
+        }
     }
 
     async fn look_at(&mut self, row: WalkedRow) {
@@ -269,7 +285,7 @@ impl Pass<'_> {
         bound::to_ask_for(self.collector.environment.now_ms(), age_ms, SKEW_MS)
     }
 
-    /// Whether the bucket may have been removed: removal first raises its generation, which never happens to most buckets.
+    /// Whether the bucket may have been removed: removal first raises its generation.
     pub(super) fn is_suspicious(&self, bucket: BucketId) -> bool {
         bucket != BucketId::SYSTEM && self.may_be_removed(self.disk.generation_of(bucket))
     }

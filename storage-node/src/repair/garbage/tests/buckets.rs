@@ -59,6 +59,28 @@ async fn a_removed_bucket_leaves_nothing_and_one_that_is_there_loses_nothing() {
     assert!(read.await.unwrap().state.unwrap().has_open(upload));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_objects_of_a_bucket_whose_settings_have_changed_are_not_all_read() {
+    let mut cluster = Collected::new().await;
+    // This also limits the rows of one step.
+    cluster.collector.pace.tombstones_at_once = 10;
+    let changed = BucketRef {
+        generation: Generation(1),
+        ..BUCKET
+    };
+    let record = [&[1][..], &BUCKET.id.0, b"record"].concat();
+    cluster.put(BucketRef::SYSTEM, "bucket/b", &record).await;
+    let raised = cluster.coordinator().raise(changed, Generation(1));
+    raised.await.unwrap();
+    for number in 0..100 {
+        cluster.put(changed, &format!("k{number}"), b"value").await;
+    }
+    let read = cluster.collect(1).await.rows_read;
+    assert!((1..=30).contains(&read), "{read}");
+    cluster.delete(BucketRef::SYSTEM, "bucket/b").await;
+    assert_eq!(cluster.collect(3).await.rows_buried, 100);
+}
+
 /// A recovery goes on with replicas that have missed the removal of a bucket: it is back, with what clients then write.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bucket_that_comes_back_keeps_what_is_written_to_it() {
