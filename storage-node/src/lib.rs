@@ -7,6 +7,7 @@ pub mod engine;
 pub mod folders;
 mod jobs;
 pub mod node;
+mod partition_map;
 pub mod repair;
 mod replica;
 pub mod service;

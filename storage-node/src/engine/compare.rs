@@ -10,7 +10,7 @@ use super::leaves::are_few;
 use super::{Engine, EngineError, index};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::PartitionId;
-use ringfort_ring::merkle::chunk_term;
+use ringfort_ring::merkle::{Leaves, chunk_term};
 use ringfort_wire::id::{ChunkId, RowKey};
 use std::collections::HashMap;
 use std::ops::Bound;
@@ -94,6 +94,7 @@ impl Engine {
     ) -> Result<Scanned<LeafRow, RowKey>, EngineError> {
         let store = &self.inner.store;
         let after = after.map(index_key);
+        let wanted = &self.occupied(wanted, |digest| &digest.rows);
         if let Some(sought) = self.seek_rows(wanted, after.as_ref(), (examine, limit))? {
             return Ok(sought);
         }
@@ -173,8 +174,13 @@ impl Engine {
         Ok(Some(Scanned { found, examined }))
     }
 
+    /// Drops empty leaves. A new member asks for whole partitions, most of which may hold no rows: a bucket uses only 16.
+    fn occupied(&self, wanted: &LeafMasks, tree: fn(&Digest) -> &Leaves) -> LeafMasks {
+        self.inner.store.state.read().digests.occupied(wanted, tree)
+    }
+
     fn are_few(&self, wanted: &LeafMasks) -> bool {
-        let partitions = self.inner.store.state.read().digests.partitions().count();
+        let partitions = self.inner.store.state.read().digests.partitions().len();
         are_few(wanted, partitions)
     }
 
@@ -190,6 +196,7 @@ impl Engine {
         (examine, limit): (usize, usize),
     ) -> Result<Scanned<(ChunkId, PartitionId), ChunkId>, EngineError> {
         let examine = examine.max(1);
+        let wanted = &self.occupied(wanted, |digest| &digest.chunks);
         if self.are_few(wanted) {
             let store = &self.inner.store;
             let from = after.map_or(Bound::Unbounded, |id| Bound::Excluded(id.0.to_vec()));

@@ -249,6 +249,22 @@ mod tests {
         assert!(chunks * 5 < all_chunks.1 && chunks < 60, "{counts:?}");
     }
 
+    /// A disk that is refilled asks for 128 partitions at a time.
+    #[test]
+    fn empty_partitions_cost_nothing() {
+        let disk = SimulatedDisk::new(1);
+        let engine = create(&disk);
+        write_rows(&engine, 0..20_000);
+        write(&engine, (0..20_000).map(chunk));
+        checkpoint(&engine);
+        let empty = (PARTITIONS..PARTITIONS + 128).map(|it| (PartitionId(it), u32::MAX));
+        let (empty, before) = (empty.collect(), disk.reads());
+        assert_eq!(rows_in(&engine, &empty, (4_000, 1_000)), []);
+        assert_eq!(chunks_in(&engine, &empty, (4_000, 1_000)), []);
+        let reads = disk.reads() - before;
+        assert!(reads < 60, "{reads}");
+    }
+
     #[test]
     fn a_full_disk_gives_the_lists_up_until_it_has_room() {
         let disk = SimulatedDisk::new(1);

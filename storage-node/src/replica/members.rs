@@ -6,6 +6,7 @@
 //! would miss it.
 
 use crate::engine::{Commit, Engine, EngineError, Mutation, PartitionFacts};
+use crate::partition_map::PartitionMap;
 use parking_lot::{RwLock, RwLockReadGuard};
 use ringfort_ring::class::ChunkPlacement;
 use ringfort_ring::id::{DiskId, Epoch, Era, PartitionId};
@@ -15,7 +16,6 @@ use ringfort_ring::recover::may_begin_alone;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::id::ChunkId;
 use ringfort_wire::message::SyncStatusReply;
-use std::collections::HashMap;
 use std::time::Duration;
 use tokio::sync::{Mutex, Notify, watch};
 
@@ -24,7 +24,7 @@ const OPENS_WITHIN: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(super) struct Members {
-    seats: RwLock<HashMap<PartitionId, Seat>>,
+    seats: RwLock<PartitionMap<Seat>>,
     chunk_placement: RwLock<Option<ChunkPlacement>>,
     /// Notified when closed seats open.
     opened: Notify,
@@ -54,7 +54,7 @@ enum Standing {
 }
 
 /// Held from a decision until its record has a place in the log, so that no epoch changes in between.
-pub(super) struct Seats<'a>(RwLockReadGuard<'a, HashMap<PartitionId, Seat>>);
+pub(super) struct Seats<'a>(RwLockReadGuard<'a, PartitionMap<Seat>>);
 
 impl Seats<'_> {
     /// The epoch that the named replica answers in.
@@ -87,7 +87,7 @@ impl Members {
     pub(super) async fn adopt(&self, engine: &Engine, layout: &Layout) -> Result<(), EngineError> {
         let _one_at_a_time = self.adopting.lock().await;
         let disk = engine.disk_id();
-        let mut next = HashMap::new();
+        let mut next = PartitionMap::default();
         let mut rising = Vec::new();
         let mut ended = Vec::new();
         let given_up = given_up(layout, disk);
@@ -156,7 +156,7 @@ impl Members {
     }
 
     /// Closes every seat that is about to change.
-    fn close(&self, next: &HashMap<PartitionId, Seat>) {
+    fn close(&self, next: &PartitionMap<Seat>) {
         for (partition, seat) in self.seats.write().iter_mut() {
             let stays = next
                 .get(partition)
@@ -427,7 +427,7 @@ fn records(
     engine: &Engine,
     layout: &Layout,
     rising: &[(PartitionId, Epoch)],
-    next: &HashMap<PartitionId, Seat>,
+    next: &PartitionMap<Seat>,
 ) -> Vec<Commit> {
     let mut commits = Vec::new();
     for (partition, epoch) in rising {

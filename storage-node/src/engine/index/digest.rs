@@ -9,11 +9,12 @@
 use super::chunks::ChunkEntry;
 use super::rows::{RowEntry, RowTable};
 use super::{IndexError, doubt, open_value, seal_value};
+use crate::engine::compare::LeafMasks;
+use crate::partition_map::PartitionMap;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::merkle::{LEAVES, Leaves, Term, chunk_term, row_leaf, row_term};
 use ringfort_wire::id::ChunkId;
-use std::collections::HashMap;
 
 /// The trees of one partition on one disk.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -24,7 +25,7 @@ pub(crate) struct Digest {
 
 /// The trees of all partitions on one disk.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Digests(HashMap<PartitionId, Box<Digest>>);
+pub(crate) struct Digests(PartitionMap<Box<Digest>>);
 
 impl Digests {
     pub(crate) fn of(&self, partition: PartitionId) -> Digest {
@@ -34,7 +35,16 @@ impl Digests {
             .unwrap_or_default()
     }
 
-    pub(crate) fn partitions(&self) -> impl Iterator<Item = PartitionId> {
+    /// The leaves among `wanted` that hold anything, in the trees that `tree` picks.
+    pub(crate) fn occupied(&self, wanted: &LeafMasks, tree: fn(&Digest) -> &Leaves) -> LeafMasks {
+        let occupied = wanted.iter().filter_map(|(partition, mask)| {
+            let mask = mask & tree(self.0.get(partition)?).occupied();
+            (mask != 0).then_some((*partition, mask))
+        });
+        occupied.collect()
+    }
+
+    pub(crate) fn partitions(&self) -> impl ExactSizeIterator<Item = PartitionId> {
         self.0.keys().copied()
     }
 

@@ -3,12 +3,12 @@
 use super::super::index::facts::FactEntry;
 use super::super::segment::record_format::FactKey;
 use super::super::types::PartitionFacts;
+use crate::partition_map::PartitionMap;
 use ringfort_ring::id::{Epoch, PartitionId};
 use ringfort_wire::id::BucketId;
 use std::collections::HashMap;
 
 /// What a fact belongs to.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 enum Subject {
     Partition(PartitionId),
     Bucket(BucketId),
@@ -28,19 +28,30 @@ impl Subject {
     }
 }
 
+type Held = Vec<(FactKey, FactEntry)>;
+
 /// The newest fact of each key.
 #[derive(Debug, Default)]
-pub(crate) struct Facts(HashMap<Subject, Vec<(FactKey, FactEntry)>>);
+pub(crate) struct Facts {
+    partitions: PartitionMap<Held>,
+    buckets: HashMap<BucketId, Held>,
+}
 
 impl Facts {
     pub(crate) fn get(&self, key: &FactKey) -> Option<&FactEntry> {
-        let held = self.0.get(&Subject::of(*key))?;
-        let (_, fact) = held.iter().find(|(of, _)| of == key)?;
+        let held = match Subject::of(*key) {
+            Subject::Partition(partition) => self.partitions.get(&partition),
+            Subject::Bucket(bucket) => self.buckets.get(&bucket),
+        };
+        let (_, fact) = held?.iter().find(|(of, _)| of == key)?;
         Some(fact)
     }
 
     pub(crate) fn insert(&mut self, key: FactKey, fact: FactEntry) {
-        let held = self.0.entry(Subject::of(key)).or_default();
+        let held = match Subject::of(key) {
+            Subject::Partition(partition) => self.partitions.entry(partition).or_default(),
+            Subject::Bucket(bucket) => self.buckets.entry(bucket).or_default(),
+        };
         held.retain(|(of, _)| *of != key);
         // Most subjects have one fact or two.
         held.reserve_exact(1);
@@ -48,16 +59,17 @@ impl Facts {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&FactKey, &FactEntry)> {
-        self.0.values().flatten().map(|one| (&one.0, &one.1))
+        let all = self.partitions.values().chain(self.buckets.values());
+        all.flatten().map(|one| (&one.0, &one.1))
     }
 
     pub(crate) fn keys(&self) -> impl Iterator<Item = &FactKey> {
-        self.0.values().flatten().map(|(key, _)| key)
+        self.iter().map(|(key, _)| key)
     }
 
     pub(crate) fn of_partition(&self, partition: PartitionId) -> PartitionFacts {
         let mut facts = PartitionFacts::default();
-        let Some(held) = self.0.get(&Subject::Partition(partition)) else {
+        let Some(held) = self.partitions.get(&partition) else {
             return facts;
         };
         for (key, fact) in held {
