@@ -106,20 +106,21 @@ struct Shortage {
 }
 
 /// Which of a layout's disks are present, by index.
+#[derive(Debug, PartialEq, Eq)]
 struct There {
     serving: Vec<bool>,
     bytes_a_replica: Vec<Option<u64>>,
 }
 
-/// What a walk over all partitions of one layout has found. A healthy cluster needs no second walk.
+/// What a walk over all partitions of one layout has found. A healthy or idle cluster needs no second walk.
 #[derive(Debug)]
 struct Census {
     of: (Era, u64),
     /// How many each disk holds.
     replicas: Vec<u64>,
     holders: BTreeSet<NodeId>,
-    /// With these disks serving, nothing was short or being copied.
-    whole_with: Option<Vec<bool>>,
+    /// What was short at the last check, unless a disk had reported a lost or copied partition.
+    last: Option<(There, Shortage)>,
 }
 
 impl Census {
@@ -136,18 +137,21 @@ impl Census {
             of: (layout.era, layout.version),
             replicas,
             holders: holders(layout),
-            whole_with: None,
+            last: None,
         }
     }
 
     fn shortage(&mut self, layout: &Layout, reports: &Reports, there: There) -> Shortage {
         let is_quiet = reports.lost().is_empty() && reports.synced().is_empty();
-        if is_quiet && self.whole_with.as_ref() == Some(&there.serving) {
-            return Shortage::default();
+        if let Some((before, found)) = self.last.as_ref().filter(|_| is_quiet) {
+            // Sizes matter only for what is short.
+            let is_whole = found.replication.partitions_short == 0 && found.copying == 0;
+            if *before == there || (is_whole && before.serving == there.serving) {
+                return found.clone();
+            }
         }
         let found = count_short(layout, reports, &there);
-        let is_whole = is_quiet && found.replication.partitions_short == 0 && found.copying == 0;
-        self.whole_with = is_whole.then_some(there.serving);
+        self.last = is_quiet.then(|| (there, found.clone()));
         found
     }
 }
