@@ -17,7 +17,7 @@ use crate::s3::public_access_block::PublicAccessBlock;
 use crate::s3::versioning::Versioning;
 use crate::s3::website::Website;
 use futures_util::FutureExt as _;
-use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use ringfort_wire::catalog::first_generation;
 use ringfort_wire::id::BucketId;
 use ringfort_wire::labels::{self, Tags};
@@ -244,12 +244,21 @@ impl Catalog {
     /// # Errors
     /// If a register could not be read.
     pub async fn list_buckets(&self) -> Result<Vec<Arc<Bucket>>, CatalogError> {
-        let found: Vec<Option<Arc<Bucket>>> = stream::iter(self.bucket_names().await?)
-            .map(|name| async move { self.bucket_fresh(&name).await }.boxed())
-            .buffered(READS_AT_ONCE)
+        self.buckets_named(self.bucket_names().await?)
             .try_collect()
-            .await?;
-        Ok(found.into_iter().flatten().collect())
+            .await
+    }
+
+    /// Those of the named buckets that exist, in the same order. They are read as the stream is polled, a few ahead.
+    pub fn buckets_named(
+        &self,
+        names: Vec<BucketName>,
+    ) -> BoxStream<'_, Result<Arc<Bucket>, CatalogError>> {
+        stream::iter(names)
+            .map(move |name| async move { self.bucket_fresh(&name).await }.boxed())
+            .buffered(READS_AT_ONCE)
+            .filter_map(|found| std::future::ready(found.transpose()))
+            .boxed()
     }
 
     /// The names of all buckets, in byte order, including any that are being removed.

@@ -9,7 +9,7 @@ use crate::s3::names::BucketName;
 use crate::s3::paging::{BUCKETS_PAGE_MAX, max_buckets};
 use crate::s3::token;
 use crate::s3::xml::write_bucket::{ListBuckets, ListedBucket, list_buckets as write_buckets};
-use std::sync::Arc;
+use futures_util::TryStreamExt as _;
 
 /// Any of these makes the answer paginated, and adds the region of every bucket.
 const PAGED: [&str; 4] = [
@@ -42,19 +42,26 @@ pub(super) async fn list_buckets(call: &Call) -> Result<Answer, Failure> {
         Some(token) => Some(read_token(call, token).await?),
         None => None,
     };
-    let mut shown: Vec<Arc<Bucket>> = visible(call, signer)
-        .await?
-        .into_iter()
-        .filter(|bucket| {
-            let name = bucket.name.as_str();
-            name.starts_with(prefix)
-                && after.as_deref().is_none_or(|after| name > after)
-                && region.is_none_or(|region| bucket.region == region)
-        })
-        .collect();
     let page_max = page_max
         .and_then(|max| usize::try_from(max).ok())
         .unwrap_or(usize::MAX);
+    let mut names = names_for(call, signer).await?;
+    names.retain(|name| {
+        let name = name.as_str();
+        name.starts_with(prefix) && after.as_deref().is_none_or(|after| name > after)
+    });
+    // Each bucket takes a read, so stop at the first one that does not fit on the page.
+    let mut buckets = call.gateway.catalog().buckets_named(names);
+    let mut shown = Vec::new();
+    while shown.len() <= page_max
+        && let Some(bucket) = buckets.try_next().await?
+    {
+        let is_visible = signer.buckets.is_some() || identity::shows(signer, &bucket);
+        if is_visible && region.is_none_or(|region| bucket.region == region) {
+            shown.push(bucket);
+        }
+    }
+    drop(buckets);
     let is_truncated = shown.len() > page_max;
     shown.truncate(page_max);
     let next = match shown.last().filter(|_| is_truncated) {
@@ -91,15 +98,10 @@ async fn read_token(call: &Call, text: &str) -> Result<String, Failure> {
     })?)
 }
 
-/// Sorted by name.
-async fn visible(call: &Call, signer: &AccessKey) -> Result<Vec<Arc<Bucket>>, Failure> {
-    let catalog = call.gateway.catalog();
+/// The names of the buckets that the key may see, in order: those that it is limited to, or all.
+async fn names_for(call: &Call, signer: &AccessKey) -> Result<Vec<BucketName>, Failure> {
     let Some(named) = &signer.buckets else {
-        let all = catalog.list_buckets().await?;
-        return Ok(all
-            .into_iter()
-            .filter(|bucket| identity::shows(signer, bucket))
-            .collect());
+        return Ok(call.gateway.catalog().bucket_names().await?);
     };
     let mut names: Vec<BucketName> = named
         .iter()
@@ -107,11 +109,7 @@ async fn visible(call: &Call, signer: &AccessKey) -> Result<Vec<Arc<Bucket>>, Fa
         .collect();
     names.sort_by(|a, b| a.as_str().cmp(b.as_str()));
     names.dedup();
-    let mut buckets = Vec::new();
-    for name in names {
-        buckets.extend(catalog.bucket_fresh(&name).await?);
-    }
-    Ok(buckets)
+    Ok(names)
 }
 
 fn listed(bucket: &Bucket, is_paged: bool) -> ListedBucket {
