@@ -93,7 +93,7 @@ impl Call {
     }
 
     /// Whether the requester may list the bucket as far as this key.
-    async fn may_list(&self, bucket: &Bucket, key: &ObjectKey) -> bool {
+    pub(super) async fn may_list(&self, bucket: &Bucket, key: &ObjectKey) -> bool {
         let list = self.listing(Some(key));
         self.authorize(bucket, &list).await.is_ok()
     }

@@ -6,14 +6,14 @@
 use super::list_position::after_marker;
 use super::{Call, checksums, owner};
 use crate::catalog::Bucket;
-use crate::coordinator::{ListQuery, Listed};
+use crate::coordinator::{ListQuery, Listed, ReadError};
 use crate::exchange::{Answer, Failure, xml};
 use crate::s3::error::S3Error;
 use crate::s3::paging::{delimiter, encodes_url, max_uploads};
 use crate::s3::xml::write_multipart::{
     ListMultipartUploads, ListedUpload, list_multipart_uploads as write_uploads,
 };
-use ringfort_wire::id::UploadId;
+use ringfort_wire::id::{ObjectKey, UploadId};
 use ringfort_wire::message::{After, ListWhat, UploadSummary};
 
 /// Shows the open uploads of the bucket.
@@ -56,7 +56,10 @@ pub(super) async fn list_multipart_uploads(
         limit: limit + 1,
         what: ListWhat::Uploads,
     };
-    let found = call.coordinator().list(bucket.reference, &list).await?;
+    let found = call
+        .coordinator()
+        .list_in_pieces(bucket.reference, &list)
+        .await?;
     let mut rows = to_rows(found.entries, key_marker, id_marker);
     answer.is_truncated = found.is_truncated || rows.len() > limit;
     rows.truncate(limit);
@@ -68,6 +71,14 @@ pub(super) async fn list_multipart_uploads(
             answer.next_upload_id_marker = upload.id.to_string();
         }
         Some(Row::Prefix(prefix)) => answer.next_key_marker = prefix.clone(),
+        // The time was up before the next upload was found. The marker names an object, so only those who may list it get one.
+        None if answer.is_truncated => match found.next.and_then(|next| marker_of(next, &list)) {
+            Some(key) if call.may_list(bucket, &key).await => answer.next_key_marker = key.into(),
+            _ => {
+                let why = "the listing timed out after finding only keys without uploads";
+                return Err(ReadError::NotEnoughReplicas(why.to_owned()).into());
+            }
+        },
         None => {}
     }
     for row in rows {
@@ -77,6 +88,20 @@ pub(super) async fn list_multipart_uploads(
         }
     }
     Ok(xml(write_uploads(&answer)))
+}
+
+/// The key marker that continues at `next`. A key under a common prefix is none, because it would skip all of that prefix.
+fn marker_of(next: After, list: &ListQuery) -> Option<ObjectKey> {
+    let key = match next {
+        After::Key(key) => key,
+        // The position after a key's versions.
+        After::At(text) => text.strip_suffix('\u{1}')?.to_owned(),
+        After::Start | After::Prefix(_) => return None,
+    };
+    match after_marker(&key, &list.prefix, list.delimiter.as_deref()) {
+        After::Key(key) => ObjectKey::parse(key),
+        _ => None,
+    }
 }
 
 /// S3 ignores an upload id marker without a key marker.
@@ -177,6 +202,29 @@ mod tests {
                 shown("c", 1)
             ]
         );
+    }
+
+    #[test]
+    fn the_marker_of_an_empty_page_skips_nothing_that_was_not_examined() {
+        let marker = |next, delimiter: Option<&str>| {
+            let list = ListQuery {
+                prefix: "a/".to_owned(),
+                after: After::Start,
+                delimiter: delimiter.map(str::to_owned),
+                limit: 1,
+                what: ListWhat::Uploads,
+            };
+            marker_of(next, &list).map(String::from)
+        };
+        let (key, at) = (
+            |text: &str| After::Key(text.into()),
+            |text: &str| After::At(text.into()),
+        );
+        assert_eq!(marker(key("a/b/c"), None).unwrap(), "a/b/c");
+        assert_eq!(marker(key("a/b"), Some("/")).unwrap(), "a/b");
+        assert_eq!(marker(at("a/b\u{1}"), None).unwrap(), "a/b");
+        assert_eq!(marker(key("a/b/c"), Some("/")), None);
+        assert_eq!(marker(at("a/b"), None), None);
     }
 
     #[test]
