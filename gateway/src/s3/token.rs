@@ -1,7 +1,7 @@
 //! Continuation tokens: where a listing resumes, sealed so that only this cluster can have written them.
 //!
 //! A token is bound to the bucket (or other scope) it was made for. It hides nothing: the payload is authenticated, not
-//! encrypted, and holds only what the client has seen.
+//! encrypted. It names the last key that was examined, which may be a deleted one.
 //!
 //! ```text
 //! url-safe base64, no padding, of:  version (1) | tag (16) | payload

@@ -30,6 +30,15 @@ pub(crate) struct Scanned<T, K> {
     pub(crate) examined: Option<K>,
 }
 
+impl<T, K> Scanned<T, K> {
+    const fn nothing() -> Self {
+        Self {
+            found: Vec::new(),
+            examined: None,
+        }
+    }
+}
+
 impl Engine {
     /// The sums of a partition.
     pub(crate) fn digest(&self, partition: PartitionId) -> Digest {
@@ -95,6 +104,9 @@ impl Engine {
         let store = &self.inner.store;
         let after = after.map(index_key);
         let wanted = &self.occupied(wanted, |digest| &digest.rows);
+        if wanted.is_empty() {
+            return Ok(Scanned::nothing());
+        }
         if let Some(sought) = self.seek_rows(wanted, after.as_ref(), (examine, limit))? {
             return Ok(sought);
         }
@@ -197,6 +209,9 @@ impl Engine {
     ) -> Result<Scanned<(ChunkId, PartitionId), ChunkId>, EngineError> {
         let examine = examine.max(1);
         let wanted = &self.occupied(wanted, |digest| &digest.chunks);
+        if wanted.is_empty() {
+            return Ok(Scanned::nothing());
+        }
         if self.are_few(wanted) {
             let store = &self.inner.store;
             let from = after.map_or(Bound::Unbounded, |id| Bound::Excluded(id.0.to_vec()));
