@@ -204,12 +204,8 @@ impl Coordinator {
         let (sender, receiver) = mpsc::unbounded_channel();
         let (coordinator, inner) = (self.clone(), Arc::clone(&self.inner));
         let ask = move |targets: &[(Replica, NodeId)]| {
-            for &(replica, node) in targets {
-                let (request, sender) = ((request(replica), Bytes::new()), sender.clone());
-                // The receiver may be gone once a majority has answered.
-                let done = move |reply| drop(sender.send((replica, reply)));
-                coordinator.start_call(node, Lane::Metadata, request, done);
-            }
+            let request = |replica| (request(replica), Bytes::new());
+            coordinator.start_calls(Lane::Metadata, targets, request, |_, _| {}, &sender);
             targets.len()
         };
         let mut answers = Answers::new(receiver, ask(&targets[..count]));
@@ -243,32 +239,36 @@ impl Coordinator {
         &self,
         lane: Lane,
         targets: &[(Replica, NodeId)],
-        mut request: impl FnMut(Replica) -> (C, Bytes),
+        request: impl FnMut(Replica) -> (C, Bytes),
         watch: impl Fn(Replica, &Result<(C::Reply, Bytes), CallError>) + Clone + Send + 'static,
     ) -> Answers<C::Reply> {
         let (sender, receiver) = mpsc::unbounded_channel();
-        let mut answers = Answers::new(receiver, targets.len());
+        Answers {
+            transfers: self.start_calls(lane, targets, request, watch, &sender),
+            ..Answers::new(receiver, targets.len())
+        }
+    }
+
+    /// Starts a call to each target. Returns the handles that cancel transfers of chunks.
+    fn start_calls<C: Call>(
+        &self,
+        lane: Lane,
+        targets: &[(Replica, NodeId)],
+        mut request: impl FnMut(Replica) -> (C, Bytes),
+        watch: impl Fn(Replica, &Result<(C::Reply, Bytes), CallError>) + Clone + Send + 'static,
+        answers: &mpsc::UnboundedSender<Answer<C::Reply>>,
+    ) -> Vec<AbortHandle> {
+        let mut transfers = Vec::new();
         for &(replica, node) in targets {
-            let (sender, watch) = (sender.clone(), watch.clone());
+            let (answers, watch) = (answers.clone(), watch.clone());
             let done = move |reply| {
                 watch(replica, &reply);
                 // The receiver may be gone once a majority has answered.
-                let _ = sender.send((replica, reply));
+                let _ = answers.send((replica, reply));
             };
-            if lane == Lane::Chunks {
-                let (coordinator, (request, chunk)) = (self.clone(), request(replica));
-                let transfer = async move {
-                    let reply = coordinator.call(node, lane, request, chunk).await;
-                    done(reply);
-                };
-                answers
-                    .transfers
-                    .push(tokio::spawn(transfer).abort_handle());
-            } else {
-                self.start_call(node, lane, request(replica), done);
-            }
+            transfers.extend(self.start_call(node, lane, request(replica), done));
         }
-        answers
+        transfers
     }
 }
 

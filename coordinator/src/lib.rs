@@ -57,6 +57,7 @@ use ringfort_wire::transport::{Lane, Transport, call, typed};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, Semaphore, watch};
+use tokio::task::AbortHandle;
 use tokio::time::Instant;
 use view::ClusterView;
 
@@ -329,14 +330,20 @@ impl Coordinator {
     }
 
     /// Like [`Self::call`], for a call that runs to its end whatever the caller does next. `done` must be quick.
+    ///
+    /// Only a call that carries a chunk can be cancelled, to free its memory. It gets a task, whose handle is returned.
     fn start_call<C: Call>(
         &self,
         node: NodeId,
         lane: Lane,
         (request, payload): (C, Bytes),
         done: impl FnOnce(Result<(C::Reply, Bytes), CallError>) + Send + 'static,
-    ) {
+    ) -> Option<AbortHandle> {
         let coordinator = self.clone();
+        if lane == Lane::Chunks {
+            let call = async move { done(coordinator.call(node, lane, request, payload).await) };
+            return Some(tokio::spawn(call).abort_handle());
+        }
         let done = Box::new(move |outcome| {
             let reply = typed::<C>(outcome);
             coordinator.note_reply(node, &reply);
@@ -344,6 +351,7 @@ impl Coordinator {
         });
         let (request, deadline) = (request.into_request(), self.inner.options.call_timeout);
         Arc::clone(&self.inner.transport).start(node, lane, request, payload, deadline, done);
+        None
     }
 
     fn note_reply<T>(&self, node: NodeId, reply: &Result<T, CallError>) {

@@ -77,6 +77,13 @@ impl SwitchTransport {
     pub fn new(local: Arc<LocalTransport>, remote: Arc<dyn Transport>) -> Arc<Self> {
         Arc::new(Self { local, remote })
     }
+
+    fn route(&self, node: NodeId) -> Arc<dyn Transport> {
+        match self.is_local(node) {
+            true => self.local.clone(),
+            false => self.remote.clone(),
+        }
+    }
 }
 
 impl Transport for SwitchTransport {
@@ -88,12 +95,8 @@ impl Transport for SwitchTransport {
         payload: Payload,
         deadline: Duration,
     ) -> BoxFuture<Result<(Response, Payload), CallError>> {
-        let target: &dyn Transport = if self.is_local(node) {
-            &*self.local
-        } else {
-            &*self.remote
-        };
-        target.send(node, lane, request, payload, deadline)
+        self.route(node)
+            .send(node, lane, request, payload, deadline)
     }
 
     fn start(
@@ -105,12 +108,8 @@ impl Transport for SwitchTransport {
         deadline: Duration,
         done: Done,
     ) {
-        let target = if self.is_local(node) {
-            Arc::clone(&self.local) as Arc<dyn Transport>
-        } else {
-            Arc::clone(&self.remote)
-        };
-        target.start(node, lane, request, payload, deadline, done);
+        self.route(node)
+            .start(node, lane, request, payload, deadline, done);
     }
 
     fn is_local(&self, node: NodeId) -> bool {

@@ -217,13 +217,19 @@ mod tests {
         partitions.map(|it| (PartitionId(it), u32::MAX)).collect()
     }
 
-    #[test]
-    fn one_leaf_costs_what_lies_in_it() {
+    /// 20,000 rows and as many chunks, all in the index file.
+    fn filled() -> (SimulatedDisk, Engine) {
         let disk = SimulatedDisk::new(1);
         let engine = create(&disk);
         write_rows(&engine, 0..20_000);
         write(&engine, (0..20_000).map(chunk));
         checkpoint(&engine);
+        (disk, engine)
+    }
+
+    #[test]
+    fn one_leaf_costs_what_lies_in_it() {
+        let (disk, engine) = filled();
         let reads = |run: &dyn Fn() -> usize| {
             let before = disk.reads();
             (run(), disk.reads() - before)
@@ -252,11 +258,7 @@ mod tests {
     /// A disk that is refilled asks for 128 partitions at a time.
     #[test]
     fn empty_partitions_cost_nothing() {
-        let disk = SimulatedDisk::new(1);
-        let engine = create(&disk);
-        write_rows(&engine, 0..20_000);
-        write(&engine, (0..20_000).map(chunk));
-        checkpoint(&engine);
+        let (disk, engine) = filled();
         let empty = (PARTITIONS..PARTITIONS + 128).map(|it| (PartitionId(it), u32::MAX));
         let (empty, before) = (empty.collect(), disk.reads());
         assert_eq!(rows_in(&engine, &empty, (4_000, 1_000)), []);

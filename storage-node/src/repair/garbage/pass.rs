@@ -245,8 +245,8 @@ impl Pass<'_> {
     /// need not be read then.
     async fn skip_rest_if_there(&mut self, bucket: BucketId) {
         if self.suspicious.contains(&bucket) {
-            let generation = self.disk.generation_of(bucket);
-            if !self.is_removed(bucket, generation).await && self.buckets.contains(&bucket) {
+            self.look_for(bucket).await;
+            if self.buckets.contains(&bucket) {
                 Arc::make_mut(&mut self.suspicious).retain(|it| !self.buckets.contains(it));
             }
         }
@@ -311,11 +311,16 @@ impl Pass<'_> {
         {
             return false;
         }
-        if self.removed.contains(&bucket) {
-            return true;
-        }
-        if self.are_buckets_unknown {
-            return false;
+        self.look_for(bucket).await;
+        self.removed.contains(&bucket)
+    }
+
+    /// Finds out, unless it is known, whether a bucket exists: it is then in `buckets` or in `removed`. It is in neither if the
+    /// buckets cannot be listed.
+    async fn look_for(&mut self, bucket: BucketId) {
+        let is_known = self.buckets.contains(&bucket) || self.removed.contains(&bucket);
+        if is_known || self.are_buckets_unknown {
+            return;
         }
         // List the buckets only now, after seeing this id: an earlier list would lack a bucket created since, which would then
         // look removed.
@@ -325,15 +330,13 @@ impl Pass<'_> {
                 tracing::debug!(%error, "cannot find out which buckets exist");
                 self.are_buckets_unknown = true;
                 self.report.failed += 1;
-                return false;
+                return;
             }
         }
         // A recovery may have lost buckets while they were being listed.
-        let is_removed = !self.buckets.contains(&bucket) && self.is_of_this_era();
-        if is_removed {
+        if !self.buckets.contains(&bucket) && self.is_of_this_era() {
             self.removed.insert(bucket);
         }
-        is_removed
     }
 
     /// Empties a part's register if its upload has ended or its bucket is gone.
