@@ -13,9 +13,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// The pause between two checks for new seats.
+/// The pause before the first check for new seats, and before the first retry.
 const PAUSE_MIN: Duration = Duration::from_millis(500);
-/// The longest pause, while the old members do not report what to adopt.
+/// The longest pause. A check walks all partitions, and a new layout ends the pause anyway.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
 impl Joiner {
@@ -76,7 +76,7 @@ impl Joiner {
                 continue;
             };
             pause = match self.take_seats(disk, &layout, copying).await {
-                Ok(true) => PAUSE_MIN,
+                Ok(true) => PAUSE_MAX,
                 Ok(false) => (pause * 2).min(PAUSE_MAX),
                 Err(error) => {
                     tracing::error!(%error, disk = %disk.id(), "cannot start recovered partitions");
