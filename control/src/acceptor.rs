@@ -121,11 +121,12 @@ impl ControlAcceptor {
     }
 
     /// Whether something was accepted here that is newer than the layout known to be chosen: a proposer may have stopped
-    /// half-way, and it should be settled.
+    /// half-way, and it should be settled. Returns `false` instead of waiting for the state, which is locked during writes.
     #[must_use]
     pub fn has_unsettled(&self) -> bool {
         let chosen = self.layouts.current();
-        self.state.lock().acceptor.is_ahead_of(chosen.as_deref())
+        let state = self.state.try_lock();
+        state.is_some_and(|state| state.acceptor.is_ahead_of(chosen.as_deref()))
     }
 
     /// The node that it belongs to.

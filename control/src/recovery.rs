@@ -67,7 +67,7 @@ impl RecoveryStore {
         })
     }
 
-    /// The recovery that was accepted and is not in effect here yet.
+    /// The recovery that was accepted and is not in effect here yet. May wait for a write to the disk.
     #[must_use]
     pub fn taken(&self) -> Option<Taken> {
         let taken = self.state.lock().taken.clone()?;

@@ -215,9 +215,12 @@ async fn answer(control: ControlDoor, request: Request) -> Result<Response, Node
         ..
     } = control;
     match request {
-        Request::ControlPrepare(_) if recovery.taken().is_some() => Err(recovery_taken()),
         Request::ControlPrepare(asked) => {
-            let promised = off_thread(move || acceptor.prepare(asked.ballot, asked.known)).await?;
+            let promised = off_thread(move || {
+                let is_free = recovery.taken().is_none();
+                is_free.then(|| acceptor.prepare(asked.ballot, asked.known))
+            });
+            let promised = promised.await?.ok_or_else(recovery_taken)?;
             Ok(Response::ControlPrepare(
                 match promised.map_err(of_acceptor)? {
                     Ok(promise) => ControlPrepareReply::Promised(promise),
@@ -322,12 +325,14 @@ async fn survey(
         (Response::SurveyRecovery(reply), _) => reply.serving,
         _ => Vec::new(),
     };
+    let recovery = Arc::clone(&control.recovery);
+    let taken = off_thread(move || recovery.taken()).await?;
     let known = control.layouts.current();
     let newer = known.filter(|layout| place(layout) > asked.known);
     Ok(SurveyRecoveryReply {
         node: control.acceptor.node(),
         layout: newer.map(|layout| Layout::clone(&layout)),
-        taken: control.recovery.taken().map(|taken| taken.layout),
+        taken: taken.map(|taken| taken.layout),
         serving,
     })
 }
