@@ -36,6 +36,9 @@ const READS_AT_ONCE: usize = 16;
 /// How many names are requested per page.
 const NAMES_A_PAGE: usize = 1000;
 
+/// Names of buckets, in byte order.
+pub type BucketNames<'a> = BoxStream<'a, Result<BucketName, CatalogError>>;
+
 /// A bucket that is Live, as it was when it was looked up.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bucket {
@@ -244,42 +247,44 @@ impl Catalog {
     /// # Errors
     /// If a register could not be read.
     pub async fn list_buckets(&self) -> Result<Vec<Arc<Bucket>>, CatalogError> {
-        self.buckets_named(self.bucket_names().await?)
-            .try_collect()
-            .await
+        let names = self.bucket_names("", None);
+        self.buckets_named(names).try_collect().await
     }
 
     /// Those of the named buckets that exist, in the same order. They are read as the stream is polled, a few ahead.
-    pub fn buckets_named(
-        &self,
-        names: Vec<BucketName>,
-    ) -> BoxStream<'_, Result<Arc<Bucket>, CatalogError>> {
-        stream::iter(names)
-            .map(move |name| async move { self.bucket_fresh(&name).await }.boxed())
+    pub fn buckets_named<'a>(
+        &'a self,
+        names: BucketNames<'a>,
+    ) -> BoxStream<'a, Result<Arc<Bucket>, CatalogError>> {
+        names
+            .map(move |name| async move { self.bucket_fresh(&name?).await }.boxed())
             .buffered(READS_AT_ONCE)
             .filter_map(|found| std::future::ready(found.transpose()))
             .boxed()
     }
 
-    /// The names of all buckets, in byte order, including any that are being removed.
-    ///
-    /// # Errors
-    /// If the registers could not be listed.
-    pub async fn bucket_names(&self) -> Result<Vec<BucketName>, CatalogError> {
-        let mut buckets = Vec::new();
-        let mut after: Option<String> = None;
-        loop {
-            let (names, is_truncated) = self
+    /// The names that begin with `prefix` and come after `after`, including those of buckets that are being removed. They are
+    /// listed as the stream is polled, a page at a time.
+    pub fn bucket_names(&self, prefix: &str, after: Option<&str>) -> BucketNames<'_> {
+        let register = |text| format!("{}{text}", bucket_register::PREFIX);
+        let first = (register(prefix), after.map(register));
+        let pages = stream::try_unfold(Some(first), move |next| async move {
+            let Some((prefix, after)) = next else {
+                return Ok::<_, CatalogError>(None);
+            };
+            let page = self
                 .registers
-                .names(bucket_register::PREFIX, after.as_deref(), NAMES_A_PAGE)
-                .await?;
-            after = names.last().cloned();
-            let names = names.iter();
-            buckets.extend(names.filter_map(|register| bucket_register::bucket_name(register)));
-            if !is_truncated || after.is_none() {
-                return Ok(buckets);
-            }
-        }
+                .names(&prefix, after.as_deref(), NAMES_A_PAGE);
+            let (registers, is_truncated) = page.await?;
+            let last = registers.last().filter(|_| is_truncated);
+            let next = last.map(|last| (prefix, Some(last.clone())));
+            let names = registers
+                .iter()
+                .filter_map(|it| bucket_register::bucket_name(it));
+            let names: Vec<_> = names.map(Ok).collect();
+            Ok(Some((stream::iter(names), next)))
+        });
+        pages.try_flatten().boxed()
     }
 
     fn new_bucket(&self, name: &BucketName, owner: &str) -> BucketRecord {
@@ -321,4 +326,47 @@ fn to_bucket(name: &BucketName, record: &BucketRecord) -> Result<Bucket, Catalog
         access_block: record.access_block().map_err(corrupt)?,
         sharing: record.sharing().map_err(corrupt)?,
     })
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::super::testing::OneNode;
+    use super::*;
+    use crate::s3::ownership::ObjectOwnership;
+
+    /// Buckets `b0000`, `b0001` and so on.
+    async fn with_buckets(count: usize) -> OneNode {
+        let node = OneNode::default();
+        let (catalog, tags) = (node.catalog(), Tags::default());
+        let sharing = Sharing::new(ObjectOwnership::default(), "root");
+        for number in 0..count {
+            let name = BucketName::parse(&format!("b{number:04}")).unwrap();
+            let created = catalog.create_bucket(&name, "root", &tags, None, &sharing);
+            assert!(matches!(created.await, Ok(Created::New(_))));
+        }
+        node
+    }
+
+    #[tokio::test]
+    async fn a_page_of_buckets_reads_little_more_than_its_own() {
+        let node = with_buckets(2 * NAMES_A_PAGE + 100).await;
+        let catalog = node.catalog();
+        let page = async |prefix, after, len| {
+            let before = (node.count("List"), node.count("Read"));
+            let buckets = catalog.buckets_named(catalog.bucket_names(prefix, after));
+            let names = buckets.map_ok(|it| it.name.as_str().to_owned());
+            let names: Vec<_> = names.take(len).try_collect().await.unwrap();
+            let reads = node.count("Read") - before.1;
+            assert!(reads <= names.len() + READS_AT_ONCE, "{reads}");
+            (names.join(" "), node.count("List") - before.0)
+        };
+        assert_eq!(page("", None, 2).await, ("b0000 b0001".into(), 1));
+        assert_eq!(page("", Some("b2098"), 2).await, ("b2099".into(), 1));
+        assert_eq!(page("b15", None, 2).await, ("b1500 b1501".into(), 1));
+        assert_eq!(page("b15", Some("a"), 1).await, ("b1500".into(), 1));
+        assert_eq!(page("b15", Some("b1598"), 2).await, ("b1599".into(), 1));
+        let (all, lists) = page("", None, usize::MAX).await;
+        assert_eq!((all.split(' ').count(), lists), (2 * NAMES_A_PAGE + 100, 3));
+    }
 }

@@ -37,7 +37,7 @@ mod web;
 
 pub use access::BucketPolicy;
 pub use access_keys::{AccessKey, NewKey};
-pub use buckets::{Bucket, Created};
+pub use buckets::{Bucket, BucketNames, Created};
 pub use error::CatalogError;
 pub use identities::{
     Identity, IdentityError, KeyTerms, Kind, KnownIds, Link, ManagedPolicy, NamedPolicy,

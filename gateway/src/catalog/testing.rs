@@ -62,6 +62,8 @@ struct Inner {
     interruption: Mutex<Option<Interruption>>,
     /// The register that takes no new value for now.
     is_stuck: Mutex<Option<String>>,
+    /// How many requests of each name have arrived.
+    counts: Mutex<BTreeMap<&'static str, usize>>,
 }
 
 #[derive(Default)]
@@ -124,6 +126,11 @@ impl OneNode {
     /// Has this register take no new value until another one is named, or none.
     pub(crate) fn hold(&self, register: Option<&str>) {
         *self.0.is_stuck.lock() = register.map(str::to_owned);
+    }
+
+    /// How many requests of this name the node has received.
+    pub(crate) fn count(&self, name: &str) -> usize {
+        self.0.counts.lock().get(name).copied().unwrap_or(0)
     }
 
     fn interruption_of(&self, request: &Request) -> Option<Interruption> {
@@ -232,6 +239,7 @@ impl Transport for OneNode {
         payload: Payload,
         _: Duration,
     ) -> BoxFuture<Answer> {
+        *self.0.counts.lock().entry(request.name()).or_default() += 1;
         let node = self.clone();
         Box::pin(async move {
             // As over a network: nobody answers within the call.

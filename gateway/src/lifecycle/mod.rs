@@ -18,7 +18,7 @@ use crate::s3::lifecycle::{Day, Lifecycle};
 use crate::s3::names::BucketName;
 use crate::state::Gateway;
 use futures_util::FutureExt as _;
-use futures_util::stream::{self, StreamExt as _};
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_wire::id::ObjectKey;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -103,7 +103,8 @@ impl<'a> Worker<'a> {
     /// Gives each bucket with rules a turn. Returns whether any has work left.
     async fn look(&self) -> Result<bool, CatalogError> {
         let catalog = self.gateway.catalog();
-        let found: Vec<LookedUp> = stream::iter(catalog.bucket_names().await?)
+        let names: Vec<_> = catalog.bucket_names("", None).try_collect().await?;
+        let found: Vec<LookedUp> = stream::iter(names)
             .map(|name| async move { (catalog.bucket_fresh(&name).await, name) }.boxed())
             .buffered(KEYS_AT_ONCE)
             .collect()

@@ -2,14 +2,14 @@
 
 use super::{Call, owner};
 use crate::authorization::identity::{self, Own};
-use crate::catalog::{AccessKey, Bucket};
+use crate::catalog::{AccessKey, Bucket, BucketNames};
 use crate::exchange::{Answer, Failure, xml};
 use crate::s3::error::{ErrorCode, S3Error};
 use crate::s3::names::BucketName;
 use crate::s3::paging::{BUCKETS_PAGE_MAX, max_buckets};
 use crate::s3::token;
 use crate::s3::xml::write_bucket::{ListBuckets, ListedBucket, list_buckets as write_buckets};
-use futures_util::TryStreamExt as _;
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 
 /// Any of these makes the answer paginated, and adds the region of every bucket.
 const PAGED: [&str; 4] = [
@@ -45,11 +45,7 @@ pub(super) async fn list_buckets(call: &Call) -> Result<Answer, Failure> {
     let page_max = page_max
         .and_then(|max| usize::try_from(max).ok())
         .unwrap_or(usize::MAX);
-    let mut names = names_for(call, signer).await?;
-    names.retain(|name| {
-        let name = name.as_str();
-        name.starts_with(prefix) && after.as_deref().is_none_or(|after| name > after)
-    });
+    let names = names_for(call, signer, prefix, after.as_deref());
     // Each bucket takes a read, so stop at the first one that does not fit on the page.
     let mut buckets = call.gateway.catalog().buckets_named(names);
     let mut shown = Vec::new();
@@ -98,18 +94,24 @@ async fn read_token(call: &Call, text: &str) -> Result<String, Failure> {
     })?)
 }
 
-/// The names of the buckets that the key may see, in order: those that it is limited to, or all.
-async fn names_for(call: &Call, signer: &AccessKey) -> Result<Vec<BucketName>, Failure> {
+/// The names with `prefix` and after `after`: of the buckets that the key is limited to, or else of all.
+fn names_for<'a>(
+    call: &'a Call,
+    signer: &AccessKey,
+    prefix: &str,
+    after: Option<&str>,
+) -> BucketNames<'a> {
     let Some(named) = &signer.buckets else {
-        return Ok(call.gateway.catalog().bucket_names().await?);
+        return call.gateway.catalog().bucket_names(prefix, after);
     };
     let mut names: Vec<BucketName> = named
         .iter()
+        .filter(|name| name.starts_with(prefix) && Some(name.as_str()) > after)
         .filter_map(|name| BucketName::parse(name).ok())
         .collect();
     names.sort_by(|a, b| a.as_str().cmp(b.as_str()));
     names.dedup();
-    Ok(names)
+    stream::iter(names).map(Ok).boxed()
 }
 
 fn listed(bucket: &Bucket, is_paged: bool) -> ListedBucket {

@@ -186,6 +186,24 @@ fn two_nodes_that_are_gone_leave_partitions_without_a_quorum() {
 }
 
 #[test]
+fn what_is_short_is_counted_again_when_other_nodes_are_gone() {
+    let mut watch = Watch::new();
+    watch.look(&[]);
+    for gone in [&[2][..], &[2, 3], &[3], &[]] {
+        let is_short = |row: &&Row| {
+            let mut disks = row
+                .holders()
+                .map(|it| watch.layout.disks[usize::from(it.disk)].id);
+            disks.any(|disk| gone.iter().any(|number| disk_id(*number) == disk))
+        };
+        let short = u32::try_from(watch.layout.rows.iter().filter(is_short).count()).unwrap();
+        for _ in 0..2 {
+            assert_eq!(watch.look(gone).replication.partitions_short, short);
+        }
+    }
+}
+
+#[test]
 fn disks_that_are_closed_absent_or_have_lost_a_partition_hold_no_copy() {
     let held = held_by(&layout(), 2);
     let short = |change: &dyn Fn(&mut SyncStatusReply)| {
