@@ -51,11 +51,11 @@ class Ringfort(Server):
     """Three nodes and a gateway."""
 
     is_peer = False
-    cluster = None
+    cluster = settings = None
 
     def start(self):
         os.environ["RINGFORT_BIN"] = self.target
-        self.cluster = Cluster(gateways=1).start()
+        self.cluster = Cluster(gateways=1, settings=self.settings).start()
         self.endpoint, self.keys = self.cluster.endpoints[0], self.cluster.keys
         self.processes, self.nodes = self.cluster.processes, self.cluster.nodes
 
@@ -71,6 +71,12 @@ class Ringfort(Server):
             self.cluster.stop()
 
 
+class Unencrypted(Ringfort):
+    """Ringfort with --unencrypted-chunks."""
+
+    settings = {"RINGFORT_UNENCRYPTED_CHUNKS": "true"}
+
+
 class Peer(Server):
     keys = Keys("compare", "compare-secret")
 
@@ -80,7 +86,9 @@ class Peer(Server):
 
     def spawn(self, name, *args, **variables):
         (self.folder / name).mkdir()
-        process = ManagedProcess(name, [self.target, *args], self.folder / f"{name}.log", env={**os.environ, **variables})
+        # SeaweedFS writes its logs to TMPDIR.
+        env = {**os.environ, "TMPDIR": str(self.folder), **variables}
+        process = ManagedProcess(name, [self.target, *args], self.folder / f"{name}.log", env=env)
         self.processes.append(process)
         process.start()
         return process

@@ -195,7 +195,7 @@ impl Worker {
         let end = scenario.keys.min(first + KEYS_PER_PAGE);
         if !keys.eq((first..end).map(|number| scenario.key(number).into_bytes())) {
             return Err(format!(
-                "LIST from key {first}: not the keys that were prepared"
+                "LIST from key {first}: not the keys that were prepared; has an earlier run left more keys in the bucket?"
             ));
         }
         if end < scenario.keys {

@@ -1,6 +1,7 @@
-"""bench/compare runs, and reports what it measured. No figure is judged."""
+"""bench/compare runs, reports what it measured, and cleans up. No figure is judged."""
 
 import os
+import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -8,19 +9,47 @@ from pathlib import Path
 import pytest
 
 COMPARE = Path(__file__).resolve().parents[2] / "bench" / "compare"
+BINARY = Path(os.environ.get("RINGFORT_BIN", "ringfort"))
+
+
+def command(*more):
+    load = BINARY.with_name("ringfort-bench")
+    if not load.exists():
+        pytest.skip("ringfort-bench is not beside the binary")
+    return [sys.executable, COMPARE, "--load", load, "--rounds", "1", "--seconds", "1", "--idle-seconds", "1", "--keys", "200", *more]
 
 
 def test_every_kind_of_request_succeeds_with_a_node_down():
-    binary = Path(os.environ.get("RINGFORT_BIN", "ringfort"))
-    load = binary.with_name("ringfort-bench")
-    if not load.exists():
-        pytest.skip("ringfort-bench is not beside the binary")
     cases = ["put-1m", "list-10k", "delete-100", "mixed-64k"]
-    argv = [sys.executable, COMPARE, "--ringfort", binary, "--load", load, "--fault", "node-down", "--case", *cases]
-    argv += ["--rounds", "1", "--seconds", "1", "--idle-seconds", "1", "--keys", "200"]
+    argv = command("--ringfort", BINARY, "--fault", "node-down", "--case", *cases[:2], "--case", *cases[2:])
     done = subprocess.run(argv, capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
     rows = {cells[0]: cells for cells in (line[2:].split(" | ") for line in done.stdout.splitlines())}
     for case in cases:
         rate, cpu_ms = (float(rows[case][column].replace(",", "")) for column in (2, 5))
         assert rate > 0 and cpu_ms > 0, rows[case]
+
+
+def test_a_terminated_run_leaves_nothing_behind(tmp_path):
+    argv = command("--unencrypted", BINARY, "--case", "head", "--seconds", "60")
+    env = {**os.environ, "TMPDIR": str(tmp_path)}
+    with subprocess.Popen(argv, stdout=subprocess.PIPE, text=True, env=env) as run:
+        assert any(line.startswith("| Case") for line in run.stdout)
+        assert list(tmp_path.iterdir())
+        run.terminate()
+        assert run.wait() == 128 + signal.SIGTERM
+    assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.parametrize(
+    "arguments, said",
+    [
+        (["--ringfort", "/bin/true"], "check that it is the right program"),
+        (["--minio", "/bin/true"], "check that it is the right program"),
+        (["--endpoint", "127.0.0.1:1"], "must begin with http://"),
+        (["--ringfort", "/bin/true", "--idle-seconds", "0"], "--idle-seconds: must be at least 1"),
+    ],
+)
+def test_a_mistake_gets_a_sentence(arguments, said):
+    done = subprocess.run(command(*arguments), capture_output=True, text=True)
+    assert done.returncode != 0 and said in done.stderr and "Traceback" not in done.stderr
