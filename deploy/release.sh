@@ -72,6 +72,8 @@ build() {
     export "CARGO_TARGET_${upper^^}_RUSTFLAGS=-C target-feature=+crt-static $same"
     export "CFLAGS_$upper=-ffile-prefix-map=${CARGO_HOME:-$HOME/.cargo}=/cargo -ffile-prefix-map=$target=/target"
     export CARGO_PROFILE_RELEASE_STRIP=debuginfo
+    # Saves about a tenth of the CPU time of small requests. It doubles the build time, so `cargo build --release` goes without.
+    export CARGO_PROFILE_RELEASE_LTO=fat CARGO_PROFILE_RELEASE_CODEGEN_UNITS=1
     cargo rustc --release --locked --target $triple -p ringfort-cli --bin ringfort -- -C link-arg=deploy/packages/resolver.c
   )
   built=$target/$triple/release/ringfort
