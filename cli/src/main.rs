@@ -147,6 +147,7 @@ fn run(command: Command) -> Result<ExitCode, Failure> {
         .enable_all()
         .build()
         .map_err(|error| Failure::failed(format!("the runtime cannot start: {error}")))?;
+    runtime.spawn(ringfort_wire::buffers::free_unused());
     let ended = runtime.block_on(async {
         match command {
             Command::Server(args) => Box::pin(server::run(args)).await,

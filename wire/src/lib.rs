@@ -3,6 +3,7 @@
 pub mod access_list;
 pub mod authority;
 pub mod blocking;
+pub mod buffers;
 pub mod catalog;
 pub mod client;
 pub mod crc;

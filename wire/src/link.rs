@@ -7,6 +7,7 @@ mod pulse;
 
 pub use pulse::Pulse;
 
+use crate::buffers::Buffer;
 use crate::environment::{OsClock, WallClock as _};
 use crate::frame::{Frame, FrameError, FrameType, HEADER_BYTES, Header, Label, Sums};
 use crate::hello::CurrentEra;
@@ -116,18 +117,11 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// The next header. To be followed by [`Self::data`]. Not cancel-safe: cancelling it ends the connection.
     pub(crate) async fn header(&mut self) -> Result<Header, LinkError> {
         let mut bytes = [0; HEADER_BYTES];
-        let mut have = 0;
-        while have < HEADER_BYTES {
-            let read = within(self.silence_max, self.stream.read(&mut bytes[have..]));
-            match read.await {
-                Err(_) => return Err(LinkError::Silent(self.silence_max)),
-                Ok(Ok(0)) if have == 0 => return Err(LinkError::Closed),
-                Ok(Ok(0)) => return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
-                Ok(Ok(count)) => have += count,
-                Ok(Err(error)) => return Err(error.into()),
-            }
+        match self.fill(&mut bytes).await? {
+            0 => Err(LinkError::Closed),
+            HEADER_BYTES => Ok(Header::decode(&bytes)?),
+            _ => Err(cut_short()),
         }
-        Ok(Header::decode(&bytes)?)
     }
 
     /// Body and payload, checked. Not cancel-safe: cancelling it ends the connection.
@@ -142,19 +136,29 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         let Ok(want) = usize::try_from(len) else {
             return Err(FrameError::PayloadTooLong(len).into());
         };
-        let mut bytes = BytesMut::with_capacity(want);
-        while bytes.len() < want {
-            let left = u64::from(len).saturating_sub(u64::try_from(bytes.len()).unwrap_or(0));
-            let mut rest = (&mut self.stream).take(left);
-            match within(self.silence_max, rest.read_buf(&mut bytes)).await {
-                Err(_) => return Err(LinkError::Silent(self.silence_max)),
-                Ok(Ok(0)) => return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
-                Ok(Ok(_)) => {}
-                Ok(Err(error)) => return Err(error.into()),
-            }
+        let mut bytes = Buffer::to_overwrite(want);
+        if self.fill(&mut bytes).await? < want {
+            return Err(cut_short());
         }
         Ok(bytes.freeze())
     }
+
+    /// Reads until `bytes` is full or the stream ends. Returns how much it has read.
+    async fn fill(&mut self, bytes: &mut [u8]) -> Result<usize, LinkError> {
+        let mut have = 0;
+        while have < bytes.len() {
+            let read = within(self.silence_max, self.stream.read(&mut bytes[have..])).await;
+            match read.map_err(|_| LinkError::Silent(self.silence_max))?? {
+                0 => break,
+                count => have += count,
+            }
+        }
+        Ok(have)
+    }
+}
+
+fn cut_short() -> LinkError {
+    io::Error::from(io::ErrorKind::UnexpectedEof).into()
 }
 
 /// A frame to send.

@@ -3,6 +3,7 @@
 //! The kernel spends more time on allocating, filling and writing back pages than on anything else in a large write. Only whole
 //! pages go directly. The partial pages at both ends go through the cache, so no page is ever written both ways at once.
 
+use ringfort_wire::buffers::Buffer;
 use rustix::fs::{Mode, OFlags};
 use std::fs::File;
 use std::io::{self, IoSlice};
@@ -47,14 +48,15 @@ impl DirectFile {
             return cached(offset, parts);
         }
         cached(offset, &cut(parts, 0..pages.start))?;
-        let mut buffer: Vec<u8> = Vec::with_capacity(pages.len().min(PIECE_BYTES) + PAGE_BYTES);
+        let mut buffer = Buffer::to_overwrite(pages.len().min(PIECE_BYTES) + PAGE_BYTES);
         let padding = buffer.as_ptr().addr().wrapping_neg() % PAGE_BYTES;
         for start in pages.clone().step_by(PIECE_BYTES) {
-            buffer.resize(padding, 0);
+            let mut end = padding;
             for part in cut(parts, start..pages.end.min(start + PIECE_BYTES)) {
-                buffer.extend_from_slice(&part);
+                buffer[end..][..part.len()].copy_from_slice(&part);
+                end += part.len();
             }
-            let (piece, at) = (&buffer[padding..], offset + start as u64);
+            let (piece, at) = (&buffer[padding..end], offset + start as u64);
             match self.0.write_all_at(piece, at) {
                 // Some file systems accept the flag, but need a larger alignment.
                 Err(error) if error.kind() == io::ErrorKind::InvalidInput => {

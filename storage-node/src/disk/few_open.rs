@@ -126,10 +126,6 @@ impl DiskFile for SeldomOpen {
         self.file()?.read_exact_at(offset, into)
     }
 
-    fn read_at_to_end(&self, offset: u64, len: usize, to: &mut Vec<u8>) -> io::Result<()> {
-        self.file()?.read_at_to_end(offset, len, to)
-    }
-
     fn read_cached_at(&self, offset: u64, into: &mut [u8]) -> bool {
         // Both opening the file and taking the lock could mean waiting for the disk.
         let open = self.slot.try_lock().and_then(|mut slot| {

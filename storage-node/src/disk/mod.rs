@@ -71,16 +71,6 @@ pub trait DiskFile: Send + Sync + Debug {
     /// `UnexpectedEof` if the file is too short, or any other system error.
     fn read_exact_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()>;
 
-    /// Appends `len` bytes from `offset` to `to`. After an error, the appended bytes are meaningless.
-    ///
-    /// # Errors
-    /// As [`Self::read_exact_at`].
-    fn read_at_to_end(&self, offset: u64, len: usize, to: &mut Vec<u8>) -> io::Result<()> {
-        let start = to.len();
-        to.resize(start + len, 0);
-        self.read_exact_at(offset, &mut to[start..])
-    }
-
     /// Fills the buffer from `offset` if that is possible without waiting for the disk, and returns whether it did. Errors are
     /// left to [`Self::read_exact_at`].
     fn read_cached_at(&self, _offset: u64, _into: &mut [u8]) -> bool {

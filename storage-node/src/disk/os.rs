@@ -12,9 +12,8 @@
 
 use crate::disk::direct::DirectFile;
 use crate::disk::{Disk, DiskFile};
-use rustix::buffer::spare_capacity;
 use rustix::fs::{FallocateFlags, FlockOperation, fallocate, fdatasync, flock, fstatvfs, fsync};
-use rustix::io::{Errno, ReadWriteFlags, pread, preadv2};
+use rustix::io::{ReadWriteFlags, preadv2};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice, IoSliceMut};
@@ -193,21 +192,6 @@ impl DiskFile for OsFile {
         self.file.read_exact_at(into, offset)
     }
 
-    fn read_at_to_end(&self, offset: u64, len: usize, to: &mut Vec<u8>) -> io::Result<()> {
-        let start = to.len();
-        to.reserve_exact(len);
-        while to.len() < start + len {
-            let at = offset + (to.len() - start) as u64;
-            match pread(&self.file, spare_capacity(to), at) {
-                Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-                Ok(_) | Err(Errno::INTR) => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
-        to.truncate(start + len);
-        Ok(())
-    }
-
     fn read_cached_at(&self, offset: u64, into: &mut [u8]) -> bool {
         let len = into.len();
         let mut parts = [IoSliceMut::new(into)];
@@ -313,10 +297,7 @@ mod tests {
             .read_exact_at(100, &mut back)
             .unwrap();
         assert_eq!(back, bytes);
-        let mut appended = b"before".to_vec();
-        file.read_at_to_end(101, 3000, &mut appended).unwrap();
-        assert_eq!(appended, [&b"before"[..], &bytes[1..3001]].concat());
-        let behind_the_end = file.read_at_to_end(4000, 3000, &mut Vec::new());
+        let behind_the_end = file.read_exact_at(4000, &mut [0; 3000]);
         assert_eq!(
             behind_the_end.unwrap_err().kind(),
             io::ErrorKind::UnexpectedEof

@@ -7,6 +7,7 @@ use super::record_format::{
 use crate::disk::DiskFile;
 use crate::engine::types::EngineError;
 use bytes::Bytes;
+use ringfort_wire::buffers::Buffer;
 use std::ops::Range;
 
 /// A record up to this length is read in one call.
@@ -86,24 +87,25 @@ pub(crate) fn read_payload(
     let bytes_from = frames.start * FRAME_LEN;
     let bytes_to = (frames.end * FRAME_LEN).min(payload_len);
     let at = location.position.offset;
-    let fail = |error: std::io::Error| io_error(what, location, &error);
+    let read = |offset, len| {
+        let mut bytes = Buffer::to_overwrite(len);
+        match file.read_exact_at(offset, &mut bytes) {
+            Ok(()) => Ok(bytes.freeze()),
+            Err(error) => Err(io_error(what, location, &error)),
+        }
+    };
 
     // One read if the record is small or the range starts in its first frame; otherwise read head and frames separately.
     let (front, payload) = if bytes_from == 0 || front_len + bytes_to <= ONE_READ_LEN {
-        let mut all = Vec::new();
-        file.read_at_to_end(at, front_len + bytes_to, &mut all)
-            .map_err(fail)?;
-        let mut front = Bytes::from(all);
+        let mut front = read(at, front_len + bytes_to)?;
         let payload = front.split_off(front_len).slice(bytes_from..);
         (front, payload)
     } else {
-        let mut front = vec![0; front_len];
-        file.read_exact_at(at, &mut front).map_err(fail)?;
-        let mut payload = Vec::new();
         let payload_at = at + (front_len + bytes_from) as u64;
-        file.read_at_to_end(payload_at, bytes_to - bytes_from, &mut payload)
-            .map_err(fail)?;
-        (Bytes::from(front), Bytes::from(payload))
+        (
+            read(at, front_len)?,
+            read(payload_at, bytes_to - bytes_from)?,
+        )
     };
     if !is_intact(salt, location, &front, frames.start, &payload) {
         return Err(corrupt(what, location));
@@ -121,11 +123,11 @@ pub(crate) fn read_cached(
 ) -> Option<Bytes> {
     let front_len = HEAD_LEN + to_usize(location.meta_len);
     let len = front_len + to_usize(location.payload_len);
-    let mut record = (len <= ONE_READ_LEN).then(|| vec![0; len])?;
+    let mut record = (len <= ONE_READ_LEN).then(|| Buffer::to_overwrite(len))?;
     let is_read = file.read_cached_at(location.position.offset, &mut record);
     let (front, payload) = record.split_at(front_len);
     (is_read && is_intact(salt, location, front, 0, payload))
-        .then(|| Bytes::from(record).slice(front_len + to_usize(from)..))
+        .then(|| record.freeze().slice(front_len + to_usize(from)..))
 }
 
 /// Whether a record's front, and its frames from number `first` on, match their checksums.

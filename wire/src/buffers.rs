@@ -1,0 +1,188 @@
+//! Large buffers that are reused as they are.
+//!
+//! Decrypting or reading into a buffer needs initialised memory, and a new buffer costs a pass of zeros and often a page fault
+//! for each page. So the process keeps a few used ones, as its allocator keeps free pages.
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use std::collections::VecDeque;
+use std::ops::{Deref, DerefMut};
+use std::time::Duration;
+
+/// Shorter buffers are left to the allocator.
+const REUSED_FROM_BYTES: usize = 32 << 10;
+/// The most memory in spare buffers.
+const SPARE_BYTES_MAX: usize = 24 << 20;
+/// Lets a chunk and its record's head fit the same size of buffer as the chunk alone.
+const SLACK_BYTES: usize = 8 << 10;
+const TRIM_EVERY: Duration = Duration::from_secs(2);
+
+static SPARES: Mutex<Spares> = Mutex::new(Spares::new());
+
+/// Memory that may hold the bytes of an earlier use. Overwrite every byte that you pass on.
+#[derive(Default)]
+pub struct Buffer {
+    memory: Vec<u8>,
+    len: usize,
+}
+
+impl Buffer {
+    /// A buffer of `len` bytes with arbitrary contents.
+    #[must_use]
+    pub fn to_overwrite(len: usize) -> Self {
+        let memory = if len < REUSED_FROM_BYTES {
+            vec![0; len]
+        } else {
+            let size = size_for(len);
+            let spare = SPARES.lock().take(size);
+            spare.unwrap_or_else(|| vec![0; size])
+        };
+        Self { memory, len }
+    }
+
+    /// Shares the contents. The memory is reused when the last clone is gone.
+    #[must_use]
+    pub fn freeze(mut self) -> Bytes {
+        if self.len < REUSED_FROM_BYTES {
+            return std::mem::take(&mut self.memory).into();
+        }
+        Bytes::from_owner(self)
+    }
+}
+
+impl Drop for Buffer {
+    fn drop(&mut self) {
+        if self.len >= REUSED_FROM_BYTES {
+            let surplus = SPARES.lock().put(std::mem::take(&mut self.memory));
+            // Freed without the lock, because that may take a system call.
+            drop(surplus);
+        }
+    }
+}
+
+impl Deref for Buffer {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        &self.memory[..self.len]
+    }
+}
+
+impl DerefMut for Buffer {
+    fn deref_mut(&mut self) -> &mut [u8] {
+        &mut self.memory[..self.len]
+    }
+}
+
+impl AsRef<[u8]> for Buffer {
+    fn as_ref(&self) -> &[u8] {
+        self
+    }
+}
+
+/// Frees spare buffers that have been unused for a few seconds. Never returns; a process runs it once.
+pub async fn free_unused() {
+    loop {
+        tokio::time::sleep(TRIM_EVERY).await;
+        let unused = SPARES.lock().trim();
+        drop(unused);
+    }
+}
+
+/// Rounds up to one of four sizes per doubling, so that similar lengths share buffers and waste at most a quarter.
+fn size_for(len: usize) -> usize {
+    let main = len - SLACK_BYTES;
+    main.next_multiple_of(main.next_power_of_two() / 8) + SLACK_BYTES
+}
+
+/// Unused buffers, oldest first.
+struct Spares {
+    buffers: VecDeque<Vec<u8>>,
+    bytes: usize,
+    /// How many of them have not been used since the last trim.
+    idle: usize,
+}
+
+impl Spares {
+    const fn new() -> Self {
+        Self {
+            buffers: VecDeque::new(),
+            bytes: 0,
+            idle: 0,
+        }
+    }
+
+    /// The newest buffer of a size: it is the most likely to be in the processor's cache.
+    fn take(&mut self, size: usize) -> Option<Vec<u8>> {
+        let at = self.buffers.iter().rposition(|it| it.len() == size)?;
+        self.remove(at)
+    }
+
+    /// Keeps a buffer, and returns those that have to make room.
+    fn put(&mut self, buffer: Vec<u8>) -> Vec<Vec<u8>> {
+        self.bytes += buffer.len();
+        self.buffers.push_back(buffer);
+        std::iter::from_fn(|| (self.bytes > SPARE_BYTES_MAX).then(|| self.remove(0))?).collect()
+    }
+
+    /// Returns the buffers that have not been used since the last trim.
+    fn trim(&mut self) -> Vec<Vec<u8>> {
+        let unused = (0..self.idle).filter_map(|_| self.remove(0)).collect();
+        self.idle = self.buffers.len();
+        unused
+    }
+
+    fn remove(&mut self, at: usize) -> Option<Vec<u8>> {
+        let buffer = self.buffers.remove(at)?;
+        self.bytes -= buffer.len();
+        self.idle -= usize::from(at < self.idle);
+        Some(buffer)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_fit_and_waste_at_most_a_quarter() {
+        for len in (REUSED_FROM_BYTES..17 << 20).step_by(1021) {
+            assert!((len..=len + len / 4).contains(&size_for(len)), "{len}");
+        }
+        assert_eq!(size_for(4 << 20), size_for((4 << 20) + 4096));
+    }
+
+    #[test]
+    fn shared_contents_stay_while_other_buffers_come_and_go() {
+        for len in [0, 1, REUSED_FROM_BYTES - 1, REUSED_FROM_BYTES, 100_001] {
+            let mut buffer = Buffer::to_overwrite(len);
+            buffer.fill(1);
+            let shared = buffer.freeze().slice(..);
+            Buffer::to_overwrite(len).fill(2);
+            assert!(shared == vec![1; len], "{len}");
+        }
+    }
+
+    #[test]
+    fn the_newest_spare_is_reused_and_the_oldest_makes_room() {
+        let (mut spares, half) = (Spares::new(), SPARE_BYTES_MAX / 2);
+        assert!(spares.put(vec![1; half]).is_empty());
+        assert!(spares.put(vec![2; half]).is_empty());
+        assert!(spares.put(vec![3; half]) == [vec![1; half]]);
+        assert!(spares.take(half - 1).is_none());
+        assert_eq!(spares.take(half).unwrap()[0], 3);
+    }
+
+    #[test]
+    fn a_trim_frees_only_what_was_unused_since_the_last() {
+        let mut spares = Spares::new();
+        spares.put(vec![1]);
+        spares.put(vec![2, 2]);
+        assert!(spares.trim().is_empty());
+        let used = spares.take(1).unwrap();
+        spares.put(used);
+        assert_eq!(spares.trim(), [[2, 2]]);
+        assert_eq!(spares.trim(), [[1]]);
+        assert_eq!(spares.bytes, 0);
+    }
+}
