@@ -19,8 +19,7 @@ use crate::identity::{Identity, Name};
 use crate::link::Liveness;
 use crate::message::{Request, Response, Role};
 use crate::metrics;
-use crate::socket::{BATCH_BYTES, ReadAhead};
-use crate::tls::{self, TlsError};
+use crate::tls::{self, TlsError, TlsStream};
 use crate::transport::{BoxFuture, Done, Lane, Outcome, Transport};
 use connection::{Answer, Connection, ConnectionOptions, node_of};
 use parking_lot::RwLock;
@@ -35,8 +34,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout, timeout_at};
-use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
 
 /// How the client behaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -386,9 +383,7 @@ impl Dialler {
             .meant
             .as_ref()
             .map_or_else(tls::any_node, Name::server_name);
-        let stream = connect(&self.address, server_name, Arc::clone(&self.tls)).await?;
-        let name = tls::peer_name(stream.get_ref().1.peer_certificates())
-            .map_err(|error| broken(&error.to_string()))?;
+        let (stream, name) = connect(&self.address, server_name, Arc::clone(&self.tls)).await?;
         let node = node_of(name)?;
         let connection =
             Connection::open(stream, name.as_ref(), &self.sender, self.options.clone()).await?;
@@ -396,20 +391,16 @@ impl Dialler {
     }
 }
 
-/// A TLS connection to an address.
+/// A TLS connection to an address, and the name that the other end has proved.
 pub(crate) async fn connect(
     address: &str,
     server_name: ServerName<'static>,
     tls: Arc<ClientConfig>,
-) -> Result<TlsStream<ReadAhead>, CallError> {
+) -> Result<(TlsStream, Option<Name>), CallError> {
     let failed = |error: std::io::Error| broken(&format!("{address}: {error}"));
     let socket = TcpStream::connect(address).await.map_err(failed)?;
     socket.set_nodelay(true).map_err(failed)?;
-    let connector = TlsConnector::from(tls);
-    let connecting = connector.connect_with(server_name, ReadAhead::new(socket), |tls| {
-        tls.set_buffer_limit(Some(BATCH_BYTES))
-    });
-    connecting.await.map_err(failed)
+    tls::connect(socket, tls, server_name).await.map_err(failed)
 }
 
 #[cfg(test)]

@@ -278,7 +278,7 @@ async fn ask_as_stranger(
         lane: Lane::Metadata.number(),
         extensions: Release::own().to_extensions(),
     };
-    let mut stream = connect(address, tls::any_node(), tls).await?;
+    let (mut stream, _) = connect(address, tls::any_node(), tls).await?;
     say_hello(&mut stream, &hello, &era, liveness.stall_max).await?;
     let (read, mut write) = tokio::io::split(stream);
     // A stranger gets no heartbeats: the authority may take its time, up to the deadline.

@@ -18,11 +18,12 @@ use crate::link::{FrameReader, LinkError, write_one};
 use crate::message;
 use crate::metrics;
 use crate::release::Release;
-use crate::socket::{BATCH_BYTES, Encrypted as _, ReadAhead, Stream};
+use crate::socket::{Encrypted as _, Stream};
 use crate::tls::{self, TlsError};
 use crate::transport::{ConnectedMember, Service};
 use bytes::Bytes;
 use limits::Limits;
+use rustls::ServerConfig;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadHalf, WriteHalf};
@@ -30,7 +31,6 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
-use tokio_rustls::TlsAcceptor;
 
 /// The maximum size of a hello.
 const HELLO_MAX_BYTES: u32 = 4 * 1024;
@@ -40,6 +40,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// What all connections share.
 struct Shared {
     name: Name,
+    tls: Arc<ServerConfig>,
     service: Arc<dyn Service>,
     options: ServerOptions,
     limits: Limits,
@@ -61,10 +62,10 @@ pub async fn serve(
     options: ServerOptions,
     shutdown: watch::Receiver<bool>,
 ) -> Result<(), TlsError> {
-    let acceptor = TlsAcceptor::from(tls::server_config(identity)?);
     let mut stop = shutdown.clone();
     let shared = Arc::new(Shared {
         name: *identity.name(),
+        tls: tls::server_config(identity)?,
         service,
         options,
         limits: Limits::new(&options),
@@ -73,7 +74,7 @@ pub async fn serve(
         shutdown,
     });
     let mut connections = JoinSet::new();
-    let accepting = accept(&listener, &acceptor, &shared, &mut connections);
+    let accepting = accept(&listener, &shared, &mut connections);
     tokio::select! {
         () = stopped(&mut stop) => {}
         () = accepting => {}
@@ -84,12 +85,7 @@ pub async fn serve(
     Ok(())
 }
 
-async fn accept(
-    listener: &TcpListener,
-    acceptor: &TlsAcceptor,
-    shared: &Arc<Shared>,
-    connections: &mut JoinSet<()>,
-) {
+async fn accept(listener: &TcpListener, shared: &Arc<Shared>, connections: &mut JoinSet<()>) {
     loop {
         while connections.try_join_next().is_some() {}
         // Take both permits before accepting, so that excess connections wait in the kernel's backlog.
@@ -97,9 +93,8 @@ async fn accept(
         match listener.accept().await {
             Ok((socket, _)) => {
                 let shared = Arc::clone(shared);
-                let acceptor = acceptor.clone();
                 connections.spawn(async move {
-                    connection(socket, acceptor, &shared, unproved).await;
+                    connection(socket, &shared, unproved).await;
                     drop(open);
                 });
             }
@@ -144,17 +139,9 @@ struct Greeted {
     write: WriteHalf<Stream>,
 }
 
-async fn connection(
-    socket: TcpStream,
-    acceptor: TlsAcceptor,
-    shared: &Arc<Shared>,
-    unproved: OwnedSemaphorePermit,
-) {
+async fn connection(socket: TcpStream, shared: &Arc<Shared>, unproved: OwnedSemaphorePermit) {
     let mut stop = shared.shutdown.clone();
-    let greeting = timeout(
-        shared.options.handshake_max,
-        greet(socket, acceptor, shared),
-    );
+    let greeting = timeout(shared.options.handshake_max, greet(socket, shared));
     let greeted = tokio::select! {
         greeted = greeting => greeted,
         () = stopped(&mut stop) => return,
@@ -200,19 +187,10 @@ async fn connection(
 }
 
 /// The handshake, the hello, and the answer to it. Cancelling drops the socket.
-async fn greet(
-    socket: TcpStream,
-    acceptor: TlsAcceptor,
-    shared: &Shared,
-) -> Result<Greeted, LinkError> {
+async fn greet(socket: TcpStream, shared: &Shared) -> Result<Greeted, LinkError> {
     socket.set_nodelay(true)?;
     let address = socket.peer_addr()?.ip().to_string();
-    let accepting = acceptor.accept_with(ReadAhead::new(socket), |tls| {
-        tls.set_buffer_limit(Some(BATCH_BYTES))
-    });
-    let mut stream = accepting.await?;
-    let certified = tls::peer_name(stream.get_ref().1.peer_certificates())
-        .map_err(|error| LinkError::Protocol(error.to_string()))?;
+    let (mut stream, certified) = tls::accept(socket, Arc::clone(&shared.tls)).await?;
     let liveness = shared.options.liveness;
     let mut greeting = FrameReader::unbuffered(&mut stream, liveness.silence_max);
     let judged = read_hello(&mut greeting).await?.and_then(|hello| {

@@ -2,6 +2,13 @@
 //!
 //! No process-wide default is read or set. No session is resumed: each handshake authenticates both ends again.
 
+mod handshake;
+mod record;
+mod stream;
+
+pub(crate) use handshake::{accept, connect};
+pub(crate) use stream::TlsStream;
+
 use crate::authority::fingerprint;
 use crate::identity::{Identity, Name};
 use crate::message::Role;
@@ -86,6 +93,7 @@ pub(crate) fn server_config(identity: &Identity) -> Result<Arc<ServerConfig>, Tl
         .with_single_cert(chain(identity), identity.key().der())?;
     config.alpn_protocols = vec![ALPN.to_vec()];
     config.send_tls13_tickets = 0;
+    config.enable_secret_extraction = true;
     Ok(Arc::new(config))
 }
 
@@ -129,6 +137,7 @@ fn finish(mut config: ClientConfig) -> Arc<ClientConfig> {
     config.alpn_protocols = vec![ALPN.to_vec()];
     config.resumption = Resumption::disabled();
     config.enable_sni = false;
+    config.enable_secret_extraction = true;
     Arc::new(config)
 }
 
@@ -141,9 +150,7 @@ pub(crate) fn any_node() -> ServerName<'static> {
 ///
 /// # Errors
 /// If a certificate of our own authority carries no well-formed name.
-pub(crate) fn peer_name(
-    certificates: Option<&[CertificateDer<'_>]>,
-) -> Result<Option<Name>, TlsError> {
+fn peer_name(certificates: Option<&[CertificateDer<'_>]>) -> Result<Option<Name>, TlsError> {
     certificates
         .and_then(|chain| chain.first())
         .map(|certificate| {

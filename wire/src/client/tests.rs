@@ -354,8 +354,8 @@ fn hello_of(cluster: Option<ClusterId>) -> Hello {
 
 /// A connection by hand, after its welcome.
 struct Greeted {
-    reader: FrameReader<ReadHalf<TlsStream<ReadAhead>>>,
-    write: WriteHalf<TlsStream<ReadAhead>>,
+    reader: FrameReader<ReadHalf<TlsStream>>,
+    write: WriteHalf<TlsStream>,
 }
 
 impl Greeted {
@@ -365,7 +365,7 @@ impl Greeted {
         hello: &Hello,
     ) -> Result<Self, CallError> {
         let address = served.address.to_string();
-        let mut stream = connect(&address, tls::any_node(), tls).await?;
+        let (mut stream, _) = connect(&address, tls::any_node(), tls).await?;
         let era = CurrentEra::new(Era(1));
         say_hello(&mut stream, hello, &era, LONG).await?;
         let (read, write) = tokio::io::split(stream);

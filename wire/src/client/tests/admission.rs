@@ -226,7 +226,7 @@ async fn garbage_at_the_port_does_no_harm_and_silence_is_cut() {
     let tls = tls::client_config(&identity(&authority, GATEWAY, Role::Gateway)).unwrap();
     for says_hello in [false, true] {
         let address = served.address.to_string();
-        let mut stream = connect(&address, tls::any_node(), Arc::clone(&tls))
+        let (mut stream, _) = connect(&address, tls::any_node(), Arc::clone(&tls))
             .await
             .unwrap();
         if says_hello {

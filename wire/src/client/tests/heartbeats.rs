@@ -18,7 +18,7 @@ async fn a_member_or_stranger_that_falls_silent_after_its_hello_is_cut_by_the_no
     let stranger = tls::stranger_config(authority.fingerprint()).unwrap();
     for (tls, cluster) in [(member, Some(CLUSTER)), (stranger, None)] {
         let address = served.address.to_string();
-        let mut stream = connect(&address, tls::any_node(), tls).await.unwrap();
+        let (mut stream, _) = connect(&address, tls::any_node(), tls).await.unwrap();
         let era = CurrentEra::new(Era(1));
         say_hello(&mut stream, &hello_of(cluster), &era, LONG)
             .await
