@@ -25,7 +25,8 @@ pub(super) type Answer<R> = (Replica, Result<(R, Bytes), CallError>);
 
 /// The pending answers to a request.
 pub(super) struct Answers<R> {
-    receiver: mpsc::UnboundedReceiver<Answer<R>>,
+    /// Boxed, because the channel allocates room for 32 answers at once.
+    receiver: mpsc::UnboundedReceiver<Box<Answer<R>>>,
     /// The tasks of calls that carry chunks. Other calls have none.
     transfers: Vec<AbortHandle>,
     /// Calls whose answers have not been taken.
@@ -45,7 +46,7 @@ struct Reserve {
 type AskReserve = dyn FnOnce(&[Replica]) -> usize + Send + Sync;
 
 impl<R> Answers<R> {
-    fn new(receiver: mpsc::UnboundedReceiver<Answer<R>>, awaited: usize) -> Self {
+    fn new(receiver: mpsc::UnboundedReceiver<Box<Answer<R>>>, awaited: usize) -> Self {
         Self {
             receiver,
             transfers: Vec::new(),
@@ -62,13 +63,20 @@ impl<R> Answers<R> {
             && self.awaited > 0
             && let Ok(answer) = timeout_at(reserve.due, self.receiver.recv()).await
         {
-            reserve.heard.extend(answer.iter().map(|(from, _)| *from));
-            return answer.inspect(|_| self.awaited -= 1);
+            reserve
+                .heard
+                .extend(answer.as_deref().map(|(from, _)| *from));
+            return answer.map(|answer| self.taken(*answer));
         }
         if let Some(reserve) = self.reserve.take() {
             self.awaited += (reserve.ask)(&reserve.heard);
         }
-        self.receiver.recv().await.inspect(|_| self.awaited -= 1)
+        self.receiver.recv().await.map(|answer| self.taken(*answer))
+    }
+
+    fn taken(&mut self, answer: Answer<R>) -> Answer<R> {
+        self.awaited -= 1;
+        answer
     }
 
     /// Asks nobody else from now on. Returns how many answers are still to come.
@@ -79,7 +87,10 @@ impl<R> Answers<R> {
 
     /// An answer that has already arrived.
     pub(super) fn ready(&mut self) -> Option<Answer<R>> {
-        self.receiver.try_recv().ok().inspect(|_| self.awaited -= 1)
+        self.receiver
+            .try_recv()
+            .ok()
+            .map(|answer| self.taken(*answer))
     }
 
     /// Cancels the transfers of chunks that are still in progress. Neither the caller nor the watcher sees their answers.
@@ -96,7 +107,7 @@ impl<R> Answers<R> {
     pub(super) fn of(answers: impl IntoIterator<Item = Answer<R>>) -> Self {
         let (sender, receiver) = mpsc::unbounded_channel();
         for answer in answers {
-            let _ = sender.send(answer);
+            let _ = sender.send(Box::new(answer));
         }
         let awaited = receiver.len();
         Self::new(receiver, awaited)
@@ -256,7 +267,7 @@ impl Coordinator {
         targets: &[(Replica, NodeId)],
         mut request: impl FnMut(Replica) -> (C, Bytes),
         watch: impl Fn(Replica, &Result<(C::Reply, Bytes), CallError>) + Clone + Send + 'static,
-        answers: &mpsc::UnboundedSender<Answer<C::Reply>>,
+        answers: &mpsc::UnboundedSender<Box<Answer<C::Reply>>>,
     ) -> Vec<AbortHandle> {
         let mut transfers = Vec::new();
         for &(replica, node) in targets {
@@ -264,7 +275,7 @@ impl Coordinator {
             let done = move |reply| {
                 watch(replica, &reply);
                 // The receiver may be gone once a majority has answered.
-                let _ = answers.send((replica, reply));
+                let _ = answers.send(Box::new((replica, reply)));
             };
             transfers.extend(self.start_call(node, lane, request(replica), done));
         }

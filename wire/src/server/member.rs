@@ -11,12 +11,12 @@ use crate::link::{FrameReader, LinkError, Outgoing, write_frames};
 use crate::message::{Request, Response, may_ask_in_any_era};
 use crate::metrics;
 use crate::release::Release;
-use crate::transport::Lane;
+use crate::transport::{BoxFuture, Lane};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use std::collections::hash_map::{Entry, HashMap};
-use std::panic::AssertUnwindSafe;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -26,6 +26,11 @@ use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout, timeout_at};
 
 type Queue = mpsc::Sender<Outgoing<Option<RequestPermit>>>;
+/// A request's name, and the service's work on it.
+type Begun = (
+    &'static str,
+    BoxFuture<Result<(Response, Payload), NodeError>>,
+);
 
 struct Connection {
     shared: Arc<Shared>,
@@ -135,12 +140,9 @@ impl Connection {
         let admitted = self.judge(&header);
         let connection = Arc::clone(self);
         let task = tokio::spawn(async move {
-            let frame = match admitted.and_then(|()| Request::decode(header.kind, &body)) {
-                Ok(request) => {
-                    connection
-                        .run(label, header.deadline_ms, request, payload)
-                        .await
-                }
+            let frame = match admitted.and_then(|()| connection.begin(header.kind, &body, payload))
+            {
+                Ok(begun) => connection.run(label, header.deadline_ms, begun).await,
                 Err(error) => Some(error_frame(label, &error)),
             };
             connection.under_way.lock().remove(&header.id);
@@ -154,25 +156,27 @@ impl Connection {
         Ok(())
     }
 
-    /// The answer's frame, or `None` if the deadline passed and nobody is waiting for it.
-    async fn run(
-        &self,
-        label: Label,
-        deadline_ms: u32,
-        request: Request,
-        payload: Payload,
-    ) -> Option<Frame> {
-        let shared = &self.shared;
-        let asked = (label.kind, request.name());
-        let started = Instant::now();
-        let limit = Duration::from_millis(deadline_ms.into()).min(shared.options.deadline_max);
-        // `handle` is called inside the future, so that its panics are caught too.
-        let handled = async move {
-            shared
+    /// Hands a request to the service. A decoded request is large, so it is kept out of the task, which is copied as it starts.
+    fn begin(&self, kind: u16, body: &[u8], payload: Payload) -> Result<Begun, NodeError> {
+        let request = Request::decode(kind, body)?;
+        let name = request.name();
+        let handle = || {
+            self.shared
                 .service
                 .handle(self.name.peer(), request, payload)
-                .await
         };
+        // A panic here is reported like one in the future.
+        let handled = catch_unwind(AssertUnwindSafe(handle))
+            .unwrap_or_else(|panic| Box::pin(async { resume_unwind(panic) }));
+        Ok((name, handled))
+    }
+
+    /// The answer's frame, or `None` if the deadline passed and nobody is waiting for it.
+    async fn run(&self, label: Label, deadline_ms: u32, (name, handled): Begun) -> Option<Frame> {
+        let shared = &self.shared;
+        let asked = (label.kind, name);
+        let started = Instant::now();
+        let limit = Duration::from_millis(deadline_ms.into()).min(shared.options.deadline_max);
         let outcome = timeout_at(started + limit, AssertUnwindSafe(handled).catch_unwind()).await;
         let took = started.elapsed();
         let (frame, outcome) = match outcome {
