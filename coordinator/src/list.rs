@@ -4,6 +4,9 @@
 //! send theirs. The page is valid only up to the lowest position that they examined. A row is what a majority agrees on; if they
 //! disagree, a read of that one row decides, and settles it. A common prefix is shown if it has a witness: a live key under it,
 //! checked the same way. If the witness is dead, the search continues after it.
+//!
+//! A listing of uploads is sparse: replicas omit the rows that mention no upload, open or ended. Such a row counts as absent, so
+//! it disagrees with any row that another replica sends.
 
 mod ask;
 mod compared;

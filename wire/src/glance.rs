@@ -10,6 +10,33 @@ const ID: usize = 16;
 /// Bytes of a chunk's hash.
 const HASH: usize = 32;
 
+/// A flag in [`crate::message::ListRequest::examine_limit`]: a listing of uploads may omit the rows that [mention
+/// none](mentions_uploads). Nodes that do not know it take it for a high limit, apply their own, and send every row.
+pub const SPARSE_LISTING: u32 = 1 << 31;
+
+/// Whether an encoded [`crate::manifest::KeyState`] has an open upload or remembers an ended one. `false` if it is malformed.
+///
+/// Ended uploads count because the end may have reached only one replica. If that replica omitted the row, it would seem to agree
+/// with one that has missed the upload altogether, and a listing would hide an upload that is still open.
+#[must_use]
+pub fn mentions_uploads(state: &[u8]) -> bool {
+    count_of_uploads(state).is_ok_and(|count| count > 0)
+}
+
+/// The number of open uploads or, if there are none, of ended ones.
+fn count_of_uploads(state: &[u8]) -> Result<u64, DecodeError> {
+    let (version, body) = state.split_first().ok_or(DecodeError::Empty)?;
+    check_version(*version)?;
+    let mut fields = Fields(body);
+    if fields.read::<bool>()? {
+        fields.skip_head()?;
+    }
+    match fields.read::<u64>()? {
+        0 => fields.read(),
+        open => Ok(open),
+    }
+}
+
 /// The object in an encoded [`crate::manifest::KeyState`], or `None` if it has none.
 ///
 /// # Errors
@@ -102,6 +129,20 @@ impl<'a> Fields<'a> {
 
     fn skip_two_texts(&mut self) -> Result<(), DecodeError> {
         self.read::<(&[u8], &[u8])>().map(drop)
+    }
+
+    /// A [`crate::manifest::ObjectHead`]. Allocates nothing, because checkpoints call it for every row.
+    fn skip_head(&mut self) -> Result<(), DecodeError> {
+        self.skip_ballot()?;
+        self.skip_owner()?;
+        let (_modified_ms, _size, _etag): (u64, u64, &[u8]) = self.read()?;
+        // Headers and metadata.
+        self.each(Self::skip_two_texts)?;
+        self.each(Self::skip_two_texts)?;
+        self.each(|it| it.checksum().map(drop))?;
+        let _part_count: u16 = self.read()?;
+        self.skip_body()?;
+        self.each(|it| it.read::<(u16, &[u8])>().map(drop))
     }
 
     fn skip_ballot(&mut self) -> Result<(), DecodeError> {

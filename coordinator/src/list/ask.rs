@@ -13,7 +13,8 @@ use ringfort_ring::level::Level;
 use ringfort_ring::quorum::QuorumRule;
 use ringfort_ring::register::acceptor::{Reason, Refusal};
 use ringfort_wire::error::CallError;
-use ringfort_wire::message::{After, ListReply, ListRequest, ShardClaim};
+use ringfort_wire::glance::SPARSE_LISTING;
+use ringfort_wire::message::{After, ListReply, ListRequest, ListWhat, ShardClaim};
 use ringfort_wire::transport::Lane;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,6 +22,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 /// The feature level at which every process can compare a listing.
 const COMPARE_LEVEL: Level = Level(1);
+/// How many [lone rows](Merged::lone_rows) of a sparse page are read one by one. If there are more, asking for all rows is cheaper.
+const LONE_ROWS_MAX: usize = 256;
 
 impl Coordinator {
     /// One request to every node, merged as far as a majority of each shard has examined.
@@ -32,11 +35,22 @@ impl Coordinator {
         wanted: usize,
     ) -> Result<(Merged, Arc<Vec<NodePage>>, Arc<ClusterView>), ReadError> {
         let mut patience = Patience::until(Instant::now() + self.inner.options.operation_timeout);
+        let mut list = request(bucket, query, after, wanted);
+        let mut is_sparse = query.what == ListWhat::Uploads;
         loop {
+            list.examine_limit = EXAMINE_LIMIT | if is_sparse { SPARSE_LISTING } else { 0 };
             let view = self.view().ok_or_else(|| {
                 ReadError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
             })?;
-            let why = match self.page(bucket, query, after, wanted, &view).await {
+            let why = match self.page(bucket, query, &list, &view).await {
+                // Most likely an older build has sent all its rows, and a newer one has not.
+                Ok((merged, pages))
+                    if is_sparse && merged.lone_rows(&pages, bucket) > LONE_ROWS_MAX =>
+                {
+                    is_sparse = false;
+                    patience.note_answers();
+                    continue;
+                }
                 Ok((merged, pages)) => return Ok((merged, Arc::new(pages), view)),
                 Err(Trouble::Refused(refusal)) if refusal.reason == Reason::Generation => {
                     return Err(ReadError::BucketChanged);
@@ -61,20 +75,19 @@ impl Coordinator {
         &self,
         bucket: BucketRef,
         query: &ListQuery,
-        after: &After,
-        wanted: usize,
+        list: &ListRequest,
         view: &Arc<ClusterView>,
     ) -> Result<(Merged, Vec<NodePage>), Trouble> {
         let shards = places_of(bucket, view);
         let of_all = async {
-            let mut pages = self.ask(bucket, query, after, wanted, &shards).await?;
+            let mut pages = self.ask(list, &shards).await?;
             let merged = merge(&mut pages, query, bucket);
             Ok((merged, pages))
         };
         if view.layout.level < COMPARE_LEVEL {
             return of_all.await;
         }
-        let mut compared = Box::pin(self.compared_page(bucket, query, after, wanted, &shards));
+        let mut compared = Box::pin(self.compared_page(bucket, query, list, &shards));
         match timeout(HEDGE, &mut compared).await {
             Ok(Some(page)) => Ok(page),
             Ok(None) => of_all.await,
@@ -88,15 +101,12 @@ impl Coordinator {
 
     async fn ask(
         &self,
-        bucket: BucketRef,
-        query: &ListQuery,
-        after: &After,
-        wanted: usize,
+        list: &ListRequest,
         shards: &[(Shard, Place)],
     ) -> Result<Vec<NodePage>, Trouble> {
         let (sender, mut answers) = tokio::sync::mpsc::unbounded_channel();
         for ((node, _), mut claims) in claims_by_disk(shards) {
-            let mut request = request(bucket, query, after, wanted, Vec::new());
+            let mut request = list.clone();
             let (coordinator, sender) = (self.clone(), sender.clone());
             tokio::spawn(async move {
                 let mut behind = None;
@@ -165,19 +175,13 @@ impl Coordinator {
     }
 }
 
-/// The list request for a disk's shards.
-pub(super) fn request(
-    bucket: BucketRef,
-    query: &ListQuery,
-    after: &After,
-    wanted: usize,
-    shards: Vec<ShardClaim>,
-) -> ListRequest {
+/// The list request, without any disk's shards yet.
+fn request(bucket: BucketRef, query: &ListQuery, after: &After, wanted: usize) -> ListRequest {
     ListRequest {
         bucket: bucket.id,
         generation: bucket.generation,
         shard_count: bucket.shard_count,
-        shards,
+        shards: Vec::new(),
         prefix: query.prefix.clone(),
         after: after.clone(),
         delimiter: query.delimiter.clone(),

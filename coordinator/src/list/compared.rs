@@ -5,7 +5,7 @@
 use super::super::view::Place;
 use super::super::{BucketRef, Coordinator, ListQuery};
 use super::EXAMINE_LIMIT;
-use super::ask::{lacking, request};
+use super::ask::lacking;
 use super::merge::{
     Candidate, Kind, Merged, Name, NodePage, UpTo, bound_behind, compare_bounds, found_in, merge,
 };
@@ -17,7 +17,8 @@ use ringfort_ring::placement;
 use ringfort_ring::register::acceptor::Refusal;
 use ringfort_wire::error::CallError;
 use ringfort_wire::message::{
-    After, Call, CompareListReply, CompareListRequest, ListEntry, ListReply, ShardClaim, Shown,
+    Call, CompareListReply, CompareListRequest, ListEntry, ListReply, ListRequest, ShardClaim,
+    Shown,
 };
 use ringfort_wire::transport::Lane;
 use std::collections::BTreeSet;
@@ -39,14 +40,15 @@ impl Coordinator {
         &self,
         bucket: BucketRef,
         query: &ListQuery,
-        after: &After,
-        wanted: usize,
+        list: &ListRequest,
         shards: &[(Shard, Place)],
     ) -> Option<(Merged, Vec<NodePage>)> {
         let plan = self.plan_listing(shards)?;
         let asked = join_all(plan.show.iter().map(|asked| async move {
-            let claims = asked.claims.clone();
-            let list = request(bucket, query, after, wanted, claims);
+            let list = ListRequest {
+                shards: asked.claims.clone(),
+                ..list.clone()
+            };
             match self.answer(asked, list).await? {
                 ListReply::Page {
                     entries,
@@ -70,10 +72,13 @@ impl Coordinator {
         let compared = join_all(plan.compare.iter().map(|asked| async move {
             let digest =
                 |claim: &ShardClaim| all.get(usize::from(claim.shard.0)).map(Shown::digest);
-            let claims = asked.claims.clone();
-            let mut list = request(bucket, query, after, usize::MAX, claims);
+            let mut list = ListRequest {
+                shards: asked.claims.clone(),
+                limit: u32::MAX,
+                ..list.clone()
+            };
             // It may hold a few more rows than were shown.
-            list.examine_limit = 2 * EXAMINE_LIMIT;
+            list.examine_limit += EXAMINE_LIMIT;
             let compare = CompareListRequest {
                 list,
                 up_to: bound.clone(),
@@ -244,7 +249,7 @@ mod tests {
     use ringfort_ring::ballot::Ballot;
     use ringfort_ring::hlc::Timestamp;
     use ringfort_wire::id::ObjectKey;
-    use ringfort_wire::message::{ListWhat, ObjectSummary};
+    use ringfort_wire::message::{After, ListWhat, ObjectSummary};
 
     const BUCKET: BucketRef = BucketRef {
         shard_count: 2,

@@ -29,6 +29,21 @@ pub(super) struct Merged {
     pub(super) up_to: UpTo,
 }
 
+impl Merged {
+    /// Counts the keys that some replicas have omitted and the others have sent with nothing to show.
+    pub(super) fn lone_rows(&self, pages: &[NodePage], bucket: BucketRef) -> usize {
+        let lone = self.names.iter().filter(|((name, _), candidate)| {
+            let Candidate::Row(rows) = candidate else {
+                return false;
+            };
+            let shard = placement::shard_of(name.as_bytes(), bucket.shard_count);
+            let asked = pages.iter().filter(|it| it.replicas.contains_key(&shard));
+            rows.len() < asked.count() && rows.iter().all(|(.., found)| found.is_none())
+        });
+        lone.count()
+    }
+}
+
 pub(super) type Name = (String, Kind);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

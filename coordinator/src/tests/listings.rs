@@ -1,7 +1,12 @@
 //! Listings of which one replica shows the rows, and another says whether it holds the same.
 
 use super::*;
+use ringfort_ring::hlc::Timestamp;
+use ringfort_ring::id::Shard;
 use ringfort_ring::level::Level;
+use ringfort_wire::glance::{SPARSE_LISTING, mentions_uploads};
+use ringfort_wire::manifest::{EndedUpload, OpenUpload, UploadEnd};
+use ringfort_wire::message::{CompareListReply, ListRequest, ReadReply, UploadSummary};
 use std::sync::Mutex as StdMutex;
 
 const KEYS: [&str; 4] = ["a", "b", "c", "d"];
@@ -74,4 +79,138 @@ async fn a_replica_that_refuses_to_compare_leaves_it_to_the_others() {
     }
     // Once like any other; and once more for the same page, for which all were asked.
     assert_eq!(*refused.lock().unwrap(), 2);
+}
+
+fn open_upload() -> OpenUpload {
+    OpenUpload {
+        id: UploadId([1; 16]),
+        initiated_ms: 1,
+        initiator: String::new(),
+        headers: Vec::new(),
+        metadata: Vec::new(),
+        checksum: None,
+        extensions: Vec::new(),
+    }
+}
+
+fn ended_upload() -> EndedUpload {
+    EndedUpload {
+        id: UploadId([1; 16]),
+        ended_ms: 2,
+        how: UploadEnd::Aborted,
+    }
+}
+
+/// The successive values of a key. The number is the time of the ballot.
+#[derive(Clone, Copy)]
+enum Stage {
+    Before = 1,
+    Open,
+    Ended,
+    Forgotten,
+}
+
+impl Stage {
+    fn value(self) -> (Ballot, KeyState) {
+        let mut state = KeyState::default();
+        match self {
+            Self::Open => state.uploads.push(open_upload()),
+            Self::Ended => state.ended.push(ended_upload()),
+            Self::Before | Self::Forgotten => {}
+        }
+        (Ballot::last_at(Timestamp::from_ms(self as u64)), state)
+    }
+}
+
+/// Lists the uploads of keys that are at these stages on the three replicas, and returns the numbers of entries and of reads.
+/// The third replica answers only reads, and `old_node` sends all its rows. Nothing may be written.
+async fn list_uploads(
+    keys: Vec<[Stage; 3]>,
+    level: Level,
+    old_node: Option<usize>,
+) -> (usize, u32) {
+    let rig = Rig::new();
+    let mut layout = super::super::fake::layout();
+    layout.level = level;
+    rig.layout.send_replace(Some(Arc::new(layout)));
+    let reads = Arc::new(AtomicU32::new(0));
+    let counted = reads.clone();
+    rig.cluster.script(move |node, request| {
+        let entries = |list: &ListRequest| {
+            let sends_all = old_node == Some(node) || list.examine_limit & SPARSE_LISTING == 0;
+            let rows = keys.iter().map(|stages| stages[node].value()).enumerate();
+            rows.filter(|(_, (_, state))| sends_all || mentions_uploads(&state.encode()))
+                .map(|(number, (accepted, state))| ListEntry::Row {
+                    key: row(&format!("{number:04}")).key,
+                    accepted,
+                    object: None,
+                    uploads: state.uploads.iter().map(UploadSummary::from).collect(),
+                })
+                .collect()
+        };
+        let response = match request {
+            Request::List(_) | Request::CompareList(_) if node == 2 => {
+                return Some(Err(NodeError::new(NodeErrorCode::Io, "no").into()));
+            }
+            Request::List(list) => Response::List(ListReply::Page {
+                entries: entries(list),
+                examined_to: None,
+            }),
+            Request::CompareList(compare) => Response::CompareList(CompareListReply::Compared {
+                differing: vec![Shard(0)],
+                entries: entries(&compare.list),
+                examined_to: None,
+            }),
+            Request::Read(read) => {
+                counted.fetch_add(1, Ordering::SeqCst);
+                let number: usize = read.key.key.as_str().parse().unwrap();
+                let (accepted, state) = keys[number][node].value();
+                let state = Some(state.encode());
+                Response::Read(ReadReply::Row { accepted, state })
+            }
+            _ => return Some(gone()),
+        };
+        Some(Ok((response, Bytes::new())))
+    });
+    let query = ListQuery {
+        prefix: String::new(),
+        after: After::Start,
+        delimiter: None,
+        limit: 10,
+        what: ListWhat::Uploads,
+    };
+    let page = rig.coordinator.list(BUCKET, &query).await.unwrap();
+    (page.entries.len(), reads.load(Ordering::SeqCst))
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_row_of_uploads_that_one_replica_omits_is_read() {
+    use Stage::{Before, Ended, Forgotten, Open};
+    for level in [Level(0), Level(1)] {
+        for (stages, expected) in [
+            ([Before, Open, Open], (1, true)),
+            ([Open, Forgotten, Forgotten], (0, true)),
+            // The first two replicas cannot tell whether the end was chosen.
+            ([Before, Ended, Ended], (0, true)),
+            ([Open, Open, Before], (1, false)),
+            ([Before, Forgotten, Forgotten], (0, false)),
+        ] {
+            let (entries, reads) = list_uploads(vec![stages], level, None).await;
+            assert_eq!((entries, reads > 0), expected);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_older_node_does_not_cost_a_read_per_key() {
+    let mut keys = vec![[Stage::Before; 3]; 1_000];
+    keys.push([Stage::Open; 3]);
+    for level in [Level(0), Level(1)] {
+        for old_node in [0, 1] {
+            assert_eq!(
+                list_uploads(keys.clone(), level, Some(old_node)).await,
+                (1, 0)
+            );
+        }
+    }
 }

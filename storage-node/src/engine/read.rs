@@ -9,6 +9,7 @@ use super::segment::file::SegmentFile;
 use super::segment::location::{BodyAt, BodyLocation};
 use super::segment::reader::{corrupt, read_cached, read_meta, read_payload};
 use super::segment::record_format::Entry;
+use super::store::Which;
 use super::types::{ChunkFacts, EngineError, StoredRow};
 use super::{Engine, Inner};
 use bytes::Bytes;
@@ -85,7 +86,8 @@ impl Engine {
         self.scan(RowTable::Objects, &from, &to, limit, |key| Some(key.key))
     }
 
-    /// Like [`Engine::scan_objects`], but for listings: omits bodies and stops before `to`.
+    /// Like [`Engine::scan_objects`], but for listings: omits bodies and stops before `to`. If `is_sparse`, it may skip rows
+    /// that mention no upload.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
@@ -94,6 +96,7 @@ impl Engine {
         bucket: BucketId,
         (from, to): (Bound<&[u8]>, Option<&[u8]>),
         limit: usize,
+        is_sparse: bool,
     ) -> Result<Vec<ListedRow>, EngineError> {
         let from = match from {
             Bound::Included(key) => Bound::Included(object_key(bucket, key)),
@@ -105,7 +108,11 @@ impl Engine {
             None => following(bucket.0.to_vec()),
         };
         let store = &self.inner.store;
-        let rows = store.rows(RowTable::Objects, from, to, limit)?;
+        let which = match is_sparse {
+            true => Which::MaybeUploads,
+            false => Which::All(RowTable::Objects),
+        };
+        let rows = store.rows_of(which, from, to, limit)?;
         let listed = rows.into_iter().map(|(bytes, row)| {
             let key =
                 into_object(bytes).ok_or_else(|| store.doubt(doubt("a row's key is not valid")))?;

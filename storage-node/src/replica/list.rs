@@ -10,7 +10,7 @@ use ringfort_ring::placement;
 use ringfort_ring::register::acceptor::{self, Reason, Refusal, Slot};
 use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
-use ringfort_wire::glance::object_summary;
+use ringfort_wire::glance::{SPARSE_LISTING, mentions_uploads, object_summary};
 use ringfort_wire::id::{BucketId, ObjectKey};
 use ringfort_wire::manifest::{DecodeError, KeyState};
 use ringfort_wire::message::{
@@ -165,13 +165,18 @@ struct Cursor {
 
 impl Cursor {
     /// Makes sure that the next row is buffered, if there is one before `up_to`.
-    fn fill(&mut self, bucket: BucketId, up_to: Option<&[u8]>) -> Result<(), EngineError> {
+    fn fill(&mut self, request: &ListRequest, up_to: Option<&[u8]>) -> Result<(), EngineError> {
         while self.batch.is_empty() {
             let Some(from) = self.next.take() else {
                 return Ok(());
             };
             let range = (from.as_ref().map(Vec::as_slice), up_to);
-            let rows = self.engine.list_objects(bucket, range, self.batch_len)?;
+            let rows = self.engine.list_objects(
+                request.bucket,
+                range,
+                self.batch_len,
+                is_sparse(request),
+            )?;
             if rows.len() == self.batch_len
                 && let Some(last) = rows.last()
             {
@@ -243,7 +248,7 @@ impl Walk {
         request: &ListRequest,
     ) -> Result<Option<(ListedRow, Option<Shard>)>, EngineError> {
         for cursor in &mut self.cursors {
-            cursor.fill(request.bucket, self.up_to.as_deref())?;
+            cursor.fill(request, self.up_to.as_deref())?;
         }
         let heads = self.cursors.iter().enumerate();
         let heads = heads.filter_map(|(index, cursor)| Some((cursor.head()?, index)));
@@ -275,7 +280,7 @@ impl Walk {
         (live_max, entries_max): (usize, usize),
         mut see: impl FnMut(Seen) -> Result<usize, EngineError>,
     ) -> Result<Option<After>, EngineError> {
-        let examine_limit = request.examine_limit.clamp(1, EXAMINE_MAX);
+        let examine_limit = (request.examine_limit & !SPARSE_LISTING).clamp(1, EXAMINE_MAX);
         let (mut live, mut entries, mut bytes): (usize, usize, usize) = (0, 0, 0);
         let mut position = request.after.clone();
         loop {
@@ -295,7 +300,9 @@ impl Walk {
                 position = After::Prefix(rows);
                 continue;
             }
-            let Some(shard) = shard else {
+            // Equal replicas must send the same rows, whatever the state of their checkpoints and lists.
+            let is_wanted = !is_sparse(request) || mentions_uploads(&row.state);
+            let Some(shard) = shard.filter(|_| is_wanted) else {
                 position = After::Key(row.key.into());
                 continue;
             };
@@ -333,6 +340,11 @@ impl Walk {
             })?;
         }
     }
+}
+
+/// Whether to omit the rows that mention no upload.
+fn is_sparse(request: &ListRequest) -> bool {
+    request.what == ListWhat::Uploads && request.examine_limit & SPARSE_LISTING != 0
 }
 
 /// The answer to a List.

@@ -1,5 +1,6 @@
-//! Lists kept alongside the tables of rows and chunks: the contents of each leaf of a partition's trees, and the object rows that
-//! hold no object. They let comparisons and garbage collection find what they need without a full scan.
+//! Lists kept alongside the tables of rows and chunks: the contents of each leaf of a partition's trees, the object rows that hold
+//! no object, and those that mention uploads. They let comparisons, garbage collection and listings of uploads find what they
+//! need without a full scan.
 //!
 //! They are derived from the tables and change in the same commit. They record the checkpoint that they were written with. If a
 //! checkpoint is written without them, as the first release does, they are stale: they are then ignored, removed and rebuilt
@@ -9,24 +10,25 @@
 //! leaves: key := partition 4 (big-endian), leaf 1, kind 1 (0 object, 1 part, 2 chunk) ‖ key in that table
 //!         value := ballot 24, for rows only ‖ crc32c over key and value
 //!         the empty key := version 1, reached 1 (kind; 3: all), length 2 ‖ the checkpoint's value ‖ last key ‖ crc32c
-//! bare:   as `objects`
+//! bare, uploads: as `objects`
 //! ```
 
 use super::chunks::ChunkEntry;
 use super::digest::leaf;
 use super::rows::{RowEntry, RowTable, glance};
-use super::tables::{BARE, CHECKPOINT, CHUNKS, LEAVES, META, of_rows};
+use super::tables::{BARE, CHECKPOINT, CHUNKS, LEAVES, META, UPLOADS, of_rows};
 use super::{IndexError, doubt, open_value, seal_value};
 use crate::engine::segment::record_format::Fields;
 use redb::{ReadableTable, ReadableTableMetadata, WriteTransaction};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::merkle::chunk_term;
+use ringfort_wire::glance::mentions_uploads;
 use ringfort_wire::id::ChunkId;
 use std::ops::Bound;
 
 /// Increment this when the set of listed rows changes.
-const VERSION: u8 = 1;
+const VERSION: u8 = 2;
 /// The key under which the lists store their progress.
 pub(super) const PROGRESS: &[u8] = b"";
 
@@ -207,6 +209,7 @@ pub(super) struct Lists<'t> {
     /// they read and write each page once.
     added: Vec<(Vec<u8>, Vec<u8>)>,
     bare: Table<'t>,
+    uploads: Table<'t>,
     progress: Progress,
 }
 
@@ -235,6 +238,7 @@ impl<'t> Lists<'t> {
             leaves: transaction.open_table(LEAVES)?,
             added: Vec::new(),
             bare: transaction.open_table(BARE)?,
+            uploads: transaction.open_table(UPLOADS)?,
             progress,
         })
     }
@@ -244,7 +248,7 @@ impl<'t> Lists<'t> {
         transaction: &WriteTransaction,
         entries: usize,
     ) -> Result<bool, redb::Error> {
-        for list in [LEAVES, BARE] {
+        for list in [LEAVES, BARE, UPLOADS] {
             let mut list = transaction.open_table(list)?;
             for _ in 0..entries {
                 if list.pop_first()?.is_none() {
@@ -280,6 +284,12 @@ impl<'t> Lists<'t> {
             if table == RowTable::Objects && is_bare(state) && !stays_bare {
                 self.bare.remove(key)?;
             }
+            if table == RowTable::Objects
+                && mentions_uploads(state)
+                && !new.is_some_and(|(row, _)| mentions_uploads(&row.state))
+            {
+                self.uploads.remove(key)?;
+            }
         }
         let Some((row, value)) = new else {
             return Ok(());
@@ -288,7 +298,7 @@ impl<'t> Lists<'t> {
         if !is_as_before(row) {
             self.add_to_leaf(table, key, row);
         }
-        self.add_if_bare(table, key, row, value)
+        self.copy_row(table, key, row, value)
     }
 
     fn add_to_leaf(&mut self, table: RowTable, key: &[u8], row: &RowEntry) {
@@ -297,7 +307,8 @@ impl<'t> Lists<'t> {
         self.added.push((entry, ballot));
     }
 
-    fn add_if_bare(
+    /// Copies a row to the lists of whole rows that it belongs in.
+    fn copy_row(
         &mut self,
         table: RowTable,
         key: &[u8],
@@ -306,6 +317,9 @@ impl<'t> Lists<'t> {
     ) -> Result<(), redb::Error> {
         if table == RowTable::Objects && is_bare(&row.state) {
             self.bare.insert(key, value)?;
+        }
+        if table == RowTable::Objects && mentions_uploads(&row.state) {
+            self.uploads.insert(key, value)?;
         }
         Ok(())
     }
@@ -400,7 +414,7 @@ impl<'t> Lists<'t> {
             // Corrupt rows are left to the scrub.
             if let Ok(row) = RowEntry::decode(key, value) {
                 self.add_to_leaf(table, key, &row);
-                self.add_if_bare(table, key, &row, value)?;
+                self.copy_row(table, key, &row, value)?;
             }
             count += 1;
             if count >= entries {
@@ -445,4 +459,38 @@ fn get(
     key: &[u8],
 ) -> Result<Option<Vec<u8>>, redb::Error> {
     Ok(table.get(key)?.map(|value| value.value().to_vec()))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+
+    /// After a rollback, a build with version 1 keeps its own lists up to date and leaves `uploads` as it was.
+    #[test]
+    fn lists_of_version_one_are_cleared_and_rebuilt() {
+        let backend = redb::backends::InMemoryBackend::new();
+        let database = redb::Builder::new().create_with_backend(backend).unwrap();
+        let transaction = database.begin_write().unwrap();
+        let complete = seal_value(PROGRESS, vec![1, 3, 1, 0, b'c']);
+        for (table, key, value) in [
+            (META, CHECKPOINT, &b"c"[..]),
+            (LEAVES, PROGRESS, &complete[..]),
+            (UPLOADS, &b"stale"[..], &b"row"[..]),
+        ] {
+            transaction
+                .open_table(table)
+                .unwrap()
+                .insert(key, value)
+                .unwrap();
+        }
+        let is_whole = || {
+            let said = get(&transaction.open_table(LEAVES).unwrap(), PROGRESS).unwrap();
+            Progress::is_whole(said.as_deref(), Some(b"c"))
+        };
+        assert!(!is_whole());
+        while Lists::go_on(&transaction, 10, true).unwrap() {}
+        assert!(is_whole());
+        assert!(transaction.open_table(UPLOADS).unwrap().is_empty().unwrap());
+    }
 }

@@ -87,6 +87,12 @@ pub(crate) trait Snapshot: Send {
         range: RowRange<'_>,
         limit: usize,
     ) -> Result<Vec<(Vec<u8>, RowEntry)>, IndexError>;
+    /// The object rows that are listed as [mentioning uploads](ringfort_wire::glance::mentions_uploads).
+    fn upload_rows(
+        &self,
+        range: RowRange<'_>,
+        limit: usize,
+    ) -> Result<Vec<(Vec<u8>, RowEntry)>, IndexError>;
     /// The entries of all leaves, starting after `after`.
     fn listed(&self, after: Option<&Listed>, limit: usize) -> Result<Vec<Listed>, IndexError>;
     fn facts(&self) -> Result<Vec<(FactKey, FactEntry)>, IndexError>;

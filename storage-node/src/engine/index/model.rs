@@ -17,6 +17,7 @@ use crate::engine::segment::location::{Location, Position};
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{DiskId, Epoch, PartitionId};
+use ringfort_wire::glance::mentions_uploads;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
@@ -40,6 +41,12 @@ fn row(tag: u64, len: usize) -> RowEntry {
     let mut state = vec![tag.to_le_bytes()[0]; len];
     if let Some(head) = state.get_mut(1) {
         *head = u8::from(!tag.is_multiple_of(3));
+    }
+    if tag.is_multiple_of(5)
+        && let Some(start) = state.first_chunk_mut::<3>()
+    {
+        // No object, and one open upload.
+        *start = [1, 0, 1];
     }
     RowEntry {
         partition: PartitionId(1),
@@ -73,6 +80,8 @@ fn check_lists(snapshot: &dyn Snapshot, rows: &[(Vec<u8>, RowEntry)]) -> Result<
     let bare = rows.iter().filter(|(_, row)| is_bare(&row.state));
     let listed = snapshot.bare_rows(all, usize::MAX)?;
     assert!(listed.iter().eq(bare));
+    let uploads = rows.iter().filter(|(_, row)| mentions_uploads(&row.state));
+    assert!(snapshot.upload_rows(all, usize::MAX)?.iter().eq(uploads));
     Ok(true)
 }
 

@@ -217,6 +217,16 @@ impl Snapshot for RedbSnapshot {
         })
     }
 
+    fn upload_rows(
+        &self,
+        range: RowRange<'_>,
+        limit: usize,
+    ) -> Result<Vec<(Vec<u8>, RowEntry)>, IndexError> {
+        self.range(tables::UPLOADS, range, limit, |key, value| {
+            Ok((key.to_vec(), RowEntry::decode(key, value)?))
+        })
+    }
+
     fn listed(&self, after: Option<&Listed>, limit: usize) -> Result<Vec<Listed>, IndexError> {
         let after = after.map_or(PROGRESS.to_vec(), |last| last.leaf.key(&last.key));
         let behind = (Bound::Excluded(&after[..]), Bound::Unbounded);

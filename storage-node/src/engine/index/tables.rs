@@ -15,6 +15,7 @@ pub(super) const META: Definition = TableDefinition::new("meta");
 /// The [lists](super::lists), which are derived from the other tables.
 pub(super) const LEAVES: Definition = TableDefinition::new("leaves");
 pub(super) const BARE: Definition = TableDefinition::new("bare");
+pub(super) const UPLOADS: Definition = TableDefinition::new("uploads");
 
 /// All tables that are not derived from others.
 pub(super) const ALL: [Definition; 7] = [OBJECTS, PARTS, CHUNKS, FACTS, SEGMENTS, DIGESTS, META];

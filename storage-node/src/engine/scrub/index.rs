@@ -14,6 +14,7 @@ use crate::engine::types::EngineError;
 use crate::engine::{Engine, Inner};
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::merkle::{Leaves, chunk_term};
+use ringfort_wire::glance::mentions_uploads;
 use ringfort_wire::id::ChunkId;
 use std::collections::HashMap;
 use std::ops::Bound;
@@ -32,6 +33,8 @@ struct Walk {
     digests: HashMap<PartitionId, Digest>,
     /// The sums of rows that hold no object, minus those that are listed as such.
     bare: Leaves,
+    /// The same for rows that mention uploads.
+    uploads: Leaves,
     /// The approximate size of the last page.
     bytes: u64,
 }
@@ -42,6 +45,7 @@ enum Stage {
     Rest,
     Lists(Option<Listed>),
     Bare(Option<Vec<u8>>),
+    Uploads(Option<Vec<u8>>),
     Done,
 }
 
@@ -61,6 +65,7 @@ impl Walk {
             }
             Stage::Lists(after) => self.lists(after.clone())?,
             Stage::Bare(after) => self.bare_rows(after.clone())?,
+            Stage::Uploads(after) => self.upload_rows(after.clone())?,
             Stage::Done => Stage::Done,
         };
         Ok(())
@@ -79,6 +84,9 @@ impl Walk {
             digest.rows.add(term);
             if table == RowTable::Objects && is_bare(&row.state) {
                 self.bare.add(term);
+            }
+            if table == RowTable::Objects && mentions_uploads(&row.state) {
+                self.uploads.add(term);
             }
             self.bytes += (ENTRY_BYTES + key.len() + row.state.len()) as u64;
             last = Some(key.clone());
@@ -163,10 +171,27 @@ impl Walk {
             return Ok(Stage::Bare(page.pop().map(|(key, _)| key)));
         }
         match self.bare.is_empty() {
-            true => Ok(Stage::Done),
+            true => Ok(Stage::Uploads(None)),
             false => Err(doubt(
                 "the list of rows without an object does not match the rows",
             )),
+        }
+    }
+
+    fn upload_rows(&mut self, after: Option<Vec<u8>>) -> Result<Stage, IndexError> {
+        let from = after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
+        let mut page = self.snapshot.upload_rows((from, Bound::Unbounded), PAGE)?;
+        for (key, row) in &page {
+            self.uploads
+                .remove(term(RowTable::Objects, key, row.ballot));
+            self.bytes += (ENTRY_BYTES + key.len() + row.state.len()) as u64;
+        }
+        if page.len() == PAGE {
+            return Ok(Stage::Uploads(page.pop().map(|(key, _)| key)));
+        }
+        match self.uploads.is_empty() {
+            true => Ok(Stage::Done),
+            false => Err(doubt("the list of uploads does not match the rows")),
         }
     }
 
@@ -287,6 +312,7 @@ impl Inner {
             counts: Counts::default(),
             digests: HashMap::new(),
             bare: Leaves::default(),
+            uploads: Leaves::default(),
             bytes: 0,
         })
     }

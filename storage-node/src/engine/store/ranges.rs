@@ -54,9 +54,14 @@ impl Store {
                     .iter()
                     .filter(|(_, row)| row.as_ref().is_none_or(|row| !which.holds(row)));
                 let asked = want + hiding.count();
+                let snapshot = snapshot?;
                 let below = match which {
-                    Which::All(table) => snapshot?.rows(table, range, asked)?,
-                    Which::Bare => snapshot?.bare_rows(range, asked)?,
+                    Which::All(table) => snapshot.rows(table, range, asked)?,
+                    Which::Bare => snapshot.bare_rows(range, asked)?,
+                    Which::MaybeUploads if snapshot.has_lists()? => {
+                        snapshot.upload_rows(range, asked)?
+                    }
+                    Which::MaybeUploads => snapshot.rows(RowTable::Objects, range, asked)?,
                 };
                 Ok((changes, below, asked))
             })?;
@@ -151,13 +156,16 @@ pub(crate) enum Which {
     All(RowTable),
     /// Object rows that hold [no object](is_bare).
     Bare,
+    /// Object rows that may mention uploads: those listed as such, and all that have changed since the last checkpoint. While the
+    /// lists are incomplete, all object rows. The caller filters them, so that `limit` bounds the work.
+    MaybeUploads,
 }
 
 impl Which {
     fn table(self) -> RowTable {
         match self {
             Self::All(table) => table,
-            Self::Bare => RowTable::Objects,
+            Self::Bare | Self::MaybeUploads => RowTable::Objects,
         }
     }
 

@@ -1,6 +1,9 @@
 //! What one disk shows of a listing, and where its pages end.
 
 use super::*;
+use ringfort_wire::glance::SPARSE_LISTING;
+use ringfort_wire::id::UploadId;
+use ringfort_wire::manifest::{EndedUpload, OpenUpload, UploadEnd};
 
 /// However many versions a key has, a listing of objects does not look at them.
 #[tokio::test]
@@ -111,4 +114,103 @@ async fn a_listing_names_the_shard_that_is_not_held_here() {
         (shard, refusal.reason, refusal.epoch),
         (Shard(0), Reason::Epoch, Epoch(1))
     );
+}
+
+fn open_upload() -> OpenUpload {
+    OpenUpload {
+        id: UploadId([1; 16]),
+        initiated_ms: 1,
+        initiator: String::new(),
+        headers: Vec::new(),
+        metadata: Vec::new(),
+        checksum: None,
+        extensions: Vec::new(),
+    }
+}
+
+fn ended_upload() -> EndedUpload {
+    EndedUpload {
+        id: UploadId([1; 16]),
+        ended_ms: 2,
+        how: UploadEnd::Aborted,
+    }
+}
+
+/// Stores an object, after `change` has edited its state.
+async fn store(rig: &Rig, name: &str, ms: u64, change: fn(&mut KeyState)) {
+    let mut value = KeyState::decode(&state(ballot(ms), 0)).unwrap();
+    let head = value.head.as_mut().unwrap();
+    head.etag = "e".repeat(32);
+    head.metadata.push(("name".into(), "value".into()));
+    ringfort_wire::labels::set_storage_class(&mut head.extensions, "GLACIER");
+    change(&mut value);
+    let request = AcceptRequest {
+        to: rig.to(),
+        partition: PARTITION,
+        key: row(name),
+        claim: claim(ballot(ms)),
+        state: value.encode(),
+    };
+    let reply = rig.replica.accept(request, Payload::new()).await;
+    assert_eq!(reply.unwrap(), AcceptReply::Accepted);
+}
+
+/// The entries of a sparse listing, and how many answers it takes if each examines ten rows.
+async fn sparse(rig: &Rig, delimiter: Option<&str>) -> (String, usize) {
+    let mut request = list_request(rig, "", delimiter, 100);
+    request.what = ListWhat::Uploads;
+    request.examine_limit = SPARSE_LISTING + 10;
+    let mut pages = Vec::new();
+    loop {
+        let (page, examined_to) = names(rig, request.clone()).await;
+        pages.push(page);
+        match examined_to {
+            Some(after) => request.after = after,
+            None => return (pages.concat().join(" "), pages.len()),
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_listing_of_uploads_examines_only_their_keys() {
+    let rig = Rig::new().await;
+    let engine = rig.replica.engine();
+    for number in 100..305 {
+        store(&rig, &format!("a/{number}"), 1, |_| {}).await;
+    }
+    store(&rig, "a/150", 2, |it| it.ended.push(ended_upload())).await;
+    store(&rig, "a/200", 2, |it| it.uploads.push(open_upload())).await;
+    store(&rig, "b", 2, |it| {
+        (it.head, it.uploads) = (None, vec![open_upload()])
+    })
+    .await;
+    // Changes since the last checkpoint are examined, but not sent.
+    assert_eq!(sparse(&rig, None).await, ("-a/150 -a/200 -b".into(), 21));
+    engine.checkpoint().await.unwrap();
+    assert_eq!(sparse(&rig, None).await, ("-a/150 -a/200 -b".into(), 1));
+    assert_eq!(
+        sparse(&rig, Some("/")).await,
+        ("-a/150 a/>a/200 -b".into(), 1)
+    );
+
+    store(&rig, "a/150", 3, |_| {}).await;
+    store(&rig, "a/250", 3, |it| it.uploads.push(open_upload())).await;
+    let changed = "-a/200 -a/250 -b";
+    assert_eq!(sparse(&rig, None).await, (changed.into(), 1));
+    engine.checkpoint().await.unwrap();
+    assert_eq!(sparse(&rig, None).await, (changed.into(), 1));
+    assert_eq!(engine.walk_index(None).await.unwrap(), None);
+
+    // A copy of the index has no lists, like an index of the first release.
+    engine.renew_index(None).await.unwrap();
+    assert_eq!(sparse(&rig, None).await, (changed.into(), 21));
+    while engine.list_once().await.unwrap() {
+        assert_eq!(sparse(&rig, None).await.0, changed);
+    }
+    assert_eq!(sparse(&rig, None).await, (changed.into(), 1));
+
+    // An older gateway gets every row.
+    let mut request = list_request(&rig, "", None, 100);
+    request.what = ListWhat::Uploads;
+    assert_eq!(names(&rig, request).await.0.len(), 206);
 }
