@@ -1,5 +1,7 @@
 //! Logs go to standard error, one line per event: for people, or as JSON.
 
+mod text;
+
 use crate::failure::Failure;
 use clap::{Args, ValueEnum};
 use tracing_subscriber::EnvFilter;
@@ -39,7 +41,10 @@ pub(crate) fn start(args: &LogArgs) -> Result<(), Failure> {
         .with_writer(std::io::stderr)
         .with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr()));
     let started = match args.log_format {
-        LogFormat::Text => lines.try_init(),
+        LogFormat::Text => lines
+            .with_timer(text::Clock)
+            .fmt_fields(text::Fields)
+            .try_init(),
         LogFormat::Json => lines.json().flatten_event(true).try_init(),
     };
     started.map_err(|error| Failure::failed(format!("cannot start logging: {error}")))
