@@ -3,7 +3,7 @@
 
 use crate::s3::configuration::Configuration;
 use crate::s3::operation::Operation;
-use http::HeaderMap;
+use http::{HeaderMap, HeaderName};
 
 /// One of S3's permissions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -139,6 +139,8 @@ const BY_HEADER: [(&str, &str); 3] = [
     ("x-amz-object-lock-legal-hold", "PutObjectLegalHold"),
 ];
 
+const BYPASS_HEADER: HeaderName = HeaderName::from_static("x-amz-bypass-governance-retention");
+
 /// Needed to end governance retention early.
 const BYPASS: Permission = Permission {
     name: "BypassGovernanceRetention",
@@ -189,7 +191,7 @@ pub(crate) fn needed(
             permissions.push(Permission { name, level });
         }
     }
-    let bypass = headers.get("x-amz-bypass-governance-retention");
+    let bypass = headers.get(BYPASS_HEADER);
     if bypass.is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"true")) {
         permissions.push(BYPASS);
     }

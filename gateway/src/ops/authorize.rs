@@ -1,4 +1,6 @@
 //! Finds a request's bucket and authorizes the request: collects the inputs for [`crate::authorization`].
+//!
+//! Rare branches are boxed, to keep their state out of the future of every request.
 
 use super::Call;
 use super::versions::find_version;
@@ -144,7 +146,7 @@ impl Call {
             (Some(_), false) => catalog.bucket(name).await?,
         };
         let Some(bucket) = found else {
-            return Err(self.no_such_bucket(name).await.into());
+            return Err(Box::pin(self.no_such_bucket(name)).await.into());
         };
         if self.is_judged_once_found(&bucket) {
             return Ok(bucket);
@@ -155,7 +157,7 @@ impl Call {
             Err(Failure::Refused(_) | Failure::BucketChanged) if !is_fresh => {
                 Box::pin(self.judge(name, target, true)).await
             }
-            Err(refused) => Err(self.reveal(&bucket, refused).await),
+            Err(refused) => Err(Box::pin(self.reveal(&bucket, refused)).await),
         }
     }
 
@@ -177,7 +179,7 @@ impl Call {
         let context = self.context(bucket, target, None).await?;
         match self.list_of_target(bucket, target).await? {
             Some(list) => Ok(self.permit(bucket, target, &list, &context)?),
-            None => self.permit_missing(bucket, target, &context).await,
+            None => Box::pin(self.permit_missing(bucket, target, &context)).await,
         }
     }
 
@@ -414,7 +416,7 @@ impl Call {
         name: &BucketName,
         target: &Target<'_>,
     ) -> Result<Arc<Bucket>, Failure> {
-        let bucket = self.judge(name, target, true).await?;
+        let bucket = Box::pin(self.judge(name, target, true)).await?;
         // It may belong to another account by now.
         check_expected_owner(self.headers(), &bucket.owner, None)?;
         Ok(bucket)

@@ -76,7 +76,7 @@ use crate::s3::xml::write::Owner;
 use crate::state::Gateway;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
-use http::header::{CONTENT_LENGTH, HOST, HeaderValue};
+use http::header::{CONTENT_LENGTH, HOST, HeaderValue, IntoHeaderName};
 use http::request::Parts;
 use http::{HeaderMap, Method};
 use ringfort_ring::register::lock::Lock;
@@ -330,7 +330,7 @@ async fn act_on(call: &Call, mut bucket: Arc<Bucket>, document: &Bytes) -> Resul
             // For a copy, the failure may concern its source, which is in another bucket.
             Err(failure) if !call.routed.operation.is_copy() => {
                 return Err(match &call.routed.key {
-                    Some(key) => call.conceal(&bucket, key, failure).await,
+                    Some(key) => Box::pin(call.conceal(&bucket, key, failure)).await,
                     None => failure,
                 });
             }
@@ -375,7 +375,7 @@ fn refuse_content(call: &Call, incoming: &Incoming) -> Result<(), S3Error> {
 }
 
 /// Sets a header whose value we generated ourselves.
-fn put_header(headers: &mut HeaderMap, name: &'static str, value: &str) {
+fn put_header(headers: &mut HeaderMap, name: impl IntoHeaderName, value: &str) {
     if let Ok(value) = HeaderValue::from_str(value) {
         headers.insert(name, value);
     }

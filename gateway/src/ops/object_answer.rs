@@ -6,12 +6,14 @@ use crate::s3::headers::{ResponseOverrides, write_stored};
 use crate::s3::object_lock;
 use crate::s3::storage_class::STORAGE_CLASS;
 use crate::s3::time::http_date;
-use http::HeaderMap;
 use http::header::{ACCEPT_RANGES, CACHE_CONTROL, ETAG, EXPIRES, HeaderValue, LAST_MODIFIED};
+use http::{HeaderMap, HeaderName};
 use ringfort_wire::labels;
 use ringfort_wire::locks::lock;
 use ringfort_wire::manifest::{ObjectHead, StoredChecksum};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+const CHECKSUM_MODE: HeaderName = HeaderName::from_static("x-amz-checksum-mode");
 
 /// The headers that a 304 repeats from the 200 it stands for (RFC 9110, 15.4.5): a copy onto itself may have changed how long
 /// caches keep an object without changing its ETag.
@@ -31,8 +33,8 @@ pub(super) fn write_not_modified(
 
 /// ETag and Last-Modified.
 fn write_validators(head: &ObjectHead, headers: &mut HeaderMap) {
-    put_header(headers, "etag", &ETag::from_text(&head.etag).quoted());
-    put_header(headers, "last-modified", &http_date(head.modified_ms));
+    put_header(headers, ETAG, &ETag::from_text(&head.etag).quoted());
+    put_header(headers, LAST_MODIFIED, &http_date(head.modified_ms));
 }
 
 /// Everything but length, range and checksums.
@@ -63,7 +65,7 @@ pub(super) fn write_checksums(
     headers: &mut HeaderMap,
 ) {
     let wanted = request
-        .get("x-amz-checksum-mode")
+        .get(CHECKSUM_MODE)
         .is_some_and(|mode| mode.as_bytes().eq_ignore_ascii_case(b"enabled"));
     if wanted {
         checksums::write_headers(stored, part_count, headers);

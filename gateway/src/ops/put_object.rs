@@ -13,6 +13,7 @@ use crate::s3::headers::ObjectHeaders;
 use crate::s3::payload::PayloadReader;
 use crate::s3::sigv4::PayloadMode;
 use http::StatusCode;
+use http::header::ETAG;
 use std::sync::Arc;
 
 /// How many bytes a form may have besides its file.
@@ -60,7 +61,7 @@ pub(super) async fn put_object(
     let mut answer = empty(StatusCode::OK);
     put_header(
         answer.headers_mut(),
-        "etag",
+        ETAG,
         &ETag::from_text(&receipt.etag).quoted(),
     );
     checksums::write_headers(&receipt.checksums, receipt.part_count, answer.headers_mut());

@@ -115,7 +115,8 @@ impl<'a> ObjectWrite<'a> {
             let read = call
                 .coordinator()
                 .read::<KeyState>(bucket.reference, &row, false);
-            let state = read.await.ok()?.state;
+            // Boxed: only a write near its quota gets here.
+            let state = Box::pin(read).await.ok()?.state;
             Some(growth_of(bucket.versioning, state.as_ref(), size))
         };
         call.check_room(bucket, Growth::of_object(size), growth)

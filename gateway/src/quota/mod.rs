@@ -110,7 +110,8 @@ impl Quotas {
             }
         }
         for limit in &limits {
-            self.refresh(limit).await;
+            // Boxed: most writes have no quota, and need no room for this future.
+            Box::pin(self.refresh(limit)).await;
         }
         Room {
             limits,

@@ -241,7 +241,7 @@ pub fn write_stored(
     }
     let mut missing = 0_u32;
     for (name, value) in metadata {
-        match HeaderName::from_bytes(format!("{METADATA_PREFIX}{name}").as_bytes()) {
+        match HeaderName::from_bytes([METADATA_PREFIX, name].concat().as_bytes()) {
             Ok(name) => {
                 answer.insert(name, value_of(value));
             }
@@ -254,6 +254,11 @@ pub fn write_stored(
 }
 
 fn value_of(text: &str) -> HeaderValue {
+    if text.is_ascii()
+        && let Ok(value) = HeaderValue::from_str(text)
+    {
+        return value;
+    }
     let mut bytes = Vec::with_capacity(text.len());
     for c in text.chars() {
         match u8::try_from(c) {

@@ -122,6 +122,9 @@ const fn hex_digit(byte: u8) -> Option<u8> {
 
 /// Decodes a piece of the request target to text; `InvalidURI` on a bad percent or bytes that are not UTF-8.
 pub fn decode_text(raw: &str) -> Result<String, S3Error> {
+    if !raw.contains('%') {
+        return Ok(raw.to_owned());
+    }
     percent_decode(raw)
         .ok()
         .and_then(|bytes| String::from_utf8(bytes).ok())
@@ -130,6 +133,9 @@ pub fn decode_text(raw: &str) -> Result<String, S3Error> {
 
 /// The bucket in a raw path segment or host label.
 pub fn decode_bucket(raw: &str) -> Result<BucketName, S3Error> {
+    if !raw.contains('%') {
+        return BucketName::parse(raw);
+    }
     BucketName::parse(&decode_text(raw)?)
 }
 

@@ -47,6 +47,35 @@ impl Hmac {
     }
 }
 
+/// Reads a hash or a signature from 64 hex digits of either case. The digits are random, so it avoids branching on them.
+pub(crate) fn from_hex(digits: &[u8]) -> Option<[u8; 32]> {
+    let digits: &[u8; 64] = digits.try_into().ok()?;
+    let valid = digits.iter().filter(|digit| digit.is_ascii_hexdigit());
+    // Only letters have bit 6 set, and their low bits count from 1.
+    let value = |at: usize| (digits[at] & 0xf) + 9 * (digits[at] >> 6);
+    (valid.count() == digits.len())
+        .then(|| std::array::from_fn(|at| value(2 * at) << 4 | value(2 * at + 1)))
+}
+
 fn array(hash: &[u8]) -> [u8; 32] {
     hash.try_into().expect("SHA-256 has 32 bytes")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_64_hex_digits_are_a_hash() {
+        for byte in 0..=u8::MAX {
+            for at in [0, 1, 63] {
+                let mut digits = [b'7'; 64];
+                digits[at] = byte;
+                assert_eq!(from_hex(&digits).map(Vec::from), hex::decode(digits).ok());
+            }
+        }
+        for length in [0, 62, 63, 65, 66] {
+            assert_eq!(from_hex(&vec![b'7'; length]), None);
+        }
+    }
 }

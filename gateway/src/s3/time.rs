@@ -24,27 +24,43 @@ impl Civil {
     fn of(time_ms: u64) -> Self {
         let time_ms = time_ms.min(LAST_MS);
         let (days, in_day_ms) = (time_ms / MS_PER_DAY, time_ms % MS_PER_DAY);
-        // Leap days make the guess too late, by six years at most.
-        let mut year = 1970 + days / 365;
-        while days_of_years(1970, year - 1970) > days {
-            year -= 1;
-        }
-        let mut day = days - days_of_years(1970, year - 1970);
-        let mut month = 1;
-        while day >= days_of_month(year, month) {
-            day -= days_of_month(year, month);
-            month += 1;
-        }
+        let (year, month, day) = date_of(days);
         Self {
             year,
             month,
-            day: day + 1,
+            day,
             hour: in_day_ms / 3_600_000,
             minute: in_day_ms / 60_000 % 60,
             second: in_day_ms / 1_000 % 60,
             millisecond: in_day_ms % 1_000,
         }
     }
+}
+
+/// Year, month and day, that many days after 1 January 1970.
+///
+/// Years are counted from March, so that a leap day is the last day of its year, of its four years and of its four centuries.
+const fn date_of(days: u64) -> (u64, u64, u64) {
+    const DAYS_FROM_MARCH_0_TO_1970: u64 = 719_468;
+    const DAYS_PER_400_YEARS: u64 = 146_097;
+    const DAYS_PER_4_YEARS: u64 = 1_461;
+    // From March on, the lengths 31, 30, 31, 30, 31 repeat.
+    const DAYS_PER_5_MONTHS: u64 = 153;
+    let quarters = 4 * (days + DAYS_FROM_MARCH_0_TO_1970) + 3;
+    let (century, day) = (
+        quarters / DAYS_PER_400_YEARS,
+        quarters % DAYS_PER_400_YEARS / 4,
+    );
+    let quarters = 4 * day + 3;
+    let (year, day) = (quarters / DAYS_PER_4_YEARS, quarters % DAYS_PER_4_YEARS / 4);
+    let fifths = 5 * day + 2;
+    let (month, day) = (fifths / DAYS_PER_5_MONTHS, fifths % DAYS_PER_5_MONTHS / 5);
+    let from_january = month + 2;
+    (
+        100 * century + year + from_january / 12,
+        from_january % 12 + 1,
+        day + 1,
+    )
 }
 
 const fn is_leap(year: u64) -> bool {
@@ -341,6 +357,19 @@ mod tests {
         #[test]
         fn no_text_panics(text in ".{0,40}") {
             let _ = (parse_iso8601(&text), parse_amz_date(&text), parse_http_date(&text));
+        }
+    }
+
+    #[test]
+    fn every_day_has_its_date() {
+        let mut days = 0;
+        for year in 1970..=9999 {
+            for month in 1..=12 {
+                for day in 1..=days_of_month(year, month) {
+                    assert_eq!(date_of(days), (year, month, day));
+                    days += 1;
+                }
+            }
         }
     }
 }

@@ -4,20 +4,52 @@
 //! break out. Headers, queries and bodies are never logged: they carry signatures and secrets.
 
 use crate::origin::Origin;
-use std::net::SocketAddr;
+use http::Method;
+use std::borrow::Cow;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Longer paths are truncated.
 const PATH_BYTES_MAX: usize = 1024;
+
+/// The other end of a connection, formatted once for all its requests.
+#[derive(Default)]
+pub(super) struct PeerText {
+    ip: Option<IpAddr>,
+    with_port: String,
+    without_port: String,
+}
+
+impl PeerText {
+    pub(super) fn of(address: Option<SocketAddr>) -> Self {
+        address.map_or_else(Self::default, |address| {
+            let ip = address.ip().to_canonical();
+            Self {
+                ip: Some(ip),
+                with_port: address.to_string(),
+                without_port: ip.to_string(),
+            }
+        })
+    }
+
+    /// The client's address, which is the peer's unless that is a proxy.
+    fn client(&self, address: Option<IpAddr>) -> Cow<'_, str> {
+        if address == self.ip {
+            return Cow::Borrowed(&self.without_port);
+        }
+        Cow::Owned(address.map(|ip| ip.to_string()).unwrap_or_default())
+    }
+}
 
 /// What is known about a request when it ends.
 #[derive(Default)]
 pub(super) struct Audit {
     pub(super) request_id: String,
     /// The other end of the connection: a proxy, if there is one.
-    pub(super) peer: Option<SocketAddr>,
+    pub(super) peer: Arc<PeerText>,
     pub(super) origin: Origin,
-    pub(super) method: String,
+    pub(super) method: Method,
     pub(super) path: String,
     /// AWS's name for the operation; empty until it is known.
     pub(super) operation: &'static str,
@@ -42,8 +74,8 @@ impl Audit {
         tracing::info!(
             target: "ringfort::audit",
             request_id = %self.request_id,
-            peer = self.peer.map(|peer| peer.to_string()).unwrap_or_default(),
-            client = self.origin.address.map(|address| address.to_string()).unwrap_or_default(),
+            peer = self.peer.with_port.as_str(),
+            client = &*self.peer.client(self.origin.address),
             tls = self.origin.is_secure,
             method = self.method.as_str(),
             path = &self.path[..end],
@@ -64,7 +96,6 @@ mod tests {
     use super::*;
     use parking_lot::Mutex;
     use std::io;
-    use std::sync::Arc;
     use tracing_subscriber::fmt;
 
     #[derive(Clone, Default)]
@@ -83,7 +114,7 @@ mod tests {
 
     fn audit() -> Audit {
         Audit {
-            method: "GET".to_owned(),
+            method: Method::GET,
             path: "/b/\"k\n\u{1b}[2J".to_owned(),
             access_key_id: Some("AKID".to_owned()),
             ..Audit::default()
@@ -119,5 +150,14 @@ mod tests {
         assert_eq!(text.matches('\n').count(), 1, "{text}");
         assert!(text.contains(r#"method="GET""#), "{text}");
         assert!(text.contains(r#"path="/b/\"k\n\u{1b}[2J""#), "{text}");
+    }
+
+    #[test]
+    fn a_client_behind_a_proxy_keeps_its_own_address() {
+        let peer = PeerText::of("192.0.2.1:4000".parse().ok());
+        assert_eq!(peer.with_port, "192.0.2.1:4000");
+        for client in ["192.0.2.1", "192.0.2.2", "2001:db8::1", ""] {
+            assert_eq!(peer.client(client.parse().ok()), client);
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! One client connection, from accept to close.
 
+use super::audit::PeerText;
 use super::guard::{ConnectionState, Guard, Load, Timeouts};
 use super::request;
 use crate::metrics::InFlight;
@@ -64,9 +65,11 @@ async fn converse<S>(
     let timeouts = Timeouts::from(gateway.config());
     let guard = Guard::new(stream, Arc::clone(&state), timeouts, load);
     let service_gateway = Arc::clone(&gateway);
+    let peer_text = Arc::new(PeerText::of(peer.address));
     let service = service_fn(move |http_request| {
         let (gateway, state) = (Arc::clone(&service_gateway), Arc::clone(&state));
-        Box::pin(request::answer(gateway, state, peer, http_request))
+        let text = Arc::clone(&peer_text);
+        Box::pin(request::answer(gateway, state, peer, text, http_request))
     });
     let mut connection = http1::Builder::new()
         .timer(TokioTimer::new())

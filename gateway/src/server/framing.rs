@@ -9,6 +9,8 @@ use crate::s3::error::{ErrorCode, S3Error};
 use crate::s3::query::TARGET_BYTES_MAX;
 use bytes::{Buf as _, Bytes, BytesMut};
 use http::header::ALLOW;
+use memchr::memmem::Finder;
+use std::sync::LazyLock;
 
 /// The raw header section: names, values and line endings. S3's limit of 8 KB applies after parsing; this is a little higher, to
 /// allow for whitespace.
@@ -23,6 +25,9 @@ pub(super) const HEADERS_MAX: usize = 250;
 const TRAILER_BYTES_MAX: usize = 8 * 1024;
 /// The line before a chunk: 15 digits and a line end.
 const CHUNK_LINE_BYTES_MAX: usize = 17;
+
+/// Finds the empty line that ends a head.
+static HEAD_END: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"\r\n\r\n"));
 
 /// What comes next on the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -153,8 +158,9 @@ impl Framing {
         } else {
             self.scanned.saturating_sub(3)
         };
-        let end =
-            memchr::memmem::find(&self.pending[start..], b"\r\n\r\n").map(|at| start + at + 4);
+        let end = HEAD_END
+            .find(&self.pending[start..])
+            .map(|at| start + at + 4);
         let checked = match end {
             Some(end) => check_head(&self.pending[..end]).map(|next| Some((end, next))),
             None => check_partial(&self.pending).map(|()| None),
@@ -413,7 +419,7 @@ fn check_header_line(line: &[u8]) -> Result<(&[u8], &[u8]), S3Error> {
 }
 
 fn is_token(byte: u8) -> bool {
-    byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte)
+    byte.is_ascii_alphanumeric() || byte == b'-' || b"!#$%&'*+.^_`|~".contains(&byte)
 }
 
 #[derive(Default)]

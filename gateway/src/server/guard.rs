@@ -196,6 +196,32 @@ impl<S> Guard<S> {
         self.checked.extend_from_slice(request.as_bytes());
     }
 
+    /// Acts on the result of a framing check.
+    fn note_framing(&mut self, pushed: Result<(), Broken>) {
+        match pushed {
+            Ok(()) => {}
+            Err(Broken::Head {
+                error,
+                is_head_request,
+            }) => self.refuse(error, is_head_request),
+            Err(Broken::Body(why)) => {
+                tracing::debug!(why, "cannot parse a chunked body");
+                self.state.is_broken.store(true, Ordering::Relaxed);
+            }
+        }
+        self.note_progress();
+    }
+
+    /// Leaves in `out` those bytes from `start` on that belong to the current body. Any that follow it are taken back and checked.
+    fn pass_body(&mut self, out: &mut ReadBuf<'_>, start: usize) {
+        let left = usize::try_from(self.framing.body_left()).unwrap_or(usize::MAX);
+        let end = out.filled().len().min(start.saturating_add(left));
+        self.framing.pass((end - start) as u64);
+        let pushed = self.framing.push(&out.filled()[end..], &mut self.checked);
+        out.set_filled(end);
+        self.note_framing(pushed);
+    }
+
     fn arm_read_timer(&mut self, after: Duration) {
         self.read_timer.as_mut().reset(Instant::now() + after);
     }
@@ -262,13 +288,12 @@ impl<S: AsyncRead + Unpin> AsyncRead for Guard<S> {
             if this.state.is_broken.load(Ordering::Relaxed) {
                 return Poll::Ready(Err(io::ErrorKind::InvalidData.into()));
             }
-            // The middle of a long body needs no checks, so read it straight into the caller's buffer.
-            if this.framing.body_left() >= out.remaining() as u64 && out.remaining() > 0 {
+            // A body of known length needs no checks, so read it straight into the caller's buffer.
+            if this.framing.body_left() > 0 && out.remaining() > 0 {
                 let before = out.filled().len();
                 match Pin::new(&mut this.stream).poll_read(cx, out) {
                     Poll::Ready(Ok(())) => {
-                        this.framing.pass((out.filled().len() - before) as u64);
-                        this.note_progress();
+                        this.pass_body(out, before);
                         return Poll::Ready(Ok(()));
                     }
                     Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
@@ -279,8 +304,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Guard<S> {
                 }
             }
             let read = {
-                let is_near_end = (1..=IDLE_READ_BYTES as u64).contains(&this.framing.body_left());
-                if !this.framing.is_idle() && !is_near_end {
+                if !this.framing.is_idle() {
                     this.buffer.resize(READ_BYTES, 0);
                 } else if this.buffer.len() != IDLE_READ_BYTES {
                     this.buffer = vec![0; IDLE_READ_BYTES];
@@ -300,18 +324,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for Guard<S> {
                 },
                 Some(0) => return Poll::Ready(Ok(())),
                 Some(count) => {
-                    match this.framing.push(&this.buffer[..count], &mut this.checked) {
-                        Ok(()) => {}
-                        Err(Broken::Head {
-                            error,
-                            is_head_request,
-                        }) => this.refuse(error, is_head_request),
-                        Err(Broken::Body(why)) => {
-                            tracing::debug!(why, "cannot parse a chunked body");
-                            this.state.is_broken.store(true, Ordering::Relaxed);
-                        }
-                    }
-                    this.note_progress();
+                    let pushed = this.framing.push(&this.buffer[..count], &mut this.checked);
+                    this.note_framing(pushed);
                 }
             }
         }

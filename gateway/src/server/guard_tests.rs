@@ -153,3 +153,27 @@ async fn a_connection_that_waits_for_a_request_keeps_a_small_buffer() {
         connection.guard.read_exact(&mut read).await.unwrap();
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn what_arrives_with_the_end_of_a_body_is_checked() {
+    const HEAD: &[u8] = b"PUT /b/k HTTP/1.1\r\nHost: h\r\nContent-Length: 4\r\n\r\n";
+    const TWO_HOSTS: &[u8] = b"GET / HTTP/1.1\r\nHost: h\r\nHost: i\r\n\r\n";
+    for (next, is_valid) in [(REQUEST, true), (TWO_HOSTS, false)] {
+        let Connection {
+            mut client,
+            mut guard,
+            ..
+        } = Connection::new();
+        let mut bytes = [0; 1024];
+        let mut read = ReadBuf::new(&mut bytes);
+        for piece in [HEAD, b"bo", &[b"dy", next].concat()] {
+            client.write_all(piece).await.unwrap();
+            let reading = std::future::poll_fn(|cx| Pin::new(&mut guard).poll_read(cx, &mut read));
+            reading.await.unwrap();
+        }
+        assert_eq!(read.filled(), [HEAD, b"body"].concat());
+        let count = guard.read(&mut bytes).await.unwrap();
+        assert_eq!(bytes[..count] == *next, is_valid);
+        assert_eq!(guard.is_refused, !is_valid);
+    }
+}

@@ -2,7 +2,7 @@
 //!
 //! A handler always runs to completion: a client that disconnects during a commit must not stop it halfway.
 
-use super::audit::Audit;
+use super::audit::{Audit, PeerText};
 use super::browser::{self, Page};
 use super::form::post_object;
 use super::guard::{ConnectionState, REFUSAL_HEADER};
@@ -46,17 +46,20 @@ pub(super) async fn answer(
     gateway: Arc<Gateway>,
     connection: Arc<ConnectionState>,
     peer: Peer,
+    peer_text: Arc<PeerText>,
     request: Request<hyper::body::Incoming>,
 ) -> Result<Response<Outgoing>, Infallible> {
     let random = gateway.coordinator().environment().random_id();
     let origin = Origin::of(peer, request.headers(), &gateway.config().trusted_proxies);
     let audit = Audit {
         request_id: hex::encode_upper(&random[..8]),
-        peer: peer.address,
+        peer: peer_text,
         origin: *origin.as_ref().unwrap_or(&Origin::without_headers(peer)),
-        method: request.method().as_str().to_owned(),
+        method: request.method().clone(),
         path: request.uri().path().to_owned(),
-        ..Audit::default()
+        operation: "",
+        access_key_id: None,
+        code: "",
     };
     let mark = connection.mark();
     let in_flight = InFlight::request();

@@ -10,6 +10,9 @@ use std::fmt::Write as _;
 
 /// Undoes percent encoding; `None` for a `%` that is not followed by two hex digits.
 pub(super) fn decode(raw: &[u8], plus_is_space: bool) -> Option<Vec<u8>> {
+    if memchr::memchr2(b'%', b'+', raw).is_none() {
+        return Some(raw.to_vec());
+    }
     let mut decoded = Vec::with_capacity(raw.len());
     let mut rest = raw;
     while let Some((&byte, after)) = rest.split_first() {
@@ -90,6 +93,9 @@ fn canonical_header(out: &mut Vec<u8>, headers: &HeaderMap, name: &HeaderName) -
 
 /// Appends a value with each run of spaces collapsed to one.
 fn squeeze(out: &mut Vec<u8>, value: &[u8]) {
+    if !value.contains(&b' ') {
+        return out.extend_from_slice(value);
+    }
     let mut after_space = false;
     for &byte in value {
         if byte != b' ' || !after_space {

@@ -3,7 +3,7 @@
 //! <https://docs.aws.amazon.com/AmazonS3/latest/API/sigv4-streaming.html> and `sigv4-streaming-trailers.html`.
 
 use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::sha256::{Hmac, Sha256};
+use crate::s3::sha256::{Hmac, Sha256, from_hex};
 use std::fmt;
 use subtle::ConstantTimeEq;
 
@@ -96,7 +96,5 @@ pub(super) fn is_signature(key: &Hmac, text: &str, signature: &[u8; 32]) -> bool
 
 /// A signature's 64 hex digits; `None` for anything else.
 pub(super) fn decode_signature(hex_digits: &[u8]) -> Option<[u8; 32]> {
-    let mut signature = [0; 32];
-    hex::decode_to_slice(hex_digits, &mut signature).ok()?;
-    Some(signature)
+    from_hex(hex_digits)
 }

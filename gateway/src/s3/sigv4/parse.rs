@@ -3,13 +3,13 @@
 use super::chunk_signer::decode_signature;
 use super::payload::PayloadClaim;
 use super::query::Query;
-use super::request_time::RequestTime;
+use super::request_time::{AMZ_DATE, RequestTime};
 use super::scope::{Credential, Service};
 use super::version_2::{self, Version2Auth};
 use super::{ALGORITHM, ALGORITHM_V4A};
 use crate::s3::error::{ErrorCode, S3Error};
 use http::HeaderValue;
-use http::header::{AUTHORIZATION, HeaderName};
+use http::header::{AUTHORIZATION, HOST, HeaderName};
 use http::request::Parts;
 
 /// Who a request says it comes from.
@@ -65,7 +65,7 @@ pub(super) struct Claim {
 /// More than any client needs; a longer list would only add cost.
 const SIGNED_HEADERS_MAX: usize = 100;
 
-const CONTENT_SHA256: &str = "x-amz-content-sha256";
+const CONTENT_SHA256: HeaderName = HeaderName::from_static("x-amz-content-sha256");
 
 const PRESIGNED_PARAMETERS: [&str; 6] = [
     "X-Amz-Algorithm",
@@ -204,7 +204,8 @@ impl<'a> HeaderFields<'a> {
     fn parse(text: &'a str) -> Result<Self, S3Error> {
         let (mut credential, mut signed_headers, mut signature) = (None, None, None);
         for field in text.split(',') {
-            let (name, value) = field.trim().split_once('=').unwrap_or((field.trim(), ""));
+            let field = field.trim();
+            let (name, value) = field.split_once('=').unwrap_or((field, ""));
             let slot = match name {
                 "Credential" => &mut credential,
                 "SignedHeaders" => &mut signed_headers,
@@ -305,11 +306,7 @@ fn parse_expires(text: &str) -> Result<u32, S3Error> {
 fn signed_headers(text: &str) -> Result<Vec<HeaderName>, &'static str> {
     let mut names: Vec<HeaderName> = Vec::new();
     for name in text.split(';') {
-        if name.is_empty() || name.bytes().any(|b| b.is_ascii_uppercase()) {
-            return Err("SignedHeaders must name headers in lower case.");
-        }
-        let name = HeaderName::from_bytes(name.as_bytes())
-            .map_err(|_| "SignedHeaders must list valid header names.")?;
+        let name = signed_header(name)?;
         if names
             .last()
             .is_some_and(|last| last.as_str() >= name.as_str())
@@ -322,6 +319,20 @@ fn signed_headers(text: &str) -> Result<Vec<HeaderName>, &'static str> {
         names.push(name);
     }
     Ok(names)
+}
+
+fn signed_header(name: &str) -> Result<HeaderName, &'static str> {
+    match name {
+        // Nearly every request signs these, and a constant needs no allocation.
+        "host" => Ok(HOST),
+        "x-amz-content-sha256" => Ok(CONTENT_SHA256),
+        "x-amz-date" => Ok(AMZ_DATE),
+        _ if name.is_empty() || name.bytes().any(|b| b.is_ascii_uppercase()) => {
+            Err("SignedHeaders must name headers in lower case.")
+        }
+        _ => HeaderName::from_bytes(name.as_bytes())
+            .map_err(|_| "SignedHeaders must list valid header names."),
+    }
 }
 
 fn only_one_mechanism() -> S3Error {

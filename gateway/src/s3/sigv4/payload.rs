@@ -3,6 +3,7 @@
 use super::chunk_signer::ChunkSigner;
 use super::form::FileSize;
 use crate::s3::error::{ErrorCode, S3Error};
+use crate::s3::sha256::from_hex;
 
 /// What the client claims; the text is signed as it was sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,7 +83,7 @@ impl PayloadClaim {
             ecdsa if ecdsa.starts_with("STREAMING-AWS4-ECDSA-P256-SHA256-PAYLOAD") => {
                 return Err(S3Error::new(ErrorCode::NotImplemented));
             }
-            other => PayloadKind::Hash(sha256(other).ok_or_else(|| {
+            other => PayloadKind::Hash(from_hex(value).ok_or_else(|| {
                 S3Error::invalid_argument(
                     "x-amz-content-sha256 must be UNSIGNED-PAYLOAD, STREAMING-UNSIGNED-PAYLOAD-TRAILER, \
                      STREAMING-AWS4-HMAC-SHA256-PAYLOAD, STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER or a valid sha256 \
@@ -97,10 +98,4 @@ impl PayloadClaim {
             kind,
         })
     }
-}
-
-fn sha256(text: &str) -> Option<[u8; 32]> {
-    let mut hash = [0; 32];
-    hex::decode_to_slice(text, &mut hash).ok()?;
-    Some(hash)
 }

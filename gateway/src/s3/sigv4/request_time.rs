@@ -1,8 +1,10 @@
 //! The time a request claims to have been signed at.
 
-use http::{HeaderMap, HeaderValue};
+use http::{HeaderMap, HeaderName, HeaderValue};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use time::{Date, Month, OffsetDateTime, Time};
+
+pub(super) const AMZ_DATE: HeaderName = HeaderName::from_static("x-amz-date");
 
 /// A time in whole seconds, with the spelling that was signed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,7 +37,7 @@ impl RequestTime {
 
     /// The time of a request with an `Authorization` header: `x-amz-date`, else `Date`.
     pub(super) fn from_headers(headers: &HeaderMap) -> Option<Self> {
-        let mut amz_dates = headers.get_all("x-amz-date").iter();
+        let mut amz_dates = headers.get_all(AMZ_DATE).iter();
         if let Some(value) = amz_dates.next() {
             let is_only = amz_dates.next().is_none();
             return is_only

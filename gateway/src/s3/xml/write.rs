@@ -142,6 +142,7 @@ impl Document {
     }
 
     /// A name that `encoding-type=url` covers.
+    #[inline(always)]
     pub(super) fn name(&mut self, element: &str, name: &str, encodes_url: bool) {
         if encodes_url {
             self.open(element);
@@ -153,6 +154,7 @@ impl Document {
     }
 
     /// A name that the client learns from the document.
+    #[inline(always)]
     pub(super) fn exact(&mut self, element: &str, name: &str) {
         self.open(element);
         escape::push_name(&mut self.xml, name);
