@@ -41,6 +41,10 @@ impl Connection {
         };
         let head = self.0.send_to(call, now, take).await;
         let head = head.map_err(|failure| failure.to_string())?;
-        Ok((head.status, pieces.concat().into()))
+        let whole = match pieces.len() {
+            0 | 1 => pieces.pop().unwrap_or_default(),
+            _ => pieces.concat().into(),
+        };
+        Ok((head.status, whole))
     }
 }

@@ -11,6 +11,7 @@ use std::io;
 
 use bytes::Bytes;
 use futures_util::stream;
+use http::header::{AUTHORIZATION, CONTENT_LENGTH, HOST, HeaderName};
 use http::response::Parts;
 use http::{Method, Request};
 use http_body_util::{BodyExt, StreamBody, combinators::BoxBody};
@@ -21,7 +22,10 @@ use time::OffsetDateTime;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
-use crate::sign::{Signer, UNSIGNED_PAYLOAD, Unsigned, sha256_hex};
+use crate::sign::{EMPTY_PAYLOAD, Signer, UNSIGNED_PAYLOAD, Unsigned, sha256_hex};
+
+const AMZ_DATE: HeaderName = HeaderName::from_static("x-amz-date");
+const CONTENT_SHA256: HeaderName = HeaderName::from_static("x-amz-content-sha256");
 
 type Body = BoxBody<Bytes, Infallible>;
 
@@ -169,7 +173,7 @@ impl<C: Connect> Connection<C> {
     fn request(&mut self, call: Call<'_>, now: OffsetDateTime) -> Result<Request<Body>, String> {
         let length: usize = call.pieces.iter().map(Bytes::len).sum();
         let payload_hash = if length == 0 {
-            sha256_hex(b"")
+            EMPTY_PAYLOAD.to_owned()
         } else if self.is_payload_signed {
             sha256_hex(&call.pieces.concat())
         } else {
@@ -194,11 +198,11 @@ impl<C: Connect> Connection<C> {
         let mut request = Request::builder()
             .method(call.method)
             .uri(target)
-            .header("host", &host)
-            .header("x-amz-date", signed.amz_date)
-            .header("x-amz-content-sha256", payload_hash)
-            .header("authorization", signed.authorization)
-            .header("content-length", length);
+            .header(HOST, host)
+            .header(AMZ_DATE, signed.amz_date)
+            .header(CONTENT_SHA256, payload_hash)
+            .header(AUTHORIZATION, signed.authorization)
+            .header(CONTENT_LENGTH, length);
         for (name, value) in call.headers {
             request = request.header(*name, value.as_bytes());
         }

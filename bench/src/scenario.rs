@@ -42,6 +42,9 @@ const ALL: [Scenario; 10] = [
     Scenario::new("mixed-64k", Kind::Mixed, 64 * KIB, 500),
 ];
 
+/// The length of the number that ends a key.
+const KEY_DIGITS: usize = 10;
+
 impl Scenario {
     const fn new(name: &'static str, kind: Kind, size_bytes: usize, keys: u64) -> Self {
         Self {
@@ -58,7 +61,19 @@ impl Scenario {
     }
 
     pub(crate) fn key(self, number: u64) -> String {
-        format!("bench/{}/{number:010}", self.name)
+        format!("bench/{}/{number:0KEY_DIGITS$}", self.name)
+    }
+
+    /// The numbers of the keys in a listing; `None` for each key that [`Scenario::key`] does not make.
+    pub(crate) fn listed(self, document: &[u8]) -> impl Iterator<Item = Option<u64>> {
+        let start = format!("<Key>bench/{}/", self.name);
+        memchr::memmem::find_iter(document, "<Key>").map(move |at| {
+            let rest = document[at..].strip_prefix(start.as_bytes())?;
+            let digits = rest.get(..=KEY_DIGITS)?.strip_suffix(b"<")?;
+            digits.iter().try_fold(0, |number: u64, digit| {
+                Some(number * 10 + u64::from(char::from(*digit).to_digit(10)?))
+            })
+        })
     }
 
     pub(crate) fn parse_list(names: &[String]) -> Result<Vec<Self>, String> {
@@ -96,5 +111,24 @@ mod tests {
     fn an_unknown_scenario_is_refused_with_the_known_ones() {
         let reason = Scenario::parse_list(&["fly".to_owned()]).unwrap_err();
         assert!(reason.contains("put-4k"), "{reason}");
+    }
+
+    #[test]
+    fn only_an_exact_key_is_read_as_its_number() {
+        let key = ALL[0].key(1203);
+        let listed = |key: &str| {
+            let document = format!("<KeyCount>1</KeyCount><Key>{key}</Key>");
+            ALL[0].listed(document.as_bytes()).collect::<Vec<_>>()
+        };
+        assert_eq!(listed(&key), [Some(1203)]);
+        for other in [
+            ALL[1].key(1203),
+            format!("{key}0"),
+            key.replace("/0", "/"),
+            key.replace("/0", "/+"),
+            String::new(),
+        ] {
+            assert_eq!(listed(&other), [None], "{other}");
+        }
     }
 }

@@ -10,6 +10,9 @@ use time::OffsetDateTime;
 /// What is signed for a body that is not.
 pub const UNSIGNED_PAYLOAD: &str = "UNSIGNED-PAYLOAD";
 
+/// The SHA-256 of an empty body.
+pub const EMPTY_PAYLOAD: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
+
 /// Signs with one access key.
 #[derive(Debug, Clone)]
 pub struct Signer {
@@ -18,7 +21,11 @@ pub struct Signer {
     region: String,
     /// The day the key below was derived for, `YYYYMMDD`.
     day: String,
-    key: Vec<u8>,
+    key: Hmac<Sha256>,
+    scope: String,
+    /// The second that `amz_date` names.
+    unix_s: Option<i64>,
+    amz_date: String,
 }
 
 /// What is signed of a request.
@@ -56,29 +63,42 @@ impl Signer {
             secret_key: secret_key.to_owned(),
             region: region.to_owned(),
             day: String::new(),
-            key: Vec::new(),
+            key: keyed(&[]),
+            scope: String::new(),
+            unix_s: None,
+            amz_date: String::new(),
         }
     }
 
-    /// Signs a request, sent at this time.
-    pub fn sign(&mut self, request: &Unsigned<'_>, now: OffsetDateTime) -> Signed {
+    /// Updates what depends on the time, once a second.
+    fn set_time(&mut self, now: OffsetDateTime) {
+        let unix_s = now.unix_timestamp();
+        if self.unix_s.replace(unix_s) == Some(unix_s) {
+            return;
+        }
         let day = format!(
             "{:04}{:02}{:02}",
             now.year(),
             u8::from(now.month()),
             now.day()
         );
-        let amz_date = format!(
+        self.amz_date = format!(
             "{day}T{:02}{:02}{:02}Z",
             now.hour(),
             now.minute(),
             now.second()
         );
         if day != self.day {
-            self.key = derive(&self.secret_key, &day, &self.region);
+            self.key = keyed(&derive(&self.secret_key, &day, &self.region));
+            self.scope = format!("{day}/{}/s3/aws4_request", self.region);
             self.day = day;
         }
-        let scope = format!("{}/{}/s3/aws4_request", self.day, self.region);
+    }
+
+    /// Signs a request, sent at this time.
+    pub fn sign(&mut self, request: &Unsigned<'_>, now: OffsetDateTime) -> Signed {
+        self.set_time(now);
+        let (amz_date, scope) = (self.amz_date.clone(), self.scope.as_str());
         let (payload_hash, own) = (request.payload_hash, request.headers.iter().copied());
         let mut headers: Vec<(&str, &str)> = own.filter(|it| it.0.starts_with("x-amz-")).collect();
         headers.extend([
@@ -89,7 +109,17 @@ impl Signer {
         headers.sort_unstable();
         let names: Vec<&str> = headers.iter().map(|(name, _)| *name).collect();
         let names = names.join(";");
-        let mut canonical = format!("{}\n{}\n{}\n", request.method, request.path, request.query);
+        let mut canonical = String::with_capacity(512);
+        for part in [
+            request.method,
+            "\n",
+            request.path,
+            "\n",
+            request.query,
+            "\n",
+        ] {
+            canonical.push_str(part);
+        }
         for (name, value) in headers {
             for part in [name, ":", value, "\n"] {
                 canonical.push_str(part);
@@ -98,15 +128,20 @@ impl Signer {
         for part in ["\n", &names, "\n", payload_hash] {
             canonical.push_str(part);
         }
-        let text = format!(
-            "AWS4-HMAC-SHA256\n{amz_date}\n{scope}\n{}",
-            sha256_hex(canonical.as_bytes())
-        );
-        let signature = hex::encode(mac(&self.key, text.as_bytes()));
-        let authorization = format!(
-            "AWS4-HMAC-SHA256 Credential={}/{scope}, SignedHeaders={names}, Signature={signature}",
-            self.access_key
-        );
+        let hash = sha256_hex(canonical.as_bytes());
+        let text = ["AWS4-HMAC-SHA256", &amz_date, scope, &hash].join("\n");
+        let signature = hex::encode(self.key.clone().chain_update(text).finalize().into_bytes());
+        let authorization = [
+            "AWS4-HMAC-SHA256 Credential=",
+            &self.access_key,
+            "/",
+            scope,
+            ", SignedHeaders=",
+            &names,
+            ", Signature=",
+            &signature,
+        ]
+        .concat();
         Signed {
             amz_date,
             authorization,
@@ -128,8 +163,12 @@ fn derive(secret_key: &str, day: &str, region: &str) -> Vec<u8> {
     key
 }
 
+fn keyed(key: &[u8]) -> Hmac<Sha256> {
+    Hmac::new_from_slice(key).expect("HMAC takes keys of any length")
+}
+
 fn mac(key: &[u8], text: &[u8]) -> Vec<u8> {
-    let mut mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes keys of any length");
+    let mut mac = keyed(key);
     mac.update(text);
     mac.finalize().into_bytes().to_vec()
 }
@@ -165,12 +204,32 @@ mod tests {
             path: "/",
             query: "max-keys=2&prefix=J",
             headers: &[],
-            payload_hash: &sha256_hex(b""),
+            payload_hash: EMPTY_PAYLOAD,
         };
         let signed = signer.sign(&request, now);
         assert_eq!(signed.amz_date, "20130524T000000Z");
         assert!(signed.authorization.ends_with(
             "Signature=34b48302e7b5fa45bde8084f4b7868a86f0a534bc59db6670ed5711ef69dc6f7"
         ));
+    }
+
+    #[test]
+    fn a_signer_follows_the_clock() {
+        let new = || Signer::new("id", "secret", "us-east-1");
+        let request = Unsigned {
+            method: "GET",
+            host: "h",
+            path: "/",
+            query: "",
+            headers: &[],
+            payload_hash: EMPTY_PAYLOAD,
+        };
+        let mut used = new();
+        for unix_s in [0, 0, 1, 86_401, 1] {
+            let now = OffsetDateTime::from_unix_timestamp(unix_s).unwrap();
+            let (signed, expected) = (used.sign(&request, now), new().sign(&request, now));
+            assert_eq!(signed.amz_date, expected.amz_date);
+            assert_eq!(signed.authorization, expected.authorization);
+        }
     }
 }

@@ -44,7 +44,7 @@ impl Shared {
     }
 
     fn path(&self, number: u64) -> String {
-        format!("{}/{}", self.bucket, self.scenario.key(number))
+        [self.bucket.as_str(), "/", &self.scenario.key(number)].concat()
     }
 }
 
@@ -154,7 +154,7 @@ impl Worker {
         let numbers = first..self.shared.keys_used().min(first + KEYS_PER_DELETE);
         let keys = numbers.map(|number| self.shared.scenario.key(number));
         let entries: Vec<_> = keys
-            .map(|key| format!("<Object><Key>{key}</Key></Object>"))
+            .map(|key| ["<Object><Key>", &key, "</Key></Object>"].concat())
             .collect();
         let document = format!("<Delete>{}</Delete>", entries.concat());
         let digest = STANDARD.encode(Md5::digest(&document));
@@ -187,13 +187,8 @@ impl Worker {
             ..Call::new(Method::GET, &self.shared.bucket)
         };
         let body = succeed(&mut self.connection, call, None).await?;
-        let keys = memchr::memmem::find_iter(&body, "<Key>").filter_map(|at| {
-            body[at + "<Key>".len()..]
-                .split(|byte| *byte == b'<')
-                .next()
-        });
         let end = scenario.keys.min(first + KEYS_PER_PAGE);
-        if !keys.eq((first..end).map(|number| scenario.key(number).into_bytes())) {
+        if !scenario.listed(&body).eq((first..end).map(Some)) {
             return Err(format!(
                 "LIST from key {first}: not the keys that were prepared; has an earlier run left more keys in the bucket?"
             ));
