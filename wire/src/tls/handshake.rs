@@ -20,6 +20,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 /// The most that a peer may send during the handshake. Our own take about 3 KiB.
 const RECEIVED_MAX_BYTES: usize = 64 * 1024;
+/// The same in records. rustls scans those that it has skipped again for each new one.
+const RECORDS_MAX: usize = 128;
 
 /// The client's side. Also returns the server's authenticated name. Cancelling drops the socket.
 pub(crate) async fn connect<S: Duplex>(
@@ -111,6 +113,7 @@ struct Received {
     /// Set between a record's header and its body.
     body_len: Option<usize>,
     total_bytes: usize,
+    records: usize,
 }
 
 impl Received {
@@ -119,7 +122,8 @@ impl Received {
         let body = self.body_len.take();
         let (start, len) = (self.unprocessed.len(), body.unwrap_or(HEADER_BYTES));
         self.total_bytes += len;
-        if self.total_bytes > RECEIVED_MAX_BYTES {
+        self.records += usize::from(body.is_none());
+        if self.total_bytes > RECEIVED_MAX_BYTES || self.records > RECORDS_MAX {
             return Err(invalid("the handshake is too long"));
         }
         self.unprocessed.resize(start + len, 0);

@@ -10,7 +10,7 @@ use super::record::{
 use crate::buffers::Buffer;
 use crate::socket::{Duplex, Encrypted};
 use rustls::kernel::KernelConnection;
-use rustls::{ContentType, Error, ExtractedSecrets};
+use rustls::{ContentType, Error, ExtractedSecrets, PeerMisbehaved};
 use std::io;
 use std::ops::Range;
 use std::pin::Pin;
@@ -19,7 +19,9 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 /// How much one system call moves at most. This still fits the processor's cache.
-const BATCH_BYTES: usize = 16 * RECORD_MAX_BYTES;
+const BATCH_BYTES: usize = 12 * RECORD_MAX_BYTES;
+/// How many records in a row may carry no data. A flood of key updates would keep a thread busy.
+const WITHOUT_DATA_MAX: u8 = 8;
 
 /// An encrypted stream. It buffers writes until they are flushed.
 pub(crate) struct TlsStream<S = TcpStream> {
@@ -28,6 +30,8 @@ pub(crate) struct TlsStream<S = TcpStream> {
     receiving: Direction,
     /// Data in the receiving buffer that was decrypted in place and has not been read.
     opened: Range<usize>,
+    /// Records since the last one with data.
+    without_data: u8,
     /// Set once the peer has finished or has sent a bad record. Nothing is read after that.
     read_end: Option<Result<(), Error>>,
     sending: Direction,
@@ -92,6 +96,7 @@ impl<S: Duplex> TlsStream<S> {
             schedule: Box::new(schedule),
             receiving: Direction::new(secrets.rx)?,
             opened: 0..0,
+            without_data: 0,
             read_end: None,
             sending: Direction::new(secrets.tx)?,
             records_per_key: RECORDS_PER_KEY,
@@ -117,6 +122,11 @@ impl<S: Duplex> TlsStream<S> {
         let content = match fits {
             true => key.open(record, out.initialize_unfilled_to(plaintext_len(record)))?,
             false => key.open_in_place(record)?,
+        };
+        self.without_data = match content {
+            Content::Data(1..) => 0,
+            _ if self.without_data < WITHOUT_DATA_MAX => self.without_data + 1,
+            _ => return Err(PeerMisbehaved::TooManyEmptyFragments.into()),
         };
         match content {
             Content::Data(len) if fits => out.advance(len),
@@ -224,6 +234,9 @@ impl<S: Duplex> AsyncWrite for TlsStream<S> {
         let this = self.get_mut();
         if this.is_shut_down {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
+        }
+        if data.is_empty() {
+            return Poll::Ready(Ok(0));
         }
         if this.owes_key_update || this.sending.key.records() >= this.records_per_key {
             ready!(this.poll_seal(cx, ContentType::Handshake, KEY_UPDATE))?;

@@ -111,6 +111,24 @@ async fn both_keys_are_replaced_when_the_peer_asks() {
     }
 }
 
+#[tokio::test]
+async fn a_flood_of_key_updates_ends_the_connection() {
+    let ((server, client), (near, far)) = (configs(), duplex(1 << 16));
+    let both = tokio::try_join!(accept(near, server), connect(far, client, any_node()));
+    let ((mut server, _), (mut client, _)) = both.unwrap();
+    for updates in [WITHOUT_DATA_MAX, WITHOUT_DATA_MAX, WITHOUT_DATA_MAX + 1] {
+        for _ in 0..updates {
+            let update =
+                std::future::poll_fn(|cx| client.poll_seal(cx, ContentType::Handshake, KEY_UPDATE));
+            update.await.unwrap();
+            client.sending.key = client.schedule.next_sending().unwrap();
+        }
+        client.write_u8(7).await.unwrap();
+        client.flush().await.unwrap();
+        assert_eq!(server.read_u8().await.is_ok(), updates <= WITHOUT_DATA_MAX);
+    }
+}
+
 /// Sends the records of "ab" and "cd" as `tamper` joins them. Returns what is read before the error.
 async fn read_tampered(piece: usize, tamper: impl Fn([Vec<u8>; 2]) -> Vec<u8>) -> Vec<u8> {
     let (mut ours, theirs) = pair(4_096).await;
@@ -181,7 +199,7 @@ async fn a_refused_peer_is_told_why() {
 async fn other_protocols_and_endless_handshakes_are_refused_at_once() {
     let long_hello = [22, 3, 1, 0, 4, 1, 0, 0xff, 0];
     let more = [&[22, 3, 1, 0, 100][..], &[0; 100]].concat();
-    let endless = [&long_hello[..], &more.repeat(640)].concat();
+    let endless = [&long_hello[..], &more.repeat(200)].concat();
     for sent in [b"GET / HTTP/1.1\r\n".to_vec(), endless] {
         let (near, mut far) = duplex(1 << 20);
         far.write_all(&sent).await.unwrap();
