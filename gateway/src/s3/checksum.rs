@@ -350,19 +350,17 @@ pub(super) fn unsupported_type(
 }
 
 /// Computes one checksum as bytes arrive.
-#[derive(Clone)]
 pub struct Hasher {
     algorithm: ChecksumAlgorithm,
     state: HasherState,
 }
 
-#[derive(Clone)]
 enum HasherState {
     Crc(Box<crc_fast::Digest>),
     Sha1(Box<sha1::Sha1>),
     Sha256(Box<super::sha256::Sha256>),
     Sha512(Box<sha2::Sha512>),
-    Md5(Box<md5::Md5>),
+    Md5(Box<fast_md5::Md5>),
     XxHash64(Box<XxHash64>),
     XxHash3(Box<XxHash3_64>),
     XxHash128(Box<XxHash3_128>),
@@ -380,7 +378,7 @@ impl Hasher {
             ChecksumAlgorithm::Sha1 => HasherState::Sha1(Box::default()),
             ChecksumAlgorithm::Sha256 => HasherState::Sha256(Box::default()),
             ChecksumAlgorithm::Sha512 => HasherState::Sha512(Box::default()),
-            ChecksumAlgorithm::Md5 => HasherState::Md5(Box::default()),
+            ChecksumAlgorithm::Md5 => HasherState::Md5(Box::new(fast_md5::Md5::new())),
             ChecksumAlgorithm::XxHash64 => HasherState::XxHash64(Box::default()),
             ChecksumAlgorithm::XxHash3 => HasherState::XxHash3(Box::default()),
             ChecksumAlgorithm::XxHash128 => HasherState::XxHash128(Box::default()),

@@ -4,7 +4,6 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_Object.html>). Stored and compared without quotes. What a match means is
 //! decided in `condition`.
 
-use md5::{Digest, Md5};
 use std::fmt;
 
 /// An entity tag without its quotes.
@@ -21,7 +20,7 @@ impl ETag {
     /// The tag of an object assembled from parts with these MD5s, in order.
     #[must_use]
     pub fn multipart(part_md5s: &[[u8; 16]]) -> Self {
-        let digest = Md5::digest(part_md5s.as_flattened());
+        let digest = fast_md5::digest(part_md5s.as_flattened());
         Self(format!("{}-{}", hex::encode(digest), part_md5s.len()))
     }
 
@@ -145,6 +144,7 @@ fn unquote(text: &str) -> &str {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
+    use md5::{Digest as _, Md5};
     use proptest::prelude::*;
 
     #[test]

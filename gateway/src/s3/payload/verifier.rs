@@ -5,7 +5,7 @@ use crate::s3::checksum_headers::RequestChecksums;
 use crate::s3::error::{ErrorCode, S3Error};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use md5::{Digest as _, Md5};
+use fast_md5::Md5;
 
 /// The expectations that a body must meet.
 #[derive(Clone, Debug)]
@@ -114,7 +114,7 @@ impl BodyVerifier {
                 .with_extra("ClientComputedContentSHA256", hex::encode(expected))
                 .with_extra("S3ComputedContentSHA256", hex::encode(computed.as_bytes())));
         }
-        let md5: [u8; 16] = md5.finalize().into();
+        let md5 = md5.finalize();
         if let Some(expected) = expectation.checksums.content_md5()
             && expected != md5
         {
