@@ -137,7 +137,7 @@ mod tests {
                 tracing::info!(error = &error as &(dyn Error + 'static), ?text);
             }
         });
-        std::fs::read_to_string(file.path()).unwrap()
+        std::io::read_to_string(file).unwrap()
     }
 
     #[test]
