@@ -457,6 +457,9 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
                     answer,
                 });
                 *next.operations_mut() = remembered;
+                if let Some(before) = state.as_ref().filter(|_| !view.is_settled) {
+                    next.keep_undecided(before);
+                }
                 // The lock is checked for every write, regardless of who proposes it or why.
                 let now_ms = self.coordinator.environment().now_ms();
                 if let Some(before) = &state

@@ -7,7 +7,7 @@ use ringfort_ring::register::lock::Held;
 use ringfort_ring::register::operations::{OperationRecord, RecentOperations};
 use ringfort_ring::register::versions::Version;
 use ringfort_wire::id::{BucketId, InvocationDigest, OperationId, RowKey, UploadId};
-use ringfort_wire::manifest::{BodyOwner, ChunkRef, DecodeError, KeyState, PartState};
+use ringfort_wire::manifest::{BodyOwner, BodyPlace, ChunkRef, DecodeError, KeyState, PartState};
 use ringfort_wire::message::{ObjectSummary, UploadSummary};
 use tokio::time::Instant;
 
@@ -84,6 +84,8 @@ pub trait RegisterState: Clone + Default + Send + Sync + 'static {
     fn adds_to(&self, before: Option<&Self>) -> bool;
     /// Called once the value is chosen: the time that replicas had to wait for has passed.
     fn end_wait(&mut self);
+    /// Called if the value that this one replaces may not be chosen: carries over what must not be forgotten until it is.
+    fn keep_undecided(&mut self, before: &Self);
     /// Checks this value against the lock on the value that it replaces.
     ///
     /// # Errors
@@ -91,72 +93,92 @@ pub trait RegisterState: Clone + Default + Send + Sync + 'static {
     fn keep_lock(&mut self, before: &Self, now_ms: u64) -> Result<(), Held>;
 }
 
-macro_rules! register_state {
-    ($name:ident, $inline:expr, $adds:expr, $end_wait:expr, $keep_lock:expr) => {
-        impl RegisterState for $name {
-            fn encode_state(&self) -> Bytes {
-                self.encode()
-            }
-            fn decode_state(bytes: &[u8]) -> Result<Self, DecodeError> {
-                Self::decode(bytes)
-            }
-            fn operations(&self) -> &RecentOperations {
-                &self.operations
-            }
-            fn operations_mut(&mut self) -> &mut RecentOperations {
-                &mut self.operations
-            }
-            fn inline_len(&self) -> u64 {
-                let inline: fn(&$name) -> u64 = $inline;
-                inline(self)
-            }
-            fn adds_to(&self, before: Option<&Self>) -> bool {
-                let adds: fn(&$name, Option<&$name>) -> bool = $adds;
-                adds(self, before)
-            }
-            fn end_wait(&mut self) {
-                let end_wait: fn(&mut $name) = $end_wait;
-                end_wait(self);
-            }
-            fn keep_lock(&mut self, before: &Self, now_ms: u64) -> Result<(), Held> {
-                let keep_lock: fn(&mut $name, &$name, u64) -> Result<(), Held> = $keep_lock;
-                keep_lock(self, before, now_ms)
-            }
-        }
-    };
-}
+impl RegisterState for KeyState {
+    fn encode_state(&self) -> Bytes {
+        self.encode()
+    }
 
-register_state!(
-    KeyState,
-    |state| {
-        use ringfort_wire::manifest::BodyPlace;
-        match &state.head {
+    fn decode_state(bytes: &[u8]) -> Result<Self, DecodeError> {
+        Self::decode(bytes)
+    }
+
+    fn operations(&self) -> &RecentOperations {
+        &self.operations
+    }
+
+    fn operations_mut(&mut self) -> &mut RecentOperations {
+        &mut self.operations
+    }
+
+    fn inline_len(&self) -> u64 {
+        match &self.head {
             Some(head) if head.body == BodyPlace::Inline => head.size,
             _ => 0,
         }
-    },
-    |state, before| {
+    }
+
+    fn adds_to(&self, before: Option<&Self>) -> bool {
         let version = |state: &KeyState| state.head.as_ref().map(|head| head.version);
-        let is_new_head = state.head.is_some() && version(state) != before.and_then(version);
+        let is_new_head = self.head.is_some() && version(self) != before.and_then(version);
         let uploads_before = before.map_or(0, |before| before.uploads.len());
         let labels = |state: &KeyState| {
             let extensions = state.head.iter().flat_map(|head| &head.extensions);
             extensions.map(|(_, bytes)| bytes.len()).sum::<usize>()
         };
         is_new_head
-            || state.uploads.len() > uploads_before
-            || labels(state) > before.map_or(0, labels)
-    },
-    KeyState::end_wait,
-    KeyState::keep_lock
-);
-register_state!(
-    PartState,
-    |_| 0,
-    |state, _| state.part.is_some(),
-    |_| {},
-    |_, _, _| Ok(())
-);
+            || self.uploads.len() > uploads_before
+            || labels(self) > before.map_or(0, labels)
+    }
+
+    fn end_wait(&mut self) {
+        Self::end_wait(self);
+    }
+
+    /// A listing of uploads omits rows that mention none, so the last mention may go only once its end is chosen (DESIGN 4.15).
+    fn keep_undecided(&mut self, before: &Self) {
+        if self.ended.is_empty() {
+            self.ended.extend(before.ended.last().cloned());
+        }
+    }
+
+    fn keep_lock(&mut self, before: &Self, now_ms: u64) -> Result<(), Held> {
+        Self::keep_lock(self, before, now_ms)
+    }
+}
+
+impl RegisterState for PartState {
+    fn encode_state(&self) -> Bytes {
+        self.encode()
+    }
+
+    fn decode_state(bytes: &[u8]) -> Result<Self, DecodeError> {
+        Self::decode(bytes)
+    }
+
+    fn operations(&self) -> &RecentOperations {
+        &self.operations
+    }
+
+    fn operations_mut(&mut self) -> &mut RecentOperations {
+        &mut self.operations
+    }
+
+    fn inline_len(&self) -> u64 {
+        0
+    }
+
+    fn adds_to(&self, _before: Option<&Self>) -> bool {
+        self.part.is_some()
+    }
+
+    fn end_wait(&mut self) {}
+
+    fn keep_undecided(&mut self, _before: &Self) {}
+
+    fn keep_lock(&mut self, _before: &Self, _now_ms: u64) -> Result<(), Held> {
+        Ok(())
+    }
+}
 
 /// What a proposal finds, inside the round.
 #[derive(Debug)]

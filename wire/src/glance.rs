@@ -10,10 +10,6 @@ const ID: usize = 16;
 /// Bytes of a chunk's hash.
 const HASH: usize = 32;
 
-/// A flag in [`crate::message::ListRequest::examine_limit`]: a listing of uploads may omit the rows that [mention
-/// none](mentions_uploads). Nodes that do not know it take it for a high limit, apply their own, and send every row.
-pub const SPARSE_LISTING: u32 = 1 << 31;
-
 /// Whether an encoded [`crate::manifest::KeyState`] has an open upload or remembers an ended one. `false` if it is malformed.
 ///
 /// Ended uploads count because the end may have reached only one replica. If that replica omitted the row, it would seem to agree

@@ -4,9 +4,11 @@ use super::*;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::Shard;
 use ringfort_ring::level::Level;
-use ringfort_wire::glance::{SPARSE_LISTING, mentions_uploads};
+use ringfort_wire::glance::mentions_uploads;
 use ringfort_wire::manifest::{EndedUpload, OpenUpload, UploadEnd};
-use ringfort_wire::message::{CompareListReply, ListRequest, ReadReply, UploadSummary};
+use ringfort_wire::message::{
+    CompareListReply, ListRequest, ReadReply, SPARSE_LISTING, UploadSummary,
+};
 use std::sync::Mutex as StdMutex;
 
 const KEYS: [&str; 4] = ["a", "b", "c", "d"];
@@ -213,4 +215,28 @@ async fn an_older_node_does_not_cost_a_read_per_key() {
             );
         }
     }
+}
+
+/// Otherwise a replica with two unchosen writes and one that has missed the upload would both omit a key whose upload is open.
+#[tokio::test(start_paused = true)]
+async fn the_end_of_an_upload_is_forgotten_only_once_it_is_known_to_be_chosen() {
+    let rig = Rig::new();
+    let write_without = async |absent: usize, stage: Stage| {
+        rig.cluster
+            .script(move |node, _| (node == absent).then(gone));
+        let write = |_: Seen<'_, KeyState>| Change::<_, ()>::Write {
+            state: stage.value().1,
+            body: InlineBody::None,
+            answer: Vec::new(),
+        };
+        let (key, operation) = (row("k"), rig.coordinator.operation(None));
+        let proposed = rig.coordinator.propose(BUCKET, &key, &operation, write);
+        let Ok(Proposed::Written { state, .. }) = proposed.await else {
+            panic!("not written");
+        };
+        mentions_uploads(&state.encode())
+    };
+    assert!(write_without(2, Stage::Ended).await);
+    assert!(write_without(0, Stage::Forgotten).await);
+    assert!(!write_without(0, Stage::Forgotten).await);
 }

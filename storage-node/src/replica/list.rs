@@ -10,12 +10,12 @@ use ringfort_ring::placement;
 use ringfort_ring::register::acceptor::{self, Reason, Refusal, Slot};
 use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
-use ringfort_wire::glance::{SPARSE_LISTING, mentions_uploads, object_summary};
+use ringfort_wire::glance::{mentions_uploads, object_summary};
 use ringfort_wire::id::{BucketId, ObjectKey};
 use ringfort_wire::manifest::{DecodeError, KeyState};
 use ringfort_wire::message::{
-    After, ListEntry, ListReply, ListRequest, ListWhat, ObjectSummary, RaiseRequest, ShardClaim,
-    UploadSummary, common_prefix,
+    After, ListEntry, ListReply, ListRequest, ListWhat, ObjectSummary, RaiseRequest,
+    SPARSE_LISTING, ShardClaim, UploadSummary, common_prefix,
 };
 use std::collections::{HashSet, VecDeque};
 use std::ops::Bound;

@@ -23,6 +23,10 @@ pub struct ShardClaim {
     pub epoch: Epoch,
 }
 
+/// A flag in [`ListRequest::examine_limit`]: a listing of uploads may omit the rows that [mention
+/// none](crate::glance::mentions_uploads). Nodes that do not know it take it for a high limit, apply their own, and send every row.
+pub const SPARSE_LISTING: u32 = 1 << 31;
+
 /// List rows in the byte order of their keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListRequest {
@@ -42,7 +46,7 @@ pub struct ListRequest {
     pub delimiter: Option<String>,
     /// At most this many entries.
     pub limit: u32,
-    /// At most this many rows are examined, whether or not they match.
+    /// At most this many rows are examined, whether or not they match. The highest bit is [`SPARSE_LISTING`].
     pub examine_limit: u32,
     /// What counts as live.
     pub what: ListWhat,
@@ -95,7 +99,8 @@ pub enum ListReply {
 /// One entry of a listing. Rows come in the byte order of their keys, with a prefix at the position of its witness.
 ///
 /// Every examined row is included, even dead ones, except those covered by an earlier [`ListEntry::Prefix`]. Under a common
-/// prefix, dead rows are included up to the first live one, which is the witness; the rest are skipped.
+/// prefix, dead rows are included up to the first live one, which is the witness; the rest are skipped. With
+/// [`SPARSE_LISTING`], only rows that mention an upload count.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ListEntry {
     /// A row, live or not: a tombstone hides an older live row of another replica.

@@ -1,9 +1,9 @@
 //! What one disk shows of a listing, and where its pages end.
 
 use super::*;
-use ringfort_wire::glance::SPARSE_LISTING;
 use ringfort_wire::id::UploadId;
 use ringfort_wire::manifest::{EndedUpload, OpenUpload, UploadEnd};
+use ringfort_wire::message::SPARSE_LISTING;
 
 /// However many versions a key has, a listing of objects does not look at them.
 #[tokio::test]
