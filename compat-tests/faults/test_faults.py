@@ -91,9 +91,12 @@ def test_sync_of_a_tree_while_a_node_is_killed(whole, new_bucket, tmp_path):
 
     thread, killed = kill_when(lambda: count() >= min(FILES // 3, 900), victim)
     began = time.monotonic()
-    cli.run("s3", "sync", str(tmp_path / "up"), f"s3://{new_bucket}/tree", "--only-show-errors", timeout_seconds=3600)
-    up_seconds = time.monotonic() - began
-    thread.join()
+    try:
+        cli.run("s3", "sync", str(tmp_path / "up"), f"s3://{new_bucket}/tree", "--only-show-errors", timeout_seconds=3600)
+        up_seconds = time.monotonic() - began
+    finally:
+        # Otherwise the kill would hit a later test.
+        thread.join()
     assert killed.is_set()
     began = time.monotonic()
     restart = threading.Timer(3, lambda: whole.restart(victim))

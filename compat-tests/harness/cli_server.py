@@ -69,8 +69,10 @@ def command(asked):
 
 def serve(path):
     with socket.socket(socket.AF_UNIX) as listener:
-        listener.bind(path)
+        # Callers connect as soon as the path exists, so it appears only once the socket listens.
+        listener.bind(f"{path}.new")
         listener.listen(16)
+        os.rename(f"{path}.new", path)
         while True:
             ready, _, _ = select.select([listener, sys.stdin], [], [], 1)
             while has_ended():
