@@ -127,7 +127,8 @@ impl Received {
             return Err(invalid("the handshake is too long"));
         }
         self.unprocessed.resize(start + len, 0);
-        socket.read_exact(&mut self.unprocessed[start..]).await?;
+        let read = socket.read_exact(&mut self.unprocessed[start..]).await;
+        read.map_err(|error| io::Error::new(error.kind(), format!("TLS handshake: {error}")))?;
         if body.is_none() {
             self.body_len = self.unprocessed.last_chunk().copied().map(body_len);
         }
