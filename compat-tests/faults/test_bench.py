@@ -16,12 +16,12 @@ def command(*more):
     load = BINARY.with_name("ringfort-bench")
     if not load.exists():
         pytest.skip("ringfort-bench is not beside the binary")
-    return [sys.executable, COMPARE, "--load", load, "--rounds", "1", "--seconds", "1", "--idle-seconds", "1", "--keys", "200", *more]
+    return [sys.executable, COMPARE, "--load", load, "--rounds", "1", "--seconds", "1", "--idle-seconds", "1", *more]
 
 
 def test_every_kind_of_request_succeeds_with_a_node_down():
     cases = ["put-1m", "list-10k", "delete-100", "mixed-64k"]
-    argv = command("--ringfort", BINARY, "--fault", "node-down", "--case", *cases[:2], "--case", *cases[2:])
+    argv = command("--ringfort", BINARY, "--fault", "node-down", "--keys", "200", "--case", *cases[:2], "--case", *cases[2:])
     done = subprocess.run(argv, capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
     rows = {cells[0]: cells for cells in (line[2:].split(" | ") for line in done.stdout.splitlines())}
@@ -41,6 +41,12 @@ def test_a_terminated_run_leaves_nothing_behind(tmp_path):
     assert not list(tmp_path.iterdir())
 
 
+def test_a_missing_temporary_folder_is_not_replaced_by_another(tmp_path):
+    env = {**os.environ, "TMPDIR": str(tmp_path / "missing")}
+    done = subprocess.run(command("--ringfort", "/bin/true"), capture_output=True, text=True, env=env)
+    assert done.returncode == 2 and "set TMPDIR" in done.stderr
+
+
 @pytest.mark.parametrize(
     "arguments, said",
     [
@@ -48,6 +54,10 @@ def test_a_terminated_run_leaves_nothing_behind(tmp_path):
         (["--minio", "/bin/true"], "check that it is the right program"),
         (["--endpoint", "127.0.0.1:1"], "must begin with http://"),
         (["--ringfort", "/bin/true", "--idle-seconds", "0"], "--idle-seconds: must be at least 1"),
+        (["--ringfort", "/bin/true", "--ringfort", "/bin/false"], "give each its own"),
+        (["--ringfort", "/bin/true", "--region", "eu-west-1"], "--region applies only"),
+        (["--ringfort", "/bin/true", "--case", "head", "--keys", "200"], "--keys applies only"),
+        (["--endpoint", "http://127.0.0.1:0"], "--idle-seconds applies only"),
     ],
 )
 def test_a_mistake_gets_a_sentence(arguments, said):
