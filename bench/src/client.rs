@@ -20,8 +20,9 @@ impl Connection {
     ) -> Result<Self, String> {
         let host = endpoint
             .strip_prefix("http://")
-            .ok_or_else(|| format!("{endpoint}: only http:// endpoints"))?
-            .trim_end_matches('/')
+            .map(|host| host.trim_end_matches('/'))
+            .filter(|host| !host.contains('/'))
+            .ok_or_else(|| format!("--endpoint {endpoint}: use the form http://HOST:PORT"))?
             .to_owned();
         let connection = connection::Connection::new(Tcp(host), signer, is_payload_signed);
         Ok(Self(connection))
@@ -41,10 +42,6 @@ impl Connection {
         };
         let head = self.0.send_to(call, now, take).await;
         let head = head.map_err(|failure| failure.to_string())?;
-        let whole = match pieces.len() {
-            0 | 1 => pieces.pop().unwrap_or_default(),
-            _ => pieces.concat().into(),
-        };
-        Ok((head.status, whole))
+        Ok((head.status, connection::joined(pieces)))
     }
 }

@@ -134,11 +134,7 @@ impl<C: Connect> Connection<C> {
     ) -> Result<(Parts, Bytes), Failure> {
         let mut pieces = Vec::new();
         let head = self.send_to(call, now, |_, it| pieces.push(it)).await?;
-        let whole = match pieces.len() {
-            0 | 1 => pieces.pop().unwrap_or_default(),
-            _ => pieces.concat().into(),
-        };
-        Ok((head, whole))
+        Ok((head, joined(pieces)))
     }
 
     /// Sends, and hands over the body of the answer piece by piece, each with the answer's head.
@@ -228,5 +224,14 @@ impl<C: Connect> Connection<C> {
         // Ends when the sender is dropped or the server closes; its error shows at the next request.
         tokio::spawn(connection);
         Ok(sender)
+    }
+}
+
+/// Joins the pieces of a body, without a copy if there is only one.
+#[must_use]
+pub fn joined(mut pieces: Vec<Bytes>) -> Bytes {
+    match pieces.len() {
+        0 | 1 => pieces.pop().unwrap_or_default(),
+        _ => pieces.concat().into(),
     }
 }

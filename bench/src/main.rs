@@ -67,7 +67,7 @@ pub(crate) struct Options {
     /// Statistics of the servers' block device, such as /sys/block/sda/stat, for bytes written and flushes (in JSON).
     #[arg(long)]
     pub(crate) device_stat: Option<PathBuf>,
-    /// Use the objects that an earlier run with --keep has prepared.
+    /// Use the objects that an earlier run with --keep has prepared. delete-100 always prepares its own.
     #[arg(long)]
     pub(crate) prepared: bool,
     /// Print JSON, one object a scenario in an array, instead of a table.
@@ -91,6 +91,9 @@ fn main() -> ExitCode {
         eprintln!("--concurrency must be at least 1");
         return ExitCode::from(2);
     }
+    if options.device_stat.is_some() && !options.json {
+        eprintln!("the figures of --device-stat are not in the table: add --json");
+    }
     let runtime = match tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
@@ -104,6 +107,9 @@ fn main() -> ExitCode {
     match runtime.block_on(run::run_all(&options, &scenarios)) {
         Ok(reports) => {
             report::print(&reports, options.json);
+            if reports.iter().any(|r| r.requests + r.errors == 0) {
+                eprintln!("a scenario sent no request: raise --seconds, --requests or --list-keys");
+            }
             // Errors make the figures worth nothing, so a script must notice them.
             if reports.iter().any(|r| r.errors > 0) {
                 ExitCode::FAILURE

@@ -75,9 +75,17 @@ async fn run(options: &Options, mut scenario: Scenario) -> Result<Report, String
             .map(|index| Worker::new(options, &shared, index))
             .collect()
     };
-    Worker::new(options, &shared, 0)?.create_bucket().await?;
+    let usage = || {
+        Usage::now(&options.pids, options.device_stat.as_deref())
+            .map_err(|why| format!("{why}\ncheck --pids and --device-stat"))
+    };
+    // A mistake should show before the preparation, which may be long.
+    usage()?;
+    let created = Worker::new(options, &shared, 0)?.create_bucket().await;
+    created.map_err(|why| format!("{why}\ncheck --endpoint, --bucket, --region and the keys"))?;
     let mut helpers = crew(options.concurrency.max(16))?;
-    if !options.prepared {
+    // An earlier run of deletions has left nothing to delete.
+    if !options.prepared || scenario.kind == Kind::Delete {
         drive(
             &mut helpers,
             Phase::Prepare,
@@ -98,7 +106,6 @@ async fn run(options: &Options, mut scenario: Scenario) -> Result<Report, String
         let warmup = Duration::from_secs(options.warmup_seconds);
         drive(&mut workers, Phase::Load, u64::MAX, warmup).await?;
     }
-    let usage = || Usage::now(&options.pids, options.device_stat.as_deref());
     let (before, began) = (usage()?, Instant::now());
     let seen = drive(&mut workers, Phase::Load, requests, time).await?;
     let report = report(

@@ -216,6 +216,10 @@ async fn succeed(
 }
 
 fn refusal(what: &str, status: StatusCode, body: &Bytes) -> String {
-    let text: String = String::from_utf8_lossy(body).chars().take(300).collect();
-    format!("{what}: {status} {text}")
+    let text = String::from_utf8_lossy(body);
+    let element = |tag: &str| Some(text.split_once(tag)?.1.split_once('<')?.0);
+    match element("<Code>").zip(element("<Message>")) {
+        Some((code, message)) => format!("{what}: {status}: {code}: {message}"),
+        None => format!("{what}: {status} {text:.300}"),
+    }
 }

@@ -20,6 +20,7 @@ use server::Server;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Instant;
+use tokio::signal::unix::{SignalKind, signal};
 
 /// Times requests while a bucket or a key grows.
 #[derive(Parser)]
@@ -58,7 +59,7 @@ impl Case {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
-    match Box::pin(run(&Options::parse())).await {
+    match run_until_terminated(&Options::parse()).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
             eprintln!("{why}");
@@ -67,10 +68,21 @@ async fn main() -> ExitCode {
     }
 }
 
+/// Ctrl-C reaches the server too, but SIGTERM would leave it running.
+async fn run_until_terminated(options: &Options) -> Result<(), String> {
+    let mut terminated = signal(SignalKind::terminate())
+        .map_err(|error| format!("cannot handle SIGTERM: {error}"))?;
+    tokio::select! {
+        biased;
+        _ = terminated.recv() => Err("terminated; the same command continues the run".to_owned()),
+        ended = Box::pin(run(options)) => ended,
+    }
+}
+
 async fn run(options: &Options) -> Result<(), String> {
     let Options { case, count, .. } = *options;
     let folder = options.folder.join(format!("{case:?}-{count}"));
-    let mut progress = Progress::open(&folder)?;
+    let mut progress = Progress::open(&folder).map_err(|why| format!("{why}; check --folder"))?;
     for line in &progress.lines {
         println!("{line}");
     }

@@ -30,8 +30,12 @@ impl Server {
     /// Starts the server, and waits until it answers.
     pub(crate) async fn start(binary: &Path, folder: &Path) -> Result<Self, String> {
         let spawned = Self::spawn(binary, folder);
-        let mut server =
-            spawned.map_err(|error| format!("cannot start {}: {error}", binary.display()))?;
+        let mut server = spawned.map_err(|error| {
+            format!(
+                "cannot start {}: {error}; check --ringfort",
+                binary.display()
+            )
+        })?;
         let began = Instant::now();
         while let Err(why) = server.ping().await {
             if !matches!(server.child.try_wait(), Ok(None)) || began.elapsed() > START_WITHIN {
