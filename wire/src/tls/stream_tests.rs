@@ -6,6 +6,7 @@ use crate::message::Role;
 use crate::testing::{A, CLUSTER, GATEWAY, identity};
 use crate::tls::{accept, any_node, chain, client_config, connect, provider, server_config};
 use futures_util::FutureExt as _;
+use ringfort_fuzz::fuzz;
 use rustls::crypto::CryptoProvider;
 use rustls::{ClientConfig, ServerConfig};
 use std::sync::Arc;
@@ -206,4 +207,35 @@ async fn other_protocols_and_endless_handshakes_are_refused_at_once() {
         let accepting = tokio::task::unconstrained(accept(near, configs().0));
         assert!(accepting.now_or_never().unwrap().is_err());
     }
+}
+
+/// A stranger can send any bytes, and can encrypt any content.
+#[test]
+fn fuzz_records() {
+    let key = || {
+        let (key, iv) = ([1; 32].into(), [2; 12].into());
+        Key::new((0, rustls::ConnectionTrafficSecrets::Aes256Gcm { key, iv })).unwrap()
+    };
+    let open = |bytes: &[u8]| {
+        let record = &bytes[..whole_len(bytes)?.ok_or(Error::DecryptError)?];
+        let (mut apart, mut in_place) = (vec![0; plaintext_len(record)], record.to_vec());
+        let content = key().open(record, &mut apart);
+        assert_eq!(content, key().open_in_place(&mut in_place));
+        if let Ok(Content::Data(len)) = content {
+            assert_eq!(apart[..len], in_place[HEADER_BYTES..][..len]);
+        }
+        content
+    };
+    let seal = |plaintext: &[u8]| {
+        let (kind, content) = plaintext.split_last().ok_or(Error::EncryptError)?;
+        let mut record = vec![0; RECORD_MAX_BYTES];
+        let len = key().seal((*kind).into(), content, &mut record)?;
+        Ok::<_, Error>(record[..len].to_vec())
+    };
+    let plaintexts: [&[u8]; 3] = [b"data\x17\0\0", &[24, 0, 0, 1, 1, 22], &[1, 0, 21]];
+    fuzz("TLS contents", &plaintexts, |input| open(&seal(input)?));
+    let records = plaintexts.map(|it| seal(it).unwrap());
+    fuzz("TLS records", &records, |input| {
+        open(input).inspect(|_| assert!(records.iter().any(|it| input.starts_with(it))))
+    });
 }
