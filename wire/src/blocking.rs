@@ -33,10 +33,26 @@ pub async fn digest(data: Bytes) -> [u8; 32] {
     blake3::hash(&data).into()
 }
 
+tokio::task_local! {
+    static BEFORE_WAIT: Box<dyn Fn() + Send>;
+}
+
+/// Calls `notice` whenever `work` is about to block its thread in [`wait_in_place`].
+pub(crate) fn with_notice_of_waits<F: Future>(
+    notice: impl Fn() + Send + 'static,
+    work: F,
+) -> impl Future<Output = F::Output> {
+    BEFORE_WAIT.scope(Box::new(notice), work)
+}
+
 /// Runs work that may wait for a disk on the current thread. If that is a runtime worker, its other tasks move to another thread.
 pub fn wait_in_place<T>(work: impl FnOnce() -> T) -> T {
     match Handle::try_current().map(|handle| handle.runtime_flavor()) {
-        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
+        Ok(RuntimeFlavor::MultiThread) => {
+            // An error means that this task has not asked for notice.
+            let _ = BEFORE_WAIT.try_with(|notice| notice());
+            tokio::task::block_in_place(work)
+        }
         _ => work(),
     }
 }

@@ -309,6 +309,9 @@ impl Header {
     }
 }
 
+/// The kinds that concern one register: Prepare, Accept and Read.
+pub(crate) const OF_REGISTERS: [u16; 3] = [1, 2, 3];
+
 /// The kinds whose payload is a chunk, or a part of one: StoreChunk and FetchChunk.
 pub(crate) const OF_CHUNKS: [u16; 2] = [10, 11];
 

@@ -207,11 +207,7 @@ pub(crate) async fn write_frames<W: AsyncWrite + Unpin>(
     let mut beat_at = Instant::now() + liveness.heartbeat;
     loop {
         let mut next = match timeout_at(beat_at, outbox.next()).await {
-            Ok(Some(outgoing)) => {
-                // Let other tasks that are about to send join this batch.
-                tokio::task::yield_now().await;
-                Some(outgoing)
-            }
+            Ok(Some(outgoing)) => Some(outgoing),
             Ok(None) => return Ok(()),
             Err(_) => {
                 let beat = Frame::bare(Label::plain(FrameType::Heartbeat, era.get()));

@@ -4,6 +4,7 @@
 //! bytes in memory are bounded, separately for each lane. A stranger (no certificate) can send one small `Join` and nothing else.
 //! A connection that is waiting for permits is not read from, so that backpressure reaches the sender.
 
+mod convoy;
 mod limits;
 mod member;
 mod stranger;

@@ -6,13 +6,13 @@ use crate::client::{ClientOptions, TcpTransport};
 use crate::environment::Environment;
 use crate::error::{NodeError, NodeErrorCode};
 use crate::hello::CurrentEra;
-use crate::id::{ChunkId, Payload};
+use crate::id::{BucketId, ChunkId, ObjectKey, Payload, RowKey};
 use crate::identity::{Identity, NodeKey};
 use crate::link::Liveness;
 use crate::message::*;
 use crate::server::{ServerOptions, serve};
 use crate::transport::{BoxFuture, Peer, Service};
-use ringfort_ring::id::{ClusterId, Epoch, Era, NodeId, PartitionId};
+use ringfort_ring::id::{ClusterId, DiskId, Epoch, Era, Generation, NodeId, PartitionId};
 use ringfort_ring::quorum::Replica;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -66,18 +66,32 @@ pub(crate) fn pong() -> Response {
     })
 }
 
+const REPLICA: Replica = Replica {
+    disk: DiskId([1; 16]),
+    joined: Epoch(1),
+};
+
 /// A request that only a current era may make. Its `len` tells [`Echo`] what to do.
 pub(crate) fn fetch(len: u32) -> Request {
     Request::FetchChunk(FetchChunkRequest {
-        to: Replica {
-            disk: ringfort_ring::id::DiskId([1; 16]),
-            joined: Epoch(1),
-        },
+        to: REPLICA,
         partition: PartitionId(1),
         epoch: Epoch(1),
         id: ChunkId([1; 16]),
         from: 0,
         len,
+    })
+}
+
+/// A request that runs in its connection's convoy.
+pub(crate) fn read() -> Request {
+    Request::Read(ReadRequest {
+        to: REPLICA,
+        partition: PartitionId(1),
+        epoch: Epoch(1),
+        generation: Generation(0),
+        key: RowKey::object(BucketId::SYSTEM, ObjectKey::parse("k").unwrap()),
+        wants_body: false,
     })
 }
 

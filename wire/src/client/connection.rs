@@ -374,6 +374,8 @@ impl Outbox for &Shared {
                 return None;
             }
             self.writer.notified().await;
+            // Let other tasks that are about to send join this batch.
+            tokio::task::yield_now().await;
         }
     }
 

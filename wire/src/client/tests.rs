@@ -217,13 +217,15 @@ async fn a_call_that_nobody_awaits_is_answered_or_times_out_even_if_its_transpor
 #[tokio::test]
 async fn a_call_that_its_caller_drops_is_cancelled_at_the_node() {
     let authority = authority();
-    let (service, mut events) = Echo::watched();
+    let (service, mut events) = Echo::that_never_answers();
     let served = Served::start(identity(&authority, A, Role::Node), service).await;
     let transport = transport(&authority, &served);
-    let hanging = tokio::spawn(transport.send(A, Lane::Chunks, fetch(HANG), Payload::new(), LONG));
-    assert!(matches!(events.recv().await, Some(Event::Started(..))));
-    hanging.abort();
-    assert_eq!(events.recv().await, Some(Event::Dropped));
+    for request in [fetch(1), crate::testing::read()] {
+        let hanging = tokio::spawn(transport.send(A, Lane::Chunks, request, Payload::new(), LONG));
+        assert!(matches!(events.recv().await, Some(Event::Started(..))));
+        hanging.abort();
+        assert_eq!(events.recv().await, Some(Event::Dropped));
+    }
 }
 
 #[tokio::test]

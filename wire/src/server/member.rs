@@ -1,9 +1,10 @@
 //! A member's connection: many requests at once, answered in any order.
 
+use super::convoy::Convoy;
 use super::limits::{RequestPermit, acquire, semaphore};
 use super::{Shared, Stream, error_frame, expect, finish, stopped, unavailable};
 use crate::error::{NodeError, NodeErrorCode};
-use crate::frame::{Frame, FrameType, Header, Label, OF_CHUNKS};
+use crate::frame::{Frame, FrameType, Header, Label, OF_CHUNKS, OF_REGISTERS};
 use crate::hello::Accepted;
 use crate::id::Payload;
 use crate::identity::Name;
@@ -41,8 +42,31 @@ struct Connection {
     traffic: metrics::Traffic,
     permits: Arc<Semaphore>,
     queue: Queue,
-    under_way: Mutex<HashMap<u64, AbortHandle>>,
+    convoy: Arc<Convoy>,
+    under_way: Mutex<HashMap<u64, Task>>,
     is_draining: AtomicBool,
+}
+
+/// The task that answers a request.
+enum Task {
+    InConvoy(async_task::Task<()>),
+    Alone(AbortHandle),
+}
+
+impl Task {
+    fn abort(self) {
+        match self {
+            Self::InConvoy(task) => drop(task),
+            Self::Alone(task) => task.abort(),
+        }
+    }
+
+    /// Lets it run to its end.
+    fn detach(self) {
+        if let Self::InConvoy(task) = self {
+            task.detach();
+        }
+    }
 }
 
 /// Serves until the peer leaves, the connection breaks, or the server has been drained. The peer's unfinished requests are then
@@ -71,6 +95,7 @@ pub(super) async fn serve(
         traffic: metrics::Traffic::of(lane),
         permits: semaphore(on_connection_max),
         queue,
+        convoy: Convoy::new(),
         under_way: Mutex::default(),
         is_draining: AtomicBool::new(false),
     });
@@ -139,20 +164,25 @@ impl Connection {
         };
         let admitted = self.judge(&header);
         let connection = Arc::clone(self);
-        let task = tokio::spawn(async move {
+        let answer = async move {
             let frame = match admitted.and_then(|()| connection.begin(header.kind, &body, payload))
             {
                 Ok(begun) => connection.run(label, header.deadline_ms, begun).await,
                 Err(error) => Some(error_frame(label, &error)),
             };
-            connection.under_way.lock().remove(&header.id);
+            if let Some(task) = connection.under_way.lock().remove(&header.id) {
+                task.detach();
+            }
             if let Some(frame) = frame {
                 let hold = Some(permit);
                 // If the queue is gone, so is the peer.
                 let _ = connection.queue.send(Outgoing { frame, hold }).await;
             }
+        };
+        entry.insert(match OF_REGISTERS.contains(&header.kind) {
+            true => Task::InConvoy(self.convoy.spawn(answer)),
+            false => Task::Alone(tokio::spawn(answer).abort_handle()),
         });
-        entry.insert(task.abort_handle());
         Ok(())
     }
 
@@ -257,6 +287,6 @@ struct AbortOnDrop<'a>(&'a Connection);
 impl Drop for AbortOnDrop<'_> {
     fn drop(&mut self) {
         let under_way = std::mem::take(&mut *self.0.under_way.lock());
-        under_way.values().for_each(AbortHandle::abort);
+        under_way.into_values().for_each(Task::abort);
     }
 }
