@@ -31,6 +31,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{ClusterId, DiskId};
+use ringfort_wire::blocking::wait_in_place;
 use ringfort_wire::id::{ChunkId, RowKey};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -292,7 +293,7 @@ impl Store {
             if !matches!(result, Err(IndexError::Transient(_))) {
                 break;
             }
-            result = self.index.revive().and_then(|()| read());
+            result = wait_in_place(|| self.index.revive()).and_then(|()| read());
         }
         result.map_err(|error| self.doubt(error))
     }

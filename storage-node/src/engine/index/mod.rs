@@ -59,6 +59,15 @@ pub(crate) const LISTED_AT_ONCE: usize = 20_000;
 /// A range of rows in key order.
 pub(crate) type RowRange<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 
+/// The [lists] that hold copies of object rows.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum RowList {
+    /// Rows that hold [no object](lists::is_bare).
+    Bare,
+    /// Rows that [mention uploads](ringfort_wire::glance::mentions_uploads).
+    Uploads,
+}
+
 /// A snapshot of the index.
 pub(crate) trait Snapshot: Send {
     fn rows(
@@ -81,15 +90,10 @@ pub(crate) trait Snapshot: Send {
         range: RowRange<'_>,
         limit: usize,
     ) -> Result<Vec<(Vec<u8>, Ballot)>, IndexError>;
-    /// The object rows that are listed as [bare](lists::is_bare).
-    fn bare_rows(
+    /// The object rows on a list.
+    fn listed_rows(
         &self,
-        range: RowRange<'_>,
-        limit: usize,
-    ) -> Result<Vec<(Vec<u8>, RowEntry)>, IndexError>;
-    /// The object rows that are listed as [mentioning uploads](ringfort_wire::glance::mentions_uploads).
-    fn upload_rows(
-        &self,
+        list: RowList,
         range: RowRange<'_>,
         limit: usize,
     ) -> Result<Vec<(Vec<u8>, RowEntry)>, IndexError>;

@@ -10,7 +10,7 @@ use super::lists::{Kind, Leaf, is_bare};
 use super::redb_index::RedbIndex;
 use super::rows::{RowEntry, RowTable};
 use super::table::Table;
-use super::{Changes, Index, IndexError, Snapshot};
+use super::{Changes, Index, IndexError, RowList, Snapshot};
 use crate::disk::Disk;
 use crate::disk::simulated::{Random, SimulatedDisk};
 use crate::engine::segment::location::{Location, Position};
@@ -78,10 +78,15 @@ fn check_lists(snapshot: &dyn Snapshot, rows: &[(Vec<u8>, RowEntry)]) -> Result<
     }
     assert!(listed.iter().eq(rows.iter().map(|(key, _)| key)));
     let bare = rows.iter().filter(|(_, row)| is_bare(&row.state));
-    let listed = snapshot.bare_rows(all, usize::MAX)?;
+    let listed = snapshot.listed_rows(RowList::Bare, all, usize::MAX)?;
     assert!(listed.iter().eq(bare));
     let uploads = rows.iter().filter(|(_, row)| mentions_uploads(&row.state));
-    assert!(snapshot.upload_rows(all, usize::MAX)?.iter().eq(uploads));
+    assert!(
+        snapshot
+            .listed_rows(RowList::Uploads, all, usize::MAX)?
+            .iter()
+            .eq(uploads)
+    );
     Ok(true)
 }
 

@@ -152,7 +152,7 @@ impl RedbFile {
             Ok(bytes) => return Ok(bytes),
             Err(error) => error,
         };
-        let is_the_place = !is_damage(&error) && self.reads_elsewhere(first);
+        let is_the_place = !is_damage(&error) && wait_in_place(|| self.reads_elsewhere(first));
         self.read_blocks_once(first, count).map_err(|error| {
             if is_the_place && !is_damage(&error) {
                 return damage(format!("block {first} of the index: {error}"));

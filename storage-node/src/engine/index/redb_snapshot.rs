@@ -7,7 +7,7 @@ use super::lists::{self, Leaf, Listed, PROGRESS, Progress};
 use super::redb_handle::{Handle, failed, fenced};
 use super::rows::{RowEntry, RowTable};
 use super::tables::{self, CHECKPOINT, Definition};
-use super::{IndexError, RowRange, Snapshot, doubt, open_value};
+use super::{IndexError, RowList, RowRange, Snapshot, doubt, open_value};
 use crate::engine::segment::record_format::FactKey;
 use redb::{ReadTransaction, TableError};
 use ringfort_ring::ballot::Ballot;
@@ -207,22 +207,17 @@ impl Snapshot for RedbSnapshot {
         self.range(tables::LEAVES, range, limit, lists::decode)
     }
 
-    fn bare_rows(
+    fn listed_rows(
         &self,
+        list: RowList,
         range: RowRange<'_>,
         limit: usize,
     ) -> Result<Vec<(Vec<u8>, RowEntry)>, IndexError> {
-        self.range(tables::BARE, range, limit, |key, value| {
-            Ok((key.to_vec(), RowEntry::decode(key, value)?))
-        })
-    }
-
-    fn upload_rows(
-        &self,
-        range: RowRange<'_>,
-        limit: usize,
-    ) -> Result<Vec<(Vec<u8>, RowEntry)>, IndexError> {
-        self.range(tables::UPLOADS, range, limit, |key, value| {
+        let table = match list {
+            RowList::Bare => tables::BARE,
+            RowList::Uploads => tables::UPLOADS,
+        };
+        self.range(table, range, limit, |key, value| {
             Ok((key.to_vec(), RowEntry::decode(key, value)?))
         })
     }

@@ -9,7 +9,7 @@ use crate::engine::index::digest::{Digest, term};
 use crate::engine::index::facts::Counts;
 use crate::engine::index::lists::{Kind, Listed, is_bare};
 use crate::engine::index::rows::RowTable;
-use crate::engine::index::{Index, IndexError, PIECE_BYTES, Snapshot, TRIES, doubt};
+use crate::engine::index::{Index, IndexError, PIECE_BYTES, RowList, Snapshot, TRIES, doubt};
 use crate::engine::types::EngineError;
 use crate::engine::{Engine, Inner};
 use ringfort_ring::id::PartitionId;
@@ -44,8 +44,7 @@ enum Stage {
     Chunks(Option<ChunkId>),
     Rest,
     Lists(Option<Listed>),
-    Bare(Option<Vec<u8>>),
-    Uploads(Option<Vec<u8>>),
+    ListedRows(RowList, Option<Vec<u8>>),
     Done,
 }
 
@@ -64,8 +63,7 @@ impl Walk {
                 }
             }
             Stage::Lists(after) => self.lists(after.clone())?,
-            Stage::Bare(after) => self.bare_rows(after.clone())?,
-            Stage::Uploads(after) => self.upload_rows(after.clone())?,
+            Stage::ListedRows(list, after) => self.listed_rows(*list, after.clone())?,
             Stage::Done => Stage::Done,
         };
         Ok(())
@@ -157,41 +155,34 @@ impl Walk {
             return Ok(Stage::Lists(page.pop()));
         }
         self.sums()?;
-        Ok(Stage::Bare(None))
+        Ok(Stage::ListedRows(RowList::Bare, None))
     }
 
-    fn bare_rows(&mut self, after: Option<Vec<u8>>) -> Result<Stage, IndexError> {
+    fn listed_rows(&mut self, list: RowList, after: Option<Vec<u8>>) -> Result<Stage, IndexError> {
+        let (unlisted, name, next) = match list {
+            RowList::Bare => (
+                &mut self.bare,
+                "rows without an object",
+                Stage::ListedRows(RowList::Uploads, None),
+            ),
+            RowList::Uploads => (&mut self.uploads, "uploads", Stage::Done),
+        };
         let from = after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-        let mut page = self.snapshot.bare_rows((from, Bound::Unbounded), PAGE)?;
+        let mut page = self
+            .snapshot
+            .listed_rows(list, (from, Bound::Unbounded), PAGE)?;
         for (key, row) in &page {
-            self.bare.remove(term(RowTable::Objects, key, row.ballot));
+            unlisted.remove(term(RowTable::Objects, key, row.ballot));
             self.bytes += (ENTRY_BYTES + key.len() + row.state.len()) as u64;
         }
         if page.len() == PAGE {
-            return Ok(Stage::Bare(page.pop().map(|(key, _)| key)));
+            return Ok(Stage::ListedRows(list, page.pop().map(|(key, _)| key)));
         }
-        match self.bare.is_empty() {
-            true => Ok(Stage::Uploads(None)),
-            false => Err(doubt(
-                "the list of rows without an object does not match the rows",
-            )),
-        }
-    }
-
-    fn upload_rows(&mut self, after: Option<Vec<u8>>) -> Result<Stage, IndexError> {
-        let from = after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-        let mut page = self.snapshot.upload_rows((from, Bound::Unbounded), PAGE)?;
-        for (key, row) in &page {
-            self.uploads
-                .remove(term(RowTable::Objects, key, row.ballot));
-            self.bytes += (ENTRY_BYTES + key.len() + row.state.len()) as u64;
-        }
-        if page.len() == PAGE {
-            return Ok(Stage::Uploads(page.pop().map(|(key, _)| key)));
-        }
-        match self.uploads.is_empty() {
-            true => Ok(Stage::Done),
-            false => Err(doubt("the list of uploads does not match the rows")),
+        match unlisted.is_empty() {
+            true => Ok(next),
+            false => Err(doubt(&format!(
+                "the list of {name} does not match the rows"
+            ))),
         }
     }
 

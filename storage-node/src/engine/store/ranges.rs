@@ -1,6 +1,7 @@
 //! Range reads of rows and chunks, which overlay the in-memory changes on the index file.
 
 use super::{State, Store};
+use crate::engine::index::RowList;
 use crate::engine::index::chunks::ChunkEntry;
 use crate::engine::index::lists::is_bare;
 use crate::engine::index::rows::{RowEntry, RowTable};
@@ -57,9 +58,9 @@ impl Store {
                 let snapshot = snapshot?;
                 let below = match which {
                     Which::All(table) => snapshot.rows(table, range, asked)?,
-                    Which::Bare => snapshot.bare_rows(range, asked)?,
+                    Which::Bare => snapshot.listed_rows(RowList::Bare, range, asked)?,
                     Which::MaybeUploads if snapshot.has_lists()? => {
-                        snapshot.upload_rows(range, asked)?
+                        snapshot.listed_rows(RowList::Uploads, range, asked)?
                     }
                     Which::MaybeUploads => snapshot.rows(RowTable::Objects, range, asked)?,
                 };
