@@ -56,10 +56,7 @@ impl Coordinator {
         let (coordinator, owner) = (self.clone(), Arc::new(owner));
         let fetches = pieces(&chunks, &range)
             .into_iter()
-            .map(move |(chunk, part)| {
-                let (coordinator, owner) = (coordinator.clone(), owner.clone());
-                async move { coordinator.fetch_chunk(chunk, part, Some(&owner)).await }
-            });
+            .map(move |(chunk, part)| coordinator.start_fetch(chunk, part, Some(owner.clone())));
         // Two chunks at a time: one being sent to the client, one being fetched.
         Box::pin(
             stream::iter(fetches)

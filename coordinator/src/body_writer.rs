@@ -8,6 +8,7 @@ use ringfort_wire::blocking::digest;
 use ringfort_wire::id::ChunkId;
 use ringfort_wire::manifest::{BodyList, BodyPlace, ChunkOwner, ChunkRef};
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 /// How many random ids to try for a chunk of a storage class, to find one whose replicas are serving.
@@ -25,6 +26,8 @@ pub struct BodyWriter {
     buffer: BytesMut,
     chunks: Vec<ChunkRef>,
     in_flight: JoinSet<Result<(), WriteError>>,
+    /// Never sends. When it is dropped, chunks that wait for their turn give up.
+    alive: watch::Sender<()>,
 }
 
 /// A body that no register refers to yet, with every chunk on a majority. If dropped without [`Body::keep`], it deletes its
@@ -55,6 +58,7 @@ impl Coordinator {
             buffer: BytesMut::new(),
             chunks: Vec::new(),
             in_flight: JoinSet::new(),
+            alive: watch::Sender::new(()),
         }
     }
 
@@ -96,7 +100,7 @@ impl Coordinator {
             BodyPlace::Listed(chunks) => {
                 let mut encoded = BytesMut::new();
                 for chunk in chunks {
-                    encoded.extend_from_slice(&self.fetch_chunk(*chunk, 0..chunk.len, None).await?);
+                    encoded.extend_from_slice(&self.start_fetch(*chunk, 0..chunk.len, None).await?);
                 }
                 BodyList::decode(&encoded).map_err(|error| ReadError::Corrupt(error.to_string()))
             }
@@ -212,8 +216,13 @@ impl BodyWriter {
         // Recorded before it is sent, so that cleanup finds it whatever happens next.
         self.chunks.push(chunk);
         let (coordinator, owner) = (self.coordinator.clone(), self.owner.clone());
-        self.in_flight
-            .spawn(async move { coordinator.store_chunk(chunk, data, &owner).await });
+        let mut alive = self.alive.subscribe();
+        let abandoned = async move { while alive.changed().await.is_ok() {} };
+        self.in_flight.spawn(async move {
+            coordinator
+                .store_chunk(chunk, data, &owner, abandoned)
+                .await
+        });
         Ok(())
     }
 }

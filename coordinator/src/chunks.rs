@@ -1,12 +1,15 @@
 //! Stores and reads chunks. A chunk counts as stored once a majority of its replicas has it, and can be read from any of them.
 
-use super::fanout::{Answers, first_of};
+use super::fanout::Answers;
+use super::hedge::Hedge;
 use super::patience::Patience;
 use super::propose::STRAGGLER;
 use super::view::Place;
+use super::window::Window;
 use super::{Coordinator, ReadError, WriteError};
 use bytes::Bytes;
 use parking_lot::Mutex;
+use ringfort_ring::class::ClassName;
 use ringfort_ring::id::NodeId;
 use ringfort_ring::placement::read_rank;
 use ringfort_ring::quorum::{Replica, Tally, Verdict};
@@ -20,7 +23,10 @@ use ringfort_wire::message::{
 use ringfort_wire::transport::Lane;
 use std::collections::HashMap;
 use std::ops::Range;
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
@@ -30,6 +36,37 @@ pub(super) const STRAGGLING_BYTES: usize = 32 << 20;
 
 /// How many attempts to read a chunk may find a damaged copy and no intact one. Waiting longer rarely helps.
 const DAMAGED_ATTEMPTS_MAX: u32 = 3;
+
+const WINDOW_MIN_BYTES: u32 = 32 << 20;
+
+/// The pace of each storage class's chunks. A class on slow disks must not hold up the others.
+pub(super) struct Flows(Vec<Flow>);
+
+struct Flow {
+    class: Option<ClassName>,
+    storing: Arc<Window>,
+    fetching: Arc<Window>,
+    hedge: Hedge,
+}
+
+impl Flows {
+    pub(super) fn new() -> Self {
+        let classes = std::iter::once(None).chain(ClassName::all().map(Some));
+        let flows = classes.map(|class| Flow {
+            class,
+            storing: Window::of_at_least(WINDOW_MIN_BYTES),
+            fetching: Window::of_at_least(WINDOW_MIN_BYTES),
+            hedge: Hedge::default(),
+        });
+        Self(flows.collect())
+    }
+
+    fn of(&self, chunk: ChunkRef) -> &Flow {
+        let class = ClassName::of_chunk(chunk.id.0);
+        let flow = self.0.iter().find(|flow| flow.class == class);
+        flow.expect("every class has a flow")
+    }
+}
 
 /// Why a replica did not return a chunk.
 struct NotFetched {
@@ -48,7 +85,8 @@ enum Cause {
 }
 
 impl Coordinator {
-    /// Stores a chunk on a majority of its replicas (of each half, while its partition moves).
+    /// Stores a chunk on a majority of its replicas (of each half, while its partition moves). Once `abandoned` is ready, it
+    /// starts no further attempt.
     ///
     /// # Errors
     /// If no majority stored it in time. Some replicas may still hold it, so the caller should delete it.
@@ -57,11 +95,17 @@ impl Coordinator {
         chunk: ChunkRef,
         data: Bytes,
         owner: &ChunkOwner,
+        abandoned: impl Future<Output = ()>,
     ) -> Result<(), WriteError> {
-        let deadline = Instant::now() + self.inner.options.operation_timeout;
-        let mut patience = Patience::until(deadline);
+        let (flow, mut abandoned) = (self.inner.flows.of(chunk), pin!(abandoned));
+        let mut patience = Patience::until(Instant::now() + self.inner.options.operation_timeout);
         let mut why = "no majority answered in time".to_owned();
         loop {
+            let turn = tokio::select! {
+                biased;
+                () = &mut abandoned => return Err(WriteError::NotEnoughReplicas(why)),
+                turn = patience.excluding(flow.storing.enter(chunk.len)) => turn,
+            };
             let place = self
                 .view()
                 .and_then(|view| view.place_chunk(chunk.id))
@@ -103,7 +147,7 @@ impl Coordinator {
             let mut is_stale = false;
             // Whether every failure was an unreachable replica.
             let mut are_gone = true;
-            let mut until = deadline;
+            let mut until = patience.deadline();
             while let Ok(Some((from, reply))) = timeout_at(until, answers.next()).await {
                 let is_stored = match reply {
                     Ok((StoreChunkReply::Stored, _)) => true,
@@ -124,6 +168,7 @@ impl Coordinator {
                 };
                 match tally.record(from, is_stored) {
                     Verdict::Reached => {
+                        turn.end(true);
                         let late: Vec<Replica> = asked
                             .iter()
                             .map(|(replica, _)| *replica)
@@ -140,6 +185,7 @@ impl Coordinator {
                     Verdict::Pending => {}
                 }
             }
+            turn.end(false);
             if full > targets.len() / 2 {
                 return Err(WriteError::Full);
             }
@@ -209,20 +255,44 @@ impl Coordinator {
         }
     }
 
+    /// Starts to read a range of a chunk in a task, so that a slow client does not make the replica look slow. Dropping the
+    /// result cancels the read.
+    pub(super) fn start_fetch(
+        &self,
+        chunk: ChunkRef,
+        range: Range<u32>,
+        owner: Option<Arc<ChunkOwner>>,
+    ) -> impl Future<Output = Result<Bytes, ReadError>> + use<> {
+        let (coordinator, mut task) = (self.clone(), JoinSet::new());
+        task.spawn(async move {
+            coordinator
+                .fetch_chunk(chunk, range, owner.as_deref())
+                .await
+        });
+        async move {
+            let ended = task.join_next().await.expect("a task was spawned");
+            ended.map_err(|error| {
+                ReadError::NotEnoughReplicas(format!("the task that reads a chunk failed: {error}"))
+            })?
+        }
+    }
+
     /// Reads a range of a chunk: from one replica, or from the next if that one fails or is slow. A whole chunk is verified
     /// against its digest here; a range was verified by the node against the disk's checksums, and by the transport. With a known
     /// owner, a replica that lacks the chunk gets a hint.
-    pub(super) async fn fetch_chunk(
+    async fn fetch_chunk(
         &self,
         chunk: ChunkRef,
         range: Range<u32>,
         owner: Option<&ChunkOwner>,
     ) -> Result<Bytes, ReadError> {
         let without: Mutex<Vec<Replica>> = Mutex::default();
-        let deadline = Instant::now() + self.inner.options.operation_timeout;
-        let mut patience = Patience::until(deadline);
+        let mut patience = Patience::until(Instant::now() + self.inner.options.operation_timeout);
+        let flow = self.inner.flows.of(chunk);
         let mut damaged_attempts = 0;
         loop {
+            let room = flow.fetching.enter(range.end - range.start);
+            let turn = patience.excluding(room).await;
             let place = self
                 .view()
                 .and_then(|view| view.place_chunk(chunk.id))
@@ -236,7 +306,9 @@ impl Coordinator {
             let asks = targets
                 .into_iter()
                 .map(|(to, node)| self.fetch_from(&place, (to, node), chunk, &range, &without));
-            let failures = match first_of(asks).await {
+            let fetched = flow.hedge.first_of(asks).await;
+            turn.end(fetched.is_ok());
+            let failures = match fetched {
                 Ok(data) => {
                     // Another replica has the chunk, so it was not deleted. Queue a hint for those that lack it.
                     for replica in without.into_inner() {
@@ -250,7 +322,7 @@ impl Coordinator {
             };
             let any = |cause: Cause| failures.iter().any(|failure| failure.cause == cause);
             // The partition is moving: a newer layout says who holds the chunk now.
-            if any(Cause::Stale) && Instant::now() < deadline {
+            if any(Cause::Stale) && Instant::now() < patience.deadline() {
                 self.await_newer_layout(&place.view).await;
                 patience.note_answers();
                 continue;

@@ -20,6 +20,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
 
 /// What a node answers.
 pub(super) type Reply = Result<(Response, Bytes), CallError>;
@@ -47,10 +48,28 @@ pub(super) struct FakeRow {
     pub(super) body: Bytes,
 }
 
+/// A bottleneck that all calls pass in order. A call that is given up has used it all the same.
+pub(super) struct Link {
+    pub(super) per_call: Duration,
+    pub(super) free_at: Instant,
+    pub(super) calls: usize,
+}
+
+impl Link {
+    /// Returns how long the call takes.
+    fn carry(&mut self) -> Duration {
+        let now = Instant::now();
+        self.calls += 1;
+        self.free_at = self.free_at.max(now) + self.per_call;
+        self.free_at - now
+    }
+}
+
 #[derive(Clone)]
 pub(super) struct FakeCluster {
     pub(super) nodes: Arc<Mutex<[FakeNode; 3]>>,
     script: Arc<Mutex<Arc<Script>>>,
+    pub(super) link: Arc<Mutex<Option<Link>>>,
     environment: Environment,
 }
 
@@ -69,6 +88,7 @@ impl FakeCluster {
     ) -> (Self, Coordinator, watch::Sender<Option<Arc<Layout>>>) {
         let cluster = Self {
             nodes: Arc::default(),
+            link: Arc::default(),
             script: Arc::new(Mutex::new(Arc::new(|_, _| None))),
             environment,
         };
@@ -124,12 +144,18 @@ impl Transport for FakeCluster {
         _: Lane,
         request: Request,
         payload: Payload,
-        _: Duration,
+        deadline: Duration,
     ) -> BoxFuture<Result<(Response, Payload), CallError>> {
         let cluster = self.clone();
         Box::pin(async move {
             // As over a network: nobody answers within the call.
             tokio::task::yield_now().await;
+            let takes = cluster.link.lock().as_mut().map(Link::carry);
+            if let Some(takes) = takes
+                && timeout(deadline, sleep(takes)).await.is_err()
+            {
+                return Err(CallError::TimedOut);
+            }
             let index = (0..3).find(|index| node_id(*index) == node).unwrap_or(0);
             let script = cluster.script.lock().clone();
             if let Some(reply) = script(index, &request) {

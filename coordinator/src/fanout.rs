@@ -7,7 +7,6 @@
 use super::Coordinator;
 use super::view::Place;
 use bytes::Bytes;
-use futures_util::stream::{FuturesUnordered, StreamExt};
 use ringfort_ring::id::NodeId;
 use ringfort_ring::quorum::Replica;
 use ringfort_wire::error::CallError;
@@ -114,9 +113,6 @@ impl<R> Answers<R> {
     }
 }
 
-/// How long one replica may keep us waiting before the next is asked too.
-pub(super) const HEDGE: Duration = Duration::from_millis(250);
-
 /// How long a majority may take before the reserve is asked too.
 const RESERVE_AFTER: Duration = Duration::from_millis(20);
 /// How many rounds in a row go to the same majority, so that their requests travel together.
@@ -147,29 +143,6 @@ pub(super) enum Distance {
     InProcess,
     Remote,
     SlowOrSilent,
-}
-
-/// Tries the requests in order, starting the next when one fails or is slow. The first success wins, and the other requests are
-/// cancelled.
-pub(super) async fn first_of<T, E, F>(asks: impl IntoIterator<Item = F>) -> Result<T, Vec<E>>
-where
-    F: Future<Output = Result<T, E>>,
-{
-    let mut asks = asks.into_iter();
-    let mut under_way = FuturesUnordered::new();
-    let mut errors = Vec::new();
-    under_way.extend(asks.next());
-    loop {
-        match tokio::time::timeout(HEDGE, under_way.next()).await {
-            Ok(Some(Ok(found))) => return Ok(found),
-            Ok(Some(Err(error))) => {
-                errors.push(error);
-                under_way.extend(asks.next());
-            }
-            Ok(None) => return Err(errors),
-            Err(_) => under_way.extend(asks.next()),
-        }
-    }
 }
 
 impl Coordinator {
@@ -280,27 +253,5 @@ impl Coordinator {
             transfers.extend(self.start_call(node, lane, request(replica), done));
         }
         transfers
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use futures_util::FutureExt;
-
-    #[tokio::test]
-    async fn a_silent_replica_is_overtaken_and_a_failing_one_is_skipped() {
-        let silent = std::future::pending::<Result<u8, u8>>();
-        let asks = [
-            silent.boxed(),
-            std::future::ready(Err(7)).boxed(),
-            std::future::ready(Ok(3)).boxed(),
-        ];
-        assert_eq!(first_of(asks).await, Ok(3));
-        let asks = [
-            std::future::ready(Err::<u8, u8>(1)),
-            std::future::ready(Err(2)),
-        ];
-        assert_eq!(first_of(asks).await, Err(vec![1, 2]));
     }
 }

@@ -11,6 +11,7 @@ mod fake;
 mod fanout;
 mod garbage;
 mod health;
+mod hedge;
 mod hints;
 mod key_queue;
 mod list;
@@ -28,6 +29,7 @@ mod types;
 mod usage;
 mod versions;
 mod view;
+mod window;
 
 pub use body_reader::BodyStream;
 pub use body_writer::{Body, BodyWriter, PlacedBody};
@@ -35,9 +37,11 @@ pub use health::Readiness;
 pub use owners::Owned;
 pub use types::*;
 pub use versions::{OlderVersion, behind_rows, is_untidy};
+pub use window::Turn;
 
 use bytes::Bytes;
 use health::Health;
+use hedge::Hedge;
 use hints::Hints;
 use key_queue::KeyQueue;
 use parking_lot::Mutex;
@@ -60,6 +64,7 @@ use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 use view::ClusterView;
+use window::Window;
 
 /// How a coordinator behaves. Plain values; [`Default`] is what a cluster runs with.
 #[derive(Clone, Debug)]
@@ -121,6 +126,13 @@ struct Inner {
     looked_at_again: LookedAtAgain,
     /// Limits the bytes of chunks that are stored on a majority but still in flight to a slower replica.
     straggling: Arc<Semaphore>,
+    flows: chunks::Flows,
+    /// In pages.
+    listing: Arc<Window>,
+    /// In entries of batches.
+    batching: Arc<Window>,
+    inline_hedge: Hedge,
+    list_hedge: Hedge,
 }
 
 impl Coordinator {
@@ -146,6 +158,11 @@ impl Coordinator {
                 repairs: Arc::new(Semaphore::new(options.repairs_max)),
                 looked_at_again: LookedAtAgain::default(),
                 straggling: Arc::new(Semaphore::new(chunks::STRAGGLING_BYTES)),
+                flows: chunks::Flows::new(),
+                listing: Window::of_at_least(16),
+                batching: Window::of_at_least(1_000),
+                inline_hedge: Hedge::default(),
+                list_hedge: Hedge::default(),
                 environment,
                 options,
             }),
@@ -204,6 +221,12 @@ impl Coordinator {
             invocation,
             deadline: Instant::now() + self.inner.options.operation_timeout,
         }
+    }
+
+    /// Waits until the nodes have capacity for another entry of a batch. Call it before the entry's [operation](Self::operation)
+    /// begins.
+    pub async fn batch_turn(&self) -> Turn {
+        self.inner.batching.enter(1).await
     }
 
     /// Records the birth bound that refused an operation. Clocks that ran ahead may have raised it past the current time, and it

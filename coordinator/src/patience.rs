@@ -30,6 +30,20 @@ impl Patience {
         }
     }
 
+    pub(super) fn deadline(&self) -> Instant {
+        self.deadline
+    }
+
+    /// Waits without using up the operation's time.
+    pub(super) async fn excluding<T>(&mut self, wait: impl Future<Output = T>) -> T {
+        let began = Instant::now();
+        let result = wait.await;
+        let waited = began.elapsed();
+        self.deadline += waited;
+        self.answered += waited;
+        result
+    }
+
     /// Records that replicas answered, though not with what the operation needs.
     pub(super) fn note_answers(&mut self) {
         self.answered = Instant::now();

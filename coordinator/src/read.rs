@@ -1,6 +1,5 @@
 //! A linearizable read of one register (DESIGN 4.5): a majority on one ballot, or an identity round first.
 
-use super::fanout::first_of;
 use super::patience::Patience;
 use super::read_repair::RepairRound;
 use super::view::Place;
@@ -304,6 +303,6 @@ impl Coordinator {
                 _ => Err(()),
             }
         });
-        first_of(asks).await.ok()
+        self.inner.inline_hedge.first_of(asks).await.ok()
     }
 }

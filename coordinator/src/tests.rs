@@ -8,6 +8,7 @@ mod layout_changes;
 mod listings;
 mod locks;
 mod moves;
+mod overload;
 mod repair;
 mod retries;
 mod versions;
@@ -99,8 +100,12 @@ impl Rig {
 
     /// Reads an object that is this chunk of four bytes.
     async fn read_chunk(&self, chunk: ChunkRef) -> Vec<Result<Bytes, ReadError>> {
+        self.read_chunks(vec![chunk]).collect().await
+    }
+
+    fn read_chunks(&self, chunks: Vec<ChunkRef>) -> BodyStream {
         let list = BodyList {
-            chunks: vec![chunk],
+            chunks,
             parts: Vec::new(),
         };
         let seen = Seen {
@@ -112,10 +117,8 @@ impl Rig {
             body: BodyPlace::Chunks(list),
             ..head(&seen, self.coordinator.operation(None).id, 4)
         };
-        let read = self
-            .coordinator
-            .read_body(BUCKET, &row("k"), &head, Bytes::new(), 0..4);
-        read.collect().await
+        self.coordinator
+            .read_body(BUCKET, &row("k"), &head, Bytes::new(), 0..u64::MAX)
     }
 
     async fn delete(&self, name: &str) -> Result<Proposed<KeyState, ()>, WriteError> {

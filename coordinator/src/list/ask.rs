@@ -1,7 +1,6 @@
 //! Asks every disk that holds a shard of the bucket, until a majority of each shard has answered. Used if replicas cannot
 //! [compare](super::compared), or one of them is slow, down or out of date.
 
-use super::super::fanout::HEDGE;
 use super::super::patience::Patience;
 use super::super::view::{ClusterView, Place};
 use super::super::{BucketRef, Coordinator, ListQuery, ReadError};
@@ -17,7 +16,7 @@ use ringfort_wire::message::{After, ListReply, ListRequest, ListWhat, SPARSE_LIS
 use ringfort_wire::transport::Lane;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 /// The feature level at which every process can compare a listing.
 const COMPARE_LEVEL: Level = Level(1);
@@ -35,13 +34,23 @@ impl Coordinator {
     ) -> Result<(Merged, Arc<Vec<NodePage>>, Arc<ClusterView>), ReadError> {
         let mut patience = Patience::until(Instant::now() + self.inner.options.operation_timeout);
         let mut list = request(bucket, query, after, wanted);
+        // Requests that list the catalog or one key's versions on their way must not wait behind clients' listings.
+        let is_look_up = bucket.id == BucketRef::SYSTEM.id || bucket.partition.is_some();
         let mut is_sparse = query.what == ListWhat::Uploads;
         loop {
             list.examine_limit = EXAMINE_LIMIT | if is_sparse { SPARSE_LISTING } else { 0 };
+            let turn = match is_look_up {
+                true => None,
+                false => Some(patience.excluding(self.inner.listing.enter(1)).await),
+            };
             let view = self.view().ok_or_else(|| {
                 ReadError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
             })?;
-            let why = match self.page(bucket, query, &list, &view).await {
+            let page = self.page(bucket, query, &list, &view).await;
+            if let Some(turn) = turn {
+                turn.end(page.is_ok());
+            }
+            let why = match page {
                 // Most likely an older build has sent all its rows, and a newer one has not.
                 Ok((merged, pages))
                     if is_sparse && merged.lone_rows(&pages, bucket) > LONE_ROWS_MAX =>
@@ -87,15 +96,18 @@ impl Coordinator {
             return of_all.await;
         }
         let mut compared = Box::pin(self.compared_page(bucket, query, list, &shards));
-        match timeout(HEDGE, &mut compared).await {
-            Ok(Some(page)) => Ok(page),
-            Ok(None) => of_all.await,
-            Err(_) => tokio::select! {
+        let (hedge, began) = (&self.inner.list_hedge, Instant::now());
+        let page = match hedge.unless_late(began, &mut compared).await {
+            Some(Some(page)) => page,
+            Some(None) => return of_all.await,
+            None => tokio::select! {
                 biased;
-                Some(page) = &mut compared => Ok(page),
-                page = of_all => page,
+                Some(page) = &mut compared => page,
+                page = of_all => return page,
             },
-        }
+        };
+        hedge.note_success(began.elapsed());
+        Ok(page)
     }
 
     async fn ask(

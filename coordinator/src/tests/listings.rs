@@ -11,10 +11,10 @@ use ringfort_wire::message::{
 };
 use std::sync::Mutex as StdMutex;
 
-const KEYS: [&str; 4] = ["a", "b", "c", "d"];
+pub(super) const KEYS: [&str; 4] = ["a", "b", "c", "d"];
 
 /// Four keys on three replicas, in a cluster that can compare listings, and the names of the requests that listings make.
-async fn rig() -> (Rig, Arc<StdMutex<Vec<&'static str>>>) {
+pub(super) async fn rig() -> (Rig, Arc<StdMutex<Vec<&'static str>>>) {
     let rig = Rig::new();
     let mut layout = super::super::fake::layout();
     layout.level = Level(1);
@@ -36,7 +36,7 @@ async fn rig() -> (Rig, Arc<StdMutex<Vec<&'static str>>>) {
     (rig, asked)
 }
 
-async fn list(rig: &Rig) -> Vec<String> {
+pub(super) async fn list(rig: &Rig) -> Vec<String> {
     let query = ListQuery {
         prefix: String::new(),
         after: After::Start,

@@ -84,7 +84,10 @@ async fn outcome(
     fresh: &Fresh,
     entry: DeleteEntry,
 ) -> Result<DeleteOutcome, Failure> {
-    let result = match delete_entry(call, bucket, fresh, &entry).await {
+    let turn = call.coordinator().batch_turn().await;
+    let result = delete_entry(call, bucket, fresh, &entry).await;
+    turn.end(result.is_ok());
+    let result = match result {
         Err(Failure::BucketChanged) => return Err(Failure::BucketChanged),
         Err(Failure::Refused(error)) if error.code == ErrorCode::NoSuchBucket => {
             return Err(error.into());

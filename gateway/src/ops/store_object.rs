@@ -200,11 +200,11 @@ impl<'a> ObjectWrite<'a> {
 
     /// Makes the body the object of the key, if the condition holds.
     pub(super) async fn store(mut self, draft: Draft, mut body: Body) -> Result<Placed, Failure> {
+        let (mut place, inline) = self.place(&body).await?;
         let fresh = self.call.coordinator().operation(self.invocation(&draft));
-        // The identity is as old as the chunks, but the deadline starts only now that the body has arrived.
+        // The identity is as old as the chunks, but the deadline starts only now that they are all stored.
         self.operation.invocation = fresh.invocation;
         self.operation.deadline = fresh.deadline;
-        let (mut place, inline) = self.place(&body).await?;
         // From here on an Accept that names the body may be sent, so dropping this task must not delete the chunks.
         body.keep();
         place.keep();

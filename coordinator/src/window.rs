@@ -1,0 +1,220 @@
+//! Congestion control. Work that the nodes have no capacity for waits here in order, where no timeout runs.
+//!
+//! Otherwise it would queue at the nodes until it times out, and its retries would add to the load.
+
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Notify, oneshot};
+use tokio::time::{Instant, timeout_at};
+
+/// The size settles where a turn takes this long on average: a tenth of a call's timeout.
+const TARGET: Duration = Duration::from_millis(500);
+/// A full window doubles after this long without a success. Calls to stalled disks must not keep the others waiting, and in an
+/// outage every client must get its error.
+const STALL: Duration = Duration::from_secs(2);
+/// A size that has not been needed for this long is out of date.
+const FORGET: Duration = Duration::from_secs(10);
+
+/// Limits how much of one kind of work is in flight. The unit is the caller's.
+pub(super) struct Window {
+    /// Held by the first in line. The lock is fair.
+    line: tokio::sync::Mutex<()>,
+    state: Mutex<State>,
+    freed: Notify,
+}
+
+/// Room in a window, until it is ended or dropped.
+pub struct Turn {
+    window: Arc<Window>,
+    weight: f64,
+    began: Instant,
+}
+
+struct State {
+    size_min: f64,
+    size: f64,
+    /// A sum of whole numbers, so it is exact.
+    in_flight: f64,
+    stalls_at: Instant,
+    /// When the window was last at least half full.
+    used_at: Instant,
+}
+
+impl State {
+    /// Admits work, or says when to ask again at the latest.
+    fn admit(&mut self, weight: f64, now: Instant) -> Result<(), Instant> {
+        if 2.0 * self.in_flight >= self.size {
+            self.used_at = now;
+        } else if now >= self.used_at + FORGET {
+            self.size = self.size_min.max(2.0 * self.in_flight);
+        }
+        if self.in_flight == 0.0 {
+            self.stalls_at = now + STALL;
+        }
+        if self.in_flight >= self.size && now >= self.stalls_at {
+            self.size *= 2.0;
+            self.stalls_at = now + STALL;
+        }
+        if self.in_flight >= self.size {
+            return Err(self.stalls_at);
+        }
+        self.in_flight += weight;
+        Ok(())
+    }
+
+    fn note_success(&mut self, weight: f64, took: Duration, now: Instant) {
+        self.stalls_at = now + STALL;
+        let size = self.size + weight * (1.0 - took.div_duration_f64(TARGET));
+        // Quick turns in a window that is mostly empty say nothing about a larger one.
+        self.size = size.clamp(self.size_min, self.size.max(2.0 * self.in_flight));
+    }
+}
+
+impl Window {
+    /// A window of its smallest size.
+    pub(super) fn of_at_least(size: u32) -> Arc<Self> {
+        Arc::new(Self {
+            line: tokio::sync::Mutex::default(),
+            state: Mutex::new(State {
+                size_min: size.into(),
+                size: size.into(),
+                in_flight: 0.0,
+                stalls_at: Instant::now(),
+                used_at: Instant::now(),
+            }),
+            freed: Notify::new(),
+        })
+    }
+
+    /// Waits for room. Cancel-safe.
+    pub(super) async fn enter(self: &Arc<Self>, weight: u32) -> Turn {
+        if let Ok(_first) = self.line.try_lock()
+            && let Ok(turn) = self.admit(weight)
+        {
+            return turn;
+        }
+        // A task stands in line, because a caller that stopped polling would hold up everyone behind it.
+        let (window, (mut sender, admitted)) = (Arc::clone(self), oneshot::channel());
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                () = sender.closed() => {}
+                turn = window.stand_in_line(weight) => drop(sender.send(turn)),
+            }
+        });
+        match admitted.await {
+            Ok(turn) => turn,
+            // The runtime is shutting down.
+            Err(_) => std::future::pending().await,
+        }
+    }
+
+    async fn stand_in_line(self: &Arc<Self>, weight: u32) -> Turn {
+        let _first = self.line.lock().await;
+        loop {
+            match self.admit(weight) {
+                Ok(turn) => return turn,
+                Err(again_at) => drop(timeout_at(again_at, self.freed.notified()).await),
+            }
+        }
+    }
+
+    fn admit(self: &Arc<Self>, weight: u32) -> Result<Turn, Instant> {
+        let (weight, began) = (weight.into(), Instant::now());
+        self.state.lock().admit(weight, began)?;
+        Ok(Turn {
+            window: Arc::clone(self),
+            weight,
+            began,
+        })
+    }
+}
+
+impl Turn {
+    /// Only a success adjusts the window, because a failure may have any cause.
+    pub fn end(self, is_success: bool) {
+        if is_success {
+            let now = Instant::now();
+            let mut state = self.window.state.lock();
+            state.note_success(self.weight, now - self.began, now);
+        }
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        self.window.state.lock().in_flight -= self.weight;
+        self.window.freed.notify_one();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt as _;
+    use futures_util::future::join_all;
+    use tokio::time::sleep;
+
+    const CHUNK_BYTES: u32 = 4 << 20;
+
+    /// How many chunks fit now.
+    fn room(window: &Arc<Window>) -> usize {
+        let enter = || window.enter(CHUNK_BYTES).now_or_never();
+        let held: Vec<_> = std::iter::from_fn(enter).take(10_000).collect();
+        held.len()
+    }
+
+    /// Sends 2,000 chunks at once over a link that takes them one at a time.
+    async fn saturate(window: &Arc<Window>, ms_per_chunk: u64) {
+        let link = tokio::sync::Mutex::new(());
+        let send = async |_| {
+            let turn = window.enter(CHUNK_BYTES).await;
+            let _busy = link.lock().await;
+            sleep(Duration::from_millis(ms_per_chunk)).await;
+            turn.end(true);
+        };
+        join_all((0..2_000).map(send)).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_size_follows_what_the_link_carries_in_half_a_second() {
+        let window = Window::of_at_least(8 * CHUNK_BYTES);
+        for (ms_per_chunk, chunks) in [(5, 95..=105), (25, 18..=22), (200, 8..=8)] {
+            saturate(&window, ms_per_chunk).await;
+            let room = room(&window);
+            assert!(chunks.contains(&room), "{room} at {ms_per_chunk} ms");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_recent_heavy_use_makes_a_window_large() {
+        let window = Window::of_at_least(8 * CHUNK_BYTES);
+        for _ in 0..100 {
+            window.enter(CHUNK_BYTES).await.end(true);
+        }
+        assert_eq!(room(&window), 8);
+        saturate(&window, 5).await;
+        sleep(FORGET).await;
+        assert_eq!(room(&window), 8);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn transfers_that_hang_do_not_close_the_window() {
+        let (window, began) = (Window::of_at_least(8 * CHUNK_BYTES), Instant::now());
+        let _hanging = join_all((0..64).map(|_| window.enter(CHUNK_BYTES))).await;
+        assert_eq!(began.elapsed(), 3 * STALL);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn callers_that_leave_or_stop_polling_hold_nobody_up() {
+        let (window, began) = (Window::of_at_least(2), Instant::now());
+        let all = window.enter(2).await;
+        let (mut leaves, mut stops) = (window.enter(2).boxed(), window.enter(1).boxed());
+        assert!((&mut leaves).now_or_never().is_none() && (&mut stops).now_or_never().is_none());
+        tokio::task::yield_now().await;
+        drop((all, leaves));
+        window.enter(1).await;
+        assert_eq!(began.elapsed(), Duration::ZERO);
+    }
+}
