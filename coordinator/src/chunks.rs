@@ -89,7 +89,8 @@ impl Coordinator {
     /// starts no further attempt.
     ///
     /// # Errors
-    /// If no majority stored it in time. Some replicas may still hold it, so the caller should delete it.
+    /// If no majority stored it in time, or before it was abandoned. Some replicas may still hold it, so the caller should
+    /// delete it.
     pub(super) async fn store_chunk(
         &self,
         chunk: ChunkRef,

@@ -160,7 +160,7 @@ impl Coordinator {
                 straggling: Arc::new(Semaphore::new(chunks::STRAGGLING_BYTES)),
                 flows: chunks::Flows::new(),
                 listing: Window::of_at_least(16),
-                batching: Window::of_at_least(1_000),
+                batching: Window::of_at_least(200),
                 inline_hedge: Hedge::default(),
                 list_hedge: Hedge::default(),
                 environment,

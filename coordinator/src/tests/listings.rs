@@ -37,6 +37,10 @@ pub(super) async fn rig() -> (Rig, Arc<StdMutex<Vec<&'static str>>>) {
 }
 
 pub(super) async fn list(rig: &Rig) -> Vec<String> {
+    list_in(rig, BUCKET).await
+}
+
+pub(super) async fn list_in(rig: &Rig, bucket: BucketRef) -> Vec<String> {
     let query = ListQuery {
         prefix: String::new(),
         after: After::Start,
@@ -44,7 +48,7 @@ pub(super) async fn list(rig: &Rig) -> Vec<String> {
         limit: 10,
         what: ListWhat::Objects,
     };
-    let page = rig.coordinator.list(BUCKET, &query).await.unwrap();
+    let page = rig.coordinator.list(bucket, &query).await.unwrap();
     assert!(!page.is_truncated);
     page.entries.iter().map(|it| it.name().to_owned()).collect()
 }

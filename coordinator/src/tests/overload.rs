@@ -139,3 +139,28 @@ async fn a_crowd_in_one_storage_class_does_not_hold_up_another() {
     fetch(standard).await.unwrap();
     assert_eq!(began.elapsed(), Duration::ZERO);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_catalog_is_listed_ahead_of_a_crowd() {
+    let (rig, _) = listings::rig().await;
+    let _crowd = rig.coordinator.inner.listing.enter(1_000).await;
+    for (bucket, waits) in [(BucketRef::SYSTEM, false), (BUCKET, true)] {
+        let began = Instant::now();
+        listings::list_in(&rig, bucket).await;
+        assert_eq!(began.elapsed() > Duration::ZERO, waits);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_crowd_of_batches_writes_every_entry() {
+    let rig = &Rig::new();
+    rig.throttle(1);
+    let write = |number| async move {
+        let turn = rig.coordinator.batch_turn().await;
+        let is_written = rig.put(&format!("k{number}"), "x").await.is_ok();
+        turn.end(is_written);
+        is_written
+    };
+    let written = join_all((0..5 * CLIENTS).map(write)).await;
+    assert!(!written.contains(&false));
+}

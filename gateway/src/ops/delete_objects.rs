@@ -42,13 +42,13 @@ pub(super) async fn delete_objects(
     }
     let request = read_delete(document)?;
     let is_quiet = request.is_quiet;
-    let turns = Turns::default();
+    let locks = KeyLocks::default();
     let fresh = OnceCell::new();
     let outcomes: Vec<Result<DeleteOutcome, Failure>> = stream::iter(request.objects)
         .map(|entry| {
-            let turn = turns.of(&entry.key);
+            let lock = locks.of(&entry.key);
             async {
-                let _turn = turn.lock_owned().await;
+                let _held = lock.lock_owned().await;
                 outcome(call, bucket, &fresh, entry).await
             }
             .boxed()
@@ -65,12 +65,12 @@ type Fresh = OnceCell<Arc<Bucket>>;
 
 /// Versions of one key are removed one at a time, because each removal changes the key's value.
 #[derive(Default)]
-struct Turns(Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>);
+struct KeyLocks(Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>);
 
-impl Turns {
+impl KeyLocks {
     fn of(&self, key: &str) -> Arc<tokio::sync::Mutex<()>> {
-        let mut turns = self.0.lock();
-        Arc::clone(turns.entry(key.to_owned()).or_default())
+        let mut locks = self.0.lock();
+        Arc::clone(locks.entry(key.to_owned()).or_default())
     }
 }
 
