@@ -45,6 +45,11 @@ impl Engine {
         self.inner.store.state.read().digests.of(partition)
     }
 
+    /// How often the sums of each stripe of partitions have changed since the disk was opened.
+    pub(crate) fn digest_changes(&self) -> Vec<u64> {
+        self.inner.store.state.read().digests.changes().to_vec()
+    }
+
     /// Recomputes all sums, in pages of `page` entries, and returns the partitions whose stored sums differ. Any such partition
     /// means that the index is wrong. Nothing may be written meanwhile.
     ///

@@ -23,7 +23,7 @@ mod size;
 mod store;
 mod sync_times;
 #[cfg(test)]
-mod testing;
+pub(crate) mod testing;
 mod types;
 mod usage;
 pub(crate) mod walk;

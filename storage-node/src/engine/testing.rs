@@ -47,7 +47,7 @@ pub(super) fn write(engine: &Engine, mutations: impl IntoIterator<Item = Mutatio
 }
 
 /// A row that names an object, or none.
-pub(super) fn row(number: u32, time: u64, names_object: bool) -> Mutation {
+pub(crate) fn row(number: u32, time: u64, names_object: bool) -> Mutation {
     Mutation::Row {
         partition: PartitionId(number % PARTITIONS),
         epoch: Epoch(1),
@@ -62,7 +62,7 @@ pub(super) fn write_rows(engine: &Engine, numbers: std::ops::Range<u32>) {
     write(engine, numbers.map(|number| row(number, 1, true)));
 }
 
-pub(super) fn chunk(number: u32) -> Mutation {
+pub(crate) fn chunk(number: u32) -> Mutation {
     let partition = PartitionId(number % PARTITIONS);
     let mut id = [0; 16];
     id[..4].copy_from_slice(&number.wrapping_mul(0x9e37_79b9).to_be_bytes());

@@ -10,7 +10,7 @@ use crate::claim::claim_disk;
 use crate::jobs::keep;
 use crate::repair::{
     Collector, GarbageMemory, GarbageReport, Joined, Joiner, LEAVE_GRACE, Leaver, RateLimiter,
-    Scrubber, SweepReport, Sweeper, collect_disk, expect_of, sweep_disk,
+    Scrubber, SweepPlan, SweepReport, Sweeper, collect_disk, sweep_disk,
 };
 use crate::replica::{Basis, DiskReplica};
 use futures_util::future::BoxFuture;
@@ -202,6 +202,7 @@ impl Node {
     async fn sweep(&self, sweeper: &Sweeper) {
         /// One sweep in this many examines every difference, even those that writes in progress may explain.
         const TAKES_ALL_EVERY: u64 = 10;
+        let mut plans: BTreeMap<DiskId, SweepPlan> = BTreeMap::new();
         let mut rounds = Rounds::new();
         for count in 1_u64.. {
             // Jitter, so that the nodes of a cluster do not all sweep at once.
@@ -221,14 +222,21 @@ impl Node {
             let mut whole = SweepReport::default();
             // Every disk's expected work is counted before any disk starts: rounds run only while they are awaited.
             for disk in self.disks_of_round(&rounds) {
-                let comparisons = expect_of(&disk, &layout, board.progress());
+                // A sweep that an operator has ordered relies on no earlier one.
+                let earlier = plans.remove(&disk.id()).filter(|_| !is_ordered);
+                let mut plan = SweepPlan::of(disk.id(), &layout, earlier);
+                board.progress().expect(plan.partition_count());
                 let (layout, progress) = (Arc::clone(&layout), board.progress());
                 rounds.begin(disk.id(), async move {
-                    sweep_disk(sweeper, &disk, &layout, comparisons, takes_all, progress).await
+                    let sweep = sweep_disk(sweeper, &disk, &layout, &mut plan, takes_all, progress);
+                    (sweep.await, plan)
                 });
             }
             let (ended, left) = rounds.end().await;
-            ended.iter().for_each(|(_, report)| whole.add(report));
+            for (disk, (report, plan)) in ended {
+                whole.add(&report);
+                plans.insert(disk, plan);
+            }
             whole.failed += u64::try_from(left).unwrap_or(u64::MAX);
             board.end(self.inner.environment.now_ms(), &whole);
             if whole.rows_mended + whole.chunks_noted > 0 {

@@ -1,28 +1,32 @@
 //! Anti-entropy: a disk compares what it holds with the replicas next to it, and differences are mended (DESIGN 4.6).
 //!
-//! In each partition, a disk compares with the next member in the layout's row, so the comparisons form a ring: some member finds
-//! every difference, and two disks that have lost the others still compare.
 //! Rows are mended by the coordinator's own rules (a replay of the original Accept, else an identity round). A chunk
 //! that one side lacks is fetched only if its owner still names it: what was deleted does not come back.
 //!
 //! Data that neither side can read is left to the scrub, and unreferenced chunks to the orphan rule.
 
 mod chunks;
+mod plan;
 mod rows;
+
+pub(crate) use plan::Plan;
 
 use super::sweep_board::SweepProgress;
 use crate::replica::DiskReplica;
+use plan::{Counts, Neighbour, Pair};
 use ringfort_coordinator::Coordinator;
-use ringfort_ring::id::{DiskId, Epoch, NodeId, PartitionId};
-use ringfort_ring::layout::{Layout, Member, Row};
+use ringfort_ring::id::{DiskId, NodeId, PartitionId};
+use ringfort_ring::layout::Layout;
 use ringfort_ring::merkle::Leaves;
 use ringfort_ring::quorum::Replica;
 use ringfort_wire::environment::Environment;
-use ringfort_wire::error::CallError;
+use ringfort_wire::error::{CallError, NodeErrorCode};
 use ringfort_wire::id::Payload;
-use ringfort_wire::message::{Call, DigestsRequest, LeafSet, PartitionDigest};
+use ringfort_wire::message::{
+    Call, ChangeCountsReply, ChangeCountsRequest, DigestsRequest, LeafSet, PartitionDigest,
+};
 use ringfort_wire::transport::{Lane, Transport, call};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -63,7 +67,7 @@ impl Default for SweepPace {
 /// What a sweep found and did.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SweepReport {
-    /// Replicas compared, one per partition and neighbour.
+    /// Replicas compared, one per partition and neighbour. Includes those that were equal and have not changed.
     pub compared: u64,
     /// Of those, the ones that differed.
     pub differing: u64,
@@ -116,13 +120,12 @@ pub(crate) struct Sweeper {
     pub(crate) pace: SweepPace,
 }
 
-/// A partition of which two disks hold a replica.
-#[derive(Clone, Copy, Debug)]
-struct Pair {
-    partition: PartitionId,
-    epoch: Epoch,
-    mine: Replica,
-    theirs: Replica,
+/// The outcome of comparing digests. The pairs that it does not name are equal.
+#[derive(Default)]
+struct Comparison {
+    unequal: Vec<(Pair, Excess)>,
+    /// A side did not answer, or does not vote there.
+    unknown: Vec<PartitionId>,
 }
 
 /// A pair that differs, and in which leaves.
@@ -165,38 +168,27 @@ impl Excess {
     }
 }
 
-/// What a disk compares in one sweep, by neighbour.
-pub(crate) struct Comparisons(BTreeMap<DiskId, Vec<Pair>>);
-
-/// Plans a disk's comparisons for a sweep, and adds them to the total in `progress`.
-pub(crate) fn expect_of(
-    disk: &DiskReplica,
-    layout: &Layout,
-    progress: &SweepProgress,
-) -> Comparisons {
-    let pairs = neighbours(disk.id(), layout);
-    progress.expect(pairs.values().map(Vec::len).sum());
-    Comparisons(pairs)
-}
-
 /// One sweep of a disk: compares each partition with the neighbour. Normally it scans only leaves that show the same difference
 /// twice; with `takes_all`, also those that writes in progress may explain.
 pub(crate) async fn sweep_disk(
     sweeper: &Sweeper,
     disk: &DiskReplica,
     layout: &Layout,
-    comparisons: Comparisons,
+    plan: &mut Plan,
     takes_all: bool,
     progress: &SweepProgress,
 ) -> SweepReport {
     let mut report = SweepReport::default();
-    for (neighbour, pairs) in comparisons.0 {
+    for (&neighbour, shared) in &mut plan.neighbours {
         let Some(node) = layout.node_of(neighbour).map(|node| node.id) else {
-            progress.advance(pairs.len());
+            progress.advance(shared.partition_count());
             continue;
         };
+        let unequal = sweeper
+            .first_look(disk, (node, neighbour), layout, shared, &mut report)
+            .await;
         let differing = sweeper
-            .differing(disk, node, &pairs, takes_all, &mut report)
+            .second_look(disk, node, unequal, takes_all, &mut report)
             .await;
         for some in differing.chunks(LEAF_SETS_MAX) {
             if let Err(error) = sweeper.mend_rows(disk, node, some, &mut report).await {
@@ -208,51 +200,9 @@ pub(crate) async fn sweep_disk(
                 report.failed += 1;
             }
         }
-        progress.advance(pairs.len());
+        progress.advance(shared.partition_count());
     }
     report
-}
-
-/// A disk's partitions, grouped by the member that follows it in each. Every disk reads all rows in every sweep, so they are read
-/// in place.
-fn neighbours(disk: DiskId, layout: &Layout) -> BTreeMap<DiskId, Vec<Pair>> {
-    let mut found: BTreeMap<DiskId, Vec<Pair>> = BTreeMap::new();
-    let index = layout.disk(disk).and_then(|(at, _)| u16::try_from(at).ok());
-    let Some(index) = index else {
-        return found;
-    };
-    for (number, row) in (0_u32..).zip(&layout.rows) {
-        if let Some((mine, theirs)) = compared_in(row, index)
-            && let Some(neighbour) = layout.disks.get(usize::from(theirs.disk))
-        {
-            found.entry(neighbour.id).or_default().push(Pair {
-                partition: PartitionId(number),
-                epoch: row.epoch,
-                mine: Replica {
-                    disk,
-                    joined: mine.joined,
-                },
-                theirs: Replica {
-                    disk: neighbour.id,
-                    joined: theirs.joined,
-                },
-            });
-        }
-    }
-    found
-}
-
-/// The member of a row on the disk with that index, and the member that follows it. New members come last in the ring. They are
-/// still copying, so comparing with them is meaningless.
-fn compared_in(row: &Row, disk: u16) -> Option<(&Member, &Member)> {
-    let settled = row.deciders();
-    let at = settled.iter().position(|member| member.disk == disk)?;
-    let theirs = match settled.get(at + 1) {
-        Some(next) => next,
-        None if row.wanted().iter().any(|one| !settled.contains(one)) => return None,
-        None => settled.first()?,
-    };
-    (theirs.disk != disk).then_some((settled.get(at)?, theirs))
 }
 
 impl Sweeper {
@@ -263,25 +213,53 @@ impl Sweeper {
         Ok(reply.0)
     }
 
-    /// The pairs that differ in two successive comparisons.
-    async fn differing(
+    /// Compares what may have changed since the last sweep, and returns the pairs that differ.
+    async fn first_look(
+        &self,
+        disk: &DiskReplica,
+        (node, neighbour): (NodeId, DiskId),
+        layout: &Layout,
+        shared: &mut Neighbour,
+        report: &mut SweepReport,
+    ) -> Vec<(Pair, Excess)> {
+        let request = ChangeCountsRequest { disk: neighbour };
+        let theirs = match self.ask(node, request).await {
+            Ok(counts) => counts,
+            // An older release does not count, so everything is due.
+            Err(CallError::Refused(why)) if why.code == NodeErrorCode::UnknownRequest => {
+                ChangeCountsReply::default()
+            }
+            Err(error) => {
+                tracing::debug!(%error, %neighbour, "cannot compare with a neighbour; the next sweep tries again");
+                report.failed += 1;
+                return Vec::new();
+            }
+        };
+        let mine = disk.change_counts();
+        let counts = Counts { mine, theirs };
+        let due = shared.due(layout, &counts);
+        let Comparison { unequal, unknown } = self.compare(disk, node, &due, report).await;
+        report.compared += (shared.partition_count() - unknown.len()) as u64;
+        let differing = unequal.iter().map(|(pair, _)| pair.partition);
+        shared.note_equal(&counts, differing.chain(unknown));
+        unequal
+    }
+
+    /// Compares the pairs that differed once more, and returns those that still do.
+    async fn second_look(
         &self,
         disk: &DiskReplica,
         node: NodeId,
-        pairs: &[Pair],
+        first: Vec<(Pair, Excess)>,
         takes_all: bool,
         report: &mut SweepReport,
     ) -> Vec<Differing> {
-        let first = self.compare(disk, node, pairs, report).await;
         if first.is_empty() {
             return Vec::new();
         }
         tokio::time::sleep(self.pace.second_look).await;
         let again: Vec<Pair> = first.iter().map(|(pair, _)| *pair).collect();
-        // A separate report, so that each pair is counted once.
-        let mut second_look = SweepReport::default();
-        let second = self.compare(disk, node, &again, &mut second_look).await;
-        report.failed += second_look.failed;
+        let second = self.compare(disk, node, &again, report).await.unequal;
         let before: HashMap<PartitionId, Excess> = first
             .into_iter()
             .map(|(pair, excess)| (pair.partition, excess))
@@ -300,15 +278,15 @@ impl Sweeper {
         differing
     }
 
-    /// The pairs whose sums differ now, with the differences.
+    /// Compares the current sums of the pairs.
     async fn compare(
         &self,
         disk: &DiskReplica,
         node: NodeId,
         pairs: &[Pair],
         report: &mut SweepReport,
-    ) -> Vec<(Pair, Excess)> {
-        let mut differing = Vec::new();
+    ) -> Comparison {
+        let mut found = Comparison::default();
         for pairs in pairs.chunks(DigestsRequest::MAX) {
             let request = |which: fn(&Pair) -> Replica| DigestsRequest {
                 replicas: pairs
@@ -320,23 +298,25 @@ impl Sweeper {
             let (Ok(mine), Ok(theirs)) = (disk.digests(&request(|pair| pair.mine)), theirs) else {
                 // The neighbour is gone or not up yet. Its own sweep, or the next one, makes the comparison.
                 report.failed += 1;
+                found
+                    .unknown
+                    .extend(pairs.iter().map(|pair| pair.partition));
                 continue;
             };
-            let digests = mine.digests.into_iter().zip(theirs.digests);
-            for (pair, (mine, theirs)) in pairs.iter().zip(digests) {
-                let (Some(mine), Some(theirs)) = (mine, theirs) else {
-                    continue;
+            let mut digests = mine.digests.into_iter().zip(theirs.digests);
+            for pair in pairs {
+                let excess = match digests.next() {
+                    Some((Some(mine), Some(theirs))) if mine == theirs => continue,
+                    Some((Some(mine), Some(theirs))) => Excess::of(&mine, &theirs),
+                    _ => None,
                 };
-                report.compared += 1;
-                if mine != theirs
-                    && let Some(excess) = Excess::of(&mine, &theirs)
-                    && excess.leaves() != (0, 0)
-                {
-                    differing.push((*pair, excess));
+                match excess {
+                    Some(excess) => found.unequal.push((*pair, excess)),
+                    None => found.unknown.push(pair.partition),
                 }
             }
         }
-        differing
+        found
     }
 }
 
@@ -358,107 +338,4 @@ fn leaf_sets(
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::repair::SweepBoard;
-    use crate::repair::testing::Cluster;
-    use ringfort_coordinator::CoordinatorOptions;
-    use ringfort_ring::layout::Members;
-    use ringfort_ring::merkle::chunk_term;
-
-    fn members(disks: &[u16], joined: u64) -> Vec<Member> {
-        let member = |disk: &u16| Member {
-            disk: *disk,
-            joined: Epoch(joined),
-        };
-        disks.iter().map(member).collect()
-    }
-
-    #[test]
-    fn settled_members_compare_in_a_ring() {
-        let followers = |members: Members| {
-            let epoch = Epoch(2);
-            let row = Row { epoch, members };
-            [0, 1, 2, 3].map(|disk| compared_in(&row, disk).map(|(_, theirs)| theirs.disk))
-        };
-        let stable = |disks: &[u16]| followers(Members::Stable(members(disks, 1)));
-        assert_eq!(stable(&[2, 0, 1]), [Some(1), Some(2), Some(0), None]);
-        assert_eq!(stable(&[1]), [None; 4]);
-        let moving = |staying: &[u16], coming: &[u16]| {
-            followers(Members::Joint {
-                old: members(&[0, 1, 2], 1),
-                new: [members(staying, 1), members(coming, 2)].concat(),
-            })
-        };
-        assert_eq!(moving(&[1, 2], &[3]), [Some(1), Some(2), None, None]);
-        // A disk that joins again is a new member.
-        assert_eq!(moving(&[1, 2], &[0]), [Some(1), Some(2), None, None]);
-        assert_eq!(moving(&[1], &[]), [Some(1), Some(2), Some(0), None]);
-    }
-
-    #[tokio::test(flavor = "multi_thread")]
-    async fn progress_ends_complete_even_if_a_neighbour_has_no_node() {
-        let environment = Environment::os();
-        let cluster =
-            Cluster::open(3, &environment, CoordinatorOptions::default(), |_, _| {}).await;
-        let row = Row {
-            epoch: Epoch(1),
-            members: Members::Stable(members(&[0, 1, 2], 1)),
-        };
-        let layout = cluster.layout_of(1, vec![row; 4]);
-        cluster.take_in_all(&layout).await;
-        let sweeper = Sweeper {
-            transport: cluster.transport.clone(),
-            coordinator: Arc::clone(&cluster.coordinator),
-            environment,
-            pace: SweepPace::default(),
-        };
-        let mut without_nodes = Layout::clone(&layout);
-        without_nodes.nodes.clear();
-        for (layout, compared) in [(&*layout, 4), (&without_nodes, 0)] {
-            let (board, disk) = (SweepBoard::default(), cluster.disk(0));
-            let planned = expect_of(disk, layout, board.progress());
-            let sweep = sweep_disk(&sweeper, disk, layout, planned, false, board.progress());
-            assert_eq!(Box::pin(sweep).await.compared, compared);
-            let status = board.status(0, 0);
-            assert_eq!((status.replicas_done, status.replicas_total), (4, 4));
-        }
-    }
-
-    fn digest(rows: &[[u8; 16]]) -> PartitionDigest {
-        let mut leaves = Leaves::default();
-        for row in rows {
-            leaves.add(chunk_term(*row));
-        }
-        PartitionDigest {
-            rows: leaves.sums().to_vec(),
-            chunks: Vec::new(),
-        }
-    }
-
-    #[test]
-    fn a_write_under_way_is_no_difference_and_a_missed_one_is() {
-        let [missed, old, new, newer] = [[1; 16], [2; 16], [3; 16], [4; 16]];
-        let leaf = |row: [u8; 16]| 1_u32 << chunk_term(row).leaf;
-        let look = |mine: &[[u8; 16]], theirs: &[[u8; 16]]| {
-            Excess::of(&digest(mine), &digest(theirs)).expect("sums of 32 leaves")
-        };
-        // The other side lacks `missed`; `new` has reached this side first, later `newer` the other.
-        let first = look(&[missed, old, new], &[old]);
-        let second = look(&[missed, old, new], &[old, new, newer]);
-        let lasting = second.leaves_as_before(&first);
-        assert_eq!(lasting, (leaf(missed), 0));
-        assert_eq!(second.leaves(), (leaf(missed) | leaf(newer), 0));
-        assert_eq!(look(&[old], &[old]).leaves(), (0, 0));
-        assert_eq!(
-            Excess::of(
-                &digest(&[]),
-                &PartitionDigest {
-                    rows: vec![1],
-                    chunks: Vec::new()
-                }
-            ),
-            None
-        );
-    }
-}
+mod tests;

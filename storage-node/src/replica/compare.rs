@@ -9,8 +9,8 @@ use ringfort_ring::merkle::Leaves;
 use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{
-    DigestsReply, DigestsRequest, LeafSet, PartitionDigest, ScanChunksReply, ScanChunksRequest,
-    ScanRowsReply, ScanRowsRequest,
+    ChangeCountsReply, DigestsReply, DigestsRequest, LeafSet, PartitionDigest, ScanChunksReply,
+    ScanChunksRequest, ScanRowsReply, ScanRowsRequest,
 };
 use std::time::Duration;
 use tokio::time::Instant;
@@ -22,6 +22,20 @@ const EXAMINE: usize = 4_000;
 const DESCRIBE: Duration = Duration::from_secs(2);
 
 impl DiskReplica {
+    /// For each stripe, a count that grows whenever a digest that this disk has shown may no longer hold.
+    pub(crate) fn change_counts(&self) -> ChangeCountsReply {
+        if !self.is_taken() {
+            return ChangeCountsReply::default();
+        }
+        // A new fact or layout can end the disk's vote in any partition.
+        let of_all = self.inner.engine.fact_changes() + *self.adoptions().borrow();
+        let of_each = self.inner.engine.digest_changes();
+        ChangeCountsReply {
+            boot: self.start().id(),
+            stripes: of_each.into_iter().map(|count| count + of_all).collect(),
+        }
+    }
+
     /// The digests of the requested partitions.
     pub(crate) fn digests(&self, request: &DigestsRequest) -> Result<DigestsReply, NodeError> {
         if request.replicas.len() > DigestsRequest::MAX {

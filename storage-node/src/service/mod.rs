@@ -102,6 +102,10 @@ async fn answer(node: &Node, peer: &Peer, request: Request, payload: Payload) ->
             }
             plain(Response::NoteChunks(NoteChunksReply { noted }))
         }
+        Request::ChangeCounts(request) => {
+            let counts = node.disk(request.disk)?.change_counts();
+            plain(Response::ChangeCounts(counts))
+        }
         Request::Digests(request) => {
             let Some((first, ..)) = request.replicas.first() else {
                 return plain(Response::Digests(DigestsReply {

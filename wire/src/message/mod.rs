@@ -215,6 +215,8 @@ requests! {
     60 Releases(ReleasesRequest) -> ReleasesReply;
     /// Compare a listing with the rows held here. Requires feature level 1.
     61 CompareList(CompareListRequest) -> CompareListReply;
+    /// How often a disk's partitions have changed.
+    62 ChangeCounts(ChangeCountsRequest) -> ChangeCountsReply;
     /// Are you there, and what time is it?
     20 Ping(PingRequest) -> PingReply;
     /// The layout that a process knows.

@@ -7,9 +7,34 @@ use crate::id::{ChunkId, RowKey};
 use crate::manifest::{ChunkOwner, ChunkRef};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
-use ringfort_ring::id::{DiskId, Epoch, NodeId, PartitionId};
+use ringfort_ring::id::{BootId, DiskId, Epoch, NodeId, PartitionId};
 use ringfort_ring::quorum::Replica;
 use serde::{Deserialize, Serialize};
+
+/// The number of stripes. It is part of the protocol.
+pub const STRIPES: usize = 256;
+
+/// The stripe in which a disk counts a partition's changes.
+#[must_use]
+pub const fn stripe_of(partition: PartitionId) -> usize {
+    partition.0 as usize % STRIPES
+}
+
+/// How often a disk's partitions have changed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeCountsRequest {
+    /// The disk.
+    pub disk: DiskId,
+}
+
+/// The answer to a `ChangeCounts`. As long as `boot` and a stripe's count stay the same, so do the digests of its partitions.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeCountsReply {
+    /// This start of the disk. The counts begin again at each start.
+    pub boot: BootId,
+    /// One count per [stripe](stripe_of); empty if the disk is not in service.
+    pub stripes: Vec<u64>,
+}
 
 /// The leaves of partitions on one disk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -37,6 +37,7 @@ impl Request {
             | Self::RepairStatus(_)
             | Self::Usage(_) => true,
             Self::Digests(_)
+            | Self::ChangeCounts(_)
             | Self::ScanRows(_)
             | Self::ScanChunks(_)
             | Self::FetchRows(_)

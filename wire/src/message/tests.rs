@@ -305,7 +305,7 @@ fn plain() -> Filling {
 }
 
 /// A number here is never changed and never given to another kind; new kinds are added.
-const KINDS: [(u16, &str); 45] = [
+const KINDS: [(u16, &str); 46] = [
     (1, "Prepare"),
     (2, "Accept"),
     (3, "Read"),
@@ -351,6 +351,7 @@ const KINDS: [(u16, &str); 45] = [
     (59, "Usage"),
     (60, "Releases"),
     (61, "CompareList"),
+    (62, "ChangeCounts"),
 ];
 
 #[test]

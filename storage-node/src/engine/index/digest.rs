@@ -15,6 +15,7 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::merkle::{LEAVES, Leaves, Term, chunk_term, row_leaf, row_term};
 use ringfort_wire::id::ChunkId;
+use ringfort_wire::message::{STRIPES, stripe_of};
 
 /// The trees of one partition on one disk.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -24,12 +25,35 @@ pub(crate) struct Digest {
 }
 
 /// The trees of all partitions on one disk.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Digests(PartitionMap<Box<Digest>>);
+#[derive(Clone, Debug)]
+pub(crate) struct Digests {
+    trees: PartitionMap<Box<Digest>>,
+    /// How often each stripe's trees have changed since the disk was opened.
+    changes: Vec<u64>,
+}
+
+impl Default for Digests {
+    fn default() -> Self {
+        Self {
+            trees: PartitionMap::default(),
+            changes: vec![0; STRIPES],
+        }
+    }
+}
 
 impl Digests {
+    pub(crate) fn changes(&self) -> &[u64] {
+        &self.changes
+    }
+
+    /// Every change goes through here. Sweeps would overlook one that is not counted.
+    fn change(&mut self, partition: PartitionId) -> &mut Digest {
+        self.changes[stripe_of(partition)] += 1;
+        self.trees.entry(partition).or_default()
+    }
+
     pub(crate) fn of(&self, partition: PartitionId) -> Digest {
-        self.0
+        self.trees
             .get(&partition)
             .map(|it| (**it).clone())
             .unwrap_or_default()
@@ -38,38 +62,36 @@ impl Digests {
     /// The leaves among `wanted` that hold anything, in the trees that `tree` picks.
     pub(crate) fn occupied(&self, wanted: &LeafMasks, tree: fn(&Digest) -> &Leaves) -> LeafMasks {
         let occupied = wanted.iter().filter_map(|(partition, mask)| {
-            let mask = mask & tree(self.0.get(partition)?).occupied();
+            let mask = mask & tree(self.trees.get(partition)?).occupied();
             (mask != 0).then_some((*partition, mask))
         });
         occupied.collect()
     }
 
     pub(crate) fn partitions(&self) -> impl ExactSizeIterator<Item = PartitionId> {
-        self.0.keys().copied()
+        self.trees.keys().copied()
     }
 
     pub(crate) fn set(&mut self, partition: PartitionId, digest: Digest) {
-        self.0.insert(partition, Box::new(digest));
+        *self.change(partition) = digest;
     }
 
     pub(crate) fn add_row(&mut self, table: RowTable, key: &[u8], row: &RowEntry) {
         let term = term(table, key, row.ballot);
-        self.0.entry(row.partition).or_default().rows.add(term);
+        self.change(row.partition).rows.add(term);
     }
 
     pub(crate) fn remove_row(&mut self, table: RowTable, key: &[u8], row: &RowEntry) {
         let term = term(table, key, row.ballot);
-        self.0.entry(row.partition).or_default().rows.remove(term);
+        self.change(row.partition).rows.remove(term);
     }
 
     pub(crate) fn add_chunk(&mut self, id: ChunkId, chunk: &ChunkEntry) {
-        let digest = self.0.entry(chunk.partition).or_default();
-        digest.chunks.add(chunk_term(id.0));
+        self.change(chunk.partition).chunks.add(chunk_term(id.0));
     }
 
     pub(crate) fn remove_chunk(&mut self, id: ChunkId, chunk: &ChunkEntry) {
-        let digest = self.0.entry(chunk.partition).or_default();
-        digest.chunks.remove(chunk_term(id.0));
+        self.change(chunk.partition).chunks.remove(chunk_term(id.0));
     }
 }
 

@@ -212,6 +212,9 @@ impl Filling {
                 up_to: self.flag.then(|| self.bytes.clone()),
                 shown: vec![Shown::default().digest()],
             }),
+            Request::ChangeCounts(ChangeCountsRequest {
+                disk: DiskId(self.id),
+            }),
         ]
     }
 }

@@ -287,6 +287,10 @@ impl Filling {
                 shard: Shard(self.small),
                 refusal,
             }),
+            Response::ChangeCounts(ChangeCountsReply {
+                boot: BootId(self.id),
+                stripes: vec![self.number],
+            }),
         ]
     }
 

@@ -1,0 +1,190 @@
+//! Decides what a disk compares in a sweep, and with whom. Pure.
+//!
+//! In each partition, a disk compares with the next member in the layout's row, so the comparisons form a ring: some member finds
+//! every difference, and two disks that have lost the others still compare.
+//!
+//! Replicas that were equal stay equal until one of them changes. Disks count their changes per [stripe](stripe_of) of partitions,
+//! and a sweep skips a stripe if it was equal and neither count has moved since.
+
+use ringfort_ring::control::place;
+use ringfort_ring::id::{BootId, DiskId, Epoch, Era, PartitionId};
+use ringfort_ring::layout::{Layout, Member, Row};
+use ringfort_ring::quorum::Replica;
+use ringfort_wire::message::{ChangeCountsReply, stripe_of};
+use std::collections::BTreeMap;
+
+/// A partition of which two disks hold a replica.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Pair {
+    pub(super) partition: PartitionId,
+    pub(super) epoch: Epoch,
+    pub(super) mine: Replica,
+    pub(super) theirs: Replica,
+}
+
+/// A disk's comparisons in one layout, and which of them found the replicas equal. Safe to lose.
+pub(crate) struct Plan {
+    layout: (Era, u64),
+    pub(super) neighbours: BTreeMap<DiskId, Neighbour>,
+}
+
+/// The partitions that a disk compares with one other disk.
+pub(super) struct Neighbour {
+    /// The index of the comparing disk in the layout.
+    my_index: u16,
+    stripes: BTreeMap<usize, Stripe>,
+}
+
+#[derive(Default)]
+struct Stripe {
+    partitions: Vec<PartitionId>,
+    /// Set if the last comparison found all of them equal.
+    equal_at: Option<Stamp>,
+}
+
+/// Changes whenever a stripe changes on either disk.
+type Stamp = [(BootId, u64); 2];
+
+/// The change counts of two disks. They must be read before the comparison, so that a write during it counts as a later change.
+pub(super) struct Counts {
+    pub(super) mine: ChangeCountsReply,
+    pub(super) theirs: ChangeCountsReply,
+}
+
+impl Counts {
+    fn stamp(&self, stripe: usize) -> Option<Stamp> {
+        let of = |disk: &ChangeCountsReply| Some((disk.boot, *disk.stripes.get(stripe)?));
+        Some([of(&self.mine)?, of(&self.theirs)?])
+    }
+}
+
+impl Plan {
+    /// The `earlier` plan if it was made for this layout, or else a new one in which everything is due.
+    pub(crate) fn of(disk: DiskId, layout: &Layout, earlier: Option<Self>) -> Self {
+        let kept = earlier.filter(|plan| plan.layout == place(layout));
+        kept.unwrap_or_else(|| Self {
+            layout: place(layout),
+            neighbours: neighbours(disk, layout),
+        })
+    }
+
+    /// The number of partitions, whether they are due or not.
+    pub(crate) fn partition_count(&self) -> usize {
+        let neighbours = self.neighbours.values();
+        neighbours.map(Neighbour::partition_count).sum()
+    }
+}
+
+impl Neighbour {
+    pub(super) fn partition_count(&self) -> usize {
+        self.stripes.values().map(|it| it.partitions.len()).sum()
+    }
+
+    /// The pairs that may differ, in the order of their partitions.
+    pub(super) fn due(&self, layout: &Layout, counts: &Counts) -> Vec<Pair> {
+        let mut partitions: Vec<PartitionId> = Vec::new();
+        for (number, stripe) in &self.stripes {
+            if stripe.equal_at.is_none() || stripe.equal_at != counts.stamp(*number) {
+                partitions.extend(&stripe.partitions);
+            }
+        }
+        partitions.sort_unstable();
+        let pair = |partition| pair_in(layout, partition, self.my_index);
+        partitions.into_iter().filter_map(pair).collect()
+    }
+
+    /// Notes that the pairs that were due at `counts` are equal, except in the partitions given.
+    pub(super) fn note_equal(
+        &mut self,
+        counts: &Counts,
+        except: impl Iterator<Item = PartitionId>,
+    ) {
+        for (number, stripe) in &mut self.stripes {
+            stripe.equal_at = counts.stamp(*number);
+        }
+        for partition in except {
+            if let Some(stripe) = self.stripes.get_mut(&stripe_of(partition)) {
+                stripe.equal_at = None;
+            }
+        }
+    }
+}
+
+/// A disk's partitions, grouped by the member that follows it in each.
+fn neighbours(disk: DiskId, layout: &Layout) -> BTreeMap<DiskId, Neighbour> {
+    let mut found = BTreeMap::new();
+    let index = layout.disk(disk).and_then(|(at, _)| u16::try_from(at).ok());
+    let Some(my_index) = index else {
+        return found;
+    };
+    for partition in (0..).map(PartitionId).take(layout.rows.len()) {
+        if let Some(pair) = pair_in(layout, partition, my_index) {
+            let neighbour = found.entry(pair.theirs.disk).or_insert(Neighbour {
+                my_index,
+                stripes: BTreeMap::new(),
+            });
+            let stripe = neighbour.stripes.entry(stripe_of(partition)).or_default();
+            stripe.partitions.push(partition);
+        }
+    }
+    found
+}
+
+fn pair_in(layout: &Layout, partition: PartitionId, my_index: u16) -> Option<Pair> {
+    let row = layout.row(partition)?;
+    let (mine, theirs) = compared_in(row, my_index)?;
+    let replica = |member: &Member| {
+        Some(Replica {
+            disk: layout.disks.get(usize::from(member.disk))?.id,
+            joined: member.joined,
+        })
+    };
+    Some(Pair {
+        partition,
+        epoch: row.epoch,
+        mine: replica(mine)?,
+        theirs: replica(theirs)?,
+    })
+}
+
+/// The member of a row on the disk with that index, and the member that follows it. New members come last in the ring. They are
+/// still copying, so comparing with them is meaningless.
+fn compared_in(row: &Row, disk: u16) -> Option<(&Member, &Member)> {
+    let settled = row.deciders();
+    let at = settled.iter().position(|member| member.disk == disk)?;
+    let theirs = match settled.get(at + 1) {
+        Some(next) => next,
+        None if row.wanted().iter().any(|one| !settled.contains(one)) => return None,
+        None => settled.first()?,
+    };
+    (theirs.disk != disk).then_some((settled.get(at)?, theirs))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::members;
+    use super::*;
+    use ringfort_ring::layout::Members;
+
+    #[test]
+    fn settled_members_compare_in_a_ring() {
+        let followers = |members: Members| {
+            let epoch = Epoch(2);
+            let row = Row { epoch, members };
+            [0, 1, 2, 3].map(|disk| compared_in(&row, disk).map(|(_, theirs)| theirs.disk))
+        };
+        let stable = |disks: &[u16]| followers(Members::Stable(members(disks, 1)));
+        assert_eq!(stable(&[2, 0, 1]), [Some(1), Some(2), Some(0), None]);
+        assert_eq!(stable(&[1]), [None; 4]);
+        let moving = |staying: &[u16], coming: &[u16]| {
+            followers(Members::Joint {
+                old: members(&[0, 1, 2], 1),
+                new: [members(staying, 1), members(coming, 2)].concat(),
+            })
+        };
+        assert_eq!(moving(&[1, 2], &[3]), [Some(1), Some(2), None, None]);
+        // A disk that joins again is a new member.
+        assert_eq!(moving(&[1, 2], &[0]), [Some(1), Some(2), None, None]);
+        assert_eq!(moving(&[1], &[]), [Some(1), Some(2), Some(0), None]);
+    }
+}
