@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from botocore.exceptions import ClientError
 from harness.clients import s3_client
-from harness.cluster import Cluster
+from harness.cluster import Cluster, http_status
 from harness.compare import all_compared_equal
 from harness.made import made_bytes
 from harness.names import fresh_name
@@ -212,6 +212,8 @@ def lose_everything(cluster):
     for node in cluster.nodes:
         cluster.exchange_disk(node.name)
         node.start()
+    # No node can become ready, because all data is lost.
+    wait_until(lambda: http_status(f"http://{cluster.node_admin[0]}/health/live") == 200, "the admin port", 60)
 
     def disks():
         nodes = cluster.admin("layout", "show")["nodes"]
