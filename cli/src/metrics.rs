@@ -144,10 +144,7 @@ pub(crate) fn install() -> Result<PrometheusHandle, Failure> {
         "Chunks that the disk should have and is fetching."
     );
     describe_gauge!(DISK_WRITES_CLOSED, "1: the disk takes no writes.");
-    describe_counter!(
-        SWEEPS,
-        "Completed sweeps: comparisons of all data with other replicas."
-    );
+    describe_counter!(SWEEPS, "Completed sweeps: comparisons with other replicas.");
     describe_counter!(SWEEP_COMPARED, "Replicas that sweeps compared.");
     describe_counter!(SWEEP_ROWS_MENDED, "Rows that sweeps repaired.");
     describe_counter!(

@@ -159,9 +159,8 @@ enum Look {
 
 fn look(state: &RepairState, started: &[(String, u64)]) -> Look {
     let mut outcome = Outcome::default();
-    let is_away = |node: &&NodeRepairState| {
-        node.error.is_some() && !started.iter().any(|(name, _)| *name == node.name)
-    };
+    // A node that answers now may still have missed the order.
+    let is_away = |node: &&NodeRepairState| !started.iter().any(|(name, _)| *name == node.name);
     let away = state.nodes.iter().filter(is_away);
     outcome.away = away.map(|node| node.name.clone()).collect();
     let (mut done, mut total, mut are_all_done) = (0, 0, true);
@@ -251,12 +250,20 @@ mod tests {
         troubled.failed = 1;
         let mut silent = node("n3", None, 0);
         silent.error = Some("timed out".to_owned());
-        let Look::Compared(outcome) = of(vec![node("n1", None, 2), troubled, silent]) else {
+        let Look::Compared(outcome) = of(vec![
+            node("n1", None, 2),
+            troubled,
+            silent,
+            node("n4", None, 0),
+        ]) else {
             panic!("those that were asked have ended it")
         };
         assert_eq!(
             (outcome.failed_on, outcome.away),
-            (vec!["n2".to_owned()], vec!["n3".to_owned()])
+            (
+                vec!["n2".to_owned()],
+                vec!["n3".to_owned(), "n4".to_owned()]
+            )
         );
     }
 }

@@ -29,7 +29,7 @@ macro_rules! with_storage_settings {
             /// The largest allowed difference between clocks, in milliseconds [default: 500]
             #[arg(long, env = "RINGFORT_MAX_CLOCK_SKEW_MS")]
             max_clock_skew_ms: u64,
-            /// How often replicas are compared [default: 60s]
+            /// How often replicas are compared, at least 1s [default: 60s]
             #[arg(long, env = "RINGFORT_SWEEP_INTERVAL")]
             sweep_interval: $crate::settings::Span,
             /// How often each disk is read back completely (scrubbed) [default: 14d]

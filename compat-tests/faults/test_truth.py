@@ -245,8 +245,6 @@ def test_repair_compares_everything_now_and_says_what_it_mended(made_cluster):
     wait_until(lambda: status(cluster)["partitions"]["whole"] == status(cluster)["partitions"]["total"], "n3 back", 30, 0.3)
     before = status(cluster)["replication"]
     assert not before["is_whole"] and before["uncompared"], before
-    # A row that was just written is left alone by a sweep: it may be on its way.
-    time.sleep(6)
     argv = ["repair", "--admin-endpoint", f"http://{cluster.node_admin[0]}", "--admin-token", cluster.admin_token, "--json"]
     said = cluster.run(*argv, timeout_seconds=120)
     assert said["nodes"] == 3 and said["failed"] == 0 and said["chunks_missing"] == 0, said

@@ -10,7 +10,7 @@ use crate::claim::claim_disk;
 use crate::jobs::keep;
 use crate::repair::{
     Collector, GarbageMemory, GarbageReport, Joined, Joiner, LEAVE_GRACE, Leaver, RateLimiter,
-    Scrubber, SweepPlan, SweepReport, Sweeper, collect_disk, sweep_disk,
+    Scrubber, SweepPlan, SweepReport, SweepScope, Sweeper, collect_disk, sweep_disk,
 };
 use crate::replica::{Basis, DiskReplica};
 use futures_util::future::BoxFuture;
@@ -217,8 +217,13 @@ impl Node {
                 tokio::time::sleep(Duration::from_millis(500)).await;
                 continue;
             };
-            let is_ordered = board.begin(self.inner.environment.now_ms());
-            let takes_all = is_ordered || count % TAKES_ALL_EVERY == 0;
+            let at_ms = self.inner.environment.now_ms();
+            let is_ordered = board.begin(at_ms);
+            let scope = match is_ordered {
+                true => SweepScope::Ordered { at_ms },
+                false if count % TAKES_ALL_EVERY == 0 => SweepScope::All,
+                false => SweepScope::Lasting,
+            };
             let mut whole = SweepReport::default();
             // Every disk's expected work is counted before any disk starts: rounds run only while they are awaited.
             for disk in self.disks_of_round(&rounds) {
@@ -228,7 +233,7 @@ impl Node {
                 board.progress().expect(plan.partition_count());
                 let (layout, progress) = (Arc::clone(&layout), board.progress());
                 rounds.begin(disk.id(), async move {
-                    let sweep = sweep_disk(sweeper, &disk, &layout, &mut plan, takes_all, progress);
+                    let sweep = sweep_disk(sweeper, &disk, &layout, &mut plan, scope, progress);
                     (sweep.await, plan)
                 });
             }

@@ -21,5 +21,5 @@ pub(crate) use join::{Joined, Joiner};
 pub(crate) use leave::{LEAVE_GRACE, Leaver};
 pub(crate) use rate_limiter::RateLimiter;
 pub(crate) use scrub::{Board, Scrubber, kept_on};
-pub(crate) use sweep::{Plan as SweepPlan, Sweeper, sweep_disk};
+pub(crate) use sweep::{Plan as SweepPlan, Scope as SweepScope, Sweeper, sweep_disk};
 pub(crate) use sweep_board::SweepBoard;

@@ -64,6 +64,31 @@ impl Default for SweepPace {
     }
 }
 
+/// Which differences a sweep mends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scope {
+    /// Those that are the same in two comparisons.
+    Lasting,
+    /// Also those that writes in progress may explain.
+    All,
+    /// Also recent rows, if they were written before an operator ordered the sweep.
+    Ordered { at_ms: u64 },
+}
+
+impl Scope {
+    /// Whether to mend a row that differs, instead of leaving it to a write that may be in flight.
+    fn covers(self, written_ms: u64, now_ms: u64, pace: &SweepPace) -> bool {
+        // The margin allows for a writer whose clock is ahead.
+        if let Self::Ordered { at_ms } = self
+            && Duration::from_millis(written_ms.saturating_sub(at_ms)) <= pace.second_look
+        {
+            return true;
+        }
+        // A row equally far ahead of the clock is not in flight either: it comes from a clock that was wrong.
+        Duration::from_millis(written_ms.abs_diff(now_ms)) >= pace.settled_after
+    }
+}
+
 /// What a sweep found and did.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SweepReport {
@@ -168,14 +193,13 @@ impl Excess {
     }
 }
 
-/// One sweep of a disk: compares each partition with the neighbour. Normally it scans only leaves that show the same difference
-/// twice; with `takes_all`, also those that writes in progress may explain.
+/// One sweep of a disk: compares each partition with the neighbour.
 pub(crate) async fn sweep_disk(
     sweeper: &Sweeper,
     disk: &DiskReplica,
     layout: &Layout,
     plan: &mut Plan,
-    takes_all: bool,
+    scope: Scope,
     progress: &SweepProgress,
 ) -> SweepReport {
     let mut report = SweepReport::default();
@@ -188,10 +212,13 @@ pub(crate) async fn sweep_disk(
             .first_look(disk, (node, neighbour), layout, shared, &mut report)
             .await;
         let differing = sweeper
-            .second_look(disk, node, unequal, takes_all, &mut report)
+            .second_look(disk, node, unequal, scope, &mut report)
             .await;
         for some in differing.chunks(LEAF_SETS_MAX) {
-            if let Err(error) = sweeper.mend_rows(disk, node, some, &mut report).await {
+            if let Err(error) = sweeper
+                .mend_rows(disk, node, some, scope, &mut report)
+                .await
+            {
                 tracing::debug!(%error, %neighbour, "comparing rows was interrupted");
                 report.failed += 1;
             }
@@ -251,7 +278,7 @@ impl Sweeper {
         disk: &DiskReplica,
         node: NodeId,
         first: Vec<(Pair, Excess)>,
-        takes_all: bool,
+        scope: Scope,
         report: &mut SweepReport,
     ) -> Vec<Differing> {
         if first.is_empty() {
@@ -267,7 +294,7 @@ impl Sweeper {
         let mut differing = Vec::new();
         for (pair, excess) in second {
             let (rows, chunks) = match before.get(&pair.partition) {
-                Some(before) if !takes_all => excess.leaves_as_before(before),
+                Some(before) if scope == Scope::Lasting => excess.leaves_as_before(before),
                 _ => excess.leaves(),
             };
             if rows | chunks != 0 {

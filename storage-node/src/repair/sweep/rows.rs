@@ -1,6 +1,6 @@
 //! Mends the rows in which two replicas differ.
 
-use super::{Differing, PIECE, SweepReport, Sweeper, leaf_sets};
+use super::{Differing, PIECE, Scope, SweepReport, Sweeper, leaf_sets};
 use crate::engine::compare::row_order_key;
 use crate::repair::diff::{Diff, Difference};
 use crate::replica::DiskReplica;
@@ -19,6 +19,7 @@ impl Sweeper {
         disk: &DiskReplica,
         node: NodeId,
         differing: &[Differing],
+        scope: Scope,
         report: &mut SweepReport,
     ) -> Result<(), CallError> {
         let mine = leaf_sets(differing, |one| one.rows, |pair| pair.mine);
@@ -56,7 +57,7 @@ impl Sweeper {
                 their_after = reply.examined;
                 diff.feed_theirs(entries, examined);
             }
-            self.mend_each(disk, diff.take(), report).await;
+            self.mend_each(disk, diff.take(), scope, report).await;
             tokio::time::sleep(self.pace.pause).await;
         }
         Ok(())
@@ -66,15 +67,16 @@ impl Sweeper {
         &self,
         disk: &DiskReplica,
         differences: Vec<Difference<K, (RowKey, PartitionId, Ballot)>>,
+        scope: Scope,
         report: &mut SweepReport,
     ) {
-        let settled_ms = u64::try_from(self.pace.settled_after.as_millis()).unwrap_or(u64::MAX);
         let now_ms = self.environment.now_ms();
         let rows = differences.into_iter().filter_map(|difference| {
             let either = [difference.mine, difference.theirs];
             let newest = either.into_iter().flatten().max_by_key(|(_, _, at)| *at)?;
-            // A row equally far ahead of the clock is not in flight either: it comes from a clock that was wrong.
-            (newest.2.time.ms().abs_diff(now_ms) >= settled_ms).then_some((newest.0, newest.1))
+            scope
+                .covers(newest.2.time.ms(), now_ms, &self.pace)
+                .then_some((newest.0, newest.1))
         });
         let mended = stream::iter(rows)
             .map(|(row, partition)| async move {

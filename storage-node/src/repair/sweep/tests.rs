@@ -144,7 +144,7 @@ impl Rig {
             &disk,
             &self.layout,
             &mut plan,
-            false,
+            Scope::Lasting,
             board.progress(),
         );
         self.last = Box::pin(sweep).await;
@@ -276,4 +276,15 @@ fn a_write_under_way_is_no_difference_and_a_missed_one_is() {
         ),
         None
     );
+}
+
+#[test]
+fn an_ordered_sweep_covers_every_write_before_the_order() {
+    let covered = |scope: Scope| {
+        [7_000, 9_999, 10_500, 11_500, 17_000]
+            .map(|written_ms| scope.covers(written_ms, 12_000, &SweepPace::default()))
+    };
+    assert_eq!(covered(Scope::All), [true, false, false, false, true]);
+    let ordered = Scope::Ordered { at_ms: 10_000 };
+    assert_eq!(covered(ordered), [true, true, true, false, true]);
 }
