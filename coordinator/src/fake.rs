@@ -227,6 +227,7 @@ impl FakeNode {
                 let body = request.wants_body.then(|| row.body.clone());
                 Ok((Response::Read(reply), body.unwrap_or_default()))
             }
+            Request::Withdraw(_) => plain(Response::Withdraw(WithdrawReply {})),
             Request::StoreChunk(_) if self.is_full => Err(full()),
             Request::StoreChunk(request) => {
                 self.chunks.insert(request.chunk.id, payload);

@@ -23,7 +23,7 @@ use ringfort_ring::register::operations::{OperationRecord, RecentOperations};
 use ringfort_ring::register::proposer::{Decision, Outcome, Promise, Proposer, Step, Value, View};
 use ringfort_wire::id::{BucketId, RowKey};
 use ringfort_wire::message::{
-    AcceptReply, AcceptRequest, PrepareBoundRequest, PrepareReply, PrepareRequest,
+    AcceptReply, AcceptRequest, PrepareBoundRequest, PrepareReply, PrepareRequest, WithdrawRequest,
 };
 use ringfort_wire::transport::Lane;
 use rows::RowsFirst;
@@ -219,6 +219,7 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
                 }
             }
             let Step::SendAccept(value) = step else {
+                self.withdraw();
                 break step;
             };
             let encoded = match (value, encoded) {
@@ -243,6 +244,18 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
             Step::Done(outcome) => Ok(self.finish(outcome)),
             step => Err(self.setback(step, &reached)),
         }
+    }
+
+    /// Tells the replicas that this attempt sends no Accept. They would hold back the register's next Prepare for it.
+    fn withdraw(&self) {
+        let ballot = self.proposer.ballot();
+        let request = |to| {
+            let key = self.row.clone();
+            (WithdrawRequest { to, key, ballot }, Bytes::new())
+        };
+        // No answer matters: a replica that misses this stops waiting soon.
+        self.coordinator
+            .fan_out(Lane::Metadata, &self.place.targets(), request);
     }
 
     /// Each attempt uses the newest layout: it has its own ballot, and counts in only one epoch.

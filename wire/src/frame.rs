@@ -309,8 +309,8 @@ impl Header {
     }
 }
 
-/// The kinds that concern one register: Prepare, Accept and Read.
-pub(crate) const OF_REGISTERS: [u16; 3] = [1, 2, 3];
+/// The kinds that concern one register: Prepare, Accept, Read and Withdraw.
+pub(crate) const OF_REGISTERS: [u16; 4] = [1, 2, 3, 63];
 
 /// The kinds whose payload is a chunk, or a part of one: StoreChunk and FetchChunk.
 pub(crate) const OF_CHUNKS: [u16; 2] = [10, 11];

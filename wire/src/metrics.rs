@@ -57,7 +57,7 @@ pub fn describe() {
 }
 
 /// Request kinds below this number have their series cached.
-const KINDS: usize = 64;
+const KINDS: usize = 96;
 
 /// Counts and times requests at one end. Looking up a series costs as much as a small request, so the series for successes are
 /// cached.

@@ -68,6 +68,21 @@ async fn the_reserve_is_asked_at_once_if_a_replica_is_gone_or_behind() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn only_a_round_that_writes_nothing_is_withdrawn() {
+    let rig = Rig::new();
+    let withdrawn = watch_for(&rig, "Withdraw");
+    rig.put_on_all("new").await;
+    assert_eq!(withdrawn.lock().len(), 0);
+    let (key, operation) = (row("k"), rig.coordinator.operation(None));
+    let refuse = |_: Seen<'_, KeyState>| Change::Refuse(());
+    let refused = rig.coordinator.propose(BUCKET, &key, &operation, refuse);
+    assert!(matches!(refused.await, Ok(Proposed::Refused(()))));
+    // The paused clock moves only when all else is done.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(withdrawn.lock().len(), 3);
+}
+
 /// A cluster of which one node never answers, or is in this process.
 struct Special {
     cluster: FakeCluster,

@@ -12,6 +12,7 @@ mod garbage;
 mod generations;
 mod horizon;
 mod learner;
+mod lines;
 pub(crate) mod list;
 mod members;
 mod missing;
@@ -25,6 +26,7 @@ pub(crate) mod tests;
 use crate::engine::{Engine, EngineError, Held, Mutation, RecoveryReport};
 use generations::Generations;
 use horizon::{HorizonKeeper, cover_bad_slot};
+use lines::Lines;
 use members::Members;
 use missing::MissingChunks;
 use ringfort_ring::control::place;
@@ -56,6 +58,7 @@ struct Inner {
     environment: Environment,
     max_skew_ms: u64,
     slots: Slots,
+    lines: Lines,
     horizon: HorizonKeeper,
     members: Members,
     generations: Generations,
@@ -92,6 +95,7 @@ impl DiskReplica {
                 generations: Generations::default(),
                 members: Members::default(),
                 slots: Slots::default(),
+                lines: Lines::default(),
                 deletions: Deletions::new(engine.clone()),
                 missing,
                 engine,

@@ -28,7 +28,7 @@ impl DiskReplica {
         let key = &request.key;
         let claim = &request.claim;
         self.adopt_generation(key.bucket, claim.generation).await?;
-        let mut may_hold = true;
+        let (mut may_hold, mut place) = (true, None);
         loop {
             self.inner.members.settled(request.partition).await?;
             let found = self.find_row(key)?;
@@ -49,14 +49,17 @@ impl DiskReplica {
                 if let Err(refusal) = acceptor::prepare(&slot, &guard, claim) {
                     return Ok(PrepareReply::Refused(refusal));
                 }
-                if let Some(fate) = shard.pending(key) {
+                let wait = if let Some(fate) = shard.pending(key) {
                     // Wait for the pending Accept: it must be neither hidden nor reported before it is durable.
                     Wait::Fate(fate)
                 } else if let Some((changed, left_ms)) = may_hold
                     .then(|| shard.awaited(key, durable, now_ms, HOLD_MS))
                     .flatten()
                 {
-                    Wait::Accept(changed, left_ms)
+                    Wait::Rival(changed, left_ms)
+                } else if may_hold && let Some(left) = self.inner.lines.ahead_of(key, claim.ballot)
+                {
+                    Wait::Rival(left, HOLD_MS)
                 } else if !self.inner.horizon.covers(claim.ballot.time) {
                     Wait::Horizon
                 } else {
@@ -67,7 +70,9 @@ impl DiskReplica {
                         floor: guard.floor,
                         is_full: self.inner.engine.is_full(),
                     });
-                }
+                };
+                place.get_or_insert_with(|| self.inner.lines.join(key, claim.ballot));
+                wait
             };
             match wait {
                 Wait::Fate(mut fate) => {
@@ -76,7 +81,7 @@ impl DiskReplica {
                         return Err(unavailable());
                     }
                 }
-                Wait::Accept(changed, left_ms) => {
+                Wait::Rival(changed, left_ms) => {
                     let hold = Duration::from_millis(left_ms);
                     may_hold = tokio::time::timeout(hold, changed).await.is_ok();
                 }
@@ -88,6 +93,11 @@ impl DiskReplica {
                     .map_err(node_error)?,
             }
         }
+    }
+
+    /// Lets the next Prepare proceed, because this ballot's round has ended without an Accept. The promise stays.
+    pub(crate) fn withdraw(&self, key: &RowKey, ballot: Ballot) {
+        self.inner.slots.lock(key).withdraw(key, ballot);
     }
 
     /// Accepts a value, and acknowledges it once it is fsynced.
@@ -318,7 +328,8 @@ enum Admitted {
 
 enum Wait {
     Fate(watch::Receiver<Fate>),
-    Accept(OwnedNotified, u64),
+    /// For another proposer, at most this many milliseconds.
+    Rival(OwnedNotified, u64),
     Horizon,
 }
 

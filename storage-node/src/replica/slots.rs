@@ -36,8 +36,10 @@ pub(super) struct Shard {
 struct Entry {
     promised: Ballot,
     promised_ms: u64,
+    /// No Accept is awaited up to this ballot.
+    withdrawn: Ballot,
     pending: Option<Pending>,
-    /// Notified when an Accept arrives or is decided. Created by the first waiter; usually there is none.
+    /// Notified when an Accept arrives, is decided or will not come. Created by the first waiter; usually there is none.
     changed: OnceCell<Arc<Notify>>,
 }
 
@@ -104,7 +106,7 @@ impl Shard {
         hold_ms: u64,
     ) -> Option<(OwnedNotified, u64)> {
         let entry = self.entries.get(key)?;
-        if entry.promised <= durable || entry.pending.is_some() {
+        if entry.promised <= durable.max(entry.withdrawn) || entry.pending.is_some() {
             return None;
         }
         let left_ms = (entry.promised_ms + hold_ms).checked_sub(now_ms)?;
@@ -118,6 +120,14 @@ impl Shard {
     pub(super) fn promise(&mut self, key: &RowKey, ballot: Ballot, now_ms: u64) {
         self.raise(key, ballot, now_ms);
         self.forget();
+    }
+
+    /// Stops awaiting the Accept of a ballot, and of lower ones: a majority has promised to refuse those.
+    pub(super) fn withdraw(&mut self, key: &RowKey, ballot: Ballot) {
+        if let Some(entry) = self.entries.get_mut(key) {
+            entry.withdrawn = entry.withdrawn.max(ballot);
+            entry.tell_changed();
+        }
     }
 
     /// Records a pending Accept, and raises the promise to its ballot at once.
@@ -137,6 +147,7 @@ impl Shard {
         let entry = self.entries.entry(key.clone()).or_insert_with(|| Entry {
             promised: forgotten,
             promised_ms: now_ms,
+            withdrawn: Ballot::ZERO,
             pending: None,
             changed: OnceCell::new(),
         });

@@ -3,6 +3,7 @@
 
 mod chunks;
 mod compared;
+mod contention;
 mod full_disks;
 mod garbage;
 mod listings;

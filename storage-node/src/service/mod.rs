@@ -15,7 +15,7 @@ use ringfort_wire::message::{
     AcceptRequest, DeleteChunksReply, DeleteChunksRequest, DigestsReply, GarbageStatusReply,
     GetLayoutReply, LeafSet, NodeStatusReply, NoteChunksReply, PingReply, PrepareRequest,
     RaiseReply, RaiseRequest, ReadRequest, Request, Response, ScrubStatusReply, StoreChunkRequest,
-    SurveyRecoveryReply, SyncStatusReply,
+    SurveyRecoveryReply, SyncStatusReply, WithdrawReply, WithdrawRequest,
 };
 use ringfort_wire::transport::{BoxFuture, Peer, Service};
 use std::sync::Arc;
@@ -35,6 +35,7 @@ impl Service for Node {
             Request::Prepare(request) => Box::pin(prepare(node, request)),
             Request::Accept(request) => Box::pin(accept(node, request, payload)),
             Request::Read(request) => Box::pin(read(node, request)),
+            Request::Withdraw(request) => Box::pin(async move { withdraw(&node, &request) }),
             request => Box::pin(async move { answer(&node, &peer, request, payload).await }),
         }
     }
@@ -51,6 +52,12 @@ async fn accept(node: Node, request: AcceptRequest, body: Payload) -> Answer {
     Ok((Response::Accept(reply), Payload::new()))
 }
 
+fn withdraw(node: &Node, request: &WithdrawRequest) -> Answer {
+    let disk = node.disk(request.to.disk)?;
+    disk.withdraw(&request.key, request.ballot);
+    Ok((Response::Withdraw(WithdrawReply {}), Payload::new()))
+}
+
 async fn read(node: Node, request: ReadRequest) -> Answer {
     let (reply, body) = node.disk(request.to.disk)?.read(request).await?;
     Ok((Response::Read(reply), body))
@@ -59,7 +66,7 @@ async fn read(node: Node, request: ReadRequest) -> Answer {
 async fn answer(node: &Node, peer: &Peer, request: Request, payload: Payload) -> Answer {
     let plain = |response| Ok((response, Payload::new()));
     match request {
-        Request::Prepare(_) | Request::Accept(_) | Request::Read(_) => {
+        Request::Prepare(_) | Request::Accept(_) | Request::Read(_) | Request::Withdraw(_) => {
             unreachable!("`handle` answers these itself")
         }
         Request::ReadParts(request) => {

@@ -217,6 +217,8 @@ requests! {
     61 CompareList(CompareListRequest) -> CompareListReply;
     /// How often a disk's partitions have changed.
     62 ChangeCounts(ChangeCountsRequest) -> ChangeCountsReply;
+    /// A round has ended without an Accept.
+    63 Withdraw(WithdrawRequest) -> WithdrawReply;
     /// Are you there, and what time is it?
     20 Ping(PingRequest) -> PingReply;
     /// The layout that a process knows.

@@ -39,6 +39,21 @@ pub enum PrepareReply {
     Refused(Refusal),
 }
 
+/// A majority has promised a ballot, but its round has nothing to write. Other Prepares need not wait for it. Safe to lose.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WithdrawRequest {
+    /// The target replica.
+    pub to: Replica,
+    /// The row.
+    pub key: RowKey,
+    /// The round's ballot.
+    pub ballot: Ballot,
+}
+
+/// The answer to a Withdraw.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WithdrawReply {}
+
 /// Accept a value, or a replayed Accept.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AcceptRequest {

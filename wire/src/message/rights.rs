@@ -13,6 +13,7 @@ impl Request {
             Self::Prepare(_)
             | Self::PrepareBound(_)
             | Self::Accept(_)
+            | Self::Withdraw(_)
             | Self::Read(_)
             | Self::ReadParts(_)
             | Self::List(_)

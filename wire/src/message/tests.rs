@@ -305,7 +305,7 @@ fn plain() -> Filling {
 }
 
 /// A number here is never changed and never given to another kind; new kinds are added.
-const KINDS: [(u16, &str); 46] = [
+const KINDS: [(u16, &str); 47] = [
     (1, "Prepare"),
     (2, "Accept"),
     (3, "Read"),
@@ -352,6 +352,7 @@ const KINDS: [(u16, &str); 46] = [
     (60, "Releases"),
     (61, "CompareList"),
     (62, "ChangeCounts"),
+    (63, "Withdraw"),
 ];
 
 #[test]

@@ -215,6 +215,11 @@ impl Filling {
             Request::ChangeCounts(ChangeCountsRequest {
                 disk: DiskId(self.id),
             }),
+            Request::Withdraw(WithdrawRequest {
+                to: self.to(),
+                key: self.row(),
+                ballot: self.claim().ballot,
+            }),
         ]
     }
 }

@@ -291,6 +291,7 @@ impl Filling {
                 boot: BootId(self.id),
                 stripes: vec![self.number],
             }),
+            Response::Withdraw(WithdrawReply {}),
         ]
     }
 
