@@ -42,6 +42,8 @@ struct Outcome {
     failed_on: Vec<String>,
     /// Nodes that did not answer, and compare when they are back.
     away: Vec<String>,
+    /// Nodes that answer now, but missed the order. They may lack chunks.
+    late: Vec<String>,
 }
 
 /// Runs the command.
@@ -83,6 +85,12 @@ pub(crate) async fn run(args: RepairArgs) -> Result<ExitCode, Failure> {
                 outcome.away.join(", ")
             );
         }
+        if !outcome.late.is_empty() {
+            anstream::println!(
+                "{} came back too late to take part: run `ringfort repair` again",
+                outcome.late.join(", ")
+            );
+        }
         if !outcome.failed_on.is_empty() {
             anstream::println!(
                 "not everything could be repaired on {}: another replica is down or does not answer (`ringfort doctor` \
@@ -92,7 +100,7 @@ pub(crate) async fn run(args: RepairArgs) -> Result<ExitCode, Failure> {
         }
     }
     Ok(match outcome.failed + outcome.chunks_missing {
-        0 => ExitCode::SUCCESS,
+        0 if outcome.late.is_empty() => ExitCode::SUCCESS,
         _ => ExitCode::from(FAILED),
     })
 }
@@ -159,10 +167,14 @@ enum Look {
 
 fn look(state: &RepairState, started: &[(String, u64)]) -> Look {
     let mut outcome = Outcome::default();
-    // A node that answers now may still have missed the order.
-    let is_away = |node: &&NodeRepairState| !started.iter().any(|(name, _)| *name == node.name);
-    let away = state.nodes.iter().filter(is_away);
-    outcome.away = away.map(|node| node.name.clone()).collect();
+    for node in &state.nodes {
+        if !started.iter().any(|(name, _)| *name == node.name) {
+            match node.error {
+                Some(_) => outcome.away.push(node.name.clone()),
+                None => outcome.late.push(node.name.clone()),
+            }
+        }
+    }
     let (mut done, mut total, mut are_all_done) = (0, 0, true);
     for (name, number) in started {
         let node = state.nodes.iter().find(|node| node.name == *name);
@@ -258,12 +270,10 @@ mod tests {
         ]) else {
             panic!("those that were asked have ended it")
         };
+        assert_eq!(outcome.late, ["n4"]);
         assert_eq!(
             (outcome.failed_on, outcome.away),
-            (
-                vec!["n2".to_owned()],
-                vec!["n3".to_owned(), "n4".to_owned()]
-            )
+            (vec!["n2".to_owned()], vec!["n3".to_owned()])
         );
     }
 }

@@ -245,6 +245,7 @@ def test_repair_compares_everything_now_and_says_what_it_mended(made_cluster):
     wait_until(lambda: status(cluster)["partitions"]["whole"] == status(cluster)["partitions"]["total"], "n3 back", 30, 0.3)
     before = status(cluster)["replication"]
     assert not before["is_whole"] and before["uncompared"], before
+    wait_until(lambda: all(n["is_reachable"] for i in range(3) for n in cluster.status(i)["nodes"]), "all nodes connected", 30)
     argv = ["repair", "--admin-endpoint", f"http://{cluster.node_admin[0]}", "--admin-token", cluster.admin_token, "--json"]
     said = cluster.run(*argv, timeout_seconds=120)
     assert said["nodes"] == 3 and said["failed"] == 0 and said["chunks_missing"] == 0, said

@@ -279,7 +279,7 @@ fn a_write_under_way_is_no_difference_and_a_missed_one_is() {
 }
 
 #[test]
-fn an_ordered_sweep_covers_every_write_before_the_order() {
+fn an_ordered_sweep_covers_rows_written_before_the_order() {
     let covered = |scope: Scope| {
         [7_000, 9_999, 10_500, 11_500, 17_000]
             .map(|written_ms| scope.covers(written_ms, 12_000, &SweepPace::default()))
