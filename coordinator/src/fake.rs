@@ -43,7 +43,7 @@ pub(super) struct FakeNode {
 
 #[derive(Default)]
 pub(super) struct FakeRow {
-    slot: Slot,
+    pub(super) slot: Slot,
     pub(super) state: Bytes,
     pub(super) body: Bytes,
 }

@@ -4,7 +4,9 @@
 
 mod identity;
 mod outcome;
+mod prepare;
 mod rows;
+mod split;
 
 use super::fanout::Answers;
 use super::patience::Patience;
@@ -18,15 +20,14 @@ use outcome::{Reached, Sent, Setback, is_full};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::quorum::Replica;
-use ringfort_ring::register::acceptor::{Claim, Reason, Refusal};
+use ringfort_ring::register::acceptor::{Claim, Reason};
 use ringfort_ring::register::operations::{OperationRecord, RecentOperations};
-use ringfort_ring::register::proposer::{Decision, Outcome, Promise, Proposer, Step, Value, View};
+use ringfort_ring::register::proposer::{Decision, Outcome, Proposer, Step, Value};
 use ringfort_wire::id::{BucketId, RowKey};
-use ringfort_wire::message::{
-    AcceptReply, AcceptRequest, PrepareBoundRequest, PrepareReply, PrepareRequest, WithdrawRequest,
-};
+use ringfort_wire::message::{AcceptReply, AcceptRequest, PrepareReply};
 use ringfort_wire::transport::Lane;
 use rows::RowsFirst;
+use split::Split;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
@@ -74,15 +75,12 @@ impl Coordinator {
         };
         let _busy = self.inner.load.enter();
         let mut round = Round::begin(self, bucket, row, operation)?;
-        let mut attempt: u32 = 0;
         let outcome = loop {
             let setback = match round.attempt(&mut decide).await {
                 Ok(done) => break done,
                 Err(setback) => setback,
             };
-            attempt += 1;
-            round.is_retry = true;
-            if let Some(error) = round.after(setback, attempt).await {
+            if let Some(error) = round.after(setback).await {
                 break Err(error);
             }
         };
@@ -119,7 +117,8 @@ struct Round<'a, S, R> {
     rows: Vec<RowWrite>,
     /// How far back the operation history of the last value seen reaches.
     since: Ballot,
-    is_retry: bool,
+    /// How many attempts have failed.
+    retries: u32,
     patience: Patience,
 }
 
@@ -162,7 +161,7 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
             late: None,
             rows: Vec::new(),
             since: Ballot::ZERO,
-            is_retry: false,
+            retries: 0,
             patience: Patience::until(operation.deadline),
         })
     }
@@ -182,6 +181,11 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
         self.operation.deadline.min(Instant::now() + call)
     }
 
+    fn split(&self) -> Split {
+        let (ballot, majority) = (self.proposer.ballot(), self.place.rule.size());
+        Split::new(ballot, majority, self.retries, Instant::now())
+    }
+
     async fn attempt(
         &mut self,
         mut decide: impl FnMut(Seen<'_, S>) -> Change<S, R> + Send,
@@ -194,18 +198,27 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
         self.full.clear();
         match self.prepare(&mut reached).await {
             Step::Decide => {}
-            step => return Err(self.setback(step, &reached)),
+            step => {
+                let setback = self.setback(step, &reached);
+                if setback.is_by_rival() {
+                    self.withdraw();
+                }
+                return Err(setback);
+            }
         }
         self.hear_of_lower_floors().await;
         let mut settles_first = false;
         let step = loop {
             let (mut step, mut encoded) = match self.decide(&mut decide) {
                 Ok(decided) => decided,
-                // Once an Accept has been sent, we cannot be sure that nothing was written.
-                Err(error) if self.proposer.first_accept().is_some() => {
-                    return Ok(Err(WriteError::OutcomeUnknown(error.to_string())));
+                Err(error) => {
+                    self.withdraw();
+                    // Once an Accept has been sent, we cannot be sure that nothing was written.
+                    return Ok(Err(match self.proposer.first_accept() {
+                        Some(_) => WriteError::OutcomeUnknown(error.to_string()),
+                        None => error,
+                    }));
                 }
-                Err(error) => return Ok(Err(error)),
             };
             let rows = std::mem::take(&mut self.rows);
             if !rows.is_empty() {
@@ -246,18 +259,6 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
         }
     }
 
-    /// Tells the replicas that this attempt sends no Accept. They would hold back the register's next Prepare for it.
-    fn withdraw(&self) {
-        let ballot = self.proposer.ballot();
-        let request = |to| {
-            let key = self.row.clone();
-            (WithdrawRequest { to, key, ballot }, Bytes::new())
-        };
-        // No answer matters: a replica that misses this stops waiting soon.
-        self.coordinator
-            .fan_out(Lane::Metadata, &self.place.targets(), request);
-    }
-
     /// Each attempt uses the newest layout: it has its own ballot, and counts in only one epoch.
     fn refresh_place(&mut self) {
         let Some(view) = self.coordinator.view() else {
@@ -267,133 +268,6 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
             && let Some(place) = view.place_row(self.bucket, self.row)
         {
             self.place = place;
-        }
-    }
-
-    async fn prepare(&mut self, reached: &mut Reached) -> Step {
-        let claim = self.claim(self.identity.is_none());
-        let (partition, key) = (self.place.partition, self.row.clone());
-        let request = move |to| PrepareRequest {
-            to,
-            partition,
-            key: key.clone(),
-            claim,
-        };
-        let mut answers = match self.bound {
-            None => {
-                // Identity rounds and retries need to know what every replica holds.
-                let needs_all = self.identity.is_some() || self.is_retry;
-                let chosen = self.coordinator.choose(&self.place, needs_all);
-                self.coordinator.fan_out_first(chosen, request)
-            }
-            Some(bound) => self
-                .coordinator
-                .fan_out(Lane::Repair, &self.place.targets(), |to| {
-                    let prepare = request(to);
-                    (PrepareBoundRequest { prepare, bound }, Bytes::new())
-                }),
-        };
-        let mut deadline = self.attempt_deadline();
-        let mut is_too_low = false;
-        loop {
-            // A higher ballot will get past a horizon or a floor, which is quicker than waiting for a silent replica.
-            if is_too_low && self.proposer.asked().is_some() {
-                deadline = deadline.min(Instant::now() + STRAGGLER);
-            }
-            let Ok(Some((from, reply))) = timeout_at(deadline, answers.next()).await else {
-                return self.proposer.abandon();
-            };
-            let step = match reply {
-                Ok((reply, _)) => match self.take_promise(from, reply) {
-                    Ok(promise) => self.proposer.on_promise(from, Ok(promise)),
-                    Err(refusal) => {
-                        is_too_low |= matches!(refusal.reason, Reason::Horizon | Reason::Floor);
-                        // Another writer got in first. A higher ballot is quicker than waiting for a silent replica.
-                        if refusal.reason == Reason::Promised
-                            && !self.is_retry
-                            && self.identity.is_none()
-                        {
-                            deadline = deadline.min(Instant::now() + STRAGGLER);
-                        }
-                        self.proposer.on_promise(from, Err(refusal))
-                    }
-                },
-                Err(error) => {
-                    reached.note(from, &error);
-                    self.proposer.on_unreachable(from)
-                }
-            };
-            if step == Step::Decide && self.identity.is_some() {
-                self.late = Some(answers);
-                return step;
-            }
-            if step == Step::Decide && !self.full.is_empty() {
-                self.hear_of_full_disks(&mut answers).await;
-            }
-            if step == Step::Decide {
-                self.late = Some(answers);
-                return step;
-            }
-            if step != Step::Wait {
-                return step;
-            }
-        }
-    }
-
-    /// A disk in the majority is full. Waits briefly to learn whether enough others have room, while a "no" is still definite.
-    async fn hear_of_full_disks(&mut self, answers: &mut Answers<PrepareReply>) {
-        let deadline = Instant::now() + STRAGGLER;
-        while let Ok(Some((from, reply))) = timeout_at(deadline, answers.next()).await {
-            if let Ok((reply, _)) = reply {
-                self.note_late(from, reply);
-            }
-        }
-    }
-
-    /// The promise in an answer to the Prepare. Notes a full disk.
-    fn take_promise(
-        &mut self,
-        from: Replica,
-        reply: PrepareReply,
-    ) -> Result<Promise<Bytes>, Refusal> {
-        match reply {
-            PrepareReply::Promised {
-                accepted,
-                state,
-                floor,
-                is_full,
-            } => {
-                if is_full {
-                    self.full.push(from);
-                }
-                Ok(Promise {
-                    accepted,
-                    state,
-                    floor,
-                })
-            }
-            PrepareReply::Refused(refusal) => Err(refusal),
-        }
-    }
-
-    /// Records an answer to the Prepare that came after the majority's. Returns whether it is a promise.
-    fn note_late(&mut self, from: Replica, reply: PrepareReply) -> bool {
-        let Ok(promise) = self.take_promise(from, reply) else {
-            return false;
-        };
-        self.proposer.on_late_promise(from, promise);
-        true
-    }
-
-    /// Members that have just joined have floors above an Accept from before the move, so their empty registers do not prove
-    /// that it had no effect. Waits briefly for a member whose promise does.
-    async fn hear_of_lower_floors(&mut self) {
-        let Some(first) = self.proposer.first_accept() else {
-            return;
-        };
-        let is_enough = |view: View<'_, Bytes>| view.state.is_some() || view.floor < first;
-        if !self.proposer.view().is_some_and(is_enough) {
-            self.hear_late(is_enough).await;
         }
     }
 
@@ -607,7 +481,7 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
     async fn accept(&mut self, value: Value, encoded: Encoded, reached: &mut Reached) -> Step {
         let claim = self.claim(value == Value::New);
         let mut answers = self.send_accept(self.row, claim, &encoded);
-        let mut deadline = self.attempt_deadline();
+        let (mut deadline, mut split) = (self.attempt_deadline(), self.split());
         // Set once full disks or a lock rule out a majority. We then wait only to learn whether any replica accepted.
         let mut failed: Option<Step> = None;
         loop {
@@ -623,8 +497,12 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
                 continue;
             }
             let step = match reply {
-                Ok((AcceptReply::Accepted, _)) => self.proposer.on_accepted(from, Ok(())),
+                Ok((AcceptReply::Accepted, _)) => {
+                    deadline = split.note(None, Instant::now(), deadline);
+                    self.proposer.on_accepted(from, Ok(()))
+                }
                 Ok((AcceptReply::Refused(refusal), _)) => {
+                    deadline = split.note(Some(&refusal), Instant::now(), deadline);
                     self.proposer.on_accepted(from, Err(refusal))
                 }
                 Err(error) => {

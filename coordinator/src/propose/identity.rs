@@ -86,15 +86,13 @@ impl Coordinator {
             asked: Some(past),
             why: None,
         });
-        let mut attempt: u32 = 0;
         loop {
             let never = |_: Seen<'_, S>| Change::Refuse(());
             match round.attempt(never).await {
                 // The last attempt's Accept carried the value that its promises showed.
                 Ok(done) => return done.map(|_| round.shown.and_then(|shown| shown.state)),
                 Err(setback) => {
-                    attempt += 1;
-                    if let Some(error) = round.after(setback, attempt).await {
+                    if let Some(error) = round.after(setback).await {
                         return Err(error);
                     }
                 }

@@ -14,6 +14,8 @@ use std::time::Duration;
 
 /// How many attempts are remembered. There are more only if writers contend for a key.
 const SENT_MAX: usize = 16;
+/// After this many attempts, even an urgent write backs off.
+const URGENT_RETRIES: u32 = 4;
 
 /// The new value of one attempt, whose Accept has been sent.
 pub(super) struct Sent<S> {
@@ -33,6 +35,12 @@ pub(super) struct Setback {
     /// Whether every member has refused this attempt's Accept because its disk is full or a lock is still in force.
     pub(super) is_refused_by_all: bool,
     pub(super) reached: String,
+}
+
+impl Setback {
+    pub(super) fn is_by_rival(&self) -> bool {
+        self.why.is_some_and(|why| why.reason == Reason::Promised)
+    }
 }
 
 impl<S: RegisterState, R: Send> Round<'_, S, R> {
@@ -102,7 +110,8 @@ impl<S: RegisterState, R: Send> Round<'_, S, R> {
     }
 
     /// Handles a setback: returns an error, or waits and returns `None` for another attempt.
-    pub(super) async fn after(&mut self, setback: Setback, attempt: u32) -> Option<WriteError> {
+    pub(super) async fn after(&mut self, setback: Setback) -> Option<WriteError> {
+        self.retries += 1;
         let past = self.coordinator.environment().learn(&Failed {
             past: setback.past,
             asked: setback.asked,
@@ -156,7 +165,12 @@ impl<S: RegisterState, R: Send> Round<'_, S, R> {
             // The obstacle was our clock, not another writer, so retry at once.
             return None;
         }
-        let wait = self.backoff(setback.why, attempt);
+        // A write that may have been applied must learn its outcome before rivals push it out of the value's history.
+        let is_urgent = has_left && setback.is_by_rival() && self.retries <= URGENT_RETRIES;
+        let wait = match is_urgent {
+            true => Duration::ZERO,
+            false => self.backoff(setback.why),
+        };
         if setback.why.is_some() {
             self.patience.note_answers();
         }
@@ -190,22 +204,16 @@ impl<S: RegisterState, R: Send> Round<'_, S, R> {
     fn give_up(&mut self, setback: &Setback) -> WriteError {
         match self.proposer.give_up() {
             Ok(_) => WriteError::OutcomeUnknown(setback.reached.clone()),
-            Err(_)
-                if setback
-                    .why
-                    .is_some_and(|why| why.reason == Reason::Promised) =>
-            {
-                WriteError::Conflict
-            }
+            Err(_) if setback.is_by_rival() => WriteError::Conflict,
             Err(_) => WriteError::NotEnoughReplicas(setback.reached.clone()),
         }
     }
 
     /// The wait before the next attempt: jittered, growing, and long enough for replicas to catch up if our clock is too far
     /// ahead.
-    fn backoff(&self, why: Option<Refusal>, attempt: u32) -> Duration {
+    fn backoff(&self, why: Option<Refusal>) -> Duration {
         let environment = self.coordinator.environment();
-        let ceiling_ms = 5_u64 << attempt.min(6);
+        let ceiling_ms = 5_u64 << self.retries.min(6);
         let jitter = environment.random_below(ceiling_ms) + 1;
         let ours: Timestamp = self.proposer.ballot().time;
         // A ballot beyond this came from a wall clock that has since been corrected. The next ballot uses the correct time.

@@ -171,3 +171,35 @@ async fn a_silent_replica_does_not_hold_up_a_write_that_must_pass_a_horizon() {
         "by the paused clock"
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_split_vote_is_retried_without_the_silent_replica() {
+    for (phase, withdrawals) in [("Prepare", 1), ("Accept", 0)] {
+        let (rig, began) = (special(Some(node_id(2)), None), Instant::now());
+        let (nodes, asked) = (rig.cluster.nodes.clone(), Arc::new(Mutex::new(Vec::new())));
+        let noted = Arc::clone(&asked);
+        rig.cluster.script(move |node, request| {
+            if node == 1 && request.name() == phase && !noted.lock().contains(&phase) {
+                let rival = Ballot::last_at(Environment::os().tick().plus_ms(100));
+                nodes.lock()[1]
+                    .rows
+                    .entry(row("k"))
+                    .or_default()
+                    .slot
+                    .promised = rival;
+            }
+            noted.lock().extend((node == 1).then(|| request.name()));
+            None
+        });
+        assert!(matches!(
+            rig.put("k", "new").await,
+            Ok(Proposed::Written { .. })
+        ));
+        assert!(
+            began.elapsed() < Duration::from_millis(20),
+            "by the paused clock"
+        );
+        let count = |name| asked.lock().iter().filter(|it| **it == name).count();
+        assert_eq!((count("Prepare"), count("Withdraw")), (2, withdrawals));
+    }
+}

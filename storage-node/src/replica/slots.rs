@@ -122,7 +122,7 @@ impl Shard {
         self.forget();
     }
 
-    /// Stops awaiting the Accept of a ballot, and of lower ones: a majority has promised to refuse those.
+    /// Stops awaiting the Accept of a ballot, and of the lower ones that it has superseded.
     pub(super) fn withdraw(&mut self, key: &RowKey, ballot: Ballot) {
         if let Some(entry) = self.entries.get_mut(key) {
             entry.withdrawn = entry.withdrawn.max(ballot);
@@ -169,7 +169,8 @@ impl Shard {
         entry.tell_changed();
         let durable = if done.is_ok() { ballot } else { Ballot::ZERO };
         // The row itself implies a promise as high as its ballot.
-        if entry.pending.is_none() && entry.promised <= durable.max(self.forgotten) {
+        let highest = entry.promised.max(entry.withdrawn);
+        if entry.pending.is_none() && highest <= durable.max(self.forgotten) {
             self.entries.remove(key);
         }
     }

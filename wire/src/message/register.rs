@@ -39,7 +39,7 @@ pub enum PrepareReply {
     Refused(Refusal),
 }
 
-/// A majority has promised a ballot, but its round has nothing to write. Other Prepares need not wait for it. Safe to lose.
+/// A ballot will have no Accept, so other Prepares need not wait for one. Safe to lose.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WithdrawRequest {
     /// The target replica.

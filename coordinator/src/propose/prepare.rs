@@ -1,0 +1,158 @@
+//! The first phase of an attempt: collects promises, and withdraws if no Accept follows.
+
+use super::outcome::Reached;
+use super::{Round, STRAGGLER};
+use crate::RegisterState;
+use crate::fanout::Answers;
+use bytes::Bytes;
+use ringfort_ring::quorum::Replica;
+use ringfort_ring::register::acceptor::{Reason, Refusal};
+use ringfort_ring::register::proposer::{Promise, Step, View};
+use ringfort_wire::message::{PrepareBoundRequest, PrepareReply, PrepareRequest, WithdrawRequest};
+use ringfort_wire::transport::Lane;
+use tokio::time::{Instant, timeout_at};
+
+impl<S: RegisterState, R: Send> Round<'_, S, R> {
+    pub(super) async fn prepare(&mut self, reached: &mut Reached) -> Step {
+        let claim = self.claim(self.identity.is_none());
+        let (partition, key) = (self.place.partition, self.row.clone());
+        let request = move |to| PrepareRequest {
+            to,
+            partition,
+            key: key.clone(),
+            claim,
+        };
+        let mut answers = match self.bound {
+            None => {
+                // Identity rounds and retries need to know what every replica holds.
+                let needs_all = self.identity.is_some() || self.retries > 0;
+                let chosen = self.coordinator.choose(&self.place, needs_all);
+                self.coordinator.fan_out_first(chosen, request)
+            }
+            Some(bound) => self
+                .coordinator
+                .fan_out(Lane::Repair, &self.place.targets(), |to| {
+                    let prepare = request(to);
+                    (PrepareBoundRequest { prepare, bound }, Bytes::new())
+                }),
+        };
+        let (mut deadline, mut split) = (self.attempt_deadline(), self.split());
+        let mut is_too_low = false;
+        loop {
+            // A higher ballot will get past a horizon or a floor, which is quicker than waiting for a silent replica.
+            if is_too_low && self.proposer.asked().is_some() {
+                deadline = deadline.min(Instant::now() + STRAGGLER);
+            }
+            let Ok(Some((from, reply))) = timeout_at(deadline, answers.next()).await else {
+                return self.proposer.abandon();
+            };
+            let step = match reply {
+                Ok((reply, _)) => match self.take_promise(from, reply) {
+                    Ok(promise) => {
+                        deadline = split.note(None, Instant::now(), deadline);
+                        self.proposer.on_promise(from, Ok(promise))
+                    }
+                    Err(refusal) => {
+                        deadline = split.note(Some(&refusal), Instant::now(), deadline);
+                        is_too_low |= matches!(refusal.reason, Reason::Horizon | Reason::Floor);
+                        // Whoever got in first, a higher ballot is quicker than waiting for a silent replica.
+                        if refusal.reason == Reason::Promised
+                            && self.retries == 0
+                            && self.identity.is_none()
+                        {
+                            deadline = deadline.min(Instant::now() + STRAGGLER);
+                        }
+                        self.proposer.on_promise(from, Err(refusal))
+                    }
+                },
+                Err(error) => {
+                    reached.note(from, &error);
+                    self.proposer.on_unreachable(from)
+                }
+            };
+            if step == Step::Decide && self.identity.is_some() {
+                self.late = Some(answers);
+                return step;
+            }
+            if step == Step::Decide && !self.full.is_empty() {
+                self.hear_of_full_disks(&mut answers).await;
+            }
+            if step == Step::Decide {
+                self.late = Some(answers);
+                return step;
+            }
+            if step != Step::Wait {
+                return step;
+            }
+        }
+    }
+
+    /// A disk in the majority is full. Waits briefly to learn whether enough others have room, while a "no" is still definite.
+    async fn hear_of_full_disks(&mut self, answers: &mut Answers<PrepareReply>) {
+        let deadline = Instant::now() + STRAGGLER;
+        while let Ok(Some((from, reply))) = timeout_at(deadline, answers.next()).await {
+            if let Ok((reply, _)) = reply {
+                self.note_late(from, reply);
+            }
+        }
+    }
+
+    /// The promise in an answer to the Prepare. Notes a full disk.
+    fn take_promise(
+        &mut self,
+        from: Replica,
+        reply: PrepareReply,
+    ) -> Result<Promise<Bytes>, Refusal> {
+        match reply {
+            PrepareReply::Promised {
+                accepted,
+                state,
+                floor,
+                is_full,
+            } => {
+                if is_full {
+                    self.full.push(from);
+                }
+                Ok(Promise {
+                    accepted,
+                    state,
+                    floor,
+                })
+            }
+            PrepareReply::Refused(refusal) => Err(refusal),
+        }
+    }
+
+    /// Records an answer to the Prepare that came after the majority's. Returns whether it is a promise.
+    pub(super) fn note_late(&mut self, from: Replica, reply: PrepareReply) -> bool {
+        let Ok(promise) = self.take_promise(from, reply) else {
+            return false;
+        };
+        self.proposer.on_late_promise(from, promise);
+        true
+    }
+
+    /// Members that have just joined have floors above an Accept from before the move, so their empty registers do not prove
+    /// that it had no effect. Waits briefly for a member whose promise does.
+    pub(super) async fn hear_of_lower_floors(&mut self) {
+        let Some(first) = self.proposer.first_accept() else {
+            return;
+        };
+        let is_enough = |view: View<'_, Bytes>| view.state.is_some() || view.floor < first;
+        if !self.proposer.view().is_some_and(is_enough) {
+            self.hear_late(is_enough).await;
+        }
+    }
+
+    /// Tells the replicas that this attempt sends no Accept. They would hold back the register's next Prepare for it.
+    pub(super) fn withdraw(&self) {
+        let ballot = self.proposer.ballot();
+        let request = |to| {
+            let key = self.row.clone();
+            (WithdrawRequest { to, key, ballot }, Bytes::new())
+        };
+        // No answer matters: a replica that misses this stops waiting soon.
+        self.coordinator
+            .fan_out(Lane::Metadata, &self.place.targets(), request);
+    }
+}

@@ -1,0 +1,94 @@
+//! How long a phase waits for its last replica when a rival has split the others' votes (DESIGN 4.3). Pure.
+//!
+//! That replica may hang. Meanwhile our promises hold the rivals up, and their writes push ours out of the value's history.
+
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::hlc::Clock;
+use ringfort_ring::register::acceptor::{Reason, Refusal};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Well below the time for which a replica holds back a Prepare.
+const WAIT_MIN: Duration = Duration::from_millis(3);
+
+/// The votes on one Prepare or Accept.
+pub(super) struct Split {
+    ballot: Ballot,
+    began: Instant,
+    /// Each retry waits longer, so that a distant replica is heard in the end.
+    retries: u32,
+    short_of_majority: usize,
+    has_rival: bool,
+}
+
+impl Split {
+    pub(super) fn new(ballot: Ballot, majority: usize, retries: u32, now: Instant) -> Self {
+        Self {
+            ballot,
+            began: now,
+            retries,
+            short_of_majority: majority,
+            has_rival: false,
+        }
+    }
+
+    /// Notes a vote, and returns the deadline for the others.
+    pub(super) fn note(
+        &mut self,
+        refusal: Option<&Refusal>,
+        now: Instant,
+        deadline: Instant,
+    ) -> Instant {
+        // A promise beyond this comes from a wrong clock. The next ballot would not pass it either.
+        let reach = self.ballot.time.plus_ms(Clock::REACH_MS);
+        self.has_rival |=
+            refusal.is_some_and(|it| it.reason == Reason::Promised && it.past.time <= reach);
+        self.short_of_majority = self.short_of_majority.saturating_sub(1);
+        if !self.has_rival || self.short_of_majority > 0 {
+            return deadline;
+        }
+        deadline.min(now + (now - self.began).max(WAIT_MIN) * (self.retries + 1))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringfort_ring::hlc::Timestamp;
+    use ringfort_ring::id::{Epoch, Generation};
+
+    /// The deadline in milliseconds after votes that took 10 ms. A refusal has a reason and asks for a time.
+    fn deadline_ms(retries: u32, votes: &[Option<(Reason, u64)>]) -> u128 {
+        let began = Instant::now();
+        let [now, mut deadline] = [10, 5_000].map(|ms| began + Duration::from_millis(ms));
+        let mut split = Split::new(Ballot::ZERO, 2, retries, began);
+        for vote in votes {
+            let refusal = vote.map(|(reason, ms)| Refusal {
+                reason,
+                past: Ballot::last_at(Timestamp::from_ms(ms)),
+                floor: Ballot::ZERO,
+                bound: Timestamp::ZERO,
+                epoch: Epoch(1),
+                generation: Generation(0),
+                clock_ms: 0,
+            });
+            deadline = split.note(refusal.as_ref(), now, deadline);
+        }
+        (deadline - began).as_millis()
+    }
+
+    #[test]
+    fn only_a_rival_and_a_majority_of_votes_shorten_the_wait() {
+        let rival = Some((Reason::Promised, 1));
+        assert_eq!(deadline_ms(0, &[rival, None]), 20);
+        assert_eq!(deadline_ms(2, &[None, rival]), 40);
+        assert_eq!(deadline_ms(0, &[rival]), 5_000);
+        for other in [
+            None,
+            Some((Reason::Promised, 60_000)),
+            Some((Reason::Locked, 1)),
+        ] {
+            assert_eq!(deadline_ms(0, &[None, other]), 5_000);
+        }
+    }
+}
