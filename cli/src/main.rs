@@ -34,6 +34,7 @@ mod member;
 mod metrics;
 mod node;
 mod oidc;
+mod order;
 mod policy;
 mod quota;
 mod rate_limit;

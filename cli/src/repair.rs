@@ -2,6 +2,7 @@
 //! Exit code 1 if something was left undone.
 
 use crate::failure::{FAILED, Failure};
+use crate::order::Order;
 use crate::remote::{AdminArgs, print_json};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
@@ -12,8 +13,6 @@ use std::process::ExitCode;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How often it is asked for.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// For how long a node may say nothing, or owe the same chunks, before it is no longer waited for.
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -49,6 +48,7 @@ struct Outcome {
 /// Runs the command.
 pub(crate) async fn run(args: RepairArgs) -> Result<ExitCode, Failure> {
     let client = args.admin.client()?;
+    let order = Order::begin();
     let started = client.start_repair().await.map_err(Failure::failed)?;
     if args.no_wait {
         if args.admin.json {
@@ -63,7 +63,7 @@ pub(crate) async fn run(args: RepairArgs) -> Result<ExitCode, Failure> {
         }
         return Ok(ExitCode::SUCCESS);
     }
-    let outcome = wait(&client, &started.nodes).await?;
+    let outcome = wait(&client, order, &started.nodes).await?;
     if args.admin.json {
         print_json(&outcome)?;
     } else {
@@ -93,8 +93,8 @@ pub(crate) async fn run(args: RepairArgs) -> Result<ExitCode, Failure> {
         }
         if !outcome.failed_on.is_empty() {
             anstream::println!(
-                "not everything could be repaired on {}: another replica is down or does not answer (`ringfort doctor` \
-                 names it)",
+                "not everything could be repaired on {}: another replica did not answer (`ringfort doctor` names it \
+                 if it is still down)",
                 outcome.failed_on.join(", ")
             );
         }
@@ -105,7 +105,11 @@ pub(crate) async fn run(args: RepairArgs) -> Result<ExitCode, Failure> {
     })
 }
 
-async fn wait(client: &AdminClient, started: &[(String, u64)]) -> Result<Outcome, Failure> {
+async fn wait(
+    client: &AdminClient,
+    mut order: Order,
+    started: &[(String, u64)],
+) -> Result<Outcome, Failure> {
     // Drawn on standard error, and only if that is a terminal.
     let bar = ProgressBar::new(0);
     let style = ProgressStyle::with_template("{bar:30} {percent:>3}%  {msg}");
@@ -113,10 +117,12 @@ async fn wait(client: &AdminClient, started: &[(String, u64)]) -> Result<Outcome
     let mut heard = Instant::now();
     let mut missing_before = None;
     loop {
+        let mut awaited = Vec::new();
         let silence = match client.repair().await {
             Ok(state) => match look(&state, started) {
                 Look::Silent(why) => Some(why),
-                Look::UnderWay { done, total } => {
+                Look::UnderWay { busy, done, total } => {
+                    awaited = busy;
                     heard = Instant::now();
                     bar.set_length(total);
                     bar.set_position(done);
@@ -148,7 +154,7 @@ async fn wait(client: &AdminClient, started: &[(String, u64)]) -> Result<Outcome
             bar.abandon();
             return Err(Failure::failed(format!("{why}; the other nodes continue")));
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        order.pause(client, &awaited).await?;
     }
 }
 
@@ -156,6 +162,8 @@ async fn wait(client: &AdminClient, started: &[(String, u64)]) -> Result<Outcome
 #[derive(Debug, PartialEq, Eq)]
 enum Look {
     UnderWay {
+        /// The nodes that have not finished.
+        busy: Vec<String>,
         done: u64,
         total: u64,
     },
@@ -175,7 +183,7 @@ fn look(state: &RepairState, started: &[(String, u64)]) -> Look {
             }
         }
     }
-    let (mut done, mut total, mut are_all_done) = (0, 0, true);
+    let (mut done, mut total, mut busy) = (0, 0, Vec::new());
     for (name, number) in started {
         let node = state.nodes.iter().find(|node| node.name == *name);
         let Some(node) = node.filter(|node| node.error.is_none()) else {
@@ -190,15 +198,15 @@ fn look(state: &RepairState, started: &[(String, u64)]) -> Look {
             add(&mut outcome, node);
             continue;
         }
-        are_all_done = false;
+        busy.push(name.clone());
         if node.current.is_some_and(|current| current >= *number) {
             done += node.replicas_done.min(node.replicas_total);
         }
         total += node.replicas_total;
     }
-    match are_all_done {
+    match busy.is_empty() {
         true => Look::Compared(outcome),
-        false => Look::UnderWay { done, total },
+        false => Look::UnderWay { busy, done, total },
     }
 }
 
@@ -243,13 +251,22 @@ mod tests {
         assert_eq!(
             under_way,
             Look::UnderWay {
+                busy: vec!["n2".to_owned()],
                 done: 13,
                 total: 20
             }
         );
         // One that began before the request does not count.
         let before = of(vec![node("n1", Some(1), 0), node("n2", None, 4)]);
-        assert_eq!(before, Look::UnderWay { done: 0, total: 20 });
+        let busy = vec!["n1".to_owned(), "n2".to_owned()];
+        assert_eq!(
+            before,
+            Look::UnderWay {
+                busy,
+                done: 0,
+                total: 20
+            }
+        );
         let Look::Compared(outcome) = of(vec![node("n1", Some(3), 2), node("n2", None, 6)]) else {
             panic!("both have ended it")
         };

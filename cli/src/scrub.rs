@@ -2,6 +2,7 @@
 //! undone, or if `verify` found anything.
 
 use crate::failure::{FAILED, Failure};
+use crate::order::Order;
 use crate::remote::{AdminArgs, bytes, print_json, print_table};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
@@ -13,8 +14,6 @@ use serde::Serialize;
 use std::process::ExitCode;
 use std::time::Duration;
 
-/// How often a running pass is asked for.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// For how long a node may say nothing before it is no longer waited for.
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -51,6 +50,7 @@ pub(crate) async fn run(args: ScrubArgs, is_mending: bool) -> Result<ExitCode, F
         rate_mib: args.rate_mib,
         is_mending,
     };
+    let order = Order::begin();
     let started = client.start_scrub(&wanted).await.map_err(Failure::failed)?;
     let is_on_all = started.not_on.is_empty();
     if !is_on_all {
@@ -76,7 +76,7 @@ pub(crate) async fn run(args: ScrubArgs, is_mending: bool) -> Result<ExitCode, F
         anstream::println!("started; `ringfort status` shows the progress");
         return Ok(code(true));
     }
-    let ended = wait(&client, &started.passes).await?;
+    let ended = wait(&client, order, &started.passes).await?;
     let is_well = ended.iter().all(|it| {
         let left = match is_mending {
             true => it.pass.found.saturating_sub(it.pass.mended),
@@ -93,13 +93,18 @@ pub(crate) async fn run(args: ScrubArgs, is_mending: bool) -> Result<ExitCode, F
 }
 
 /// Waits for all of these passes.
-async fn wait(client: &AdminClient, passes: &[StartedPass]) -> Result<Vec<Ended>, Failure> {
+async fn wait(
+    client: &AdminClient,
+    mut order: Order,
+    passes: &[StartedPass],
+) -> Result<Vec<Ended>, Failure> {
     // Drawn on standard error, and only if that is a terminal.
     let bar = ProgressBar::new(0);
     let style = ProgressStyle::with_template("{bar:30} {percent:>3}%  {msg}");
     bar.set_style(style.map_err(Failure::failed)?);
     let mut heard = tokio::time::Instant::now();
     loop {
+        let mut awaited = Vec::new();
         let silence = match client.scrub().await {
             Ok(state) => match look(&state, passes) {
                 Look::Ended(ended) => {
@@ -107,11 +112,13 @@ async fn wait(client: &AdminClient, passes: &[StartedPass]) -> Result<Vec<Ended>
                     return Ok(ended);
                 }
                 Look::UnderWay {
+                    busy,
                     bytes_done,
                     bytes_expected,
                     found,
                     mended,
                 } => {
+                    awaited = busy;
                     heard = tokio::time::Instant::now();
                     bar.set_length(bytes_expected);
                     bar.set_position(bytes_done);
@@ -133,7 +140,7 @@ async fn wait(client: &AdminClient, passes: &[StartedPass]) -> Result<Vec<Ended>
                 "{why}; the scrub continues on the other nodes, and `ringfort status` shows the progress"
             )));
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        order.pause(client, &awaited).await?;
     }
 }
 
@@ -141,6 +148,8 @@ async fn wait(client: &AdminClient, passes: &[StartedPass]) -> Result<Vec<Ended>
 enum Look {
     Ended(Vec<Ended>),
     UnderWay {
+        /// The nodes that have not finished.
+        busy: Vec<String>,
         bytes_done: u64,
         bytes_expected: u64,
         found: u64,
@@ -151,7 +160,7 @@ enum Look {
 }
 
 fn look(state: &ScrubState, passes: &[StartedPass]) -> Look {
-    let mut ended = Vec::new();
+    let (mut ended, mut busy) = (Vec::new(), Vec::new());
     let (mut bytes_done, mut bytes_expected, mut found, mut mended) = (0, 0, 0, 0);
     for started in passes {
         let node = state.nodes.iter().find(|node| node.name == started.node);
@@ -170,6 +179,8 @@ fn look(state: &ScrubState, passes: &[StartedPass]) -> Look {
                 disk: started.disk.clone(),
                 pass: pass.clone(),
             });
+        } else {
+            busy.push(started.node.clone());
         }
         if let Some(pass) = last.or(current.as_ref()) {
             bytes_done += pass.bytes.min(pass.bytes_expected);
@@ -178,10 +189,11 @@ fn look(state: &ScrubState, passes: &[StartedPass]) -> Look {
             mended += pass.mended;
         }
     }
-    if ended.len() == passes.len() {
+    if busy.is_empty() {
         return Look::Ended(ended);
     }
     Look::UnderWay {
+        busy,
         bytes_done,
         bytes_expected,
         found,
@@ -279,8 +291,7 @@ mod tests {
                 bytes_done: 30,
                 bytes_expected: 100,
                 found: 2,
-                mended: 1
-            }
+                mended: 1, busy } if busy == ["n"]
         ));
     }
 }
