@@ -7,6 +7,7 @@
 
 All of them are made at once in a copy of the sources under target/, each behind a switch that an environment variable
 turns on: one build is enough. A check has seen a mutation if it fails with the switch on and passes with it off.
+A test that only runs out of time has not: a slow machine does that too.
 """
 
 import json
@@ -109,23 +110,23 @@ def build():
 
 
 def run(mutation, command, seconds=None):
-    """The exit code and the words of a program with that mutation on; `None`: with none."""
+    """Runs a program with one mutation, or none. Returns its exit code (`None` after a timeout) and its output."""
     environment = {**os.environ, SWITCH: mutation or ""}
     try:
         # In the copy: a property test keeps what it found beside the sources.
         done = subprocess.run(command, cwd=COPY, env=environment, capture_output=True, text=True, timeout=seconds)
     except subprocess.TimeoutExpired:
-        return 1, ""
+        return None, ""
     return done.returncode, done.stdout + done.stderr
 
 
-def fails(programs, program, test, mutation):
-    """Whether a test does. One that hangs does, too."""
+def exit_code(programs, program, test, mutation):
+    """Runs one test. Only a mutated test has a time limit."""
     command = [programs[program], test, "--exact", "--test-threads", "1"]
-    code, said = run(mutation, command, HANGS_AFTER_SECONDS)
+    code, said = run(mutation, command, HANGS_AFTER_SECONDS if mutation else None)
     if "running 0 tests" in said:
         sys.exit(f"{program} has no test {test}")
-    return code != 0
+    return code
 
 
 def broken_seed(programs, simulation, first, count, mutation):
@@ -142,9 +143,12 @@ def look(programs, one):
     """By what a mutation is seen, in words."""
     name, (program, bound) = one["name"], one["caught_by"].split()
     if program not in SIMULATIONS:
-        if not fails(programs, program, bound, name):
+        code = exit_code(programs, program, bound, name)
+        if code is None:
+            return f"NOT CAUGHT: {bound} did not end in {HANGS_AFTER_SECONDS} s"
+        if code == 0:
             return f"NOT CAUGHT by {bound}"
-        if fails(programs, program, bound, None):
+        if exit_code(programs, program, bound, None) != 0:
             return f"NOT CAUGHT: {bound} fails without it too"
         return f"a test of {program}"
     block = SIMULATIONS[program][1]
