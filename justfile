@@ -43,8 +43,8 @@ soak seeds='100000':
     target/checked/simulate --first now --seeds {{seeds}}
     target/checked/simulate --cluster --first now --seeds {{seeds}}
     target/checked/simulate --versions --first now --seeds {{seeds}}
-    RINGFORT_MODEL_SEQUENCES=3000 cargo test --profile checked -p ringfort-tests --test model
-    RINGFORT_POLICY_CASES=1000000 cargo test --profile checked -p ringfort-tests --test policies
+    RINGFORT_MODEL_SEQUENCES=3000 cargo test --profile checked -p ringfort-tests --test simulated model::
+    RINGFORT_POLICY_CASES=1000000 cargo test --profile checked -p ringfort-tests --test simulated policies::
     just fuzz {{seeds}}
     [ "$(id -u)" -ne 0 ] || target/checked/ringfort-chaos --pairs 40
 

@@ -92,8 +92,7 @@ def copy(texts):
 def build():
     """Everything that may be asked, by its crate's folder and its own name."""
     command = ["cargo", "test", "--workspace", "--profile", "checked", "--no-run", "--lib"]
-    command += ["--test", "simulation", "--test", "engine", "--test", "lost_answers", "--test", "buckets", "--test", "lifecycle"]
-    command += ["--test", "policies", "--test", "versions"]
+    command += ["--test", "simulated", "--test", "engine"]
     command += ["--message-format", "json-render-diagnostics"]
     places = {"CARGO_TARGET_DIR": str(TARGET / "mutations"), "CARGO_BUILD_BUILD_DIR": str(TARGET)}
     built = subprocess.run(command, cwd=COPY, env={**os.environ, **places}, stdout=subprocess.PIPE, text=True)

@@ -3,7 +3,7 @@
 Signed requests over plain connections, one at a time a client, without retries, each to a gateway drawn anew. Every
 write has an id of its own, and its body carries that id throughout, so that a body of two writes, or of another length,
 is seen as torn. What was refused for certain (4xx, and the 503 that say so) must never be seen; every other error leaves
-the operation open. The lines are described in tests/src/recorded/line.rs.
+the operation open. The lines are described in tests/protocol/src/recorded/line.rs.
 """
 
 import hashlib

@@ -102,31 +102,31 @@ fn fresh_seeds_with_versions_break_no_promise() {
 
 #[test]
 fn seeds_that_once_found_something_stay_clean() {
-    let kept = include_str!("../regressions/register.txt");
+    let kept = include_str!("../../regressions/register.txt");
     assert!(check_kept(run, kept) > 20);
 }
 
 #[test]
 fn clusters_that_once_found_something_stay_clean() {
-    let kept = include_str!("../regressions/clusters.txt");
+    let kept = include_str!("../../regressions/clusters.txt");
     assert!(check_kept(run_cluster, kept) > 20);
 }
 
 #[test]
 fn every_mutation_is_seen_at_its_seed() {
-    let lines = include_str!("../regressions/mutations.txt");
+    let lines = include_str!("../../regressions/mutations.txt");
     check_mutations(run, &Mutation::of_one_row(), lines);
 }
 
 #[test]
 fn every_mutation_of_clusters_is_seen_at_its_seed() {
-    let lines = include_str!("../regressions/cluster_mutations.txt");
+    let lines = include_str!("../../regressions/cluster_mutations.txt");
     check_mutations(run_cluster, &Mutation::of_cluster(), lines);
 }
 
 #[test]
 fn every_mutation_of_versions_is_seen_at_its_seed() {
-    let lines = include_str!("../regressions/version_mutations.txt");
+    let lines = include_str!("../../regressions/version_mutations.txt");
     check_mutations(run_versions, &Mutation::of_versions(), lines);
 }
 

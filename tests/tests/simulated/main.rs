@@ -1,0 +1,9 @@
+//! Tests on simulated clusters and models. They share one program, because each program costs a link of the whole product.
+
+mod buckets;
+mod lifecycle;
+mod lost_answers;
+mod model;
+mod policies;
+mod simulation;
+mod versions;
