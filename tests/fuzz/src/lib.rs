@@ -5,7 +5,7 @@
 
 mod mutate;
 // Shared with the simulations, whose crate depends on the crates that are fuzzed.
-#[path = "../../src/random.rs"]
+#[path = "../../protocol/src/random.rs"]
 pub mod random;
 
 use random::Random;
