@@ -12,7 +12,7 @@ use std::process::ExitCode;
 #[derive(Args)]
 pub(crate) struct AccountArgs {
     /// The account
-    #[arg(long, default_value = "root")]
+    #[arg(long, alias = "owner", default_value = "root")]
     pub(crate) account: String,
     #[command(flatten)]
     pub(crate) admin: AdminArgs,

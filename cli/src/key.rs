@@ -1,7 +1,7 @@
 //! `ringfort key`: access keys and their rights.
 
 use crate::failure::Failure;
-use crate::identity::read_document;
+use crate::policy::read_identity_policy;
 use crate::rate_limit::{self, RateLimitArgs};
 use crate::remote::{AdminArgs, moment, print_json, print_table, printable};
 use crate::secrets;
@@ -52,7 +52,7 @@ pub(crate) struct CreateArgs {
     #[arg(long, value_name = "FILE")]
     policy_file: Option<PathBuf>,
     /// The account of the key, which also owns the buckets that the key creates [default: root]
-    #[arg(long)]
+    #[arg(long, visible_alias = "account")]
     owner: Option<String>,
     /// The access key id [default: generated]
     #[arg(long, requires = "secret_key_file")]
@@ -109,7 +109,11 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
         },
         user: args.user,
         expires_ms,
-        policy: args.policy_file.as_deref().map(read_document).transpose()?,
+        policy: args
+            .policy_file
+            .as_deref()
+            .map(read_identity_policy)
+            .transpose()?,
         buckets: Some(args.buckets).filter(|buckets| !buckets.is_empty()),
         owner: args.owner,
         access_key: args.access_key,

@@ -6,7 +6,8 @@ use crate::remote::{AdminArgs, moment, print_json, print_table, printable};
 use clap::{Args, Subcommand};
 use ringfort_admin::identity::{Holder, IdentityChange};
 use ringfort_admin::policy::{ExplainRequest, ExplainedStatement};
-use std::path::PathBuf;
+use ringfort_policy::Policy;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 /// What to do with policies.
@@ -98,7 +99,7 @@ pub(crate) async fn run(command: PolicyCommand) -> Result<ExitCode, Failure> {
             file,
             account,
         }) => {
-            let document = read_document(&file)?;
+            let document = read_identity_policy(&file)?;
             return change(&account, &IdentityChange::SetPolicy { name, document }).await;
         }
         PolicyCommand::List(account) => return list(&account).await,
@@ -116,6 +117,17 @@ pub(crate) async fn run(command: PolicyCommand) -> Result<ExitCode, Failure> {
         }
     };
     explain(args).await
+}
+
+/// Reads the policy of a user, a role or a key from a file, and warns of actions without effect. The gateway reports errors.
+pub(crate) fn read_identity_policy(path: &Path) -> Result<String, Failure> {
+    let document = read_document(path)?;
+    if let Ok(policy) = Policy::parse_of_identity(&document) {
+        for warning in policy.diagnostics.warnings {
+            anstream::eprintln!("warning: {}: {warning}", path.display());
+        }
+    }
+    Ok(document)
 }
 
 async fn list(account: &AccountArgs) -> Result<ExitCode, Failure> {
@@ -138,7 +150,10 @@ async fn list(account: &AccountArgs) -> Result<ExitCode, Failure> {
 
 async fn show(args: &NameArgs) -> Result<ExitCode, Failure> {
     let listed = args.account.list().await?;
-    let found = listed.policies.into_iter().find(|it| it.name == args.name);
+    let found = listed
+        .policies
+        .into_iter()
+        .find(|it| it.name.eq_ignore_ascii_case(&args.name));
     let policy = found
         .ok_or_else(|| Failure::failed(format!("there is no policy {}", printable(&args.name))))?;
     match args.account.admin.json {

@@ -2,6 +2,7 @@
 
 use crate::failure::Failure;
 use crate::identity::{AccountArgs, NameArgs, read_document};
+use crate::policy::read_identity_policy;
 use crate::remote::{AdminArgs, moment, print_json, print_table, printable, span};
 use crate::settings::Span;
 use clap::{Args, Subcommand};
@@ -73,7 +74,7 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
         let name = path.file_stem().unwrap_or_default().to_string_lossy();
         Ok(RolePolicy {
             name: name.into_owned(),
-            document: read_document(path)?,
+            document: read_identity_policy(path)?,
         })
     });
     let wanted = RoleInfo {

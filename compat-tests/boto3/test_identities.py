@@ -312,3 +312,21 @@ def test_a_key_and_a_user_cannot_share_a_name(cluster, iam):
     cluster.admin("key", "create", "--role", "read-only", "--name", user, "--owner", fresh_name())
     cluster.admin("key", "create", "--role", "read-only", "--name", key)
     assert error_of(iam.create_user, UserName=key) == (409, "EntityAlreadyExists")
+
+
+def test_a_bucket_policy_follows_its_user(cluster, iam, person, s3, bucket):
+    objects, who = f"arn:aws:s3:::{bucket}/*", {"AWS": person.made["Arn"]}
+    for dead in (
+        statement("s3:DeleteObject", f"arn:aws:s3:::{bucket}", "Deny", Principal=who),
+        statement("s3:DeleteObject", objects, "Deny", Principal={"AWS": person.name}),
+    ):
+        assert error_of(s3.put_bucket_policy, Bucket=bucket, Policy=policy(dead)) == (400, "MalformedPolicy")
+    document = policy(statement("s3:*", objects, Principal=who), statement("s3:DeleteObject", objects, "Deny", Principal=who))
+    s3.put_bucket_policy(Bucket=bucket, Policy=document)
+    iam.update_user(UserName=person.name, NewUserName=fresh_name())
+    person.s3.put_object(Bucket=bucket, Key="a")
+    assert error_of(person.s3.delete_object, Bucket=bucket, Key="a") == DENIED
+    successor = Person(cluster, iam, person.name)
+    assert error_of(successor.s3.put_object, Bucket=bucket, Key="a") == DENIED
+    s3.put_bucket_policy(Bucket=bucket, Policy=document)
+    successor.s3.put_object(Bucket=bucket, Key="a")

@@ -189,7 +189,7 @@ def test_every_route_has_an_entry():
     settings = between(source("gateway/src/s3/configuration.rs"), "static TABLE", "\n];")
     operations += re.findall(r'(?:\(\s*"[\w-]+",\s*|_by\()"(\w+)"', settings)
     assert {row[0] for row in S3} == set(operations)
-    assert set(STS) == set(re.findall(r'"(\w+)"', between(source("gateway/src/sts/mod.rs"), "const ACTIONS", "];")))
+    assert set(STS) == set(re.findall(r'\("(\w+)", &', between(source("gateway/src/sts/mod.rs"), "const ACTIONS", "];")))
     code = "".join(path.read_text() for folder in ("gateway/src", "cli/src") for path in (ROOT / folder).rglob("*.rs"))
     routed = set()
     for route in code.split(".route(")[1:]:
@@ -316,8 +316,8 @@ def test_s3(server, ownership):
 
 def test_iam(server):
     """All actions have the same rule, so a new one is tested without an entry."""
-    table = between(source("gateway/src/iam/mod.rs"), "const TABLE", "\n];")
-    actions = re.findall(r'\(\s*"(\w+)",\s*\|', table)
+    table = between(source("gateway/src/iam/mod.rs"), "const ACTIONS", "\n];")
+    actions = re.findall(r'\(\s*"(\w+)",\s*&', table)
     assert len(actions) == table.count(".boxed()") > 70
     iam = server.iam
     iam.create_user(UserName="target")
@@ -329,6 +329,7 @@ def test_iam(server):
         "AccessKeyId": iam.create_access_key(UserName="target")["AccessKey"]["AccessKeyId"],
         "PolicyDocument": EVERYTHING, "AssumeRolePolicyDocument": TRUST, "VersionId": "v1", "Status": "Inactive",
         "Tags.member.1.Key": "a", "Tags.member.1.Value": "b", "TagKeys.member.1": "a",
+        "Description": "text", "OpenIDConnectProviderArn": "arn:aws:iam::root:oidc-provider/none",
     }  # fmt: skip
     creations = ["CreateUser", "CreateGroup", "CreateRole", "CreatePolicy"]
     reads = [action for action in actions if action.startswith(("Get", "List"))]

@@ -56,6 +56,7 @@ async fn temporary_credentials_use_up_the_limit_of_the_key_behind_them() {
             issued_ms: 0,
             expires_ms: 1_000,
             key: Some(parent.id.clone()),
+            key_fingerprint: None,
             role: None,
         })),
         ..parent.clone()

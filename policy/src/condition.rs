@@ -1,7 +1,9 @@
 //! Conditions (<https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_policies_elements_condition_operators.html>).
 
+use crate::arn::other_spelling;
 use crate::context::Context;
-use crate::pattern::{Part, Template, matches};
+use crate::names::is_key_elsewhere;
+use crate::pattern::{Part, Template, lowercase, matches};
 use crate::policy::Effect;
 use crate::principal::account_id;
 use base64::Engine as _;
@@ -169,7 +171,7 @@ impl Condition {
                 return set == Set::All;
             }
             let is_absent = if values.is_empty() { "true" } else { "false" };
-            return self.has_match(is_absent, Test::Bool, context) == Some(true);
+            return self.has_match(is_absent, Test::Bool, false, context) == Some(true);
         }
         if values.is_empty() {
             return match operator.set {
@@ -178,15 +180,24 @@ impl Condition {
                 None => operator.is_negated,
             };
         }
-        let passes = |value: &String| match self.has_match(value, operator.test, context) {
-            Some(is_match) => is_match != operator.is_negated,
-            // A variable without a value is unknown, so it allows nothing.
-            None => operator.is_negated && effect == Effect::Deny,
-        };
+        // IAM ignores the case of these values, so another case must not escape a restriction.
+        let is_restriction = (effect == Effect::Deny) != operator.is_negated;
+        let ignores_case =
+            is_restriction && ["aws:tagkeys", "iam:policyarn"].contains(&self.key.as_str());
+        let passes =
+            |value: &String| match self.has_match(value, operator.test, ignores_case, context) {
+                Some(is_match) => is_match != operator.is_negated,
+                // A variable without a value is unknown, so it allows nothing.
+                None => operator.is_negated && effect == Effect::Deny,
+            };
         match operator.set {
             Some(Set::Any) => values.iter().any(passes),
             // An empty string counts as no value.
             Some(Set::All) => values.iter().all(|value| value.is_empty() || passes(value)),
+            // A claim lists what a person has, so "groups is not staff" means that no group is.
+            None if operator.is_negated && is_key_elsewhere(&self.key) => values.iter().all(passes),
+            // A second value must not hide one that is denied.
+            None if effect == Effect::Deny => values.iter().any(passes),
             None => values.iter().all(passes),
         }
     }
@@ -197,13 +208,23 @@ impl Condition {
     }
 
     /// Whether a request value matches one of the policy's; `None`: no known value matches, and one is unknown.
-    fn has_match(&self, given: &str, test: Test, context: &Context) -> Option<bool> {
-        let numbered = with_account_number(&self.key, given);
-        let spellings = || std::iter::once(given).chain(numbered.as_deref());
+    fn has_match(
+        &self,
+        given: &str,
+        test: Test,
+        ignores_case: bool,
+        context: &Context,
+    ) -> Option<bool> {
+        let respelled = respell(&self.key, given, context);
+        let spellings = || std::iter::once(given).chain(respelled.as_deref());
+        let fits = |given: &str, wanted: &[Part]| {
+            test.matches(given, wanted)
+                || ignores_case && test.matches(&given.to_ascii_lowercase(), &lowercase(wanted))
+        };
         let mut is_unknown = false;
         for value in &self.values {
             match value.resolve(context) {
-                Some(wanted) if spellings().any(|given| test.matches(given, &wanted)) => {
+                Some(wanted) if spellings().any(|given| fits(given, &wanted)) => {
                     return Some(true);
                 }
                 Some(_) => {}
@@ -254,17 +275,14 @@ impl Order {
     }
 }
 
-/// The value of a condition key that names an account, with the account's number in place of its name. Policies can use either.
-fn with_account_number(key: &str, value: &str) -> Option<String> {
+/// The value of a condition key that names an account, with the account's other spelling: name or number. Policies can use either.
+fn respell(key: &str, value: &str, context: &Context) -> Option<String> {
     match key {
         "aws:principalaccount" | "aws:resourceaccount" | "s3:resourceaccount" => {
             Some(account_id(value))
         }
-        "aws:principalarn" => {
-            let (account, resource) = value.strip_prefix("arn:aws:iam::")?.split_once(':')?;
-            let user = resource.strip_prefix("user/")?;
-            Some(format!("arn:aws:iam::{}:user/{user}", account_id(account)))
-        }
+        "aws:principalarn" => other_spelling(value, "aws:principalaccount", context),
+        "iam:policyarn" => other_spelling(value, "aws:resourceaccount", context),
         _ => None,
     }
 }

@@ -26,6 +26,16 @@ impl Context {
         values.push(value.into());
     }
 
+    /// Adds an identity provider, named by its URL without the scheme, and the claims of its token. Some issuers end in a slash,
+    /// which AWS keeps in the key, so each claim gets both spellings.
+    pub fn add_claims(&mut self, provider: &str, claims: &[(String, String)]) {
+        self.add("aws:FederatedProvider", provider);
+        for (name, value) in claims {
+            self.add(&format!("{provider}:{name}"), value);
+            self.add(&format!("{provider}/:{name}"), value);
+        }
+    }
+
     /// Removes all values of a key.
     pub fn remove(&mut self, key: &str) {
         self.0.remove(&folded(key));

@@ -6,8 +6,11 @@
 //!
 //! Left out: who owns what, and what else allows a request. That is up to the caller.
 
+mod arn;
+mod binding;
 mod condition;
 mod context;
+mod diagnostics;
 mod json;
 mod names;
 mod pattern;
@@ -16,8 +19,11 @@ mod principal;
 mod public;
 mod read;
 
+pub use binding::{Bindings, PrincipalName};
 pub use context::Context;
+pub use diagnostics::Diagnostics;
 pub use json::PolicyError;
+pub use names::SESSION_CLAIMS;
 pub use policy::{Effect, Grant, Mismatch, Policy, Request, Statement, Verdict};
 pub use principal::{Caller, Who, account_id};
 pub use read::POLICY_BYTES_MAX;

@@ -1,6 +1,8 @@
 //! What policies can name: S3's permissions, and condition keys
 //! (<https://docs.aws.amazon.com/service-authorization/latest/reference/list_amazons3.html>). An unknown name would make a rule
 //! without effect.
+//!
+//! [`ACTIONS`] and [`KEYS`] are what every release reads, and must not grow: add names to the extended lists.
 
 use crate::pattern::{Part, matches};
 
@@ -212,6 +214,136 @@ const KEYS: [&str; 86] = [
     "s3:x-amz-grant-full-control",
 ];
 
+/// Permissions of the [extended syntax](crate::Diagnostics::extended_syntax). No operation of Ringfort needs one.
+const EXTENDED_ACTIONS: &[&str] = &[
+    "allowvendedlogdeliveryforresource",
+    "associateaccessgrantsidentitycenter",
+    "deleteobjectversionannotation",
+    "describejob",
+    "dissociateaccessgrantsidentitycenter",
+    "getdataaccess",
+    "getobjectversionannotation",
+    "getobjectversionannotationforreplication",
+    "listenbucketnotification",
+    "listennotification",
+    "listobjectversionannotations",
+    "putobjectversionannotation",
+    "replicateobjectannotation",
+    "submitmultiregionaccesspointroutes",
+    "updatebucketmetadataannotationtableconfiguration",
+];
+
+/// Condition keys of the extended syntax, in the form of [`KEYS`].
+const EXTENDED_KEYS: &[&str] = &[
+    "aws:calledviaawsmcp",
+    "aws:chatbotsourcearn",
+    "aws:ismcpserviceaction",
+    "aws:originidentity/",
+    "aws:signinsessionarn",
+    "aws:viaawsmcpservice",
+    "codebuild:buildarn",
+    "codebuild:projectarn",
+    "ec2:roledelivery",
+    "ec2:sourceinstancearn",
+    "glue:credentialissuingservice",
+    "glue:roleassumedby",
+    "identitystore:userid",
+    "lambda:sourcefunctionarn",
+    "s3:accessgrantscope",
+    "s3:accessgrantslocationscope",
+    "s3:accesspointtag/",
+    "s3:annotation-prefix",
+    "s3:deliverysourcearn",
+    "s3:destinationregion",
+    "s3:existingjoboperation",
+    "s3:existingjobpriority",
+    "s3:isreplicationpauserequest",
+    "s3:jobsuspendedcause",
+    "s3:logtype",
+    "s3:max-annotation-results",
+    "s3:object-lock-event-hold",
+    "s3:object-lock-event-hold-duration-days",
+    "s3:requestjoboperation",
+    "s3:requestjobpriority",
+    "s3:resourcearnbeingauthorized",
+    "s3:tlsversion",
+    "s3:x-amz-bucket-namespace",
+    "s3:x-amz-object-annotation-directive",
+    "s3:x-amz-object-if-match",
+    "saml:namequalifier",
+    "saml:sub_type",
+    "ssm:sourceinstancearn",
+];
+
+/// The claims of an identity provider's token that a session keeps. Policies name them `PROVIDER:CLAIM`.
+pub const SESSION_CLAIMS: [&str; 3] = ["amr", "aud", "sub"];
+
+/// Permissions for objects that do not have "object" in their names.
+const OTHER_OBJECT_ACTIONS: &[&str] = &[
+    "abortmultipartupload",
+    "bypassgovernanceretention",
+    "initiatereplication",
+    "listmultipartuploadparts",
+    "replicatedelete",
+    "replicatetags",
+];
+
+/// What a permission applies to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ResourceType {
+    Bucket,
+    Object,
+}
+
+/// The resource type of each permission that a lower-case pattern matches.
+pub(crate) fn resource_types(pattern: &[Part]) -> impl Iterator<Item = ResourceType> {
+    let named = ACTIONS
+        .iter()
+        .filter(|action| matches(pattern, &format!("s3:{action}")));
+    named.map(|action| {
+        let names_object = action.contains("object") && !action.contains("bucketobjectlock");
+        if names_object || OTHER_OBJECT_ACTIONS.contains(action) {
+            ResourceType::Object
+        } else {
+            ResourceType::Bucket
+        }
+    })
+}
+
+/// The permission for an operation whose lower-case name is often mistaken for one.
+pub(crate) fn permission_for(operation: &str) -> Option<&'static str> {
+    Some(match operation.strip_prefix("s3:")? {
+        "headbucket" | "listobjects" | "listobjectsv2" => "s3:ListBucket",
+        "headobject" => "s3:GetObject",
+        "listbuckets" => "s3:ListAllMyBuckets",
+        "listobjectversions" => "s3:ListBucketVersions",
+        "listmultipartuploads" => "s3:ListBucketMultipartUploads",
+        "listparts" => "s3:ListMultipartUploadParts",
+        "deleteobjects" => "s3:DeleteObject",
+        "copyobject"
+        | "createmultipartupload"
+        | "uploadpart"
+        | "uploadpartcopy"
+        | "completemultipartupload" => "s3:PutObject",
+        _ => return None,
+    })
+}
+
+/// Whether a lower-case pattern matches a permission of the extended syntax.
+pub(crate) fn names_an_extended_action(pattern: &[Part]) -> bool {
+    let mut actions = EXTENDED_ACTIONS.iter();
+    actions.any(|action| matches(pattern, &format!("s3:{action}")))
+}
+
+/// Whether the extended syntax has this condition key, in lower case.
+pub(crate) fn is_extended_key(key: &str) -> bool {
+    let with_tag = key.find('/').map(|slash| &key[..=slash]);
+    let is_claim = key
+        .rsplit_once(':')
+        .is_some_and(|(_, claim)| SESSION_CLAIMS.contains(&claim));
+    is_claim && is_key_elsewhere(key) || EXTENDED_KEYS.contains(&with_tag.unwrap_or(key))
+}
+
 /// Whether a lower-case pattern matches at least one S3 permission.
 pub(crate) fn names_an_action(pattern: &[Part]) -> bool {
     let mut actions = ACTIONS.iter();
@@ -231,14 +363,19 @@ const OF_ACCOUNTS: [&str; 7] = [
 
 /// Whether a lower-case string is a permission of another service, or of an S3 feature that Ringfort lacks.
 pub(crate) fn names_elsewhere(text: &str) -> bool {
+    is_well_formed(text)
+        && (!text.starts_with("s3:") || OF_ACCOUNTS.iter().any(|part| text.contains(part)))
+}
+
+/// Whether a lower-case string has the form `service:action`.
+pub(crate) fn is_well_formed(text: &str) -> bool {
     let Some((service, action)) = text.split_once(':') else {
         return false;
     };
     let is_service = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     let is_action = |byte: u8| byte.is_ascii_alphanumeric() || b"*?".contains(&byte);
     let is_formed = !service.is_empty() && !action.is_empty();
-    let is_known = service != "s3" || OF_ACCOUNTS.iter().any(|part| action.contains(part));
-    is_formed && is_known && service.bytes().all(is_service) && action.bytes().all(is_action)
+    is_formed && service.bytes().all(is_service) && action.bytes().all(is_action)
 }
 
 /// Whether a condition key in lower case may be another service's.

@@ -160,6 +160,15 @@ fn variable(inner: &str) -> Result<Part, String> {
     })
 }
 
+/// The pattern with its ASCII letters in lower case.
+pub(crate) fn lowercase(pattern: &[Part]) -> Vec<Part> {
+    let lower = |part: &Part| match part {
+        Part::Char(character) => Part::Char(character.to_ascii_lowercase()),
+        other => other.clone(),
+    };
+    pattern.iter().map(lower).collect()
+}
+
 /// Whether the whole text matches. Variables must already be resolved.
 pub(crate) fn matches(pattern: &[Part], text: &str) -> bool {
     let text: Vec<char> = text.chars().collect();

@@ -1,16 +1,22 @@
 //! A policy, and its decision on a request.
 
+use crate::arn::{IAM_PREFIX, other_spelling};
+use crate::binding::Bindings;
 use crate::condition::Condition;
 use crate::context::Context;
-use crate::pattern::{Template, matches};
+use crate::diagnostics::Diagnostics;
+use crate::pattern::{Part, Template, lowercase, matches};
 use crate::principal::{Caller, Principals};
 use std::fmt;
 
 /// A policy that belongs to a bucket.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Policy {
     /// In the order of the document.
     pub statements: Vec<Statement>,
+    /// What to check before the policy is stored.
+    pub diagnostics: Diagnostics,
+    pub(crate) bindings: Bindings,
 }
 
 /// One statement.
@@ -143,7 +149,7 @@ impl Statement {
     /// # Errors
     /// Why it does not apply.
     pub fn test(&self, request: &Request<'_>) -> Result<Grant, Mismatch> {
-        let grant = self.principals.grant(request.caller);
+        let grant = self.principals.grant(request.caller, self.effect);
         let grant = grant.ok_or(Mismatch::Principal)?;
         let action = request.action.to_ascii_lowercase();
         if !self.actions.include(&action, request.context, self.effect) {
@@ -166,12 +172,27 @@ impl Statement {
 impl Patterns {
     /// A pattern with a variable that the request has no value for matches nothing. Nothing is allowed because of that.
     fn include(&self, text: &str, context: &Context, effect: Effect) -> bool {
+        let respelled = other_spelling(text, "aws:resourceaccount", context);
+        // IAM's names ignore case, so a name in another case must not escape a restriction.
+        let ignores_case =
+            text.starts_with(IAM_PREFIX) && (effect == Effect::Deny) != self.is_negated;
+        let fits = |pattern: &[Part]| {
+            std::iter::once(text)
+                .chain(respelled.as_deref())
+                .any(|text| {
+                    if ignores_case {
+                        matches(&lowercase(pattern), &text.to_ascii_lowercase())
+                    } else {
+                        matches(pattern, text)
+                    }
+                })
+        };
         let mut is_unknown = false;
         let is_match = self
             .any_of
             .iter()
             .any(|pattern| match pattern.resolve(context) {
-                Some(resolved) => matches(&resolved, text),
+                Some(resolved) => fits(&resolved),
                 None => {
                     is_unknown = true;
                     false

@@ -1,7 +1,7 @@
 //! The principals that a statement applies to.
 
 use crate::json::{Data, Member, Value, Wrong};
-use crate::policy::Grant;
+use crate::policy::{Effect, Grant};
 
 /// Who asks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -10,6 +10,8 @@ pub struct Caller<'a> {
     pub account: &'a str,
     /// Who it is in the account.
     pub who: Who<'a>,
+    /// The id of its user or role, which is never reused; `None`: it is known by name alone.
+    pub id: Option<&'a str>,
 }
 
 /// An identity.
@@ -34,21 +36,49 @@ pub(crate) enum Principal {
     Account(String),
     User {
         account: String,
-        name: String,
+        user: Identity,
     },
     Role {
         account: String,
-        name: String,
+        role: Identity,
     },
     Session {
         account: String,
-        role: String,
+        role: Identity,
         name: String,
     },
     /// Any user of this identity provider: its URL without the scheme.
     Federated(String),
     /// An AWS service. None sends requests here.
     Nobody,
+}
+
+/// A user or a role in a policy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Identity {
+    pub(crate) name: String,
+    /// The id that the name is bound to: see [`crate::Bindings`].
+    pub(crate) id: Option<String>,
+}
+
+impl Identity {
+    fn unbound(name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            id: None,
+        }
+    }
+
+    /// Whether it means the caller with this name and id. A denial also stays with the name, so recreating a user does not lift it.
+    fn matches(&self, name: &str, id: Option<&str>, effect: Effect) -> bool {
+        let has_name = self.name == name;
+        let is_same = match self.id.as_deref() {
+            None => has_name,
+            Some("") => has_name && id.is_none(),
+            bound => bound == id,
+        };
+        is_same || effect == Effect::Deny && has_name
+    }
 }
 
 /// The principals of a statement.
@@ -91,9 +121,12 @@ impl Principals {
     }
 
     /// The most specific way in which the caller is named; `None`: not at all.
-    pub(crate) fn grant(&self, caller: Option<Caller<'_>>) -> Option<Grant> {
+    pub(crate) fn grant(&self, caller: Option<Caller<'_>>, effect: Effect) -> Option<Grant> {
         match self {
-            Self::Named(named) => named.iter().filter_map(|one| one.grant(caller)).max(),
+            Self::Named(named) => named
+                .iter()
+                .filter_map(|one| one.grant(caller, effect))
+                .max(),
             Self::AllBut(excepted) => {
                 // Where an account is listed along with some of its identities, only those are meant; and where a role is listed
                 // along with some of its sessions, only those.
@@ -104,7 +137,8 @@ impl Principals {
                     Principal::Role { .. } => !names_sessions,
                     _ => true,
                 });
-                let is_excepted = counting.any(|one| one.grant(caller).is_some());
+                // An exemption from a denial is a right.
+                let is_excepted = counting.any(|one| one.grant(caller, Effect::Allow).is_some());
                 (!is_excepted).then_some(Grant::Everyone)
             }
         }
@@ -139,26 +173,34 @@ impl Principals {
 }
 
 impl Principal {
-    fn grant(&self, caller: Option<Caller<'_>>) -> Option<Grant> {
+    fn grant(&self, caller: Option<Caller<'_>>, effect: Effect) -> Option<Grant> {
         let is_caller = |wanted: &str| caller.is_some_and(|caller| caller.is_of(wanted));
         let who = caller.map(|caller| caller.who);
+        let id = caller.and_then(|caller| caller.id);
         match self {
             Self::Everyone => Some(Grant::Everyone),
             Self::Account(account) if is_caller(account) => Some(Grant::Account),
-            Self::User { account, name } if is_caller(account) => {
-                (who == Some(Who::User(name))).then_some(Grant::User)
-            }
-            Self::Role { account, name } if is_caller(account) => match who {
-                Some(Who::Session { role, .. }) if role == name => Some(Grant::User),
+            Self::User { account, user } if is_caller(account) => match who? {
+                Who::User(name) if user.matches(name, id, effect) => Some(Grant::User),
+                _ => None,
+            },
+            Self::Role { account, role } if is_caller(account) => match who? {
+                Who::Session { role: assumed, .. } if role.matches(assumed, id, effect) => {
+                    Some(Grant::User)
+                }
                 _ => None,
             },
             Self::Session {
                 account,
                 role,
                 name,
-            } if is_caller(account) => {
-                (who == Some(Who::Session { role, name })).then_some(Grant::User)
-            }
+            } if is_caller(account) => match who? {
+                Who::Session {
+                    role: assumed,
+                    name: session,
+                } if session == name && role.matches(assumed, id, effect) => Some(Grant::User),
+                _ => None,
+            },
             Self::Federated(provider) => {
                 (who == Some(Who::Federated(provider))).then_some(Grant::User)
             }
@@ -189,7 +231,7 @@ impl Principal {
         };
         caller.is_some_and(|caller| {
             caller.is_of(account)
-                && matches!(caller.who, Who::Session { role, .. } if role == named)
+                && matches!(caller.who, Who::Session { role, .. } if named.matches(role, caller.id, Effect::Deny))
         })
     }
 }
@@ -232,17 +274,17 @@ fn of_aws(text: &str) -> Result<Principal, String> {
         ("iam", "root") if path.is_empty() => Ok(Principal::Account(account.to_owned())),
         ("iam", "user") if !name.is_empty() => Ok(Principal::User {
             account: account.to_owned(),
-            name: name.to_owned(),
+            user: Identity::unbound(name),
         }),
         ("iam", "role") if !name.is_empty() => Ok(Principal::Role {
             account: account.to_owned(),
-            name: name.to_owned(),
+            role: Identity::unbound(name),
         }),
         ("sts", "assumed-role") => match path.split_once('/') {
             Some((role, session)) if !role.is_empty() && !session.is_empty() => {
                 Ok(Principal::Session {
                     account: account.to_owned(),
-                    role: role.to_owned(),
+                    role: Identity::unbound(role),
                     name: session.to_owned(),
                 })
             }

@@ -7,7 +7,7 @@ use crate::pattern::Template;
 use crate::policy::{Effect, Policy, Statement};
 
 /// Keys that identify a requester: a fixed value for one of them excludes the public.
-const NAMING: [&str; 14] = [
+const NAMING: [&str; 13] = [
     "aws:principalaccount",
     "aws:principalarn",
     "aws:principalorgid",
@@ -21,7 +21,6 @@ const NAMING: [&str; 14] = [
     "aws:username",
     "s3:dataaccesspointaccount",
     "s3:dataaccesspointarn",
-    "s3:x-amz-server-side-encryption-aws-kms-key-id",
 ];
 
 impl Policy {
@@ -52,10 +51,17 @@ fn names_somebody(condition: &Condition) -> bool {
     match test {
         Test::Address if condition.key == "aws:sourceip" => values.all(is_narrow),
         Test::Text | Test::TextInAnyCase | Test::Like | Test::Arn => {
-            NAMING.contains(&condition.key.as_str()) && values.all(Template::is_fixed)
+            NAMING.contains(&condition.key.as_str())
+                && values.all(|value| value.is_fixed() && !is_anonymous(&condition.key, value))
         }
         _ => false,
     }
+}
+
+/// Whether every unsigned request has this value.
+fn is_anonymous(key: &str, value: &Template) -> bool {
+    let text = value.text(&Context::default());
+    key == "aws:userid" && text.is_some_and(|text| text.eq_ignore_ascii_case("anonymous"))
 }
 
 /// A range that is half the internet excludes nobody.

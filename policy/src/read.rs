@@ -2,16 +2,21 @@
 
 use crate::condition::{Condition, Operator};
 use crate::context::folded;
+use crate::diagnostics::{Diagnostics, ineffective_denial, open_trust};
 use crate::json::{Data, Member, PolicyError, Value, Wrong, parse};
 use crate::names::{
-    is_key, is_key_elsewhere, names_an_action, names_an_assumption, names_elsewhere,
+    is_extended_key, is_key, is_key_elsewhere, is_well_formed, names_an_action,
+    names_an_assumption, names_an_extended_action, names_elsewhere, permission_for,
 };
 use crate::pattern::{Part, Template};
 use crate::policy::{Effect, Patterns, Policy, Statement};
 use crate::principal::Principals;
+use std::cell::RefCell;
 
 /// The largest policy.
 pub const POLICY_BYTES_MAX: usize = 20 * 1024;
+
+const WARNINGS_MAX: usize = 16;
 
 /// What the resources of all buckets begin with.
 const ARN: &str = "arn:aws:s3:::";
@@ -82,6 +87,7 @@ fn read(text: &str, holder: Holder<'_>) -> Result<Policy, Wrong> {
         text,
         holder,
         has_variables,
+        diagnostics: RefCell::default(),
     };
     let statements = match &statements.value.data {
         Data::List(list) if list.is_empty() => {
@@ -95,6 +101,8 @@ fn read(text: &str, holder: Holder<'_>) -> Result<Policy, Wrong> {
     };
     Ok(Policy {
         statements: statements?,
+        diagnostics: reader.diagnostics.into_inner(),
+        ..Policy::default()
     })
 }
 
@@ -102,6 +110,7 @@ struct Reader<'a> {
     text: &'a str,
     holder: Holder<'a>,
     has_variables: bool,
+    diagnostics: RefCell<Diagnostics>,
 }
 
 impl Reader<'_> {
@@ -121,13 +130,13 @@ impl Reader<'_> {
             any_of: self.each(&action.value, |at, text| self.action(at, text))?,
             is_negated,
         };
-        let resources = self.resources(&mut members)?;
+        let resources = self.resources(&mut members, &actions)?;
         let conditions = match members.take("Condition") {
             None => Vec::new(),
             Some(condition) => self.conditions(&condition.value)?,
         };
         members.end()?;
-        Ok(Statement {
+        let statement = Statement {
             sid: sid.map(str::to_owned),
             line: self.text[..value.at].matches('\n').count() + 1,
             effect,
@@ -135,7 +144,29 @@ impl Reader<'_> {
             actions,
             resources,
             conditions,
-        })
+        };
+        let danger = match self.holder {
+            Holder::Bucket(bucket) => ineffective_denial(&statement, &format!("{ARN}{bucket}")),
+            Holder::Trust => open_trust(&statement),
+            Holder::Identity => None,
+        };
+        if let Some(message) = danger {
+            let first = &mut self.diagnostics.borrow_mut().unsafe_statement;
+            first.get_or_insert_with(|| Wrong::new(value.at, message).in_text(self.text));
+        }
+        Ok(statement)
+    }
+
+    fn note_extended(&self, at: usize, what: String) {
+        let first = &mut self.diagnostics.borrow_mut().extended_syntax;
+        first.get_or_insert_with(|| Wrong::new(at, what).in_text(self.text));
+    }
+
+    fn warn(&self, at: usize, message: String) {
+        let warnings = &mut self.diagnostics.borrow_mut().warnings;
+        if warnings.len() < WARNINGS_MAX {
+            warnings.push(Wrong::new(at, message).in_text(self.text));
+        }
     }
 
     fn principals(&self, members: &mut Members<'_>, effect: Effect) -> Result<Principals, Wrong> {
@@ -165,12 +196,24 @@ impl Reader<'_> {
         })
     }
 
-    fn resources(&self, members: &mut Members<'_>) -> Result<Patterns, Wrong> {
+    fn resources(&self, members: &mut Members<'_>, actions: &Patterns) -> Result<Patterns, Wrong> {
         if let Holder::Trust = self.holder {
             // The role that has the policy.
             let any_of = vec![self.template(0, "*", true)?];
             return Ok(Patterns {
                 any_of,
+                is_negated: false,
+            });
+        }
+        // MinIO's policies name no resource for its own services, such as `admin:*`.
+        let has_resource = members
+            .left
+            .iter()
+            .any(|member| member.name.ends_with("Resource"));
+        if !has_resource && self.is_of_identity() && are_of_other_services(actions) {
+            self.note_extended(members.at, "a statement without Resource".to_owned());
+            return Ok(Patterns {
+                any_of: Vec::new(),
                 is_negated: false,
             });
         }
@@ -211,14 +254,25 @@ impl Reader<'_> {
                 false => Err(Wrong::new(at, message)),
             };
         }
-        let is_elsewhere = self.is_of_identity() && names_elsewhere(&text.to_ascii_lowercase());
-        match is_elsewhere || names_an_action(pattern.parts()) {
-            true => Ok(pattern),
-            false => Err(Wrong::new(
-                at,
-                format!("S3 has no action {text:?} for buckets and objects"),
-            )),
+        let lower = text.to_ascii_lowercase();
+        let is_elsewhere = names_elsewhere(&lower);
+        if is_elsewhere && self.is_of_identity() || names_an_action(pattern.parts()) {
+            return Ok(pattern);
         }
+        self.note_extended(at, format!("the action {text:?}"));
+        if is_elsewhere && lower.starts_with("s3:") || names_an_extended_action(pattern.parts()) {
+            return Ok(pattern);
+        }
+        let advice = permission_for(&lower)
+            .map(|name| format!(": use {name}"))
+            .unwrap_or_default();
+        let message = format!("S3 has no action {text:?} for buckets and objects{advice}");
+        // IAM accepts any name, and published policies rely on that. S3 does not.
+        if !self.is_of_identity() || !is_well_formed(&lower) {
+            return Err(Wrong::new(at, message));
+        }
+        self.warn(at, message);
+        Ok(pattern)
     }
 
     fn resource(&self, at: usize, text: &str) -> Result<Template, Wrong> {
@@ -269,8 +323,11 @@ impl Reader<'_> {
                 let may_be_elsewhere = !matches!(self.holder, Holder::Bucket(_));
                 let is_elsewhere = may_be_elsewhere && is_key_elsewhere(&name);
                 if !is_elsewhere && !is_key(&name) {
-                    let message = format!("S3 has no condition key {:?}", key.name);
-                    return Err(Wrong::new(key.at, message));
+                    if !is_extended_key(&name) {
+                        let message = format!("S3 has no condition key {:?}", key.name);
+                        return Err(Wrong::new(key.at, message));
+                    }
+                    self.note_extended(key.at, format!("the condition key {:?}", key.name));
                 }
                 conditions.push(Condition {
                     operator: found,
@@ -290,6 +347,18 @@ impl Reader<'_> {
             Some(wanted) => Err(Wrong::new(at, format!("{text:?} is not {wanted}"))),
         }
     }
+}
+
+/// Whether no request to Ringfort can need one of these actions.
+fn are_of_other_services(actions: &Patterns) -> bool {
+    let is_other = |action: &Template| {
+        let text: String = action.parts().iter().filter_map(Part::as_char).collect();
+        is_well_formed(&text)
+            && !["s3:", "iam:", "sts:"]
+                .iter()
+                .any(|own| text.starts_with(own))
+    };
+    !actions.is_negated && actions.any_of.iter().all(is_other)
 }
 
 /// Whether a pattern can match the bucket itself or something in it.

@@ -1,6 +1,8 @@
 //! Policies as people write them, and what they say of requests.
 
 mod conditions;
+mod diagnostics;
+mod identities;
 mod refusals;
 mod roles;
 
@@ -8,6 +10,7 @@ use super::*;
 
 const ME: Caller<'_> = Caller {
     account: "alice",
+    id: None,
     who: Who::User("backup"),
 };
 
@@ -110,6 +113,7 @@ fn a_denial_counts_before_everything_and_a_decision_names_its_statement() {
 fn a_principal_is_everyone_an_account_or_a_user() {
     let other = Caller {
         account: "bob",
+        id: None,
         who: Who::User("backup"),
     };
     let may = |principal: &str, caller| {
@@ -153,6 +157,7 @@ fn all_but_some_principals_are_denied() {
     };
     let colleague = Some(Caller {
         account: "alice",
+        id: None,
         who: Who::User("web"),
     });
     assert!(!denies(r#""alice""#, Some(ME)) && !denies(r#""alice""#, colleague));
@@ -274,6 +279,14 @@ fn a_policy_is_public_unless_it_names_somebody() {
     let is_public = |more: &str| policy(&statement("Allow", more)).is_public();
     let with = |condition: &str| is_public(&format!("\"Condition\": {{{condition}}}"));
     assert!(is_public(""));
+    assert!(!with(r#""StringEquals": {"aws:userid": "AIDA1"}"#));
+    for anyone in [
+        r#""StringEquals": {"aws:userid": ["AIDA1", "anonymous"]}"#,
+        r#""StringEqualsIgnoreCase": {"aws:userid": "Anonymous"}"#,
+        r#""StringEquals": {"s3:x-amz-server-side-encryption-aws-kms-key-id": "k"}"#,
+    ] {
+        assert!(with(anyone), "{anyone}");
+    }
     assert!(!is_public(r#""Principal": {"AWS": "alice"}"#));
     assert!(!policy(&statement("Deny", "")).is_public());
     assert!(!with(
@@ -357,7 +370,6 @@ fn a_policy_of_an_identity_is_for_whoever_has_it() {
             r#""Principal": "*", "Action": "s3:*", "Resource": "*""#,
             "principals",
         ),
-        (r#""Action": "s3:GetObjct", "Resource": "*""#, "no action"),
         (r#""Action": "GetObject", "Resource": "*""#, "no action"),
         (r#""Action": "s3:*", "Resource": "photos""#, "ARN"),
         (r#""Action": "s3:*""#, "Resource is missing"),

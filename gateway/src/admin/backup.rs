@@ -193,7 +193,7 @@ async fn restore_bucket(
     let web = web.await;
     let quota = restore_quota(catalog, &bucket, saved.quota).await;
     let limit = restore_rate_limit(catalog, &bucket, saved.rate_limit).await;
-    let policy = saved.policy.as_deref();
+    let policy = saved.policy.as_ref();
     let access = restore_access(catalog, &bucket, policy, saved.access_block).await;
     let limits = quota.or(limit);
     versioning.or(rules).or(web).or(limits).or(access)
@@ -310,7 +310,7 @@ async fn restore_key(
 async fn restore_access(
     catalog: &Catalog,
     bucket: &Bucket,
-    policy: Option<&str>,
+    policy: Option<&crate::catalog::BucketPolicy>,
     block: Option<PublicAccessBlock>,
 ) -> Option<String> {
     if policy.is_none() && block.is_none() {

@@ -130,9 +130,7 @@ async fn make(
             catalog.purge_identity(account, Kind::User, name).await?;
             (
                 "DeleteUser",
-                format!(
-                    "deleted user {name} and its access keys; policies that name it will mean the next user of this name"
-                ),
+                format!("deleted user {name} and its access keys"),
             )
         }
         IdentityChange::CreateGroup { name } => {

@@ -136,8 +136,10 @@ impl Facts<'_> {
         if let Some(session) = &key.session {
             context.add("aws:TokenIssueTime", iso8601(session.issued_ms));
             let role = session.role.as_ref();
-            if let Some(provider) = role.and_then(|role| role.provider.as_deref()) {
-                context.add("aws:FederatedProvider", provider);
+            if let Some(role) = role
+                && let Some(provider) = &role.provider
+            {
+                context.add_claims(provider, &role.claims);
             }
         }
         for (name, value) in principal.map_or(&[][..], |principal| &principal.tags) {

@@ -94,7 +94,7 @@ pub(crate) fn decide(asked: &Asked<'_>) -> Decision {
             Own::Allowed(place) if key.owner == owner => return Decision::AllowedByOwn(place),
             Own::Allowed(_) => Consent::WithOwner,
             Own::Silent => Consent::None,
-            Own::ByRole => identity::consent(key, level, bucket.name.as_str(), owner),
+            Own::ByRole => identity::consent(key, level, bucket, owner),
         };
         match consent {
             Consent::Full => return Decision::AllowedByKey,

@@ -1,8 +1,8 @@
 //! What an access key may do on its own: by its role and the buckets that it is valid for, or by its user's policies.
 //!
 //! A bucket belongs to the account that created it. A key without a list of buckets is valid for all of its account's, and for
-//! whatever other accounts allow it in theirs. A key with a list is valid for exactly those buckets, whoever owns them, because
-//! only an administrator can create such a list.
+//! whatever other accounts allow it in theirs. A key with a list is valid for those buckets only. They can belong to other
+//! accounts, because only an operator can create a list: see [`AccessKey::list_grants`].
 
 use super::permission::Level;
 use crate::catalog::{AccessKey, Bucket, Principal, Role};
@@ -51,16 +51,23 @@ pub(crate) fn principal_of(key: &AccessKey) -> Option<&Principal> {
 /// The key's identity as policies see it.
 pub(crate) fn caller(key: &AccessKey) -> Caller<'_> {
     let session = key.session.as_ref();
-    let who = match session.and_then(|session| session.role.as_ref()) {
-        None => Who::User(key.user_name()),
-        Some(role) => Who::Session {
-            role: &role.name,
-            name: &role.session,
-        },
+    let (who, id) = match session.and_then(|session| session.role.as_ref()) {
+        None => (
+            Who::User(key.user_name()),
+            key.terms.user.as_ref().map(|user| user.id.as_str()),
+        ),
+        Some(role) => (
+            Who::Session {
+                role: &role.name,
+                name: &role.session,
+            },
+            Some(role.id.as_str()),
+        ),
     };
     Caller {
         account: &key.owner,
         who,
+        id,
     }
 }
 
@@ -102,19 +109,19 @@ pub(crate) fn ask(key: &AccessKey, request: &Request<'_>) -> Own {
 }
 
 /// What a key's own rights say about something in this bucket that `owner` owns.
-pub(crate) fn consent(key: &AccessKey, level: Level, bucket: &str, owner: &str) -> Consent {
-    match &key.buckets {
-        _ if !allows_level(key.role, level) => Consent::None,
-        Some(named) if !named.iter().any(|name| name == bucket) => Consent::None,
-        Some(_) => Consent::Full,
-        None if key.owner == owner => Consent::Full,
-        None => Consent::WithOwner,
+pub(crate) fn consent(key: &AccessKey, level: Level, bucket: &Bucket, owner: &str) -> Consent {
+    if !allows_level(key.role, level) || key.list_excludes(bucket.name.as_str()) {
+        Consent::None
+    } else if key.owner == owner || key.list_grants(bucket) {
+        Consent::Full
+    } else {
+        Consent::WithOwner
     }
 }
 
 /// Whether the key's role lets it create a bucket with this name. The bucket will belong to the key's account.
 pub(crate) fn may_create(key: &AccessKey, name: &str) -> bool {
-    consent(key, Level::ManageBucket, name, &key.owner) == Consent::Full
+    allows_level(key.role, Level::ManageBucket) && !key.list_excludes(name)
 }
 
 /// Whether ListBuckets shows the bucket to the key, if it may list buckets.
@@ -122,7 +129,7 @@ pub(crate) fn shows(key: &AccessKey, bucket: &Bucket) -> bool {
     if key.role == Role::ByPolicy {
         return key.owner == bucket.owner;
     }
-    consent(key, Level::Read, bucket.name.as_str(), &bucket.owner) == Consent::Full
+    consent(key, Level::Read, bucket, &bucket.owner) == Consent::Full
 }
 
 const fn allows_level(role: Role, level: Level) -> bool {
@@ -275,8 +282,14 @@ pub(crate) mod tests {
         for role in [Role::Admin, Role::ReadWrite] {
             let key = key("a", role, None);
             for level in [Level::Read, Level::Write, Level::ManageBucket] {
-                assert_eq!(consent(&key, level, "mine", "a"), Consent::Full);
-                assert_eq!(consent(&key, level, "theirs", "b"), Consent::WithOwner);
+                assert_eq!(
+                    consent(&key, level, &bucket("mine", "a"), "a"),
+                    Consent::Full
+                );
+                assert_eq!(
+                    consent(&key, level, &bucket("theirs", "b"), "b"),
+                    Consent::WithOwner
+                );
             }
             assert!(shows(&key, &bucket("mine", "a")) && !shows(&key, &bucket("theirs", "b")));
         }
@@ -285,8 +298,14 @@ pub(crate) mod tests {
     #[test]
     fn a_list_names_exactly_the_buckets_a_key_is_good_for() {
         let key = key("a", Role::ReadWrite, Some(&["theirs"]));
-        assert_eq!(consent(&key, Level::Write, "theirs", "b"), Consent::Full);
-        assert_eq!(consent(&key, Level::Read, "mine", "a"), Consent::None);
+        assert_eq!(
+            consent(&key, Level::Write, &bucket("theirs", "b"), "b"),
+            Consent::Full
+        );
+        assert_eq!(
+            consent(&key, Level::Read, &bucket("mine", "a"), "a"),
+            Consent::None
+        );
         assert!(may_create(&key, "theirs") && !may_create(&key, "other"));
         assert!(shows(&key, &bucket("theirs", "b")) && !shows(&key, &bucket("mine", "a")));
     }
@@ -306,7 +325,8 @@ pub(crate) mod tests {
             (Role::Admin, 4),
         ] {
             let key = key("a", role, None);
-            let may = all.map(|level| consent(&key, level, "mine", "a") == Consent::Full);
+            let may =
+                all.map(|level| consent(&key, level, &bucket("mine", "a"), "a") == Consent::Full);
             assert_eq!(may.iter().filter(|may| **may).count(), allowed, "{role:?}");
             assert!(may[..allowed].iter().all(|may| *may), "{role:?}");
             assert_eq!(may_create(&key, "new"), allowed > 1);

@@ -2,10 +2,11 @@
 //! settings admit nobody.
 
 use super::Catalog;
-use super::bucket_register::raising;
+use super::bucket_register::{raising, register_name};
 use super::buckets::Bucket;
 use super::error::CatalogError;
-use super::record::{BucketRecord, RecordError};
+use super::identities::{Identity, bindings};
+use super::record::{BINDINGS_TAG, BucketRecord, RecordError};
 use crate::s3::public_access_block::PublicAccessBlock;
 use ringfort_policy::Policy;
 use ringfort_wire::form::Form;
@@ -30,8 +31,24 @@ impl BucketRecord {
             return Ok(None);
         };
         let text = String::from_utf8(bytes.to_vec()).map_err(|why| malformed(why.to_string()))?;
-        let rules = Policy::parse(&text, &self.name).map_err(|why| malformed(why.to_string()))?;
+        let mut rules =
+            Policy::parse(&text, &self.name).map_err(|why| malformed(why.to_string()))?;
+        rules.bind(bindings::read(&self.extensions, &text)?);
         Ok(Some(BucketPolicy { text, rules }))
+    }
+
+    /// The record with this policy and its bindings; `None`: without one.
+    pub(super) fn with_policy(mut self, policy: Option<&BucketPolicy>) -> Self {
+        match policy {
+            Some(policy) => {
+                bindings::write(&mut self.extensions, &policy.text, policy.rules.bindings())
+            }
+            None => self.extensions.retain(|(tag, _)| *tag != BINDINGS_TAG),
+        }
+        self.with_extension(
+            Form::BUCKET_POLICY,
+            policy.map(|policy| policy.text.as_bytes().to_vec()),
+        )
     }
 
     /// The public access block; `None`: there is none.
@@ -77,10 +94,37 @@ impl Catalog {
     pub async fn set_policy(
         &self,
         bucket: &Bucket,
-        policy: Option<&str>,
+        policy: Option<&BucketPolicy>,
     ) -> Result<(), CatalogError> {
-        let bytes = policy.map(|text| text.as_bytes().to_vec());
-        self.set_access(bucket, Form::BUCKET_POLICY, bytes).await
+        if let Some(policy) = policy {
+            self.check_policy_level(&policy.rules)?;
+        }
+        self.change_rules(bucket, |record| {
+            let is_same = record
+                .policy()
+                .is_ok_and(|stored| stored.as_ref() == policy);
+            Ok((!is_same).then(|| raising(record).with_policy(policy)))
+        })
+        .await
+    }
+
+    /// Binds a user in the bucket's policy, if that names the user without its id.
+    pub(super) async fn bind_in_bucket(
+        &self,
+        bucket: &Bucket,
+        user: &Identity,
+    ) -> Result<(), CatalogError> {
+        self.change_rules(bucket, |record| {
+            let policy = record.policy().map_err(|source| CatalogError::Record {
+                register: register_name(&bucket.name),
+                source,
+            })?;
+            Ok(policy.and_then(|mut policy| {
+                policy.rules.bind(bindings::with_user(&policy.rules, user)?);
+                Some(raising(record).with_policy(Some(&policy)))
+            }))
+        })
+        .await
     }
 
     /// Replaces the public access block of a bucket; `None`: removes it.
@@ -93,16 +137,7 @@ impl Catalog {
         block: Option<PublicAccessBlock>,
     ) -> Result<(), CatalogError> {
         let bytes = block.map(|block| vec![block.bits()]);
-        self.set_access(bucket, Form::PUBLIC_ACCESS_BLOCK, bytes)
-            .await
-    }
-
-    async fn set_access(
-        &self,
-        bucket: &Bucket,
-        form: Form,
-        bytes: Option<Vec<u8>>,
-    ) -> Result<(), CatalogError> {
+        let form = Form::PUBLIC_ACCESS_BLOCK;
         self.change_rules(bucket, |record| {
             let is_same = record.extension(form) == bytes.as_deref();
             Ok((!is_same).then(|| raising(record).with_extension(form, bytes.clone())))

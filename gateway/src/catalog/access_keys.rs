@@ -2,7 +2,7 @@
 
 use super::Catalog;
 use super::error::CatalogError;
-use super::identities::{KeyTerms, Principal};
+use super::identities::{KeyTerms, Principal, iam_arn};
 use super::key_rules::check_id;
 use super::rate_limit::RateLimit;
 use super::record::KeyRecord;
@@ -76,7 +76,7 @@ impl AccessKey {
     pub fn arn(&self) -> String {
         match &self.principal {
             Some(principal) => principal.arn.clone(),
-            None => format!("arn:aws:iam::{}:user/{}", self.owner, self.user_name()),
+            None => iam_arn(&self.owner, &format!("user/{}", self.user_name())),
         }
     }
 }
@@ -143,11 +143,16 @@ impl Catalog {
     pub async fn create_key_with(
         &self,
         spec: NewKey,
-        terms: KeyTerms,
+        mut terms: KeyTerms,
     ) -> Result<AccessKey, CatalogError> {
         if !terms.are_plain() && !self.may_have_identities() {
             let why = "a key of a user, and one that expires or has a policy, need feature level 1: ringfort layout apply --level 1";
             return Err(CatalogError::Invalid(why.to_owned()));
+        }
+        self.check_document_levels(terms.policy.as_deref())?;
+        // A key from a backup brings its own record of the owners.
+        if let (Some(names), None) = (&spec.buckets, &terms.bucket_owners) {
+            terms.bucket_owners = Some(self.bucket_owners(names).await?);
         }
         let record = self.new_key(spec, &terms)?;
         self.check_account_id(&record.owner).await?;

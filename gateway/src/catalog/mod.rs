@@ -7,6 +7,7 @@
 mod access;
 mod access_keys;
 mod accounts;
+mod bucket_grants;
 mod bucket_register;
 mod bucket_tags;
 mod buckets;
@@ -43,7 +44,7 @@ pub use identities::{
     Identity, IdentityError, KeyTerms, Kind, KnownIds, Link, ManagedPolicy, NamedPolicy,
     NewIdentity, PolicyVersion, Principal, RoleTerms, aws_policies,
 };
-pub(crate) use identities::{SessionSeed, read_role_arn};
+pub(crate) use identities::{KEYS_MAX, QUOTAS, SessionSeed, iam_arn, read_role_arn};
 pub use lifecycle_jobs::{Claimant, Job, Removed};
 pub use quota::Quota;
 pub use rate_limit::RateLimit;

@@ -10,6 +10,11 @@ use ringfort_wire::id::BucketId;
 use ringfort_wire::manifest::{DecodeError, Extensions};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
+/// The extension with the ids of a policy's principals. A release that skips it matches them by name.
+pub(super) const BINDINGS_TAG: u16 = 50;
+/// The extension with the owners of an access key's buckets. A release that skips it matches them by name.
+pub(super) const BUCKET_OWNERS_TAG: u16 = 51;
+
 /// Why bytes cannot be decoded as a record.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
@@ -120,6 +125,33 @@ records!(
     SecretRecord,
     JoinRecord
 );
+
+/// Decodes the extension with this tag, if there is one. `what` names it in the error.
+pub(super) fn read_extension<T: DeserializeOwned>(
+    extensions: &Extensions,
+    tag: u16,
+    what: &str,
+) -> Result<Option<T>, RecordError> {
+    let found = extensions.iter().find(|(known, _)| *known == tag);
+    let read = found
+        .map(|(_, bytes)| postcard::from_bytes(bytes))
+        .transpose();
+    read.map_err(|error| RecordError::Malformed(format!("{what}: {error}")))
+}
+
+/// Replaces the extension with this tag; `None` removes it.
+pub(super) fn write_extension(
+    extensions: &mut Extensions,
+    tag: u16,
+    value: Option<impl Serialize>,
+) {
+    extensions.retain(|(known, _)| *known != tag);
+    if let Some(value) = value {
+        let bytes = postcard::to_allocvec(&value)
+            .expect("serialising plain data to a vector does not fail");
+        extensions.push((tag, bytes));
+    }
+}
 
 pub(super) fn encode<T: Record>(record: &T) -> Vec<u8> {
     postcard::to_extend(record, vec![version_of([record.extensions()])])

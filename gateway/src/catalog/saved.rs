@@ -55,7 +55,7 @@ pub struct SavedBucket {
     /// Its rate limit.
     pub rate_limit: RateLimit,
     /// Its policy, as it was set.
-    pub policy: Option<String>,
+    pub policy: Option<super::BucketPolicy>,
     /// Its public access block.
     pub access_block: Option<PublicAccessBlock>,
     /// Who else may use it.
@@ -91,7 +91,7 @@ impl Saved {
                 lock,
                 quota,
                 rate_limit,
-                policy: policy.map(|policy| policy.text),
+                policy,
                 access_block,
                 sharing,
             })));

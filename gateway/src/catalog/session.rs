@@ -11,6 +11,8 @@ pub struct Session {
     pub expires_ms: u64,
     /// The access key that obtained them, directly or through other sessions; `None`: an identity provider vouched for the user.
     pub key: Option<String>,
+    /// Tells that access key from any other that has had its id.
+    pub key_fingerprint: Option<[u8; 32]>,
     /// The role that was assumed; `None`: it has the rights of the access key that asked for it.
     pub role: Option<SessionRole>,
 }
@@ -20,10 +22,14 @@ pub struct Session {
 pub struct SessionRole {
     /// The role's name.
     pub name: String,
+    /// The role's id.
+    pub id: String,
     /// The session's name.
     pub session: String,
     /// The identity provider that vouched for it, as its URL without the scheme.
     pub provider: Option<String>,
+    /// The claims that the session keeps from that provider's token.
+    pub claims: Vec<(String, String)>,
     /// Whether the credentials that assumed it were limited: [`AccessKey::is_limited`].
     pub is_limited: bool,
 }

@@ -37,6 +37,7 @@ fn evaluate(policy: &Policy, values: &[&str]) {
     let _ = policy.judge(&Request {
         caller: Some(Caller {
             account: "root",
+            id: None,
             who: Who::User("a"),
         }),
         action: "s3:GetObject",

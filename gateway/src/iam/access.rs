@@ -1,12 +1,10 @@
 //! Who may do what with users, groups and policies.
 
 use super::tags;
-use crate::authorization::Facts;
 use crate::authorization::identity::{Own, ask};
-use crate::catalog::{AccessKey, Identity, Kind, NewIdentity, Role};
+use crate::catalog::{AccessKey, Identity, Kind, NewIdentity, Role, iam_arn};
 use crate::query_api::{Form, QueryCall, QueryError};
-use crate::s3::query::Query;
-use ringfort_policy::{Context, Request, account_id};
+use ringfort_policy::{Context, Request};
 
 /// The access key that signed the request.
 ///
@@ -25,7 +23,7 @@ pub(super) fn signer(call: &QueryCall) -> Result<&AccessKey, QueryError> {
 
 /// The ARN of something in the requester's account, such as `user/alice`.
 pub(super) fn arn(key: &AccessKey, resource: &str) -> String {
-    format!("arn:aws:iam::{}:{resource}", account_id(&key.owner))
+    iam_arn(&key.owner, resource)
 }
 
 /// Refuses the form's action unless the requester is allowed to perform it.
@@ -65,18 +63,11 @@ fn require_action(
     tags: &[(String, String)],
 ) -> Result<(), QueryError> {
     let key = signer(call)?;
-    let none = Query::default();
-    let facts = Facts {
-        keeps_tags: true,
-        ..call.facts(Some(key), &none)
-    };
-    let mut context = facts.context_in(&key.owner);
-    for (name, value) in tags {
-        context.add(&format!("aws:ResourceTag/{name}"), value.as_str());
-        context.add(&format!("iam:ResourceTag/{name}"), value.as_str());
-    }
+    let mut context = call.context(Some(key), &key.owner, tags);
     add_tags_of(&call.form, tags, &mut context);
-    if let Some(policy) = call.form.get("PolicyArn") {
+    // Elsewhere the policy is the resource. Who may attach a policy must not be able to rewrite it.
+    let is_attachment = action.starts_with("iam:Attach") || action.starts_with("iam:Detach");
+    if is_attachment && let Some(policy) = call.form.get("PolicyArn") {
         context.add("iam:PolicyARN", policy);
     }
     let own = ask(
@@ -130,7 +121,7 @@ fn add_tags_of(form: &Form, there: &[(String, String)], context: &mut Context) {
 }
 
 /// The parameter that names an identity of this kind.
-const fn name_of(kind: Kind) -> &'static str {
+pub(super) const fn name_of(kind: Kind) -> &'static str {
     match kind {
         Kind::User => "UserName",
         Kind::Group => "GroupName",

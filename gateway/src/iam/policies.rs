@@ -14,19 +14,12 @@ async fn named(call: &QueryCall) -> Result<ManagedPolicy, QueryError> {
         let message = format!("Policy {arn} does not exist or is not attachable.");
         QueryError::new(404, "NoSuchEntity", message)
     };
-    let resource = arn
-        .strip_prefix("arn:")
-        .and_then(|rest| rest.split_once(":policy/"));
-    let Some((_, path)) = resource else {
-        return Err(QueryError::invalid(format!("ARN {arn} is not valid.")));
-    };
-    let name = path.rsplit('/').next().unwrap_or(path);
-    let mut of_aws = aws_policies().into_iter();
-    if let Some(policy) = of_aws.find(|policy| policy.arn() == arn) {
-        return Ok(policy);
-    }
-    let found = call.gateway.catalog().managed_policy(&key.owner, name);
-    let found = found.await?;
+    let found = call
+        .gateway
+        .catalog()
+        .policy_by_arn(&key.owner, arn)
+        .await?;
+    // Policies see the ARN in the form, so it must still be the stored one.
     Some(found).filter(|it| it.arn() == arn).ok_or_else(missing)
 }
 

@@ -14,7 +14,7 @@ fn document(statement: &str) -> String {
     format!(r#"{{"Version": "2012-10-17", "Statement": [{statement}]}}"#)
 }
 
-fn gateway() -> Arc<Gateway> {
+pub(super) fn gateway() -> Arc<Gateway> {
     Gateway::new(OneNode::default().coordinator(), GatewayConfig::default())
 }
 
@@ -33,7 +33,7 @@ async fn key_of(gateway: &Gateway, name: &str, statement: &str, terms: KeyTerms)
     made.await.unwrap()
 }
 
-fn call(gateway: &Arc<Gateway>, key: Arc<AccessKey>, form: &str) -> QueryCall {
+pub(super) fn call(gateway: &Arc<Gateway>, key: Arc<AccessKey>, form: &str) -> QueryCall {
     QueryCall {
         gateway: Arc::clone(gateway),
         form: Form::parse(form.as_bytes()).unwrap(),

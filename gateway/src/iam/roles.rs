@@ -68,27 +68,32 @@ pub(super) async fn list(call: &QueryCall) -> Answered {
 pub(super) async fn update(call: &QueryCall) -> Answered {
     let role = subject(call, KIND).await?;
     let (session_max_s, description) = (session_max(&call.form)?, call.form.get("Description"));
-    let change = |terms: &mut RoleTerms| {
-        terms.session_max_s = session_max_s.unwrap_or(terms.session_max_s);
-        if let Some(description) = description {
-            description.clone_into(&mut terms.description);
-        }
-    };
-    let catalog = call.gateway.catalog();
-    catalog
-        .change_role(&role.account, &role.name, change)
+    call.gateway
+        .catalog()
+        .change_role(&role, session_max_s, description)
         .await?;
     Ok(Reply::default())
+}
+
+pub(super) async fn update_description(call: &QueryCall) -> Answered {
+    let role = subject(call, KIND).await?;
+    // An empty description removes the old one.
+    let Some(description) = call.form.get("Description") else {
+        return Err(QueryError::invalid("The parameter Description is missing"));
+    };
+    shown(
+        &call
+            .gateway
+            .catalog()
+            .change_role(&role, None, Some(description))
+            .await?,
+    )
 }
 
 pub(super) async fn update_trust(call: &QueryCall) -> Answered {
     let role = subject(call, KIND).await?;
     let trust = call.form.require("PolicyDocument")?;
-    let change = |terms: &mut RoleTerms| trust.clone_into(&mut terms.trust);
-    let catalog = call.gateway.catalog();
-    catalog
-        .change_role(&role.account, &role.name, change)
-        .await?;
+    call.gateway.catalog().set_trust(&role, trust).await?;
     Ok(Reply::default())
 }
 

@@ -1,10 +1,10 @@
 //! Users.
 
 use super::Answered;
-use super::access::{arn, named, new_principal, require, signer, subject, user_or_self};
+use super::access::{arn, new_principal, require, signer, subject, user_or_self};
 use super::paging::page;
-use super::{rename, write};
-use crate::catalog::Kind;
+use super::{own_keys, rename, write};
+use crate::catalog::{Kind, QUOTAS};
 use crate::query_api::{QueryCall, QueryError, Reply};
 
 const KIND: Kind = Kind::User;
@@ -25,22 +25,18 @@ pub(super) async fn create(call: &QueryCall) -> Answered {
 pub(super) async fn get(call: &QueryCall) -> Answered {
     let key = signer(call)?;
     let mut reply = Reply::default();
-    let user = match call.form.get("UserName") {
-        Some(name) => named(call, KIND, name).await?,
-        None if key.terms.user.is_some() => named(call, KIND, key.user_name()).await?,
-        None if key.session.is_some() => user_or_self(call).await?,
-        // A key without a user is described as a user itself.
-        None => {
-            require(call, &arn(key, &format!("user/{}", key.user_name())), &[])?;
-            reply.within("User", |reply| {
-                reply.text("Path", "/");
-                reply.text("UserName", key.user_name());
-                reply.text("UserId", &key.id).text("Arn", &key.arn());
-                reply.time("CreateDate", key.created_ms);
-            });
-            return Ok(reply);
-        }
-    };
+    // A key without a user is described as a user itself.
+    if own_keys::are_meant(call) {
+        require(call, &key.arn(), &[])?;
+        reply.within("User", |reply| {
+            reply.text("Path", "/");
+            reply.text("UserName", key.user_name());
+            reply.text("UserId", &key.id).text("Arn", &key.arn());
+            reply.time("CreateDate", key.created_ms);
+        });
+        return Ok(reply);
+    }
+    let user = user_or_self(call).await?;
     reply.within("User", |reply| {
         write::identity(reply, KIND, &user);
         write::tags(reply, &user.tags);
@@ -111,11 +107,18 @@ pub(super) async fn account_summary(call: &QueryCall) -> Answered {
             "Groups",
             catalog.identities(account, Kind::Group).await?.len(),
         ),
+        (
+            "Roles",
+            catalog.identities(account, Kind::Role).await?.len(),
+        ),
+        ("Providers", call.gateway.config().oidc_issuers.len()),
+        ("MFADevices", 0),
+        ("AccountMFAEnabled", 0),
         ("Policies", catalog.managed_policies(account).await?.len()),
     ];
     let mut reply = Reply::default();
     reply.within("SummaryMap", |reply| {
-        for (name, count) in counts {
+        for (name, count) in counts.iter().chain(QUOTAS) {
             reply.within("entry", |reply| {
                 reply.text("key", name).text("value", &count.to_string());
             });

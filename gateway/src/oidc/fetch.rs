@@ -38,10 +38,11 @@ pub(super) async fn keys(issuer: &Issuer) -> Result<Vec<ProviderKey>, Failed> {
         .into());
     }
     let keys = read_keys(&document(issuer, &about.jwks_uri).await?)?;
-    match keys.is_empty() {
-        true => Err("it has no key for RS256 or ES256".into()),
-        false => Ok(keys),
+    // An empty list is an answer, not an outage: the provider has withdrawn its keys.
+    if keys.is_empty() {
+        tracing::warn!(%issuer, "an identity provider has no key for RS256 or ES256");
     }
+    Ok(keys)
 }
 
 async fn document(issuer: &Issuer, url: &str) -> Result<Bytes, Failed> {
@@ -77,7 +78,7 @@ where
     let authority = uri.authority().map_or("", |authority| authority.as_str());
     let request = Request::get(target)
         .header(HOST, authority)
-        .header(ACCEPT, "application/json")
+        .header(ACCEPT, "application/json, application/jwk-set+json")
         .body(Empty::<Bytes>::new())?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     let exchange = async move {

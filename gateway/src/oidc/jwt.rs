@@ -4,9 +4,13 @@
 
 use super::Refusal;
 use crate::config::Issuer;
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, PublicKeyUse};
-use jsonwebtoken::{Algorithm, DecodingKey, Validation, dangerous, decode};
+use jsonwebtoken::{Algorithm, DecodingKey, crypto};
+use ringfort_policy::SESSION_CLAIMS;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 /// As AWS has it.
@@ -33,20 +37,61 @@ pub(super) struct Hint {
 const MALFORMED: Refusal =
     Refusal::Invalid("The ID Token provided is not a valid JWT signed with RS256 or ES256");
 
-impl Hint {
-    pub(super) fn read(token: &str) -> Result<Self, Refusal> {
+/// A token whose signature has not been checked (RFC 7515).
+struct Unverified<'a> {
+    algorithm: Algorithm,
+    key_id: Option<String>,
+    claims: Map<String, Value>,
+    signed: &'a str,
+    signature: &'a str,
+}
+
+impl<'a> Unverified<'a> {
+    fn read(token: &'a str) -> Result<Self, Refusal> {
+        /// Other fields are ignored, unless `crit` lists them.
         #[derive(Deserialize)]
-        struct Unproven {
-            iss: String,
+        struct Header {
+            alg: Algorithm,
+            kid: Option<String>,
+            crit: Option<Value>,
         }
         if token.len() > TOKEN_BYTES_MAX {
             return Err(Refusal::Invalid("The ID Token provided is too long"));
         }
-        let unproven = dangerous::insecure_decode::<Unproven>(token);
-        let unproven = unproven.map_err(|_| MALFORMED)?;
+        let (signed, signature) = token.rsplit_once('.').ok_or(MALFORMED)?;
+        let (header, claims) = signed.split_once('.').ok_or(MALFORMED)?;
+        let header: Header = decode_part(header)?;
+        if header.crit.is_some() {
+            return Err(Refusal::Invalid(
+                "The token's header requires an unsupported extension (crit)",
+            ));
+        }
         Ok(Self {
-            key_id: unproven.header.kid,
-            issuer: unproven.claims.iss,
+            algorithm: header.alg,
+            key_id: header.kid,
+            claims: decode_part(claims)?,
+            signed,
+            signature,
+        })
+    }
+}
+
+fn decode_part<T: DeserializeOwned>(part: &str) -> Result<T, Refusal> {
+    let json = URL_SAFE_NO_PAD.decode(part).map_err(|_| MALFORMED)?;
+    serde_json::from_slice(&json).map_err(|_| MALFORMED)
+}
+
+impl Hint {
+    pub(super) fn read(token: &str) -> Result<Self, Refusal> {
+        let token = Unverified::read(token)?;
+        let issuer = token
+            .claims
+            .get("iss")
+            .and_then(Value::as_str)
+            .ok_or(MALFORMED)?;
+        Ok(Self {
+            key_id: token.key_id,
+            issuer: issuer.to_owned(),
         })
     }
 }
@@ -82,13 +127,16 @@ fn read_key(value: Value) -> Option<ProviderKey> {
 
 /// What a token says, if this key has signed it.
 pub(super) fn verify(token: &str, key: &ProviderKey) -> Result<Map<String, Value>, Refusal> {
-    let mut validation = Validation::new(key.algorithm);
-    // These are for `judge`, by the gateway's clock.
-    validation.required_spec_claims.clear();
-    validation.validate_exp = false;
-    validation.validate_aud = false;
-    let read = decode(token, &key.key, &validation);
-    read.map(|read| read.claims).map_err(|_| MALFORMED)
+    let token = Unverified::read(token)?;
+    match crypto::verify(
+        token.signature,
+        token.signed.as_bytes(),
+        &key.key,
+        key.algorithm,
+    ) {
+        Ok(true) if token.algorithm == key.algorithm => Ok(token.claims),
+        Ok(_) | Err(_) => Err(MALFORMED),
+    }
 }
 
 /// Whether a proven token is for this cluster, and for now.
@@ -151,6 +199,13 @@ pub(super) fn texts(claims: &Map<String, Value>) -> Vec<(String, String)> {
     };
     let mut found = Vec::new();
     for (name, value) in claims {
+        // Condition keys ignore case, so a custom claim `SUB` would pass for the subject.
+        if SESSION_CLAIMS
+            .iter()
+            .any(|known| name != known && name.eq_ignore_ascii_case(known))
+        {
+            continue;
+        }
         let values = match value {
             Value::Array(values) => values.iter().filter_map(text).collect(),
             other => Vec::from_iter(text(other)),

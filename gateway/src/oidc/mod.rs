@@ -7,6 +7,9 @@
 mod fetch;
 mod jwt;
 mod keys;
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+pub(crate) mod testing;
 
 use crate::config::Issuer;
 use jwt::{Hint, ProviderKey};
@@ -23,7 +26,9 @@ const WAITING_MAX: usize = 64;
 pub(crate) struct Identity {
     /// The provider's URL without the scheme.
     pub(crate) provider: String,
-    /// The claims by name; a list has an entry for each value.
+    /// Those of the token's audiences that the gateway accepts; at least one.
+    pub(crate) audiences: Vec<String>,
+    /// The other claims by name; a list has an entry for each value.
     pub(crate) claims: Vec<(String, String)>,
 }
 
@@ -67,6 +72,8 @@ impl Providers {
     /// # Errors
     /// See [`Refusal`].
     pub(crate) async fn identify(&self, token: &str, now_ms: u64) -> Result<Identity, Refusal> {
+        // Clients send a token file as it is.
+        let token = token.trim_start_matches('\u{feff}').trim();
         let hint = Hint::read(token)?;
         let mut providers = self.providers.iter();
         let provider = providers.find(|provider| provider.issuer.is(&hint.issuer));
@@ -79,9 +86,15 @@ impl Providers {
         ))?;
         let claims = jwt::verify(token, &key)?;
         jwt::judge(&claims, &provider.issuer, &self.audiences, now_ms / 1_000)?;
+        let (named, claims): (Vec<_>, Vec<_>) = jwt::texts(&claims)
+            .into_iter()
+            .partition(|(name, _)| name == "aud");
+        let mut audiences = self.audiences.clone();
+        audiences.retain(|audience| named.iter().any(|(_, value)| value == audience));
         Ok(Identity {
             provider: provider.issuer.name().to_owned(),
-            claims: jwt::texts(&claims),
+            audiences,
+            claims,
         })
     }
 }
@@ -176,6 +189,36 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[tokio::test]
+    async fn keys_that_the_provider_withdraws_stop_working() {
+        use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+        let (listener, provider) = provider().await;
+        provider
+            .keys
+            .lock()
+            .learn(vec![ProviderKey::for_test("a")], Instant::now());
+        let url = provider.issuer.to_string();
+        let document = serde_json::json!({"issuer": url, "jwks_uri": url, "keys": []});
+        let serve = async {
+            for _ in 0..2 {
+                let mut lines = BufReader::new(listener.accept().await.unwrap().0).lines();
+                while !lines.next_line().await.unwrap().unwrap().is_empty() {}
+                let answer = format!("HTTP/1.0 200 OK\r\n\r\n{document}");
+                lines.get_mut().write_all(answer.as_bytes()).await.unwrap();
+            }
+        };
+        let (unknown, ()) = tokio::join!(provider.key(Some("b")), serve);
+        assert!(matches!(unknown, Ok(None)));
+        assert!(
+            provider
+                .keys
+                .lock()
+                .find(Some("a"), Instant::now())
+                .key()
+                .is_none()
+        );
     }
 
     #[tokio::test]

@@ -174,7 +174,7 @@ impl Call {
         if !takes_list(self.routed.operation) {
             return Ok(());
         }
-        let is_guest = |key: &AccessKey| key.owner != bucket.owner && key.buckets.is_none();
+        let is_guest = |key: &AccessKey| key.owner != bucket.owner && !key.list_grants(bucket);
         match Asked::from_headers(self.headers())? {
             Some(asked) if bucket.sharing.has_lists() => {
                 Box::pin(self.check_asked(bucket, &asked)).await

@@ -4,7 +4,7 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutPublicAccessBlock.html>).
 
 use super::Call;
-use crate::catalog::Bucket;
+use crate::catalog::{Bucket, BucketPolicy, IdentityError};
 use crate::exchange::{Answer, AnswerBody, Failure, empty, xml};
 use crate::s3::error::{ErrorCode, S3Error};
 use crate::s3::xml::public_access_block::{
@@ -51,10 +51,18 @@ pub(super) async fn put_bucket_policy(
         .into());
     }
     call.require_form(Form::BUCKET_POLICY, "policy")?;
-    call.gateway
-        .catalog()
-        .set_policy(bucket, Some(text))
-        .await?;
+    let catalog = call.gateway.catalog();
+    let previous = bucket.policy.as_ref().map(|policy| &policy.rules);
+    let rules = match Box::pin(catalog.admit_policy(policy, previous)).await {
+        Ok(rules) => rules,
+        Err(IdentityError::Catalog(error)) => return Err(error.into()),
+        Err(error) => return Err(malformed(format!("The policy is not valid. {error}")).into()),
+    };
+    let policy = BucketPolicy {
+        text: text.to_owned(),
+        rules,
+    };
+    catalog.set_policy(bucket, Some(&policy)).await?;
     call.note_change(bucket, text);
     Ok(empty(StatusCode::NO_CONTENT))
 }

@@ -52,7 +52,7 @@ pub(super) async fn list_buckets(call: &Call) -> Result<Answer, Failure> {
     while shown.len() <= page_max
         && let Some(bucket) = buckets.try_next().await?
     {
-        let is_visible = signer.buckets.is_some() || identity::shows(signer, &bucket);
+        let is_visible = identity::shows(signer, &bucket);
         if is_visible && region.is_none_or(|region| bucket.region == region) {
             shown.push(bucket);
         }

@@ -39,6 +39,50 @@ impl Form {
         Ok(Self(parameters))
     }
 
+    /// The form with only `Action` and these parameters. A list is named without its `.member.N`.
+    ///
+    /// # Errors
+    /// `ValidationError` for an entry that [`Form::list`] would miss.
+    pub(super) fn only(&self, names: &[&str]) -> Result<Self, QueryError> {
+        let mut kept = self.clone();
+        kept.0
+            .retain(|(name, _)| name == "Action" || names.contains(&base_name(name)));
+        for (name, _) in &kept.0 {
+            let Some((list, entry)) = name.split_once(".member.") else {
+                continue;
+            };
+            let (number, field) = entry.split_at(entry.find('.').unwrap_or(entry.len()));
+            let follows = |index: usize| {
+                index > 1
+                    && index.to_string() == number
+                    && self
+                        .get(&format!("{list}.member.{}{field}", index - 1))
+                        .is_some()
+            };
+            if number != "1" && !number.parse().is_ok_and(follows) {
+                return Err(QueryError::invalid(format!(
+                    "The entries of {list} must be numbered 1, 2, 3 and so on"
+                )));
+            }
+        }
+        Ok(kept)
+    }
+
+    /// Replaces the value of a parameter that the form has.
+    pub(crate) fn replace(&mut self, name: &str, value: String) {
+        if let Some(parameter) = self.0.iter_mut().find(|(known, _)| known == name) {
+            parameter.1 = value;
+        }
+    }
+
+    /// How many parameters belong to the entries of a list.
+    pub(crate) fn count_in(&self, list: &str) -> usize {
+        self.0
+            .iter()
+            .filter(|(name, _)| name != list && base_name(name) == list)
+            .count()
+    }
+
     /// A parameter.
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
         let mut parameters = self.0.iter();
@@ -74,6 +118,10 @@ impl Form {
     }
 }
 
+fn base_name(name: &str) -> &str {
+    name.split_once('.').map_or(name, |(list, _)| list)
+}
+
 fn decode(raw: &str) -> Option<String> {
     let bytes = percent_decode(&raw.replace('+', "%20")).ok()?;
     String::from_utf8(bytes).ok()
@@ -95,6 +143,24 @@ mod tests {
         assert_eq!(form.number("Marker").unwrap(), None);
         assert!(form.number("UserName").is_err());
         assert!(form.require("Path").is_err());
+    }
+
+    #[test]
+    fn no_entry_of_a_list_is_dropped_silently() {
+        let only = |raw: &str| Form::parse(raw.as_bytes()).unwrap().only(&["L"]);
+        let form = only("L.member.2=b&L.member.1=a&M.member.7=c").unwrap();
+        assert_eq!(
+            (form.list("L", None), form.count_in("M")),
+            (vec!["a", "b"], 0)
+        );
+        for wrong in [
+            "L.member.0=a",
+            "L.member.2=a",
+            "L.member.01=a",
+            "L.member.1.K=a&L.member.2.V=b",
+        ] {
+            assert!(only(wrong).is_err(), "{wrong}");
+        }
     }
 
     #[test]

@@ -6,7 +6,7 @@ use crate::s3::sigv4::Service;
 use crate::s3::time::iso8601;
 use crate::s3::xml::escape::push_text;
 use http::StatusCode;
-use http::header::{CONTENT_TYPE, HeaderValue};
+use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 
 /// What an action answers: the inside of its result. Most that change something answer nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -111,6 +111,10 @@ fn written(service: Service, root: &str, inside: &Reply, status: StatusCode) -> 
     *answer.status_mut() = status;
     let xml = HeaderValue::from_static("text/xml");
     answer.headers_mut().insert(CONTENT_TYPE, xml);
+    // The answer to a GET can hold credentials.
+    answer
+        .headers_mut()
+        .insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     answer
 }
 

@@ -19,20 +19,26 @@ use std::sync::Arc;
 /// The version that every IAM form names.
 const IAM_VERSION: &str = "2010-05-08";
 
-/// The service that a non-S3 request is for: `POST /`, signed for that service. An unsigned form goes to STS, the only service
-/// that accepts one.
+/// The service that a non-S3 request is for: `POST /` or `GET /`, signed for that service. An unsigned form goes to STS, the only
+/// service that accepts one.
 pub(super) fn service_of(parts: &Parts, base_domains: &[String]) -> Option<Service> {
-    if parts.method != Method::POST || parts.uri.path() != "/" {
+    if !matches!(parts.method, Method::POST | Method::GET) || parts.uri.path() != "/" {
         return None;
     }
     if parts.headers.contains_key(AUTHORIZATION) {
         return sigv4::other_service(parts);
     }
-    let kind = parts.headers.get(CONTENT_TYPE)?.to_str().ok()?;
-    let is_form = kind.starts_with("application/x-www-form-urlencoded");
+    let kind = parts
+        .headers
+        .get(CONTENT_TYPE)
+        .and_then(|kind| kind.to_str().ok());
+    let is_form = parts.method == Method::POST
+        && kind.is_some_and(|kind| kind.starts_with("application/x-www-form-urlencoded"));
     let has_bucket = bucket_of(parts, base_domains).map_or(true, |bucket| bucket.is_some());
-    let is_bare = parts.uri.query().is_none_or(str::is_empty);
-    (is_form && is_bare && !has_bucket).then_some(Service::Sts)
+    let query = parts.uri.query().unwrap_or_default();
+    let has = |prefix| query.split('&').any(|piece| piece.starts_with(prefix));
+    let is_in_url = has("Action=") && !has("X-Amz-Credential=") && !has("AWSAccessKeyId=");
+    ((is_in_url || is_form && query.is_empty()) && !has_bucket).then_some(Service::Sts)
 }
 
 /// Answers such a request.
@@ -77,7 +83,9 @@ async fn run(
             Some(key)
         }
     };
-    let form = Form::parse(&body)?;
+    // The URL and the body make one form, so a parameter in both counts as repeated.
+    let in_url = parts.uri.query().unwrap_or_default().as_bytes();
+    let form = Form::parse(&[in_url, b"&", &body[..]].concat())?;
     if key.is_none() && form.get("Version") == Some(IAM_VERSION) {
         let why = "Request is missing a signature";
         return Err(QueryError::new(403, "MissingAuthenticationToken", why));
@@ -99,7 +107,7 @@ async fn run(
 }
 
 /// The actions of a service, by AWS's names.
-const fn actions(service: Service) -> &'static [&'static str] {
+const fn actions(service: Service) -> &'static [query_api::Action] {
     match service {
         Service::Iam => iam::ACTIONS,
         Service::Sts => sts::ACTIONS,
@@ -110,7 +118,7 @@ const fn actions(service: Service) -> &'static [&'static str] {
 /// The name of the action that a form asks for, if the service has it.
 fn action_of(service: Service, form: &Form) -> Option<&'static str> {
     let asked = form.get("Action")?;
-    let mut actions = actions(service).iter().copied();
+    let mut actions = actions(service).iter().map(|(name, ..)| *name);
     actions.find(|action| *action == asked)
 }
 
@@ -126,3 +134,8 @@ async fn dispatch(
         Service::S3 => Err(QueryError::no_such_action(&call.form)),
     }
 }
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+#[path = "query_tests/mod.rs"]
+mod tests;

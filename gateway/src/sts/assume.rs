@@ -1,13 +1,13 @@
 //! AssumeRole (<https://docs.aws.amazon.com/STS/latest/APIReference/API_AssumeRole.html>) and GetSessionToken.
 
 use super::session_arn;
-use super::token::{Claims, RoleSource, Source, seal};
+use super::session_policies::{POLICY_CHARS_MAX, SessionPolicies};
+use super::token::{Claims, RoleSource, Source, Trailer, fingerprint, seal};
 use crate::audit::{Changed, excerpt};
 use crate::authorization::identity::{Own, ask, caller};
 use crate::catalog::{AccessKey, Identity, Kind, Role, read_role_arn};
 use crate::query_api::{Form, QueryCall, QueryError, Reply};
-use crate::s3::query::Query;
-use ringfort_policy::{Context, Grant, Policy, Request, Verdict, account_id};
+use ringfort_policy::{Grant, Request, SESSION_CLAIMS, Verdict, account_id};
 use std::ops::RangeInclusive;
 
 const DEFAULT_S: u64 = 3_600;
@@ -16,11 +16,9 @@ const LEAST_S: u64 = 900;
 const CHAINED_MAX_S: u64 = 3_600;
 const PLAIN_DEFAULT_S: u64 = 43_200;
 const PLAIN_MAX_S: u64 = 129_600;
-const POLICY_CHARS_MAX: usize = 2_048;
 
 /// Parameters that would change a session's rights but are not implemented, so they are refused.
-const NOT_SUPPORTED: [&str; 6] = [
-    "PolicyArns.member.1.arn",
+const NOT_SUPPORTED: [&str; 5] = [
     "ProvidedContexts.member.1.ProviderArn",
     "SerialNumber",
     "SourceIdentity",
@@ -34,44 +32,32 @@ pub(super) enum Requester<'a> {
     /// The holder of this access key.
     Key(&'a AccessKey),
     /// Somebody whom an identity provider vouches for.
-    Person { provider: &'a str, subject: &'a str },
+    Person {
+        provider: &'a str,
+        subject: &'a str,
+        claims: &'a [(String, String)],
+    },
 }
 
 /// The parameters that all ways of assuming a role share.
 pub(super) struct Wanted<'a> {
     pub(super) arn: &'a str,
     pub(super) session: &'a str,
-    limit: Option<&'a str>,
+    policies: SessionPolicies<'a>,
 }
 
 impl<'a> Wanted<'a> {
     pub(super) fn read(form: &'a Form) -> Result<Self, QueryError> {
-        if let Some(name) = NOT_SUPPORTED.iter().find(|name| form.get(name).is_some()) {
-            let name = name.split('.').next().unwrap_or_default();
-            return Err(QueryError::invalid(format!(
-                "Ringfort does not support {name} here"
-            )));
-        }
+        refuse_unsupported(form)?;
         let session = form.require("RoleSessionName")?;
         if !is_session_name(session) {
             let why = "RoleSessionName must have 2 to 64 letters, digits or characters of +=,.@-_";
             return Err(QueryError::invalid(why));
         }
-        // An empty policy is an error: it must not grant all of the role's rights.
-        let limit = form.get("Policy");
-        if let Some(text) = limit {
-            if text.chars().count() > POLICY_CHARS_MAX {
-                let why = format!("Policy must have at most {POLICY_CHARS_MAX} characters");
-                return Err(QueryError::invalid(why));
-            }
-            let malformed =
-                |why| QueryError::new(400, "MalformedPolicyDocument", format!("Policy: {why}"));
-            Policy::parse_of_identity(text).map_err(malformed)?;
-        }
         Ok(Self {
             arn: form.require("RoleArn")?,
             session,
-            limit,
+            policies: SessionPolicies::read(form)?,
         })
     }
 
@@ -106,23 +92,48 @@ impl<'a> Wanted<'a> {
             name: role.name.clone(),
             id: role.id.clone(),
             session: self.session.to_owned(),
-            limit: self.limit.map(str::to_owned),
+            limit: self.policies.inline.map(str::to_owned),
             provider: provider.map(str::to_owned),
             key: key.map(str::to_owned),
             is_limited,
         });
-        let mut reply = issue(call, requester, source, &role.session_seed()?, lasts_s).await?;
+        let trailer = Trailer {
+            managed_policies: self
+                .policies
+                .resolve(call.gateway.catalog(), &role.account)
+                .await?,
+            ..Trailer::default()
+        };
+        let mut reply = issue(
+            call,
+            requester,
+            source,
+            trailer,
+            &role.session_seed()?,
+            lasts_s,
+        )
+        .await?;
         reply.within("AssumedRoleUser", |user| {
             let arn = session_arn(&account_id(&role.account), &role.name, self.session);
             user.text("Arn", &arn);
             user.text("AssumedRoleId", &format!("{}:{}", role.id, self.session));
         });
-        if let Some(limit) = self.limit {
+        if let Some(limit) = self.policies.inline {
             let percent = (limit.len() * 100).div_ceil(POLICY_CHARS_MAX).min(100);
             reply.text("PackedPolicySize", &percent.to_string());
         }
         Ok(reply)
     }
+}
+
+fn refuse_unsupported(form: &Form) -> Result<(), QueryError> {
+    let Some(name) = NOT_SUPPORTED.iter().find(|name| form.get(name).is_some()) else {
+        return Ok(());
+    };
+    let name = name.split('.').next().unwrap_or_default();
+    Err(QueryError::invalid(format!(
+        "Ringfort does not support {name} here"
+    )))
 }
 
 fn is_session_name(name: &str) -> bool {
@@ -149,9 +160,25 @@ async fn issue(
     call: &QueryCall,
     requester: Requester<'_>,
     source: Source,
+    mut trailer: Trailer,
     secret: &[u8],
     lasts_s: u64,
 ) -> Result<Reply, QueryError> {
+    let key = call.gateway.catalog().session_key().await?;
+    match requester {
+        Requester::Key(starter) => {
+            trailer.key_fingerprint = match &starter.session {
+                Some(session) => session.key_fingerprint,
+                None => Some(fingerprint(&key, starter)),
+            };
+        }
+        Requester::Person { claims, .. } => {
+            let kept = claims
+                .iter()
+                .filter(|(name, _)| SESSION_CLAIMS.contains(&name.as_str()));
+            trailer.provider_claims = kept.cloned().collect();
+        }
+    }
     let issued_ms = call.now_ms();
     let key_ends_ms = match requester {
         Requester::Key(key) => end_of(key),
@@ -163,8 +190,8 @@ async fn issue(
         issued_ms,
         expires_ms: expires_ms.min(key_ends_ms.unwrap_or(u64::MAX)),
         source,
+        trailer,
     };
-    let key = call.gateway.catalog().session_key().await?;
     let (token, secret) = seal(&key, secret, &claims).ok_or_else(|| {
         let why = "The session's policy and names are too long for a token";
         QueryError::new(400, "PackedPolicyTooLarge", why)
@@ -192,7 +219,9 @@ fn note(call: &QueryCall, requester: Requester<'_>, claims: &Claims) {
     let person;
     let (by, owner) = match requester {
         Requester::Key(key) => (key.id.as_str(), Some(key.owner.as_str())),
-        Requester::Person { provider, subject } => {
+        Requester::Person {
+            provider, subject, ..
+        } => {
             person = format!("{provider} {}", excerpt(subject));
             (person.as_str(), None)
         }
@@ -209,11 +238,7 @@ fn note(call: &QueryCall, requester: Requester<'_>, claims: &Claims) {
         client: call.origin.address,
         request_id: &call.request_id,
         account: owner.unwrap_or(account),
-        action: match (&claims.source, requester) {
-            (Source::Key(_), _) => "GetSessionToken",
-            (Source::Role(_), Requester::Key(_)) => "AssumeRole",
-            (Source::Role(_), Requester::Person { .. }) => "AssumeRoleWithWebIdentity",
-        },
+        action: call.form.get("Action").unwrap_or_default(),
         what: &claims.access_key_id,
         value: &value,
         ..Changed::default()
@@ -221,13 +246,11 @@ fn note(call: &QueryCall, requester: Requester<'_>, claims: &Claims) {
     .write();
 }
 
-/// The condition values for a request to a resource of this account. `requester`: who is checked, if it has an access key.
-pub(super) fn context(call: &QueryCall, requester: Option<&AccessKey>, account: &str) -> Context {
-    call.facts(requester, &Query::default()).context_in(account)
-}
-
 /// Gives the requester credentials for a role that trusts it.
 pub(super) async fn assume_role(call: &QueryCall, key: &AccessKey) -> Result<Reply, QueryError> {
+    if call.form.get("RoleArn").is_none() {
+        return assume_no_role(call, key).await;
+    }
     let wanted = Wanted::read(&call.form)?;
     let denied = || {
         QueryError::denied(format!(
@@ -243,7 +266,7 @@ pub(super) async fn assume_role(call: &QueryCall, key: &AccessKey) -> Result<Rep
         ));
     }
     let role = wanted.role(call).await?.ok_or_else(denied)?;
-    let mut context = context(call, Some(key), &role.account);
+    let mut context = call.context(Some(key), &role.account, &role.tags);
     context.add("sts:RoleSessionName", wanted.session);
     if let Some(id) = call.form.get("ExternalId") {
         context.add("sts:ExternalId", id);
@@ -284,6 +307,36 @@ fn may_assume(trust: Verdict, own: Own, is_admin: bool, is_of_account: bool) -> 
     }
 }
 
+/// AssumeRole as MinIO's clients send it: GetSessionToken with session policies. It needs no permission, but a policy can deny it.
+async fn assume_no_role(call: &QueryCall, key: &AccessKey) -> Result<Reply, QueryError> {
+    refuse_unsupported(&call.form)?;
+    let policies = SessionPolicies::read(&call.form)?;
+    let request = Request {
+        caller: None,
+        action: "sts:AssumeRole",
+        resource: &key.arn(),
+        context: &call.context(Some(key), &key.owner, &[]),
+    };
+    if key.session.is_some() || matches!(ask(key, &request), Own::Denied(_)) {
+        return Err(QueryError::denied(format!(
+            "User: {} is not authorized to perform: sts:AssumeRole without a RoleArn",
+            key.arn()
+        )));
+    }
+    let catalog = call.gateway.catalog();
+    if policies.inline.is_some() {
+        catalog.require_extended_policies("Policy without a RoleArn")?;
+    }
+    let trailer = Trailer {
+        inline_policy: policies.inline.map(str::to_owned),
+        managed_policies: policies.resolve(catalog, &key.owner).await?,
+        ..Trailer::default()
+    };
+    let lasts_s = duration(&call.form, DEFAULT_S, LEAST_S..=PLAIN_MAX_S)?;
+    let (source, secret) = (Source::Key(key.id.clone()), key.secret.as_bytes());
+    issue(call, Requester::Key(key), source, trailer, secret, lasts_s).await
+}
+
 /// Gives an access key temporary credentials with its own rights.
 pub(super) async fn get_session_token(
     call: &QueryCall,
@@ -302,7 +355,15 @@ pub(super) async fn get_session_token(
     }
     let lasts_s = duration(&call.form, PLAIN_DEFAULT_S, LEAST_S..=PLAIN_MAX_S)?;
     let (source, secret) = (Source::Key(key.id.clone()), key.secret.as_bytes());
-    issue(call, Requester::Key(key), source, secret, lasts_s).await
+    issue(
+        call,
+        Requester::Key(key),
+        source,
+        Trailer::default(),
+        secret,
+        lasts_s,
+    )
+    .await
 }
 
 #[cfg(test)]

@@ -7,21 +7,29 @@
 
 mod assume;
 mod requester;
+mod session_policies;
 mod token;
 mod web_identity;
 
 pub(crate) use requester::signer;
 
 use crate::catalog::AccessKey;
-use crate::query_api::{QueryCall, QueryError, Reply};
+use crate::query_api::{Action, QueryCall, QueryError, Reply};
+use futures_util::FutureExt as _;
 use ringfort_policy::account_id;
 
-/// The actions, by AWS's names.
-pub(crate) const ACTIONS: &[&str] = &[
-    "AssumeRole",
-    "AssumeRoleWithWebIdentity",
-    "GetCallerIdentity",
-    "GetSessionToken",
+/// Every action. Handlers and policies see only the parameters that are listed here.
+#[rustfmt::skip]
+pub(crate) const ACTIONS: &[Action] = &[
+    ("AssumeRole", &["RoleArn", "RoleSessionName", "DurationSeconds", "Policy", "PolicyArns", "ExternalId",
+        "ProvidedContexts", "SerialNumber", "SourceIdentity", "Tags", "TokenCode"],
+        |call| async { assume::assume_role(call, signed(call)?).await }.boxed()),
+    ("AssumeRoleWithWebIdentity", &["RoleArn", "RoleSessionName", "DurationSeconds", "Policy", "PolicyArns",
+        "WebIdentityToken", "ProviderId"],
+        |call| web_identity::assume_role(call).boxed()),
+    ("GetCallerIdentity", &[], |call| async { signed(call).map(get_caller_identity) }.boxed()),
+    ("GetSessionToken", &["DurationSeconds", "SerialNumber", "TokenCode"],
+        |call| async { assume::get_session_token(call, signed(call)?).await }.boxed()),
 ];
 
 /// Runs an action.
@@ -29,13 +37,8 @@ pub(crate) const ACTIONS: &[&str] = &[
 /// # Errors
 /// The error to send to the client.
 pub(crate) async fn run(action: &str, call: &QueryCall) -> Result<Reply, QueryError> {
-    match action {
-        "AssumeRoleWithWebIdentity" => web_identity::assume_role(call).await,
-        "AssumeRole" => assume::assume_role(call, signed(call)?).await,
-        "GetSessionToken" => assume::get_session_token(call, signed(call)?).await,
-        "GetCallerIdentity" => Ok(get_caller_identity(signed(call)?)),
-        _ => Err(QueryError::no_such_action(&call.form)),
-    }
+    let (run, call) = call.select(ACTIONS, action)?;
+    run(&call).await
 }
 
 fn signed(call: &QueryCall) -> Result<&AccessKey, QueryError> {
@@ -50,7 +53,7 @@ fn get_caller_identity(key: &AccessKey) -> Reply {
     let session = key.session.as_ref();
     let arn = match session.and_then(|session| session.role.as_ref()) {
         Some(role) => session_arn(&account, &role.name, &role.session),
-        None => format!("arn:aws:iam::{account}:user/{}", key.user_name()),
+        None => key.arn(),
     };
     let id = key.principal.as_ref().map_or(&key.id, |who| &who.id);
     let mut reply = Reply::default();

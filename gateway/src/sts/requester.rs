@@ -1,6 +1,6 @@
 //! Resolves a request's credentials to an access key or a session.
 
-use super::token::{self, Opened, RoleSource, Source};
+use super::token::{self, Claims, Opened, RoleSource, Source};
 use crate::catalog::{
     AccessKey, Catalog, KeyTerms, Link, Principal, RateLimit, Role, Session, SessionRole,
     SessionSeed,
@@ -9,6 +9,9 @@ use crate::exchange::refusal;
 use crate::s3::error::{ErrorCode, S3Error};
 use crate::state::Gateway;
 use std::sync::Arc;
+
+/// How far the clock of the gateway that created a key may be ahead of one that issued a token. Deleting a key takes longer.
+const CLOCK_SKEW_MS: u64 = 1_000;
 
 /// The access key that a request names, or its session if it carries a token.
 ///
@@ -69,19 +72,49 @@ async fn session(
 ) -> Result<AccessKey, S3Error> {
     let claims = &opened.claims;
     check_claims(&claims.access_key_id, claims.expires_ms, key_id, now_ms)?;
-    let (parent, role, secret, key) = match &claims.source {
-        Source::Key(parent) => {
-            let parent = access_key(catalog, parent, key_id).await?;
-            let secret = opened.secret(sealed_by, parent.secret.as_bytes());
-            let key = Some(parent.id.clone());
-            (of_key(&parent), None, secret, key)
+    let trailer = &claims.trailer;
+    let (mut parent, role, secret, starter, inline) = match &claims.source {
+        Source::Key(id) => {
+            let starter = access_key(catalog, id, key_id).await?;
+            let secret = opened.secret(sealed_by, starter.secret.as_bytes());
+            (
+                of_key(&starter),
+                None,
+                secret,
+                Some(starter),
+                &trailer.inline_policy,
+            )
         }
         Source::Role(source) => {
-            let (parent, role, seed) = of_role(catalog, source.clone(), key_id).await?;
-            let secret = opened.secret(sealed_by, &seed);
-            (parent, Some(role), secret, source.key.clone())
+            let starter = match &source.key {
+                Some(id) => Some(access_key(catalog, id, key_id).await?),
+                None => None,
+            };
+            let (parent, role, seed) =
+                of_role(catalog, source.clone(), starter.as_deref(), claims).await?;
+            (
+                parent,
+                Some(role),
+                opened.secret(sealed_by, &seed),
+                starter,
+                &source.limit,
+            )
         }
     };
+    if starter
+        .as_ref()
+        .is_some_and(|key| !has_started(key, claims, sealed_by))
+    {
+        return Err(no_such_key(key_id));
+    }
+    let limit = catalog.session_limit(&parent.owner, inline.as_deref(), &trailer.managed_policies);
+    if let Some(limit) = limit.await.map_err(|error| refusal(&error.into()))? {
+        let principal = parent
+            .principal
+            .as_mut()
+            .expect("every session has a principal");
+        Arc::make_mut(principal).limits.push(limit);
+    }
     Ok(AccessKey {
         id: claims.access_key_id.clone(),
         secret,
@@ -89,11 +122,20 @@ async fn session(
         session: Some(Arc::new(Session {
             issued_ms: claims.issued_ms,
             expires_ms: claims.expires_ms,
-            key,
+            key: starter.as_ref().map(|key| key.id.clone()),
+            key_fingerprint: starter.map(|key| token::fingerprint(sealed_by, &key)),
             role,
         })),
         ..parent
     })
+}
+
+/// Whether this key started the session, rather than a deleted one with the same id.
+fn has_started(key: &AccessKey, claims: &Claims, sealed_by: &[u8]) -> bool {
+    match claims.trailer.key_fingerprint {
+        Some(fingerprint) => fingerprint == token::fingerprint(sealed_by, key),
+        None => key.created_ms <= claims.issued_ms.saturating_add(CLOCK_SKEW_MS),
+    }
 }
 
 /// A key with the same rights and the same identity in policies as `parent`, whether that has a name or only an id.
@@ -118,22 +160,20 @@ fn of_key(parent: &AccessKey) -> AccessKey {
 async fn of_role(
     catalog: &Catalog,
     source: RoleSource,
-    key_id: &str,
+    starter: Option<&AccessKey>,
+    claims: &Claims,
 ) -> Result<(AccessKey, SessionRole, SessionSeed), S3Error> {
     let link = Link {
         name: source.name,
         id: source.id,
     };
-    let (session, limit) = (source.session, source.limit.as_deref());
-    let found = catalog.principal_of_session(&source.account, &link, &session, limit);
+    let session = source.session;
+    let found = catalog.principal_of_session(&source.account, &link, &session);
     let principal = found.await.map_err(|error| refusal(&error.into()))?;
-    let (principal, seed) = principal.ok_or_else(|| no_such_key(key_id))?;
+    let (principal, seed) = principal.ok_or_else(|| no_such_key(&claims.access_key_id))?;
     // The session shares the rate limit of the access key that started it, and ends with that key.
-    let (rate_limit, expires_ms) = match &source.key {
-        Some(id) => {
-            let starter = access_key(catalog, id, key_id).await?;
-            (starter.rate_limit, starter.terms.expires_ms)
-        }
+    let (rate_limit, expires_ms) = match starter {
+        Some(starter) => (starter.rate_limit, starter.terms.expires_ms),
         None => (RateLimit::default(), None),
     };
     let key = AccessKey {
@@ -154,6 +194,8 @@ async fn of_role(
     };
     let role = SessionRole {
         name: link.name,
+        id: link.id,
+        claims: claims.trailer.provider_claims.clone(),
         session,
         provider: source.provider,
         is_limited: source.is_limited,
@@ -210,6 +252,21 @@ mod tests {
     }
 
     #[test]
+    fn a_token_without_a_fingerprint_does_not_pass_to_a_later_key() {
+        let claims = Claims {
+            access_key_id: "ASIA1".to_owned(),
+            issued_ms: 0,
+            expires_ms: 9_000,
+            source: Source::Key("RF1".to_owned()),
+            trailer: token::Trailer::default(),
+        };
+        let mut key = access_key("RF1", "");
+        assert!(has_started(&key, &claims, b"key"));
+        key.created_ms = CLOCK_SKEW_MS + 1;
+        assert!(!has_started(&key, &claims, b"key"));
+    }
+
+    #[test]
     fn policies_take_a_session_for_the_access_key_behind_it() {
         for name in ["", "worker"] {
             let parent = access_key("RF1", name);
@@ -235,6 +292,7 @@ mod tests {
                 issued_ms: 0,
                 expires_ms: 1_000,
                 key: None,
+                key_fingerprint: None,
                 role: None,
             })),
             ..access_key("ASIA1", "")

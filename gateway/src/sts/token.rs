@@ -10,6 +10,7 @@
 //! secret = HMAC-SHA256(key, "ringfort session secret 1" | SHA-256(source's secret) | payload), its first 30 bytes in base64
 //! ```
 
+use crate::catalog::{AccessKey, Link};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use hmac::{Hmac, KeyInit as _, Mac as _};
@@ -20,6 +21,7 @@ const VERSION: u8 = 1;
 const TAG_BYTES: usize = 32;
 const TOKEN: &[u8] = b"ringfort session token 1";
 const SECRET: &[u8] = b"ringfort session secret 1";
+const FINGERPRINT: &[u8] = b"ringfort key fingerprint 1";
 const SECRET_BYTES: usize = 30;
 
 /// Enough for a policy of 2 KB and some names. A token must fit into a request's head.
@@ -34,6 +36,21 @@ pub(super) struct Claims {
     /// Milliseconds since 1970.
     pub(super) expires_ms: u64,
     pub(super) source: Source,
+    /// Follows the other claims in the payload. Releases before feature level 3 neither write nor read it.
+    #[serde(skip)]
+    pub(super) trailer: Trailer,
+}
+
+/// The second part of a payload. A gateway that skipped its policies would allow too much, so they need feature level 3.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Trailer {
+    /// The [`fingerprint`] of the access key that started the session.
+    pub(super) key_fingerprint: Option<[u8; 32]>,
+    /// The claims that the session keeps from an identity provider's token.
+    pub(super) provider_claims: Vec<(String, String)>,
+    /// The policy of a session without a role.
+    pub(super) inline_policy: Option<String>,
+    pub(super) managed_policies: Vec<Link>,
 }
 
 /// Where a session's rights come from.
@@ -91,10 +108,19 @@ fn secret(key: &[u8], source: &[u8], payload: &[u8]) -> String {
     URL_SAFE_NO_PAD.encode(&derived.into_bytes()[..SECRET_BYTES])
 }
 
+/// Tells an access key from any other that has had its id, and reveals nothing about its secret.
+pub(super) fn fingerprint(key: &[u8], access_key: &AccessKey) -> [u8; 32] {
+    let created = access_key.created_ms.to_be_bytes();
+    mac(key, &[FINGERPRINT, &created, access_key.secret.as_bytes()])
+        .finalize()
+        .into_bytes()
+        .into()
+}
+
 /// The token and the secret key for these claims; `None`: they are too long. `source`: as for [`Opened::secret`].
 pub(super) fn seal(key: &[u8], source: &[u8], claims: &Claims) -> Option<(String, String)> {
-    let payload =
-        postcard::to_allocvec(claims).expect("serialising plain data to a vector does not fail");
+    let payload = postcard::to_allocvec(&(claims, &claims.trailer))
+        .expect("serialising plain data to a vector does not fail");
     let mut bytes = vec![VERSION];
     bytes.extend_from_slice(&mac(key, &[TOKEN, &payload]).finalize().into_bytes());
     bytes.extend_from_slice(&payload);
@@ -114,8 +140,12 @@ pub(super) fn open(key: &[u8], token: &str) -> Option<Opened> {
         return None;
     }
     mac(key, &[TOKEN, payload]).verify_slice(tag).ok()?;
+    let (mut claims, trailer): (Claims, _) = postcard::take_from_bytes(payload).ok()?;
+    if !trailer.is_empty() {
+        claims.trailer = postcard::from_bytes(trailer).ok()?;
+    }
     Some(Opened {
-        claims: postcard::from_bytes(payload).ok()?,
+        claims,
         payload: payload.to_vec(),
     })
 }
@@ -130,6 +160,10 @@ mod tests {
             access_key_id: "ASIA1".to_owned(),
             issued_ms: 1,
             expires_ms: 2,
+            trailer: Trailer {
+                key_fingerprint: Some([7; 32]),
+                ..Trailer::default()
+            },
             source: Source::Role(RoleSource {
                 account: "a".to_owned(),
                 name: "r".to_owned(),
@@ -163,6 +197,21 @@ mod tests {
         for other in [&b""[..], b"sourc", b"another one"] {
             assert_ne!(opened.secret(b"key", other), secret);
         }
+    }
+
+    #[test]
+    fn tokens_pass_between_releases_with_and_without_a_trailer() {
+        let older = Claims {
+            trailer: Trailer::default(),
+            ..claims()
+        };
+        let payload = postcard::to_allocvec(&older).unwrap();
+        let tag = mac(b"key", &[TOKEN, &payload]).finalize().into_bytes();
+        let token = URL_SAFE_NO_PAD.encode([&[VERSION][..], &tag[..], &payload].concat());
+        assert_eq!(open(b"key", &token).unwrap().claims, older);
+        let (token, _) = seal(b"key", b"source", &claims()).unwrap();
+        let payload = open(b"key", &token).unwrap().payload;
+        assert_eq!(postcard::from_bytes::<Claims>(&payload).unwrap(), older);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! AssumeRoleWithWebIdentity (<https://docs.aws.amazon.com/STS/latest/APIReference/API_AssumeRoleWithWebIdentity.html>): a caller
 //! with a token from an OpenID Connect provider needs no access key.
 
-use super::assume::{Requester, Wanted, context};
+use super::assume::{Requester, Wanted};
 use crate::catalog::Kind;
 use crate::oidc::{Identity, Refusal};
 use crate::query_api::{QueryCall, QueryError, Reply};
@@ -28,29 +28,40 @@ pub(super) async fn assume_role(call: &QueryCall) -> Result<Reply, QueryError> {
     }
     let token = call.form.require("WebIdentityToken")?;
     let providers = call.gateway.oidc_providers();
-    let Identity { provider, claims } = &providers.identify(token, call.now_ms()).await?;
+    let Identity {
+        provider,
+        audiences,
+        claims,
+    } = &providers.identify(token, call.now_ms()).await?;
     let denied = || QueryError::denied("Not authorized to perform sts:AssumeRoleWithWebIdentity");
     let role = wanted.role(call).await?.ok_or_else(denied)?;
-    // Even if the request is signed, the signer is not the one asking for the role.
-    let mut context = context(call, None, &role.account);
-    context.add("sts:RoleSessionName", wanted.session);
-    context.add("aws:FederatedProvider", provider.as_str());
-    for (name, value) in claims {
-        context.add(&format!("{provider}:{name}"), value.as_str());
+    let (trust, mut admitted) = (role.trust()?, None);
+    // Conditions see one audience at a time. One must be allowed, and none denied.
+    for audience in audiences {
+        let mut claims = claims.clone();
+        claims.push(("aud".to_owned(), audience.clone()));
+        // Even if the request is signed, the signer is not the one asking for the role.
+        let mut context = call.context(None, &role.account, &role.tags);
+        context.add("sts:RoleSessionName", wanted.session);
+        context.add_claims(provider, &claims);
+        let verdict = trust.judge(&Request {
+            caller: Some(Caller {
+                account: "",
+                who: Who::Federated(provider),
+                id: None,
+            }),
+            action: "sts:AssumeRoleWithWebIdentity",
+            resource: &role.arn(Kind::Role),
+            context: &context,
+        });
+        match verdict {
+            Verdict::Denied(_) => return Err(denied()),
+            Verdict::Allowed(_, Grant::User) => admitted = admitted.or(Some(claims)),
+            // Trusting everyone does not include a provider's users: the policy must name the provider.
+            Verdict::Allowed(..) | Verdict::Silent => {}
+        }
     }
-    let trust = role.trust()?.judge(&Request {
-        caller: Some(Caller {
-            account: "",
-            who: Who::Federated(provider),
-        }),
-        action: "sts:AssumeRoleWithWebIdentity",
-        resource: &role.arn(Kind::Role),
-        context: &context,
-    });
-    // Trusting everyone does not include a provider's users: the policy must name the provider.
-    if !matches!(trust, Verdict::Allowed(_, Grant::User)) {
-        return Err(denied());
-    }
+    let claims = &admitted.ok_or_else(denied)?;
     let most_s = u64::from(role.role_terms()?.session_max_s);
     let claim = |name| {
         let found = claims.iter().find(|(known, _)| known == name);
@@ -58,6 +69,7 @@ pub(super) async fn assume_role(call: &QueryCall) -> Result<Reply, QueryError> {
     };
     let requester = Requester::Person {
         provider,
+        claims,
         subject: claim("sub").unwrap_or_default(),
     };
     let mut reply = wanted.issue(call, &role, most_s, requester).await?;

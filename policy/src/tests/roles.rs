@@ -4,6 +4,7 @@ use super::*;
 
 const ROLE: Caller<'_> = Caller {
     account: "alice",
+    id: None,
     who: Who::Session {
         role: "backup",
         name: "monday",
@@ -57,6 +58,7 @@ fn all_but_one_session_of_a_role_are_denied() {
         let policy = policy(&statement("Deny", &principal));
         let caller = Caller {
             account: "alice",
+            id: None,
             who: Who::Session { role, name },
         };
         let none = Context::default();
@@ -115,6 +117,7 @@ fn a_trust_policy_says_who_may_assume_a_role() {
         ));
         let by = |url| Caller {
             account: "",
+            id: None,
             who: Who::Federated(url),
         };
         let ann = Context::default().with("idp.example/realm:sub", "ann");

@@ -156,6 +156,7 @@ fn product(case: &Case) -> Result<Verdict, String> {
         .as_ref()
         .map(|User { account, name }| Caller {
             account,
+            id: None,
             who: Who::User(name),
         });
     let asked = ringfort_policy::Request {

@@ -70,11 +70,18 @@ pub fn takes_variables(operator: &str) -> bool {
 
 /// Whether a request fulfils all conditions of a `Condition` element.
 #[must_use]
-pub fn are_fulfilled(conditions: &Value, has_variables: bool, request: &Request) -> bool {
+pub fn are_fulfilled(
+    conditions: &Value,
+    has_variables: bool,
+    is_denial: bool,
+    request: &Request,
+) -> bool {
     let mut operators = conditions.as_object().into_iter().flatten();
     operators.all(|(operator, keys)| {
         let mut keys = keys.as_object().into_iter().flatten();
-        keys.all(|(key, wanted)| is_fulfilled(operator, key, wanted, has_variables, request))
+        keys.all(|(key, wanted)| {
+            is_fulfilled(operator, key, wanted, has_variables, is_denial, request)
+        })
     })
 }
 
@@ -83,6 +90,7 @@ fn is_fulfilled(
     key: &str,
     wanted: &Value,
     has_variables: bool,
+    is_denial: bool,
     request: &Request,
 ) -> bool {
     let found = request.values(key);
@@ -120,8 +128,9 @@ fn is_fulfilled(
             .iter()
             .all(|value| value.is_empty() || is_right(value)),
         Some(_) => found.iter().any(is_right),
-        // Several values need a set operator.
-        None => found.len() == 1 && found.iter().all(is_right),
+        // AWS asks for a set operator with several values. Without one, docs/ACCESS.md has one value deny, and only all allow.
+        None if is_denial => found.iter().any(is_right),
+        None => found.iter().all(is_right),
     }
 }
 

@@ -411,8 +411,8 @@ impl Around<'_> {
             );
         }
         let set = match (key == TAG_KEYS, self.random.below(10)) {
-            (true, 0..5) | (false, 0) => "ForAllValues:",
-            (true, _) | (false, 1) => "ForAnyValue:",
+            (true, 0..4) | (false, 0) => "ForAllValues:",
+            (true, 4..8) | (false, 1) => "ForAnyValue:",
             _ => "",
         };
         let if_exists = if self.random.chance(250) {

@@ -32,9 +32,14 @@ pub fn fits(statement: &Value, has_variables: bool, request: &Request) -> bool {
     };
     covers(statement, "Action", "NotAction", is_action)
         && covers(statement, "Resource", "NotResource", is_resource)
-        && statement
-            .get("Condition")
-            .is_none_or(|conditions| are_fulfilled(conditions, has_variables, request))
+        && statement.get("Condition").is_none_or(|conditions| {
+            are_fulfilled(
+                conditions,
+                has_variables,
+                statement["Effect"] == "Deny",
+                request,
+            )
+        })
 }
 
 /// An element lists what is covered, or its opposite what is not.

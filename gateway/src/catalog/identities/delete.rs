@@ -124,7 +124,9 @@ impl Catalog {
     async fn forget_keys_of_deleted(&self, account: &str, user: &str) -> Result<(), CatalogError> {
         for key in self.list_keys().await? {
             let link = key.terms.user.as_ref();
-            let Some(link) = link.filter(|link| key.owner == account && link.name == user) else {
+            let Some(link) =
+                link.filter(|link| key.owner == account && link.name.eq_ignore_ascii_case(user))
+            else {
                 continue;
             };
             // The keys of a renamed user may still carry its old name.

@@ -25,6 +25,8 @@ impl Catalog {
             return Ok(());
         }
         match self.identity(account, Kind::User, name).await {
+            // Policies tell a key from a user whose name is in another case.
+            Ok(user) if user.name != name => Ok(()),
             Ok(_) => Err(IdentityError::AlreadyExists(format!(
                 "there is a user named {name}, and the key would get what policies grant that user: choose another --name, or create a key for the user with --user {name}"
             ))),

@@ -64,7 +64,7 @@ pub fn aws_policies() -> Vec<ManagedPolicy> {
 /// The link to the policy with this name.
 pub(super) fn link_to(name: &str) -> Option<Link> {
     let mut policies = AWS_POLICIES.iter();
-    let found = policies.find(|(known, _)| *known == name);
+    let found = policies.find(|(known, _)| known.eq_ignore_ascii_case(name));
     found.map(|(name, _)| Link {
         name: (*name).to_owned(),
         id: ID.to_owned(),

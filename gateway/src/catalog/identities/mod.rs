@@ -5,10 +5,15 @@
 //! with each access key ([`principal`]), so every change ends like the deletion of a key: it is answered once no gateway uses the
 //! old rights.
 
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod binding_tests;
+pub(super) mod bindings;
 mod change;
 mod delete;
 mod error;
 mod homonyms;
+mod level;
 mod managed;
 mod policies;
 mod principal;
@@ -26,10 +31,12 @@ mod user_keys;
 pub use error::IdentityError;
 pub use managed::aws_policies;
 pub use principal::{NamedPolicy, Principal};
+pub(crate) use record::iam_arn;
 pub use record::{Identity, KeyTerms, Kind, Link, ManagedPolicy, PolicyVersion};
 pub use restore::KnownIds;
 pub use role::RoleTerms;
 pub(crate) use role::{SessionSeed, read_role_arn};
 pub use rules::NewIdentity;
+pub(crate) use rules::{KEYS_MAX, QUOTAS};
 
 pub(super) use store::Entity;

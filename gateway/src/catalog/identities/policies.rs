@@ -2,12 +2,45 @@
 
 use super::change::{Done, POLICY_NAME_BYTES_MAX};
 use super::error::IdentityError;
+use super::managed::aws_policies;
 use super::record::{Kind, Link, ManagedPolicy, PolicyVersion};
 use super::rules::{NewIdentity, VERSIONS_MAX, check_document, check_name, check_path, check_tags};
 use crate::catalog::{Catalog, CatalogError};
+use ringfort_policy::account_id;
 use ringfort_wire::manifest::Extensions;
 
 impl Catalog {
+    /// The policy of this account or of AWS that an ARN names. The account can be given by name, and the policy's name in any case.
+    ///
+    /// # Errors
+    /// `Invalid`, `NoSuchEntity`; or if the register could not be read.
+    pub(crate) async fn policy_by_arn(&self, account: &str, arn: &str) -> Done<ManagedPolicy> {
+        let Some((prefix, resource)) = arn
+            .split_once(":policy/")
+            .filter(|_| arn.starts_with("arn:"))
+        else {
+            return Err(IdentityError::Invalid(format!("ARN {arn} is not valid.")));
+        };
+        let (path, name) = resource.split_at(resource.rfind('/').map_or(0, |slash| slash + 1));
+        let found = match prefix.strip_prefix("arn:aws:iam::") {
+            Some("aws") => aws_policies()
+                .into_iter()
+                .find(|it| it.name.eq_ignore_ascii_case(name)),
+            Some(named) if account_id(named) == account_id(account) => {
+                Some(self.managed_policy(account, name).await?)
+            }
+            _ => None,
+        };
+        let missing = || {
+            IdentityError::NoSuchEntity(format!(
+                "Policy {arn} does not exist or is not attachable."
+            ))
+        };
+        found
+            .filter(|it| it.path.strip_prefix('/') == Some(path))
+            .ok_or_else(missing)
+    }
+
     /// Creates a managed policy.
     ///
     /// # Errors
@@ -24,6 +57,7 @@ impl Catalog {
         check_path(&path)?;
         check_tags(&new.tags)?;
         check_document(document)?;
+        self.check_document_levels([document])?;
         if description.len() > 1000 {
             let why = "A description can have at most 1000 bytes";
             return Err(IdentityError::Invalid(why.to_owned()));
@@ -64,6 +98,7 @@ impl Catalog {
         makes_room: bool,
     ) -> Done<ManagedPolicy> {
         check_document(document)?;
+        self.check_document_levels([document])?;
         let now_ms = self.coordinator.environment().now_ms();
         let change = |policy: &mut ManagedPolicy| {
             let default = policy.default;

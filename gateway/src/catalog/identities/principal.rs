@@ -125,6 +125,40 @@ impl Catalog {
         Ok(policies)
     }
 
+    /// A session's policies as one limit, which allows what any of them allows; `None`: the session has none. Once one of the managed
+    /// policies is deleted, the limit allows nothing: that policy may have held a denial.
+    pub(crate) async fn session_limit(
+        &self,
+        account: &str,
+        inline: Option<&str>,
+        managed: &[Link],
+    ) -> Result<Option<NamedPolicy>, CatalogError> {
+        let name = "the session's own policy".to_owned();
+        if managed.is_empty() {
+            return inline
+                .map(|document| self.named(name, document))
+                .transpose();
+        }
+        let mut documents = Vec::from_iter(inline.map(str::to_owned));
+        for link in managed {
+            let Some(document) = self.document_of(account, link).await? else {
+                documents.clear();
+                break;
+            };
+            documents.push(document);
+        }
+        let mut rules = Policy::default();
+        for document in &documents {
+            rules
+                .statements
+                .extend_from_slice(&self.named(name.clone(), document)?.rules.statements);
+        }
+        Ok(Some(NamedPolicy {
+            name,
+            rules: Arc::new(rules),
+        }))
+    }
+
     /// The document that a link points to; `None`: the policy is gone.
     pub async fn document_of(
         &self,

@@ -1,10 +1,13 @@
 //! The stored form of users, groups and managed policies, and of the access key fields added after the first release.
 
-use crate::catalog::record::{KeyRecord, Record, RecordError, records};
+use crate::catalog::record::{
+    BUCKET_OWNERS_TAG, KeyRecord, Record, RecordError, read_extension, records, write_extension,
+};
 use ringfort_policy::account_id;
 use ringfort_wire::form::Form;
 use ringfort_wire::manifest::Extensions;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// The kinds of identity that can have policies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -134,12 +137,17 @@ impl ManagedPolicy {
 }
 
 fn arn(account: &str, kind: &str, path: &str, name: &str) -> String {
+    iam_arn(account, &format!("{kind}{path}{name}"))
+}
+
+/// The ARN of something in an account, such as `user/alice`.
+pub(crate) fn iam_arn(account: &str, resource: &str) -> String {
     let account = match account {
         // AWS's policies belong to every account.
         "" => "aws".to_owned(),
         account => account_id(account),
     };
-    format!("arn:aws:iam::{account}:{kind}{path}{name}")
+    format!("arn:aws:iam::{account}:{resource}")
 }
 
 /// The terms on which an access key is valid.
@@ -153,6 +161,9 @@ pub struct KeyTerms {
     pub expires_ms: Option<u64>,
     /// A policy that must allow whatever the key does. It allows nothing by itself.
     pub policy: Option<String>,
+    /// Who owned each bucket on the key's list when the key was created; `None`: not recorded. Stored in an extension of its own.
+    #[serde(skip)]
+    pub bucket_owners: Option<BTreeMap<String, String>>,
 }
 
 impl KeyTerms {
@@ -165,16 +176,25 @@ impl KeyTerms {
     /// Whether these are the default terms, which every key had in the first release.
     #[must_use]
     pub fn are_plain(&self) -> bool {
-        *self == Self::default()
+        self.user.is_none()
+            && !self.is_inactive
+            && self.expires_ms.is_none()
+            && self.policy.is_none()
     }
 
     pub(in crate::catalog) fn to_extensions(&self) -> Extensions {
-        if self.are_plain() {
-            return Extensions::new();
-        }
-        let bytes =
-            postcard::to_allocvec(self).expect("serialising plain data to a vector does not fail");
-        vec![(Form::KEY_TERMS.tag(), bytes)]
+        let mut extensions = Extensions::new();
+        self.write_to(&mut extensions);
+        extensions
+    }
+
+    fn write_to(&self, extensions: &mut Extensions) {
+        write_extension(extensions, BUCKET_OWNERS_TAG, self.bucket_owners.as_ref());
+        write_extension(
+            extensions,
+            Form::KEY_TERMS.tag(),
+            (!self.are_plain()).then_some(self),
+        );
     }
 }
 
@@ -184,20 +204,17 @@ impl KeyRecord {
     /// # Errors
     /// If they cannot be decoded.
     pub(in crate::catalog) fn terms(&self) -> Result<KeyTerms, RecordError> {
-        let mut extensions = self.extensions.iter();
-        let noted = extensions.find(|(tag, _)| *tag == Form::KEY_TERMS.tag());
-        let terms = noted.map(|(_, bytes)| postcard::from_bytes(bytes));
-        let terms = terms.transpose();
-        terms
-            .map(Option::unwrap_or_default)
-            .map_err(|error| RecordError::Malformed(format!("its terms: {error}")))
+        let terms: Option<KeyTerms> =
+            read_extension(&self.extensions, Form::KEY_TERMS.tag(), "its terms")?;
+        Ok(KeyTerms {
+            bucket_owners: read_extension(&self.extensions, BUCKET_OWNERS_TAG, "its buckets")?,
+            ..terms.unwrap_or_default()
+        })
     }
 
     /// Replaces the key's terms.
     pub(in crate::catalog) fn set_terms(&mut self, terms: &KeyTerms) {
-        self.extensions
-            .retain(|(tag, _)| *tag != Form::KEY_TERMS.tag());
-        self.extensions.extend(terms.to_extensions());
+        terms.write_to(&mut self.extensions);
     }
 }
 

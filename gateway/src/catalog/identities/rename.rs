@@ -27,8 +27,14 @@ impl Catalog {
         let (account, kind, before) = whose;
         check_name(kind.name(), name, name_bytes_max(kind))?;
         path.map(check_path).transpose()?;
-        if name != before {
+        let current = match self.identity(account, kind, before).await {
+            Ok(current) => current,
+            Err(error) => return self.settled(Err(error)).await,
+        };
+        let before = current.name.as_str();
+        if name != before && kind == Kind::User {
             self.check_homonyms(account, kind, name).await?;
+            self.bind_everywhere(&current).await?;
         }
         let change = |identity: &mut Identity| {
             name.clone_into(&mut identity.name);

@@ -31,6 +31,10 @@ impl Catalog {
         if ids.contains(&identity.id) {
             return Ok(false);
         }
+        self.check_document_levels(identity.inline.iter().map(|(_, text)| text.as_str()))?;
+        if kind == Kind::Role {
+            self.check_policy_level(&identity.trust()?)?;
+        }
         let register = register(account, kind.name(), name);
         self.insert(&register, identity, || taken(kind.name(), name))
             .await?;
@@ -49,6 +53,7 @@ impl Catalog {
     /// As [`Catalog::restore_identity`].
     pub async fn restore_policy(&self, policy: &ManagedPolicy) -> Result<bool, IdentityError> {
         let (account, name) = (&policy.account, policy.name.as_str());
+        self.check_document_levels(policy.versions.iter().map(|it| it.document.as_str()))?;
         let register = register(account, POLICY, name);
         match self.insert(&register, policy, || taken(POLICY, name)).await {
             Err(IdentityError::AlreadyExists(why)) => {

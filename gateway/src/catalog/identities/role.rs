@@ -1,5 +1,6 @@
 //! Roles: who may assume them, for how long, and what their sessions may do.
 
+use super::bindings;
 use super::change::POLICY_NAME_BYTES_MAX;
 use super::error::IdentityError;
 use super::principal::Principal;
@@ -9,7 +10,7 @@ use crate::catalog::access_keys::ROOT_ACCOUNT;
 use crate::catalog::key_rules::{check_owner, draw_id};
 use crate::catalog::record::RecordError;
 use crate::catalog::{Catalog, CatalogError};
-use ringfort_policy::{Policy, account_id};
+use ringfort_policy::{Policy, PrincipalName, account_id};
 use ringfort_wire::form::Form;
 use serde::{Deserialize, Serialize};
 use std::ops::RangeInclusive;
@@ -47,10 +48,12 @@ impl RoleTerms {
                 "A description can have at most {DESCRIPTION_BYTES_MAX} bytes"
             ));
         }
-        let read = Policy::parse_trust(&self.trust);
-        read.map(drop)
-            .map_err(|wrong| IdentityError::MalformedPolicy(wrong.to_string()))
+        parse_trust(&self.trust).map(drop)
     }
+}
+
+fn parse_trust(document: &str) -> Result<Policy, IdentityError> {
+    Policy::parse_trust(document).map_err(|wrong| IdentityError::MalformedPolicy(wrong.to_string()))
 }
 
 /// The part of a record that only roles have.
@@ -98,8 +101,14 @@ impl Identity {
     /// # Errors
     /// As [`Identity::role_terms`].
     pub fn trust(&self) -> Result<Policy, CatalogError> {
-        let trust = Policy::parse_trust(&self.role_terms()?.trust);
-        trust.map_err(|_| self.malformed("its trust policy"))
+        let document = self.role_terms()?.trust;
+        let mut trust =
+            Policy::parse_trust(&document).map_err(|_| self.malformed("its trust policy"))?;
+        trust.bind(
+            bindings::read(&self.extensions, &document)
+                .map_err(|_| self.malformed("its principals"))?,
+        );
+        Ok(trust)
     }
 
     fn malformed(&self, what: &str) -> CatalogError {
@@ -138,6 +147,15 @@ impl Catalog {
         role.inline = policies;
         role.inline.sort();
         check_policies(&role)?;
+        self.check_document_levels(role.inline.iter().map(|(_, text)| text.as_str()))?;
+        // The role can trust itself, although it is not stored yet.
+        let mut itself = Policy::default();
+        let arn = PrincipalName::Role(role.account.clone(), role.name.clone()).arn();
+        itself.bind([(arn, role.id.clone())].into());
+        let trust = self
+            .admit_policy(parse_trust(&terms.trust)?, Some(&itself))
+            .await?;
+        bindings::write(&mut role.extensions, &terms.trust, trust.bindings());
         let mut seed = SessionSeed::default();
         self.coordinator.environment().fill(&mut seed);
         role.store(&Stored { terms, seed });
@@ -146,25 +164,49 @@ impl Catalog {
         Ok(role)
     }
 
-    /// Changes who may assume a role, or its maximum session duration. Existing sessions continue.
+    /// Changes who may assume a role. Existing sessions continue.
     ///
     /// # Errors
-    /// `NoSuchEntity`, `Invalid`, `MalformedPolicy`; or if the register could not be changed.
-    pub async fn change_role(
-        &self,
-        account: &str,
-        name: &str,
-        change: impl Fn(&mut RoleTerms) + Send + Sync,
-    ) -> Result<(), IdentityError> {
+    /// `NoSuchEntity`, `MalformedPolicy`; or if a register could not be read or changed.
+    pub async fn set_trust(&self, role: &Identity, document: &str) -> Result<(), IdentityError> {
+        let trust = self
+            .admit_policy(parse_trust(document)?, Some(&role.trust()?))
+            .await?;
         let change = |role: &mut Identity| {
             let mut stored = role.stored()?;
-            change(&mut stored.terms);
-            stored.terms.check()?;
+            document.clone_into(&mut stored.terms.trust);
+            role.store(&stored);
+            bindings::write(&mut role.extensions, document, trust.bindings());
+            Ok(())
+        };
+        self.change_identity((&role.account, Kind::Role, &role.name), change)
+            .await
+            .map(drop)
+    }
+
+    /// Changes a role's maximum session duration and its description, where they are given, and returns the role.
+    ///
+    /// # Errors
+    /// `NoSuchEntity`, `Invalid`; or if the register could not be changed.
+    pub async fn change_role(
+        &self,
+        role: &Identity,
+        session_max_s: Option<u32>,
+        description: Option<&str>,
+    ) -> Result<Identity, IdentityError> {
+        let change = |role: &mut Identity| {
+            let mut stored = role.stored()?;
+            let terms = &mut stored.terms;
+            terms.session_max_s = session_max_s.unwrap_or(terms.session_max_s);
+            if let Some(description) = description {
+                description.clone_into(&mut terms.description);
+            }
+            terms.check()?;
             role.store(&stored);
             Ok(())
         };
-        let whose = (account, Kind::Role, name);
-        self.change_identity(whose, change).await.map(drop)
+        self.change_identity((&role.account, Kind::Role, &role.name), change)
+            .await
     }
 
     /// The role with this ARN; `None`: there is none. `asker`: the requester's account, if it has one.
@@ -200,8 +242,7 @@ impl Catalog {
         }
     }
 
-    /// The principal of a role's session, and the seed for its secret key; `None`: the role is gone. `limit`: a policy that must
-    /// also allow each request.
+    /// The principal of a role's session, and the seed for its secret key; `None`: the role is gone.
     ///
     /// # Errors
     /// If a register could not be read.
@@ -210,7 +251,6 @@ impl Catalog {
         account: &str,
         role: &Link,
         session: &str,
-        limit: Option<&str>,
     ) -> Result<Option<(Principal, SessionSeed)>, CatalogError> {
         // Roles cannot be renamed, so a deleted one costs a single read rather than a full listing.
         let role = match self.identity(account, Kind::Role, &role.name).await {
@@ -218,14 +258,13 @@ impl Catalog {
             Err(IdentityError::Catalog(error)) => return Err(error),
             Ok(_) | Err(_) => return Ok(None),
         };
-        let limit = limit.map(|text| self.named("the session's own policy".to_owned(), text));
         let seed = role.session_seed()?;
         let principal = Principal {
             kind: "AssumedRole",
             arn: role.arn(Kind::Role),
             id: format!("{}:{session}", role.id),
             policies: self.policies_of(Kind::Role, &role).await?,
-            limits: Vec::from_iter(limit.transpose()?),
+            limits: Vec::new(),
             tags: role.tags,
         };
         Ok(Some((principal, seed)))

@@ -16,7 +16,7 @@ pub struct NewIdentity {
 }
 
 /// Access keys per user.
-pub(super) const KEYS_MAX: usize = 100;
+pub(crate) const KEYS_MAX: usize = 100;
 /// Groups per user, and managed policies per user or group.
 pub(super) const LINKS_MAX: usize = 100;
 /// Versions per managed policy.
@@ -25,6 +25,25 @@ pub(super) const VERSIONS_MAX: usize = 5;
 pub(super) const POLICIES_MAX: usize = 1_500;
 const TAGS_MAX: usize = 50;
 const PATH_BYTES_MAX: usize = 512;
+
+/// The limits, by their names in GetAccountSummary.
+pub(crate) const QUOTAS: &[(&str, usize)] = &[
+    ("AccessKeysPerUserQuota", KEYS_MAX),
+    ("AssumeRolePolicySizeQuota", POLICY_BYTES_MAX),
+    ("AttachedPoliciesPerGroupQuota", LINKS_MAX),
+    ("AttachedPoliciesPerRoleQuota", LINKS_MAX),
+    ("AttachedPoliciesPerUserQuota", LINKS_MAX),
+    ("PolicySizeQuota", POLICY_BYTES_MAX),
+    ("GroupPolicySizeQuota", POLICY_BYTES_MAX),
+    ("RolePolicySizeQuota", POLICY_BYTES_MAX),
+    ("UserPolicySizeQuota", POLICY_BYTES_MAX),
+    ("GroupsQuota", count_max(Kind::Group)),
+    ("RolesQuota", count_max(Kind::Role)),
+    ("UsersQuota", count_max(Kind::User)),
+    ("GroupsPerUserQuota", LINKS_MAX),
+    ("PoliciesQuota", POLICIES_MAX),
+    ("VersionsPerPolicyQuota", VERSIONS_MAX),
+];
 
 /// Checks the name of a user, a group or a policy.
 pub(super) fn check_name(what: &str, name: &str, bytes_max: usize) -> Result<(), IdentityError> {

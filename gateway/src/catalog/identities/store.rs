@@ -79,7 +79,7 @@ impl Catalog {
         }
     }
 
-    /// A user or a group.
+    /// A user, a group or a role. Names ignore case.
     ///
     /// # Errors
     /// `NoSuchEntity`; or if the register could not be read.
@@ -91,8 +91,7 @@ impl Catalog {
     ) -> Result<Identity, IdentityError> {
         let register = register(account, kind.name(), name);
         let found: Found<Identity> = self.registers.read(&register).await?;
-        let known = found.record.filter(|identity| identity.name == name);
-        known.ok_or_else(|| missing(kind.name(), name))
+        found.record.ok_or_else(|| missing(kind.name(), name))
     }
 
     /// The user or group that a link points to, even if it has been renamed; `None`: it is gone.
@@ -148,8 +147,7 @@ impl Catalog {
     ) -> Result<ManagedPolicy, IdentityError> {
         let register = register(account, POLICY, name);
         let found: Found<ManagedPolicy> = self.registers.read(&register).await?;
-        let known = found.record.filter(|policy| policy.name == name);
-        known.ok_or_else(|| missing(POLICY, name))
+        found.record.ok_or_else(|| missing(POLICY, name))
     }
 
     /// All managed policies of an account, by name.
@@ -276,10 +274,7 @@ impl Catalog {
     ) -> Result<Identity, IdentityError> {
         let missing = || missing(kind.name(), name);
         let register = register(account, kind.name(), name);
-        let change = |identity: &mut Identity| match identity.name == name {
-            true => change(identity).map(|()| Fate::Stays),
-            false => Err(missing()),
-        };
+        let change = |identity: &mut Identity| change(identity).map(|()| Fate::Stays);
         self.update(&register, missing, change).await
     }
 
@@ -291,10 +286,7 @@ impl Catalog {
     ) -> Result<ManagedPolicy, IdentityError> {
         let missing = || missing(POLICY, name);
         let register = register(account, POLICY, name);
-        let change = |policy: &mut ManagedPolicy| match policy.name == name {
-            true => change(policy).map(|()| Fate::Stays),
-            false => Err(missing()),
-        };
+        let change = |policy: &mut ManagedPolicy| change(policy).map(|()| Fate::Stays);
         self.update(&register, missing, change).await
     }
 
@@ -306,10 +298,7 @@ impl Catalog {
     ) -> Result<Identity, IdentityError> {
         let missing = || missing(kind.name(), name);
         let register = register(account, kind.name(), name);
-        let change = |identity: &mut Identity| match identity.name == name {
-            true => check(identity).map(|()| Fate::Goes),
-            false => Err(missing()),
-        };
+        let change = |identity: &mut Identity| check(identity).map(|()| Fate::Goes);
         self.update(&register, missing, change).await
     }
 
@@ -321,10 +310,7 @@ impl Catalog {
     ) -> Result<ManagedPolicy, IdentityError> {
         let missing = || missing(POLICY, name);
         let register = register(account, POLICY, name);
-        let change = |policy: &mut ManagedPolicy| match policy.name == name {
-            true => check(policy).map(|()| Fate::Goes),
-            false => Err(missing()),
-        };
+        let change = |policy: &mut ManagedPolicy| check(policy).map(|()| Fate::Goes);
         self.update(&register, missing, change).await
     }
 

@@ -10,7 +10,7 @@ const EPOCH: &str = "epoch/access-keys";
 const ALL: &str = r#"{"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": "*", "Resource": "*"}]}"#;
 const NOTHING: &str = r#"{"Version": "2012-10-17", "Statement": [{"Effect": "Deny", "Action": "*", "Resource": "*"}]}"#;
 
-fn user(name: &str) -> (&str, Kind, &str) {
+pub(super) fn user(name: &str) -> (&str, Kind, &str) {
     (ACCOUNT, Kind::User, name)
 }
 
@@ -22,7 +22,7 @@ fn register_of(user: &str) -> String {
     store::register(ACCOUNT, Kind::User.name(), user)
 }
 
-async fn make(catalog: &Catalog, (account, kind, name): (&str, Kind, &str)) -> Identity {
+pub(super) async fn make(catalog: &Catalog, (account, kind, name): (&str, Kind, &str)) -> Identity {
     let new = NewIdentity {
         name: name.to_owned(),
         ..NewIdentity::default()

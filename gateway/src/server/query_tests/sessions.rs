@@ -1,0 +1,176 @@
+//! What sessions keep from the credentials that started them.
+
+use super::*;
+
+fn assume() -> String {
+    format!("AssumeRole&RoleArn={ROLE}&RoleSessionName=monday")
+}
+
+impl Account {
+    async fn give_role(&self, statements: Value) {
+        let policy = document(statements);
+        self.run(&format!(
+            "PutRolePolicy&RoleName=target&PolicyName=p&PolicyDocument={policy}"
+        ))
+        .await;
+    }
+
+    async fn log_in(&self, token: &str) -> Outcome {
+        let form = format!(
+            "AssumeRoleWithWebIdentity&RoleArn={ROLE}&RoleSessionName=monday&WebIdentityToken={token}"
+        );
+        self.send(None, &form, HeaderMap::new()).await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn sessions_of_a_deleted_key_stay_ended_when_its_id_is_reused() {
+    let account = Account::new().await;
+    account.give_role(allow_all()).await;
+    let first = account.run(&assume()).await;
+    let chained = account
+        .ask(&account.credentials(&first).await.unwrap(), &assume())
+        .await
+        .unwrap();
+    assert!(account.credentials(&chained).await.is_some());
+    let (catalog, id) = (account.gateway.catalog(), &account.admin.id);
+    catalog.delete_key(id).await.unwrap();
+    catalog
+        .create_key(NewKey {
+            id: Some(id.clone()),
+            ..NewKey::drawn(Role::Admin)
+        })
+        .await
+        .unwrap();
+    for reply in [first, chained] {
+        assert!(account.credentials(&reply).await.is_none());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_may_do_what_one_of_its_policies_allows() {
+    let account = Account::new().await;
+    account.give_role(allow_all()).await;
+    let inline = document(json!({"Effect": "Allow", "Action": "iam:UpdateRole", "Resource": "*"}));
+    let reply = account
+        .run(&format!(
+            "{}&Policy={inline}&PolicyArns.member.1.arn={READ_ONLY}",
+            assume()
+        ))
+        .await;
+    let session = account.credentials(&reply).await.unwrap();
+    account.ask(&session, "ListUsers").await.unwrap();
+    account
+        .ask(&session, "UpdateRole&RoleName=target")
+        .await
+        .unwrap();
+    assert_eq!(
+        account.ask(&session, "DeleteUser&UserName=target").await,
+        Err("AccessDenied")
+    );
+
+    let reply = account
+        .run(&format!("{}&PolicyArns.member.1.arn={POLICY}", assume()))
+        .await;
+    account
+        .run(&format!("DeletePolicy&PolicyArn={POLICY}"))
+        .await;
+    let session = account.credentials(&reply).await.unwrap();
+    assert_eq!(
+        account.ask(&session, "ListUsers").await,
+        Err("AccessDenied")
+    );
+    for wrong in [
+        "PolicyArns",
+        "PolicyArns.member.1",
+        "PolicyArns.member.2.arn",
+    ] {
+        let form = format!("{}&{wrong}={READ_ONLY}", assume());
+        assert_eq!(
+            account.ask(&account.admin, &form).await,
+            Err("ValidationError")
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_without_a_role_cannot_shed_its_policy() {
+    let account = Account::new().await;
+    let inline = document(json!({"Effect": "Allow", "Action": "s3:GetObject", "Resource": "*"}));
+    let reply = account.run(&format!("AssumeRole&Policy={inline}")).await;
+    let session = account.credentials(&reply).await.unwrap();
+    assert_eq!(session.arn(), account.admin.arn());
+    for form in [
+        "AssumeRole",
+        "GetSessionToken",
+        "CreateAccessKey",
+        &assume(),
+    ] {
+        assert_eq!(
+            account.ask(&session, form).await,
+            Err("AccessDenied"),
+            "{form}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn tokens_are_read_as_providers_and_clients_send_them() {
+    let account = Account::new().await;
+    let audience = only_if("Allow", &format!("{PROVIDER}/:aud"), "store");
+    let suspended = only_if("Deny", &format!("{PROVIDER}:groups"), "suspended");
+    account.set_trust(&trust(&[audience, suspended])).await;
+    for (header, claims, code) in [
+        (json!({"ver": 1}), json!({}), None),
+        (
+            json!({"crit": ["ver"], "ver": "1"}),
+            json!({}),
+            Some("InvalidIdentityToken"),
+        ),
+        (
+            json!({}),
+            json!({"aud": ["account", "other", "store"]}),
+            None,
+        ),
+        (
+            json!({}),
+            json!({"aud": "other", "AUD": "store"}),
+            Some("AccessDenied"),
+        ),
+        (
+            json!({}),
+            json!({"groups": ["staff", "suspended"]}),
+            Some("AccessDenied"),
+        ),
+    ] {
+        let file = format!("\u{feff}{}\r\n", account.token(header.clone(), &claims));
+        assert_eq!(account.log_in(&file).await.err(), code, "{header} {claims}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_policies_of_a_role_see_the_subject() {
+    let account = Account::new().await;
+    let own = format!("arn:aws:iam::*:group/${{{PROVIDER}:sub}}");
+    account
+        .give_role(json!({"Effect": "Allow", "Action": "*", "Resource": own}))
+        .await;
+    for (subject, code) in [
+        ("target", None),
+        ("other", Some("AccessDenied")),
+        ("*", Some("AccessDenied")),
+    ] {
+        let token = account.token(json!({}), &json!({"sub": subject}));
+        let session = account
+            .credentials(&account.log_in(&token).await.unwrap())
+            .await
+            .unwrap();
+        assert_eq!(
+            account
+                .ask(&session, "GetGroup&GroupName=target")
+                .await
+                .err(),
+            code
+        );
+    }
+}

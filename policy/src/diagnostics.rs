@@ -1,0 +1,125 @@
+//! Problems that do not keep a stored policy from loading, but matter when somebody sets a new one.
+
+use crate::condition::{Condition, Set, Test};
+use crate::json::PolicyError;
+use crate::names::{ResourceType, resource_types};
+use crate::pattern::{Part, Template, matches};
+use crate::policy::{Effect, Statement};
+use crate::principal::{Principal, Principals};
+
+/// Any repository on GitHub can get tokens from this provider, for any audience.
+const GITHUB: &str = "token.actions.githubusercontent.com";
+
+/// Claims of GitHub's tokens that a stranger's workflow cannot choose.
+const GITHUB_CLAIMS: &[&str] = &[
+    "actor",
+    "actor_id",
+    "enterprise",
+    "enterprise_id",
+    "job_workflow_ref",
+    "repository",
+    "repository_id",
+    "repository_owner",
+    "repository_owner_id",
+    "sub",
+    "workflow_ref",
+];
+
+/// What the parser noticed in a policy that it could read.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Diagnostics {
+    /// The first statement that does not protect what it seems to. A new policy must have none.
+    pub unsafe_statement: Option<PolicyError>,
+    /// The first thing that releases before feature level 3 cannot read. They would fail every request that needs the policy.
+    pub extended_syntax: Option<PolicyError>,
+    /// The first few things that are accepted, but are probably mistakes.
+    pub warnings: Vec<PolicyError>,
+}
+
+/// Explains why a statement denies an action on nothing, if it does. `bucket`: the ARN of the policy's bucket.
+pub(crate) fn ineffective_denial(statement: &Statement, bucket: &str) -> Option<String> {
+    let Statement {
+        actions, resources, ..
+    } = statement;
+    if statement.effect != Effect::Deny || actions.is_negated || resources.is_negated {
+        return None;
+    }
+    let has_bucket = resources
+        .any_of
+        .iter()
+        .any(|it| may_match_bucket(it, bucket));
+    let has_objects = resources
+        .any_of
+        .iter()
+        .any(|it| may_match_object(it, bucket));
+    let is_covered = |kind| match kind {
+        ResourceType::Bucket => has_bucket,
+        ResourceType::Object => has_objects,
+    };
+    actions.any_of.iter().find_map(|action| {
+        let mut kinds = resource_types(action.parts()).peekable();
+        let suffix = match kinds.peek()? {
+            ResourceType::Bucket => "",
+            ResourceType::Object => "/*",
+        };
+        let name: String = action.parts().iter().filter_map(Part::as_char).collect();
+        (!kinds.any(is_covered)).then(|| {
+            format!("the action {name} does not apply to any resource in the statement: add {bucket}{suffix}")
+        })
+    })
+}
+
+fn may_match_bucket(resource: &Template, bucket: &str) -> bool {
+    let widen = |part: &Part| match part {
+        Part::Variable { .. } => Part::Many,
+        other => other.clone(),
+    };
+    matches(
+        &resource.parts().iter().map(widen).collect::<Vec<_>>(),
+        bucket,
+    )
+}
+
+/// The parser has checked that the resource begins like the bucket's ARN. An object's ARN adds a slash and a key.
+fn may_match_object(resource: &Template, bucket: &str) -> bool {
+    let parts = resource.parts();
+    parts.len() > bucket.len() + 1
+        || parts
+            .iter()
+            .any(|part| matches!(part, Part::Many | Part::Variable { .. }))
+}
+
+/// Explains why a statement of a trust policy admits everyone on GitHub, if it does.
+pub(crate) fn open_trust(statement: &Statement) -> Option<String> {
+    let github = Principal::Federated(GITHUB.to_owned());
+    let names_github =
+        matches!(&statement.principals, Principals::Named(named) if named.contains(&github));
+    let is_open = statement.effect == Effect::Allow
+        && names_github
+        && !statement.conditions.iter().any(limits_repositories);
+    is_open.then(|| {
+        format!("every repository on GitHub could assume the role: add a condition on {GITHUB}:sub")
+    })
+}
+
+fn limits_repositories(condition: &Condition) -> bool {
+    let operator = condition.operator;
+    let claim = condition
+        .key
+        .strip_prefix(GITHUB)
+        .and_then(|rest| rest.strip_prefix(':'));
+    let is_specific = |value: &Template| {
+        value
+            .parts()
+            .iter()
+            .any(|part| matches!(part, Part::Char(_)))
+    };
+    // Every token has a subject, but the other claims may be missing.
+    let may_be_skipped =
+        claim != Some("sub") && (operator.if_exists || operator.set == Some(Set::All));
+    claim.is_some_and(|claim| GITHUB_CLAIMS.contains(&claim))
+        && !operator.is_negated
+        && operator.test != Test::Null
+        && !may_be_skipped
+        && condition.values.iter().all(is_specific)
+}
