@@ -69,6 +69,12 @@ pub(crate) struct Member {
 
 /// Reads a document.
 pub(crate) fn parse(text: &str) -> Result<Value, Wrong> {
+    if text.starts_with('\u{feff}') {
+        return Err(Wrong::new(
+            0,
+            "the policy begins with a byte order mark: save it as UTF-8 without one",
+        ));
+    }
     let mut reader = Reader { text, at: 0 };
     reader.skip_space();
     if reader.peek() != Some(b'{') {

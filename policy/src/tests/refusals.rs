@@ -7,6 +7,7 @@ fn a_policy_is_refused_with_the_place_of_the_mistake() {
     let with = |more: &str| format!("{{\n\"Statement\":\n {}}}", statement("Allow", more));
     for (text, wanted) in [
         ("", "line 1, column 1: a policy must begin with"),
+        ("\u{feff}{}", "byte order mark"),
         ("{}", "line 1, column 1: Statement is missing"),
         (
             r#"{"Version": "2013-01-01", "Statement": []}"#,
