@@ -55,6 +55,7 @@ fn fuzz_websites() {
     ];
     round_trip("websites", &examples, website::read_website, |site| {
         let visit = Visit {
+            query: "a=b",
             protocol: "http",
             host: "site",
             key: "docs/é",

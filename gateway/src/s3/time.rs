@@ -168,11 +168,13 @@ pub fn parse_amz_date(text: &str) -> Option<u64> {
     )
 }
 
-/// Reads `2026-11-23T10:00:00Z`, with or without a fraction of a second (at most nine digits; ms are kept).
+/// Reads `2026-11-23T10:00:00Z`, with or without a fraction of a second (at most nine digits; ms are kept). An offset may take
+/// the place of `Z`. A time without a zone is in UTC.
 #[must_use]
 pub fn parse_iso8601(text: &str) -> Option<u64> {
-    let bytes = text.strip_suffix('Z')?.as_bytes();
-    let (whole, fraction) = bytes.split_at_checked(19)?;
+    let (whole, rest) = text.as_bytes().split_at_checked(19)?;
+    let zone_at = rest.iter().position(|byte| b"Z+-".contains(byte));
+    let (fraction, zone) = rest.split_at(zone_at.unwrap_or(rest.len()));
     if [whole[4], whole[7], whole[10], whole[13], whole[16]] != *b"--T::" {
         return None;
     }
@@ -195,7 +197,23 @@ pub fn parse_iso8601(text: &str) -> Option<u64> {
         }
         _ => return None,
     };
-    Some(whole_ms + fraction_ms)
+    to_utc(whole_ms + fraction_ms, zone).filter(|time_ms| *time_ms <= LAST_MS)
+}
+
+/// Converts a local time by its zone: none, `Z`, `+03`, `+0300` or `+03:00`.
+fn to_utc(local_ms: u64, zone: &[u8]) -> Option<u64> {
+    let (sign, hours, minutes) = match *zone {
+        [] | [b'Z'] => return Some(local_ms),
+        [sign, h1, h2] => (sign, [h1, h2], *b"00"),
+        [sign, h1, h2, m1, m2] | [sign, h1, h2, b':', m1, m2] => (sign, [h1, h2], [m1, m2]),
+        _ => return None,
+    };
+    let offset_ms = instant(1970, 1, 1, [digits(&hours)?, digits(&minutes)?, 0])?;
+    match sign {
+        b'+' => local_ms.checked_sub(offset_ms),
+        b'-' => Some(local_ms + offset_ms),
+        _ => None,
+    }
 }
 
 fn digits(bytes: &[u8]) -> Option<u64> {
@@ -336,13 +354,33 @@ mod tests {
         );
         for text in [
             "2026-11-23",
-            "2026-11-23T10:00:00",
             "2026-11-23T10:00:00.Z",
-            "2026-11-23T10:00:00+00:00",
+            "2026-11-23T10:00:00+24:00",
+            "2026-11-23T10:00:00+3",
+            "2026-11-23T10:00:00Z03",
+            "1970-01-01T00:00:00+01:00",
+            "9999-12-31T23:59:59-01:00",
             "Z",
             "\u{e9}Z",
         ] {
             assert_eq!(parse_iso8601(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn offsets_are_converted_to_utc() {
+        for time in [
+            "10:00:00",
+            "10:00:00+00:00",
+            "07:00:00.000-03:00",
+            "15:30:00+0530",
+            "12:00:00+02",
+        ] {
+            assert_eq!(
+                parse_iso8601(&format!("2026-11-23T{time}")),
+                Some(1_795_428_000_000),
+                "{time}"
+            );
         }
     }
 

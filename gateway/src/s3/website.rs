@@ -2,6 +2,7 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/WebsiteHosting.html>). Pure.
 
 use super::form::encoded_key;
+use percent_encoding::percent_encode_byte;
 use serde::{Deserialize, Serialize};
 
 /// The settings, as set by PutBucketWebsite. Stored in the bucket's record, so adding a field requires a new stored form.
@@ -63,6 +64,8 @@ pub struct Visit<'a> {
     pub host: &'a str,
     /// The path, decoded, without its first slash.
     pub key: &'a str,
+    /// The query as it was sent, without the question mark.
+    pub query: &'a str,
 }
 
 /// A redirect.
@@ -88,9 +91,12 @@ impl Website {
     #[must_use]
     pub fn begin(&self, visit: Visit<'_>) -> Next {
         match self {
-            Self::Elsewhere { host, protocol } => {
-                Next::Redirect(visit.sent_to(Some(host), protocol.as_deref(), visit.key, 301))
-            }
+            Self::Elsewhere { host, protocol } => Next::Redirect(visit.sent_to(
+                Some(host),
+                protocol.as_deref(),
+                &encoded_key(visit.key),
+                301,
+            )),
             Self::Here { index, rules, .. } => match redirect(rules, visit, None) {
                 Some(redirect) => Next::Redirect(redirect),
                 None if visit.key.is_empty() || visit.key.ends_with('/') => {
@@ -116,7 +122,12 @@ impl Website {
         match self {
             Self::Here { index, .. } if !visit.key.is_empty() && !visit.key.ends_with('/') => {
                 let key = format!("{}/", visit.key);
-                let location = format!("/{}", encoded_key(&key));
+                let path = encoded_key(&key);
+                // A browser takes what follows two slashes for a host.
+                let location = visit.with_query(match path.strip_prefix('/') {
+                    Some(rest) => format!("/%2F{rest}"),
+                    None => format!("/{path}"),
+                });
                 let redirect = Redirect {
                     status: 302,
                     location,
@@ -143,29 +154,59 @@ fn redirect(rules: &[RoutingRule], visit: Visit<'_>, status: Option<u16>) -> Opt
         rule.error_status == status && visit.key.starts_with(prefix)
     })?;
     let prefix = rule.key_prefix.as_deref().unwrap_or_default();
-    let key = match &rule.key {
-        NewKey::Same => visit.key.to_owned(),
-        NewKey::Prefix(new) => format!("{new}{}", &visit.key[prefix.len()..]),
-        NewKey::Whole(key) => key.clone(),
+    let target = match &rule.key {
+        NewKey::Same => encoded_key(visit.key),
+        NewKey::Prefix(new) => url_text(new) + &encoded_key(&visit.key[prefix.len()..]),
+        NewKey::Whole(key) => url_text(key),
     };
     let status = rule.status.unwrap_or(301);
-    Some(visit.sent_to(rule.host.as_deref(), rule.protocol.as_deref(), &key, status))
+    Some(visit.sent_to(
+        rule.host.as_deref(),
+        rule.protocol.as_deref(),
+        &target,
+        status,
+    ))
+}
+
+/// Encodes only what a URL cannot contain. Delimiters and escapes stay as they are.
+fn url_text(text: &str) -> String {
+    let bytes = text.as_bytes();
+    let mut url = String::with_capacity(text.len());
+    for (at, &byte) in bytes.iter().enumerate() {
+        let is_escape = matches!(bytes[at..], [b'%', high, low, ..] if high.is_ascii_hexdigit() && low.is_ascii_hexdigit());
+        if is_escape || byte.is_ascii_alphanumeric() || b"-._~:/?#[]@!$&'()*+,;=".contains(&byte) {
+            url.push(char::from(byte));
+        } else {
+            url.push_str(percent_encode_byte(byte));
+        }
+    }
+    url
 }
 
 impl Visit<'_> {
+    /// `target` is encoded, and follows the host's slash.
     fn sent_to(
         &self,
         host: Option<&str>,
         protocol: Option<&str>,
-        key: &str,
+        target: &str,
         status: u16,
     ) -> Redirect {
         let protocol = protocol.unwrap_or(self.protocol);
-        let host = host.unwrap_or(self.host);
+        let host = url_text(host.unwrap_or(self.host).trim_end_matches('/'));
         Redirect {
             status,
-            location: format!("{protocol}://{host}/{}", encoded_key(key)),
+            location: self.with_query(format!("{protocol}://{host}/{target}")),
         }
+    }
+
+    /// Adds the visitor's query, unless the owner wrote one.
+    fn with_query(&self, mut location: String) -> String {
+        let fragment_at = location.find('#').unwrap_or(location.len());
+        if !self.query.is_empty() && !location[..fragment_at].contains('?') {
+            location.insert_str(fragment_at, &format!("?{}", url_text(self.query)));
+        }
+        location
     }
 }
 
@@ -179,6 +220,7 @@ mod tests {
             protocol: "http",
             host: "a.test:80",
             key,
+            query: "",
         }
     }
 
@@ -239,6 +281,39 @@ mod tests {
             Some(to(302, "https://b.test/gone"))
         );
         assert_eq!(site.instead_of(visit("x"), 403), None);
+    }
+
+    #[test]
+    fn the_owner_writes_url_syntax_and_the_visitor_does_not() {
+        for (prefix, target) in [
+            ("new/", "new/a%23%26b?q=1"),
+            ("#!/", "?q=1#!/a%23%26b"),
+            ("#/?p=", "?q=1#/?p=a%23%26b"),
+            ("resize?key=", "resize?key=a%23%26b"),
+            ("50% \u{e4}%20\r\n", "50%25%20%C3%A4%20%0D%0Aa%23%26b?q=1"),
+        ] {
+            let rule = RoutingRule {
+                key: NewKey::Prefix(prefix.to_owned()),
+                ..RoutingRule::default()
+            };
+            let next = site(vec![rule]).begin(Visit {
+                query: "q=1",
+                ..visit("a#&b")
+            });
+            assert_eq!(
+                next,
+                Next::Redirect(to(301, &format!("http://a.test:80/{target}")))
+            );
+        }
+    }
+
+    #[test]
+    fn a_redirect_to_a_folder_stays_on_the_host() {
+        let folder = site(Vec::new()).folder(Visit {
+            query: "q=1",
+            ..visit("/other.test")
+        });
+        assert_eq!(folder.unwrap().1, to(302, "/%2Fother.test/?q=1"));
     }
 
     #[test]

@@ -87,6 +87,7 @@ impl Visitor<'_> {
             },
             host,
             key: &key,
+            query: self.parts.uri.query().unwrap_or_default(),
         };
         let catalog = self.gateway.catalog();
         // The cached bucket may be stale; it is trusted only once a storage node has confirmed it.

@@ -26,6 +26,8 @@ const OF_SIGNATURE: [&str; 6] = [
     "x-amz-date",
     "x-amz-signature",
 ];
+/// Fields with the URL that a browser is sent to, by precedence.
+const REDIRECTS: [&str; 2] = ["success_action_redirect", "redirect"];
 /// Headers of the request that only restrict what happens, or identify the requester. No policy covers the others.
 const KEPT: [&str; 8] = [
     "host",
@@ -59,17 +61,16 @@ impl Form {
     pub(super) fn new(sent: Vec<(String, String)>, file_name: &str) -> Result<Self, S3Error> {
         // Some browsers send the whole path.
         let file_name = file_name.rsplit(['/', '\\']).next().unwrap_or_default();
+        let encoded_name = encoded_key(file_name);
         let mut fields: Vec<(String, String)> = Vec::with_capacity(sent.len());
         let mut bytes = 0;
         for (name, value) in sent {
             let name = name.to_ascii_lowercase();
-            if fields.iter().any(|(known, _)| *known == name) && !name.starts_with("x-ignore-") {
-                return Err(S3Error::invalid_argument(
-                    "A field of the form was given more than once",
-                    name,
-                    value,
-                ));
-            }
+            let file_name = if REDIRECTS.contains(&name.as_str()) {
+                encoded_name.as_str()
+            } else {
+                file_name
+            };
             let is_signed = OF_SIGNATURE.contains(&name.as_str());
             let count = value.matches(FILE_NAME).count();
             bytes += count * file_name.len();
@@ -80,7 +81,17 @@ impl Form {
                 true => value.replace(FILE_NAME, file_name),
                 false => value,
             };
-            fields.push((name, value));
+            match fields.iter_mut().find(|(known, _)| *known == name) {
+                None => fields.push((name, value)),
+                Some((_, joined)) if may_repeat(&name) => joined.extend([",", &value]),
+                Some(_) => {
+                    return Err(S3Error::invalid_argument(
+                        "A field of the form was given more than once",
+                        name,
+                        value,
+                    ));
+                }
+            }
         }
         Ok(Self { fields })
     }
@@ -147,9 +158,7 @@ impl Form {
     /// The answer that the browser should get. An invalid address counts as absent, as on S3.
     #[must_use]
     pub fn success(&self, bucket: &str, key: &str, etag: &str) -> Success {
-        let address = self
-            .get("success_action_redirect")
-            .or_else(|| self.get("redirect"));
+        let address = REDIRECTS.iter().find_map(|name| self.get(name));
         if let Some(address) = address.and_then(|address| redirect(address, bucket, key, etag)) {
             return Success::Redirect(address);
         }
@@ -159,6 +168,23 @@ impl Form {
             _ => Success::Empty(204),
         }
     }
+}
+
+/// Whether repeats of a field are joined by commas, as on S3. A field that controls the upload has one value.
+fn may_repeat(name: &str) -> bool {
+    const SINGLE: [&str; 7] = [
+        "acl",
+        "awsaccesskeyid",
+        "bucket",
+        "content-md5",
+        "key",
+        "success_action_status",
+        "tagging",
+    ];
+    if name.starts_with("x-amz-") {
+        return name.starts_with(METADATA_PREFIX);
+    }
+    !SINGLE.contains(&name) && !OF_SIGNATURE.contains(&name) && !REDIRECTS.contains(&name)
 }
 
 /// Converts a tagging document to the value of the tagging header.
@@ -310,6 +336,20 @@ pub(super) mod tests {
         assert_eq!(
             told(&[("success_action_status", "404")]),
             Success::Empty(204)
+        );
+    }
+
+    #[test]
+    fn a_file_name_stays_text_in_a_redirect() {
+        let fields = vec![(
+            "redirect".to_owned(),
+            "http://a.test/?f=${filename}".to_owned(),
+        )];
+        let form = Form::new(fields, "my photo&#.jpg").unwrap();
+        let location = "http://a.test/?f=my%20photo%26%23.jpg&bucket=b&key=k&etag=%22e%22";
+        assert_eq!(
+            form.success("b", "k", "e"),
+            Success::Redirect(location.to_owned())
         );
     }
 

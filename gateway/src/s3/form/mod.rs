@@ -7,6 +7,7 @@ mod fields;
 mod file;
 mod parameters;
 mod policy;
+mod policy_syntax;
 mod reader;
 
 pub use fields::{Form, Success, encoded_key, write_posted};

@@ -2,6 +2,7 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/sigv4-HTTPPOSTConstructPolicy.html>).
 
 use super::fields::Form;
+use super::policy_syntax::to_strict_json;
 use crate::s3::error::{ErrorCode, S3Error};
 use crate::s3::sigv4::FileSize;
 use crate::s3::time::parse_iso8601;
@@ -49,7 +50,7 @@ impl Policy {
     pub fn read(base64: &str) -> Result<Self, S3Error> {
         let text = BASE64.decode(base64).ok();
         let document: Document = text
-            .and_then(|text| serde_json::from_slice(&text).ok())
+            .and_then(|text| serde_json::from_slice(&to_strict_json(&text)).ok())
             .ok_or_else(|| invalid("Invalid JSON."))?;
         let missing = |name| invalid(format!("Policy missing {name}."));
         let expiration = document.expiration.ok_or_else(|| missing("expiration"))?;
@@ -86,6 +87,14 @@ impl Policy {
                 )),
             },
             Value::Array(items) => match items.as_slice() {
+                [Value::String(kind), least, most]
+                    if kind.eq_ignore_ascii_case("content-length-range") =>
+                {
+                    let (least, most) = number(least).zip(number(most)).ok_or_else(refused)?;
+                    self.size.least = self.size.least.max(least);
+                    self.size.most = self.size.most.min(most);
+                    Ok(())
+                }
                 [
                     Value::String(kind),
                     Value::String(field),
@@ -97,14 +106,6 @@ impl Policy {
                         "starts-with" => push(field, true, value),
                         _ => Err(refused()),
                     }
-                }
-                [Value::String(kind), least, most]
-                    if kind.eq_ignore_ascii_case("content-length-range") =>
-                {
-                    let (least, most) = number(least).zip(number(most)).ok_or_else(refused)?;
-                    self.size.least = self.size.least.max(least);
-                    self.size.most = self.size.most.min(most);
-                    Ok(())
                 }
                 _ => Err(refused()),
             },
@@ -262,6 +263,22 @@ mod tests {
             extra
                 .unwrap_err()
                 .contains("Extra input fields: x-amz-meta-a")
+        );
+    }
+
+    #[test]
+    fn quoted_sizes_trailing_commas_and_repeated_fields_are_accepted() {
+        let conditions =
+            r#"{"bucket": "bkt"}, {"x-amz-meta-c": "a,\$b"}, ["content-length-range", "1", "10"],"#;
+        let fields = [("x-amz-meta-c", "a"), ("X-Amz-Meta-C", "$b")];
+        let size = check(conditions, &fields).unwrap();
+        assert_eq!((size.least, size.most), (1, 10));
+        assert!(
+            check(
+                conditions,
+                &[("x-amz-meta-c", "a,$b"), ("x-amz-meta-c", "d")]
+            )
+            .is_err()
         );
     }
 

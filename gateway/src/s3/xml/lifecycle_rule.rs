@@ -343,7 +343,7 @@ fn midnight(text: &str) -> Result<u64, S3Error> {
     let text = text.trim();
     let whole = match text.len() {
         10 => format!("{text}T00:00:00Z"),
-        _ => text.replace("+00:00", "Z"),
+        _ => text.to_owned(),
     };
     let time_ms = parse_iso8601(&whole).ok_or_else(malformed)?;
     match time_ms % DAY_MS {

@@ -158,14 +158,17 @@ fn status(text: &str) -> Result<u16, S3Error> {
     text.trim().parse().map_err(|_| malformed())
 }
 
-/// A host, optionally with a port: it goes into response headers.
+/// A host, optionally with a port and a path: it goes into response headers.
 fn host_name(text: &str) -> Result<String, S3Error> {
     let text = text.trim();
     let is_of_a_host = |byte: u8| byte.is_ascii_alphanumeric() || b"-._:[]".contains(&byte);
-    match !text.is_empty() && text.bytes().all(is_of_a_host) {
-        true => Ok(text.to_owned()),
-        false => Err(invalid("The provided host name is not valid.")),
+    let (host, path) = text.split_once('/').unwrap_or((text, ""));
+    // A second slash means that the "host" is a scheme.
+    let is_path = !path.starts_with('/') && !path.contains(char::is_control);
+    if host.is_empty() || !host.bytes().all(is_of_a_host) || !is_path {
+        return Err(invalid("The provided host name is not valid."));
     }
+    Ok(text.to_owned())
 }
 
 fn protocol_name(text: &str) -> Result<String, S3Error> {
@@ -266,7 +269,7 @@ mod tests {
     fn what_is_written_is_read() {
         let elsewhere = "<RedirectAllRequestsTo><HostName>b.test</HostName><Protocol>https</Protocol></RedirectAllRequestsTo>";
         let rules = "<Condition><KeyPrefixEquals>a/</KeyPrefixEquals>\
-            <HttpErrorCodeReturnedEquals>404</HttpErrorCodeReturnedEquals></Condition><Redirect><HostName>b.test:8</HostName>\
+            <HttpErrorCodeReturnedEquals>404</HttpErrorCodeReturnedEquals></Condition><Redirect><HostName>b.test:8/blog</HostName>\
             <ReplaceKeyPrefixWith/><HttpRedirectCode>302</HttpRedirectCode></Redirect>";
         let error = format!("{INDEX}<ErrorDocument><Key>e/e.html</Key></ErrorDocument>");
         for website in [read(elsewhere), read(&error), rule(rules)] {
