@@ -14,7 +14,7 @@ from harness.ports import free_ports
 from harness.process import ManagedProcess, wait_until
 
 STORED = Path(__file__).resolve().parents[2] / "tests" / "stored"
-RELEASES = sorted(manifest.stem for manifest in STORED.glob("*.json"))
+RELEASES = sorted(archive.name.removesuffix(".tar.xz") for archive in STORED.glob("*.tar.xz"))
 
 pytestmark = pytest.mark.skipif("RINGFORT_BIN" not in os.environ, reason="needs processes of its own")
 
@@ -55,9 +55,13 @@ class Server:
     def check(self):
         """Everything that is in the manifest is there, and nothing else."""
         keys = json.loads((self.data / "root-key.json").read_text())
-        asked = ["check", f"http://{self.endpoint}", keys["access_key"], keys["secret_key"], self.manifest]
-        done = subprocess.run([sys.executable, STORED / "stored.py", *asked], capture_output=True, text=True)
-        assert done.returncode == 0, done.stdout + done.stderr + self.process.log_tail()
+        checks = {"stored.py": self.manifest}
+        if (features := self.manifest.with_suffix(".level2.json")).exists():
+            checks["stored_features.py"] = features
+        for script, manifest in checks.items():
+            asked = ["check", f"http://{self.endpoint}", keys["access_key"], keys["secret_key"], manifest]
+            done = subprocess.run([sys.executable, STORED / script, *asked], capture_output=True, text=True)
+            assert done.returncode == 0, done.stdout + done.stderr + self.process.log_tail()
 
 
 @pytest.mark.parametrize("release", RELEASES)
@@ -77,9 +81,8 @@ def test_what_a_release_stored_opens_whole_before_and_after_the_feature_level_ri
         server.process.terminate()
 
 
-@pytest.mark.parametrize("release", RELEASES)
-def test_storage_classes_and_tags_wait_for_the_feature_level(release, tmp_path):
-    server = Server(release, tmp_path)
+def test_storage_classes_and_tags_wait_for_the_feature_level(tmp_path):
+    server = Server("4182d6f", tmp_path)
     server.start()
     tags = {"TagSet": [{"Key": "a", "Value": "1"}]}
     place = {"Bucket": "labelled", "Key": "k"}

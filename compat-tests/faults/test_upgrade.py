@@ -1,4 +1,4 @@
-"""A cluster of the first release is upgraded, taken back, upgraded again and given a higher feature level, one process at a
+"""A cluster of an earlier release is upgraded, taken back, upgraded again and given a higher feature level, one process at a
 time, while clients work. They go through a load balancer, with an SDK's ordinary retries, and see nothing of it."""
 
 import json
@@ -15,9 +15,16 @@ from harness.made import made_bytes
 from harness.names import fresh_name
 from harness.process import wait_until
 from harness.release import binary_of
+from harness.sync_client import SyncClient
 
 FULL = os.environ.get("RINGFORT_FULL") == "1"
 FIRST_RELEASE = "4182d6f"
+# What the current release calls each earlier one, and why that one refuses a folder at the newest level.
+RELEASES = {
+    FIRST_RELEASE: ("an older release", "format version 4 is not known"),
+    "e07a261": ("release 0.1.0 (feature levels 0 to 2)", "feature level"),
+}
+LEVEL = 3
 CLIENTS = 3
 # Inline, in one chunk, in several.
 SIZES = (300, 300, 20_000, 200_000) * (1 if FULL else 3) + (5 << 20,)
@@ -87,22 +94,24 @@ class Upgrade:
     def raise_level(self, codes=(0,)):
         """What the command says."""
         at = ["--admin-endpoint", f"http://{self.cluster.node_admin[0]}", "--admin-token", self.cluster.admin_token]
-        command = [os.environ["RINGFORT_BIN"], "layout", "apply", "--level", "2", "--yes", *at]
+        command = [os.environ["RINGFORT_BIN"], "layout", "apply", "--level", str(LEVEL), "--yes", *at]
         done = subprocess.run(command, capture_output=True, text=True)
         assert done.returncode in codes, done.stdout + done.stderr
         return done.stdout + done.stderr
 
 
 @pytest.fixture
-def old():
+def old(release):
     if "RINGFORT_BIN" not in os.environ:
         pytest.skip("needs processes of its own")
     if haproxy_binary() is None:
         pytest.skip("haproxy is not installed")
-    return binary_of(FIRST_RELEASE)
+    return binary_of(release)
 
 
-def test_a_cluster_goes_to_a_newer_release_and_back_and_nobody_notices(old):
+@pytest.mark.parametrize("release", RELEASES)
+def test_a_cluster_goes_to_a_newer_release_and_back_and_nobody_notices(release, old, tmp_path):
+    called, refusal = RELEASES[release]
     new = os.environ["RINGFORT_BIN"]
     cluster = Cluster(settings=FEW_PARTITIONS)
     cluster.binary = old
@@ -114,16 +123,18 @@ def test_a_cluster_goes_to_a_newer_release_and_back_and_nobody_notices(old):
         print(f"seed {seed}")
         s3_client(proxy.endpoint, cluster.keys).create_bucket(Bucket=bucket)
         clients = [Client(proxy.endpoint, cluster.keys, bucket, f"c{n}", seed) for n in range(CLIENTS)]
+        if release != FIRST_RELEASE:
+            clients[-1] = SyncClient(proxy.endpoint, cluster.keys, tmp_path / "synced", seed)
         for client in clients:
             client.start()
         there_and_back(upgrade, old, new)
-        last_raised(upgrade, new)
+        last_raised(upgrade, new, called)
         for client in clients:
             client.end()
         for client in clients:
             client.check()
         print(json.dumps({"rounds": sum(client.done for client in clients), "kept": sum(len(c.kept) for c in clients)}))
-        old_ones_are_turned_away(cluster, old)
+        old_ones_are_turned_away(cluster, old, called, refusal)
         assert not cluster.panics()
     except BaseException:
         print(cluster.log_tails())
@@ -143,11 +154,11 @@ def there_and_back(upgrade, old, new):
     upgrade.use(old, *gateways, *nodes)
 
 
-def last_raised(upgrade, new):
+def last_raised(upgrade, new, called):
     """All of them go over to the new release; the level rises when the last one has."""
     cluster = upgrade.cluster
     upgrade.use(new, *cluster.nodes[:2])
-    assert "n3 is an older release" in upgrade.raise_level(codes=(1,))
+    assert f"n3 is {called}" in upgrade.raise_level(codes=(1,))
     upgrade.use(new, cluster.nodes[2], cluster.gateways[0])
     gateway = json.loads((cluster.folder / "g2" / "identity.json").read_text())["id"]
     assert f"gateway {gateway[:8]}" in upgrade.raise_level(codes=(1,))
@@ -155,20 +166,20 @@ def last_raised(upgrade, new):
     # How a gateway that was stopped meanwhile remembers the cluster.
     (cluster.folder / "layout-before").write_bytes((cluster.folder / "g2" / "layout").read_bytes())
     upgrade.raise_level()
-    assert cluster.status()["features"]["level"] == 2
+    assert cluster.status()["features"]["level"] == LEVEL
 
 
-def old_ones_are_turned_away(cluster, old):
+def old_ones_are_turned_away(cluster, old, called, refusal):
     """Neither release can take part without what the others can read."""
     for process in (cluster.nodes[2], cluster.gateways[1]):
         assert process.terminate() == 0
         done = subprocess.run([old, *process.restart_argv[1:]], capture_output=True, text=True, timeout=120)
-        assert done.returncode == 2 and "format version 4 is not known" in done.stderr + done.stdout, done
+        assert done.returncode == 2 and refusal in done.stderr + done.stdout, done
     # A gateway that has slept through it all: it finds members, and hears why they do not speak with it.
     gateway = cluster.gateways[1]
     (cluster.folder / "g2" / "layout").write_bytes((cluster.folder / "layout-before").read_bytes())
     gateway.restart_argv[0] = old
     gateway.start()
-    told = "the cluster is at feature level 2, but this process is an older release"
+    told = f"the cluster is at feature level {LEVEL}, but this process is {called}"
     wait_until(lambda: told in gateway.log_path.read_text("utf-8", "replace"), "the reason in the gateway's log", 60)
     assert http_status(f"{cluster.endpoints[1]}/health/ready") != 200

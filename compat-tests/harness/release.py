@@ -1,6 +1,6 @@
 """The binary of an earlier release, for clusters in which two of them meet.
 
-RINGFORT_OLD_BIN names one that is there. Else it is built from its commit, beside today's and from the same dependencies: with
+Unless target/releases has it, it is built from its commit, beside today's and from the same dependencies: with
 today's versions of them, today's profile, and another version of its own packages, so that only these are compiled.
 """
 
@@ -20,16 +20,14 @@ FEATURES = 'ringfort-test-features = { path = "tests/features" }'
 
 def binary_of(commit):
     """A path to it; skips the test where there is neither a binary nor the history to build it from."""
-    if named := os.environ.get("RINGFORT_OLD_BIN"):
-        return str(Path(named).resolve())
-    known = subprocess.run(["git", "cat-file", "-e", f"{commit}^{{commit}}"], cwd=ROOT, capture_output=True)
-    if known.returncode:
-        pytest.skip(f"commit {commit} is not in this clone: fetch the whole history, or set RINGFORT_OLD_BIN to its binary")
     place = TARGET / "releases" / commit
     binary, source = place / "checked" / "ringfort", place / "source"
     # A commit never changes.
     if binary.is_file():
         return str(binary)
+    known = subprocess.run(["git", "cat-file", "-e", f"{commit}^{{commit}}"], cwd=ROOT, capture_output=True)
+    if known.returncode:
+        pytest.skip(f"commit {commit} is not in this clone: fetch the whole history, or put its binary at {binary}")
     shutil.rmtree(source, ignore_errors=True)
     source.mkdir(parents=True)
     archive = subprocess.run(["git", "archive", commit], cwd=ROOT, check=True, capture_output=True)
