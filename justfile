@@ -10,15 +10,14 @@ build:
 run:
     cargo run --release -p ringfort-cli -- server --data target/try-data
 
-# All tests of the workspace.
-test:
-    cargo test --workspace
+# All Rust tests, or those of one crate: `just test gateway website`.
+test *what='rust':
+    ./run-tests {{what}}
 
 # Formatting, lints, licences, and whether one crate's tests compile without the other crates.
 check:
-    cargo fmt --all --check
-    cargo clippy --workspace --all-targets
-    cargo check -p ringfort-storage-node --tests
+    ./run-tests lints
+    cargo check --profile checked -p ringfort-storage-node --tests
     cargo deny check
 
 # Inject deliberate defects into the product and its models, and show which check catches each.

@@ -16,11 +16,19 @@ from harness.cluster import FEW_PARTITIONS, Cluster, ExternalCluster, make_clust
 from harness.haproxy import HaProxy, haproxy_binary  # noqa: E402
 from harness.names import fresh_name  # noqa: E402
 
+LONG_TESTS = tuple(line for line in (HERE / "long-tests.txt").read_text().splitlines() if line and not line.startswith("#"))
+
 _live_clusters = []
 
 
 def pytest_configure(config):
     config.addinivalue_line("markers", "gap(reason): a known gap, from expectations.toml")
+    config.addinivalue_line("markers", "long: only `./run-tests full` runs it, from long-tests.txt")
+
+
+def pytest_itemcollected(item):
+    if item.nodeid.startswith(LONG_TESTS):
+        item.add_marker(pytest.mark.long)
 
 
 def pytest_collection_modifyitems(items):
@@ -86,7 +94,7 @@ def pytest_terminal_summary(terminalreporter):
 @pytest.fixture(scope="session")
 def cluster():
     """Three nodes and two gateways, shared by all tests that break nothing."""
-    made = make_cluster().start()
+    made = make_cluster(settings=FEW_PARTITIONS).start()
     _live_clusters.append(made)
     yield made
     _live_clusters.remove(made)

@@ -1,0 +1,73 @@
+"""Adds up the reports of a test run, and exits with 1 if anything failed: count_results.py FOLDER.
+
+In CI (CI=true), a test that is skipped for an unexpected reason counts as failed, so that a missing tool cannot hide it.
+"""
+
+import os
+import re
+import sys
+from collections import Counter
+from pathlib import Path
+from xml.etree import ElementTree
+
+OUTCOMES = ("passed", "failed", "skipped")
+SUMMARIES = (
+    r"^test result: \w+\. (\d+) passed; (\d+) failed; (\d+) ignored",
+    r"^(\d+) faults survived, (\d+) not, (\d+) skipped",
+)
+EXPECTED_SKIPS = (
+    "needs --full",
+    "needs a Kubernetes cluster",
+    "helm is not installed",
+    "neither OpenTofu nor Terraform is installed",
+    "this awscli has no CRT",
+    "S3's pages do not say",
+)
+
+
+def count_log(log: Path) -> Counter[str]:
+    text = log.read_text(errors="replace")
+    counts: Counter[str] = Counter()
+    for summary in SUMMARIES:
+        for numbers in re.findall(summary, text, re.MULTILINE):
+            counts.update(dict(zip(OUTCOMES, map(int, numbers), strict=True)))
+    return counts
+
+
+def outcome_of(case: ElementTree.Element) -> str:
+    if case.find("failure") is not None or case.find("error") is not None:
+        return "failed"
+    skip = case.find("skipped")
+    if skip is None:
+        return "passed"
+    reason = skip.get("message", "")
+    if skip.get("type") == "pytest.xfail" or any(expected in reason for expected in EXPECTED_SKIPS):
+        return "skipped"
+    print(f"  unexpected skip of {case.get('name')}: {reason}")
+    return "failed" if os.environ.get("CI") == "true" else "skipped"
+
+
+def describe(counts: Counter[str]) -> str:
+    return ", ".join(f"{counts[outcome]} {outcome}" for outcome in OUTCOMES)
+
+
+def main(reports: Path) -> int:
+    total: Counter[str] = Counter()
+    for log in reports.glob("*.log"):
+        total += count_log(log)
+    for report in sorted(reports.glob("*.xml")):
+        counts = Counter(map(outcome_of, ElementTree.parse(report).iter("testcase")))
+        print(f"  {report.stem}: {describe(counts)}")
+        total += counts
+    failures = reports / "failed-steps"
+    failed_steps = failures.read_text().splitlines() if failures.exists() else []
+    for step in failed_steps:
+        print(f"  step failed: {step}")
+    total["failed"] = max(total["failed"], len(failed_steps))
+    print(describe(total))
+    has_built_tests = (reports / "build.log").exists()
+    return int(total["failed"] > 0 or (has_built_tests and total["passed"] == 0))
+
+
+if __name__ == "__main__":
+    sys.exit(main(Path(sys.argv[1])))
