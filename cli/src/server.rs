@@ -376,7 +376,7 @@ pub(crate) fn gateway_ready(gateway: &Arc<Gateway>) -> Ready {
         let readiness = gateway.coordinator().readiness();
         let answer = match gateway.is_draining() {
             true => (false, "shutting down".to_owned()),
-            false => (readiness.is_ready, readiness.reason),
+            false => (readiness.takes_traffic, readiness.reason),
         };
         Box::pin(std::future::ready(answer))
     })

@@ -11,8 +11,10 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-/// How many random ids to try for a chunk of a storage class, to find one whose replicas are serving.
+/// How many random ids to try for a chunk, to find one whose replicas are serving.
 const DRAWS_MAX: usize = 64;
+/// How often a chunk moves on to another partition when its own has lost its quorum.
+const MOVES_MAX: u32 = 2;
 
 /// An incoming body. If dropped before [`BodyWriter::finish`], it deletes what it stored.
 pub struct BodyWriter {
@@ -25,9 +27,17 @@ pub struct BodyWriter {
     expected: usize,
     buffer: BytesMut,
     chunks: Vec<ChunkRef>,
-    in_flight: JoinSet<Result<(), WriteError>>,
+    in_flight: JoinSet<Result<(), (Transfer, WriteError)>>,
     /// Never sends. When it is dropped, chunks that wait for their turn give up.
     alive: watch::Sender<()>,
+}
+
+/// A chunk on its way to its replicas.
+struct Transfer {
+    /// Its position in the body.
+    index: usize,
+    data: Bytes,
+    moves: u32,
 }
 
 /// A body that no register refers to yet, with every chunk on a majority. If dropped without [`Body::keep`], it deletes its
@@ -172,8 +182,8 @@ impl BodyWriter {
             if !self.buffer.is_empty() {
                 self.send_chunk().await?;
             }
-            while let Some(done) = self.in_flight.join_next().await {
-                joined(done)?;
+            while !self.in_flight.is_empty() {
+                self.await_transfer().await?;
             }
             StoredBody::Chunks(std::mem::take(&mut self.chunks))
         };
@@ -184,55 +194,84 @@ impl BodyWriter {
         })
     }
 
-    /// The id decides the partition. A class may have a single replica, so its chunks avoid partitions that cannot take them now.
-    fn draw_id(&self) -> ChunkId {
-        let random = || self.coordinator.environment().random_id();
-        let draw = || ChunkId(class::chunk_id(random(), self.class));
-        let Some(view) = self.class.and_then(|_| self.coordinator.view()) else {
-            return draw();
-        };
-        let health = &self.coordinator.inner.health;
-        let mut drawn = std::iter::repeat_with(draw).take(DRAWS_MAX);
-        drawn
-            .find(|id| {
-                view.place_chunk(*id)
-                    .is_some_and(|it| health.has_quorum(&it))
-            })
-            .unwrap_or_else(draw)
+    fn random_id(&self) -> ChunkId {
+        let random = self.coordinator.environment().random_id();
+        ChunkId(class::chunk_id(random, self.class))
+    }
+
+    /// An id whose partition can take a chunk now. A large body has chunks in many partitions, and must not need them all.
+    fn draw_id(&self) -> Option<ChunkId> {
+        let mut drawn = std::iter::repeat_with(|| self.random_id()).take(DRAWS_MAX);
+        drawn.find(|id| self.has_quorum(*id))
+    }
+
+    fn has_quorum(&self, id: ChunkId) -> bool {
+        let place = self
+            .coordinator
+            .view()
+            .and_then(|view| view.place_chunk(id));
+        place.is_some_and(|place| self.coordinator.inner.health.has_quorum(&place))
     }
 
     async fn send_chunk(&mut self) -> Result<(), WriteError> {
         while self.in_flight.len() >= self.coordinator.inner.options.chunks_in_flight {
-            if let Some(done) = self.in_flight.join_next().await {
-                joined(done)?;
-            }
+            self.await_transfer().await?;
         }
         let data = std::mem::take(&mut self.buffer).freeze();
         let chunk = ChunkRef {
-            id: self.draw_id(),
+            id: self.draw_id().unwrap_or_else(|| self.random_id()),
             len: u32::try_from(data.len()).unwrap_or(u32::MAX),
             blake3: digest(data.clone()).await,
         };
+        let index = self.chunks.len();
         // Recorded before it is sent, so that cleanup finds it whatever happens next.
         self.chunks.push(chunk);
+        self.start_transfer(Transfer {
+            index,
+            data,
+            moves: 0,
+        });
+        Ok(())
+    }
+
+    fn start_transfer(&mut self, transfer: Transfer) {
+        let chunk = self.chunks[transfer.index];
         let (coordinator, owner) = (self.coordinator.clone(), self.owner.clone());
         let mut alive = self.alive.subscribe();
         let abandoned = async move { while alive.changed().await.is_ok() {} };
         self.in_flight.spawn(async move {
-            coordinator
-                .store_chunk(chunk, data, &owner, abandoned)
-                .await
+            let stored = coordinator
+                .store_chunk(chunk, transfer.data.clone(), &owner, abandoned)
+                .await;
+            stored.map_err(|error| (transfer, error))
         });
+    }
+
+    /// Waits for one transfer to end. A chunk whose partition has lost its quorum meanwhile starts again under another id.
+    async fn await_transfer(&mut self) -> Result<(), WriteError> {
+        let ended = self
+            .in_flight
+            .join_next()
+            .await
+            .transpose()
+            .map_err(|error| {
+                WriteError::NotEnoughReplicas(format!(
+                    "the task that stores a chunk failed: {error}"
+                ))
+            })?;
+        let Some(Err((mut transfer, error))) = ended else {
+            return Ok(());
+        };
+        let failed = self.chunks[transfer.index];
+        if transfer.moves == MOVES_MAX || self.has_quorum(failed.id) {
+            return Err(error);
+        }
+        self.chunks[transfer.index].id = self.draw_id().ok_or(error)?;
+        self.coordinator.delete_chunks(vec![failed], Duration::ZERO);
+        transfer.moves += 1;
+        self.start_transfer(transfer);
         Ok(())
     }
-}
-
-fn joined(done: Result<Result<(), WriteError>, tokio::task::JoinError>) -> Result<(), WriteError> {
-    done.unwrap_or_else(|error| {
-        Err(WriteError::NotEnoughReplicas(format!(
-            "the task that stores a chunk failed: {error}"
-        )))
-    })
 }
 
 impl Drop for BodyWriter {

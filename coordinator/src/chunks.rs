@@ -1,5 +1,6 @@
 //! Stores and reads chunks. A chunk counts as stored once a majority of its replicas has it, and can be read from any of them.
 
+use super::congestion::{Links, round_deadline};
 use super::fanout::Answers;
 use super::hedge::Hedge;
 use super::patience::Patience;
@@ -30,14 +31,14 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
-/// How many bytes may be in flight to replicas that are slower than their majority. Above this, the slow ones get a hint
+/// How many full chunks may be in flight to replicas that are slower than their majority. Above this, the slow ones get a hint
 /// instead and fetch the chunk from their peers: a paused node must not fill the gateway's memory.
-pub(super) const STRAGGLING_BYTES: usize = 32 << 20;
+pub(super) const STRAGGLING_CHUNKS: usize = 8;
 
 /// How many attempts to read a chunk may find a damaged copy and no intact one. Waiting longer rarely helps.
 const DAMAGED_ATTEMPTS_MAX: u32 = 3;
 
-const WINDOW_MIN_BYTES: u32 = 32 << 20;
+const WINDOW_INITIAL_CHUNKS: usize = 8;
 
 /// The pace of each storage class's chunks. A class on slow disks must not hold up the others.
 pub(super) struct Flows(Vec<Flow>);
@@ -50,12 +51,13 @@ struct Flow {
 }
 
 impl Flows {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(links: &Links, chunk_bytes: usize) -> Self {
+        let size = u32::try_from(WINDOW_INITIAL_CHUNKS * chunk_bytes).unwrap_or(u32::MAX);
         let classes = std::iter::once(None).chain(ClassName::all().map(Some));
         let flows = classes.map(|class| Flow {
             class,
-            storing: Window::of_at_least(WINDOW_MIN_BYTES),
-            fetching: Window::of_at_least(WINDOW_MIN_BYTES),
+            storing: Window::new(size, links.probe(Lane::Chunks)),
+            fetching: Window::new(size, links.probe(Lane::Chunks)),
             hedge: Hedge::default(),
         });
         Self(flows.collect())
@@ -148,7 +150,8 @@ impl Coordinator {
             let mut is_stale = false;
             // Whether every failure was an unreachable replica.
             let mut are_gone = true;
-            let mut until = patience.deadline();
+            let mut has_timed_out = false;
+            let mut until = round_deadline();
             while let Ok(Some((from, reply))) = timeout_at(until, answers.next()).await {
                 let is_stored = match reply {
                     Ok((StoreChunkReply::Stored, _)) => true,
@@ -163,6 +166,7 @@ impl Coordinator {
                             full += 1;
                         }
                         are_gone &= matches!(error, CallError::Unreachable(_));
+                        has_timed_out |= error == CallError::TimedOut;
                         errors.push(error.to_string());
                         false
                     }
@@ -186,7 +190,11 @@ impl Coordinator {
                     Verdict::Pending => {}
                 }
             }
-            turn.end(false);
+            if has_timed_out {
+                turn.time_out();
+            } else {
+                turn.end(false);
+            }
             if full > targets.len() / 2 {
                 return Err(WriteError::Full);
             }
@@ -304,11 +312,15 @@ impl Coordinator {
             targets.sort_by_cached_key(|target| {
                 (self.distance(*target), read_rank(chunk.id.0, target.0.disk))
             });
-            let asks = targets
-                .into_iter()
-                .map(|(to, node)| self.fetch_from(&place, (to, node), chunk, &range, &without));
-            let fetched = flow.hedge.first_of(asks).await;
-            turn.end(fetched.is_ok());
+            let ask = |target| self.fetch_from(&place, target, chunk, &range, &without);
+            let is_congested = |(_, node)| self.inner.transport.is_congested(node, Lane::Chunks);
+            let fetched = flow.hedge.first_of(targets, ask, is_congested).await;
+            match &fetched {
+                Err(failures) if failures.iter().any(|it| it.cause == Cause::TimedOut) => {
+                    turn.time_out()
+                }
+                fetched => turn.end(fetched.is_ok()),
+            }
             let failures = match fetched {
                 Ok(data) => {
                     // Another replica has the chunk, so it was not deleted. Queue a hint for those that lack it.
@@ -322,6 +334,7 @@ impl Coordinator {
                 Err(failures) => failures,
             };
             let any = |cause: Cause| failures.iter().any(|failure| failure.cause == cause);
+            self.end_attempt(&mut patience);
             // The partition is moving: a newer layout says who holds the chunk now.
             if any(Cause::Stale) && Instant::now() < patience.deadline() {
                 self.await_newer_layout(&place.view).await;

@@ -2,18 +2,19 @@
 //!
 //! Nothing here affects correctness: a suspect node's answer counts like any other.
 
-use super::Coordinator;
+use super::{BucketRef, Coordinator};
 use crate::metrics::PartitionCounts;
+use crate::readiness::{Outage, Readiness, TrafficGate};
 use crate::view::{ClusterView, Place};
-use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use ringfort_ring::id::{DiskId, NodeId, PartitionId};
+use ringfort_ring::id::{DiskId, NodeId, PartitionId, Shard};
 use ringfort_ring::layout::{DiskStanding, Layout};
 use ringfort_ring::quorum::Replica;
 use ringfort_wire::error::CallError;
 use ringfort_wire::link::Pulse;
-use ringfort_wire::message::{ClusterHealthRequest, PingReply, PingRequest};
-use ringfort_wire::transport::Lane;
+use ringfort_wire::message::{
+    ClusterHealth, ClusterHealthRequest, NodeCondition, PingReply, PingRequest,
+};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,15 +32,6 @@ const PING_EVERY: Duration = Duration::from_millis(500);
 /// Once in this many rounds of pings, a control node is asked which disks are slow.
 const ASK_SLOW_EVERY: u64 = 10;
 
-/// Whether requests can be served.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Readiness {
-    /// Whether every standard partition has a majority of replicas that serve.
-    pub is_ready: bool,
-    /// Why not, or that all is well, as a sentence.
-    pub reason: String,
-}
-
 pub(super) struct Health {
     began: Instant,
     heard: Mutex<HashMap<NodeId, Instant>>,
@@ -54,6 +46,9 @@ pub(super) struct Health {
     unlisted: Mutex<HashMap<DiskId, Instant>>,
     readiness: Mutex<Option<Readiness>>,
     counted: Mutex<Option<Counted>>,
+    gate: Mutex<TrafficGate>,
+    /// Each node's last answer to a ping.
+    pings: Mutex<HashMap<NodeId, PingReply>>,
 }
 
 /// The last partition counts, and the inputs they were computed from.
@@ -75,6 +70,8 @@ impl Default for Health {
             unlisted: Mutex::default(),
             readiness: Mutex::default(),
             counted: Mutex::default(),
+            gate: Mutex::default(),
+            pings: Mutex::default(),
         }
     }
 }
@@ -139,18 +136,18 @@ impl Health {
     }
 
     /// Counts the partitions by state. Reuses the last result if nothing has changed.
-    fn count(&self, view: &Arc<ClusterView>, serving: HashSet<DiskId>) -> PartitionCounts {
+    fn count(&self, view: &Arc<ClusterView>, serving: &HashSet<DiskId>) -> PartitionCounts {
         let mut counted = self.counted.lock();
         if let Some(known) = counted.as_ref()
             && Arc::ptr_eq(&known.view, view)
-            && known.serving == serving
+            && known.serving == *serving
         {
             return known.counts;
         }
-        let counts = count_partitions(&view.layout, &serving);
+        let counts = count_partitions(&view.layout, serving);
         *counted = Some(Counted {
             view: Arc::clone(view),
-            serving,
+            serving: serving.clone(),
             counts,
         });
         counts
@@ -201,10 +198,7 @@ impl Coordinator {
     #[must_use]
     pub fn readiness(&self) -> Readiness {
         let known = self.inner.health.readiness.lock().clone();
-        known.unwrap_or_else(|| Readiness {
-            is_ready: false,
-            reason: "starting: the nodes have not been asked yet".to_owned(),
-        })
+        known.unwrap_or_else(|| Readiness::unready("starting: the nodes have not been asked yet"))
     }
 
     /// Pings the nodes every half second, until `shutdown` turns true.
@@ -229,7 +223,14 @@ impl Coordinator {
 
     /// Gets the slow disks from the first control node that answers. If none does, the old list stays.
     async fn ask_who_is_slow(&self) {
-        let Some(layout) = self.layout() else { return };
+        if let Some(seen) = self.ask_control_set().await {
+            *self.inner.health.slow.write() = seen.slow.into_iter().map(|(disk, _)| disk).collect();
+        }
+    }
+
+    /// The cluster as the first control node that answers sees it.
+    async fn ask_control_set(&self) -> Option<ClusterHealth> {
+        let layout = self.layout()?;
         let (control, _) = layout.control_ids();
         let health = &self.inner.health;
         for node in control.into_iter().filter(|node| !health.is_suspect(*node)) {
@@ -238,35 +239,70 @@ impl Coordinator {
             if let Ok(Ok(reply)) = reply
                 && let Some(seen) = reply.seen
             {
-                let slow = seen.slow.into_iter().map(|(disk, _)| disk).collect();
-                *health.slow.write() = slow;
-                return;
+                return Some(seen);
             }
+        }
+        None
+    }
+
+    /// `None` if the node is down. For a load balancer's purposes, it is if it takes more than a second over a clear link.
+    async fn probe(&self, node: NodeId) -> Option<PingReply> {
+        let health = &self.inner.health;
+        let call = self.ask_node(node, PingRequest {});
+        match tokio::time::timeout(Duration::from_secs(1), call).await {
+            Ok(reply) => {
+                let reply = reply.ok()?;
+                health.pings.lock().insert(node, reply.clone());
+                Some(reply)
+            }
+            Err(_) if self.inner.links.is_congested(node) => {
+                health.pings.lock().get(&node).cloned()
+            }
+            Err(_) => {
+                health.note::<()>(node, &Err(CallError::TimedOut));
+                None
+            }
+        }
+    }
+
+    /// What kind of outage it is, given that some standard partitions lack a quorum.
+    async fn outage(
+        &self,
+        view: &Arc<ClusterView>,
+        serving: &HashSet<DiskId>,
+        silent: &[NodeId],
+    ) -> Outage {
+        let serves = |replica: Replica| serving.contains(&replica.disk);
+        let catalog = view.place_shard(BucketRef::SYSTEM, Shard(0));
+        if !catalog.is_some_and(|place| place.rule.holds(serves)) {
+            return Outage::Catalog;
+        }
+        let mut cut_off = self.ask_control_set().await.unwrap_or_default().nodes;
+        cut_off.retain(|it| it.condition == NodeCondition::Up && silent.contains(&it.node));
+        let serves_others = |replica| {
+            serves(replica) || cut_off.iter().any(|it| Some(it.node) == view.node(replica))
+        };
+        let mut rules = (0..view.layout.standard_partitions())
+            .filter_map(|number| view.layout.rule(PartitionId(number)));
+        if !cut_off.is_empty() && rules.any(|rule| !rule.holds(serves) && rule.holds(serves_others))
+        {
+            Outage::Local
+        } else {
+            Outage::Shared
         }
     }
 
     async fn ask_nodes(&self) -> Readiness {
         let Some(view) = self.view() else {
-            return Readiness {
-                is_ready: false,
-                reason: "the cluster has not formed yet: not all expected nodes have joined"
-                    .to_owned(),
-            };
+            return Readiness::unready(
+                "the cluster has not formed yet: not all expected nodes have joined",
+            );
         };
-        let pings = view.layout.nodes.iter().map(|node| async move {
-            let call = self.call(node.id, Lane::Metadata, PingRequest {}, Bytes::new());
-            // For a load balancer's purposes, a node slower than this is down.
-            let reply = tokio::time::timeout(Duration::from_secs(1), call).await;
-            if reply.is_err() {
-                self.inner
-                    .health
-                    .note::<()>(node.id, &Err(CallError::TimedOut));
-            }
-            match reply {
-                Ok(Ok((reply, _))) => (node, Some(reply)),
-                Ok(Err(_)) | Err(_) => (node, None),
-            }
-        });
+        let pings = view
+            .layout
+            .nodes
+            .iter()
+            .map(|node| async move { (node, self.probe(node.id).await) });
         let replies = futures_util::future::join_all(pings).await;
         if replies
             .iter()
@@ -284,8 +320,15 @@ impl Coordinator {
         self.deliver_hints(&serving);
         let (rows, chunks) = self.hints_waiting();
         crate::metrics::hints_waiting(rows, chunks);
-        let counts = self.inner.health.count(&view, serving);
+        let counts = self.inner.health.count(&view, &serving);
         crate::metrics::partitions(counts);
+        let takes_traffic = |outage| {
+            self.inner
+                .health
+                .gate
+                .lock()
+                .observe(outage, Instant::now())
+        };
         // A storage class that is down must not make load balancers take every gateway out.
         let lacking = counts.without_quorum;
         if lacking == counts.of_classes_without_quorum {
@@ -295,14 +338,21 @@ impl Coordinator {
             };
             return Readiness {
                 is_ready: true,
+                takes_traffic: takes_traffic(Outage::None),
                 reason,
             };
         }
-        let silent: Vec<_> = replies
+        let (silent_ids, silent): (Vec<_>, Vec<_>) = replies
             .iter()
             .filter(|(_, reply)| reply.is_none())
-            .map(|(node, _)| node.name.as_str())
-            .collect();
+            .map(|(node, _)| (node.id, node.name.as_str()))
+            .unzip();
+        let outage = self.outage(&view, &serving, &silent_ids).await;
+        let detail = match outage {
+            Outage::Catalog => ", including the one with the buckets and access keys",
+            Outage::Local => " as seen from this gateway",
+            Outage::None | Outage::Shared => "",
+        };
         let wait_ms = replies
             .iter()
             .flat_map(|(_, reply)| reply)
@@ -312,8 +362,9 @@ impl Coordinator {
             .unwrap_or(0);
         Readiness {
             is_ready: false,
+            takes_traffic: takes_traffic(outage),
             reason: format!(
-                "{lacking} of {} partitions lack a quorum; nodes that do not answer: [{}]; longest wait after a restart: {wait_ms} ms",
+                "{lacking} of {} partitions lack a quorum{detail}; nodes that do not answer: [{}]; longest wait after a restart: {wait_ms} ms",
                 view.layout.partition_count(),
                 silent.join(", "),
             ),

@@ -3,7 +3,8 @@
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
 use std::time::Duration;
-use tokio::time::{Instant, timeout_at};
+use tokio::sync::MutexGuard;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 /// The least and the most time that a replica gets before the next is asked too.
 const DELAY_MIN: Duration = Duration::from_millis(250);
@@ -14,6 +15,9 @@ const DELAY_MAX: Duration = Duration::from_secs(2);
 pub(super) struct Hedge {
     /// A moving average over requests that succeeded.
     usual: Mutex<Duration>,
+    /// Held by the one read that may ask a second replica while the first one's link is congested. If only that link is slow, the
+    /// read ends soon. If all are, more requests would only add to the traffic.
+    duplicate: tokio::sync::Mutex<()>,
 }
 
 impl Hedge {
@@ -26,53 +30,64 @@ impl Hedge {
         *usual = (*usual * 7 + took) / 8;
     }
 
-    /// Tries the requests in order, starting the next when one fails or is slow. The first success wins, and the other requests
-    /// are cancelled.
-    pub(super) async fn first_of<T, E, F>(
+    /// Asks the replicas in order, the next one when one fails or is slow. The first success wins, and the other requests are
+    /// cancelled.
+    pub(super) async fn first_of<R: Copy, T, E, F>(
         &self,
-        asks: impl IntoIterator<Item = F>,
+        replicas: Vec<R>,
+        ask: impl Fn(R) -> F,
+        is_congested: impl Fn(R) -> bool,
     ) -> Result<T, Vec<E>>
     where
         F: Future<Output = Result<T, E>>,
     {
-        let mut asks = asks.into_iter();
+        let mut replicas = replicas.into_iter();
         let mut under_way = FuturesUnordered::new();
-        let mut errors = Vec::new();
+        let (mut errors, mut permits) = (Vec::new(), Vec::new());
         loop {
-            let now = Instant::now();
-            under_way.extend(asks.next().map(|ask| async move { (now, ask.await) }));
-            match self.unless_late(now, under_way.next()).await {
-                Some(Some((asked_at, Ok(found)))) => {
-                    self.note_success(asked_at.elapsed());
-                    return Ok(found);
-                }
-                Some(Some((_, Err(error)))) => errors.push(error),
-                Some(None) => return Err(errors),
-                None => {}
+            let (now, asked) = (Instant::now(), replicas.next());
+            under_way.extend(asked.map(&ask).map(|ask| async move { (now, ask.await) }));
+            let late = self.until_late(now, || asked.is_some_and(&is_congested));
+            tokio::select! {
+                biased;
+                answer = under_way.next() => match answer {
+                    Some((asked_at, Ok(found))) => {
+                        self.note_success(asked_at.elapsed());
+                        return Ok(found);
+                    }
+                    Some((_, Err(error))) => errors.push(error),
+                    None => return Err(errors),
+                },
+                permit = late, if replicas.len() > 0 => permits.extend(permit),
             }
         }
     }
 
-    /// Like a timeout, but the delay may grow meanwhile, as it does when a burst of requests begins.
-    pub(super) async fn unless_late<F: Future + Unpin>(
+    /// Waits until it is time to ask another replica. The caller holds the result until its read ends.
+    pub(super) async fn until_late(
         &self,
-        from: Instant,
-        mut ask: F,
-    ) -> Option<F::Output> {
-        loop {
-            match timeout_at(from + self.delay(), &mut ask).await {
-                Ok(answer) => return Some(answer),
-                Err(_) if from.elapsed() >= self.delay() => return None,
-                Err(_) => {}
+        asked_at: Instant,
+        is_congested: impl Fn() -> bool,
+    ) -> Option<MutexGuard<'_, ()>> {
+        // The delay may grow meanwhile, as it does when a burst of requests begins.
+        while asked_at.elapsed() < self.delay() {
+            sleep_until(asked_at + self.delay()).await;
+        }
+        while is_congested() {
+            let usual = *self.usual.lock();
+            if asked_at.elapsed() < usual * 4 {
+                sleep(DELAY_MIN).await;
+            } else if let Ok(permit) = timeout(DELAY_MIN, self.duplicate.lock()).await {
+                return Some(permit);
             }
         }
+        None
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use futures_util::FutureExt;
     use std::future::{pending, ready};
 
     #[tokio::test(start_paused = true)]
@@ -81,15 +96,20 @@ mod tests {
         // Waiting for a silent replica must not become what is usual.
         for _ in 0..20 {
             let began = Instant::now();
-            let asks = [
-                pending().boxed(),
-                ready(Err(7)).boxed(),
-                ready(Ok(3)).boxed(),
-            ];
-            assert_eq!(hedge.first_of(asks).await, Ok(3));
+            let ask = |reply: Option<Result<u8, u8>>| async move {
+                match reply {
+                    Some(reply) => reply,
+                    None => pending().await,
+                }
+            };
+            let replies = vec![None, Some(Err(7)), Some(Ok(3))];
+            assert_eq!(hedge.first_of(replies, ask, |_| false).await, Ok(3));
             assert_eq!(began.elapsed(), DELAY_MIN);
         }
-        let asks = [ready(Err::<u8, u8>(1)), ready(Err(2))];
-        assert_eq!(hedge.first_of(asks).await, Err(vec![1, 2]));
+        let replies = vec![Err::<u8, u8>(1), Err(2)];
+        assert_eq!(
+            hedge.first_of(replies, ready, |_| false).await,
+            Err(vec![1, 2])
+        );
     }
 }

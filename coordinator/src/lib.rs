@@ -6,6 +6,7 @@
 mod body_reader;
 mod body_writer;
 mod chunks;
+mod congestion;
 #[cfg(test)]
 mod fake;
 mod fanout;
@@ -23,6 +24,7 @@ mod propose;
 mod raise;
 mod read;
 mod read_repair;
+mod readiness;
 #[cfg(test)]
 mod tests;
 mod types;
@@ -33,13 +35,14 @@ mod window;
 
 pub use body_reader::BodyStream;
 pub use body_writer::{Body, BodyWriter, PlacedBody};
-pub use health::Readiness;
 pub use owners::Owned;
+pub use readiness::Readiness;
 pub use types::*;
 pub use versions::{OlderVersion, behind_rows, is_untidy};
 pub use window::Turn;
 
 use bytes::Bytes;
+use congestion::Links;
 use health::Health;
 use hedge::Hedge;
 use hints::Hints;
@@ -75,9 +78,9 @@ pub struct CoordinatorOptions {
     pub chunk_bytes: usize,
     /// How many chunks of one body are in flight at once.
     pub chunks_in_flight: usize,
-    /// How long an operation may take, from its proposal on.
+    /// How long an operation may take, from its proposal on. Time on a slow link does not count.
     pub operation_timeout: Duration,
-    /// How long one request to one replica may take.
+    /// How long a replica may work on one request, and how long its link may stand still.
     pub call_timeout: Duration,
     /// How long the chunks of a replaced object are kept for reads in progress.
     pub delete_grace: Duration,
@@ -121,6 +124,7 @@ struct Inner {
     queue: KeyQueue,
     load: fanout::Load,
     health: Health,
+    links: Links,
     hints: Hints,
     repairs: Arc<Semaphore>,
     looked_at_again: LookedAtAgain,
@@ -144,6 +148,10 @@ impl Coordinator {
         environment: Environment,
         options: CoordinatorOptions,
     ) -> Self {
+        let links = Links {
+            transport: Arc::clone(&transport),
+            layout: layout.clone(),
+        };
         Self {
             inner: Arc::new(Inner {
                 transport,
@@ -157,10 +165,13 @@ impl Coordinator {
                 hints: Hints::default(),
                 repairs: Arc::new(Semaphore::new(options.repairs_max)),
                 looked_at_again: LookedAtAgain::default(),
-                straggling: Arc::new(Semaphore::new(chunks::STRAGGLING_BYTES)),
-                flows: chunks::Flows::new(),
-                listing: Window::of_at_least(16),
-                batching: Window::of_at_least(200),
+                straggling: Arc::new(Semaphore::new(
+                    chunks::STRAGGLING_CHUNKS * options.chunk_bytes,
+                )),
+                flows: chunks::Flows::new(&links, options.chunk_bytes),
+                listing: Window::new(16, links.probe(Lane::Metadata)),
+                batching: Window::new(200, links.probe(Lane::Metadata)),
+                links,
                 inline_hedge: Hedge::default(),
                 list_hedge: Hedge::default(),
                 environment,

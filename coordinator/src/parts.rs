@@ -2,6 +2,7 @@
 
 use super::patience::Patience;
 use super::{BucketRef, Coordinator, ListedPart, ReadError, UploadRef};
+use crate::congestion::round_deadline;
 use futures_util::stream::{self, StreamExt};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::quorum::Replica;
@@ -137,7 +138,7 @@ impl Coordinator {
             let mut heard: HashSet<Replica> = HashSet::new();
             let mut errors = Vec::new();
             let mut is_stale = false;
-            let until = Instant::now() + self.inner.options.call_timeout;
+            let until = round_deadline();
             while let Ok(Some((from, reply))) = timeout_at(until, answers.next()).await {
                 match reply {
                     Ok((ReadPartsReply::Parts { rows, is_complete }, _)) => {

@@ -5,11 +5,15 @@
 //! then. After that, an error helps the client more than waiting.
 
 use super::Coordinator;
+use ringfort_wire::transport::Lane;
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// Longer than it takes to reconnect.
 const NO_QUORUM_PATIENCE: Duration = Duration::from_secs(3);
+
+/// The most that an attempt over a slow link costs of an operation's time.
+const SLOW_ATTEMPT_COST: Duration = Duration::from_secs(2);
 
 /// What is left of an operation's time.
 #[derive(Debug)]
@@ -17,6 +21,7 @@ pub(super) struct Patience {
     deadline: Instant,
     /// When enough replicas last answered. Initially, when the operation began.
     answered: Instant,
+    attempt_began: Instant,
     waits: u32,
 }
 
@@ -26,6 +31,7 @@ impl Patience {
         Self {
             deadline,
             answered: Instant::now(),
+            attempt_began: Instant::now(),
             waits: 0,
         }
     }
@@ -41,6 +47,7 @@ impl Patience {
         let waited = began.elapsed();
         self.deadline += waited;
         self.answered += waited;
+        self.attempt_began += waited;
         result
     }
 
@@ -56,8 +63,22 @@ impl Patience {
 }
 
 impl Coordinator {
+    /// Ends an attempt, and gives back the time that it lost on a slow link.
+    pub(super) fn end_attempt(&self, patience: &mut Patience) {
+        let now = Instant::now();
+        let took = now - std::mem::replace(&mut patience.attempt_began, now);
+        let lost = took.saturating_sub(SLOW_ATTEMPT_COST);
+        // Only a transfer outlasts this many timeouts, even if its connection has broken since.
+        let was_transfer = took > 3 * self.inner.options.call_timeout;
+        if !lost.is_zero() && (was_transfer || self.inner.links.is_any_congested(&Lane::ALL)) {
+            patience.deadline += lost;
+            patience.answered = now.min(patience.answered + lost);
+        }
+    }
+
     /// Waits before the next attempt, longer each time; returns `false` at once if no attempt is left.
     pub(super) async fn may_try_again(&self, patience: &mut Patience) -> bool {
+        self.end_attempt(patience);
         patience.waits = (patience.waits + 1).min(10);
         let wait_ms = 20 * u64::from(patience.waits) + self.environment().random_below(50);
         let wait = Duration::from_millis(wait_ms);

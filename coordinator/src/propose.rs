@@ -8,6 +8,7 @@ mod prepare;
 mod rows;
 mod split;
 
+use super::congestion::round_deadline;
 use super::fanout::Answers;
 use super::patience::Patience;
 use super::view::Place;
@@ -69,12 +70,11 @@ impl Coordinator {
         R: Send,
         F: FnMut(Seen<'_, S>) -> Change<S, R> + Send,
     {
-        let turn = timeout_at(operation.deadline, self.inner.queue.turn(row)).await;
-        let Ok(_turn) = turn else {
+        let Some((_turn, deadline)) = self.row_turn(bucket, row, operation.deadline).await else {
             return Err(WriteError::Conflict);
         };
         let _busy = self.inner.load.enter();
-        let mut round = Round::begin(self, bucket, row, operation)?;
+        let mut round = Round::begin(self, bucket, row, operation, deadline)?;
         let outcome = loop {
             let setback = match round.attempt(&mut decide).await {
                 Ok(done) => break done,
@@ -137,6 +137,7 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
         bucket: BucketRef,
         row: &'a RowKey,
         operation: &'a OperationContext,
+        deadline: Instant,
     ) -> Result<Self, WriteError> {
         let place = coordinator
             .view()
@@ -162,7 +163,7 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
             rows: Vec::new(),
             since: Ballot::ZERO,
             retries: 0,
-            patience: Patience::until(operation.deadline),
+            patience: Patience::until(deadline),
         })
     }
 
@@ -175,10 +176,15 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
         }
     }
 
-    /// The deadline of one attempt, which never gets all of the operation's time.
+    /// How long to wait for the answers to a round. Near its end, the operation's time cuts a round short unless the link is slow.
     fn attempt_deadline(&self) -> Instant {
-        let call = self.coordinator.inner.options.call_timeout;
-        self.operation.deadline.min(Instant::now() + call)
+        let deadline = self.patience.deadline();
+        let is_near = deadline < Instant::now() + self.coordinator.inner.options.call_timeout;
+        if is_near && !self.coordinator.is_behind_slow_link(self.bucket, self.row) {
+            deadline
+        } else {
+            round_deadline()
+        }
     }
 
     fn split(&self) -> Split {

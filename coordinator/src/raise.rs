@@ -4,6 +4,7 @@
 use super::list::{claims_by_disk, places_of};
 use super::patience::Patience;
 use super::{BucketRef, Coordinator, WriteError};
+use crate::congestion::round_deadline;
 use bytes::Bytes;
 use ringfort_ring::id::Generation;
 use ringfort_ring::quorum::Replica;
@@ -47,7 +48,7 @@ impl Coordinator {
             let mut holding: HashSet<(u32, Replica)> = HashSet::new();
             let mut errors = Vec::new();
             let mut is_stale = false;
-            let until = Instant::now() + self.inner.options.call_timeout;
+            let until = round_deadline();
             while let Ok(Some((claims, reply))) = timeout_at(until, answers.recv()).await {
                 match reply {
                     Ok((reply, _)) => {

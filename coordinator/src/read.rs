@@ -4,8 +4,10 @@ use super::patience::Patience;
 use super::read_repair::RepairRound;
 use super::view::Place;
 use super::{BucketRef, Coordinator, ReadError, ReadRow, RegisterState};
+use crate::congestion::round_deadline;
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
+use ringfort_ring::id::NodeId;
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::acceptor::{Reason, Refusal};
 use ringfort_ring::register::reader::{Reader, Reading};
@@ -20,6 +22,15 @@ const BODY_HEDGE: Duration = Duration::from_millis(20);
 
 /// How long to wait for a straggler once a majority has answered but disagrees.
 const STRAGGLER: Duration = Duration::from_millis(250);
+
+/// Which replicas a round asks for the inline body.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum BodyFrom {
+    Nobody,
+    Nearest,
+    /// On a slow link, a busy row has changed again by the time a second request for its body arrives.
+    All,
+}
 
 /// The result of one read round.
 enum Round {
@@ -52,7 +63,12 @@ impl Coordinator {
         let mut patience = Patience::until(deadline);
         let (mut has_split, mut is_retry) = (false, false);
         let mut last = "no majority answered in time".to_owned();
-        while Instant::now() < deadline {
+        let mut body_from = if wants_body {
+            BodyFrom::Nearest
+        } else {
+            BodyFrom::Nobody
+        };
+        while Instant::now() < patience.deadline() {
             let place = self
                 .view()
                 .and_then(|view| view.place_row(bucket, row))
@@ -60,21 +76,21 @@ impl Coordinator {
                     ReadError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
                 })?;
             let round = self
-                .read_round(bucket, row, &place, wants_body, is_retry)
+                .read_round(bucket, row, &place, body_from, is_retry)
                 .await;
             is_retry = true;
             let is_answered = !matches!(round, Round::Impossible(_));
             match round {
                 Round::Agreed(agreed) => {
                     let whole = self.with_body::<S>(bucket, row, &place, agreed, wants_body);
-                    let Ok(whole) = timeout_at(deadline, whole).await else {
-                        break;
-                    };
-                    if let Some(row) = whole? {
+                    if let Some(row) = whole.await? {
                         return Ok(row);
                     }
                     // The row changed while we fetched the body, or the reachable replicas cannot read it. Read again.
                     last = "no reachable replica has the body".to_owned();
+                    if self.is_behind_slow_link(bucket, row) {
+                        body_from = BodyFrom::All;
+                    }
                     self.pause(20).await;
                 }
                 // Usually a write in flight, which an identity round would only hold up.
@@ -96,6 +112,7 @@ impl Coordinator {
             }
             // Noted last, so that the time spent acting on the answers does not count as silence.
             if is_answered {
+                self.end_attempt(&mut patience);
                 patience.note_answers();
             }
         }
@@ -113,16 +130,21 @@ impl Coordinator {
         bucket: BucketRef,
         row: &RowKey,
         place: &Place,
-        wants_body: bool,
+        body_from: BodyFrom,
         is_retry: bool,
     ) -> Round {
         let (targets, count) = self.choose(place, is_retry);
-        // Only the nearest replica is asked for the body. Ties are broken at random.
+        // Ties for the nearest replica are broken at random.
         let start = usize::try_from(self.environment().random_below(count as u64)).unwrap_or(0);
         let asked = targets[..count].iter().cycle().skip(start).take(count);
         let preferred = asked
             .min_by_key(|target| self.distance(**target))
             .map(|(replica, _)| *replica);
+        let sends_body = move |replica| match body_from {
+            BodyFrom::Nobody => false,
+            BodyFrom::Nearest => Some(replica) == preferred,
+            BodyFrom::All => true,
+        };
         let (partition, epoch, key) = (place.partition, place.epoch, row.clone());
         let mut answers = self.fan_out_first((targets, count), move |to| ReadRequest {
             to,
@@ -130,24 +152,32 @@ impl Coordinator {
             epoch,
             generation: bucket.generation,
             key: key.clone(),
-            wants_body: wants_body && Some(to) == preferred,
+            wants_body: sends_body(to),
         });
         let mut reader = Reader::new(place.rule.clone());
         let mut rows: Vec<(Replica, Ballot, Option<Bytes>, Option<Bytes>)> = Vec::new();
         let mut errors: Vec<String> = Vec::new();
         let mut refused: Option<Refusal> = None;
-        let mut deadline = Instant::now() + self.inner.options.call_timeout;
+        let mut deadline = round_deadline();
         let mut hedge: Option<Instant> = None;
         let mut agreed: Option<Ballot> = None;
         loop {
             let until = hedge.unwrap_or(deadline);
             let Ok(answer) = timeout_at(until, answers.next()).await else {
+                // A second copy of the body would only lengthen the queue that the first is in.
+                if hedge.is_some()
+                    && until < deadline
+                    && self.has_only_congested_links(place, preferred)
+                {
+                    hedge = Some(Instant::now() + STRAGGLER);
+                    continue;
+                }
                 break;
             };
             let Some((from, reply)) = answer else { break };
             let reading = match reply {
                 Ok((ReadReply::Row { accepted, state }, body)) => {
-                    let body = (Some(from) == preferred && wants_body).then_some(body);
+                    let body = sends_body(from).then_some(body);
                     rows.push((from, accepted, state, body));
                     reader.on_answer(from, accepted)
                 }
@@ -166,7 +196,7 @@ impl Coordinator {
                     let has_body = rows
                         .iter()
                         .any(|(_, accepted, _, body)| *accepted == ballot && body.is_some());
-                    let is_body_to_come = wants_body
+                    let is_body_to_come = body_from == BodyFrom::Nearest
                         && !ballot.is_zero()
                         && !has_body
                         && preferred
@@ -222,6 +252,14 @@ impl Coordinator {
             state,
             body,
             holders,
+        })
+    }
+
+    /// Whether the link to `asked` is congested, and no replica that answers has a clear one.
+    fn has_only_congested_links(&self, place: &Place, asked: Option<Replica>) -> bool {
+        place.targets().into_iter().all(|(replica, node)| {
+            self.inner.transport.is_congested(node, Lane::Metadata)
+                || (Some(replica) != asked && self.inner.health.is_suspect(node))
         })
     }
 
@@ -283,7 +321,7 @@ impl Coordinator {
             .filter_map(|holder| Some((*holder, place.view.node(*holder)?)))
             .collect();
         holders.sort_by_key(|holder| self.distance(*holder));
-        let asks = holders.into_iter().map(|(to, node)| async move {
+        let ask = |(to, node): (Replica, NodeId)| async move {
             let request = ReadRequest {
                 to,
                 partition: place.partition,
@@ -302,7 +340,12 @@ impl Coordinator {
                 }
                 _ => Err(()),
             }
-        });
-        self.inner.inline_hedge.first_of(asks).await.ok()
+        };
+        let is_congested = |(_, node)| self.inner.transport.is_congested(node, Lane::Metadata);
+        self.inner
+            .inline_hedge
+            .first_of(holders, ask, is_congested)
+            .await
+            .ok()
     }
 }

@@ -9,8 +9,10 @@ mod listings;
 mod locks;
 mod moves;
 mod overload;
+mod partial_outage;
 mod repair;
 mod retries;
+mod slow_links;
 mod versions;
 
 use super::fake::{FakeCluster, Reply, full};

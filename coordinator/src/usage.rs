@@ -3,6 +3,7 @@
 use super::list::places_of;
 use super::view::Place;
 use super::{BucketRef, Coordinator};
+use crate::congestion::round_deadline;
 use bytes::Bytes;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use ringfort_ring::id::{DiskId, PartitionId};
@@ -56,7 +57,7 @@ impl Coordinator {
             .map(|node| self.call(node.id, Lane::Metadata, request.clone(), Bytes::new()))
             .collect();
         let (count, mut answered) = (asked.len(), 0);
-        let mut deadline = Instant::now() + self.inner.options.call_timeout;
+        let mut deadline = round_deadline();
         let mut said = Said::new();
         while let Ok(Some(reply)) = timeout_at(deadline, asked.next()).await {
             let disks = reply.map(|(reply, _)| reply.disks).unwrap_or_default();

@@ -10,8 +10,12 @@ use tokio::time::{Instant, timeout_at};
 
 /// The size settles where a turn takes this long on average: a tenth of a call's timeout.
 const TARGET: Duration = Duration::from_millis(500);
-/// A full window doubles after this long without a success. Calls to stalled disks must not keep the others waiting, and in an
-/// outage every client must get its error.
+/// Below its initial size, it settles where a turn takes this long. Slow disks need work in parallel, but it must not time out.
+const TARGET_WHEN_SMALL: Duration = Duration::from_secs(2);
+/// A window shrinks to this share of its initial size at most: one chunk.
+const SHARE_MIN: f64 = 0.125;
+/// A full window doubles after this long without a success, unless data is moving. Calls to stalled disks must not keep the others
+/// waiting, and in an outage every client must get its error.
 const STALL: Duration = Duration::from_secs(2);
 /// A size that has not been needed for this long is out of date.
 const FORGET: Duration = Duration::from_secs(10);
@@ -22,6 +26,7 @@ pub(super) struct Window {
     line: tokio::sync::Mutex<()>,
     state: Mutex<State>,
     freed: Notify,
+    is_link_congested: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
 /// Room in a window, until it is ended or dropped.
@@ -32,28 +37,36 @@ pub struct Turn {
 }
 
 struct State {
-    size_min: f64,
+    size_initial: f64,
     size: f64,
     /// A sum of whole numbers, so it is exact.
     in_flight: f64,
     stalls_at: Instant,
     /// When the window was last at least half full.
     used_at: Instant,
+    halved_at: Instant,
 }
 
 impl State {
     /// Admits work, or says when to ask again at the latest.
-    fn admit(&mut self, weight: f64, now: Instant) -> Result<(), Instant> {
+    fn admit(
+        &mut self,
+        weight: f64,
+        now: Instant,
+        is_link_congested: impl Fn() -> bool,
+    ) -> Result<(), Instant> {
         if 2.0 * self.in_flight >= self.size {
             self.used_at = now;
         } else if now >= self.used_at + FORGET {
-            self.size = self.size_min.max(2.0 * self.in_flight);
+            self.size = self.size_initial.max(2.0 * self.in_flight);
         }
         if self.in_flight == 0.0 {
             self.stalls_at = now + STALL;
         }
         if self.in_flight >= self.size && now >= self.stalls_at {
-            self.size *= 2.0;
+            if !is_link_congested() {
+                self.size *= 2.0;
+            }
             self.stalls_at = now + STALL;
         }
         if self.in_flight >= self.size {
@@ -65,25 +78,42 @@ impl State {
 
     fn note_success(&mut self, weight: f64, took: Duration, now: Instant) {
         self.stalls_at = now + STALL;
-        let size = self.size + weight * (1.0 - took.div_duration_f64(TARGET));
+        let towards = |target| self.size + weight * (1.0 - took.div_duration_f64(target));
+        let floor =
+            towards(TARGET_WHEN_SMALL).clamp(self.size_initial * SHARE_MIN, self.size_initial);
         // Quick turns in a window that is mostly empty say nothing about a larger one.
-        self.size = size.clamp(self.size_min, self.size.max(2.0 * self.in_flight));
+        self.size = towards(TARGET)
+            .min(self.size.max(2.0 * self.in_flight))
+            .max(floor);
+    }
+
+    /// Halves the size, once for all the turns that were in flight together.
+    fn note_timeout(&mut self, began: Instant, now: Instant) {
+        if began >= self.halved_at {
+            self.size = (self.size / 2.0).max(self.size_initial * SHARE_MIN);
+            self.halved_at = now;
+        }
     }
 }
 
 impl Window {
-    /// A window of its smallest size.
-    pub(super) fn of_at_least(size: u32) -> Arc<Self> {
+    /// A window of its initial size.
+    pub(super) fn new(
+        size: u32,
+        is_link_congested: impl Fn() -> bool + Send + Sync + 'static,
+    ) -> Arc<Self> {
         Arc::new(Self {
             line: tokio::sync::Mutex::default(),
             state: Mutex::new(State {
-                size_min: size.into(),
+                size_initial: size.into(),
                 size: size.into(),
                 in_flight: 0.0,
                 stalls_at: Instant::now(),
                 used_at: Instant::now(),
+                halved_at: Instant::now(),
             }),
             freed: Notify::new(),
+            is_link_congested: Box::new(is_link_congested),
         })
     }
 
@@ -122,7 +152,9 @@ impl Window {
 
     fn admit(self: &Arc<Self>, weight: u32) -> Result<Turn, Instant> {
         let (weight, began) = (weight.into(), Instant::now());
-        self.state.lock().admit(weight, began)?;
+        self.state
+            .lock()
+            .admit(weight, began, &self.is_link_congested)?;
         Ok(Turn {
             window: Arc::clone(self),
             weight,
@@ -132,7 +164,15 @@ impl Window {
 }
 
 impl Turn {
-    /// Only a success adjusts the window, because a failure may have any cause.
+    /// Ends work that timed out at the nodes, which may have been given too much.
+    pub(super) fn time_out(self) {
+        self.window
+            .state
+            .lock()
+            .note_timeout(self.began, Instant::now());
+    }
+
+    /// A failure does not adjust the window, because it may have any cause.
     pub fn end(self, is_success: bool) {
         if is_success {
             let now = Instant::now();
@@ -179,8 +219,14 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_size_follows_what_the_link_carries_in_half_a_second() {
-        let window = Window::of_at_least(8 * CHUNK_BYTES);
-        for (ms_per_chunk, chunks) in [(5, 95..=105), (25, 18..=22), (200, 8..=8)] {
+        let window = Window::new(8 * CHUNK_BYTES, || false);
+        for (ms_per_chunk, chunks) in [
+            (5, 95..=105),
+            (25, 18..=22),
+            (200, 8..=8),
+            (4_000, 1..=1),
+            (5, 95..=105),
+        ] {
             saturate(&window, ms_per_chunk).await;
             let room = room(&window);
             assert!(chunks.contains(&room), "{room} at {ms_per_chunk} ms");
@@ -189,7 +235,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_recent_heavy_use_makes_a_window_large() {
-        let window = Window::of_at_least(8 * CHUNK_BYTES);
+        let window = Window::new(8 * CHUNK_BYTES, || false);
         for _ in 0..100 {
             window.enter(CHUNK_BYTES).await.end(true);
         }
@@ -201,14 +247,14 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn transfers_that_hang_do_not_close_the_window() {
-        let (window, began) = (Window::of_at_least(8 * CHUNK_BYTES), Instant::now());
+        let (window, began) = (Window::new(8 * CHUNK_BYTES, || false), Instant::now());
         let _hanging = join_all((0..64).map(|_| window.enter(CHUNK_BYTES))).await;
         assert_eq!(began.elapsed(), 3 * STALL);
     }
 
     #[tokio::test(start_paused = true)]
     async fn callers_that_leave_or_stop_polling_hold_nobody_up() {
-        let (window, began) = (Window::of_at_least(2), Instant::now());
+        let (window, began) = (Window::new(2, || false), Instant::now());
         let all = window.enter(2).await;
         let (mut leaves, mut stops) = (window.enter(2).boxed(), window.enter(1).boxed());
         assert!((&mut leaves).now_or_never().is_none() && (&mut stops).now_or_never().is_none());
@@ -216,5 +262,24 @@ mod tests {
         drop((all, leaves));
         window.enter(1).await;
         assert_eq!(began.elapsed(), Duration::ZERO);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_window_does_not_grow_while_its_link_is_congested() {
+        let window = Window::new(CHUNK_BYTES, || true);
+        let _moving = window.enter(CHUNK_BYTES).await;
+        sleep(10 * STALL).await;
+        assert_eq!(room(&window), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn timeouts_halve_a_window_down_to_one_chunk() {
+        let window = Window::new(8 * CHUNK_BYTES, || false);
+        for chunks in [8, 4, 2, 1, 1] {
+            assert_eq!(room(&window), chunks);
+            let turns = join_all((0..chunks).map(|_| window.enter(CHUNK_BYTES))).await;
+            sleep(TARGET).await;
+            turns.into_iter().for_each(Turn::time_out);
+        }
     }
 }

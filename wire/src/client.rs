@@ -1,7 +1,7 @@
 //! The client's end: [`TcpTransport`] knows where nodes are and keeps pools of connections to them.
 //!
 //! Each node has separate connections for each lane, so that repair never blocks clients, and each connection carries many calls.
-//! A call's deadline covers everything that it waits for. Calls to an unreachable node fail at once.
+//! A call waits for as long as its connection moves data. Calls to an unreachable node fail at once.
 
 mod calls;
 mod connection;
@@ -14,7 +14,7 @@ pub(crate) use connection::{broken, read_welcome, say_hello, too_long, unreachab
 use crate::environment::Environment;
 use crate::error::CallError;
 use crate::hello::CurrentEra;
-use crate::id::Payload;
+use crate::id::{BucketId, Payload};
 use crate::identity::{Identity, Name};
 use crate::link::Liveness;
 use crate::message::{Request, Response, Role};
@@ -35,10 +35,13 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout, timeout_at};
 
+/// The largest payload that may overtake others.
+const EXPRESS_MAX_BYTES: usize = 1024;
+
 /// How the client behaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClientOptions {
-    /// An attempt to connect, with its handshake and hello, takes at most this long.
+    /// Calls wait at most this long for a connection, with its handshake and hello.
     pub connect_max: Duration,
     /// Heartbeats.
     pub liveness: Liveness,
@@ -117,6 +120,8 @@ struct Node {
 
 struct Pool {
     slots: Vec<Slot>,
+    /// For small calls while the others are congested. It connects when it is first needed.
+    express: Slot,
     next: AtomicUsize,
 }
 
@@ -230,24 +235,26 @@ impl TcpTransport {
             role: Role::Node,
             cluster: self.identity.cluster,
         };
-        let slot = |_| {
+        let slot = || {
             let dialler = Arc::new(self.dialler(address, Some(name), lane));
             let connect_max = self.options.connect_max;
             let dial: Dial = Arc::new(move || {
                 let dialler = Arc::clone(&dialler);
-                Box::pin(async move {
-                    timeout(connect_max, dialler.dial())
-                        .await
-                        .unwrap_or_else(|_| Err(broken("connecting took too long")))
-                        .map(|(connection, _)| connection)
-                })
+                Box::pin(async move { Ok(dialler.dial().await?.0) })
             });
-            Slot::new(lane, dial, self.options.reconnect, self.environment.clone())
+            Slot::new(
+                lane,
+                dial,
+                connect_max,
+                self.options.reconnect,
+                self.environment.clone(),
+            )
         };
         Pool {
             slots: (0..self.options.pool(lane).connections.max(1))
-                .map(slot)
+                .map(|_| slot())
                 .collect(),
+            express: slot(),
             next: AtomicUsize::new(0),
         }
     }
@@ -258,6 +265,7 @@ impl TcpTransport {
             meant,
             sender: self.identity,
             tls: Arc::clone(&self.tls),
+            accept_max: self.options.connect_max * 2,
             options: ConnectionOptions {
                 lane,
                 is_unencrypted: lane == Lane::Chunks && self.options.has_unencrypted_chunks,
@@ -298,10 +306,16 @@ impl Transport for TcpTransport {
                 None => Err(CallError::Unreachable(format!(
                     "no address is known for node {node}"
                 ))),
-                Some(pools) => match pools[lane as usize].connection(lane, deadline).await {
-                    Ok(connection) => connection.call(request, payload, deadline).await,
-                    Err(error) => Err(error),
-                },
+                Some(pools) => {
+                    let is_small = is_small(lane, &request, &payload);
+                    match pools[lane as usize]
+                        .connection(lane, is_small, deadline)
+                        .await
+                    {
+                        Ok(connection) => connection.call(request, payload, deadline).await,
+                        Err(error) => Err(error),
+                    }
+                }
             };
             calls.note(
                 asked,
@@ -323,8 +337,10 @@ impl Transport for TcpTransport {
         deadline: Duration,
         done: Done,
     ) {
-        let pools = self.pools_of(node);
-        let Some(connection) = pools.and_then(|pools| pools[lane as usize].open(lane).ok()) else {
+        let (pools, is_small) = (self.pools_of(node), is_small(lane, &request, &payload));
+        let Some(connection) =
+            pools.and_then(|pools| pools[lane as usize].open(lane, is_small).ok())
+        else {
             let sent = self.send(node, lane, request, payload, deadline);
             tokio::spawn(async move { done(sent.await) });
             return;
@@ -337,18 +353,47 @@ impl Transport for TcpTransport {
             done(outcome);
         });
     }
+
+    fn is_congested(&self, node: NodeId, lane: Lane) -> bool {
+        self.pools_of(node)
+            .is_some_and(|pools| pools[lane as usize].is_congested())
+    }
+}
+
+/// Whether a call carries no bulk data either way. Such calls must not queue behind inline bodies and listings on a slow link.
+fn is_small(lane: Lane, request: &Request, payload: &Payload) -> bool {
+    lane == Lane::Metadata
+        && match request {
+            Request::Read(read) => !read.wants_body || read.key.bucket == BucketId::SYSTEM,
+            Request::List(_) | Request::CompareList(_) | Request::ReadParts(_) => false,
+            _ => payload.len() <= EXPRESS_MAX_BYTES,
+        }
 }
 
 impl Pool {
-    /// The next connection in turn or, if that one is not open, any open one. If there is none, the slot to wait for.
-    fn open(&self, lane: Lane) -> Result<Connection, &Slot> {
-        let slot = &self.slots[self.turn(lane)];
-        let other = || self.slots.iter().find_map(Slot::open);
-        slot.ready().or_else(other).ok_or(slot)
+    fn is_congested(&self) -> bool {
+        let mut open = self.slots.iter().filter_map(Slot::open);
+        open.any(|connection| connection.is_congested())
     }
 
-    async fn connection(&self, lane: Lane, deadline: Instant) -> Result<Connection, CallError> {
-        match self.open(lane) {
+    /// The next connection in turn or, if that one is not open, any open one. If there is none, the slot to wait for.
+    fn open(&self, lane: Lane, is_small: bool) -> Result<Connection, &Slot> {
+        let slot = &self.slots[self.turn(lane)];
+        let other = || self.slots.iter().find_map(Slot::open);
+        let connection = slot.ready().or_else(other).ok_or(slot)?;
+        if is_small && connection.is_congested() {
+            return Ok(self.express.ready().unwrap_or(connection));
+        }
+        Ok(connection)
+    }
+
+    async fn connection(
+        &self,
+        lane: Lane,
+        is_small: bool,
+        deadline: Instant,
+    ) -> Result<Connection, CallError> {
+        match self.open(lane, is_small) {
             Ok(connection) => Ok(connection),
             Err(slot) => Box::pin(slot.connection(deadline)).await,
         }
@@ -374,6 +419,8 @@ struct Dialler {
     sender: Name,
     tls: Arc<ClientConfig>,
     options: ConnectionOptions,
+    /// How long the other machine may take to accept the TCP connection.
+    accept_max: Duration,
 }
 
 impl Dialler {
@@ -383,7 +430,11 @@ impl Dialler {
             .meant
             .as_ref()
             .map_or_else(tls::any_node, Name::server_name);
-        let (stream, name) = connect(&self.address, server_name, Arc::clone(&self.tls)).await?;
+        // TCP retries ever more slowly, so a new attempt finds a returning node sooner.
+        let socket = timeout(self.accept_max, TcpStream::connect(&self.address)).await;
+        let socket = socket.unwrap_or_else(|elapsed| Err(elapsed.into()));
+        let (stream, name) =
+            shake_hands(socket, &self.address, server_name, Arc::clone(&self.tls)).await?;
         let node = node_of(name)?;
         let connection =
             Connection::open(stream, name.as_ref(), &self.sender, self.options.clone()).await?;
@@ -397,8 +448,17 @@ pub(crate) async fn connect(
     server_name: ServerName<'static>,
     tls: Arc<ClientConfig>,
 ) -> Result<(TlsStream, Option<Name>), CallError> {
+    shake_hands(TcpStream::connect(address).await, address, server_name, tls).await
+}
+
+async fn shake_hands(
+    socket: std::io::Result<TcpStream>,
+    address: &str,
+    server_name: ServerName<'static>,
+    tls: Arc<ClientConfig>,
+) -> Result<(TlsStream, Option<Name>), CallError> {
     let failed = |error: std::io::Error| broken(&format!("{address}: {error}"));
-    let socket = TcpStream::connect(address).await.map_err(failed)?;
+    let socket = socket.map_err(failed)?;
     socket.set_nodelay(true).map_err(failed)?;
     tls::connect(socket, tls, server_name).await.map_err(failed)
 }

@@ -19,6 +19,9 @@ pub const PROTOCOLS: (u16, u16) = (1, 1);
 /// The extension with which a hello asks to leave TLS after the greeting, and with which a welcome agrees.
 pub(crate) const UNENCRYPTED: (u16, Vec<u8>) = (2, Vec::new());
 
+/// The extension with which a hello asks the node to report requests that time out, and with which a welcome agrees.
+pub(crate) const REPORTS_TIMEOUTS: (u16, Vec<u8>) = (3, Vec::new());
+
 /// The first frame of a connection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
@@ -62,6 +65,8 @@ pub struct Accepted {
     pub release: Release,
     /// Whether the connection leaves TLS after the greeting. Only a member's connection for chunks can.
     pub is_unencrypted: bool,
+    /// Whether the node sends a Cancel for each request that times out.
+    pub reports_timeouts: bool,
 }
 
 /// Checks a hello against the sender's certificate (`None` for a stranger) and the cluster's feature level.
@@ -120,6 +125,7 @@ pub fn judge(
         is_unencrypted: certified.is_some()
             && lane == Lane::Chunks
             && hello.extensions.contains(&UNENCRYPTED),
+        reports_timeouts: hello.extensions.contains(&REPORTS_TIMEOUTS),
     })
 }
 
@@ -223,6 +229,7 @@ mod tests {
                 lane: Lane::Chunks,
                 release: Release::default(),
                 is_unencrypted: false,
+                reports_timeouts: false,
             }
         );
         let too_new = Hello {

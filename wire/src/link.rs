@@ -3,9 +3,12 @@
 //! Each end sends a heartbeat when it has had nothing else to send for a while. So if nothing arrives for several heartbeats, the
 //! other end or the path to it is gone, however long an answer may take.
 
+mod progress;
 mod pulse;
 
 pub use pulse::Pulse;
+
+pub(crate) use progress::Progress;
 
 use crate::buffers::Buffer;
 use crate::environment::{OsClock, WallClock as _};
@@ -14,6 +17,7 @@ use crate::hello::CurrentEra;
 use bytes::{Buf, Bytes, BytesMut};
 use std::io;
 use std::pin::pin;
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
@@ -89,6 +93,7 @@ pub(crate) struct FrameReader<R> {
     stream: BufReader<R>,
     silence_max: Duration,
     sums: Sums,
+    progress: Arc<Progress>,
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
@@ -97,6 +102,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             stream: BufReader::with_capacity(READ_BUFFER_BYTES, stream),
             silence_max,
             sums: Sums::All,
+            progress: Arc::default(),
         }
     }
 
@@ -106,7 +112,13 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             stream: BufReader::with_capacity(1, stream),
             silence_max,
             sums: Sums::All,
+            progress: Arc::default(),
         }
+    }
+
+    /// What this reader learns about the connection's progress.
+    pub(crate) fn progress(&self) -> Arc<Progress> {
+        Arc::clone(&self.progress)
     }
 
     /// From now on the other end sends these checksums.
@@ -117,11 +129,15 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// The next header. To be followed by [`Self::data`]. Not cancel-safe: cancelling it ends the connection.
     pub(crate) async fn header(&mut self) -> Result<Header, LinkError> {
         let mut bytes = [0; HEADER_BYTES];
-        match self.fill(&mut bytes).await? {
-            0 => Err(LinkError::Closed),
-            HEADER_BYTES => Ok(Header::decode(&bytes)?),
-            _ => Err(cut_short()),
+        let header = match self.fill(&mut bytes, |_, _| {}).await? {
+            0 => return Err(LinkError::Closed),
+            HEADER_BYTES => Header::decode(&bytes)?,
+            _ => return Err(cut_short()),
+        };
+        if header.frame_type == FrameType::Heartbeat {
+            self.progress.note_acknowledged(header.id);
         }
+        Ok(header)
     }
 
     /// Body and payload, checked. Not cancel-safe: cancelling it ends the connection.
@@ -137,20 +153,27 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             return Err(FrameError::PayloadTooLong(len).into());
         };
         let mut bytes = Buffer::to_overwrite(want);
-        if self.fill(&mut bytes).await? < want {
+        if self.fill(&mut bytes, Progress::note_received).await? < want {
             return Err(cut_short());
         }
         Ok(bytes.freeze())
     }
 
     /// Reads until `bytes` is full or the stream ends. Returns how much it has read.
-    async fn fill(&mut self, bytes: &mut [u8]) -> Result<usize, LinkError> {
+    async fn fill(
+        &mut self,
+        bytes: &mut [u8],
+        on_read: impl Fn(&Progress, usize),
+    ) -> Result<usize, LinkError> {
         let mut have = 0;
         while have < bytes.len() {
             let read = within(self.silence_max, self.stream.read(&mut bytes[have..])).await;
             match read.map_err(|_| LinkError::Silent(self.silence_max))?? {
                 0 => break,
-                count => have += count,
+                count => {
+                    on_read(&self.progress, count);
+                    have += count;
+                }
             }
         }
         Ok(have)
@@ -198,8 +221,12 @@ pub(crate) async fn write_frames<W: AsyncWrite + Unpin>(
     mut outbox: impl Outbox,
     liveness: Liveness,
     era: &CurrentEra,
+    progress: &Progress,
 ) -> Result<(), LinkError> {
-    let stall_max = liveness.stall_max;
+    let stall = StallTimeout {
+        limit: liveness.stall_max,
+        progress,
+    };
     let mut gathered = BytesMut::with_capacity(GATHER_BYTES);
     let mut holds = Vec::new();
     let pulse = Pulse::new(OsClock.now_ms());
@@ -210,7 +237,10 @@ pub(crate) async fn write_frames<W: AsyncWrite + Unpin>(
             Ok(Some(outgoing)) => Some(outgoing),
             Ok(None) => return Ok(()),
             Err(_) => {
-                let beat = Frame::bare(Label::plain(FrameType::Heartbeat, era.get()));
+                let beat = Frame::bare(Label {
+                    id: progress.received(),
+                    ..Label::plain(FrameType::Heartbeat, era.get())
+                });
                 gathered.extend_from_slice(&beat.head);
                 None
             }
@@ -222,7 +252,7 @@ pub(crate) async fn write_frames<W: AsyncWrite + Unpin>(
             if payload.len() <= COPY_MAX_BYTES {
                 gathered.extend_from_slice(&payload);
             } else {
-                write_all(stream, &mut Buf::chain(&gathered[..], payload), stall_max).await?;
+                write_all(stream, &mut Buf::chain(&gathered[..], payload), stall).await?;
                 gathered.clear();
             }
             if gathered.len() >= GATHER_BYTES {
@@ -230,12 +260,9 @@ pub(crate) async fn write_frames<W: AsyncWrite + Unpin>(
             }
             next = outbox.ready();
         }
-        write_all(stream, &mut &gathered[..], stall_max).await?;
+        write_all(stream, &mut &gathered[..], stall).await?;
         gathered.clear();
-        match within(stall_max, stream.flush()).await {
-            Ok(flushed) => flushed?,
-            Err(_) => return Err(LinkError::Stalled(stall_max)),
-        }
+        stall.watch(stream.flush()).await?;
         holds.clear();
         beat_at = liveness.beat_after(Instant::now(), &pulse);
     }
@@ -247,24 +274,47 @@ pub(crate) async fn write_one<W: AsyncWrite + Unpin>(
     frame: Frame,
     stall_max: Duration,
 ) -> Result<(), LinkError> {
-    write_all(stream, &mut frame.head.chain(frame.payload), stall_max).await?;
-    match within(stall_max, stream.flush()).await {
-        Ok(flushed) => Ok(flushed?),
-        Err(_) => Err(LinkError::Stalled(stall_max)),
+    let stall = StallTimeout {
+        limit: stall_max,
+        progress: &Progress::default(),
+    };
+    write_all(stream, &mut frame.head.chain(frame.payload), stall).await?;
+    stall.watch(stream.flush()).await
+}
+
+/// Ends a write when the connection has moved nothing for too long.
+#[derive(Clone, Copy)]
+struct StallTimeout<'a> {
+    limit: Duration,
+    progress: &'a Progress,
+}
+
+impl StallTimeout<'_> {
+    /// A socket takes more only when much of its buffer is free, which can take longer than the limit on a slow link.
+    async fn watch<T>(self, write: impl Future<Output = io::Result<T>>) -> Result<T, LinkError> {
+        let (mut write, mut left) = (pin!(write), self.limit);
+        while !left.is_zero() {
+            if let Ok(written) = within(left, &mut write).await {
+                return Ok(written?);
+            }
+            let idle = self
+                .progress
+                .moved_at()
+                .map_or(self.limit, |at| at.elapsed());
+            left = self.limit.saturating_sub(idle);
+        }
+        Err(LinkError::Stalled(self.limit))
     }
 }
 
 async fn write_all<W: AsyncWrite + Unpin>(
     stream: &mut W,
     bytes: &mut impl Buf,
-    stall_max: Duration,
+    stall: StallTimeout<'_>,
 ) -> Result<(), LinkError> {
     while bytes.has_remaining() {
-        match within(stall_max, stream.write_buf(bytes)).await {
-            Err(_) => return Err(LinkError::Stalled(stall_max)),
-            Ok(Ok(0)) => return Err(io::Error::from(io::ErrorKind::WriteZero).into()),
-            Ok(Ok(_)) => {}
-            Ok(Err(error)) => return Err(error.into()),
+        if stall.watch(stream.write_buf(bytes)).await? == 0 {
+            return Err(io::Error::from(io::ErrorKind::WriteZero).into());
         }
     }
     Ok(())

@@ -112,6 +112,10 @@ impl Transport for SwitchTransport {
             .start(node, lane, request, payload, deadline, done);
     }
 
+    fn is_congested(&self, node: NodeId, lane: Lane) -> bool {
+        self.route(node).is_congested(node, lane)
+    }
+
     fn is_local(&self, node: NodeId) -> bool {
         self.local.nodes.read().contains_key(&node)
     }

@@ -5,6 +5,8 @@
 //! A connection that is waiting for permits is not read from, so that backpressure reaches the sender.
 
 mod convoy;
+#[cfg(test)]
+pub(crate) mod in_memory;
 mod limits;
 mod member;
 mod stranger;
@@ -13,7 +15,7 @@ pub use limits::{LaneLimits, ServerOptions};
 
 use crate::error::{NodeError, NodeErrorCode};
 use crate::frame::{BODY_MAX_BYTES, Frame, FrameError, FrameType, Header, Label};
-use crate::hello::{self, Accepted, CurrentEra, Hello, UNENCRYPTED, Welcome};
+use crate::hello::{self, Accepted, CurrentEra, Hello, REPORTS_TIMEOUTS, UNENCRYPTED, Welcome};
 use crate::identity::{Identity, Name};
 use crate::link::{FrameReader, LinkError, write_one};
 use crate::message;
@@ -207,18 +209,7 @@ async fn greet(socket: TcpStream, shared: &Shared) -> Result<Greeted, LinkError>
             return Err(LinkError::Protocol(what));
         }
     };
-    let mut welcome = Welcome {
-        protocol: accepted.protocol,
-        cluster: shared.name.cluster,
-        node: shared.name.id,
-        extensions: Release::own().to_extensions(),
-    };
-    welcome
-        .extensions
-        .extend(accepted.is_unencrypted.then_some(UNENCRYPTED));
-    let label = Label::plain(FrameType::Welcome, shared.era.get());
-    let frame = Frame::new(label, &message::encode(&welcome), Bytes::new())?;
-    write_one(&mut stream, frame, liveness.stall_max).await?;
+    welcome(&mut stream, &accepted, shared).await?;
     let stream: Stream = if accepted.is_unencrypted {
         let socket = stream.into_plain();
         // Wait for the caller to send first. Until then it may still read incoming bytes as TLS.
@@ -247,6 +238,28 @@ async fn greet(socket: TcpStream, shared: &Shared) -> Result<Greeted, LinkError>
         reader,
         write,
     })
+}
+
+async fn welcome(
+    stream: &mut (impl AsyncWrite + Unpin),
+    accepted: &Accepted,
+    shared: &Shared,
+) -> Result<(), LinkError> {
+    let mut welcome = Welcome {
+        protocol: accepted.protocol,
+        cluster: shared.name.cluster,
+        node: shared.name.id,
+        extensions: Release::own().to_extensions(),
+    };
+    welcome
+        .extensions
+        .extend(accepted.is_unencrypted.then_some(UNENCRYPTED));
+    welcome
+        .extensions
+        .extend(accepted.reports_timeouts.then_some(REPORTS_TIMEOUTS));
+    let label = Label::plain(FrameType::Welcome, shared.era.get());
+    let frame = Frame::new(label, &message::encode(&welcome), Bytes::new())?;
+    write_one(stream, frame, shared.options.liveness.stall_max).await
 }
 
 async fn read_hello(

@@ -11,6 +11,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// No call takes longer than this, however slow its link is.
+pub const TRANSFER_MAX: Duration = Duration::from_secs(600);
+
 /// A boxed future.
 pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send + 'static>>;
 
@@ -64,7 +67,8 @@ impl Lane {
 
 /// Carries requests to nodes.
 pub trait Transport: Send + Sync + 'static {
-    /// Sends a request and awaits its answer, for at most `deadline`.
+    /// Sends a request and awaits its answer. The node may work on it for `deadline`, and the link may stand still for as long.
+    /// Time in which the link moves data does not count, up to [`TRANSFER_MAX`].
     fn send(
         &self,
         node: NodeId,
@@ -85,6 +89,11 @@ pub trait Transport: Send + Sync + 'static {
         done: Done,
     ) {
         tokio::spawn(async move { done(self.send(node, lane, request, payload, deadline).await) });
+    }
+
+    /// Whether calls to the node take long although data moves. Sending more, or the same again, would only slow them down.
+    fn is_congested(&self, _node: NodeId, _lane: Lane) -> bool {
+        false
     }
 
     /// Whether the node is in this process, so that a body from it crosses no network.

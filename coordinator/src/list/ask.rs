@@ -6,6 +6,7 @@ use super::super::view::{ClusterView, Place};
 use super::super::{BucketRef, Coordinator, ListQuery, ReadError};
 use super::EXAMINE_LIMIT;
 use super::merge::{Merged, NodePage, bound_behind, merge};
+use crate::congestion::round_deadline;
 use bytes::Bytes;
 use ringfort_ring::id::{DiskId, NodeId, Shard};
 use ringfort_ring::level::Level;
@@ -97,10 +98,14 @@ impl Coordinator {
         }
         let mut compared = Box::pin(self.compared_page(bucket, query, list, &shards));
         let (hedge, began) = (&self.inner.list_hedge, Instant::now());
-        let page = match hedge.unless_late(began, &mut compared).await {
-            Some(Some(page)) => page,
-            Some(None) => return of_all.await,
-            None => tokio::select! {
+        let is_congested = || self.inner.links.is_any_congested(&[Lane::Metadata]);
+        let page = tokio::select! {
+            biased;
+            page = &mut compared => match page {
+                Some(page) => page,
+                None => return of_all.await,
+            },
+            _permit = hedge.until_late(began, is_congested) => tokio::select! {
                 biased;
                 Some(page) = &mut compared => page,
                 page = of_all => return page,
@@ -145,7 +150,7 @@ impl Coordinator {
         let mut pages: Vec<NodePage> = Vec::new();
         let mut refused = None;
         let mut errors = Vec::new();
-        let deadline = Instant::now() + self.inner.options.call_timeout;
+        let deadline = round_deadline();
         while let Ok(Some((node, claims, reply, behind))) =
             timeout_at(deadline, answers.recv()).await
         {

@@ -8,7 +8,6 @@ use ringfort_ring::ballots::Failed;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::register::proposer::Decision;
 use ringfort_wire::id::RowKey;
-use tokio::time::timeout_at;
 
 impl Coordinator {
     /// Gets the register's highest value chosen. With `must_write`, rewrites it even if it is chosen already.
@@ -74,11 +73,10 @@ impl Coordinator {
         (bound, past): (Option<Timestamp>, Ballot),
     ) -> Result<Option<Bytes>, WriteError> {
         let operation = self.operation(None);
-        let turn = timeout_at(operation.deadline, self.inner.queue.turn(row)).await;
-        let Ok(_turn) = turn else {
+        let Some((_turn, deadline)) = self.row_turn(bucket, row, operation.deadline).await else {
             return Err(WriteError::Conflict);
         };
-        let mut round: Round<'_, S, ()> = Round::begin(self, bucket, row, &operation)?;
+        let mut round: Round<'_, S, ()> = Round::begin(self, bucket, row, &operation, deadline)?;
         round.identity = Some(decision);
         round.bound = bound;
         round.past = self.environment().learn(&Failed {

@@ -174,6 +174,7 @@ impl<S: RegisterState, R: Send> Round<'_, S, R> {
         if setback.why.is_some() {
             self.patience.note_answers();
         }
+        self.coordinator.end_attempt(&mut self.patience);
         if !self.patience.allows(wait) {
             return Some(self.give_up(&setback));
         }

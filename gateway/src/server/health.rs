@@ -1,6 +1,6 @@
 //! `/health/live` and `/health/ready`, for load balancers: answered without credentials, before routing.
 //!
-//! Ready means: every partition has a quorum, and no shutdown has begun.
+//! Ready means: this gateway can serve as much as any other, and no shutdown has begun.
 
 use crate::exchange::AnswerBody;
 use crate::state::Gateway;
@@ -34,7 +34,7 @@ pub(super) fn ready(gateway: &Gateway) -> (StatusCode, AnswerBody) {
         return (StatusCode::SERVICE_UNAVAILABLE, text("shutting down"));
     }
     let readiness = gateway.coordinator().readiness();
-    let status = if readiness.is_ready {
+    let status = if readiness.takes_traffic {
         StatusCode::OK
     } else {
         StatusCode::SERVICE_UNAVAILABLE

@@ -2,9 +2,22 @@
 //!
 //! Calls are sent in order, and at most `in_flight_max` are at the node at once. A call that ends before it is sent leaves nothing
 //! behind, so a node that reads nothing cannot fill the caller's memory.
+//!
+//! If the node reports timeouts, a call's deadline is an idle timeout: it is postponed while the connection moves data.
 
+use crate::transport::TRANSFER_MAX;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 use tokio::time::Instant;
+
+/// Calls beyond this many keep a fixed deadline. Writers wait only for a majority, so nothing else limits the backlog of a slow replica.
+const BACKLOG_MAX: usize = 1024;
+/// A connection is congested if it moves data while a call has waited this long.
+const CONGESTED_AFTER: Duration = Duration::from_millis(100);
+/// How long that observation holds: several heartbeats.
+const CONGESTED_FOR: Duration = Duration::from_secs(2);
+/// For this long after a request has timed out at the node, delays are put down to the node instead of the link.
+const NODE_SLOW_FOR: Duration = Duration::from_secs(10);
 
 /// `M` is a request to send, and `W` is whoever waits for its answer.
 pub(super) struct Calls<M, W> {
@@ -17,10 +30,18 @@ pub(super) struct Calls<M, W> {
     deadlines: BTreeSet<(Instant, u64)>,
     /// Calls that the node still works on, although nobody waits for them.
     cancelled: Vec<u64>,
+    node_reports_timeouts: bool,
+    /// When the node last reported one.
+    timed_out_at: Option<Instant>,
+    /// When a call was last answered after more than [`CONGESTED_AFTER`].
+    answered_late_at: Option<Instant>,
 }
 
 struct Call<M, W> {
     deadline: Instant,
+    began: Instant,
+    /// `None` if the deadline is fixed.
+    idle_timeout: Option<Duration>,
     /// Absent once it is sent.
     request: Option<M>,
     waiter: W,
@@ -31,14 +52,15 @@ struct Call<M, W> {
 pub(super) enum Next<M> {
     Request {
         id: u64,
-        deadline: Instant,
+        /// How long the node may work on it.
+        limit: Duration,
         request: M,
     },
     Cancel(u64),
 }
 
 impl<M, W> Calls<M, W> {
-    pub(super) fn new(in_flight_max: usize) -> Self {
+    pub(super) fn new(in_flight_max: usize, node_reports_timeouts: bool) -> Self {
         Self {
             in_flight_max,
             in_flight: 0,
@@ -47,14 +69,20 @@ impl<M, W> Calls<M, W> {
             open: BTreeMap::new(),
             deadlines: BTreeSet::new(),
             cancelled: Vec::new(),
+            node_reports_timeouts,
+            timed_out_at: None,
+            answered_late_at: None,
         }
     }
 
     /// Adds a call, and returns its id, which is never 0.
-    pub(super) fn add(&mut self, request: M, deadline: Instant, waiter: W) -> u64 {
+    pub(super) fn add(&mut self, request: M, deadline: Instant, waiter: W, now: Instant) -> u64 {
         self.last_id += 1;
+        let may_wait = self.node_reports_timeouts && self.open.len() < BACKLOG_MAX;
         let call = Call {
             deadline,
+            began: now,
+            idle_timeout: may_wait.then(|| deadline - now),
             request: Some(request),
             waiter,
         };
@@ -68,6 +96,19 @@ impl<M, W> Calls<M, W> {
         4 * self.open.len() >= self.in_flight_max
     }
 
+    /// Whether calls take long although the connection moves data, as it last did at `moved_at`.
+    pub(super) fn is_congested(&self, moved_at: Option<Instant>, now: Instant) -> bool {
+        let oldest = self.open.values().next();
+        let moved_late_at =
+            moved_at.filter(|at| oldest.is_some_and(|call| *at >= call.began + CONGESTED_AFTER));
+        let seen_at = moved_late_at.max(self.answered_late_at);
+        seen_at.is_some_and(|at| now < at + CONGESTED_FOR) && !self.is_node_slow(now)
+    }
+
+    fn is_node_slow(&self, now: Instant) -> bool {
+        self.timed_out_at.is_some_and(|at| now < at + NODE_SLOW_FOR)
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.open.is_empty()
     }
@@ -79,7 +120,7 @@ impl<M, W> Calls<M, W> {
     }
 
     /// Cancellations come first, because they make room at the node.
-    pub(super) fn next(&mut self) -> Option<Next<M>> {
+    pub(super) fn next(&mut self, now: Instant) -> Option<Next<M>> {
         if let Some(id) = self.cancelled.pop() {
             return Some(Next::Cancel(id));
         }
@@ -92,19 +133,28 @@ impl<M, W> Calls<M, W> {
         self.in_flight += 1;
         Some(Next::Request {
             id,
-            deadline: call.deadline,
+            limit: call.idle_timeout.unwrap_or(call.deadline - now),
             request,
         })
     }
 
     /// Ends a call that the node is done with. `None` if the call has already ended, or was never sent.
-    pub(super) fn finish(&mut self, id: u64) -> Option<W> {
-        (id <= self.sent_up_to).then(|| self.remove(id))?
+    pub(super) fn finish(&mut self, id: u64, now: Instant) -> Option<W> {
+        let call = (id <= self.sent_up_to).then(|| self.remove(id))??;
+        if now >= call.began + CONGESTED_AFTER {
+            self.answered_late_at = Some(now);
+        }
+        Some(call.waiter)
+    }
+
+    /// The node has reported a timeout.
+    pub(super) fn note_timeout(&mut self, now: Instant) {
+        self.timed_out_at = Some(now);
     }
 
     /// Ends a call before its answer. `None` if it has already ended.
     pub(super) fn cancel(&mut self, id: u64) -> Option<W> {
-        let waiter = self.remove(id)?;
+        let waiter = self.remove(id)?.waiter;
         if id <= self.sent_up_to {
             self.cancelled.push(id);
         }
@@ -116,38 +166,58 @@ impl<M, W> Calls<M, W> {
         self.deadlines.first().map(|(deadline, _)| *deadline)
     }
 
-    /// Cancels the calls whose deadline has come.
-    pub(super) fn expire(&mut self, now: Instant) -> Vec<W> {
-        let overdue = self.deadlines.range(..=(now, u64::MAX));
-        let overdue: Vec<u64> = overdue.map(|(_, id)| *id).collect();
-        let cancel = |id| self.cancel(id);
-        overdue.into_iter().filter_map(cancel).collect()
+    /// Cancels or postpones the calls whose deadline has come. The connection last moved data at `moved_at`.
+    pub(super) fn expire(&mut self, moved_at: Option<Instant>, now: Instant) -> Vec<W> {
+        let mut expired = Vec::new();
+        while let Some(&(deadline, id)) = self.deadlines.first()
+            && deadline <= now
+        {
+            self.deadlines.pop_first();
+            match moved_at.and_then(|at| self.postpone(id, at, now)) {
+                Some(later) => self.deadlines.extend([(later, id)]),
+                None => expired.extend(self.cancel(id)),
+            }
+        }
+        expired
+    }
+
+    /// The call's new deadline, if it gets one.
+    fn postpone(&mut self, id: u64, moved_at: Instant, now: Instant) -> Option<Instant> {
+        // Behind requests that hang at the node, a call could wait for many timeouts before it is sent.
+        if id > self.sent_up_to && self.is_node_slow(now) {
+            return None;
+        }
+        let call = self.open.get_mut(&id)?;
+        call.deadline = (moved_at + call.idle_timeout?).min(call.began + TRANSFER_MAX);
+        (call.deadline > now).then_some(call.deadline)
     }
 
     /// Ends all calls, because the connection has ended.
     pub(super) fn drain(&mut self) -> Vec<W> {
-        let all = std::mem::replace(self, Self::new(self.in_flight_max));
+        let all = std::mem::replace(
+            self,
+            Self::new(self.in_flight_max, self.node_reports_timeouts),
+        );
         all.open.into_values().map(|call| call.waiter).collect()
     }
 
-    fn remove(&mut self, id: u64) -> Option<W> {
+    fn remove(&mut self, id: u64) -> Option<Call<M, W>> {
         let call = self.open.remove(&id)?;
         self.deadlines.remove(&(call.deadline, id));
         self.in_flight -= usize::from(call.request.is_none());
-        Some(call.waiter)
+        Some(call)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::Duration;
 
     /// Calls 1 to 4, of which two may be in flight. Later calls have earlier deadlines.
     fn four(now: Instant) -> Calls<u64, u64> {
-        let mut calls = Calls::new(2);
+        let mut calls = Calls::new(2, true);
         for n in 1..=4 {
-            assert_eq!(calls.add(n, now + Duration::from_secs(10 - n), n), n);
+            assert_eq!(calls.add(n, now + Duration::from_secs(10 - n), n, now), n);
         }
         calls
     }
@@ -156,7 +226,7 @@ mod tests {
     fn sent(calls: &mut Calls<u64, u64>) -> Vec<i128> {
         let one = || {
             let has_next = calls.has_next();
-            let next = calls.next();
+            let next = calls.next(Instant::now());
             assert_eq!(has_next, next.is_some());
             next.map(|next| match next {
                 Next::Request { request, .. } => i128::from(request),
@@ -170,9 +240,9 @@ mod tests {
     fn each_answer_makes_room_for_one_call() {
         let mut calls = four(Instant::now());
         assert_eq!(sent(&mut calls), [1, 2]);
-        assert_eq!(calls.finish(2), Some(2));
-        assert_eq!(calls.finish(2), None);
-        assert_eq!(calls.finish(4), None, "it was not sent");
+        assert_eq!(calls.finish(2, Instant::now()), Some(2));
+        assert_eq!(calls.finish(2, Instant::now()), None);
+        assert_eq!(calls.finish(4, Instant::now()), None, "it was not sent");
         assert_eq!(sent(&mut calls), [3]);
     }
 
@@ -184,7 +254,7 @@ mod tests {
         assert!(sent(&mut calls).is_empty());
         assert_eq!(calls.cancel(1), Some(1));
         assert_eq!(sent(&mut calls), [-1, 4]);
-        assert_eq!(calls.finish(1), None);
+        assert_eq!(calls.finish(1, Instant::now()), None);
         assert_eq!(calls.drain(), [2, 4]);
         assert!(calls.is_empty());
     }
@@ -195,11 +265,47 @@ mod tests {
         let at = |seconds| now + Duration::from_secs(seconds);
         let mut calls = four(now);
         assert_eq!(sent(&mut calls), [1, 2]);
-        assert!(calls.expire(at(5)).is_empty());
+        assert!(calls.expire(None, at(5)).is_empty());
         assert_eq!(calls.deadline(), Some(at(6)));
-        assert_eq!(calls.expire(at(8)), [4, 3, 2]);
+        assert_eq!(calls.expire(None, at(8)), [4, 3, 2]);
         assert_eq!(sent(&mut calls), [-2]);
-        assert_eq!(calls.finish(1), Some(1));
+        assert_eq!(calls.finish(1, Instant::now()), Some(1));
         assert_eq!(calls.deadline(), None);
+    }
+
+    #[test]
+    fn calls_wait_while_data_moves_but_not_for_ever() {
+        let now = Instant::now();
+        let at = |seconds| now + Duration::from_secs(seconds);
+        let mut calls = four(now);
+        assert!(!calls.is_congested(Some(now), at(1)));
+        assert!(calls.expire(Some(at(29)), at(30)).is_empty());
+        assert!(calls.is_congested(Some(at(29)), at(30)));
+        assert!(!calls.is_congested(Some(at(29)), at(31)));
+        assert_eq!(calls.expire(Some(at(29)), at(36)), [4, 3]);
+        assert_eq!(calls.expire(Some(at(600)), at(600)), [2, 1]);
+    }
+
+    #[test]
+    fn calls_do_not_queue_behind_requests_that_hang() {
+        let now = Instant::now();
+        let (mut calls, later) = (four(now), now + Duration::from_secs(9));
+        assert_eq!(sent(&mut calls), [1, 2]);
+        calls.note_timeout(later);
+        assert_eq!(calls.expire(Some(later), later), [4, 3]);
+        assert!(!calls.is_congested(Some(later), later));
+    }
+
+    #[test]
+    fn deadlines_are_fixed_for_older_nodes_and_beyond_the_backlog() {
+        let now = Instant::now();
+        let deadline = now + Duration::from_secs(5);
+        for (reports_timeouts, expired) in [(true, 3), (false, BACKLOG_MAX + 3)] {
+            let mut calls = Calls::new(2, reports_timeouts);
+            for _ in 0..BACKLOG_MAX + 3 {
+                calls.add((), deadline, (), now);
+            }
+            assert_eq!(calls.expire(Some(deadline), deadline).len(), expired);
+        }
     }
 }

@@ -6,10 +6,12 @@
 use super::calls::{Calls, Next};
 use crate::error::{CallError, NodeError, NodeErrorCode};
 use crate::frame::{Frame, FrameError, FrameType, Header, Label, Sums};
-use crate::hello::{CurrentEra, Hello, PROTOCOLS, UNENCRYPTED, Welcome};
+use crate::hello::{CurrentEra, Hello, PROTOCOLS, REPORTS_TIMEOUTS, UNENCRYPTED, Welcome};
 use crate::id::Payload;
 use crate::identity::Name;
-use crate::link::{FrameReader, LinkError, Liveness, Outbox, Outgoing, write_frames, write_one};
+use crate::link::{
+    FrameReader, LinkError, Liveness, Outbox, Outgoing, Progress, write_frames, write_one,
+};
 use crate::message::{self, Request, Response};
 use crate::metrics;
 use crate::release::Release;
@@ -54,6 +56,7 @@ struct Shared {
     release: Release,
     sums: Sums,
     traffic: metrics::Traffic,
+    progress: Arc<Progress>,
     state: Mutex<State>,
     /// Notified when there is something to send, or nothing is left to do.
     writer: Notify,
@@ -126,6 +129,7 @@ impl Connection {
         hello
             .extensions
             .extend(options.is_unencrypted.then_some(UNENCRYPTED));
+        hello.extensions.push(REPORTS_TIMEOUTS);
         say_hello(&mut stream, &hello, &options.era, liveness.stall_max).await?;
         let mut greeting = FrameReader::unbuffered(&mut stream, liveness.silence_max);
         let welcome = read_welcome(&mut greeting).await?;
@@ -149,8 +153,12 @@ impl Connection {
             release,
             sums,
             traffic: metrics::Traffic::of(options.lane),
+            progress: reader.progress(),
             state: Mutex::new(State {
-                calls: Calls::new(options.in_flight_max),
+                calls: Calls::new(
+                    options.in_flight_max,
+                    welcome.extensions.contains(&REPORTS_TIMEOUTS),
+                ),
                 checks_at: None,
                 is_abandoned: false,
                 ended: None,
@@ -175,6 +183,12 @@ impl Connection {
     /// Whether at least a quarter of its call slots are in use.
     pub(crate) fn is_busy(&self) -> bool {
         self.shared().state.lock().calls.is_busy()
+    }
+
+    /// Whether calls take long although data moves.
+    pub(crate) fn is_congested(&self) -> bool {
+        let (moved_at, now) = (self.shared().progress.moved_at(), Instant::now());
+        self.shared().state.lock().calls.is_congested(moved_at, now)
     }
 
     /// Waits until it stops taking new calls.
@@ -229,7 +243,9 @@ impl Connection {
             body,
             payload,
         };
-        let id = state.calls.add(request, deadline, Waiter { kind, done });
+        let id = state
+            .calls
+            .add(request, deadline, Waiter { kind, done }, Instant::now());
         let is_earliest = state.checks_at.is_none_or(|at| deadline < at);
         drop(state);
         shared.writer.notify_one();
@@ -264,7 +280,9 @@ impl Shared {
 
     /// Ends a call with what `outcome` makes of its kind. Does nothing if the caller has given up.
     fn finish(&self, id: u64, outcome: impl FnOnce(u16) -> Result<Answer, CallError>) {
-        if let Some(Waiter { kind, done }) = self.change(|state| state.calls.finish(id)) {
+        if let Some(Waiter { kind, done }) =
+            self.change(|state| state.calls.finish(id, Instant::now()))
+        {
             done(outcome(kind));
         }
     }
@@ -303,23 +321,18 @@ impl Shared {
     /// The frame to send. `None` if the request does not fit in one, which ends its call.
     fn frame_of(&self, next: Next<Encoded>) -> Option<Frame> {
         let era = self.era.get();
-        let (id, deadline, request) = match next {
-            Next::Request {
-                id,
-                deadline,
-                request,
-            } => (id, deadline, request),
+        let (id, limit, request) = match next {
+            Next::Request { id, limit, request } => (id, limit, request),
             Next::Cancel(id) => {
                 let cancel = Label::plain(FrameType::Cancel, era);
                 return Some(Frame::bare(Label { id, ..cancel }));
             }
         };
-        let left = deadline.saturating_duration_since(Instant::now());
         let label = Label {
             frame_type: FrameType::Request,
             kind: request.kind,
             id,
-            deadline_ms: u32::try_from(left.as_millis()).unwrap_or(u32::MAX).max(1),
+            deadline_ms: u32::try_from(limit.as_millis()).unwrap_or(u32::MAX).max(1),
             era,
         };
         Frame::summed(label, &request.body, request.payload, self.sums)
@@ -333,7 +346,7 @@ impl Shared {
     async fn expire_calls(&self) -> ! {
         loop {
             let (overdue, checks_at) = self.change(|state| {
-                let overdue = state.calls.expire(Instant::now());
+                let overdue = state.calls.expire(self.progress.moved_at(), Instant::now());
                 state.checks_at = state.calls.deadline();
                 (overdue, state.checks_at)
             });
@@ -381,7 +394,7 @@ impl Outbox for &Shared {
 
     fn ready(&mut self) -> Option<Outgoing<()>> {
         loop {
-            let next = self.state.lock().calls.next()?;
+            let next = self.state.lock().calls.next(Instant::now())?;
             if let Some(frame) = self.frame_of(next) {
                 return Some(Outgoing { frame, hold: () });
             }
@@ -449,7 +462,7 @@ where
     // the other is dropped.
     let end = tokio::select! {
         end = read_answers(shared, &mut reader) => end,
-        end = write_frames(&mut write, shared, liveness, &shared.era) => end,
+        end = write_frames(&mut write, shared, liveness, &shared.era, &shared.progress) => end,
         never = shared.expire_calls() => never,
     };
     shared.end(end.map_or_else(unreachable, |()| closed()));
@@ -467,6 +480,10 @@ async fn read_answers<R: AsyncRead + Unpin>(
         match header.frame_type {
             FrameType::Response | FrameType::Error if header.id != 0 => {
                 shared.finish(header.id, |kind| shared.judge(kind, &header, body, payload));
+            }
+            FrameType::Cancel => {
+                shared.state.lock().calls.note_timeout(Instant::now());
+                shared.finish(header.id, |_| Err(CallError::TimedOut));
             }
             FrameType::Heartbeat => {}
             FrameType::GoAway => {

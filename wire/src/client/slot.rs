@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 /// How often a lost node is tried again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +35,7 @@ impl Default for Reconnect {
     }
 }
 
-/// Makes a connection, within its own time limit.
+/// Makes a connection.
 pub(crate) type Dial = Arc<dyn Fn() -> BoxFuture<Result<Connection, CallError>> + Send + Sync>;
 
 #[derive(Clone)]
@@ -59,6 +59,7 @@ pub(crate) struct Slot {
 struct Shared {
     lane: Lane,
     dial: Dial,
+    connect_max: Duration,
     reconnect: Reconnect,
     environment: Environment,
     state: watch::Sender<State>,
@@ -69,6 +70,7 @@ impl Slot {
     pub(crate) fn new(
         lane: Lane,
         dial: Dial,
+        connect_max: Duration,
         reconnect: Reconnect,
         environment: Environment,
     ) -> Self {
@@ -77,6 +79,7 @@ impl Slot {
             shared: Arc::new(Shared {
                 lane,
                 dial,
+                connect_max,
                 reconnect,
                 environment,
                 state: watch::Sender::new(State::Idle),
@@ -155,7 +158,7 @@ async fn keep_connected(shared: &Shared) {
     let mut interval = reconnect.interval_min;
     loop {
         let earliest_next = Instant::now() + jittered(interval, &shared.environment);
-        match (shared.dial)().await {
+        match connect(shared).await {
             Ok(connection) => {
                 let left = connection.left();
                 shared.state.send_replace(State::Ready(connection));
@@ -194,6 +197,19 @@ async fn keep_connected(shared: &Shared) {
         }
         interval = (interval * 2).min(reconnect.interval_max);
     }
+}
+
+/// After `connect_max`, calls stop waiting but the attempt goes on: on a congested link, its three round trips can take seconds.
+async fn connect(shared: &Shared) -> Result<Connection, CallError> {
+    let mut attempt = (shared.dial)();
+    if let Ok(outcome) = timeout(shared.connect_max, &mut attempt).await {
+        return outcome;
+    }
+    let late = broken("connecting took too long");
+    shared.state.send_replace(State::Down(late.clone()));
+    timeout(shared.connect_max * 4, attempt)
+        .await
+        .unwrap_or(Err(late))
 }
 
 /// A random duration from 75% to 125% of `interval`.

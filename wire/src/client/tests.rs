@@ -3,6 +3,7 @@
 
 mod admission;
 mod heartbeats;
+mod slow_links;
 mod unencrypted;
 
 use super::*;

@@ -26,6 +26,9 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout, timeout_at};
 
+/// How often a connection looks for requests that are past their deadline and have not noticed it.
+const SWEEP_EVERY: Duration = Duration::from_millis(250);
+
 type Queue = mpsc::Sender<Outgoing<Option<RequestPermit>>>;
 /// A request's name, and the service's work on it.
 type Begun = (
@@ -39,11 +42,13 @@ struct Connection {
     lane: Lane,
     release: Release,
     is_unencrypted: bool,
+    reports_timeouts: bool,
     traffic: metrics::Traffic,
     permits: Arc<Semaphore>,
     queue: Queue,
     convoy: Arc<Convoy>,
-    under_way: Mutex<HashMap<u64, Task>>,
+    /// Requests by id, with their deadlines.
+    under_way: Mutex<HashMap<u64, (Task, Instant)>>,
     is_draining: AtomicBool,
 }
 
@@ -82,6 +87,7 @@ pub(super) async fn serve(
         lane,
         release,
         is_unencrypted,
+        reports_timeouts,
         ..
     } = accepted;
     let on_connection_max = shared.options.lane(lane).on_connection_max;
@@ -92,6 +98,7 @@ pub(super) async fn serve(
         lane,
         release,
         is_unencrypted,
+        reports_timeouts,
         traffic: metrics::Traffic::of(lane),
         permits: semaphore(on_connection_max),
         queue,
@@ -99,11 +106,11 @@ pub(super) async fn serve(
         under_way: Mutex::default(),
         is_draining: AtomicBool::new(false),
     });
-    let liveness = shared.options.liveness;
+    let (liveness, progress) = (shared.options.liveness, reader.progress());
     // One task for both halves: they share the TLS state, and would wait for each other's lock otherwise.
     let end = tokio::select! {
         end = connection.read_requests(&mut reader) => end,
-        end = write_frames(&mut write, queued, liveness, &shared.era) => end,
+        end = write_frames(&mut write, queued, liveness, &shared.era, &progress) => end,
         () = connection.drain() => Ok(()),
     };
     match end {
@@ -118,8 +125,13 @@ impl Connection {
         reader: &mut FrameReader<ReadHalf<Stream>>,
     ) -> Result<(), LinkError> {
         let _requests = AbortOnDrop(self);
+        let mut swept_at = Instant::now();
         loop {
             let header = reader.header().await?;
+            if swept_at.elapsed() >= SWEEP_EVERY {
+                swept_at = Instant::now();
+                self.abort_overdue(swept_at);
+            }
             match header.frame_type {
                 FrameType::Request => {
                     let limits = &self.shared.limits;
@@ -131,7 +143,7 @@ impl Connection {
                 FrameType::Cancel => {
                     expect(&header, FrameType::Cancel, 0)?;
                     // `None` if it was already answered. The service's contract makes it safe to drop a handler.
-                    if let Some(task) = self.under_way.lock().remove(&header.id) {
+                    if let Some((task, _)) = self.under_way.lock().remove(&header.id) {
                         task.abort();
                     }
                 }
@@ -141,6 +153,31 @@ impl Connection {
                 other => return Err(LinkError::Protocol(format!("an unexpected {other:?}"))),
             }
         }
+    }
+
+    /// A request that blocks its thread on a hung disk cannot notice its own deadline, and the caller relies on hearing of it.
+    fn abort_overdue(&self, now: Instant) {
+        let mut under_way = self.under_way.lock();
+        let overdue = under_way
+            .iter()
+            .filter(|(_, (_, deadline))| *deadline + SWEEP_EVERY <= now);
+        let overdue: Vec<u64> = overdue.map(|(id, _)| *id).collect();
+        for id in overdue {
+            // If the queue is full, the next sweep tries again.
+            let send = |frame| self.queue.try_send(Outgoing { frame, hold: None }).is_ok();
+            if self.timeout_frame(id).is_none_or(send)
+                && let Some((task, _)) = under_way.remove(&id)
+            {
+                task.abort();
+            }
+        }
+    }
+
+    /// `None` if the caller keeps the time itself.
+    fn timeout_frame(&self, id: u64) -> Option<Frame> {
+        let cancel = Label::plain(FrameType::Cancel, self.shared.era.get());
+        self.reports_timeouts
+            .then(|| Frame::bare(Label { id, ..cancel }))
     }
 
     /// Starts a task that answers the request.
@@ -162,15 +199,17 @@ impl Connection {
             id: header.id,
             ..Label::plain(FrameType::Response, self.shared.era.get())
         };
+        let limit = Duration::from_millis(header.deadline_ms.into());
+        let deadline = Instant::now() + limit.min(self.shared.options.deadline_max);
         let admitted = self.judge(&header);
         let connection = Arc::clone(self);
         let answer = async move {
             let frame = match admitted.and_then(|()| connection.begin(header.kind, &body, payload))
             {
-                Ok(begun) => connection.run(label, header.deadline_ms, begun).await,
+                Ok(begun) => connection.run(label, deadline, begun).await,
                 Err(error) => Some(error_frame(label, &error)),
             };
-            if let Some(task) = connection.under_way.lock().remove(&header.id) {
+            if let Some((task, _)) = connection.under_way.lock().remove(&header.id) {
                 task.detach();
             }
             if let Some(frame) = frame {
@@ -179,10 +218,11 @@ impl Connection {
                 let _ = connection.queue.send(Outgoing { frame, hold }).await;
             }
         };
-        entry.insert(match OF_REGISTERS.contains(&header.kind) {
+        let task = match OF_REGISTERS.contains(&header.kind) {
             true => Task::InConvoy(self.convoy.spawn(answer)),
             false => Task::Alone(tokio::spawn(answer).abort_handle()),
-        });
+        };
+        entry.insert((task, deadline));
         Ok(())
     }
 
@@ -202,15 +242,14 @@ impl Connection {
     }
 
     /// The answer's frame, or `None` if the deadline passed and nobody is waiting for it.
-    async fn run(&self, label: Label, deadline_ms: u32, (name, handled): Begun) -> Option<Frame> {
+    async fn run(&self, label: Label, deadline: Instant, (name, handled): Begun) -> Option<Frame> {
         let shared = &self.shared;
         let asked = (label.kind, name);
         let started = Instant::now();
-        let limit = Duration::from_millis(deadline_ms.into()).min(shared.options.deadline_max);
-        let outcome = timeout_at(started + limit, AssertUnwindSafe(handled).catch_unwind()).await;
+        let outcome = timeout_at(deadline, AssertUnwindSafe(handled).catch_unwind()).await;
         let took = started.elapsed();
         let (frame, outcome) = match outcome {
-            Err(_) => (None, "expired"),
+            Err(_) => (self.timeout_frame(label.id), "expired"),
             Ok(Err(_)) => {
                 let error = unavailable("the service failed; the outcome is unknown");
                 (Some(error_frame(label, &error)), "panicked")
@@ -287,6 +326,6 @@ struct AbortOnDrop<'a>(&'a Connection);
 impl Drop for AbortOnDrop<'_> {
     fn drop(&mut self) {
         let under_way = std::mem::take(&mut *self.0.under_way.lock());
-        under_way.into_values().for_each(Task::abort);
+        under_way.into_values().for_each(|(task, _)| task.abort());
     }
 }

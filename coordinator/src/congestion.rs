@@ -1,0 +1,86 @@
+//! Tells slow links from nodes that do not answer. Time limits are for the latter: work on a slow link waits.
+
+use super::Coordinator;
+use super::types::BucketRef;
+use ringfort_ring::id::NodeId;
+use ringfort_ring::layout::Layout;
+use ringfort_wire::id::RowKey;
+use ringfort_wire::transport::{Lane, TRANSFER_MAX, Transport};
+use std::pin::pin;
+use std::sync::Arc;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout_at};
+
+/// The links from this process to the nodes of the layout.
+#[derive(Clone)]
+pub(super) struct Links {
+    pub(super) transport: Arc<dyn Transport>,
+    pub(super) layout: watch::Receiver<Option<Arc<Layout>>>,
+}
+
+impl Links {
+    /// Whether the link to this node is congested, in any lane.
+    pub(super) fn is_congested(&self, node: NodeId) -> bool {
+        Lane::ALL
+            .into_iter()
+            .any(|lane| self.transport.is_congested(node, lane))
+    }
+
+    /// Whether any link is congested in one of these lanes.
+    pub(super) fn is_any_congested(&self, lanes: &[Lane]) -> bool {
+        let layout = self.layout.borrow().clone();
+        let mut nodes = layout.iter().flat_map(|layout| &layout.nodes);
+        nodes.any(|node| {
+            lanes
+                .iter()
+                .any(|lane| self.transport.is_congested(node.id, *lane))
+        })
+    }
+
+    /// For the window of work that uses this lane.
+    pub(super) fn probe(&self, lane: Lane) -> impl Fn() -> bool + Send + Sync + use<> {
+        let links = self.clone();
+        move || links.is_any_congested(&[lane])
+    }
+}
+
+/// How long to wait for the answers to calls that start now. The transport ends each call sooner, unless its link is slow.
+pub(super) fn round_deadline() -> Instant {
+    Instant::now() + TRANSFER_MAX
+}
+
+impl Coordinator {
+    /// Waits for this process's earlier writes of a row: until `deadline`, or longer if a slow link holds them up. Returns the turn
+    /// and the operation's new deadline.
+    pub(super) async fn row_turn<'a>(
+        &'a self,
+        bucket: BucketRef,
+        row: &'a RowKey,
+        mut deadline: Instant,
+    ) -> Option<(impl Send + 'a, Instant)> {
+        let (mut turn, latest) = (pin!(self.inner.queue.turn(row)), deadline + TRANSFER_MAX);
+        let options = &self.inner.options;
+        loop {
+            let taken = timeout_at(deadline, &mut turn).await;
+            let now = Instant::now();
+            if deadline < now + options.operation_timeout / 2
+                && self.is_behind_slow_link(bucket, row)
+            {
+                deadline = latest.min(now + options.operation_timeout);
+            }
+            if taken.is_ok() || now >= deadline {
+                return Some((taken.ok()?, deadline));
+            }
+        }
+    }
+
+    /// Whether a majority of the row's replicas answers, but over a congested link.
+    pub(super) fn is_behind_slow_link(&self, bucket: BucketRef, row: &RowKey) -> bool {
+        let Some(place) = self.view().and_then(|view| view.place_row(bucket, row)) else {
+            return false;
+        };
+        let mut targets = place.targets().into_iter();
+        targets.any(|(_, node)| self.inner.links.is_congested(node))
+            && self.inner.health.has_quorum(&place)
+    }
+}

@@ -1,0 +1,93 @@
+//! One node is down, and with it every partition that has no other replica.
+
+use super::*;
+use crate::fake::{layout, node_id};
+use ringfort_ring::id::{Epoch, Shard};
+use ringfort_ring::layout::{Member, Members, Row};
+use ringfort_ring::placement::partition_of_shard;
+use ringfort_wire::message::{ClusterHealthReply, PingReply};
+
+/// 64 partitions of one replica each. Node 0 has the catalog.
+fn rig() -> Rig {
+    let rig = Rig::with(CoordinatorOptions {
+        chunk_bytes: 4,
+        chunks_in_flight: 100,
+        ..CoordinatorOptions::default()
+    });
+    let catalog = partition_of_shard(BucketId::SYSTEM.0, Shard(0), 64);
+    let row = |number: u16| {
+        let disk = if u32::from(number) == catalog.0 {
+            0
+        } else {
+            number % 3
+        };
+        Row {
+            epoch: Epoch(1),
+            members: Members::Stable(vec![Member {
+                disk,
+                joined: Epoch(1),
+            }]),
+        }
+    };
+    let rows = (0..64).map(row).collect();
+    rig.layout
+        .send_replace(Some(Arc::new(RingLayout { rows, ..layout() })));
+    rig
+}
+
+fn stop(rig: &Rig, down: Option<usize>) {
+    rig.cluster.script(move |node, request| {
+        let response = match request {
+            _ if Some(node) == down => return Some(gone()),
+            Request::Ping(_) => Response::Ping(PingReply {
+                clock_ms: 0,
+                layout_version: 0,
+                horizon_wait_ms: 0,
+                serving: vec![layout().disks[node].id],
+            }),
+            Request::ClusterHealth(_) => Response::ClusterHealth(ClusterHealthReply { seen: None }),
+            _ => return None,
+        };
+        Some(Ok((response, Bytes::new())))
+    });
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_gateway_takes_traffic_as_long_as_it_has_the_catalog() {
+    let rig = rig();
+    for (down, expected) in [
+        (None, (true, true)),
+        (Some(1), (false, true)),
+        (Some(0), (false, false)),
+    ] {
+        stop(&rig, down);
+        rig.coordinator.watch_nodes(watch::channel(true).1).await;
+        let readiness = rig.coordinator.readiness();
+        assert_eq!((readiness.is_ready, readiness.takes_traffic), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_body_avoids_partitions_without_a_quorum() {
+    for is_known in [true, false] {
+        let (rig, began) = (rig(), Instant::now());
+        stop(&rig, Some(1));
+        if is_known {
+            rig.coordinator.inner.health.note(node_id(1), &gone());
+        }
+        let data: Bytes = (0..=255_u8).collect();
+        let mut writer = rig.coordinator.body_writer(owner(), 0);
+        writer.push(data.clone()).await.unwrap();
+        let body = writer.finish().await.unwrap();
+        assert_eq!(began.elapsed().is_zero(), is_known, "by the paused clock");
+        let StoredBody::Chunks(chunks) = body.stored() else {
+            panic!("it is too large to be inline")
+        };
+        let read: Vec<_> = rig
+            .read_chunks(chunks.clone())
+            .map(Result::unwrap)
+            .collect()
+            .await;
+        assert_eq!(read.concat(), data);
+    }
+}
