@@ -3,6 +3,7 @@
 use crate::client::{AdminClient, AdminError, segment};
 use http::Method;
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
 
 /// The path of the layout as a backup has it.
 pub const BACKUP_LAYOUT_PATH: &str = "/admin/v1/backup/layout";
@@ -150,6 +151,9 @@ impl AdminClient {
     /// # Errors
     /// See [`AdminError`].
     pub async fn restore(&self, wanted: &RestoreRequest) -> Result<Restored, AdminError> {
-        self.call(Method::POST, RESTORE_PATH, Some(wanted)).await
+        // Each record takes a few rounds of its own.
+        let mut client = self.clone();
+        client.timeout += Duration::from_secs(wanted.registers.len() as u64);
+        client.call(Method::POST, RESTORE_PATH, Some(wanted)).await
     }
 }

@@ -82,7 +82,7 @@ pub struct AdminClient {
     endpoint: String,
     authority: String,
     token: String,
-    timeout: Duration,
+    pub(crate) timeout: Duration,
     is_secure: bool,
     trust: Option<Trust>,
 }

@@ -5,6 +5,7 @@ use crate::failure::Failure;
 use crate::remote::{AdminArgs, bytes, moment, print_json};
 use clap::{Args, Subcommand};
 use ringfort_admin::backup::{RestoreRequest, SavedRegister};
+use ringfort_admin::client::AdminError;
 use ringfort_gateway::s3::names::VersionId;
 use ringfort_gateway::s3::object_lock::mode_name;
 use ringfort_gateway::s3::versioning::id_text;
@@ -139,10 +140,11 @@ async fn metadata(args: &MetadataArgs) -> Result<(), Failure> {
         }))?;
         let mut after = None;
         loop {
-            let page = client
-                .backup_objects(&bucket.name, after.as_deref())
-                .await
-                .map_err(Failure::failed)?;
+            let page = match client.backup_objects(&bucket.name, after.as_deref()).await {
+                // It was deleted after the listing, so it has no objects left to save.
+                Err(AdminError::Refused { problem, .. }) if problem.code == "NoSuchBucket" => break,
+                page => page.map_err(Failure::failed)?,
+            };
             let objects: Result<Vec<Object>, Failure> = page
                 .objects
                 .into_iter()

@@ -86,9 +86,13 @@ def test_parts_count_and_completing_them_moves_nothing(cluster, s3, bucket):
     upload = {**named, "UploadId": s3.create_multipart_upload(**named)["UploadId"]}
     part = s3.upload_part(**upload, PartNumber=1, Body=b"x" * 900)
     assert error_of(s3.upload_part, **upload, PartNumber=2, Body=b"x" * 101) == EXCEEDED
-    part = s3.upload_part(**upload, PartNumber=1, Body=b"x" * 1_000)
+    # A replaced part stays on the disks until the upload ends.
+    assert error_of(s3.upload_part, **upload, PartNumber=1, Body=b"x" * 101) == EXCEEDED
+    part = s3.upload_part(**upload, PartNumber=1, Body=b"x" * 100)
+    await_usage(cluster, bucket, 0, 1_000)
     s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": part["ETag"]}]})
     assert error_of(s3.put_object, Bucket=bucket, Key="other", Body=b"") == EXCEEDED
+    await_usage(cluster, bucket, 1, 100)
 
 
 def test_the_buckets_of_an_account_share_its_quota(cluster):

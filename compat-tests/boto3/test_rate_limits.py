@@ -5,9 +5,10 @@ import time
 
 import boto3
 import pytest
+from botocore import UNSIGNED
 from botocore.config import Config
 from botocore.exceptions import ClientError
-from harness.clients import s3_client
+from harness.clients import error_of, s3_client
 from harness.cluster import Keys
 from harness.names import fresh_name
 from harness.process import wait_until
@@ -163,3 +164,21 @@ def test_a_limit_that_lets_nothing_through_is_refused(cluster, key, bucket):
             with pytest.raises(AssertionError, match="the limit must be at least"):
                 cluster.admin(*command, *words)
     assert cluster.admin("bucket", "info", bucket)["rate_limit"] == {"requests": None, "bytes": None}
+
+
+def test_denied_requests_do_not_count_even_if_the_objects_decide(cluster, s3, key, bucket):
+    s3.put_bucket_ownership_controls(Bucket=bucket, OwnershipControls={"Rules": [{"ObjectOwnership": "ObjectWriter"}]})
+    deny = {"Effect": "Deny", "Principal": "*", "Action": "s3:GetBucketCORS", "Resource": f"arn:aws:s3:::{bucket}"}
+    s3.put_bucket_policy(Bucket=bucket, Policy=json.dumps({"Version": "2012-10-17", "Statement": [deny]}))
+    s3.put_object(Bucket=bucket, Key="k", Body=b"x")
+    config = Config(signature_version=UNSIGNED, retries={"total_max_attempts": 1})
+    anonymous, owner = boto3.client("s3", endpoint_url=cluster.endpoints[0], region_name="us-east-1", config=config), key.clients[0]
+    delete = {"Bucket": bucket, "Delete": {"Objects": [{"Key": "missing"}]}}
+    cluster.admin("bucket", "limit", bucket, "--requests", "1")
+    for name in ("k", "missing") * 3:
+        assert error_of(anonymous.get_object, Bucket=bucket, Key=name) == (403, "AccessDenied")
+        assert anonymous.delete_objects(**delete)["Errors"][0]["Code"] == "AccessDenied"
+    owner.get_object(Bucket=bucket, Key="k")
+    wait_until(lambda: is_told_to_slow_down(owner.get_object, Bucket=bucket, Key="k"), "the owner's reads count", 60)
+    wait_until(lambda: is_told_to_slow_down(owner.delete_objects, **delete), "the owner's deletions count", 60)
+    cluster.admin("bucket", "limit", bucket, "--requests", "none")

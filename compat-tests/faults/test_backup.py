@@ -2,6 +2,9 @@
 
 import json
 import subprocess
+import threading
+from http.client import HTTPConnection
+from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 from harness.clients import s3_client
@@ -124,3 +127,37 @@ def test_a_backup_shows_what_there_is_and_brings_buckets_and_keys_back(two_clust
     for forbidden in (lambda: reader.put_object(Bucket="first-bucket", Key="k", Body=b""), lambda: reader.list_objects_v2(Bucket="second-bucket")):
         with pytest.raises(reader.exceptions.ClientError):
             forbidden()
+
+
+def test_a_backup_outlives_a_bucket_that_is_deleted_meanwhile(two_clusters, tmp_path):
+    cluster = two_clusters[0]
+    s3 = s3_client(cluster.endpoints[0], cluster.keys)
+    for name in ("goes", "stays"):
+        s3.create_bucket(Bucket=name)
+    s3.put_object(Bucket="stays", Key="k", Body=b"x")
+
+    class Proxy(BaseHTTPRequestHandler):
+        """Deletes the bucket just before its objects are read."""
+
+        def do_GET(self):
+            if self.path.endswith("/goes"):
+                s3.delete_bucket(Bucket="goes")
+            admin = HTTPConnection(cluster.node_admin[0])
+            admin.request(self.command, self.path, self.rfile.read(int(self.headers.get("content-length", 0))), dict(self.headers))
+            answer = admin.getresponse()
+            self.send_response(answer.status)
+            self.end_headers()
+            self.wfile.write(answer.read())
+            admin.close()
+
+        def do_POST(self):
+            self.do_GET()
+
+    with HTTPServer(("127.0.0.1", 0), Proxy) as proxy:
+        threading.Thread(target=proxy.serve_forever, daemon=True).start()
+        through = ["--admin-endpoint", f"http://127.0.0.1:{proxy.server_port}", "--admin-token", cluster.admin_token]
+        done = command(cluster, "metadata", "--output", tmp_path / "backup", "--json", *through)
+        proxy.shutdown()
+    assert done.returncode == 0, done.stderr
+    assert json.loads(done.stdout)["objects"] == 1
+    assert "goes" not in [it["Name"] for it in s3.list_buckets()["Buckets"]]

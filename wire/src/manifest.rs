@@ -392,6 +392,26 @@ impl PartState {
         }
     }
 
+    /// Whether replacing the part would leave more chunks behind than the state can name.
+    #[must_use]
+    pub fn would_forget_chunks(&self) -> bool {
+        let own = self.part.as_ref().map_or(0, |part| part.chunks.len());
+        self.replaced().len() + own > Self::REPLACED_MAX
+    }
+
+    /// The bytes of the part, and of those that it has replaced.
+    #[must_use]
+    pub fn bytes_held(&self) -> u64 {
+        let replaced = self
+            .replaced()
+            .into_iter()
+            .map(|chunk| u64::from(chunk.len));
+        replaced.fold(
+            self.part.as_ref().map_or(0, |part| part.size),
+            u64::saturating_add,
+        )
+    }
+
     /// The chunks of the parts that this one has replaced.
     #[must_use]
     pub fn replaced(&self) -> Vec<ChunkRef> {

@@ -4,12 +4,10 @@ use super::origin::AdminPeer;
 use super::problem::{Body, ProblemAnswer};
 use super::{Context, quotas, rate_limits};
 use crate::catalog::{
-    Bucket, Catalog, CatalogError, Created, IdentityError, KeyTerms, Kind, KnownIds, NewKey, Quota,
+    Bucket, Catalog, CatalogError, Created, IdentityError, KeyTerms, Kind, KnownIds, NewKey,
     RateLimit, Saved, SavedBucket,
 };
-use crate::s3::lifecycle::Lifecycle;
 use crate::s3::names::BucketName;
-use crate::s3::public_access_block::PublicAccessBlock;
 use crate::s3::versioning::Versioning;
 use axum::Json;
 use axum::extract::{Path, State};
@@ -24,7 +22,6 @@ use ringfort_coordinator::{
     AfterVersion, BucketRef, Coordinator, ListQuery, ListedVersion, ReadError, VersionQuery,
 };
 use ringfort_ring::ballot::Ballot;
-use ringfort_wire::form::Form;
 use ringfort_wire::id::{ObjectKey, RowKey};
 use ringfort_wire::manifest::KeyState;
 use ringfort_wire::message::{After, ListWhat};
@@ -32,6 +29,8 @@ use ringfort_wire::message::{After, ListWhat};
 /// Values per page.
 const PAGE: usize = 200;
 const READS_AT_ONCE: usize = 16;
+/// How often a page starts over because its bucket's settings have changed.
+const ATTEMPTS_MAX: usize = 16;
 
 pub(super) async fn layout(
     State(context): State<Context>,
@@ -85,24 +84,35 @@ pub(super) async fn objects(
     Body(page): Body<PageRequest>,
 ) -> Result<Json<ObjectPage>, ProblemAnswer> {
     let name = BucketName::parse(&name).map_err(|_| CatalogError::NoSuchBucket)?;
-    let bucket = context.catalog.bucket_fresh(&name).await?;
-    let bucket = bucket.ok_or(CatalogError::NoSuchBucket)?;
-    let coordinator = &context.coordinator;
-    let listed = match bucket.versioning {
-        Versioning::Unversioned => keys(coordinator, bucket.reference, page.after).await,
-        _ => rows(coordinator, bucket.reference, page.after).await,
+    for _ in 0..ATTEMPTS_MAX {
+        let bucket = context.catalog.bucket_fresh(&name).await?;
+        let bucket = bucket.ok_or(CatalogError::NoSuchBucket)?;
+        match object_page(&context.coordinator, &bucket, page.after.clone()).await {
+            Err(ReadError::BucketChanged) => {}
+            read => return Ok(Json(read.map_err(CatalogError::Read)?)),
+        }
+    }
+    Err(CatalogError::Busy.into())
+}
+
+async fn object_page(
+    coordinator: &Coordinator,
+    bucket: &Bucket,
+    after: Option<String>,
+) -> Result<ObjectPage, ReadError> {
+    let (keys, next) = match bucket.versioning {
+        Versioning::Unversioned => keys(coordinator, bucket.reference, after).await?,
+        _ => rows(coordinator, bucket.reference, after).await?,
     };
-    let (bucket, (keys, next)) = (bucket.reference, listed.map_err(CatalogError::Read)?);
     let read: Vec<Option<SavedObject>> = stream::iter(keys)
-        .map(|name| save_object(coordinator, bucket, name).boxed())
+        .map(|name| save_object(coordinator, bucket.reference, name).boxed())
         .buffered(READS_AT_ONCE)
         .try_collect()
-        .await
-        .map_err(CatalogError::Read)?;
-    Ok(Json(ObjectPage {
+        .await?;
+    Ok(ObjectPage {
         objects: read.into_iter().flatten().collect(),
         next,
-    }))
+    })
 }
 
 /// The name of a key, or of a version's row.
@@ -145,120 +155,25 @@ async fn save_object(
     Ok(None)
 }
 
-/// Recreates a bucket with its settings, but empty. Returns what could not be restored, if anything.
+/// Recreates a bucket with its settings, but empty. Returns the reason if that fails.
 async fn restore_bucket(
     catalog: &Catalog,
     peer: AdminPeer,
     saved: SavedBucket,
     restored: &mut Restored,
 ) -> Option<String> {
-    let layout = catalog.coordinator().layout();
-    let may_have_tags = layout.is_some_and(|layout| Form::TAGS.may_be_written(&layout));
-    if !saved.tags.is_empty() && !may_have_tags {
-        return Some(format!(
-            "its tags need feature level {0}: ringfort layout apply --level {0}",
-            Form::TAGS.level()
-        ));
-    }
-    // Without the lock, its objects would not be retained as promised.
-    if saved.lock.is_some() && !catalog.may_have_locks() {
-        return Some(
-            "its object lock needs feature level 1: ringfort layout apply --level 1".to_owned(),
-        );
-    }
-    if !catalog.may_have_sharing(&saved.sharing) {
-        return Some(
-            "its ownership controls need feature level 1: ringfort layout apply --level 1"
-                .to_owned(),
-        );
-    }
-    let (lock, sharing) = (saved.lock.as_ref(), &saved.sharing);
-    let made = catalog.create_bucket(&saved.name, &saved.owner, &saved.tags, lock, sharing);
-    let bucket = match made.await {
-        Ok(Created::New(bucket)) => bucket,
-        Ok(Created::AlreadyYours(_)) => {
-            restored.buckets_there += 1;
-            return None;
+    match catalog.restore_bucket(&saved).await {
+        Ok(Created::New(_)) => {
+            restored.buckets_made += 1;
+            peer.changed(&saved.owner, "RestoreBucket", saved.name.as_str(), "");
         }
+        Ok(Created::AlreadyYours(_)) => restored.buckets_there += 1,
         Ok(Created::Exists) => {
             return Some("another account already has a bucket of this name".to_owned());
         }
         Err(error) => return Some(error.to_string()),
-    };
-    restored.buckets_made += 1;
-    peer.changed(&saved.owner, "RestoreBucket", saved.name.as_str(), "");
-    let versioning = restore_versioning(catalog, &bucket, saved.versioning).await;
-    let rules = restore_lifecycle(catalog, &bucket, saved.lifecycle.as_ref()).await;
-    let web = catalog.restore_web(&bucket, saved.cors.as_ref(), saved.website.as_ref());
-    let web = web.await;
-    let quota = restore_quota(catalog, &bucket, saved.quota).await;
-    let limit = restore_rate_limit(catalog, &bucket, saved.rate_limit).await;
-    let policy = saved.policy.as_ref();
-    let access = restore_access(catalog, &bucket, policy, saved.access_block).await;
-    let limits = quota.or(limit);
-    versioning.or(rules).or(web).or(limits).or(access)
-}
-
-/// Restores a bucket's versioning state. Returns the reason if that fails.
-async fn restore_versioning(
-    catalog: &Catalog,
-    bucket: &Bucket,
-    versioning: Versioning,
-) -> Option<String> {
-    if versioning == Versioning::Unversioned {
-        return None;
     }
-    if !catalog.may_have_versions() {
-        return Some(
-            "its versioning needs feature level 1: ringfort layout apply --level 1".to_owned(),
-        );
-    }
-    let restored = catalog.set_versioning(bucket, versioning).await;
-    restored.err().map(|error| error.to_string())
-}
-
-/// Restores a bucket's lifecycle rules. Returns the reason if that fails.
-async fn restore_lifecycle(
-    catalog: &Catalog,
-    bucket: &Bucket,
-    lifecycle: Option<&Lifecycle>,
-) -> Option<String> {
-    let lifecycle = lifecycle?;
-    if !catalog.may_have_lifecycle() {
-        return Some(
-            "its lifecycle rules need feature level 1: ringfort layout apply --level 1".to_owned(),
-        );
-    }
-    let restored = catalog.set_lifecycle(bucket, Some(lifecycle)).await;
-    restored.err().map(|error| error.to_string())
-}
-
-/// Restores a bucket's quota. Returns the reason if that fails.
-async fn restore_quota(catalog: &Catalog, bucket: &Bucket, quota: Quota) -> Option<String> {
-    if quota.is_none() {
-        return None;
-    }
-    if let Some(why) = quotas::why_none(catalog) {
-        return Some(why.to_owned());
-    }
-    let restored = catalog.set_bucket_quota(bucket, quota).await;
-    restored.err().map(|error| error.to_string())
-}
-
-/// Restores a bucket's rate limit. Returns the reason if that fails.
-async fn restore_rate_limit(
-    catalog: &Catalog,
-    bucket: &Bucket,
-    limit: RateLimit,
-) -> Option<String> {
-    if limit.is_none() {
-        return None;
-    }
-    if let Some(why) = rate_limits::why_none(catalog) {
-        return Some(why.to_owned());
-    }
-    let restored = catalog.set_bucket_rate_limit(bucket, limit).await;
-    restored.err().map(|error| error.to_string())
+    None
 }
 
 /// Writes what was created to the audit log. Returns the reason if the creation failed.
@@ -284,9 +199,14 @@ async fn restore_key(
     (key, terms, limit): (NewKey, KeyTerms, RateLimit),
     restored: &mut Restored,
 ) -> Option<String> {
+    if !limit.is_none()
+        && let Some(why) = rate_limits::why_none(catalog)
+    {
+        return Some(why.to_owned());
+    }
     let id = key.id.clone().unwrap_or_default();
     let was_there = matches!(catalog.stored_key(&id).await, Ok(Some(_)));
-    let made = match catalog.create_key_with(key, terms).await {
+    let made = match catalog.create_limited_key(key, terms, limit).await {
         Ok(made) => made,
         Err(error) => return Some(error.to_string()),
     };
@@ -296,35 +216,7 @@ async fn restore_key(
     }
     restored.keys_made += 1;
     peer.changed(&made.owner, "CreateAccessKey", &id, made.role.name());
-    if limit.is_none() {
-        return None;
-    }
-    if let Some(why) = rate_limits::why_none(catalog) {
-        return Some(why.to_owned());
-    }
-    let limited = catalog.set_key_rate_limit(&id, limit).await;
-    limited.err().map(|error| error.to_string())
-}
-
-/// Restores a bucket's policy and its public access block. Returns the reason if that fails.
-async fn restore_access(
-    catalog: &Catalog,
-    bucket: &Bucket,
-    policy: Option<&crate::catalog::BucketPolicy>,
-    block: Option<PublicAccessBlock>,
-) -> Option<String> {
-    if policy.is_none() && block.is_none() {
-        return None;
-    }
-    if !catalog.may_have_policies() {
-        return Some("its policy needs feature level 1 of the cluster".to_owned());
-    }
-    // Restore the block first: without it, the policy could allow more than before.
-    let restored = async {
-        catalog.set_access_block(bucket, block).await?;
-        catalog.set_policy(bucket, policy).await
-    };
-    restored.await.err().map(|error| error.to_string())
+    None
 }
 
 /// The keys that have an object, and where the next page begins.

@@ -143,7 +143,18 @@ impl Catalog {
     pub async fn create_key_with(
         &self,
         spec: NewKey,
+        terms: KeyTerms,
+    ) -> Result<AccessKey, CatalogError> {
+        self.create_limited_key(spec, terms, RateLimit::default())
+            .await
+    }
+
+    /// The same with a rate limit, in the same write. An existing key keeps its own limit.
+    pub(crate) async fn create_limited_key(
+        &self,
+        spec: NewKey,
         mut terms: KeyTerms,
+        limit: RateLimit,
     ) -> Result<AccessKey, CatalogError> {
         if !terms.are_plain() && !self.may_have_identities() {
             let why = "a key of a user, and one that expires or has a policy, need feature level 1: ringfort layout apply --level 1";
@@ -154,7 +165,8 @@ impl Catalog {
         if let (Some(names), None) = (&spec.buckets, &terms.bucket_owners) {
             terms.bucket_owners = Some(self.bucket_owners(names).await?);
         }
-        let record = self.new_key(spec, &terms)?;
+        let mut record = self.new_key(spec, &terms)?;
+        limit.write(&mut record.extensions);
         self.check_account_id(&record.owner).await?;
         let register = register_name(&record.id)?;
         for _ in 0..ATTEMPTS_MAX {

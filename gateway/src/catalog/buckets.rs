@@ -1,4 +1,4 @@
-//! Finds, creates, removes and lists buckets.
+//! Creates, removes and lists buckets.
 
 use super::Catalog;
 use super::access::BucketPolicy;
@@ -86,59 +86,6 @@ pub enum Created {
 }
 
 impl Catalog {
-    /// The bucket with this name, from the cache if possible. Safe only for callers that go on to send the bucket's generation to
-    /// storage nodes.
-    ///
-    /// # Errors
-    /// If the register could not be read, or is between two states.
-    pub async fn bucket(&self, name: &BucketName) -> Result<Option<Arc<Bucket>>, CatalogError> {
-        match self.live.get(name) {
-            Some(bucket) => Ok(Some(bucket)),
-            None => self.bucket_fresh(name).await,
-        }
-    }
-
-    /// The bucket with this name, read fresh from its register.
-    ///
-    /// # Errors
-    /// As [`Catalog::bucket`].
-    pub async fn bucket_fresh(
-        &self,
-        name: &BucketName,
-    ) -> Result<Option<Arc<Bucket>>, CatalogError> {
-        self.live.remove(name);
-        // Boxed: otherwise every request's future would be as large as this one, which few of them need.
-        let found = Box::pin(self.settled_bucket(name)).await?;
-        let bucket = found.record.map(|record| to_bucket(name, &record));
-        let bucket = bucket.transpose()?.map(Arc::new);
-        if let Some(bucket) = &bucket {
-            self.live.insert(name.clone(), Arc::clone(bucket));
-        }
-        Ok(bucket)
-    }
-
-    /// The bucket with this name, for an unsigned request. As with unknown keys, only a few such reads run at once: otherwise
-    /// made-up names would cause one read per request.
-    ///
-    /// # Errors
-    /// As [`Catalog::bucket`]; `Busy` if too many are being looked up.
-    pub async fn bucket_for_anyone(
-        &self,
-        name: &BucketName,
-        is_fresh: bool,
-    ) -> Result<Option<Arc<Bucket>>, CatalogError> {
-        if let Some(bucket) = self.live.get(name).filter(|_| !is_fresh) {
-            return Ok(Some(bucket));
-        }
-        let _leave = self.strangers.turn().await?;
-        self.bucket_fresh(name).await
-    }
-
-    /// Drops the bucket from the cache, after a node has reported that it changed.
-    pub fn forget_bucket(&self, name: &BucketName) {
-        self.live.remove(name);
-    }
-
     /// Creates a bucket with these tags, object lock and sharing. It gets a new id even if the name was used before.
     ///
     /// # Errors
@@ -151,6 +98,24 @@ impl Catalog {
         lock: Option<&BucketLock>,
         sharing: &Sharing,
     ) -> Result<Created, CatalogError> {
+        self.insert_bucket(name, owner, |record| {
+            let mut record = record.with_sharing(sharing);
+            if let Some(lock) = lock {
+                record = record.with_lock(lock);
+            }
+            labels::set_tags(&mut record.extensions, tags);
+            record
+        })
+        .await
+    }
+
+    /// Creates a bucket with the settings that `configure` gives it, in one write.
+    pub(super) async fn insert_bucket(
+        &self,
+        name: &BucketName,
+        owner: &str,
+        configure: impl Fn(BucketRecord) -> BucketRecord,
+    ) -> Result<Created, CatalogError> {
         let register = bucket_register::register_name(name);
         for _ in 0..ATTEMPTS_MAX {
             let found = self.settled_bucket(name).await?;
@@ -160,11 +125,7 @@ impl Catalog {
                     false => Created::Exists,
                 });
             }
-            let mut record = self.new_bucket(name, owner).with_sharing(sharing);
-            if let Some(lock) = lock {
-                record = record.with_lock(lock);
-            }
-            labels::set_tags(&mut record.extensions, tags);
+            let record = configure(self.new_bucket(name, owner));
             if self
                 .registers
                 .swap(&register, &found, Some(&record))
@@ -304,7 +265,7 @@ impl Catalog {
     }
 }
 
-fn to_bucket(name: &BucketName, record: &BucketRecord) -> Result<Bucket, CatalogError> {
+pub(super) fn to_bucket(name: &BucketName, record: &BucketRecord) -> Result<Bucket, CatalogError> {
     let corrupt = |source| CatalogError::Record {
         register: bucket_register::register_name(name),
         source,

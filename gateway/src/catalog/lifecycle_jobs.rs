@@ -16,6 +16,28 @@ use std::ops::AddAssign;
 
 const PREFIX: &str = "lifecycle/";
 const NAMES_A_PAGE: usize = 1000;
+/// The extension with the digest of a job's rules. A release that lacks it starts over whenever the generation changes.
+const RULES_DIGEST: u16 = 1;
+
+/// Identifies what a scan looks for.
+#[derive(Clone, Copy)]
+struct Rules {
+    generation: Generation,
+    /// Unlike the generation, it stays when other settings of the bucket change.
+    digest: [u8; 32],
+}
+
+impl Rules {
+    fn of(bucket: &Bucket) -> Self {
+        let scanned = (bucket.lifecycle.as_deref(), bucket.versioning as u8);
+        let bytes = postcard::to_allocvec(&scanned)
+            .expect("serialising plain data to a vector does not fail");
+        Self {
+            generation: bucket.reference.generation,
+            digest: blake3::hash(&bytes).into(),
+        }
+    }
+}
 
 /// A job, at `lifecycle/<bucket id>`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -117,11 +139,12 @@ impl JobRecord {
     /// The record that starts or resumes a day's work; `None`: it is done, or somebody else is working on it.
     fn claimed(
         known: Option<&Self>,
-        generation: Generation,
+        Rules { generation, digest }: Rules,
         day: u64,
         by: Claimant,
     ) -> Option<Self> {
         let until_ms = by.now_ms.saturating_add(by.holds_ms);
+        let digest = (RULES_DIGEST, digest.to_vec());
         let fresh = Self {
             holder: by.holder,
             until_ms,
@@ -130,7 +153,7 @@ impl JobRecord {
             is_done: false,
             place: Vec::new(),
             removed: Removed::default(),
-            extensions: Vec::new(),
+            extensions: vec![digest.clone()],
         };
         let Some(known) = known else {
             return Some(fresh);
@@ -139,8 +162,9 @@ impl JobRecord {
         let is_held = known.holder != by.holder
             && known.until_ms > by.now_ms
             && known.until_ms <= until_ms.saturating_add(by.holds_ms);
+        let has_same_rules = known.generation == generation || known.extensions.contains(&digest);
         // Likewise, trust the recorded progress only if its clock was at most a day ahead.
-        let counts = known.generation == generation && known.day <= day + 1;
+        let counts = has_same_rules && known.day <= day + 1;
         match (counts, known.is_done) {
             // The rules have changed since this gateway read them.
             _ if known.generation > generation => None,
@@ -152,6 +176,7 @@ impl JobRecord {
             (true, false) => Some(Self {
                 holder: by.holder,
                 until_ms,
+                generation,
                 ..known.clone()
             }),
             _ => Some(fresh),
@@ -172,8 +197,7 @@ impl Catalog {
     ) -> Result<Option<Job>, CatalogError> {
         let register = register_of(bucket.reference.id);
         let found: Found<JobRecord> = self.registers.read(&register).await?;
-        let generation = bucket.reference.generation;
-        let record = JobRecord::claimed(found.record.as_ref(), generation, day, by);
+        let record = JobRecord::claimed(found.record.as_ref(), Rules::of(bucket), day, by);
         let Some(record) = record else {
             return Ok(None);
         };
@@ -259,7 +283,14 @@ mod tests {
     use super::super::record;
     use super::*;
 
-    const RULES: Generation = Generation(3);
+    const RULES: Rules = rules(3, 0);
+
+    const fn rules(generation: u64, digest: u8) -> Rules {
+        Rules {
+            generation: Generation(generation),
+            digest: [digest; 32],
+        }
+    }
 
     fn by(holder: u8, now_ms: u64) -> Claimant {
         Claimant {
@@ -294,9 +325,9 @@ mod tests {
         // A clock that is slightly behind.
         assert_eq!(claimed(&job, 6, by(2, 1_000)), None);
         assert_eq!(claimed(&job, 8, by(1, 1_000)).unwrap().place, [0; 0]);
-        let other = JobRecord::claimed(Some(&job), Generation(4), 7, by(1, 1_000));
+        let other = JobRecord::claimed(Some(&job), rules(4, 1), 7, by(1, 1_000));
         assert!(!other.unwrap().is_done);
-        let older = JobRecord::claimed(Some(&job), Generation(2), 7, by(1, 1_000));
+        let older = JobRecord::claimed(Some(&job), rules(2, 1), 7, by(1, 1_000));
         assert_eq!(older, None);
     }
 
@@ -324,5 +355,18 @@ mod tests {
     fn a_job_reads_back() {
         let job = JobRecord::claimed(None, RULES, 7, by(1, 1_000)).unwrap();
         assert_eq!(record::decode(&record::encode(&job)), Ok(job));
+    }
+
+    #[test]
+    fn a_scan_goes_on_when_other_settings_change() {
+        let mut job = JobRecord::claimed(None, RULES, 7, by(1, 1_000)).unwrap();
+        job.place = vec![5];
+        let place = |rules| {
+            JobRecord::claimed(Some(&job), rules, 7, by(1, 1_001))
+                .unwrap()
+                .place
+        };
+        assert_eq!(place(rules(4, 0)), [5]);
+        assert!(place(rules(4, 1)).is_empty());
     }
 }

@@ -7,6 +7,7 @@
 mod access;
 mod access_keys;
 mod accounts;
+mod bucket_cache;
 mod bucket_grants;
 mod bucket_register;
 mod bucket_tags;
@@ -84,6 +85,7 @@ pub struct Catalog {
     registers: Registers,
     coordinator: Arc<Coordinator>,
     live: Arc<Cache<BucketName, Arc<Bucket>>>,
+    bucket_reads: Arc<Cache<BucketName, Arc<bucket_cache::SingleFlight>>>,
     /// How far each bucket that is being removed has been scanned, by the generation of the removal.
     looked_up_to: Arc<Cache<(BucketId, Generation), After>>,
     keys: Arc<KeyCache>,
@@ -103,6 +105,7 @@ impl Catalog {
             registers: Registers::new(Arc::clone(&coordinator)),
             coordinator,
             live: Arc::new(Cache::new(BUCKETS_CACHED)),
+            bucket_reads: Arc::new(Cache::new(BUCKETS_CACHED)),
             looked_up_to: Arc::new(Cache::new(REMOVALS_REMEMBERED)),
             keys: Arc::default(),
             accounts: Arc::new(Cache::new(ACCOUNTS_CACHED)),

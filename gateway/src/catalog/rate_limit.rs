@@ -57,7 +57,7 @@ impl RateLimit {
         limit.map_err(|error| RecordError::Malformed(format!("its rate limit: {error}")))
     }
 
-    fn write(self, extensions: &mut Extensions) {
+    pub(super) fn write(self, extensions: &mut Extensions) {
         extensions.retain(|(tag, _)| *tag != FORM.tag());
         if !self.is_none() {
             let bytes = postcard::to_allocvec(&self)

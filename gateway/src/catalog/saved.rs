@@ -1,20 +1,18 @@
 //! The system bucket's registers as stored in a backup, and what another cluster can restore from them.
 
+use super::buckets::to_bucket;
 use super::identities::{Entity, Identity, KeyTerms, Kind, ManagedPolicy};
 use super::quota::{self, Quota};
 use super::record::{self, BucketRecord, KeyRecord};
-use super::{Catalog, CatalogError, NewKey, RateLimit, Sharing};
-use crate::s3::cors::Cors;
-use crate::s3::lifecycle::Lifecycle;
+use super::{BucketPolicy, Catalog, CatalogError, Created, NewKey, RateLimit};
 use crate::s3::names::BucketName;
-use crate::s3::public_access_block::PublicAccessBlock;
-use crate::s3::versioning::Versioning;
-use crate::s3::website::Website;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_ring::ballot::Ballot;
-use ringfort_wire::labels::{self, Tags};
-use ringfort_wire::locks::BucketLock;
+use ringfort_ring::level::Level;
+use ringfort_wire::form::version_of;
+use ringfort_wire::manifest::Extensions;
+use std::sync::Arc;
 
 const READS_AT_ONCE: usize = 16;
 
@@ -38,28 +36,10 @@ pub struct SavedBucket {
     pub name: BucketName,
     /// The account that created it.
     pub owner: String,
-    /// Its tags.
-    pub tags: Tags,
-    /// Whether its objects had versions.
-    pub versioning: Versioning,
-    /// Its lifecycle rules.
-    pub lifecycle: Option<Lifecycle>,
-    /// Its CORS rules.
-    pub cors: Option<Cors>,
-    /// Its website.
-    pub website: Option<Website>,
-    /// Its object lock.
-    pub lock: Option<BucketLock>,
-    /// Its quota.
-    pub quota: Quota,
-    /// Its rate limit.
-    pub rate_limit: RateLimit,
-    /// Its policy, as it was set.
-    pub policy: Option<super::BucketPolicy>,
-    /// Its public access block.
-    pub access_block: Option<PublicAccessBlock>,
-    /// Who else may use it.
-    pub sharing: Sharing,
+    /// All its settings, as they were stored. They are known to decode.
+    settings: Extensions,
+    /// The policy among them, whose syntax may need a feature level of its own.
+    policy: Option<Arc<BucketPolicy>>,
 }
 
 impl Saved {
@@ -70,30 +50,12 @@ impl Saved {
     pub fn read(name: &str, value: &[u8]) -> Result<Self, String> {
         if let Some(bucket) = super::bucket_register::bucket_name(name) {
             let record: BucketRecord = record::decode(value).map_err(|why| why.to_string())?;
-            let versioning = record.versioning().map_err(|why| why.to_string())?;
-            let lifecycle = record.lifecycle().map_err(|why| why.to_string())?;
-            let cors = record.cors().map_err(|why| why.to_string())?;
-            let website = record.website().map_err(|why| why.to_string())?;
-            let lock = record.lock().map_err(|why| why.to_string())?;
-            let quota = record.quota().map_err(|why| why.to_string())?;
-            let rate_limit = record.rate_limit().map_err(|why| why.to_string())?;
-            let policy = record.policy().map_err(|why| why.to_string())?;
-            let access_block = record.access_block().map_err(|why| why.to_string())?;
-            let sharing = record.sharing().map_err(|why| why.to_string())?;
+            let decoded = to_bucket(&bucket, &record).map_err(|why| why.to_string())?;
             return Ok(Self::Bucket(Box::new(SavedBucket {
                 name: bucket,
                 owner: record.owner,
-                tags: labels::tags(&record.extensions),
-                versioning,
-                lifecycle,
-                cors,
-                website,
-                lock,
-                quota,
-                rate_limit,
-                policy,
-                access_block,
-                sharing,
+                settings: record.extensions,
+                policy: decoded.policy,
             })));
         }
         if quota::is_of_account(name) {
@@ -128,6 +90,32 @@ impl Saved {
 type SavedRegister = (String, Ballot, Vec<u8>);
 
 impl Catalog {
+    /// Recreates a bucket, empty, unless it exists. This is one write, so it never exists without its settings.
+    ///
+    /// # Errors
+    /// `Invalid` if the cluster cannot store its settings yet; or if the register could not be read or changed.
+    pub async fn restore_bucket(&self, saved: &SavedBucket) -> Result<Created, CatalogError> {
+        let level = Level(version_of([&saved.settings]) - 1);
+        if self
+            .coordinator
+            .layout()
+            .is_some_and(|layout| layout.level < level)
+        {
+            return Err(CatalogError::Invalid(format!(
+                "its settings need feature level {level}: ringfort layout apply --level {level}"
+            )));
+        }
+        if let Some(policy) = &saved.policy {
+            self.check_policy_level(&policy.rules)?;
+        }
+        let configure = |record| BucketRecord {
+            extensions: saved.settings.clone(),
+            ..record
+        };
+        self.insert_bucket(&saved.name, &saved.owner, configure)
+            .await
+    }
+
     /// The system bucket's registers after `after`, in name order, and where to continue. They contain secrets.
     ///
     /// # Errors
@@ -153,5 +141,34 @@ impl Catalog {
             .try_collect()
             .await?;
         Ok((read.into_iter().flatten().collect(), next))
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::super::testing::OneNode;
+    use super::*;
+    use ringfort_wire::form::Form;
+
+    #[tokio::test]
+    async fn a_bucket_is_restored_with_its_settings_in_one_write() {
+        let policy = r#"{"Version": "2012-10-17", "Statement": {"Effect": "Deny", "Principal": "*", "Action": "s3:*", "Resource": "arn:aws:s3:::kept/*"}}"#;
+        let saved = SavedBucket {
+            name: BucketName::parse("kept").unwrap(),
+            owner: "root".to_owned(),
+            policy: None,
+            settings: vec![
+                (Form::BUCKET_POLICY.tag(), policy.into()),
+                (Form::PUBLIC_ACCESS_BLOCK.tag(), vec![1]),
+            ],
+        };
+        let node = OneNode::default();
+        node.catalog().restore_bucket(&saved).await.unwrap();
+        let Ok(Created::AlreadyYours(bucket)) = node.catalog().restore_bucket(&saved).await else {
+            panic!("the bucket exists by now");
+        };
+        assert!(bucket.policy.is_some() && bucket.access_block.is_some());
+        assert_eq!(node.count("Accept"), 1);
     }
 }

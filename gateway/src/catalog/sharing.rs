@@ -93,15 +93,6 @@ impl BucketRecord {
 }
 
 impl Catalog {
-    /// Whether this sharing may be stored, that is, whether every process in the cluster can read it.
-    #[must_use]
-    pub fn may_have_sharing(&self, sharing: &Sharing) -> bool {
-        let layout = self.coordinator.layout();
-        let forms = [Form::OBJECT_OWNERSHIP, Form::ACCESS_LIST];
-        !sharing.has_lists()
-            || layout.is_some_and(|layout| forms.iter().all(|form| form.may_be_written(&layout)))
-    }
-
     /// Changes who owns a bucket's objects, and whether access control lists are enabled.
     ///
     /// # Errors

@@ -8,7 +8,7 @@ use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
-use ringfort_ring::id::{ClusterId, DiskId, Epoch, Generation, NodeId};
+use ringfort_ring::id::{ClusterId, DiskId, Epoch, Generation, NodeId, PartitionId};
 use ringfort_ring::layout::{DiskEntry, Layout, Member, Members, NodeEntry, Row};
 use ringfort_ring::level::Level;
 use ringfort_ring::register::acceptor::{self, Accepting, Guard, Slot};
@@ -17,8 +17,8 @@ use ringfort_wire::error::{CallError, NodeError, NodeErrorCode};
 use ringfort_wire::id::{Payload, RowKey};
 use ringfort_wire::manifest::KeyState;
 use ringfort_wire::message::{
-    AcceptReply, After, ListEntry, ListReply, ListRequest, ObjectSummary, PrepareReply, ReadReply,
-    Request, Response,
+    AcceptReply, After, DiskUsage, ListEntry, ListReply, ListRequest, ObjectSummary, PrepareReply,
+    ReadReply, Request, Response, Usage, UsageReply, UsageRequest,
 };
 use ringfort_wire::transport::{BoxFuture, Lane, Transport};
 use std::collections::BTreeMap;
@@ -198,6 +198,7 @@ impl OneNode {
                 };
                 Ok((Response::Read(reply), row.body.clone()))
             }
+            Request::Usage(request) => plain(Response::Usage(usage(&request))),
             Request::List(request) => plain(Response::List(list(&rows, &request))),
             other => Err(NodeError::new(NodeErrorCode::UnknownRequest, other.name()).into()),
         }
@@ -205,6 +206,25 @@ impl OneNode {
 }
 
 type Answer = Result<(Response, Payload), CallError>;
+
+/// Every bucket is said to hold one object of one byte.
+fn usage(request: &UsageRequest) -> UsageReply {
+    let one = Usage {
+        objects: 1,
+        bytes: 1,
+    };
+    let held = request
+        .buckets
+        .iter()
+        .map(|id| (*id, PartitionId(0), one))
+        .collect();
+    UsageReply {
+        disks: vec![DiskUsage {
+            disk: DiskId([1; 16]),
+            held,
+        }],
+    }
+}
 
 fn list(rows: &BTreeMap<RowKey, Stored>, request: &ListRequest) -> ListReply {
     let is_behind = |key: &str| match &request.after {

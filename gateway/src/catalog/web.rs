@@ -85,26 +85,4 @@ impl Catalog {
         })
         .await
     }
-
-    /// Restores a bucket's CORS rules and website. Returns the reason if that fails.
-    pub(crate) async fn restore_web(
-        &self,
-        bucket: &Bucket,
-        cors: Option<&Cors>,
-        website: Option<&Website>,
-    ) -> Option<String> {
-        if cors.is_none() && website.is_none() {
-            return None;
-        }
-        let layout = self.coordinator.layout();
-        if !layout.is_some_and(|layout| Form::CORS.may_be_written(&layout)) {
-            let why = "its CORS rules and its website need feature level 1 of the cluster";
-            return Some(why.to_owned());
-        }
-        let restored = match self.set_cors(bucket, cors).await {
-            Ok(()) => self.set_website(bucket, website).await,
-            failed => failed,
-        };
-        restored.err().map(|error| error.to_string())
-    }
 }

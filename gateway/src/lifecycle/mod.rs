@@ -152,21 +152,22 @@ impl<'a> Worker<'a> {
         let (turn, mut saved) = (Instant::now(), Instant::now());
         loop {
             let began = Instant::now();
-            let page = survey.page(place).await;
-            let page = page.map_err(|error| ended(&error.into()))?;
-            let next = page.next.map(|next| next.past(&page.found));
-            self.remove_all(&survey, page.found, &mut removed).await?;
-            let Some(next) = next else { break };
+            let resume_at = place.encode();
+            let next = match self.apply_page(&survey, place, &mut removed).await {
+                Ok(Some(next)) => next,
+                Ok(None) => break,
+                Err(Ended::Elsewhere) => {
+                    // If the bucket's rules are still the same, the next turn goes on from here.
+                    self.release(job, resume_at, removed).await?;
+                    return Ok(catalog.has_changed(bucket).await?);
+                }
+                Err(failed) => return Err(failed),
+            };
             place = next;
             // Clients come first: stay idle for half of the time.
             sleep(began.elapsed()).await;
             if turn.elapsed() >= self.look_every / 10 {
-                // Release the claim, so that an idle gateway can continue.
-                let by = Claimant {
-                    holds_ms: 0,
-                    ..self.claimant()
-                };
-                self.save(job, Some(place.encode()), removed, by).await?;
+                self.release(job, place.encode(), removed).await?;
                 return Ok(true);
             }
             if saved.elapsed() >= self.look_every / 20 {
@@ -186,6 +187,29 @@ impl<'a> Worker<'a> {
             "applied lifecycle rules"
         );
         Ok(false)
+    }
+
+    /// Removes what is due on one page. Returns where the next page begins.
+    async fn apply_page(
+        &self,
+        survey: &Survey<'_>,
+        place: Place,
+        removed: &mut Removed,
+    ) -> Result<Option<Place>, Ended> {
+        let page = survey.page(place).await;
+        let page = page.map_err(|error| ended(&error.into()))?;
+        let next = page.next.map(|next| next.past(&page.found));
+        self.remove_all(survey, page.found, removed).await?;
+        Ok(next)
+    }
+
+    /// Saves the progress and releases the claim, so that an idle gateway can continue.
+    async fn release(&self, job: Job, place: Vec<u8>, removed: Removed) -> Result<(), Ended> {
+        let by = Claimant {
+            holds_ms: 0,
+            ..self.claimant()
+        };
+        self.save(job, Some(place), removed, by).await.map(drop)
     }
 
     async fn save(

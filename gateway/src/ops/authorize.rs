@@ -382,12 +382,6 @@ impl Call {
         }
     }
 
-    /// Checks that the bucket still exists, for an answer that does not read its contents: no storage node has vouched for the
-    /// cached bucket that authorized the request.
-    pub(super) async fn confirm(&self, bucket: &Bucket) -> Result<(), Failure> {
-        self.reload_bucket(&bucket.name).await.map(drop)
-    }
-
     /// Reloads the request's bucket after a node reported a change, and authorizes the request again. Anything stored so far
     /// belongs to the bucket's id, not to another bucket with the same name.
     ///

@@ -1,5 +1,6 @@
 //! The object that CopyObject and UploadPartCopy read.
 
+use super::admission::may_be_stale;
 use super::object_answer::modified;
 use super::versions::find_version;
 use super::{Call, PUT_BYTES_MAX, put_header};
@@ -68,6 +69,7 @@ impl Source {
                     call.gateway.catalog().forget_bucket(&named.bucket);
                     attempts += 1;
                 }
+                Err(failure) if attempts == 0 && may_be_stale(&failure) => attempts += 1,
                 done => return done,
             }
         }

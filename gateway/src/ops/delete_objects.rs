@@ -6,6 +6,7 @@ use super::delete_object::{Deleted, delete};
 use super::{ATTEMPTS_MAX, Call};
 use crate::catalog::Bucket;
 use crate::exchange::{Answer, Failure, refusal, xml};
+use crate::rate_limits::Pace;
 use crate::s3::checksum_headers::RequestChecksums;
 use crate::s3::condition::WriteCondition;
 use crate::s3::error::{ErrorCode, S3Error};
@@ -41,6 +42,9 @@ pub(super) async fn delete_objects(
         .into());
     }
     let request = read_delete(document)?;
+    if !bucket.rate_limit.is_none() && allows_any(call, bucket, &request.objects).await? {
+        call.charge(bucket, &mut Pace::default()).await?;
+    }
     let is_quiet = request.is_quiet;
     let locks = KeyLocks::default();
     let fresh = OnceCell::new();
@@ -58,6 +62,25 @@ pub(super) async fn delete_objects(
         .await;
     let outcomes = outcomes.into_iter().collect::<Result<Vec<_>, _>>()?;
     Ok(xml(write_outcomes(&outcomes, is_quiet)))
+}
+
+/// Whether the requester may delete any of the entries.
+async fn allows_any(
+    call: &Call,
+    bucket: &Bucket,
+    entries: &[DeleteEntry],
+) -> Result<bool, Failure> {
+    for entry in entries {
+        let (Ok(key), Ok(version)) = (entry.object_key(), entry.version()) else {
+            continue;
+        };
+        let target = call.target_of(Operation::DeleteObject, Some(&key), version.as_ref());
+        match call.authorize(bucket, &target).await {
+            Err(Failure::Refused(_)) => {}
+            decided => return decided.map(|()| true),
+        }
+    }
+    Ok(false)
 }
 
 /// The current bucket, looked up once for all entries that the cached one refuses.
@@ -137,16 +160,20 @@ async fn delete_entry(
     };
     for _ in 0..ATTEMPTS_MAX {
         // Without an entry number of the client's own, two entries of one invocation could not be told apart.
-        match delete(call, &bucket, &key, version.as_ref(), &condition, None).await {
+        let failure = match delete(call, &bucket, &key, version.as_ref(), &condition, None).await {
+            Err(failure) => failure,
+            done => return done,
+        };
+        match call.confirm_failure(&bucket, failure).await {
             // Other entries are done and must not be repeated.
-            Err(Failure::BucketChanged) => bucket = call.rejudge(&bucket, &target).await?,
-            Err(Failure::Refused(error))
+            Failure::BucketChanged => bucket = call.rejudge(&bucket, &target).await?,
+            Failure::Refused(error)
                 if error.code == ErrorCode::InvalidArgument
                     && version.as_ref().is_some_and(VersionId::is_foreign) =>
             {
                 return Err(entry.no_such_version().into());
             }
-            done => return done,
+            failure => return Err(failure),
         }
     }
     Err(ErrorCode::SlowDown.into())

@@ -5,6 +5,7 @@
 
 mod abort_multipart_upload;
 mod access_control;
+mod admission;
 mod authorize;
 mod bucket_configuration;
 mod bucket_cors;
@@ -71,9 +72,9 @@ use crate::s3::operation::Operation;
 use crate::s3::payload::PayloadReader;
 use crate::s3::route::Routed;
 use crate::s3::sigv4::Verified;
-use crate::s3::unsupported::check_expected_owner;
 use crate::s3::xml::write::Owner;
 use crate::state::Gateway;
+use admission::authorized_bucket;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use http::header::{CONTENT_LENGTH, HOST, HeaderValue, IntoHeaderName};
@@ -235,11 +236,7 @@ pub(crate) async fn run(call: Call, mut incoming: Incoming) -> Result<Answer, S3
 pub(crate) async fn read(call: Call) -> Result<Answer, S3Error> {
     let mut pace = Pace::default();
     let read = async {
-        let name = call.routed.bucket.as_ref();
-        let name = name.ok_or(ErrorCode::InvalidRequest)?;
-        let bucket = call.judge(name, &call.target(), false).await?;
-        let limits = call.gateway.rate_limits();
-        limits.enter_bucket(&mut pace, &bucket, call.routed.operation)?;
+        let bucket = authorized_bucket(&call, &mut pace).await?;
         act_on(&call, bucket, &Bytes::new()).await
     };
     let done = read.await;
@@ -287,16 +284,8 @@ async fn run_inner(
     }
     let bucket = authorized_bucket(call, pace).await?;
     incoming.slow_down(pace);
-    match operation {
-        Operation::PutObject => {
-            return put_object::put_object(call, bucket, incoming).boxed().await;
-        }
-        Operation::UploadPart => {
-            return upload_part::upload_part(call, bucket, incoming)
-                .boxed()
-                .await;
-        }
-        _ => {}
+    if matches!(operation, Operation::PutObject | Operation::UploadPart) {
+        return upload(call, bucket, incoming).await;
     }
     let document = document(call, incoming).await?;
     if lasting::is_long_running(operation) {
@@ -305,37 +294,47 @@ async fn run_inner(
     act_on(call, bucket, &document).await
 }
 
-/// The request's bucket, once the request is allowed and within the bucket's rate limit.
-async fn authorized_bucket(call: &Call, pace: &mut Pace) -> Result<Arc<Bucket>, Failure> {
-    let operation = call.routed.operation;
-    let name = call.routed.bucket.as_ref();
-    let name = name.ok_or(ErrorCode::InvalidRequest)?;
-    let bucket = call
-        .judge(name, &call.target(), answers_from_catalog(operation))
-        .await?;
-    check_expected_owner(call.headers(), &bucket.owner, None)?;
-    call.check_bypass(&bucket)?;
-    call.check_checksums()?;
-    call.check_list(&bucket).await?;
-    let limits = call.gateway.rate_limits();
-    limits.enter_bucket(pace, &bucket, operation)?;
-    Ok(bucket)
+/// Runs an operation that streams a body. It can start over with a reloaded bucket until it has taken the body.
+async fn upload(
+    call: &Call,
+    mut bucket: Arc<Bucket>,
+    incoming: Incoming,
+) -> Result<Answer, Failure> {
+    let mut unread = Some(incoming);
+    for _ in 0..ATTEMPTS_MAX {
+        let done = if call.routed.operation == Operation::PutObject {
+            put_object::put_object(call, Arc::clone(&bucket), &mut unread)
+                .boxed()
+                .await
+        } else {
+            upload_part::upload_part(call, Arc::clone(&bucket), &mut unread)
+                .boxed()
+                .await
+        };
+        match done {
+            Err(failure) if unread.is_some() => {
+                bucket = call.retry_with(&bucket, failure).boxed().await?
+            }
+            done => return done,
+        }
+    }
+    Err(ErrorCode::SlowDown.into())
 }
 
 /// Acts on the current bucket, reloading it if it changes meanwhile.
 async fn act_on(call: &Call, mut bucket: Arc<Bucket>, document: &Bytes) -> Result<Answer, Failure> {
     for _ in 0..ATTEMPTS_MAX {
-        match dispatch::act(call, &bucket, document).await {
-            Err(Failure::BucketChanged) => bucket = call.reload_bucket(&bucket.name).await?,
-            // For a copy, the failure may concern its source, which is in another bucket.
-            Err(failure) if !call.routed.operation.is_copy() => {
-                return Err(match &call.routed.key {
-                    Some(key) => Box::pin(call.conceal(&bucket, key, failure)).await,
-                    None => failure,
-                });
-            }
-            done => return done,
+        let mut failure = match dispatch::act(call, &bucket, document).await {
+            Ok(answer) => return Ok(answer),
+            Err(failure) => failure,
+        };
+        // For a copy, the failure may concern its source, which is in another bucket.
+        if let Some(key) = &call.routed.key
+            && !call.routed.operation.is_copy()
+        {
+            failure = Box::pin(call.conceal(&bucket, key, failure)).await;
         }
+        bucket = call.retry_with(&bucket, failure).boxed().await?;
     }
     Err(ErrorCode::SlowDown.into())
 }

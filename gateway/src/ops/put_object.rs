@@ -23,7 +23,7 @@ const FIELDS_BYTES_MAX: u64 = 40 * 1024;
 pub(super) async fn put_object(
     call: &Call,
     bucket: Arc<Bucket>,
-    incoming: Incoming,
+    unread: &mut Option<Incoming>,
 ) -> Result<Answer, Failure> {
     let object = ObjectHeaders::from_request(call.headers())?;
     let labels = call.labels(&bucket)?;
@@ -43,6 +43,7 @@ pub(super) async fn put_object(
     let size = reader.length().saturating_sub(around);
     storing.check_room(size).await?;
     let mut writer = storing.body_writer(&labels)?;
+    let incoming = unread.take().ok_or(ErrorCode::InternalError)?;
     let digests = pump(incoming, reader, &mut writer).await?;
     let body = writer.finish().await?;
     let draft = Draft {

@@ -8,7 +8,7 @@ use super::{ATTEMPTS_MAX, Call, checksums, put_header};
 use crate::catalog::Bucket;
 use crate::coordinator::{Body, Change, InlineBody, Proposed, Seen, StoredBody, WriteError};
 use crate::exchange::{Answer, Failure, Incoming, empty, pump};
-use crate::quota::Growth;
+use crate::quota::{Growth, Room};
 use crate::s3::checksum::ChecksumAlgorithm;
 use crate::s3::error::{ErrorCode, S3Error};
 use crate::s3::etag::ETag;
@@ -27,20 +27,21 @@ use std::time::Duration;
 pub(super) async fn upload_part(
     call: &Call,
     bucket: Arc<Bucket>,
-    incoming: Incoming,
+    unread: &mut Option<Incoming>,
 ) -> Result<Answer, Failure> {
     let number = require_number(call)?;
     // The body's format and length are checked before anything is read.
     check_size(PayloadReader::new(&call.verified, call.headers(), None)?.length())?;
-    let (bucket, upload) = open_upload(call, bucket).await?;
+    let upload = call.open_upload(&bucket).await?;
     let wanted = algorithm_of(&upload);
     let reader = PayloadReader::new(&call.verified, call.headers(), Some(wanted))?;
     check_algorithm(&upload, reader.checksums().algorithm())?;
-    check_room(call, &bucket, (upload.id, number), reader.length()).await?;
+    check_room(call, &bucket, reader.length()).await?;
     let mut writer = call
         .coordinator()
         .body_writer(chunk_owner(call, &bucket, upload.id)?, 0)
         .in_class(storage_class(&upload.extensions));
+    let incoming = unread.take().ok_or(ErrorCode::InternalError)?;
     let digests = pump(incoming, reader, &mut writer).await?;
     let body = writer.finish().await?;
     let part = store_part(call, bucket, upload.id, number, &digests, body).await?;
@@ -71,21 +72,6 @@ pub(super) fn require_number(call: &Call) -> Result<u16, Failure> {
             "",
         )
     })?)
-}
-
-/// The open upload. Reloads the bucket if it changed, which is safe because none of the body has been read.
-async fn open_upload(
-    call: &Call,
-    mut bucket: Arc<Bucket>,
-) -> Result<(Arc<Bucket>, OpenUpload), Failure> {
-    for _ in 0..ATTEMPTS_MAX {
-        match call.open_upload(&bucket).await {
-            Err(Failure::BucketChanged) => bucket = call.reload_bucket(&bucket.name).await?,
-            Ok(upload) => return Ok((bucket, upload)),
-            Err(failure) => return Err(failure),
-        }
-    }
-    Err(ErrorCode::SlowDown.into())
 }
 
 pub(super) fn chunk_owner(
@@ -127,32 +113,19 @@ fn check_algorithm(upload: &OpenUpload, sent: Option<ChecksumAlgorithm>) -> Resu
 }
 
 /// Refuses a part of `size` bytes that exceeds a quota, before it is read.
-pub(super) async fn check_room(
-    call: &Call,
-    bucket: &Bucket,
-    (upload, number): (UploadId, u16),
-    size: u64,
-) -> Result<(), Failure> {
-    let key = call.object_key()?.clone();
-    let growth = async {
-        let row = RowKey::part(bucket.reference.id, key, upload, number);
-        let read = call
-            .coordinator()
-            .read::<PartState>(bucket.reference, &row, false);
-        let state = read.await.ok()?.state;
-        Some(growth_of(state.as_ref(), size))
-    };
-    call.check_room(bucket, Growth::of_bytes(size), growth)
+pub(super) async fn check_room(call: &Call, bucket: &Bucket, size: u64) -> Result<(), Failure> {
+    let growth = Growth::of_bytes(size);
+    call.check_room(bucket, growth, std::future::ready(Some(growth)))
         .await
 }
 
-/// How much a part changes its bucket's usage.
-fn growth_of(there: Option<&PartState>, size: u64) -> Growth {
-    let mut growth = Growth::of_bytes(size);
-    if let Some(part) = there.and_then(|state| state.part.as_ref()) {
-        growth += -Growth::of_bytes(part.size);
+/// Reserves room for a part. The part that it replaces frees none until the upload has ended.
+fn take_room(room: &Room, there: Option<&PartState>, size: u64) -> Result<(), S3Error> {
+    if there.is_some_and(PartState::would_forget_chunks) {
+        // Nothing could count those chunks, so no limit on bytes allows this.
+        room.check(Growth::of_bytes(u64::MAX))?;
     }
-    growth
+    room.take(Growth::of_bytes(size))
 }
 
 /// Writes the part's register. Its chunks, and those of the part that it replaces, stay until the upload has ended.
@@ -194,7 +167,7 @@ pub(super) async fn store_part(
         let now_ms = call.now_ms();
         let room = call.gateway.quotas().room(&bucket).await;
         let decide = |seen: Seen<'_, PartState>| {
-            if let Err(error) = room.take(growth_of(seen.state, part.size)) {
+            if let Err(error) = take_room(&room, seen.state, part.size) {
                 return Change::Refuse(error);
             }
             let mut state = seen.state.cloned().unwrap_or_default();

@@ -33,7 +33,7 @@ pub(super) async fn upload_part_copy(call: &Call, bucket: &Arc<Bucket>) -> Resul
     };
     let size = bytes.end - bytes.start;
     Source::check_size(size)?;
-    check_room(call, bucket, (upload.id, number), size).await?;
+    check_room(call, bucket, size).await?;
     let mut writer = call
         .coordinator()
         .body_writer(chunk_owner(call, bucket, upload.id)?, 0)

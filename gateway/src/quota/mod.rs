@@ -45,6 +45,8 @@ struct Held {
     ledger: Mutex<Ledger>,
     /// Locked during a count.
     counting: tokio::sync::Mutex<()>,
+    /// An account's buckets that this gateway has written to, and when. The cached list may not have them yet.
+    written_to: Mutex<HashMap<BucketId, (BucketRef, Instant)>>,
 }
 
 /// An account's quota as of its last lookup.
@@ -54,14 +56,19 @@ struct Known {
     at: Instant,
 }
 
-type Listed = (Instant, Arc<Vec<Arc<Bucket>>>);
+/// All buckets.
+#[derive(Clone)]
+struct Listed {
+    began: Instant,
+    ended: Instant,
+    buckets: Arc<Vec<Arc<Bucket>>>,
+}
 
 /// The quotas that a gateway enforces.
 pub(crate) struct Quotas {
     catalog: Catalog,
     held: Mutex<HashMap<Holder, Arc<Held>>>,
     accounts: Mutex<HashMap<String, Known>>,
-    /// All buckets, and when they were listed.
     listed: tokio::sync::Mutex<Option<Listed>>,
 }
 
@@ -100,6 +107,10 @@ impl Quotas {
             for (quota, holder) in [(bucket.quota, of_bucket), (account, of_account)] {
                 if !quota.is_none() {
                     let held = self.held(&holder);
+                    if matches!(holder, Holder::Account(_)) {
+                        let written = (bucket.reference, Instant::now());
+                        held.written_to.lock().insert(bucket.reference.id, written);
+                    }
                     limits.push(Limit {
                         quota,
                         holder,
@@ -198,20 +209,30 @@ impl Quotas {
         accounts.insert(account.to_owned(), Known { quota, at });
     }
 
-    /// The total usage of an account's buckets. All accounts share one cached list of buckets, so a new bucket counts only once
-    /// that list is refreshed.
-    async fn of_buckets(&self, account: &str) -> Result<Option<Usage>, CatalogError> {
+    /// The total usage of an account's buckets. All accounts share one cached list of buckets. `None`: it is not known yet.
+    async fn of_buckets(&self, account: &str, held: &Held) -> Result<Option<Usage>, CatalogError> {
         let mut listed = self.listed.lock().await;
-        let buckets = match &*listed {
-            Some((at, buckets)) if at.elapsed() < GOOD_FOR => Arc::clone(buckets),
+        let Listed { began, buckets, .. } = match &*listed {
+            Some(known) if known.ended.elapsed() < GOOD_FOR => known.clone(),
             _ => {
+                let began = Instant::now();
                 let buckets = Arc::new(self.catalog.list_buckets().await?);
-                *listed = Some((Instant::now(), Arc::clone(&buckets)));
-                buckets
+                listed
+                    .insert(Listed {
+                        began,
+                        ended: Instant::now(),
+                        buckets,
+                    })
+                    .clone()
             }
         };
         drop(listed);
-        Ok(usage_of(&self.catalog, &buckets, account).await)
+        let owned = buckets.iter().filter(|bucket| bucket.owner == account);
+        let mut references: Vec<BucketRef> = owned.map(|bucket| bucket.reference).collect();
+        references.extend(held.written_since(began));
+        references.sort_by_key(|bucket| bucket.id);
+        references.dedup_by_key(|bucket| bucket.id);
+        Ok(usage_of(&self.catalog, &references).await)
     }
 
     /// Has the nodes count if that is due. Waits for the result only if there is no recent count.
@@ -219,7 +240,9 @@ impl Quotas {
         let (is_known, is_due) = {
             let (ledger, now) = (limit.held.ledger.lock(), Instant::now());
             let is_known = ledger.is_counted() && !ledger.is_older_than(2 * GOOD_FOR, now);
-            (is_known, ledger.is_older_than(GOOD_FOR, now))
+            // Writes that arrive during the first count wait for it too.
+            let is_first = !ledger.is_counted() && !ledger.is_older_than(PATIENCE, now);
+            (is_known, is_first || ledger.is_older_than(GOOD_FOR, now))
         };
         if !is_due {
             return;
@@ -250,7 +273,7 @@ impl Quotas {
                 let usage = self.catalog.coordinator().usage(&[limit.bucket]).await;
                 usage.into_iter().next().flatten()
             }
-            Holder::Account(account) => match self.of_buckets(account).await {
+            Holder::Account(account) => match self.of_buckets(account, &limit.held).await {
                 Ok(usage) => usage,
                 Err(error) => {
                     tracing::warn!(account, %error, "cannot look up the buckets of an account with a quota; trying again");
@@ -262,12 +285,19 @@ impl Quotas {
     }
 }
 
-/// The total usage of an account's buckets; `None`: it is not known yet.
-async fn usage_of(catalog: &Catalog, buckets: &[Arc<Bucket>], account: &str) -> Option<Usage> {
-    let of_account = buckets.iter().filter(|bucket| bucket.owner == account);
-    let references: Vec<BucketRef> = of_account.map(|bucket| bucket.reference).collect();
+impl Held {
+    /// The buckets that a listing begun at this time may have missed. Forgets the others.
+    fn written_since(&self, listed_at: Instant) -> Vec<BucketRef> {
+        let mut written_to = self.written_to.lock();
+        written_to.retain(|_, (_, at)| *at >= listed_at);
+        written_to.values().map(|(bucket, _)| *bucket).collect()
+    }
+}
+
+/// The total usage of these buckets; `None`: it is not known yet.
+async fn usage_of(catalog: &Catalog, buckets: &[BucketRef]) -> Option<Usage> {
     let mut sum = Usage::default();
-    for usage in catalog.coordinator().usage(&references).await {
+    for usage in catalog.coordinator().usage(buckets).await {
         sum += usage?;
     }
     Some(sum)
@@ -371,4 +401,39 @@ pub(crate) fn replaced(versioning: Versioning, there: Option<&KeyState>) -> Grow
     };
     let head = there.filter(goes).and_then(|state| state.head.as_ref());
     head.map_or_else(Growth::default, |head| -Growth::of_object(head.size))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+    use crate::catalog::Sharing;
+    use crate::catalog::testing::OneNode;
+    use crate::s3::names::BucketName;
+    use crate::s3::ownership::ObjectOwnership;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_bucket_counts_for_its_account_before_it_is_listed() {
+        let catalog = OneNode::default().catalog();
+        let quota = Quota {
+            objects: Some(2),
+            bytes: None,
+        };
+        catalog.set_account_quota("root", quota).await.unwrap();
+        let quotas = Quotas::new(catalog.clone());
+        let sharing = Sharing::new(ObjectOwnership::default(), "root");
+        for (name, has_room) in [("first", true), ("second", false)] {
+            let name = BucketName::parse(name).unwrap();
+            catalog
+                .create_bucket(&name, "root", &Default::default(), None, &sharing)
+                .await
+                .unwrap();
+            let bucket = catalog.bucket(&name).await.unwrap().unwrap();
+            tokio::time::advance(GOOD_FOR_REFUSALS).await;
+            assert_eq!(
+                quotas.room_now(&bucket).await.has(Growth::of_object(0)),
+                has_room
+            );
+        }
+    }
 }

@@ -130,7 +130,7 @@ fn held(table: RowTable, row: Option<&RowEntry>) -> Sum {
         RowTable::Objects => Sum::object(Key::read(row).size),
         RowTable::Parts => {
             let state = row.and_then(|row| PartState::decode(&row.state).ok());
-            Sum::part(state.and_then(|it| it.part).map(|part| part.size))
+            Sum::part(state.as_ref().map(PartState::bytes_held))
         }
     }
 }

@@ -6,4 +6,5 @@ mod lost_answers;
 mod model;
 mod policies;
 mod simulation;
+mod stale_buckets;
 mod versions;

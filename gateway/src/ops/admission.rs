@@ -1,0 +1,122 @@
+//! Admits a request to its bucket, and sees to it that no request is refused because of a stale cache.
+//!
+//! Nodes notice a stale bucket by its generation, but a request that is refused early reaches no node. So every failure passes
+//! through [`Call::retry_with`], and operations need not care.
+
+use super::{ATTEMPTS_MAX, Call, answers_from_catalog};
+use crate::catalog::Bucket;
+use crate::exchange::Failure;
+use crate::rate_limits::Pace;
+use crate::s3::error::ErrorCode;
+use crate::s3::operation::Operation;
+use crate::s3::unsupported::check_expected_owner;
+use futures_util::FutureExt as _;
+use std::sync::Arc;
+
+/// The request's bucket, once the request is allowed and within the bucket's rate limit.
+pub(super) async fn authorized_bucket(
+    call: &Call,
+    pace: &mut Pace,
+) -> Result<Arc<Bucket>, Failure> {
+    let name = call.routed.bucket.as_ref();
+    let name = name.ok_or(ErrorCode::InvalidRequest)?;
+    let is_fresh = answers_from_catalog(call.routed.operation);
+    let mut bucket = call.judge(name, &call.target(), is_fresh).await?;
+    for _ in 0..ATTEMPTS_MAX {
+        match call.admit(&bucket, pace).await {
+            Ok(()) => return Ok(bucket),
+            Err(failure) => bucket = call.retry_with(&bucket, failure).boxed().await?,
+        }
+    }
+    Err(ErrorCode::SlowDown.into())
+}
+
+/// Whether another state of the bucket could avoid this failure.
+pub(super) fn may_be_stale(failure: &Failure) -> bool {
+    let Failure::Refused(error) = failure else {
+        return false;
+    };
+    match error.code {
+        // Only nodes give these answers, and they are too common to cost another read.
+        ErrorCode::NoSuchBucket
+        | ErrorCode::NoSuchKey
+        | ErrorCode::PreconditionFailed
+        | ErrorCode::InvalidRange => false,
+        // After other errors the request may have had an effect, so it must not run again.
+        code => (400..500).contains(&code.status()),
+    }
+}
+
+impl Call {
+    async fn admit(&self, bucket: &Bucket, pace: &mut Pace) -> Result<(), Failure> {
+        check_expected_owner(self.headers(), &bucket.owner, None)?;
+        self.check_bypass(bucket)?;
+        self.check_checksums()?;
+        self.check_list(bucket).await?;
+        if bucket.rate_limit.is_none() || self.is_allowed_now(bucket).boxed().await? {
+            self.charge(bucket, pace).await?;
+        }
+        Ok(())
+    }
+
+    /// Whether the request is known to be allowed. [`Call::judge`] leaves some decisions to the operation, and a request that is
+    /// going to be denied must not use up the bucket's limit.
+    async fn is_allowed_now(&self, bucket: &Bucket) -> Result<bool, Failure> {
+        if !self.is_judged_once_found(bucket) {
+            // DeleteObjects charges for itself once it knows its entries.
+            return Ok(self.routed.operation != Operation::DeleteObjects);
+        }
+        match self.find(bucket, false).await {
+            Ok(_) => Ok(true),
+            Err(Failure::Refused(error)) if error.code == ErrorCode::AccessDenied => {
+                Err(error.into())
+            }
+            Err(Failure::Refused(_)) => Ok(self.authorize(bucket, &self.target()).await.is_ok()),
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// Counts the request against the bucket's rate limit.
+    pub(super) async fn charge(&self, bucket: &Bucket, pace: &mut Pace) -> Result<(), Failure> {
+        let limits = self.gateway.rate_limits();
+        let entered = limits.enter_bucket(pace, bucket, self.routed.operation);
+        if entered.is_err() {
+            self.confirm(bucket).await?;
+        }
+        Ok(entered?)
+    }
+
+    /// Checks that the bucket is current, for an answer that no storage node has vouched for.
+    ///
+    /// # Errors
+    /// `BucketChanged`, or a failure to read the bucket.
+    pub(super) async fn confirm(&self, bucket: &Bucket) -> Result<(), Failure> {
+        if self.gateway.catalog().has_changed(bucket).await? {
+            return Err(Failure::BucketChanged);
+        }
+        Ok(())
+    }
+
+    /// The failure if it stands, or `BucketChanged` if it may be due to a stale bucket.
+    pub(super) async fn confirm_failure(&self, bucket: &Bucket, failure: Failure) -> Failure {
+        if answers_from_catalog(self.routed.operation) || !may_be_stale(&failure) {
+            return failure;
+        }
+        self.confirm(bucket).await.err().unwrap_or(failure)
+    }
+
+    /// The bucket to try again with after a failure. The request is authorized for it.
+    ///
+    /// # Errors
+    /// The failure, if `bucket` is current.
+    pub(super) async fn retry_with(
+        &self,
+        bucket: &Bucket,
+        failure: Failure,
+    ) -> Result<Arc<Bucket>, Failure> {
+        match self.confirm_failure(bucket, failure).await {
+            Failure::BucketChanged => self.reload_bucket(&bucket.name).await,
+            failure => Err(failure),
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! One gateway has cached a plain bucket, and another enables versioning and object lock. The first answers as if it knew.
+
+#![allow(clippy::unwrap_used, reason = "test code")]
+
+use http::{Method, StatusCode};
+use ringfort_tests::clients::client::{Client, Request, create_bucket};
+use ringfort_tests::whole::calm::on_cluster;
+use std::time::Duration;
+
+const VERSIONING: &str =
+    "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+const LOCK: &str = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>";
+
+/// A method with a path below the bucket, a query, a header and a body. `ID` stands for an older version of `k`.
+#[rustfmt::skip]
+const CASES: [[&str; 4]; 10] = [
+    ["PUT /k", "", "x-amz-object-lock-legal-hold=ON", "body"],
+    ["POST /k", "uploads=", "x-amz-object-lock-legal-hold=ON", ""],
+    ["PUT /k", "legal-hold=", "", "<LegalHold><Status>ON</Status></LegalHold>"],
+    ["PUT /k", "", "x-amz-copy-source=BUCKET/k?versionId=ID", ""],
+    ["GET ", "versions=&key-marker=k&version-id-marker=ID", "", ""],
+    ["DELETE /k", "versionId=ID", "", ""],
+    ["DELETE /k", "versionId=ID", "x-amz-bypass-governance-retention=true", ""],
+    ["DELETE /k", "versionId=ID", "if-match=*", ""],
+    ["POST ", "delete=", "", "<Delete><Object><Key>k</Key><VersionId>ID</VersionId></Object></Delete>"],
+    ["POST ", "delete=", "", "<Delete><Object><Key>k</Key><VersionId>ID</VersionId><ETag>*</ETag></Object></Delete>"],
+];
+
+fn pairs(text: &str) -> Vec<(&str, &str)> {
+    text.split('&')
+        .filter_map(|pair| pair.split_once('='))
+        .collect()
+}
+
+/// The answer's status and version id.
+async fn send(
+    client: &mut Client,
+    gateway: usize,
+    (bucket, id): (&str, &str),
+    case: [&str; 4],
+) -> (StatusCode, String) {
+    let [line, query, headers, body] =
+        case.map(|text| text.replace("BUCKET", bucket).replace("ID", id));
+    let (method, key) = line.split_once(' ').unwrap();
+    let request = Request {
+        method: method.parse::<Method>().unwrap(),
+        path: &format!("/{bucket}{key}"),
+        query: &pairs(&query),
+        headers: &pairs(&headers),
+        body: body.into(),
+    };
+    let answer = client.ask(gateway, request).await.answer.unwrap();
+    let version = answer.header("x-amz-version-id").unwrap_or_default();
+    (answer.status(), version.to_owned())
+}
+
+#[test]
+fn no_request_is_answered_from_a_stale_bucket() {
+    on_cluster(1, async |cluster| {
+        let clients = cluster.clients(1);
+        let client = &mut Client::new(&clients, Duration::from_secs(60));
+        for (number, case) in CASES.into_iter().enumerate() {
+            let bucket = &format!("bucket{number}");
+            create_bucket(&clients, bucket).await.unwrap();
+            send(client, 0, (bucket, ""), ["HEAD ", "", "", ""]).await;
+            for (query, document) in [("versioning=", VERSIONING), ("object-lock=", LOCK)] {
+                let (status, _) =
+                    send(client, 1, (bucket, ""), ["PUT ", query, "", document]).await;
+                assert_eq!(status, StatusCode::OK);
+            }
+            let (_, id) = send(client, 1, (bucket, ""), ["PUT /k", "", "", "old"]).await;
+            send(client, 1, (bucket, ""), ["PUT /k", "", "", "new"]).await;
+            let (status, _) = send(client, 0, (bucket, &id), case).await;
+            assert!(status.is_success(), "{case:?}: {status}");
+            let (status, _) =
+                send(client, 1, (bucket, &id), ["GET /k", "versionId=ID", "", ""]).await;
+            let deletes = case[0] == "DELETE /k" || case[1] == "delete=";
+            assert_eq!(status == StatusCode::NOT_FOUND, deletes, "{case:?}");
+        }
+    });
+}
