@@ -2,9 +2,11 @@
 
 use super::{BucketRef, Coordinator, ReadError};
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use futures_util::stream::{self, Stream, StreamExt};
 use ringfort_wire::id::RowKey;
 use ringfort_wire::manifest::{BodyPlace, ChunkOwner, ChunkRef, ObjectHead};
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -53,20 +55,51 @@ impl Coordinator {
         chunks: Vec<ChunkRef>,
         range: Range<u64>,
     ) -> BodyStream {
-        let (coordinator, owner) = (self.clone(), Arc::new(owner));
-        let fetches = pieces(&chunks, &range)
-            .into_iter()
-            .map(move |(chunk, part)| coordinator.start_fetch(chunk, part, Some(owner.clone())));
-        // Two chunks at a time: one being sent to the client, one being fetched.
-        Box::pin(
-            stream::iter(fetches)
-                .buffered(2)
-                .scan(false, |has_failed, piece| {
-                    let item = (!*has_failed).then_some(piece);
-                    *has_failed |= matches!(item, Some(Err(_)));
-                    std::future::ready(item)
-                }),
-        )
+        let download = Download {
+            coordinator: self.clone(),
+            owner: Arc::new(owner),
+            pieces: pieces(&chunks, &range).into(),
+            ahead: None,
+        };
+        Box::pin(stream::try_unfold(download, Download::next))
+    }
+}
+
+type Fetch = BoxFuture<'static, Result<Bytes, ReadError>>;
+
+/// Holds two chunks at a time: one being sent to the client, one being fetched.
+struct Download {
+    coordinator: Coordinator,
+    owner: Arc<ChunkOwner>,
+    pieces: VecDeque<(ChunkRef, Range<u32>)>,
+    ahead: Option<Fetch>,
+}
+
+impl Download {
+    async fn next(mut self) -> Result<Option<(Bytes, Self)>, ReadError> {
+        let Some(current) = self.ahead.take().or_else(|| self.start_fetch()) else {
+            return Ok(None);
+        };
+        // If every download took two places in a long line, clients would wait twice as long for their next bytes.
+        let flows = &self.coordinator.inner.flows;
+        if self
+            .pieces
+            .front()
+            .is_some_and(|(chunk, _)| !flows.is_crowded(*chunk))
+        {
+            self.ahead = self.start_fetch();
+        }
+        let data = current.await?;
+        if self.ahead.is_none() {
+            self.ahead = self.start_fetch();
+        }
+        Ok(Some((data, self)))
+    }
+
+    fn start_fetch(&mut self) -> Option<Fetch> {
+        let (chunk, part) = self.pieces.pop_front()?;
+        let owner = Some(Arc::clone(&self.owner));
+        Some(Box::pin(self.coordinator.start_fetch(chunk, part, owner)))
     }
 }
 

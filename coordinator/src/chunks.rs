@@ -63,6 +63,11 @@ impl Flows {
         Self(flows.collect())
     }
 
+    /// Whether a fetch of this chunk would have to wait for others.
+    pub(super) fn is_crowded(&self, chunk: ChunkRef) -> bool {
+        self.of(chunk).fetching.is_full()
+    }
+
     fn of(&self, chunk: ChunkRef) -> &Flow {
         let class = ClassName::of_chunk(chunk.id.0);
         let flow = self.0.iter().find(|flow| flow.class == class);

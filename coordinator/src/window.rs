@@ -117,6 +117,12 @@ impl Window {
         })
     }
 
+    /// Whether new work would have to wait.
+    pub(super) fn is_full(&self) -> bool {
+        let state = self.state.lock();
+        state.in_flight >= state.size
+    }
+
     /// Waits for room. Cancel-safe.
     pub(super) async fn enter(self: &Arc<Self>, weight: u32) -> Turn {
         if let Ok(_first) = self.line.try_lock()

@@ -2,11 +2,13 @@
 
 use super::audit::PeerText;
 use super::guard::{ConnectionState, Guard, Load, Timeouts};
+use super::interim::{Interim, InterimStream};
 use super::request;
 use crate::metrics::InFlight;
 use crate::origin::Peer;
 use crate::slots::Slot;
 use crate::state::Gateway;
+use futures_util::FutureExt as _;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -63,13 +65,20 @@ async fn converse<S>(
         requests_max: gateway.config().requests_max,
     };
     let timeouts = Timeouts::from(gateway.config());
+    let interim = Interim::default();
+    let stream = InterimStream::new(stream, interim.clone());
     let guard = Guard::new(stream, Arc::clone(&state), timeouts, load);
     let service_gateway = Arc::clone(&gateway);
     let peer_text = Arc::new(PeerText::of(peer.address));
     let service = service_fn(move |http_request| {
         let (gateway, state) = (Arc::clone(&service_gateway), Arc::clone(&state));
         let text = Arc::clone(&peer_text);
-        Box::pin(request::answer(gateway, state, peer, text, http_request))
+        let interim = interim.of(&http_request);
+        let answer = request::answer(gateway, state, peer, text, http_request);
+        match interim {
+            Some(interim) => interim.until(answer).boxed(),
+            None => answer.boxed(),
+        }
     });
     let mut connection = http1::Builder::new()
         .timer(TokioTimer::new())

@@ -10,6 +10,7 @@ mod framing;
 mod greeting;
 mod guard;
 mod health;
+mod interim;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod lasting_tests;
