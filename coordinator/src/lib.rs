@@ -38,7 +38,9 @@ pub use body_writer::{Body, BodyWriter, PlacedBody};
 pub use owners::Owned;
 pub use readiness::Readiness;
 pub use types::*;
-pub use versions::{OlderVersion, behind_rows, is_untidy};
+pub use versions::{
+    Edited, Missing, OlderVersion, REMOVALS_MAX, VersionEdit, behind_rows, is_untidy,
+};
 pub use window::Turn;
 
 use bytes::Bytes;
@@ -230,6 +232,7 @@ impl Coordinator {
                     .max(*self.inner.born_from.lock()),
             },
             invocation,
+            bypasses_governance: false,
             deadline: Instant::now() + self.inner.options.operation_timeout,
         }
     }

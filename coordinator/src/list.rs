@@ -27,7 +27,9 @@ use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::reader::{Reader, Reading};
 use ringfort_wire::id::{ObjectKey, RowKey};
 use ringfort_wire::manifest::KeyState;
-use ringfort_wire::message::{After, ListWhat, ObjectSummary, UploadSummary, common_prefix};
+use ringfort_wire::message::{
+    After, ListWhat, ObjectSummary, UploadSummary, VersionsSummary, common_prefix,
+};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::time::Instant;
@@ -244,6 +246,7 @@ impl Coordinator {
                 ListWhat::Uploads => state.uploads.iter().map(UploadSummary::from).collect(),
             },
             versions: state.versions(),
+            overrides: VersionsSummary::from(&state).overrides,
             owner: state.head.map(|head| head.owner),
         }))
     }

@@ -3,6 +3,7 @@
 //! The proposer in `ring` decides what may be answered. This module drives it.
 
 mod identity;
+mod lookup;
 mod outcome;
 mod prepare;
 mod rows;
@@ -14,9 +15,10 @@ use super::patience::Patience;
 use super::view::Place;
 use super::{
     BucketRef, Change, Coordinator, InlineBody, OperationContext, Proposed, ReadError,
-    RegisterState, RowWrite, Seen, WriteError,
+    RegisterState, RowRead, RowWrite, Seen, WriteError,
 };
 use bytes::Bytes;
+use lookup::Lookups;
 use outcome::{Reached, Sent, Setback, is_full};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
@@ -115,6 +117,9 @@ struct Round<'a, S, R> {
     late: Option<Answers<PrepareReply>>,
     /// Rows that must be written before the new value.
     rows: Vec<RowWrite>,
+    /// Rows that must be read before the next decision.
+    wanted: Vec<RowRead>,
+    lookups: Lookups,
     /// How far back the operation history of the last value seen reaches.
     since: Ballot,
     /// How many attempts have failed.
@@ -161,6 +166,8 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
             full: Vec::new(),
             late: None,
             rows: Vec::new(),
+            wanted: Vec::new(),
+            lookups: Lookups::default(),
             since: Ballot::ZERO,
             retries: 0,
             patience: Patience::until(deadline),
@@ -215,7 +222,7 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
         self.hear_of_lower_floors().await;
         let mut settles_first = false;
         let step = loop {
-            let (mut step, mut encoded) = match self.decide(&mut decide) {
+            let (mut step, mut encoded) = match self.decide_with_rows(&mut decide).await {
                 Ok(decided) => decided,
                 Err(error) => {
                     self.withdraw();
@@ -325,14 +332,30 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
             state: state.as_ref(),
             ballot,
             accepted,
+            rows: &self.lookups.rows,
         });
+        let mut recorded = (self.operation.id.id, self.operation.invocation);
         let (rows, change) = match change {
-            Change::WriteBehind { rows, then } => (rows, *then),
+            Change::WriteBehind {
+                rows,
+                is_in_place,
+                then,
+            } => {
+                if is_in_place {
+                    // The value must change all the same: older releases compare it to notice that a row has changed.
+                    recorded = (self.coordinator.environment().random_id(), None);
+                }
+                (rows, *then)
+            }
             change => (Vec::new(), change),
         };
         match change {
             // Rows are only ever written together with a value.
             Change::WriteBehind { .. } => Ok((self.proposer.abandon(), None)),
+            Change::ReadRows(wanted) => {
+                self.wanted = wanted;
+                Ok((Step::Decide, None))
+            }
             Change::Refuse(answer) => {
                 self.pending = Pending::Refuse(answer);
                 Ok((self.proposer.decide(Decision::Refuse, since), None))
@@ -344,8 +367,8 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
             } => {
                 let mut remembered = operations.clone();
                 remembered.push(OperationRecord {
-                    id: self.operation.id.id,
-                    invocation: self.operation.invocation,
+                    id: recorded.0,
+                    invocation: recorded.1,
                     ballot,
                     answer,
                 });
@@ -355,8 +378,9 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
                 }
                 // The lock is checked for every write, regardless of who proposes it or why.
                 let now_ms = self.coordinator.environment().now_ms();
+                let may_bypass = self.operation.bypasses_governance;
                 if let Some(before) = &state
-                    && next.keep_lock(before, now_ms).is_err()
+                    && next.keep_lock(before, now_ms, may_bypass).is_err()
                 {
                     return Err(WriteError::Locked);
                 }
@@ -372,7 +396,7 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
                     ));
                 }
                 // Checked before the Accept is sent, so that a refusal means that nothing was written.
-                if self.lacks_room(&next, state.as_ref(), body_len) {
+                if self.lacks_room(&next, state.as_ref()) {
                     return Err(WriteError::Full);
                 }
                 self.pending = Pending::Write {
@@ -390,15 +414,20 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
     }
 
     /// Whether the value needs space and too many disks are full for a majority to store it.
-    fn lacks_room(&self, next: &S, seen: Option<&S>, body_len: u64) -> bool {
-        let rule = &self.place.rule;
-        if rule.holds(|replica| !self.full.contains(&replica)) {
-            return false;
-        }
-        let body_len = usize::try_from(body_len).unwrap_or(usize::MAX);
-        let state_len = next.encode_state().len();
-        AcceptRequest::takes_room(self.row, state_len, body_len)
-            || (self.row.bucket != BucketId::SYSTEM && next.adds_to(seen))
+    fn lacks_room(&self, next: &S, seen: Option<&S>) -> bool {
+        !self
+            .place
+            .rule
+            .holds(|replica| !self.full.contains(&replica))
+            && self.row.bucket != BucketId::SYSTEM
+            && next.adds_to(seen)
+    }
+
+    /// Whether the new value only rewrites what is stored, but is so large that a full disk would refuse it. It is then sent like
+    /// a repair, without a birth time. It names no new chunks, so birth bounds do not concern it.
+    fn needs_reserve(&self, encoded: &Encoded) -> bool {
+        AcceptRequest::takes_room(self.row, encoded.state.len(), encoded.body.len())
+            && matches!(&self.pending, Pending::Write { state, replaced } if !state.adds_to(replaced.as_ref()))
     }
 
     /// The new value with its body, or `None` if the body to keep cannot be fetched.
@@ -437,6 +466,9 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
     async fn body_of_view(&self, len: u64) -> Option<Bytes> {
         if len == 0 {
             return Some(Bytes::new());
+        }
+        if let Some(body) = &self.lookups.body {
+            return Some(body.clone());
         }
         let shown = self.shown.clone()?;
         let found = self.coordinator.fetch_inline(
@@ -485,7 +517,7 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
     }
 
     async fn accept(&mut self, value: Value, encoded: Encoded, reached: &mut Reached) -> Step {
-        let claim = self.claim(value == Value::New);
+        let claim = self.claim(value == Value::New && !self.needs_reserve(&encoded));
         let mut answers = self.send_accept(self.row, claim, &encoded);
         let (mut deadline, mut split) = (self.attempt_deadline(), self.split());
         // Set once full disks or a lock rule out a majority. We then wait only to learn whether any replica accepted.
@@ -534,6 +566,16 @@ impl From<WriteError> for ReadError {
             WriteError::BucketChanged => Self::BucketChanged,
             WriteError::Corrupt(why) => Self::Corrupt(why),
             other => Self::NotEnoughReplicas(other.to_string()),
+        }
+    }
+}
+
+impl From<ReadError> for WriteError {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::BucketChanged => Self::BucketChanged,
+            ReadError::Corrupt(why) => Self::Corrupt(why),
+            ReadError::NotEnoughReplicas(why) => Self::NotEnoughReplicas(why),
         }
     }
 }

@@ -114,6 +114,7 @@ impl Rig {
             state: None,
             ballot: self.coordinator.environment().ballot_past(Ballot::ZERO),
             accepted: Ballot::ZERO,
+            rows: &[],
         };
         let head = ObjectHead {
             body: BodyPlace::Chunks(list),

@@ -7,8 +7,10 @@ use ringfort_ring::register::lock::Held;
 use ringfort_ring::register::operations::{OperationRecord, RecentOperations};
 use ringfort_ring::register::versions::Version;
 use ringfort_wire::id::{BucketId, InvocationDigest, OperationId, RowKey, UploadId};
+use ringfort_wire::locks::{lock, set_lock};
 use ringfort_wire::manifest::{BodyOwner, BodyPlace, ChunkRef, DecodeError, KeyState, PartState};
 use ringfort_wire::message::{ObjectSummary, UploadSummary};
+use std::borrow::Cow;
 use tokio::time::Instant;
 
 /// A bucket, as every request to its rows must name it.
@@ -61,6 +63,8 @@ pub struct OperationContext {
     pub id: OperationId,
     /// Identifies an SDK's retries of the same invocation. `None` if the client sent no id.
     pub invocation: Option<InvocationDigest>,
+    /// Whether it may remove versions under governance retention.
+    pub bypasses_governance: bool,
     /// The deadline for the answer.
     pub deadline: Instant,
 }
@@ -90,7 +94,7 @@ pub trait RegisterState: Clone + Default + Send + Sync + 'static {
     ///
     /// # Errors
     /// If the write would remove a locked version.
-    fn keep_lock(&mut self, before: &Self, now_ms: u64) -> Result<(), Held>;
+    fn keep_lock(&mut self, before: &Self, now_ms: u64, may_bypass: bool) -> Result<(), Held>;
 }
 
 impl RegisterState for KeyState {
@@ -119,6 +123,13 @@ impl RegisterState for KeyState {
 
     fn adds_to(&self, before: Option<&Self>) -> bool {
         let version = |state: &KeyState| state.head.as_ref().map(|head| head.version);
+        // A version that becomes current again is stored already.
+        if before
+            .zip(version(self))
+            .is_some_and(|(before, id)| before.has_noted_versions() && before.counts_row(id))
+        {
+            return false;
+        }
         let is_new_head = self.head.is_some() && version(self) != before.and_then(version);
         let uploads_before = before.map_or(0, |before| before.uploads.len());
         let labels = |state: &KeyState| {
@@ -141,8 +152,13 @@ impl RegisterState for KeyState {
         }
     }
 
-    fn keep_lock(&mut self, before: &Self, now_ms: u64) -> Result<(), Held> {
-        Self::keep_lock(self, before, now_ms)
+    fn keep_lock(&mut self, before: &Self, now_ms: u64, may_bypass: bool) -> Result<(), Held> {
+        let mut before = Cow::Borrowed(before);
+        if may_bypass && let Some(head) = &mut before.to_mut().head {
+            let left = lock(&head.extensions).without_governance();
+            set_lock(&mut head.extensions, &left);
+        }
+        Self::keep_lock(self, &before, now_ms)
     }
 }
 
@@ -175,7 +191,7 @@ impl RegisterState for PartState {
 
     fn keep_undecided(&mut self, _before: &Self) {}
 
-    fn keep_lock(&mut self, _before: &Self, _now_ms: u64) -> Result<(), Held> {
+    fn keep_lock(&mut self, _before: &Self, _now_ms: u64, _may_bypass: bool) -> Result<(), Held> {
         Ok(())
     }
 }
@@ -189,6 +205,8 @@ pub struct Seen<'a, S> {
     pub ballot: Ballot,
     /// The ballot at which the value seen was accepted; zero for the empty register.
     pub accepted: Ballot,
+    /// The version rows that [`Change::ReadRows`] has asked for since this value was seen.
+    pub rows: &'a [FoundRow],
 }
 
 impl<S> Seen<'_, S> {
@@ -223,11 +241,36 @@ pub enum Change<S, R> {
     WriteBehind {
         /// The rows, in the key's partition.
         rows: Vec<RowWrite>,
+        /// Whether a row carries the change itself, because the feature level allows no overrides. A rival may overwrite that row
+        /// unless this very attempt is chosen. So no retry recognises the write; it is applied again.
+        is_in_place: bool,
         /// The new value.
         then: Box<Change<S, R>>,
     },
     /// A condition fails, or there is nothing to do: write nothing and answer this, once it is definite.
     Refuse(R),
+    /// Read these version rows, and then decide again in the same attempt.
+    ReadRows(Vec<RowRead>),
+}
+
+/// A version's row that a decision needs.
+#[derive(Clone, Copy, Debug)]
+pub struct RowRead {
+    /// The version.
+    pub id: Ballot,
+    /// Whether it needs the inline body too.
+    pub wants_body: bool,
+}
+
+/// A version's row as a proposal has read it.
+#[derive(Debug)]
+pub struct FoundRow {
+    /// The version.
+    pub id: Ballot,
+    /// The row's value; `None` for the empty register.
+    pub state: Option<KeyState>,
+    /// Its inline body; `None` if it has one that was not read.
+    pub body: Option<Bytes>,
 }
 
 /// The new contents of a version's row, regardless of what it held before.

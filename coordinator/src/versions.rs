@@ -1,10 +1,15 @@
 //! Versioned keys: the rows that a change must write, and queries that only repair needs.
 
+mod apply;
+mod edit;
+
+pub use apply::{Edited, REMOVALS_MAX};
+pub use edit::{Missing, VersionEdit};
+
 use super::{
-    AfterVersion, BucketRef, Change, Coordinator, InlineBody, ListedVersion, Proposed, ReadError,
-    RowWrite, Seen, VersionQuery, WriteError,
+    AfterVersion, BucketRef, Change, Coordinator, InlineBody, ListedVersion, ReadError, RowWrite,
+    Seen, VersionQuery,
 };
-use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::register::versions::{self, Version, Versions};
@@ -26,9 +31,8 @@ pub fn behind_rows<R>(
     key: &RowKey,
     seen: &Seen<'_, KeyState>,
     change: &versions::Change,
-    write: Change<KeyState, R>,
+    mut write: Change<KeyState, R>,
 ) -> Change<KeyState, R> {
-    let row = |id| RowKey::object(key.bucket, key.key.row_of(id));
     let mut rows = Vec::new();
     if let Some(state) = seen.state
         && let Some(newest) = state.versions().newest
@@ -44,7 +48,7 @@ pub fn behind_rows<R>(
         });
         kept.set_predecessor(state.predecessor());
         rows.push(RowWrite {
-            row: row(newest.id),
+            row: row_key(key, newest.id),
             state: kept.encode(),
             body: match state.head {
                 Some(_) => InlineBody::Keep,
@@ -52,89 +56,60 @@ pub fn behind_rows<R>(
             },
         });
     }
-    rows.extend(change.drops.map(|id| RowWrite {
-        row: row(id),
-        state: KeyState::default().encode(),
-        body: InlineBody::None,
-    }));
+    rows.extend(change.drops.map(|id| tombstone(key, id)));
+    if let (Some(before), Change::Write { state, .. }) = (seen.state, &mut write) {
+        // An amendment stays in the value: copying it would need a read of its row.
+        let mut overrides = before.overrides();
+        for id in before.overrides().removed() {
+            rows.push(tombstone(key, id));
+            overrides.forget(id);
+        }
+        state.set_overrides(overrides);
+    }
     match rows.is_empty() {
         true => write,
         false => Change::WriteBehind {
             rows,
+            is_in_place: false,
             then: Box::new(write),
         },
     }
 }
 
+fn row_key(key: &RowKey, id: Ballot) -> RowKey {
+    RowKey::object(key.bucket, key.key.row_of(id))
+}
+
+fn tombstone(key: &RowKey, id: Ballot) -> RowWrite {
+    RowWrite {
+        row: row_key(key, id),
+        state: KeyState::default().encode(),
+        body: InlineBody::None,
+    }
+}
+
 impl Coordinator {
-    /// Cleans up a key whose last version was removed but which still names that version. Once that version's row is a tombstone,
-    /// the key has nothing left to record and can be collected like any other. Returns whether there was anything to do.
+    /// A state whose newest version is `id`, by a linearizable read; `None` if that version does not exist.
     ///
     /// # Errors
-    /// As [`Coordinator::propose`].
-    pub async fn tidy_key(&self, bucket: BucketRef, key: &RowKey) -> Result<bool, WriteError> {
-        let operation = self.operation(None);
-        let decide = |seen: Seen<'_, KeyState>| {
-            let mut state = seen.state.cloned().unwrap_or_default();
-            let versions = state.versions();
-            if !is_untidy(&versions) {
-                return Change::Refuse(());
-            }
-            let change = versions.tidy();
-            state.set_versions(change.next);
-            let write = Change::Write {
-                state,
-                body: InlineBody::None,
-                answer: Vec::new(),
-            };
-            behind_rows(key, &seen, &change, write)
-        };
-        let done = self.propose(bucket, key, &operation, decide).await?;
-        Ok(!matches!(done, Proposed::Refused(())))
-    }
-
-    /// The state and inline body of the version that becomes current if the newest one in `key_state` is removed. The result is
-    /// valid only as long as the key still has that state.
-    ///
-    /// # Errors
-    /// If the listing fails.
-    pub async fn second_newest(
-        &self,
-        bucket: BucketRef,
-        key: &ObjectKey,
-        key_state: &KeyState,
-    ) -> Result<Option<(KeyState, Bytes)>, ReadError> {
-        let versions = key_state.versions();
-        // Starting at the predecessor skips the tombstones of all versions that were removed in between.
-        let start = match key_state.predecessor() {
-            Some(predecessor) => predecessor.id,
-            None => versions.newest.map(|newest| newest.id),
-        };
-        let Some(start) = start else {
-            return Ok(None);
-        };
-        if versions.counts_row(start)
-            && let Some(found) = self.read_version(bucket, key, start).await?
-        {
-            return Ok(Some(found));
-        }
-        match self.version_before(bucket, key, start).await? {
-            Some(id) => self.read_version(bucket, key, id).await,
-            None => Ok(None),
-        }
-    }
-
-    /// The state and inline body in a version's row, unless that is a tombstone.
-    async fn read_version(
+    /// If a read fails.
+    pub async fn read_version(
         &self,
         bucket: BucketRef,
         key: &ObjectKey,
         id: Ballot,
-    ) -> Result<Option<(KeyState, Bytes)>, ReadError> {
-        let row = RowKey::object(bucket.id, key.row_of(id));
-        let read = self.read::<KeyState>(bucket, &row, true).await?;
-        let state = read.state.filter(|state| state.versions().newest.is_some());
-        Ok(state.map(|state| (state, read.body)))
+    ) -> Result<Option<KeyState>, ReadError> {
+        let key = RowKey::object(bucket.id, key.clone());
+        let read = self.read::<KeyState>(bucket, &key, false).await?;
+        let state = read.state.unwrap_or_default();
+        if !state.counts_row(id) {
+            let is_newest = state.versions().newest.is_some_and(|it| it.id == id);
+            return Ok(is_newest.then_some(state));
+        }
+        let row = self
+            .read::<KeyState>(bucket, &row_key(&key, id), false)
+            .await?;
+        Ok(state.resolve_row(id, row.state))
     }
 
     /// Since when the versions before `version` have been noncurrent. That is when it was made, except for a null version, which
@@ -261,8 +236,8 @@ impl Coordinator {
     }
 }
 
-/// Whether a key without versions still names one that was removed.
+/// Whether a key names a removed or amended version, whose row may be out of date.
 #[must_use]
-pub fn is_untidy(versions: &Versions) -> bool {
-    versions.newest.is_none() && !versions.is_empty()
+pub fn is_untidy(state: &KeyState) -> bool {
+    state.versions().removed.is_some() || !state.overrides().is_empty()
 }

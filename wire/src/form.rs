@@ -27,6 +27,8 @@ impl Form {
     pub const TAGS: Self = Self::new(Level(1), 2);
     /// What a key's state records about its versions.
     pub const VERSIONS: Self = Self::new(Level(1), 3);
+    /// Changes to a key's older versions that their rows may not show yet.
+    pub const OVERRIDES: Self = Self::new(Level(3), 1);
     /// Whether a bucket's objects have versions.
     pub const BUCKET_VERSIONING: Self = Self::new(Level(1), 4);
     /// The retention date and mode of an object or an upload.
@@ -66,6 +68,7 @@ impl Form {
         Self::STORAGE_CLASS,
         Self::TAGS,
         Self::VERSIONS,
+        Self::OVERRIDES,
         Self::BUCKET_VERSIONING,
         Self::RETENTION,
         Self::LEGAL_HOLD,

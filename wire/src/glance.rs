@@ -1,8 +1,10 @@
 //! What a listing shows of a key, read without building the rest of its state.
 
-use crate::form::{Form, check_version};
-use crate::manifest::{ChecksumKind, DecodeError};
+use crate::form::{Form, check_version, level_of};
+use crate::manifest::{ChecksumKind, DecodeError, EndedUpload, OpenUpload};
 use crate::message::ObjectSummary;
+use ringfort_ring::register::operations::RecentOperations;
+use ringfort_ring::register::versions::Versions;
 use serde::Deserialize;
 
 /// Bytes of a random id.
@@ -31,6 +33,31 @@ fn count_of_uploads(state: &[u8]) -> Result<u64, DecodeError> {
         0 => fields.read(),
         open => Ok(open),
     }
+}
+
+/// Whether an encoded key's state names a removed or amended version, whose row may be out of date. `false` if it is malformed.
+#[must_use]
+pub fn overrides_rows(state: &[u8]) -> bool {
+    level_of(state).is_some_and(|level| level >= Form::VERSIONS.level())
+        && find_overrides(state).unwrap_or(false)
+}
+
+fn find_overrides(state: &[u8]) -> Result<bool, DecodeError> {
+    let (version, body) = state.split_first().ok_or(DecodeError::Empty)?;
+    check_version(*version)?;
+    let mut fields = Fields(body);
+    if fields.read::<bool>()? {
+        fields.skip_head()?;
+    }
+    fields.read::<(Vec<OpenUpload>, Vec<EndedUpload>, RecentOperations)>()?;
+    let mut is_found = false;
+    fields.each(|it| {
+        let (tag, value): (u16, &[u8]) = it.read()?;
+        is_found |= tag == Form::OVERRIDES.tag()
+            || (tag == Form::VERSIONS.tag() && Fields(value).read::<Versions>()?.removed.is_some());
+        Ok(())
+    })?;
+    Ok(is_found)
 }
 
 /// The object in an encoded [`crate::manifest::KeyState`], or `None` if it has none.

@@ -25,6 +25,7 @@ pub mod locks;
 pub mod manifest;
 pub mod message;
 pub mod metrics;
+mod overrides;
 pub mod release;
 pub mod server;
 mod socket;

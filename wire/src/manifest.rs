@@ -292,6 +292,11 @@ impl Extended for KeyState {
         for extensions in self.extensions() {
             access_list(extensions)?;
         }
+        for (_, head) in self.read_overrides()?.amended() {
+            check_forms([&head.extensions], Form::ALL)?;
+            read_lock(&head.extensions)?;
+            access_list(&head.extensions)?;
+        }
         self.noted_versions().map(drop)
     }
 }

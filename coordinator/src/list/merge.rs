@@ -5,10 +5,11 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::Shard;
 use ringfort_ring::placement;
 use ringfort_ring::quorum::Replica;
+use ringfort_ring::register::overrides::Overrides;
 use ringfort_ring::register::versions::Versions;
 use ringfort_wire::id::ObjectKey;
 use ringfort_wire::manifest::BodyOwner;
-use ringfort_wire::message::{After, ListEntry, ObjectSummary, UploadSummary};
+use ringfort_wire::message::{After, AmendedSummary, ListEntry, ObjectSummary, UploadSummary};
 use std::collections::{BTreeMap, HashMap};
 
 /// An exclusive bound in the order of keys; `None` is after every key.
@@ -80,6 +81,7 @@ pub(super) struct Found {
     pub(super) object: Option<ObjectSummary>,
     pub(super) uploads: Vec<UploadSummary>,
     pub(super) versions: Versions,
+    pub(super) overrides: Overrides<AmendedSummary>,
     pub(super) owner: Option<BodyOwner>,
 }
 
@@ -112,10 +114,11 @@ pub(super) fn found_in(entry: ListEntry) -> Result<FoundRow, (String, ObjectKey,
             let found = Found {
                 object,
                 owner,
-                versions: *versions,
+                versions: versions.versions,
+                overrides: versions.overrides,
                 ..Found::default()
             };
-            Ok((key, accepted, (!versions.is_empty()).then_some(found)))
+            Ok((key, accepted, (!found.versions.is_empty()).then_some(found)))
         }
         ListEntry::Prefix {
             prefix,

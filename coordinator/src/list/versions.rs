@@ -12,9 +12,10 @@ use super::merge::{Candidate, Found, Merged, resume};
 use super::{Listed, NodePage, agreed, locate};
 use crate::view::ClusterView;
 use ringfort_ring::ballot::Ballot;
+use ringfort_ring::register::overrides::Overrides;
 use ringfort_ring::register::versions::Versions;
 use ringfort_wire::id::ObjectKey;
-use ringfort_wire::message::{After, ListWhat, common_prefix};
+use ringfort_wire::message::{After, AmendedSummary, ListWhat, common_prefix};
 use std::sync::Arc;
 use tokio::time::Instant;
 
@@ -22,6 +23,7 @@ use tokio::time::Instant;
 struct Key {
     key: ObjectKey,
     versions: Versions,
+    overrides: Overrides<AmendedSummary>,
 }
 
 /// A page being built.
@@ -187,6 +189,7 @@ impl Page<'_> {
             self.key = Some(Key {
                 key: key.clone(),
                 versions: found.versions,
+                overrides: found.overrides,
             });
         }
     }
@@ -219,7 +222,9 @@ impl Page<'_> {
     /// Whether a row holds an existing version, according to its key.
     fn counts(&self, row: &ObjectKey, id: Ballot) -> bool {
         let key = self.key.as_ref();
-        key.is_some_and(|at| at.key.as_str() == row.split().0 && at.versions.counts_row(id))
+        key.is_some_and(|at| {
+            at.key.as_str() == row.split().0 && at.overrides.counts_row(&at.versions, id)
+        })
     }
 
     /// Shows the newest version of a key, or an older one.
@@ -232,10 +237,16 @@ impl Page<'_> {
             self.key = Some(Key {
                 key: row,
                 versions: found.versions,
+                overrides: found.overrides,
             });
         }
         let Some(version) = newest else {
             return;
+        };
+        let amended = older.and_then(|id| self.key.as_ref()?.overrides.amendment(id));
+        let object = match amended {
+            Some(amended) => amended.object.clone().zip(Some(amended.owner)),
+            None => found.object.zip(found.owner),
         };
         match folded {
             Some(prefix) => self.push_prefix(prefix),
@@ -243,7 +254,7 @@ impl Page<'_> {
                 key,
                 version,
                 is_latest: older.is_none(),
-                object: found.object.zip(found.owner),
+                object,
             }),
         }
     }

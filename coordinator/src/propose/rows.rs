@@ -93,7 +93,7 @@ impl<S: RegisterState, R: Send> Round<'_, S, R> {
     }
 
     /// The inline body of the value that the promises showed.
-    async fn kept_body(&self) -> Option<Bytes> {
+    pub(super) async fn kept_body(&self) -> Option<Bytes> {
         let state = self.shown.as_ref()?.state.as_ref()?;
         let state = S::decode_state(state).ok()?;
         self.body_of_view(state.inline_len()).await

@@ -139,10 +139,17 @@ async fn save_object(
         // An overwritten null version has no row, so its successor is saved for the key instead.
         is_latest.then_some((key, None)),
     ];
+    let mut key_state = KeyState::default();
     for (holder, id) in places.into_iter().flatten() {
         let row = RowKey::object(bucket.id, holder);
         let found = coordinator.read::<KeyState>(bucket, &row, false).await?;
-        let state = found.state.unwrap_or_default();
+        let state = match row.key.split().1 {
+            Some(id) => key_state.resolve_row(id, found.state).unwrap_or_default(),
+            None => {
+                key_state = found.state.unwrap_or_default();
+                key_state.clone()
+            }
+        };
         let held = state.versions().newest;
         if held.is_some_and(|held| id.is_none_or(|id| id == held.id)) {
             return Ok(Some(SavedObject {

@@ -347,15 +347,18 @@ impl Survey<'_> {
         if perhaps.is_none() || is_marker || !self.lifecycle.asks_for_tags(candidate.key.as_str()) {
             return Ok(perhaps);
         }
-        let key = match candidate.id {
-            Some(id) => candidate.key.row_of(id),
-            None => candidate.key.clone(),
+        let (reference, key) = (self.bucket.reference, &candidate.key);
+        let state = match candidate.id {
+            Some(id) => self.coordinator.read_version(reference, key, id).await?,
+            None => {
+                let row = RowKey::object(reference.id, key.clone());
+                self.coordinator
+                    .read::<KeyState>(reference, &row, false)
+                    .await?
+                    .state
+            }
         };
-        let row = RowKey::object(self.bucket.reference.id, key);
-        let read = self
-            .coordinator
-            .read::<KeyState>(self.bucket.reference, &row, false);
-        let head = read.await?.state.and_then(|state| state.head);
+        let head = state.and_then(|state| state.head);
         Ok(head.and_then(|head| self.found(candidate, Some(&labels::tags(&head.extensions)))))
     }
 

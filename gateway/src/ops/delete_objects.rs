@@ -3,8 +3,10 @@
 //! Each entry is a separate deletion with its own condition and outcome; a failure does not stop the others.
 
 use super::delete_object::{Deleted, delete};
+use super::delete_version::{Removal, delete_versions};
 use super::{ATTEMPTS_MAX, Call};
 use crate::catalog::Bucket;
+use crate::coordinator::REMOVALS_MAX;
 use crate::exchange::{Answer, Failure, refusal, xml};
 use crate::rate_limits::Pace;
 use crate::s3::checksum_headers::RequestChecksums;
@@ -13,17 +15,17 @@ use crate::s3::error::{ErrorCode, S3Error};
 use crate::s3::names::VersionId;
 use crate::s3::operation::Operation;
 use crate::s3::sigv4::PayloadMode;
+use crate::s3::versioning::Versioning;
 use crate::s3::xml::read_delete::{DeleteEntry, read_delete};
 use crate::s3::xml::write_object::{DeleteOutcome, delete_objects as write_outcomes};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
-use parking_lot::Mutex;
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::OnceCell;
 
-/// How many entries are in flight at once. Their requests to a node are sent and committed together.
+/// How many keys are in flight at once. Their requests to a node are sent and committed together.
 const AT_ONCE: usize = 100;
 
 /// Removes every object named.
@@ -46,21 +48,24 @@ pub(super) async fn delete_objects(
         call.charge(bucket, &mut Pace::default()).await?;
     }
     let is_quiet = request.is_quiet;
-    let locks = KeyLocks::default();
+    let mut by_key: BTreeMap<String, (Vec<usize>, Vec<DeleteEntry>)> = BTreeMap::new();
+    for (index, entry) in request.objects.into_iter().enumerate() {
+        let (indexes, entries) = by_key.entry(entry.key.clone()).or_default();
+        indexes.push(index);
+        entries.push(entry);
+    }
+    let (indexes, groups): (Vec<_>, Vec<_>) = by_key.into_values().unzip();
     let fresh = OnceCell::new();
-    let outcomes: Vec<Result<DeleteOutcome, Failure>> = stream::iter(request.objects)
-        .map(|entry| {
-            let lock = locks.of(&entry.key);
-            async {
-                let _held = lock.lock_owned().await;
-                outcome(call, bucket, &fresh, entry).await
-            }
-            .boxed()
-        })
+    let groups: Vec<Result<Vec<DeleteOutcome>, Failure>> = stream::iter(groups)
+        .map(|entries| delete_of_key(call, bucket, &fresh, entries).boxed())
         .buffered(AT_ONCE)
         .collect()
         .await;
-    let outcomes = outcomes.into_iter().collect::<Result<Vec<_>, _>>()?;
+    let mut in_order = BTreeMap::new();
+    for (indexes, outcomes) in indexes.into_iter().zip(groups) {
+        in_order.extend(indexes.into_iter().zip(outcomes?));
+    }
+    let outcomes: Vec<_> = in_order.into_values().collect();
     Ok(xml(write_outcomes(&outcomes, is_quiet)))
 }
 
@@ -86,30 +91,81 @@ async fn allows_any(
 /// The current bucket, looked up once for all entries that the cached one refuses.
 type Fresh = OnceCell<Arc<Bucket>>;
 
-/// Versions of one key are removed one at a time, because each removal changes the key's value.
-#[derive(Default)]
-struct KeyLocks(Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>);
-
-impl KeyLocks {
-    fn of(&self, key: &str) -> Arc<tokio::sync::Mutex<()>> {
-        let mut locks = self.0.lock();
-        Arc::clone(locks.entry(key.to_owned()).or_default())
+/// Carries out the entries of one key in their order.
+async fn delete_of_key(
+    call: &Call,
+    bucket: &Arc<Bucket>,
+    fresh: &Fresh,
+    entries: Vec<DeleteEntry>,
+) -> Result<Vec<DeleteOutcome>, Failure> {
+    let mut results = Vec::new();
+    while let rest @ [first, ..] = &entries[results.len()..] {
+        let turn = call.coordinator().batch_turn().await;
+        let mut done = Box::pin(delete_together(call, bucket, rest)).await;
+        if done.is_empty() {
+            done.push(delete_entry(call, bucket, fresh, first).await);
+        }
+        // The time of several entries says nothing about the nodes' load.
+        turn.end(matches!(done[..], [Ok(_)]));
+        results.extend(done);
     }
+    let results = entries.into_iter().zip(results);
+    results
+        .map(|(entry, result)| outcome(call, entry, result))
+        .collect()
+}
+
+/// Removes the versions that the first entries name with as few proposals as possible, because each one writes the key's current
+/// body again. Returns their results, up to the first entry that must be handled alone.
+async fn delete_together(
+    call: &Call,
+    bucket: &Arc<Bucket>,
+    entries: &[DeleteEntry],
+) -> Vec<Result<Deleted, Failure>> {
+    let (mut removals, mut results) = (Vec::new(), Vec::new());
+    let ([first, _, ..], Versioning::Enabled | Versioning::Suspended) =
+        (entries, bucket.versioning)
+    else {
+        return results;
+    };
+    let Ok(key) = first.object_key() else {
+        return results;
+    };
+    for entry in entries.iter().take(REMOVALS_MAX) {
+        let (Ok(Some(version)), Ok(condition)) = (entry.version(), condition_of(entry)) else {
+            break;
+        };
+        let target = call.target_of(Operation::DeleteObject, Some(&key), Some(&version));
+        if version.is_foreign() || call.authorize(bucket, &target).await.is_err() {
+            break;
+        }
+        removals.push(Removal { version, condition });
+    }
+    while let rest @ [_, ..] = &removals[results.len()..] {
+        match delete_versions(call, bucket, &key, rest, None).await {
+            Ok(outcomes) => results.extend(rest.iter().zip(outcomes).map(|(removal, outcome)| {
+                Ok(Deleted {
+                    version: Some(removal.version.clone()),
+                    is_marker: outcome?.is_marker,
+                })
+            })),
+            // Nothing was written, and the reason may not apply to all entries.
+            Err(Failure::BucketChanged | Failure::Refused(_)) => break,
+            Err(failure) => results.extend(rest.iter().map(|_| Err(failure.clone()))),
+        }
+    }
+    results
 }
 
 /// The outcome of an entry.
 ///
 /// # Errors
 /// The bucket was deleted or replaced. That fails the whole request, not just this entry.
-async fn outcome(
+fn outcome(
     call: &Call,
-    bucket: &Arc<Bucket>,
-    fresh: &Fresh,
     entry: DeleteEntry,
+    result: Result<Deleted, Failure>,
 ) -> Result<DeleteOutcome, Failure> {
-    let turn = call.coordinator().batch_turn().await;
-    let result = delete_entry(call, bucket, fresh, &entry).await;
-    turn.end(result.is_ok());
     let result = match result {
         Err(Failure::BucketChanged) => return Err(Failure::BucketChanged),
         Err(Failure::Refused(error)) if error.code == ErrorCode::NoSuchBucket => {
@@ -139,14 +195,7 @@ async fn delete_entry(
     entry: &DeleteEntry,
 ) -> Result<Deleted, Failure> {
     let key = entry.object_key()?;
-    // S3 has these two on directory buckets only; ignoring them would delete what the client wants kept.
-    if entry.last_modified_ms.is_some() || entry.size_bytes.is_some() {
-        return Err(ErrorCode::NotImplemented.into());
-    }
-    let condition = entry
-        .etag
-        .as_deref()
-        .map_or(WriteCondition::None, WriteCondition::if_match);
+    let condition = condition_of(entry)?;
     let version = entry.version()?;
     let target = call.target_of(Operation::DeleteObject, Some(&key), version.as_ref());
     let mut bucket = match call.authorize(bucket, &target).await {
@@ -177,4 +226,13 @@ async fn delete_entry(
         }
     }
     Err(ErrorCode::SlowDown.into())
+}
+
+fn condition_of(entry: &DeleteEntry) -> Result<WriteCondition, ErrorCode> {
+    // S3 has these two on directory buckets only; ignoring them would delete what the client wants kept.
+    if entry.last_modified_ms.is_some() || entry.size_bytes.is_some() {
+        return Err(ErrorCode::NotImplemented);
+    }
+    let etag = entry.etag.as_deref();
+    Ok(etag.map_or(WriteCondition::None, WriteCondition::if_match))
 }

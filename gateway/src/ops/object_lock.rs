@@ -5,7 +5,7 @@
 use super::Call;
 use super::invocation::Invocation;
 use super::note_change::retention_in_words;
-use super::relabel::{relabel, relabel_version};
+use super::relabel::relabel;
 use crate::catalog::Bucket;
 use crate::exchange::{Answer, Failure, empty, xml};
 use crate::s3::condition::WriteCondition;
@@ -22,7 +22,6 @@ use crate::s3::xml::object_lock::{
 use bytes::Bytes;
 use http::StatusCode;
 use ringfort_ring::register::lock::Lock;
-use ringfort_wire::id::ObjectKey;
 use ringfort_wire::locks::{lock, set_lock};
 use ringfort_wire::manifest::{Extensions, ObjectHead};
 
@@ -112,32 +111,6 @@ async fn change(
     let changed = relabel(call, bucket, &WriteCondition::None, invocation, change).await?;
     call.note_change_of(bucket, call.object_key()?, &changed, value);
     Ok(empty(StatusCode::OK))
-}
-
-/// Lifts a version's retention for an authorized requester, so that it can be removed. Does nothing if it is gone.
-pub(super) async fn end_governance(
-    call: &Call,
-    bucket: &Bucket,
-    key: &ObjectKey,
-    named: &VersionId,
-) -> Result<(), Failure> {
-    let now_ms = call.now_ms();
-    let change = |head: &mut ObjectHead| {
-        let mut held = lock(&head.extensions);
-        held.change(None, now_ms, true).map_err(refuse_held)?;
-        held.retention = None;
-        set_lock(&mut head.extensions, &held);
-        Ok(true)
-    };
-    let (of, condition) = ((key, Some(named)), WriteCondition::None);
-    match relabel_version(call, bucket, of, &condition, None, change).await {
-        Err(Failure::Refused(error)) if error.code == ErrorCode::NoSuchVersion => Ok(()),
-        done => {
-            let value = retention_in_words(None, true);
-            call.note_change_of(bucket, key, &done?, &value);
-            Ok(())
-        }
-    }
 }
 
 fn require_lock(bucket: &Bucket) -> Result<(), S3Error> {

@@ -108,12 +108,13 @@ async fn look_for(
                 return Err(no_such_key(key).into());
             }
             Some(_) if is_newest => {}
-            Some(id) if versions.counts_row(id) => {
+            Some(id) if state.counts_row(id) => {
                 row.key = key.row_of(id);
                 let read = coordinator
                     .read::<KeyState>(bucket.reference, &row, wants_body)
                     .await?;
-                (state, body) = (read.state.unwrap_or_default(), read.body);
+                state = state.resolve_row(id, read.state).unwrap_or_default();
+                body = read.body;
                 if *named == VersionId::Null && state.versions().newest.is_none() {
                     return Ok(None);
                 }
@@ -255,7 +256,8 @@ pub(super) fn delete_gone_of(
         }
         return;
     }
-    let Some(gone) = written.versions().removed else {
+    let versions = written.versions();
+    let Some((gone, newest)) = versions.removed.zip(versions.newest) else {
         return;
     };
     if replaced.versions().newest.map(|newest| newest.id) == Some(gone) {
@@ -270,8 +272,10 @@ pub(super) fn delete_gone_of(
         let read = coordinator.read::<KeyState>(reference, &row, false).await;
         match read {
             Ok(read) => {
-                if let Some(head) = read.state.and_then(|state| state.head) {
+                let version = replaced.resolve_row(gone, read.state);
+                if let Some(head) = version.and_then(|state| state.head) {
                     coordinator.delete_replaced(&head);
+                    coordinator.discard_row(reference, &row, newest.id);
                 }
             }
             Err(error) => tracing::warn!(

@@ -43,6 +43,15 @@ pub enum Held {
 }
 
 impl Lock {
+    /// The lock as it applies to a requester who may bypass governance.
+    #[must_use]
+    pub fn without_governance(self) -> Self {
+        Self {
+            retention: self.retention.filter(|it| it.mode != Mode::Governance),
+            ..self
+        }
+    }
+
     /// Checks that the version may be removed. Returns the time that each acceptor must wait for, or 0 for none.
     ///
     /// # Errors

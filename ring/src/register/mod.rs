@@ -7,7 +7,8 @@
 //! - [`operations`]: which operations a value already includes;
 //! - [`collect`]: when a tombstone may be dropped;
 //! - [`bound`]: when the chunks of an operation that never took effect may be deleted;
-//! - [`versions`]: what a key's register records about its versions.
+//! - [`versions`]: what a key's register records about its versions;
+//! - [`overrides`]: changes to older versions that their rows may not show yet.
 
 pub mod acceptor;
 pub mod bound;
@@ -15,6 +16,7 @@ pub mod collect;
 pub mod horizon;
 pub mod lock;
 pub mod operations;
+pub mod overrides;
 pub mod proposer;
 pub mod reader;
 pub mod versions;

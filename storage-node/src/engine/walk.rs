@@ -35,7 +35,7 @@ struct Stretch {
 }
 
 impl Engine {
-    /// At most `examine` rows after `after`: object rows that hold no object, all rows of the buckets in `whole`, and part rows.
+    /// At most `examine` rows after `after`: object rows that may hold garbage, all rows of the buckets in `whole`, and part rows.
     /// Objects come before parts, each in index key order. If the index has no lists yet, other object rows are included too.
     ///
     /// # Errors

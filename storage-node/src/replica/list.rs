@@ -410,7 +410,7 @@ fn entry_of(what: ListWhat, key: ObjectKey, accepted: Ballot, state: &KeyState) 
         },
         ListWhat::Versions => ListEntry::Version {
             accepted,
-            versions: Box::new(state.versions()),
+            versions: Box::new(state.into()),
             object: state.head.as_deref().map(ObjectSummary::from),
             owner: state.head.as_ref().map(|head| head.owner),
             key,

@@ -1,13 +1,13 @@
 //! Listing a bucket, and raising its generation: requests to all of a node's shards at once.
 
 use super::summary::{self, ObjectSummary, UploadSummary};
+use super::versions::VersionsSummary;
 use crate::id::{BucketId, ObjectKey};
 use crate::manifest::BodyOwner;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{Epoch, Generation, PartitionId, Shard};
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::acceptor::Refusal;
-use ringfort_ring::register::versions::Versions;
 use serde::{Deserialize, Serialize};
 
 /// One shard of the bucket on one replica of the node asked.
@@ -131,7 +131,7 @@ pub enum ListEntry {
         /// Its durable ballot.
         accepted: Ballot,
         /// Its versions; empty for a tombstone. Boxed, because it would otherwise make every entry 50% larger.
-        versions: Box<Versions>,
+        versions: Box<VersionsSummary>,
         /// Its object, or `None` for a delete marker or a tombstone.
         #[serde(with = "summary::object")]
         object: Option<ObjectSummary>,
@@ -160,11 +160,16 @@ impl ListEntry {
             Self::Prefix {
                 prefix, witness, ..
             } => FIXED + prefix.len() + witness.as_bytes().len(),
-            Self::Version { key, object, .. } => {
+            Self::Version {
+                key,
+                object,
+                versions,
+                ..
+            } => {
                 /// Ids of three versions and an owner.
                 const IDS: usize = 160;
                 let object = object.as_ref().map_or(0, ObjectSummary::bytes_at_most);
-                FIXED + IDS + key.as_bytes().len() + object
+                FIXED + IDS + key.as_bytes().len() + object + versions.override_bytes_at_most()
             }
         }
     }

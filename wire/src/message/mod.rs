@@ -18,6 +18,7 @@ mod scrub;
 mod summary;
 mod sync;
 mod usage;
+mod versions;
 
 pub use chunk::*;
 pub use compare_list::*;
@@ -33,6 +34,7 @@ pub use scrub::*;
 pub use summary::{ObjectSummary, UploadSummary};
 pub use sync::*;
 pub use usage::*;
+pub use versions::{AmendedSummary, VersionsSummary};
 
 use crate::error::{NodeError, NodeErrorCode};
 use serde::{Deserialize, Serialize};

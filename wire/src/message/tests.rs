@@ -277,14 +277,17 @@ impl Filling {
             ListEntry::Version {
                 key: self.key(),
                 accepted: self.ballot(),
-                versions: Box::new(Versions {
-                    newest: Some(Version {
-                        id: self.ballot(),
-                        is_null: self.flag,
-                        made_ms: self.number,
-                    }),
-                    null: Some(self.ballot()),
-                    removed: None,
+                versions: Box::new(VersionsSummary {
+                    versions: Versions {
+                        newest: Some(Version {
+                            id: self.ballot(),
+                            is_null: self.flag,
+                            made_ms: self.number,
+                        }),
+                        null: Some(self.ballot()),
+                        removed: None,
+                    },
+                    ..VersionsSummary::default()
                 }),
                 object: None,
                 owner: None,

@@ -1,5 +1,5 @@
-//! Lists kept alongside the tables of rows and chunks: the contents of each leaf of a partition's trees, the object rows that hold
-//! no object, and those that mention uploads. They let comparisons, garbage collection and listings of uploads find what they
+//! Lists kept alongside the tables of rows and chunks: the contents of each leaf of a partition's trees, the object rows that may
+//! hold garbage, and those that mention uploads. They let comparisons, garbage collection and listings of uploads find what they
 //! need without a full scan.
 //!
 //! They are derived from the tables and change in the same commit. They record the checkpoint that they were written with. If a
@@ -23,12 +23,12 @@ use redb::{ReadableTable, ReadableTableMetadata, WriteTransaction};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::merkle::chunk_term;
-use ringfort_wire::glance::mentions_uploads;
+use ringfort_wire::glance::{mentions_uploads, overrides_rows};
 use ringfort_wire::id::ChunkId;
 use std::ops::Bound;
 
 /// Increment this when the set of listed rows changes.
-const VERSION: u8 = 2;
+const VERSION: u8 = 3;
 /// The key under which the lists store their progress.
 pub(super) const PROGRESS: &[u8] = b"";
 
@@ -139,7 +139,12 @@ impl Listed {
     }
 }
 
-/// Whether an object's row is listed as holding no object. Checks only the start of its encoded `KeyState`: the version, then
+/// Whether an object's row belongs in the list `bare`, which garbage collection walks.
+pub(crate) fn may_hold_garbage(state: &[u8]) -> bool {
+    is_bare(state) || overrides_rows(state)
+}
+
+/// Whether an object's row holds no object. Checks only the start of its encoded `KeyState`: the version, then
 /// that option.
 pub(crate) fn is_bare(state: &[u8]) -> bool {
     matches!(state, [_, 0, ..])
@@ -280,8 +285,8 @@ impl<'t> Lists<'t> {
                 let entry = Leaf::of(table.into(), key, partition).key(key);
                 self.leaves.remove(&entry[..])?;
             }
-            let stays_bare = new.is_some_and(|(row, _)| is_bare(&row.state));
-            if table == RowTable::Objects && is_bare(state) && !stays_bare {
+            let stays_bare = new.is_some_and(|(row, _)| may_hold_garbage(&row.state));
+            if table == RowTable::Objects && may_hold_garbage(state) && !stays_bare {
                 self.bare.remove(key)?;
             }
             if table == RowTable::Objects
@@ -315,7 +320,7 @@ impl<'t> Lists<'t> {
         row: &RowEntry,
         value: &[u8],
     ) -> Result<(), redb::Error> {
-        if table == RowTable::Objects && is_bare(&row.state) {
+        if table == RowTable::Objects && may_hold_garbage(&row.state) {
             self.bare.insert(key, value)?;
         }
         if table == RowTable::Objects && mentions_uploads(&row.state) {

@@ -62,7 +62,7 @@ pub(crate) type RowRange<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 /// The [lists] that hold copies of object rows.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum RowList {
-    /// Rows that hold [no object](lists::is_bare).
+    /// Rows that [may hold garbage](lists::may_hold_garbage).
     Bare,
     /// Rows that [mention uploads](ringfort_wire::glance::mentions_uploads).
     Uploads,

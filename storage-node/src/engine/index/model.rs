@@ -6,7 +6,7 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 use super::facts::{CheckpointFacts, Counts, SegmentEntry};
-use super::lists::{Kind, Leaf, is_bare};
+use super::lists::{Kind, Leaf, may_hold_garbage};
 use super::redb_index::RedbIndex;
 use super::rows::{RowEntry, RowTable};
 use super::table::Table;
@@ -77,7 +77,7 @@ fn check_lists(snapshot: &dyn Snapshot, rows: &[(Vec<u8>, RowEntry)]) -> Result<
         }
     }
     assert!(listed.iter().eq(rows.iter().map(|(key, _)| key)));
-    let bare = rows.iter().filter(|(_, row)| is_bare(&row.state));
+    let bare = rows.iter().filter(|(_, row)| may_hold_garbage(&row.state));
     let listed = snapshot.listed_rows(RowList::Bare, all, usize::MAX)?;
     assert!(listed.iter().eq(bare));
     let uploads = rows.iter().filter(|(_, row)| mentions_uploads(&row.state));

@@ -7,7 +7,7 @@
 
 use crate::engine::index::digest::{Digest, term};
 use crate::engine::index::facts::Counts;
-use crate::engine::index::lists::{Kind, Listed, is_bare};
+use crate::engine::index::lists::{Kind, Listed, may_hold_garbage};
 use crate::engine::index::rows::RowTable;
 use crate::engine::index::{Index, IndexError, PIECE_BYTES, RowList, Snapshot, TRIES, doubt};
 use crate::engine::types::EngineError;
@@ -80,7 +80,7 @@ impl Walk {
             let digest = self.digests.entry(row.partition).or_default();
             let term = term(table, key, row.ballot);
             digest.rows.add(term);
-            if table == RowTable::Objects && is_bare(&row.state) {
+            if table == RowTable::Objects && may_hold_garbage(&row.state) {
                 self.bare.add(term);
             }
             if table == RowTable::Objects && mentions_uploads(&row.state) {

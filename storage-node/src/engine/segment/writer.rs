@@ -23,6 +23,7 @@ use crate::engine::queue::{Item, Origin, Queue, Wake};
 use crate::engine::store::{Durable, Store};
 use crate::engine::types::EngineError;
 use bytes::Bytes;
+use ringfort_wire::glance::{mentions_uploads, overrides_rows};
 use ringfort_wire::message::AcceptRequest;
 use std::collections::HashSet;
 use std::io;
@@ -222,7 +223,7 @@ impl Writer {
                     true => options.left_by_bodies(),
                     false => options.left_by_small_rows(is_reclaiming),
                 };
-                if free < left {
+                if free < left && !self.is_deletion_with_room(item, free)? {
                     return Err(EngineError::Full);
                 }
                 if self.checkpointer.is_overrun() {
@@ -233,6 +234,25 @@ impl Writer {
             (Origin::Submitted, Entry::DeleteChunk { id }) => Ok(self.store.chunk(*id)?.is_some()),
             (Origin::Submitted, Entry::Seal) => Ok(false),
         }
+    }
+
+    /// Whether a row may record the removal of a version or the end of an upload, and `free` suffices for a delete. Such a row
+    /// carries the key's current body along. If that body grows, it must leave room for compaction.
+    fn is_deletion_with_room(&self, item: &Item, free: u64) -> Result<bool, EngineError> {
+        let Entry::Row { key, .. } = &item.entry else {
+            return Ok(false);
+        };
+        if key.part.is_some() || !(overrides_rows(&item.first) || mentions_uploads(&item.first)) {
+            return Ok(false);
+        }
+        let is_reclaiming = self.store.counters.is_reclaiming.load(Ordering::Relaxed);
+        Ok(self.store.row_of(key)?.is_some_and(|old| {
+            let grows = item.second.len() > old.location.payload_len as usize;
+            free >= self
+                .store
+                .options
+                .left_by_small_rows(is_reclaiming || grows)
+        }))
     }
 
     fn still_counts(&self, entry: &Entry, from: &Location) -> Result<bool, EngineError> {

@@ -3,7 +3,7 @@
 use super::{State, Store};
 use crate::engine::index::RowList;
 use crate::engine::index::chunks::ChunkEntry;
-use crate::engine::index::lists::is_bare;
+use crate::engine::index::lists::may_hold_garbage;
 use crate::engine::index::rows::{RowEntry, RowTable};
 use crate::engine::types::EngineError;
 use ringfort_wire::id::ChunkId;
@@ -155,7 +155,7 @@ impl Store {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Which {
     All(RowTable),
-    /// Object rows that hold [no object](is_bare).
+    /// Object rows that [may hold garbage](may_hold_garbage).
     Bare,
     /// Object rows that may mention uploads: those listed as such, and all that have changed since the last checkpoint. While the
     /// lists are incomplete, all object rows. The caller filters them, so that `limit` bounds the work.
@@ -171,7 +171,7 @@ impl Which {
     }
 
     fn holds(self, row: &RowEntry) -> bool {
-        self != Self::Bare || is_bare(&row.state)
+        self != Self::Bare || may_hold_garbage(&row.state)
     }
 }
 

@@ -275,8 +275,8 @@ impl Pass<'_> {
             Kind::Key if has_turn && self.is_suspicious(row.key.bucket) => {
                 self.bury_key(&row).await;
             }
-            Kind::Untidy if has_turn => self.tidy_key(&row).await,
-            Kind::Part(_) | Kind::Key | Kind::Untidy | Kind::Unknown => {}
+            Kind::Untidy { is_old } if has_turn => self.tidy_key(&row, is_old).await,
+            Kind::Part(_) | Kind::Key | Kind::Untidy { .. } | Kind::Unknown => {}
         }
     }
 
@@ -396,10 +396,26 @@ impl Pass<'_> {
         tokio::time::sleep(self.collector.pace.pause).await;
     }
 
-    async fn tidy_key(&mut self, row: &WalkedRow) {
+    /// Whether, on this disk, a key has an amendment or a removed version that still has its row.
+    fn has_outdated_rows(&self, key: &RowKey) -> bool {
+        let is_live = |id| {
+            let row = RowKey::object(key.bucket, key.key.row_of(id));
+            self.disk
+                .own_state(&row)
+                .is_some_and(|row| !row.versions().is_empty())
+        };
+        let state = self.disk.own_state(key).unwrap_or_default();
+        state.removed_versions().into_iter().any(is_live) || state.overrides().amended().count() > 0
+    }
+
+    /// Tidying writes the key's body again, so a key whose rows are up to date waits until it is old.
+    async fn tidy_key(&mut self, row: &WalkedRow, is_old: bool) {
         let held = self.disk.generation_of(row.key.bucket);
         if self.is_suspicious(row.key.bucket) && self.is_removed(row.key.bucket, held).await {
             return self.bury_key(row).await;
+        }
+        if !is_old && !self.has_outdated_rows(&row.key) {
+            return;
         }
         let tidied = match self
             .bucket_of(row.key.bucket, row.partition, &row.key)

@@ -21,8 +21,11 @@ pub(super) enum Kind {
     Part(UploadId),
     /// A key that still holds information.
     Key,
-    /// A key without versions that still names its last one, because its gateway did not get to tidy it up.
-    Untidy,
+    /// A key that still names a removed or amended version.
+    Untidy {
+        /// Whether it is as old as a tombstone that may be dropped.
+        is_old: bool,
+    },
     /// Must be left alone: this release cannot decode it.
     Unknown,
 }
@@ -46,7 +49,7 @@ pub(super) fn kind_of(
         },
         None => match KeyState::decode(state) {
             Ok(state) if state.is_collectable(now_ms) => Kind::Tombstone { is_old },
-            Ok(state) if is_old && is_untidy(&state.versions()) => Kind::Untidy,
+            Ok(state) if is_untidy(&state) => Kind::Untidy { is_old },
             Ok(_) => Kind::Key,
             Err(_) => Kind::Unknown,
         },

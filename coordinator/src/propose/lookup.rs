@@ -1,0 +1,78 @@
+//! Version rows that a proposal reads between its Prepare and its Accept.
+//!
+//! Every change to a version is chosen in the key's register. So if the Accept is chosen, no version has changed since its row was
+//! read, however busy the key is. The rows are valid for one attempt only.
+
+use super::Round;
+use crate::{
+    BucketRef, Change, Coordinator, FoundRow, InlineBody, ReadError, RegisterState, RowRead, Seen,
+    WriteError,
+};
+use bytes::Bytes;
+use futures_util::future::{BoxFuture, join, try_join_all};
+use ringfort_ring::register::proposer::Step;
+use ringfort_wire::id::RowKey;
+use ringfort_wire::manifest::KeyState;
+use tokio::time::timeout_at;
+
+/// What has been read for the value that the promises showed.
+#[derive(Default)]
+pub(super) struct Lookups {
+    pub(super) rows: Vec<FoundRow>,
+    /// That value's own inline body.
+    pub(super) body: Option<Bytes>,
+}
+
+impl<S: RegisterState, R: Send> Round<'_, S, R> {
+    /// Calls `decide` until it has all the rows that it needs.
+    pub(super) async fn decide_with_rows(
+        &mut self,
+        decide: &mut (impl FnMut(Seen<'_, S>) -> Change<S, R> + Send),
+    ) -> Result<(Step, Option<(S, InlineBody)>), WriteError> {
+        self.lookups = Lookups::default();
+        loop {
+            let decided = self.decide(decide)?;
+            let wanted = std::mem::take(&mut self.wanted);
+            if wanted.is_empty() {
+                return Ok(decided);
+            }
+            Box::pin(self.look_up(wanted)).await?;
+        }
+    }
+
+    /// Reads rows for the next decision. Fetches the key's inline body meanwhile, because replicas hold rivals back only briefly.
+    async fn look_up(&mut self, wanted: Vec<RowRead>) -> Result<(), WriteError> {
+        let mut reads = Vec::new();
+        for row in wanted {
+            reads.push(read_row(self.coordinator, self.bucket, self.row, row));
+        }
+        let reads = timeout_at(self.operation.deadline, try_join_all(reads));
+        let (rows, body) = join(reads, self.kept_body()).await;
+        let late = |_| WriteError::NotEnoughReplicas("no majority answered in time".to_owned());
+        let rows = rows.map_err(late)??;
+        self.lookups.rows.extend(rows);
+        self.lookups.body = body;
+        Ok(())
+    }
+}
+
+/// Boxed, because a read may run a round of its own to settle the row.
+fn read_row<'a>(
+    coordinator: &'a Coordinator,
+    bucket: BucketRef,
+    key: &RowKey,
+    RowRead { id, wants_body }: RowRead,
+) -> BoxFuture<'a, Result<FoundRow, ReadError>> {
+    let row = RowKey::object(key.bucket, key.key.row_of(id));
+    Box::pin(async move {
+        let read = coordinator
+            .read::<KeyState>(bucket, &row, wants_body)
+            .await?;
+        let inline_len = read.state.as_ref().map_or(0, RegisterState::inline_len);
+        Ok(FoundRow {
+            id,
+            state: read.state,
+            body: (wants_body || inline_len == 0).then_some(read.body),
+        })
+    })
+}

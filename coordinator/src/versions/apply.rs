@@ -1,0 +1,225 @@
+//! Proposes a [`VersionEdit`], and frees the space of the versions that it has removed.
+
+use super::edit::{EditContext, IdsBelow, Missing, VersionEdit};
+use super::{is_untidy, row_key};
+use crate::{
+    BucketRef, Change, Coordinator, OperationContext, Proposed, ReadError, Seen, WriteError,
+};
+use bytes::Bytes;
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::register::acceptor::Claim;
+use ringfort_wire::form::Form;
+use ringfort_wire::id::RowKey;
+use ringfort_wire::manifest::{BodyPlace, KeyState, ObjectHead};
+use ringfort_wire::message::AcceptRequest;
+use ringfort_wire::transport::Lane;
+use std::collections::BTreeMap;
+use tokio::time::Instant;
+
+/// The most versions that one proposal removes. Their ids must fit into a state that a full disk accepts.
+pub const REMOVALS_MAX: usize = 32;
+/// How many ids each search for the second newest version lists. Rivals may remove them before the proposal gets its turn.
+const SEARCH_LIMITS: [usize; 6] = [1, 4, 16, 64, 256, 1_000];
+
+/// How an edit ended.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Edited<R> {
+    /// Its changes, if any, are chosen, and this is its result.
+    Done(R),
+    /// An earlier try of the same invocation was applied, with this answer.
+    Repeated(Vec<u8>),
+}
+
+/// Why a proposal wrote nothing.
+enum Unwritten<R> {
+    Unchanged(R),
+    NeedsIdsBelow(Ballot),
+}
+
+/// An edit that was proposed. A later attempt may find that it was chosen.
+struct Attempt<R> {
+    result: R,
+    removed: Vec<(Ballot, Option<Box<ObjectHead>>)>,
+}
+
+impl Coordinator {
+    /// Removes or amends versions of a key in one proposal. `decide` may be called many times, and must have no other effects.
+    ///
+    /// # Errors
+    /// As [`Coordinator::propose`].
+    pub async fn edit_versions<R: Send>(
+        &self,
+        bucket: BucketRef,
+        key: &RowKey,
+        mut operation: OperationContext,
+        decide: impl Fn(&mut VersionEdit<'_>) -> Result<R, Missing> + Send + Sync,
+    ) -> Result<Edited<R>, WriteError> {
+        let (mut listed, mut limits) = (None, SEARCH_LIMITS.into_iter());
+        loop {
+            let proposal = self.propose_edit(bucket, key, &operation, listed.as_ref(), &decide);
+            let from = match Box::pin(proposal).await? {
+                Ok(edited) => return Ok(edited),
+                Err(from) => from,
+            };
+            // A search through many tombstones must neither hold the key's turn nor use up the proposal's time.
+            let (began, limit) = (Instant::now(), limits.next().ok_or(WriteError::Conflict)?);
+            listed = Some(Box::pin(self.ids_below(bucket, key, from, limit)).await?);
+            operation.deadline += began.elapsed();
+        }
+    }
+
+    /// Brings the rows of a key up to date with its value, which then forgets them. A key without versions becomes a tombstone.
+    /// Returns whether there was anything to do.
+    ///
+    /// # Errors
+    /// As [`Coordinator::propose`].
+    pub async fn tidy_key(&self, bucket: BucketRef, key: &RowKey) -> Result<bool, WriteError> {
+        let edited = self.edit_versions(bucket, key, self.operation(None), |edit| {
+            if !is_untidy(edit.state()) {
+                return Ok(false);
+            }
+            edit.tidy().map(|()| true)
+        });
+        Ok(edited.await? != Edited::Done(false))
+    }
+
+    /// Turns the row of a version into a tombstone, without waiting. Its removal, proposed at `ballot`, must be chosen. The key
+    /// goes on naming the version, so its next change or garbage collection repeats this write if it is lost.
+    pub fn discard_row(&self, bucket: BucketRef, row: &RowKey, ballot: Ballot) {
+        let Some(place) = self.view().and_then(|view| view.place_row(bucket, row)) else {
+            return;
+        };
+        self.fan_out(Lane::Metadata, &place.targets(), |to| {
+            let request = AcceptRequest {
+                to,
+                partition: place.partition,
+                key: row.clone(),
+                claim: Claim {
+                    epoch: place.epoch,
+                    generation: bucket.generation,
+                    ballot,
+                    born: None,
+                },
+                state: KeyState::default().encode(),
+            };
+            (request, Bytes::new())
+        });
+    }
+
+    /// The inner error is the id below which the edit needs a listing.
+    async fn propose_edit<R: Send>(
+        &self,
+        bucket: BucketRef,
+        key: &RowKey,
+        operation: &OperationContext,
+        listed: Option<&IdsBelow>,
+        decide: &(impl Fn(&mut VersionEdit<'_>) -> Result<R, Missing> + Sync),
+    ) -> Result<Result<Edited<R>, Ballot>, WriteError> {
+        let (mut attempts, mut was_in_place) = (BTreeMap::new(), false);
+        let change = |seen: Seen<'_, KeyState>| {
+            let (ballot, may_override) = (seen.ballot, self.may_override(seen.state));
+            let context = EditContext {
+                key,
+                now_ms: self.environment().now_ms(),
+                may_override,
+                bypasses_governance: operation.bypasses_governance,
+                removals_max: removals_max(may_override, attempts.len()),
+                listed,
+            };
+            let mut edit = VersionEdit::new(context, seen);
+            let result = match decide(&mut edit) {
+                Ok(result) => result,
+                Err(Missing::Rows(rows)) => return Change::ReadRows(rows),
+                Err(Missing::IdsBelow(id)) => return Change::Refuse(Unwritten::NeedsIdsBelow(id)),
+            };
+            was_in_place |= edit.is_in_place;
+            let removed = std::mem::take(&mut edit.removed);
+            let Some(write) = edit.finish() else {
+                return Change::Refuse(Unwritten::Unchanged(result));
+            };
+            attempts.insert(ballot, Attempt { result, removed });
+            write
+        };
+        let proposed = self.propose(bucket, key, operation, change).await;
+        let (ballot, state, answer) = match proposed {
+            Ok(Proposed::Written { ballot, state, .. }) => (ballot, state, Vec::new()),
+            Ok(Proposed::AlreadyDone { record, state }) => (record.ballot, state, record.answer),
+            // The row may have been written, although its key was not.
+            Err(error) if was_in_place && error != WriteError::BucketChanged => {
+                return Err(WriteError::OutcomeUnknown(error.to_string()));
+            }
+            Ok(Proposed::Refused(_)) if was_in_place => {
+                let why = "the version changed between two attempts";
+                return Err(WriteError::OutcomeUnknown(why.to_owned()));
+            }
+            Ok(Proposed::Refused(Unwritten::Unchanged(result))) => {
+                return Ok(Ok(Edited::Done(result)));
+            }
+            Ok(Proposed::Refused(Unwritten::NeedsIdsBelow(id))) => return Ok(Err(id)),
+            Err(error) => return Err(error),
+        };
+        let Some(attempt) = attempts.remove(&ballot) else {
+            return Ok(Ok(Edited::Repeated(answer)));
+        };
+        self.free_removed(bucket, key, (ballot, &state), attempt.removed);
+        Ok(Ok(Edited::Done(attempt.result)))
+    }
+
+    /// A value with overrides proves that the level was raised, even if this process has not seen that layout yet.
+    fn may_override(&self, state: Option<&KeyState>) -> bool {
+        let layout = self.layout();
+        layout.is_some_and(|layout| Form::OVERRIDES.may_be_written(&layout))
+            || state.is_some_and(|state| !state.overrides().is_empty())
+    }
+
+    /// Frees the bodies of versions whose removal is chosen. Garbage collection frees whatever this misses.
+    fn free_removed(
+        &self,
+        bucket: BucketRef,
+        key: &RowKey,
+        (ballot, state): (Ballot, &KeyState),
+        removed: Vec<(Ballot, Option<Box<ObjectHead>>)>,
+    ) {
+        let (has_rows, has_versions) = (is_untidy(state), state.versions().newest.is_some());
+        for (id, head) in removed {
+            let Some(head) = head else { continue };
+            self.delete_replaced(&head);
+            // Tidying the key would write its current body once more.
+            if has_rows && has_versions && head.body == BodyPlace::Inline {
+                self.discard_row(bucket, &row_key(key, id), ballot);
+            }
+        }
+        if has_rows && !has_versions {
+            let (coordinator, key) = (self.clone(), key.clone());
+            tokio::spawn(async move {
+                if let Err(error) = coordinator.tidy_key(bucket, &key).await {
+                    tracing::debug!(%error, "cannot remove a key without versions; garbage collection will");
+                }
+            });
+        }
+    }
+
+    async fn ids_below(
+        &self,
+        bucket: BucketRef,
+        key: &RowKey,
+        from: Ballot,
+        limit: usize,
+    ) -> Result<IdsBelow, ReadError> {
+        let page = self.older_versions(bucket, &key.key, from, limit).await?;
+        Ok(IdsBelow {
+            from,
+            ids: page.iter().map(|(version, _)| version.id).collect(),
+            is_complete: page.len() < limit,
+        })
+    }
+}
+
+/// A batch shrinks with every second lost attempt, because a long round loses to writers on other gateways.
+fn removals_max(may_override: bool, attempts: usize) -> usize {
+    if may_override {
+        (REMOVALS_MAX >> (attempts / 2).min(8)).max(1)
+    } else {
+        1
+    }
+}

@@ -1,0 +1,351 @@
+//! Builds the value that removes or amends existing versions of a key, and the rows to write before it (DESIGN 4.9). Pure.
+//!
+//! A method that needs a row which has not been read returns [`Missing`]. The caller passes that on with `?`, and is called again
+//! with a fresh edit once the row is there.
+
+use super::{row_key, tombstone};
+use crate::{Change, FoundRow, InlineBody, RowRead, RowWrite, Seen};
+use bytes::Bytes;
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::register::lock::Held;
+use ringfort_ring::register::versions::Versions;
+use ringfort_wire::id::RowKey;
+use ringfort_wire::locks::lock;
+use ringfort_wire::manifest::{KeyState, ObjectHead};
+use ringfort_wire::versions::Predecessor;
+
+/// What has to be read before an edit can go on.
+#[derive(Debug)]
+pub enum Missing {
+    /// These rows.
+    Rows(Vec<RowRead>),
+    /// The ids of the versions below this one.
+    IdsBelow(Ballot),
+}
+
+/// The first ids that a listing found below `from`, newest first. Ids only grow, so no version can appear among them later.
+pub(super) struct IdsBelow {
+    pub(super) from: Ballot,
+    pub(super) ids: Vec<Ballot>,
+    pub(super) is_complete: bool,
+}
+
+/// What an edit depends on besides the key's value and rows.
+pub(super) struct EditContext<'a> {
+    pub(super) key: &'a RowKey,
+    pub(super) now_ms: u64,
+    /// Whether the feature level allows overrides.
+    pub(super) may_override: bool,
+    pub(super) bypasses_governance: bool,
+    pub(super) removals_max: usize,
+    pub(super) listed: Option<&'a IdsBelow>,
+}
+
+/// One proposal's changes to the versions of a key: one amendment, or some removals. It enforces their locks.
+pub struct VersionEdit<'a> {
+    context: EditContext<'a>,
+    seen: Seen<'a, KeyState>,
+    state: KeyState,
+    body: InlineBody,
+    rows: Vec<RowWrite>,
+    answer: Vec<u8>,
+    is_changed: bool,
+    pub(super) is_in_place: bool,
+    /// The versions that this edit removes, and their objects.
+    pub(super) removed: Vec<(Ballot, Option<Box<ObjectHead>>)>,
+}
+
+impl<'a> VersionEdit<'a> {
+    pub(super) fn new(context: EditContext<'a>, seen: Seen<'a, KeyState>) -> Self {
+        Self {
+            context,
+            state: seen.state.cloned().unwrap_or_default(),
+            seen,
+            body: InlineBody::Keep,
+            rows: Vec::new(),
+            answer: Vec::new(),
+            is_changed: false,
+            is_in_place: false,
+            removed: Vec::new(),
+        }
+    }
+
+    /// What the proposal found.
+    #[must_use]
+    pub fn seen(&self) -> &Seen<'a, KeyState> {
+        &self.seen
+    }
+
+    /// The key's value, with the changes so far.
+    #[must_use]
+    pub fn state(&self) -> &KeyState {
+        &self.state
+    }
+
+    /// How many versions this edit may remove; at least one.
+    #[must_use]
+    pub fn removals_max(&self) -> usize {
+        self.context.removals_max
+    }
+
+    /// Sets what a retry of the same invocation is told.
+    pub fn set_answer(&mut self, answer: Vec<u8>) {
+        self.answer = answer;
+    }
+
+    /// Whether a version is the newest.
+    #[must_use]
+    pub fn is_newest(&self, id: Ballot) -> bool {
+        self.state.versions().newest.is_some_and(|it| it.id == id)
+    }
+
+    /// Reads the rows of several versions in one round trip.
+    ///
+    /// # Errors
+    /// Those that have not been read.
+    pub fn prefetch(&self, ids: impl IntoIterator<Item = Ballot>) -> Result<(), Missing> {
+        let wants_body = false;
+        self.require(ids.into_iter().map(|id| RowRead { id, wants_body }))
+    }
+
+    /// Reads everything that [`Self::amend`] needs in one round trip.
+    ///
+    /// # Errors
+    /// The rows that have not been read.
+    pub fn prefetch_to_amend(&self, id: Ballot) -> Result<(), Missing> {
+        if !self.state.counts_row(id) {
+            return Ok(());
+        }
+        let wants_body = !self.context.may_override;
+        let others = self.amended_except(Some(id)).into_iter().map(with_body);
+        self.require(others.chain([RowRead { id, wants_body }]))
+    }
+
+    /// A state whose newest version is `id`, or `None` if that version does not exist.
+    ///
+    /// # Errors
+    /// Its row, if that has not been read.
+    pub fn version(&mut self, id: Ballot) -> Result<Option<KeyState>, Missing> {
+        if self.is_newest(id) {
+            return Ok(Some(self.state.clone()));
+        }
+        self.prefetch([id])?;
+        let row = self.found(id).and_then(|row| row.state.clone());
+        let version = self.state.resolve_row(id, row);
+        // A rival has probably replaced the null version since the Prepare. Only a chosen write proves that there is none.
+        self.is_changed |= version.is_none() && self.state.versions().null == Some(id);
+        Ok(version)
+    }
+
+    /// Replaces the object of a version. `head` must describe the same inline body. Does nothing if the version is gone.
+    ///
+    /// # Errors
+    /// Rows that have not been read. The inner error is the lock that forbids the change.
+    pub fn amend(&mut self, id: Ballot, head: ObjectHead) -> Result<Result<(), Held>, Missing> {
+        self.prefetch_to_amend(id)?;
+        let Some(before) = self.version(id)? else {
+            return Ok(Ok(()));
+        };
+        let mut after = before.clone();
+        after.head = Some(Box::new(head.clone()));
+        if let Err(held) = after.keep_lock(&before, self.context.now_ms) {
+            return Ok(Err(held));
+        }
+        let differs = after.head != before.head;
+        if self.is_newest(id) {
+            self.state = after;
+        } else if !self.context.may_override {
+            self.is_in_place = true;
+            // Even if the row has the change already: its writer may have failed, and a rival may yet overwrite it.
+            self.write_row(id, &after)?;
+        } else if differs {
+            self.copy_amendments(Some(id))?;
+            let mut overrides = self.state.overrides();
+            overrides.amend(id, head);
+            self.state.set_overrides(overrides);
+            self.state.wait_until(after.not_before_ms());
+        }
+        self.is_changed |= differs;
+        Ok(Ok(()))
+    }
+
+    /// Removes a version, unless it is gone. If it is the newest, the one before it takes its place.
+    ///
+    /// # Errors
+    /// What has not been read. The inner error is the lock that forbids the removal.
+    pub fn remove(&mut self, id: Ballot) -> Result<Result<(), Held>, Missing> {
+        let Some(version) = self.version(id)? else {
+            return Ok(Ok(()));
+        };
+        let head = version.head.as_ref();
+        let mut lock = head.map(|it| lock(&it.extensions)).unwrap_or_default();
+        if self.context.bypasses_governance {
+            lock = lock.without_governance();
+        }
+        let ended_ms = match lock.removal(self.context.now_ms) {
+            Ok(ended_ms) => ended_ms,
+            Err(held) => return Ok(Err(held)),
+        };
+        let (versions, mut overrides) = (self.state.versions(), self.state.overrides());
+        let (promoted, predecessor) = if self.is_newest(id) {
+            let next = self.second_newest()?.unwrap_or_default();
+            let (promoted, predecessor) = (next.versions().newest, next.predecessor());
+            let body = promoted.map(|it| self.body_of(it.id)).transpose()?;
+            self.body = body.map_or(InlineBody::None, InlineBody::New);
+            self.state.head = next.head;
+            (promoted, predecessor)
+        } else {
+            (None, self.predecessor_without(id, &version))
+        };
+        let change = versions.remove(id, promoted);
+        if let Some(earlier) = change.drops {
+            overrides.remove(earlier);
+        }
+        self.state.set_versions(change.next);
+        self.state.set_overrides(overrides);
+        self.state.set_predecessor(predecessor);
+        self.state.wait_until(ended_ms);
+        self.removed.push((id, version.head));
+        self.is_changed = true;
+        Ok(Ok(()))
+    }
+
+    /// The version that becomes current if the newest one is removed.
+    ///
+    /// # Errors
+    /// What has not been read.
+    pub fn second_newest(&mut self) -> Result<Option<KeyState>, Missing> {
+        // Starting at the predecessor skips the tombstones of all versions that were removed in between.
+        let start = match self.state.predecessor() {
+            Some(predecessor) => predecessor.id,
+            None => self.state.versions().newest.map(|newest| newest.id),
+        };
+        let Some(start) = start else {
+            return Ok(None);
+        };
+        self.require([with_body(start)])?;
+        if !self.is_newest(start)
+            && let Some(version) = self.version(start)?
+        {
+            return Ok(Some(version));
+        }
+        let listed = self.context.listed.filter(|listed| start <= listed.from);
+        let listed = listed.ok_or(Missing::IdsBelow(start))?;
+        let candidates = listed.ids.iter().copied().filter(|id| *id < start);
+        self.prefetch(candidates.clone())?;
+        for id in candidates {
+            if let Some(version) = self.version(id)? {
+                return Ok(Some(version));
+            }
+        }
+        if listed.is_complete {
+            Ok(None)
+        } else {
+            Err(Missing::IdsBelow(start))
+        }
+    }
+
+    /// Brings all rows up to date, so that the key's value can forget them.
+    pub(super) fn tidy(&mut self) -> Result<(), Missing> {
+        self.is_changed = true;
+        self.copy_amendments(None)
+    }
+
+    /// The write, or `None` if nothing has changed. Rows of versions that earlier proposals removed become tombstones.
+    pub(super) fn finish<R>(mut self) -> Option<Change<KeyState, R>> {
+        if !self.is_changed {
+            return None;
+        }
+        let earlier = self.seen.state.map(KeyState::removed_versions);
+        let earlier = earlier.unwrap_or_default();
+        let (versions, mut overrides) = (self.state.versions(), self.state.overrides());
+        for id in &earlier {
+            self.rows.push(tombstone(self.context.key, *id));
+            overrides.forget(*id);
+        }
+        self.state.set_versions(Versions {
+            removed: versions.removed.filter(|id| !earlier.contains(id)),
+            ..versions
+        });
+        self.state.set_overrides(overrides);
+        Some(Change::WriteBehind {
+            rows: self.rows,
+            is_in_place: self.is_in_place,
+            then: Box::new(Change::Write {
+                state: self.state,
+                body: self.body,
+                answer: self.answer,
+            }),
+        })
+    }
+
+    /// The newest version's predecessor once an older version is removed.
+    fn predecessor_without(&self, id: Ballot, version: &KeyState) -> Option<Predecessor> {
+        let mut own = self.state.predecessor()?;
+        if own.id == Some(id) {
+            own.id = version.predecessor().unwrap_or(own).id;
+        }
+        Some(own)
+    }
+
+    /// The versions that earlier proposals have amended.
+    fn amended_except(&self, except: Option<Ballot>) -> Vec<Ballot> {
+        let overrides = self.seen.state.map(KeyState::overrides).unwrap_or_default();
+        let ids = overrides.amended().map(|(id, _)| id);
+        ids.filter(|id| Some(*id) != except).collect()
+    }
+
+    /// Moves the amendments of earlier proposals from the key's value to their rows.
+    fn copy_amendments(&mut self, except: Option<Ballot>) -> Result<(), Missing> {
+        for id in self.amended_except(except) {
+            self.require([with_body(id)])?;
+            if let Some(version) = self.version(id)? {
+                self.write_row(id, &version)?;
+            }
+            let mut overrides = self.state.overrides();
+            overrides.forget(id);
+            self.state.set_overrides(overrides);
+        }
+        Ok(())
+    }
+
+    fn write_row(&mut self, id: Ballot, version: &KeyState) -> Result<(), Missing> {
+        self.rows.push(RowWrite {
+            row: row_key(self.context.key, id),
+            state: version.encode(),
+            body: InlineBody::New(self.body_of(id)?),
+        });
+        self.is_changed = true;
+        Ok(())
+    }
+
+    fn body_of(&self, id: Ballot) -> Result<Bytes, Missing> {
+        let body = self.found(id).and_then(|row| row.body.clone());
+        body.ok_or_else(|| Missing::Rows(vec![with_body(id)]))
+    }
+
+    fn require(&self, reads: impl IntoIterator<Item = RowRead>) -> Result<(), Missing> {
+        let is_missing = |read: &RowRead| {
+            let lacks_body = |row: &FoundRow| read.wants_body && row.body.is_none();
+            self.found(read.id).is_none_or(lacks_body) && self.state.counts_row(read.id)
+        };
+        let missing: Vec<_> = reads.into_iter().filter(is_missing).collect();
+        if missing.is_empty() {
+            Ok(())
+        } else {
+            Err(Missing::Rows(missing))
+        }
+    }
+
+    /// The latest read of a row.
+    fn found(&self, id: Ballot) -> Option<&'a FoundRow> {
+        self.seen.rows.iter().rfind(|row| row.id == id)
+    }
+}
+
+fn with_body(id: Ballot) -> RowRead {
+    RowRead {
+        id,
+        wants_body: true,
+    }
+}

@@ -1,0 +1,310 @@
+//! Removes the older versions of a key that have expired, and a delete marker that is its only version.
+//!
+//! A listing finds the candidates. The proposal that removes them reads their tags and locks again, and checks that the newer
+//! versions which made them expire still exist. New versions make nothing expire later, so writers do not disturb it.
+
+use super::{Expiry, is_due, is_removable};
+use crate::catalog::Removed;
+use crate::coordinator::{Edited, Missing, REMOVALS_MAX, VersionEdit, WriteError};
+use crate::exchange::Failure;
+use crate::ops::ATTEMPTS_MAX;
+use crate::s3::lifecycle::{Behind, Fate, Subject};
+use crate::s3::names::VersionId;
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::register::versions::Version;
+use ringfort_wire::id::ObjectKey;
+use ringfort_wire::labels::{self, Tags};
+use ringfort_wire::locks::lock;
+use ringfort_wire::manifest::KeyState;
+use std::collections::VecDeque;
+
+/// Versions asked for at once.
+const VERSIONS_PER_PAGE: usize = 1_000;
+
+/// A version as it was listed.
+#[derive(Clone, Copy)]
+struct Listed {
+    version: Version,
+    /// `None` for a delete marker.
+    size: Option<u64>,
+    /// Since when the versions below it have been noncurrent.
+    since_ms: u64,
+}
+
+/// A position in the walk from a key's newest version to its oldest.
+#[derive(Clone)]
+struct Position {
+    newest: Listed,
+    behind: Behind,
+    /// The nearest noncurrent versions above that stay: as many as any rule counts, and at least one.
+    kept: VecDeque<Ballot>,
+    kept_max: usize,
+}
+
+impl Position {
+    fn pass(&mut self, listed: &Listed, stays: bool) {
+        self.behind = self.behind.next(listed.since_ms, stays);
+        if stays {
+            self.kept.push_front(listed.version.id);
+            self.kept.truncate(self.kept_max);
+        }
+    }
+
+    /// Whether the versions below have been noncurrent ever since the listing, and still have enough newer ones.
+    fn is_valid(&self, edit: &mut VersionEdit<'_>) -> Result<bool, Missing> {
+        for id in &self.kept {
+            if edit.is_newest(*id) || edit.version(*id)?.is_none() {
+                return Ok(false);
+            }
+        }
+        // A null version inherits this time from the one that it overwrites.
+        let replaced_ms = edit.state().predecessor().map(|it| it.replaced_ms);
+        Ok(!self.kept.is_empty()
+            || (self.newest.version.is_null && replaced_ms == Some(self.newest.since_ms))
+            || edit.version(self.newest.version.id)?.is_some())
+    }
+}
+
+/// What a proposal did with the first versions of a batch.
+struct Progress<'a> {
+    examined: usize,
+    position: Position,
+    expired: Vec<(Listed, Fate<'a>)>,
+}
+
+impl Expiry<'_> {
+    /// Removes a key's expired older versions, and a delete marker that is its only version.
+    pub(crate) async fn expire_versions(&self, key: &ObjectKey) -> Result<Removed, Failure> {
+        let (mut removed, mut attempts) = (Removed::default(), 0);
+        while attempts < ATTEMPTS_MAX {
+            let before = removed.older_versions;
+            if self.walk_versions(key, &mut removed).await? {
+                return Ok(removed);
+            }
+            attempts = if removed.older_versions == before {
+                attempts + 1
+            } else {
+                0
+            };
+        }
+        Err(WriteError::Conflict.into())
+    }
+
+    /// Returns `false` if it has to start over, because somebody removed a version that it relied on.
+    async fn walk_versions(&self, key: &ObjectKey, removed: &mut Removed) -> Result<bool, Failure> {
+        let (reference, row) = (self.bucket.reference, self.row(key.clone()));
+        let read = self.coordinator.read::<KeyState>(reference, &row, false);
+        let state = read.await?.state.unwrap_or_default();
+        let Some(newest) = state.versions().newest else {
+            return Ok(true);
+        };
+        let (mut position, mut last) = (self.start(&state, newest), newest.id);
+        loop {
+            let page = self.page_below(key, last).await?;
+            if !self.expire_page(key, &page, &mut position, removed).await? {
+                return Ok(false);
+            }
+            last = page.last().map_or(last, |listed| listed.version.id);
+            if page.len() < VERSIONS_PER_PAGE {
+                break;
+            }
+        }
+        if last == newest.id && state.is_marked() {
+            removed.delete_markers += u64::from(self.expire_marker(key, newest).await?);
+        }
+        Ok(true)
+    }
+
+    fn start(&self, state: &KeyState, version: Version) -> Position {
+        let since_ms = state
+            .predecessor()
+            .map_or(version.made_ms, |it| it.replaced_ms);
+        let size = state.head.as_ref().map(|head| head.size);
+        let counted = self
+            .lifecycle
+            .rules
+            .iter()
+            .filter_map(|rule| rule.older?.newer);
+        Position {
+            newest: Listed {
+                version,
+                size,
+                since_ms,
+            },
+            behind: Behind::newest(since_ms),
+            kept: VecDeque::new(),
+            kept_max: counted.fold(1, u32::max) as usize,
+        }
+    }
+
+    async fn page_below(&self, key: &ObjectKey, id: Ballot) -> Result<Vec<Listed>, Failure> {
+        let (coordinator, reference) = (self.coordinator, self.bucket.reference);
+        let found = coordinator.older_versions(reference, key, id, VERSIONS_PER_PAGE);
+        let mut page = Vec::new();
+        for (version, object) in found.await? {
+            let since_ms = coordinator
+                .noncurrent_since_ms(reference, key, version)
+                .await?;
+            let size = object.map(|(summary, _)| summary.size);
+            page.push(Listed {
+                version,
+                size,
+                since_ms,
+            });
+        }
+        Ok(page)
+    }
+
+    /// Returns whether `position` was valid throughout.
+    async fn expire_page(
+        &self,
+        key: &ObjectKey,
+        mut page: &[Listed],
+        position: &mut Position,
+        removed: &mut Removed,
+    ) -> Result<bool, Failure> {
+        let (reference, row) = (self.bucket.reference, self.row(key.clone()));
+        let mut batch_max = REMOVALS_MAX;
+        while let Some((first, rest)) = page.split_first() {
+            if self.is_candidate(key, first, position.behind).await? {
+                let batch = &page[..page.len().min(batch_max)];
+                let (operation, from) = (self.coordinator.operation(None), &*position);
+                let edited = self
+                    .coordinator
+                    .edit_versions(reference, &row, operation, |edit| {
+                        self.expire_batch(edit, key, batch, from.clone())
+                    });
+                match edited.await {
+                    Ok(Edited::Done(Some(progress))) => {
+                        for (listed, fate) in progress.expired {
+                            self.note_version(key, listed.version, fate);
+                            removed.older_versions += 1;
+                            removed.bytes += listed.size.unwrap_or(0);
+                        }
+                        (*position, page) = (progress.position, &page[progress.examined..]);
+                        continue;
+                    }
+                    Ok(Edited::Done(None) | Edited::Repeated(_)) => return Ok(false),
+                    // By the replicas' clocks a lock has not ended yet. Find out which.
+                    Err(WriteError::Locked) if batch.len() > 1 => {
+                        batch_max = 1;
+                        continue;
+                    }
+                    Err(WriteError::Locked) => {}
+                    Err(error) => return Err(error.into()),
+                }
+            }
+            position.pass(first, true);
+            page = rest;
+        }
+        Ok(true)
+    }
+
+    /// Whether a version is worth a proposal, which would hold up the key's writers. One that is gone is, because it does not
+    /// count as a newer version for those below.
+    async fn is_candidate(
+        &self,
+        key: &ObjectKey,
+        listed: &Listed,
+        behind: Behind,
+    ) -> Result<bool, Failure> {
+        let now_ms = self.now_ms();
+        let fate = self.fate_of_older(key, listed, None, behind);
+        if fate.is_none_or(|fate| fate.at_ms > now_ms) {
+            return Ok(false);
+        }
+        let found = self
+            .coordinator
+            .read_version(self.bucket.reference, key, listed.version.id);
+        Ok(found
+            .await?
+            .and_then(|state| state.head)
+            .is_none_or(|head| {
+                let tags = labels::tags(&head.extensions);
+                let fate = self.fate_of_older(key, listed, Some(&tags), behind);
+                is_removable(fate, &lock(&head.extensions), now_ms)
+            }))
+    }
+
+    /// Removes the expired ones among the first versions of `batch`. `None` if the position is no longer valid.
+    fn expire_batch(
+        &self,
+        edit: &mut VersionEdit<'_>,
+        key: &ObjectKey,
+        batch: &[Listed],
+        mut position: Position,
+    ) -> Result<Option<Progress<'_>>, Missing> {
+        let batch = &batch[..batch.len().min(edit.removals_max())];
+        let ids = batch
+            .iter()
+            .chain([&position.newest])
+            .map(|it| it.version.id);
+        edit.prefetch(ids.chain(position.kept.iter().copied()))?;
+        if !position.is_valid(edit)? || batch.iter().any(|it| edit.is_newest(it.version.id)) {
+            return Ok(None);
+        }
+        let mut expired = Vec::new();
+        for listed in batch {
+            let Some(found) = edit.version(listed.version.id)? else {
+                position.pass(listed, false);
+                continue;
+            };
+            let tags = found.head.map(|head| labels::tags(&head.extensions));
+            let fate = self.fate_of_older(key, listed, tags.as_ref(), position.behind);
+            let is_removed =
+                is_due(fate, edit.seen().ballot) && edit.remove(listed.version.id)?.is_ok();
+            expired.extend(fate.filter(|_| is_removed).map(|fate| (*listed, fate)));
+            position.pass(listed, !is_removed);
+        }
+        Ok(Some(Progress {
+            examined: batch.len(),
+            position,
+            expired,
+        }))
+    }
+
+    /// When an older version expires. Without `tags`, the earliest time that any tags would give.
+    fn fate_of_older(
+        &self,
+        key: &ObjectKey,
+        listed: &Listed,
+        tags: Option<&Tags>,
+        behind: Behind,
+    ) -> Option<Fate<'_>> {
+        let key = key.as_str();
+        let subject = match listed.size {
+            Some(size) => Subject { key, size, tags },
+            None => Subject::marker(key),
+        };
+        self.lifecycle.older_expires(self.day, subject, behind)
+    }
+
+    /// Removes a delete marker that has expired, if it is still the key's only version. Returns whether it did.
+    async fn expire_marker(&self, key: &ObjectKey, marker: Version) -> Result<bool, Failure> {
+        let fate = self
+            .lifecycle
+            .lone_marker_expires(self.day, key.as_str(), marker.made_ms);
+        let Some(fate) = fate.filter(|fate| fate.at_ms <= self.now_ms()) else {
+            return Ok(false);
+        };
+        let (row, operation) = (self.row(key.clone()), self.coordinator.operation(None));
+        let edited =
+            self.coordinator
+                .edit_versions(self.bucket.reference, &row, operation, |edit| {
+                    Ok(is_due(Some(fate), edit.seen().ballot)
+                        && edit.is_newest(marker.id)
+                        && edit.second_newest()?.is_none()
+                        && edit.remove(marker.id)?.is_ok())
+                });
+        let is_removed = edited.await? == Edited::Done(true);
+        if is_removed {
+            self.note_version(key, marker, fate);
+        }
+        Ok(is_removed)
+    }
+
+    fn note_version(&self, key: &ObjectKey, version: Version, fate: Fate<'_>) {
+        let version = format!("?versionId={}", VersionId::of(version).as_str());
+        self.note("ExpireVersion", Some(&fate.rule.id), key, &version);
+    }
+}

@@ -1,0 +1,138 @@
+//! Changes to older versions that the key's register has chosen, but that their rows may not show yet (DESIGN 4.9).
+//!
+//! A row cannot decide a change: two proposers write it without seeing each other. So the change is an entry in the key's value,
+//! which overrides the row. A later proposal that has seen the entry chosen copies it to the row, and only then drops it.
+
+use super::versions::Versions;
+use crate::ballot::Ballot;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+
+/// What happened to an older version. `T` describes an object.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+enum Override<T> {
+    Removed,
+    Amended(T),
+}
+
+/// The overrides of one key, at most one per version. They extend [`Versions::removed`], which holds a single removal.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Overrides<T>(Vec<(Ballot, Override<T>)>);
+
+impl<T> Default for Overrides<T> {
+    fn default() -> Self {
+        Self(Vec::new())
+    }
+}
+
+impl<T> Overrides<T> {
+    /// Records that a version is removed.
+    pub fn remove(&mut self, id: Ballot) {
+        self.forget(id);
+        self.0.push((id, Override::Removed));
+    }
+
+    /// Records that `object` replaces the one in the version's row.
+    pub fn amend(&mut self, id: Ballot, object: T) {
+        self.forget(id);
+        self.0.push((id, Override::Amended(object)));
+    }
+
+    /// Drops the entry of a version. Its row must be up to date before the value is proposed.
+    pub fn forget(&mut self, id: Ballot) {
+        self.0.retain(|(other, _)| *other != id);
+    }
+
+    /// Drops the amendments of versions that were removed or have become the newest.
+    pub fn prune(&mut self, versions: &Versions) {
+        self.0
+            .retain(|(id, entry)| matches!(entry, Override::Removed) || versions.counts_row(*id));
+    }
+
+    /// Whether the row of a version counts: it is older than the newest, and was not removed.
+    #[must_use]
+    pub fn counts_row(&self, versions: &Versions, id: Ballot) -> bool {
+        versions.counts_row(id) && self.removed().all(|removed| removed != id)
+    }
+
+    /// The object that replaces the one in a version's row.
+    #[must_use]
+    pub fn amendment(&self, id: Ballot) -> Option<&T> {
+        self.amended()
+            .find_map(|(other, object)| (other == id).then_some(object))
+    }
+
+    /// The versions that are amended, and their objects.
+    pub fn amended(&self) -> impl Iterator<Item = (Ballot, &T)> {
+        self.0.iter().filter_map(|(id, entry)| match entry {
+            Override::Amended(object) => Some((*id, object)),
+            Override::Removed => None,
+        })
+    }
+
+    /// The versions that are removed.
+    pub fn removed(&self) -> impl Iterator<Item = Ballot> {
+        self.0
+            .iter()
+            .filter_map(|(id, entry)| matches!(entry, Override::Removed).then_some(*id))
+    }
+
+    /// The same entries, with another description of each object.
+    #[must_use]
+    pub fn map<U>(&self, describe: impl Fn(&T) -> U) -> Overrides<U> {
+        let entries = self.0.iter().map(|(id, entry)| match entry {
+            Override::Amended(object) => (*id, Override::Amended(describe(object))),
+            Override::Removed => (*id, Override::Removed),
+        });
+        Overrides(entries.collect())
+    }
+
+    /// Whether there is no entry.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::hlc::Timestamp;
+    use crate::register::versions::Version;
+
+    fn at(ms: u64) -> Ballot {
+        Ballot::last_at(Timestamp::from_ms(ms))
+    }
+
+    fn with_newest(ms: u64) -> Versions {
+        let version = Version {
+            id: at(ms),
+            is_null: false,
+            made_ms: ms,
+        };
+        Versions::default().put(version).next
+    }
+
+    #[test]
+    fn the_last_change_of_a_version_wins() {
+        let mut overrides = Overrides::default();
+        overrides.amend(at(1), "tagged");
+        overrides.amend(at(1), "held");
+        assert_eq!(overrides.amendment(at(1)), Some(&"held"));
+        assert!(overrides.counts_row(&with_newest(9), at(1)));
+        overrides.remove(at(1));
+        assert_eq!(overrides.amendment(at(1)), None);
+        assert!(!overrides.counts_row(&with_newest(9), at(1)));
+    }
+
+    #[test]
+    fn a_promotion_ends_an_amendment_but_not_a_removal() {
+        let mut overrides = Overrides::default();
+        overrides.amend(at(1), "older");
+        overrides.amend(at(2), "promoted");
+        overrides.remove(at(3));
+        overrides.prune(&with_newest(2));
+        assert!(overrides.amended().eq([(at(1), &"older")]));
+        assert!(overrides.removed().eq([at(3)]));
+    }
+}

@@ -1,0 +1,50 @@
+//! How a key's state stores its [`Overrides`], and how readers combine them with the rows of older versions.
+
+use crate::form::Form;
+use crate::locks::{read, write};
+use crate::manifest::{DecodeError, KeyState, ObjectHead};
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::register::overrides::Overrides;
+
+impl KeyState {
+    /// The changes to older versions that their rows may not show yet. An amended head has the same inline body as its row.
+    #[must_use]
+    pub fn overrides(&self) -> Overrides<ObjectHead> {
+        // Overrides that cannot be decoded were already rejected with the whole state.
+        self.read_overrides().unwrap_or_default()
+    }
+
+    pub(crate) fn read_overrides(&self) -> Result<Overrides<ObjectHead>, DecodeError> {
+        read(&self.extensions, Form::OVERRIDES).map(Option::unwrap_or_default)
+    }
+
+    /// Records the overrides that still apply. Call it after [`KeyState::set_versions`].
+    pub fn set_overrides(&mut self, mut overrides: Overrides<ObjectHead>) {
+        overrides.prune(&self.versions());
+        let stored = Some(&overrides).filter(|overrides| !overrides.is_empty());
+        write(&mut self.extensions, Form::OVERRIDES, stored);
+    }
+
+    /// Whether the row of a version counts: it is older than the newest, and was not removed.
+    #[must_use]
+    pub fn counts_row(&self, id: Ballot) -> bool {
+        self.overrides().counts_row(&self.versions(), id)
+    }
+
+    /// The removed versions whose rows may still exist.
+    #[must_use]
+    pub fn removed_versions(&self) -> Vec<Ballot> {
+        let last = self.versions().removed;
+        self.overrides().removed().chain(last).collect()
+    }
+
+    /// An older version as clients see it, or `None` if it does not exist. `row` must have been read after this state.
+    #[must_use]
+    pub fn resolve_row(&self, id: Ballot, row: Option<Self>) -> Option<Self> {
+        let mut row = row.filter(|row| row.versions().newest.is_some() && self.counts_row(id))?;
+        if let Some(head) = self.overrides().amendment(id) {
+            row.head = Some(Box::new(head.clone()));
+        }
+        Some(row)
+    }
+}
