@@ -4,10 +4,11 @@ use super::clock::rig;
 use super::*;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::versions::{Version, Versions};
+use ringfort_wire::versions::Predecessor;
 
 impl Rig {
     /// Puts a version in front of what the key holds.
-    async fn put_version(&self, body: &'static str) -> Result<Ballot, WriteError> {
+    pub(super) async fn put_version(&self, body: &'static str) -> Result<Ballot, WriteError> {
         let operation = self.coordinator.operation(None);
         let decide = |seen: Seen<'_, KeyState>| {
             let before = seen
@@ -23,6 +24,10 @@ impl Rig {
                 ..KeyState::default()
             };
             state.set_versions(change.next);
+            state.set_predecessor(Some(Predecessor {
+                id: change.keeps,
+                replaced_ms: 1,
+            }));
             let write: Change<KeyState, ()> = Change::Write {
                 state,
                 body: InlineBody::New(Bytes::from_static(body.as_bytes())),
@@ -38,14 +43,14 @@ impl Rig {
         }
     }
 
-    async fn read_at(&self, row: &RowKey) -> (Option<KeyState>, Bytes) {
+    pub(super) async fn read_at(&self, row: &RowKey) -> (Option<KeyState>, Bytes) {
         let read = self.coordinator.read::<KeyState>(BUCKET, row, true).await;
         let read = read.unwrap();
         (read.state, read.body)
     }
 }
 
-fn row_of(id: Ballot) -> RowKey {
+pub(super) fn row_of(id: Ballot) -> RowKey {
     RowKey::object(BUCKET.id, row("k").key.row_of(id))
 }
 

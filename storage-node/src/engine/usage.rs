@@ -99,6 +99,8 @@ struct Key {
     size: Option<u64>,
     /// `None` if there are no rows for older versions.
     versions: Option<Versions>,
+    /// Removed versions whose rows may still exist.
+    removed: Vec<Ballot>,
     uploads: BTreeSet<UploadId>,
 }
 
@@ -110,12 +112,13 @@ impl Key {
         Self {
             size: state.head.as_ref().map(|head| head.size),
             versions: state.has_noted_versions().then(|| state.versions()),
+            removed: state.removed_versions(),
             uploads: state.uploads.iter().map(|upload| upload.id).collect(),
         }
     }
 
     fn counts(&self, version: Ballot) -> bool {
-        self.versions.is_some_and(|it| it.counts_row(version))
+        self.versions.is_some_and(|it| it.counts_row(version)) && !self.removed.contains(&version)
     }
 
     fn newest(&self) -> Ballot {
@@ -217,7 +220,7 @@ impl Store {
         old: &Key,
         new: &Key,
     ) -> Result<Vec<(Vec<u8>, RowEntry)>, EngineError> {
-        if old.versions == new.versions {
+        if old.versions == new.versions && old.removed == new.removed {
             return Ok(Vec::new());
         }
         let (first, last) = (
@@ -230,8 +233,7 @@ impl Store {
             // The newest come first.
             false => self.all_rows(RowTable::Objects, row(last), row(first))?,
         };
-        let removed = [old, new].map(|key| key.versions.and_then(|it| it.removed));
-        let removed: BTreeSet<Ballot> = removed.into_iter().flatten().collect();
+        let removed: BTreeSet<Ballot> = old.removed.iter().chain(&new.removed).copied().collect();
         for id in removed {
             let is_new = first == last || !(first..=last).contains(&id);
             let at = (RowTable::Objects, row(id));

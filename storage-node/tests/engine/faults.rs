@@ -2,9 +2,11 @@
 use crate::support::*;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::PartitionId;
+use ringfort_ring::register::versions::Versions;
 use ringfort_storage_node::disk::simulated::{Call, SimulatedDisk};
 use ringfort_storage_node::engine::{Engine, EngineError, EngineOptions, Mutation};
 use ringfort_wire::id::RowKey;
+use ringfort_wire::manifest::KeyState;
 use std::io::ErrorKind;
 
 #[test]
@@ -273,6 +275,7 @@ fn below_the_reserve_bodies_are_refused_and_deletes_go_through() {
     };
     let engine = create(&disk, options);
     write(&engine, chunk(chunk_id(1), 5, 1000)).unwrap();
+    write(&engine, row(&object("versioned"), 10, 100)).unwrap();
     disk.set_capacity(Some(disk.used_bytes() + (15 << 16)));
     for refused in [chunk(chunk_id(2), 5, 10), row(&object("a"), 10, 10)] {
         // What is free is asked now and then, so the first may pass.
@@ -283,6 +286,13 @@ fn below_the_reserve_bodies_are_refused_and_deletes_go_through() {
     }
     assert!(engine.is_full());
     write(&engine, row(&object("tombstone"), 10, 0)).unwrap();
+    // The removal of an older version carries the current body along.
+    let (mut removal, mut key) = (row(&object("versioned"), 11, 100), KeyState::default());
+    key.set_versions(Versions::default().remove(ballot(1), None).next);
+    if let Mutation::Row { state, .. } = &mut removal {
+        *state = key.encode();
+    }
+    write(&engine, removal).unwrap();
     write(&engine, Mutation::DeleteChunk { id: chunk_id(1) }).unwrap();
     write(
         &engine,

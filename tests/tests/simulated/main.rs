@@ -4,6 +4,7 @@ mod buckets;
 mod lifecycle;
 mod lost_answers;
 mod model;
+mod older_versions;
 mod policies;
 mod simulation;
 mod stale_buckets;

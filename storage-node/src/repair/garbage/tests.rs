@@ -3,6 +3,7 @@
 
 mod buckets;
 mod orphans;
+mod removed_versions;
 mod tombstones;
 
 use super::{Collector, GarbagePace, GarbageReport, Memory, collect_disk};

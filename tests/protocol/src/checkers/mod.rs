@@ -3,6 +3,7 @@
 pub mod conditions;
 pub mod definite;
 pub mod history;
+pub mod labels;
 pub mod linearizability;
 pub mod versions;
 

@@ -4,6 +4,7 @@
 //! A listing is no snapshot: it has to show each version once, all that were there throughout, none that was gone
 //! before, and the newest first.
 
+use super::labels::{self, Label, Labels};
 use std::collections::{BTreeSet, HashSet};
 
 /// What a client asked of a key with versions. A version is known by the operation that made it, above 0.
@@ -20,6 +21,12 @@ pub enum Request {
     },
     /// Remove one version for good.
     Remove(u16),
+    /// Remove two versions at once, or neither.
+    RemoveBoth(u16, u16),
+    /// Change the tag or the hold of a version.
+    Relabel(u16, Label),
+    /// Read the tag and the hold of a version.
+    GetLabels(u16),
     /// Remove the null version for good.
     RemoveNull,
     /// Read the newest.
@@ -32,6 +39,17 @@ pub enum Request {
     List,
 }
 
+impl Request {
+    /// Whether it changes nothing.
+    #[must_use]
+    pub const fn is_read(self) -> bool {
+        matches!(
+            self,
+            Self::Get | Self::GetVersion(_) | Self::GetLabels(_) | Self::GetNull | Self::List
+        )
+    }
+}
+
 /// What a client was told.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Answer {
@@ -39,6 +57,10 @@ pub enum Answer {
     Done,
     /// The version that a read found.
     Found(Option<u16>),
+    /// The labels of a version; `None` if it does not exist.
+    Labels(Option<Labels>),
+    /// A hold forbids the removal.
+    Held,
     /// Those that a listing showed.
     Listed(Vec<u16>),
     /// Nothing was done, and nothing will be.
@@ -62,11 +84,25 @@ pub struct Operation {
     pub answer: Answer,
 }
 
+impl Operation {
+    /// Whether it is an acknowledged removal that names this version.
+    #[must_use]
+    pub fn has_removed(&self, writer: u16) -> bool {
+        let is_named = match self.request {
+            Request::Remove(one) => one == writer,
+            Request::RemoveBoth(one, other) => one == writer || other == writer,
+            _ => false,
+        };
+        is_named && self.answer == Answer::Done
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 struct Version {
     writer: u16,
     is_null: bool,
     is_marker: bool,
+    labels: Labels,
 }
 
 /// Looks for an order, and holds each listing against the rest.
@@ -85,7 +121,22 @@ pub fn check(history: &[Operation]) -> Result<(), String> {
             check_listing(history, op, shown).map_err(described)?;
         }
     }
+    labels::check(history).map_err(described)?;
     check_order(history).map_err(described)
+}
+
+/// As [`check`], for a cluster below feature level 3: labels only have to survive once they are acknowledged.
+///
+/// # Errors
+/// As [`check`].
+pub fn check_without_overrides(history: &[Operation]) -> Result<(), String> {
+    labels::check(history)?;
+    let mut rest = history.to_vec();
+    rest.retain(|op| {
+        op.answer != Answer::Held
+            && !matches!(op.request, Request::Relabel(..) | Request::GetLabels(_))
+    });
+    check(&rest)
 }
 
 fn describe(op: &Operation) -> String {
@@ -100,7 +151,7 @@ fn check_order(history: &[Operation]) -> Result<(), String> {
     let steps: Vec<Operation> = history
         .iter()
         .filter(|op| !matches!(op.answer, Answer::NotApplied | Answer::Listed(_)))
-        .filter(|op| !(op.answer == Answer::Unknown && is_read(op.request)))
+        .filter(|op| !(op.answer == Answer::Unknown && op.request.is_read()))
         .cloned()
         .collect();
     if steps.len() > 128 {
@@ -117,13 +168,6 @@ fn check_order(history: &[Operation]) -> Result<(), String> {
         true => Ok(()),
         false => Err("no order explains".to_owned()),
     }
-}
-
-const fn is_read(request: Request) -> bool {
-    matches!(
-        request,
-        Request::Get | Request::GetVersion(_) | Request::GetNull | Request::List
-    )
 }
 
 const fn bit(index: usize) -> u128 {
@@ -175,6 +219,12 @@ fn apply(step: &Operation, versions: &[Version]) -> Option<Vec<Version>> {
         let found = Answer::Found(found.map(|version| version.writer));
         (step.answer == found).then(|| versions.to_vec())
     };
+    let removes = |named: [u16; 2]| {
+        let is_named = |version: &Version| named.contains(&version.writer);
+        let is_held = versions.iter().any(|it| is_named(it) && it.labels.is_held);
+        (is_held == (step.answer == Answer::Held)).then(|| without(&|it| is_named(it) && !is_held))
+    };
+    let place_of = |writer| versions.iter().position(|it| it.writer == writer);
     match step.request {
         Request::Put {
             writer,
@@ -186,11 +236,24 @@ fn apply(step: &Operation, versions: &[Version]) -> Option<Vec<Version>> {
                 writer,
                 is_null,
                 is_marker,
+                labels: Labels::default(),
             };
             after.insert(0, version);
             Some(after)
         }
-        Request::Remove(writer) => Some(without(&|version| version.writer == writer)),
+        Request::Remove(writer) => removes([writer; 2]),
+        Request::RemoveBoth(one, other) => removes([one, other]),
+        Request::Relabel(writer, label) => {
+            let (mut after, place) = (versions.to_vec(), place_of(writer));
+            if let Some(place) = place {
+                after[place].labels = after[place].labels.with(label);
+            }
+            (place.is_none() == (step.answer == Answer::Labels(None))).then_some(after)
+        }
+        Request::GetLabels(writer) => {
+            let found = place_of(writer).map(|place| versions[place].labels);
+            (step.answer == Answer::Labels(found)).then(|| versions.to_vec())
+        }
         Request::RemoveNull => Some(without(&|version| version.is_null)),
         Request::Get => reads(versions.first().filter(|newest| !newest.is_marker)),
         Request::GetVersion(writer) => {
@@ -226,6 +289,7 @@ fn check_listing(history: &[Operation], listing: &Operation, shown: &[u16]) -> R
         };
         let removes = |op: &&Operation| match op.request {
             Request::Remove(other) => other == writer,
+            Request::RemoveBoth(one, other) => one == writer || other == writer,
             Request::RemoveNull => is_null,
             Request::Put {
                 writer: other,
@@ -237,7 +301,7 @@ fn check_listing(history: &[Operation], listing: &Operation, shown: &[u16]) -> R
         let mut removals = history.iter().filter(removes);
         let may_be_gone = removals.any(|op| {
             op.called < listing.returned
-                && op.answer != Answer::NotApplied
+                && !matches!(op.answer, Answer::NotApplied | Answer::Held)
                 && op.returned > put.called
         });
         if was_seen(writer) && !may_be_gone && !named.contains(&writer) {

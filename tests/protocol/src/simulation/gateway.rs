@@ -17,7 +17,6 @@ use ringfort_ring::register::acceptor::{Claim, Reason, Refusal};
 use ringfort_ring::register::operations::{OperationRecord, RecentOperations};
 use ringfort_ring::register::proposer::{Decision, Outcome, Proposer, Step, Value as Which};
 use ringfort_ring::register::reader::{Reader, Reading};
-use ringfort_ring::register::versions::Versions;
 use std::rc::Rc;
 
 /// What an operation is for.
@@ -772,8 +771,7 @@ impl Gateway {
                 return Rc::new(Value {
                     content: None,
                     operations: empty(),
-                    versions: Versions::default(),
-                    not_before_ms: 0,
+                    ..Default::default()
                 });
             }
         };
@@ -790,8 +788,7 @@ impl Gateway {
         Rc::new(Value {
             content,
             operations,
-            versions: Versions::default(),
-            not_before_ms: 0,
+            ..Default::default()
         })
     }
 

@@ -14,7 +14,6 @@ use ringfort_ring::register::bound;
 use ringfort_ring::register::operations::RecentOperations;
 use ringfort_ring::register::proposer::{Decision, Proposer, Step};
 use ringfort_ring::register::reader::{Reader, Reading};
-use ringfort_ring::register::versions::Versions;
 use std::rc::Rc;
 
 /// Attempts of one identity write.
@@ -197,8 +196,7 @@ impl Gatherer {
                     Rc::new(Value {
                         content: None,
                         operations: RecentOperations::after_empty(floor),
-                        versions: Versions::default(),
-                        not_before_ms: 0,
+                        ..Default::default()
                     })
                 });
                 let members = proposer.members();

@@ -3,6 +3,7 @@
 use super::mutation::Mutation;
 use super::world::World;
 use crate::checkers::history::Written;
+use crate::checkers::labels::Labels;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Epoch, Generation};
@@ -10,23 +11,44 @@ use ringfort_ring::merkle::Leaves;
 use ringfort_ring::quorum::Replica as Identity;
 use ringfort_ring::register::acceptor::{Claim, Refusal};
 use ringfort_ring::register::operations::RecentOperations;
+use ringfort_ring::register::overrides::Overrides;
 use ringfort_ring::register::proposer::Promise;
 use ringfort_ring::register::versions::Versions;
 use std::rc::Rc;
 
 /// A register's value.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Value {
     /// `None`: a tombstone, unless it says something of versions.
     pub(super) content: Option<Written>,
     pub(super) operations: RecentOperations,
     /// Of a key with versions, or of a version's row: `content` is the newest of them.
     pub(super) versions: Versions,
+    /// Those of the newest version.
+    pub(super) labels: Labels,
+    pub(super) overrides: Overrides<Labels>,
     /// The time before which no replica accepts it: the end of the lock of the version that it names as removed.
     pub(super) not_before_ms: u64,
 }
 
 impl Value {
+    pub(super) fn is_newest(&self, id: Ballot) -> bool {
+        self.versions.newest.is_some_and(|newest| newest.id == id)
+    }
+
+    /// The newest version, as its row has it.
+    pub(super) fn to_row(&self) -> Self {
+        Self {
+            content: self.content,
+            labels: self.labels,
+            versions: Versions {
+                newest: self.versions.newest,
+                ..Versions::default()
+            },
+            ..Self::default()
+        }
+    }
+
     /// A tombstone, which may go.
     pub(super) fn is_collectable(&self, world: &World) -> bool {
         let says_nothing = self.versions.is_empty() || world.has(Mutation::RemovedDropped);

@@ -75,7 +75,7 @@ impl Shelves {
 /// Whether a client was told that the version is gone.
 fn is_gone_by(op: &Operation, writer: u16) -> bool {
     match (&op.request, &op.answer) {
-        (Request::Remove(removed), Answer::Done) => *removed == writer,
+        (_, Answer::Done) => op.has_removed(writer),
         (Request::GetVersion(wanted), Answer::Found(None)) => *wanted == writer,
         (Request::List, Answer::Listed(shown)) => !shown.contains(&writer),
         _ => false,

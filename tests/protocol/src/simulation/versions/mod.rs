@@ -1,11 +1,12 @@
-//! Keys with versions under a seed: the same replicas, disks, network and faults, and clients that put, mark, remove, read
-//! and list versions.
+//! Keys with versions under a seed: the same replicas, disks, network and faults, and clients that put, mark, remove, tag,
+//! hold, read and list versions.
 //!
 //! `ring`'s [`Versions`](ringfort_ring::register::versions) decides what a change does to the rows of a key. Rows are
 //! registers like any other: tombstones among them are dropped, moves copy them, sweeps mend them, and whatever was late
 //! comes late.
 
 mod desk;
+mod edits;
 mod locks;
 mod operations;
 mod register;
@@ -16,7 +17,8 @@ use super::run::Simulation;
 use super::settings::Settings;
 use super::world::{Event, World};
 use crate::checkers::Violation;
-use crate::checkers::versions::{Answer, Operation, Request, check};
+use crate::checkers::labels::Label;
+use crate::checkers::versions::{Answer, Operation, Request, check, check_without_overrides};
 use crate::random::Random;
 use desk::Desk;
 use locks::Locked;
@@ -36,6 +38,9 @@ const ROWS: usize = 96;
 const PROMISE: &str = "versions are neither lost nor invented";
 
 type Task = Pin<Box<dyn Future<Output = ()>>>;
+
+/// A key, a request, and the ids of the versions that it names.
+type Asked = (usize, Request, [Ballot; 2]);
 
 struct Gateway {
     desk: Desk,
@@ -58,6 +63,7 @@ struct Weights {
     remove: u64,
     read: u64,
     list: u64,
+    relabel: u64,
     /// How many writes find versions suspended.
     null: u64,
 }
@@ -72,12 +78,14 @@ pub(super) struct Shelves {
     broken: Broken,
     /// Whether some versions are locked.
     has_locks: bool,
+    /// Whether the cluster is at feature level 3.
+    may_override: bool,
     locked: Vec<Locked>,
     left_to_ask: u64,
     history: Vec<Operation>,
     told: Rc<RefCell<Vec<(usize, Told)>>>,
     /// What is asked when all is mended.
-    last: Vec<(usize, Request, Ballot)>,
+    last: Vec<Asked>,
 }
 
 /// Makes room for rows in what is drawn for a seed; how many keys there are before them.
@@ -106,6 +114,7 @@ impl Shelves {
             remove: random.pick(&[2, 4, 8]),
             read: random.pick(&[2, 4]),
             list: random.pick(&[1, 3]),
+            relabel: random.pick(&[0, 0, 6, 30]),
             null: random.pick(&[0, 0, 300, 600]),
         };
         // Versions are never suspended where there are locks.
@@ -129,6 +138,7 @@ impl Shelves {
             weights,
             broken: broken_by(world),
             has_locks,
+            may_override: world.random.chance(650) && !world.has(Mutation::ChangedInRow),
             locked: Vec::new(),
             left_to_ask: settings.operations,
             history: Vec::new(),
@@ -196,7 +206,7 @@ impl Shelves {
     }
 
     /// What a client asks next.
-    fn draw(&self, client: usize, random: &mut Random) -> (usize, Request, Ballot) {
+    fn draw(&self, client: usize, random: &mut Random) -> Asked {
         let key = random.index(self.keys);
         let weights = &self.weights;
         let writer = u16::try_from(self.history.len() + 1).unwrap_or(u16::MAX);
@@ -212,28 +222,53 @@ impl Shelves {
             is_null: random.chance(weights.null),
             is_marker,
         };
+        // All clients compete for the oldest version that nobody has removed, once there is a newer one.
+        let is_removed = |writer| self.history.iter().any(|op| op.has_removed(writer));
+        let all = self.clients.iter().flat_map(|client| &client.known[key]);
+        let left = all.filter(|(_, writer)| !is_removed(*writer));
+        let oldest = left
+            .clone()
+            .min()
+            .filter(|oldest| Some(*oldest) != left.max());
         let kinds = [
             weights.put,
             weights.mark,
             weights.remove,
             weights.read,
             weights.list,
+            if oldest.is_some() { weights.relabel } else { 0 },
         ];
-        let request = match (random.weighted(&kinds), named) {
+        let kind = random.weighted(&kinds);
+        let named = if kind == 5 && random.chance(800) {
+            oldest
+        } else {
+            named.or(oldest)
+        };
+        let other = oldest.filter(|_| self.may_override && random.chance(250));
+        let request = match (kind, named) {
             (0, _) => put(random, false),
             (1, _) => put(random, true),
             (2, _) if random.chance(weights.null / 2) => Request::RemoveNull,
-            (2, Some((_, writer))) => Request::Remove(*writer),
+            (2, Some((_, writer))) => match other {
+                Some((_, other)) => Request::RemoveBoth(*writer, *other),
+                None => Request::Remove(*writer),
+            },
             (3, _) if random.chance(weights.null / 2) => Request::GetNull,
             (3, Some((_, writer))) if random.chance(500) => Request::GetVersion(*writer),
             (3, _) => Request::Get,
+            (5, Some((_, of))) if random.chance(300) => Request::GetLabels(*of),
+            (5, Some((_, of))) if weights.null == 0 && random.chance(500) => {
+                Request::Relabel(*of, Label::Hold(random.chance(700)))
+            }
+            (5, Some((_, of))) => Request::Relabel(*of, Label::Tag(writer)),
             (_, _) => Request::List,
         };
-        (key, request, named.map_or(Ballot::ZERO, |(id, _)| *id))
+        let ids = [named, other].map(|it| it.map_or(Ballot::ZERO, |(id, _)| *id));
+        (key, request, ids)
     }
 
-    fn ask(&mut self, world: &mut World, gateway: usize, asked: (usize, Request, Ballot)) -> usize {
-        let (key, request, id) = asked;
+    fn ask(&mut self, world: &mut World, gateway: usize, asked: Asked) -> usize {
+        let (key, request, ids) = asked;
         self.draw_lock(world, request);
         let place = self.history.len();
         self.history.push(Operation {
@@ -249,10 +284,12 @@ impl Shelves {
             broken: self.broken,
             key,
             number: u64::try_from(place).unwrap_or(0) + 1,
+            may_override: self.may_override,
+            removals: RefCell::default(),
         };
         let told = Rc::clone(&self.told);
         let task = async move {
-            let done = operator.act(request, id).await;
+            let done = operator.act(request, ids).await;
             told.borrow_mut().push((place, done));
             operator.tidy(request).await;
         };
@@ -268,12 +305,17 @@ impl Shelves {
             let mut known: Vec<Known> = known.copied().collect();
             known.sort_unstable();
             known.dedup();
-            let one = |request| (key, request, Ballot::ZERO);
+            let one = |request| (key, request, [Ballot::ZERO; 2]);
             self.last
                 .extend([Request::List, Request::Get, Request::List].map(one));
+            let read = if self.weights.relabel > 0 {
+                Request::GetLabels
+            } else {
+                Request::GetVersion
+            };
             let named = known
                 .into_iter()
-                .map(|(id, writer)| (key, Request::GetVersion(writer), id));
+                .map(|(id, writer)| (key, read(writer), [id; 2]));
             self.last.extend(named);
         }
         self.last.len()
@@ -282,6 +324,11 @@ impl Shelves {
     /// What the history of each key shows. `ahead_ms`: see [`Simulation::majority_ahead_ms`].
     pub(super) fn judge(&self, ahead_ms: i64) -> Vec<Violation> {
         let mut violations = self.judge_locks(ahead_ms);
+        let check = if self.may_override {
+            check
+        } else {
+            check_without_overrides
+        };
         for key in 0..self.keys {
             let of_key = self.history.iter().filter(|op| op.key == key);
             if let Err(what) = check(&of_key.cloned().collect::<Vec<_>>()) {
@@ -321,6 +368,10 @@ fn broken_by(world: &World) -> Broken {
         promotes_by_old_look: has(Mutation::PromotedByOldLook),
         promotes_afterwards: has(Mutation::PromotedAfterwards),
         leaves_null: has(Mutation::NullLeftBehind),
+        trusts_row_of_earlier_attempt: has(Mutation::ChangedInRow),
+        forgets_amendment: has(Mutation::AmendmentForgotten),
+        promotes_without_amendment: has(Mutation::PromotedUnamended),
+        discards_unchosen: has(Mutation::DiscardedUnchosen),
     }
 }
 

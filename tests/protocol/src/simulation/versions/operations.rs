@@ -1,12 +1,13 @@
 //! What clients ask of a key with versions, as a gateway does it.
 
 use super::desk::Desk;
-use super::register::{Breakages, Ended, Wanted};
+use super::register::{Breakages, Ended, Proposal, Wanted};
 use crate::checkers::history::Written;
+use crate::checkers::labels::Labels;
 use crate::checkers::versions::{Answer, Request};
-use crate::simulation::message::{Shared, Value};
+use crate::simulation::message::Value;
 use ringfort_ring::ballot::Ballot;
-use ringfort_ring::register::versions::{Version, Versions};
+use ringfort_ring::register::versions::Version;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -78,7 +79,7 @@ impl Shelf {
     }
 
     /// Until when a version is locked; 0: it is not.
-    fn locked_until_ms(&self, id: Ballot) -> u64 {
+    pub(super) fn locked_until_ms(&self, id: Ballot) -> u64 {
         let rows = self.0.borrow();
         rows.locks.by_id.get(&id).copied().unwrap_or(0)
     }
@@ -89,7 +90,7 @@ impl Shelf {
     }
 
     /// The rows of a key's versions, the newest first.
-    fn rows_of(&self, key: usize) -> Vec<(Ballot, usize)> {
+    pub(super) fn rows_of(&self, key: usize) -> Vec<(Ballot, usize)> {
         let rows = self.0.borrow();
         let of_key = rows.at.iter().filter(|((of, _), _)| *of == key);
         of_key.map(|((_, id), row)| (*id, *row)).rev().collect()
@@ -105,6 +106,10 @@ pub(super) struct Broken {
     pub(super) promotes_by_old_look: bool,
     pub(super) promotes_afterwards: bool,
     pub(super) leaves_null: bool,
+    pub(super) trusts_row_of_earlier_attempt: bool,
+    pub(super) forgets_amendment: bool,
+    pub(super) promotes_without_amendment: bool,
+    pub(super) discards_unchosen: bool,
 }
 
 /// What a version is to a client: its id, and who made it.
@@ -133,10 +138,10 @@ pub(super) struct Operator {
     pub(super) key: usize,
     /// Sets its identities apart from those of others.
     pub(super) number: u64,
-}
-
-fn versions_of(value: Option<&Shared>) -> Versions {
-    value.map_or_else(Versions::default, |value| value.versions)
+    /// Whether the cluster is at feature level 3.
+    pub(super) may_override: bool,
+    /// The ballots at which it has proposed removals, and their versions.
+    pub(super) removals: RefCell<Vec<(Ballot, Ballot)>>,
 }
 
 fn writer_of(value: &Value) -> Option<u16> {
@@ -144,16 +149,19 @@ fn writer_of(value: &Value) -> Option<u16> {
 }
 
 impl Operator {
-    /// Does what is asked. `id`: of the version that the request names.
-    pub(super) async fn act(&self, request: Request, id: Ballot) -> Told {
+    /// Does what is asked. The ids are those of the versions that the request names.
+    pub(super) async fn act(&self, request: Request, [id, other]: [Ballot; 2]) -> Told {
         match request {
             Request::Put {
                 writer,
                 is_null,
                 is_marker,
             } => self.put(writer, is_null, is_marker).await,
-            Request::Remove(_) => Told::of(self.remove(Some(id)).await),
-            Request::RemoveNull => Told::of(self.remove(None).await),
+            Request::Remove(_) => Told::of(self.remove(&[Some(id)]).await),
+            Request::RemoveBoth(..) => Told::of(self.remove(&[Some(id), Some(other)]).await),
+            Request::Relabel(_, label) => Told::of(self.relabel(id, label).await),
+            Request::GetLabels(_) => Told::of(self.labels(id).await.unwrap_or(Answer::Unknown)),
+            Request::RemoveNull => Told::of(self.remove(&[None]).await),
             Request::Get => Told::of(self.get().await.unwrap_or(Answer::Unknown)),
             Request::GetVersion(_) => self.found(Some(id)).await,
             Request::GetNull => self.found(None).await,
@@ -167,153 +175,68 @@ impl Operator {
         id
     }
 
-    async fn change(&self, part: u8, decide: &dyn Fn(Option<&Shared>, Ballot) -> Wanted) -> Ended {
+    pub(super) async fn change(
+        &self,
+        part: u8,
+        decide: impl AsyncFn(&Value, Ballot) -> Option<Wanted>,
+    ) -> Ended {
         let row_at = |id| self.shelf.row_at(self.key, id);
-        let locked_until_ms = |id| self.shelf.locked_until_ms(id);
-        let id = self.identity(part);
+        let (id, broken) = (self.identity(part), self.broken.rows);
         self.desk
-            .change(
-                self.key,
-                id,
-                self.broken.rows,
-                (&row_at, &locked_until_ms),
-                decide,
-            )
+            .change(self.key, id, broken, &row_at, decide)
             .await
     }
 
     async fn put(&self, writer: u16, is_null: bool, is_marker: bool) -> Told {
         let etag = if is_marker { MARKER } else { writer };
-        let ended = self
-            .change(0, &|seen, ballot| {
-                self.shelf.note_lock(ballot, writer);
-                let version = Version {
-                    id: ballot,
-                    is_null,
-                    made_ms: ballot.time.ms(),
-                };
-                let mut change = versions_of(seen).put(version);
-                if self.broken.leaves_null && change.keeps.is_some() {
-                    change.next.removed = None;
-                }
-                Wanted::Change(change, Some(Written { writer, etag }))
-            })
-            .await;
-        match ended {
+        let decide = async |seen: &Value, ballot: Ballot| {
+            self.shelf.note_lock(ballot, writer);
+            let mut change = seen.versions.put(Version {
+                id: ballot,
+                is_null,
+                made_ms: ballot.time.ms(),
+            });
+            if self.broken.leaves_null && change.keeps.is_some() {
+                change.next.removed = None;
+            }
+            let mut proposal = Proposal::over(seen);
+            proposal
+                .rows
+                .extend(change.keeps.map(|id| (id, seen.to_row())));
+            proposal.next.versions = change.next;
+            proposal.next.content = Some(Written { writer, etag });
+            proposal.next.labels = Labels::default();
+            Some(Wanted::Write(Box::new(proposal)))
+        };
+        match self.change(0, decide).await {
             Ended::Changed(id) => Told {
                 answer: Answer::Done,
                 known: vec![(id, writer)],
             },
-            ended => Told::of(answer_of(ended)),
+            Ended::Other(answer) => Told::of(answer),
         }
     }
 
-    /// Removes a version, or the null version.
-    async fn remove(&self, id: Option<Ballot>) -> Answer {
-        for attempt in 1..=u8::MAX {
-            let Some(seen) = self.desk.read(self.key).await else {
-                return Answer::NotApplied;
-            };
-            let versions = versions_of(seen.as_ref());
-            let Some(id) = id.or(versions.null_version()) else {
-                return Answer::Done;
-            };
-            let is_newest = versions.newest.is_some_and(|newest| newest.id == id);
-            if !is_newest && !versions.counts_row(id) {
-                return Answer::Done;
-            }
-            if self.desk.now_ms() < self.shelf.locked_until_ms(id) {
-                return Answer::NotApplied;
-            }
-            let before = match is_newest {
-                true => match self.before_newest(&versions).await {
-                    Some(before) => before,
-                    None => return Answer::NotApplied,
-                },
-                false => None,
-            };
-            let ended = self
-                .remove_from(attempt, (id, is_newest), seen.as_ref(), before)
-                .await;
-            if ended != Ended::Nothing {
-                return answer_of(ended);
-            }
-        }
-        Answer::NotApplied
+    pub(super) async fn read_key(&self) -> Option<Value> {
+        let value = self.desk.read(self.key).await?;
+        Some(value.map(Rc::unwrap_or_clone).unwrap_or_default())
     }
 
-    async fn remove_from(
-        &self,
-        attempt: u8,
-        (id, was_newest): (Ballot, bool),
-        looked_at: Option<&Shared>,
-        before: Option<(Version, Written)>,
-    ) -> Ended {
-        let broken = self.broken;
-        let first = before.filter(|_| !broken.promotes_afterwards);
-        let ended = self
-            .change(attempt, &|now, _| {
-                let versions = versions_of(now);
-                let content = now.and_then(|now| now.content);
-                let is_newest = versions.newest.is_some_and(|newest| newest.id == id);
-                if !is_newest && !was_newest {
-                    return Wanted::Change(versions.remove(id, None), content);
-                }
-                // What comes before the newest was looked up over that very value.
-                if now != looked_at && !(broken.promotes_by_old_look && is_newest) {
-                    return Wanted::Nothing;
-                }
-                let change = versions.remove(id, first.map(|(version, _)| version));
-                Wanted::Change(change, first.map(|(_, content)| content))
-            })
-            .await;
-        if matches!(ended, Ended::Changed(_))
-            && let Some((version, content)) = before.filter(|_| broken.promotes_afterwards)
-        {
-            self.change(attempt ^ 0x80, &|now, _| {
-                let mut change = versions_of(now).tidy();
-                change.next.newest.get_or_insert(version);
-                Wanted::Change(change, now.and_then(|now| now.content).or(Some(content)))
-            })
-            .await;
+    /// A version as its row should have it, if it exists; nothing where that cannot be told.
+    pub(super) async fn version(&self, key: &Value, id: Ballot) -> Option<Option<Value>> {
+        if !key.overrides.counts_row(&key.versions, id) {
+            return Some(key.is_newest(id).then(|| key.to_row()));
         }
-        ended
+        let row = self.desk.read(self.shelf.row_at(self.key, id)).await?;
+        Some(row.filter(|row| row.content.is_some()).map(|row| Value {
+            labels: *key.overrides.amendment(id).unwrap_or(&row.labels),
+            ..row.to_row()
+        }))
     }
 
-    /// After a removal: a key without versions says nothing more once the row of the last one is a tombstone.
-    pub(super) async fn tidy(&self, request: Request) {
-        let has_removed = matches!(request, Request::Remove(_) | Request::RemoveNull);
-        if !has_removed || self.desk.chance(500) {
-            // Some are cut short.
-            return;
-        }
-        self.change(0x40, &|now, _| {
-            let versions = versions_of(now);
-            match versions.newest.is_none() && versions.removed.is_some() {
-                true => Wanted::Change(versions.tidy(), None),
-                false => Wanted::Nothing,
-            }
-        })
-        .await;
-    }
-
-    /// The newest version but the newest, if there is one; nothing where that cannot be told.
-    async fn before_newest(&self, versions: &Versions) -> Option<Option<(Version, Written)>> {
-        let mut versions = *versions;
-        if self.broken.promotes_removed {
-            versions.removed = None;
-        }
-        for (id, row) in self.shelf.rows_of(self.key) {
-            if !versions.counts_row(id) {
-                continue;
-            }
-            if let Some(value) = self.desk.read(row).await?
-                && let (Some(version), Some(content)) = (value.versions.newest, value.content)
-            {
-                return Some(Some((version, content)));
-            }
-        }
-        Some(None)
+    async fn labels(&self, id: Ballot) -> Option<Answer> {
+        let version = self.version(&self.read_key().await?, id).await?;
+        Some(Answer::Labels(version.map(|version| version.labels)))
     }
 
     async fn get(&self) -> Option<Answer> {
@@ -330,42 +253,29 @@ impl Operator {
 
     async fn get_version(&self, named: Option<Ballot>) -> Option<Option<u16>> {
         loop {
-            match self.look_for(named).await? {
-                // Another null version has taken the place of the one that was looked for.
-                (None, true) if named.is_none() => {}
-                (found, _) => return Some(found),
+            let key = self.read_key().await?;
+            let Some(id) = named.or(key.versions.null_version()) else {
+                return Some(None);
+            };
+            let found = self.version(&key, id).await?;
+            // Otherwise another null version has taken the place of the one that was looked for.
+            if found.is_some() || named.is_some() || !key.versions.counts_row(id) {
+                return Some(found.as_ref().and_then(writer_of));
             }
         }
     }
 
-    /// What is found of a version, and whether its row was looked at.
-    async fn look_for(&self, named: Option<Ballot>) -> Option<(Option<u16>, bool)> {
-        let value = self.desk.read(self.key).await?;
-        let versions = versions_of(value.as_ref());
-        let Some(id) = named.or(versions.null_version()) else {
-            return Some((None, false));
-        };
-        if versions.newest.is_some_and(|newest| newest.id == id) {
-            return Some((value.and_then(|value| writer_of(&value)), false));
-        }
-        if !versions.counts_row(id) {
-            return Some((None, false));
-        }
-        let row = self.desk.read(self.shelf.row_at(self.key, id)).await?;
-        Some((row.and_then(|value| writer_of(&value)), true))
-    }
-
     async fn list(&self) -> Option<Told> {
-        let value = self.desk.read(self.key).await?;
-        let versions = versions_of(value.as_ref());
+        let key = self.read_key().await?;
+        let versions = key.versions;
         let mut known: Vec<Known> = Vec::new();
         if let Some(newest) = versions.newest
-            && let Some(writer) = value.as_ref().and_then(|value| writer_of(value))
+            && let Some(writer) = writer_of(&key)
         {
             known.push((newest.id, writer));
         }
         for (id, row) in self.shelf.rows_of(self.key) {
-            if !versions.counts_row(id) && !self.broken.counts_every_row {
+            if !key.overrides.counts_row(&versions, id) && !self.broken.counts_every_row {
                 continue;
             }
             if let Some(writer) = self
@@ -382,13 +292,5 @@ impl Operator {
             answer: Answer::Listed(shown),
             known,
         })
-    }
-}
-
-const fn answer_of(ended: Ended) -> Answer {
-    match ended {
-        Ended::Changed(_) | Ended::Nothing => Answer::Done,
-        Ended::NotApplied => Answer::NotApplied,
-        Ended::Unknown => Answer::Unknown,
     }
 }

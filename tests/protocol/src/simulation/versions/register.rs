@@ -1,7 +1,7 @@
 //! The rounds of one register, as a gateway with versions runs them: a settled read, and a change with its rows.
 
 use super::desk::{Desk, Round};
-use crate::checkers::history::Written;
+use crate::checkers::versions::Answer;
 use crate::simulation::message::{Reply, Request, Shared, Value};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
@@ -11,27 +11,76 @@ use ringfort_ring::register::acceptor::Claim;
 use ringfort_ring::register::operations::{OperationRecord, RecentOperations};
 use ringfort_ring::register::proposer::{Decision, Outcome, Proposer, Step, Value as Which};
 use ringfort_ring::register::reader::{Reader, Reading};
-use ringfort_ring::register::versions::{self, Version, Versions};
 use std::rc::Rc;
 
 /// What a change makes of the value that it finds.
 pub(super) enum Wanted {
-    /// Nothing: answer what follows from the value, once that is settled.
-    Nothing,
-    /// These versions, of which the newest is this.
-    Change(versions::Change, Option<Written>),
+    /// Nothing: give this answer, once the value is settled.
+    Nothing(Answer),
+    Write(Box<Proposal>),
+}
+
+/// A new value, and the rows to write before it. Those of versions that were removed earlier are added.
+pub(super) struct Proposal {
+    pub(super) next: Value,
+    pub(super) rows: Vec<(Ballot, Value)>,
+    /// Whether a row carries the change, so that no retry may recognise it.
+    pub(super) is_in_place: bool,
+}
+
+impl Proposal {
+    pub(super) fn over(seen: &Value) -> Self {
+        Self {
+            next: Value {
+                not_before_ms: 0,
+                ..seen.clone()
+            },
+            rows: Vec::new(),
+            is_in_place: false,
+        }
+    }
+
+    fn finish(
+        mut self,
+        seen: &Value,
+        (id, ballot): ([u8; 16], Ballot),
+        broken: Breakages,
+    ) -> (Shared, Vec<(Ballot, Value)>) {
+        let next = &mut self.next;
+        for removed in seen.overrides.removed().chain(seen.versions.removed) {
+            next.overrides.forget(removed);
+            next.versions.removed.take_if(|last| *last == removed);
+            if !broken.forgets_removed {
+                self.rows.push((removed, Value::default()));
+            }
+        }
+        next.overrides.prune(&next.versions);
+        next.operations = seen.operations.clone();
+        next.operations.push(OperationRecord {
+            id: if self.is_in_place { [0; 16] } else { id },
+            invocation: None,
+            ballot,
+            answer: Vec::new(),
+        });
+        (Rc::new(self.next), self.rows)
+    }
 }
 
 /// How a change ended.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Ended {
     /// It is chosen, first proposed at this ballot.
     Changed(Ballot),
-    /// Nothing was to be done, definitely.
-    Nothing,
-    /// Nothing was done, and nothing will be.
-    NotApplied,
-    Unknown,
+    Other(Answer),
+}
+
+impl Ended {
+    pub(super) fn answer(self) -> Answer {
+        match self {
+            Self::Changed(_) => Answer::Done,
+            Self::Other(answer) => answer,
+        }
+    }
 }
 
 /// Which of the rules of rows is broken on purpose.
@@ -42,28 +91,6 @@ pub(super) struct Breakages {
     pub(super) rows_at_fresh_ballots: bool,
     pub(super) rows_afterwards: bool,
     pub(super) forgets_removed: bool,
-}
-
-/// An older version, as its row has it.
-fn row_of(version: Version, content: Option<Written>) -> Shared {
-    Rc::new(Value {
-        content,
-        operations: RecentOperations::default(),
-        versions: Versions {
-            newest: Some(version),
-            ..Versions::default()
-        },
-        not_before_ms: 0,
-    })
-}
-
-fn tombstone() -> Shared {
-    Rc::new(Value {
-        content: None,
-        operations: RecentOperations::default(),
-        versions: Versions::default(),
-        not_before_ms: 0,
-    })
 }
 
 impl Desk {
@@ -207,14 +234,14 @@ impl Desk {
     }
 
     /// Changes a key's versions: rows first, then the register, each attempt at a ballot of its own. `row_at` is where the
-    /// row of a version is, and `locked_until_ms` what that says of its lock.
+    /// row of a version is. `decide` returns nothing if it cannot read a row.
     pub(super) async fn change(
         &self,
         key: usize,
         id: [u8; 16],
         broken: Breakages,
-        (row_at, locked_until_ms): (&dyn Fn(Ballot) -> usize, &dyn Fn(Ballot) -> u64),
-        decide: &dyn Fn(Option<&Shared>, Ballot) -> Wanted,
+        row_at: &dyn Fn(Ballot) -> usize,
+        decide: impl AsyncFn(&Value, Ballot) -> Option<Wanted>,
     ) -> Ended {
         let mut proposer: Proposer<Shared> = Proposer::new(QuorumRule::stable(Vec::new()));
         let mut past = Ballot::ZERO;
@@ -223,7 +250,7 @@ impl Desk {
             proposer.start_in(rule.clone(), self.fresh_ballot(past.time));
             let ballot = proposer.ballot();
             let mut step = self.prepare(&mut proposer, key, epoch).await;
-            let mut done_at = ballot;
+            let (mut done_at, mut refusal) = (ballot, Answer::NotApplied);
             if step == Step::Decide
                 && let Some(view) = proposer.view()
             {
@@ -240,29 +267,31 @@ impl Desk {
                         done_at = record.ballot;
                         Decision::AlreadyDone
                     }
-                    None => match decide(seen.as_ref(), ballot) {
-                        Wanted::Nothing => Decision::Refuse,
-                        // A row tells of what is chosen: so that comes first.
-                        Wanted::Change(change, _) if has_rows(&change) && !is_settled => {
-                            Decision::Settle
+                    None => match decide(&Rc::clone(&value), ballot).await {
+                        None => break,
+                        Some(Wanted::Nothing(answer)) => {
+                            refusal = answer;
+                            Decision::Refuse
                         }
-                        Wanted::Change(change, content) => {
-                            let rows = rows_of(&change, seen.as_ref(), broken);
-                            if broken.rows_afterwards {
-                                after = Some(rows);
-                            } else if !self
-                                .write_rows(rows, epoch, &rule, ballot, broken, row_at)
-                                .await
-                            {
-                                past = past.max(ballot);
-                                self.back_off().await;
-                                continue;
+                        Some(Wanted::Write(proposal)) => {
+                            let (next, rows) = proposal.finish(&value, (id, ballot), broken);
+                            if !rows.is_empty() && !is_settled {
+                                // A row tells of what is chosen: so that comes first.
+                                Decision::Settle
+                            } else {
+                                if broken.rows_afterwards {
+                                    after = Some(rows);
+                                } else if !self
+                                    .write_rows(rows, epoch, &rule, ballot, broken, row_at)
+                                    .await
+                                {
+                                    past = past.max(ballot);
+                                    self.back_off().await;
+                                    continue;
+                                }
+                                value = next;
+                                Decision::Write
                             }
-                            let removed = change.next.removed;
-                            let not_before_ms = removed.map_or(0, locked_until_ms);
-                            let next = (change.next, content, not_before_ms);
-                            value = changed(&value, id, ballot, next);
-                            Decision::Write
                         }
                     },
                 };
@@ -277,8 +306,8 @@ impl Desk {
                 Step::Done(Outcome::Written(_) | Outcome::AlreadyDone) => {
                     return Ended::Changed(done_at);
                 }
-                Step::Done(Outcome::Refused) => return Ended::Nothing,
-                Step::Done(Outcome::Unknown) => return Ended::Unknown,
+                Step::Done(Outcome::Refused) => return Ended::Other(refusal),
+                Step::Done(Outcome::Unknown) => return Ended::Other(Answer::Unknown),
                 // What was found is chosen now: again, and on it.
                 Step::Done(Outcome::Settled(_)) => continue,
                 Step::Retry { past: shown, .. } => past = past.max(shown),
@@ -287,15 +316,21 @@ impl Desk {
             self.back_off().await;
         }
         match proposer.give_up() {
-            Ok(_) => Ended::Unknown,
-            Err(_) => Ended::NotApplied,
+            Ok(_) => Ended::Other(Answer::Unknown),
+            Err(_) => Ended::Other(Answer::NotApplied),
         }
+    }
+
+    /// Sends a tombstone to a row, and waits for no answer.
+    pub(super) fn discard(&self, row: usize, ballot: Ballot) {
+        let (epoch, rule) = self.place(row);
+        self.send_accept(row, epoch, ballot, &rule.members(), Rc::default());
     }
 
     /// Writes rows at the ballot of the proposal that they belong to; whether a majority has each.
     async fn write_rows(
         &self,
-        rows: Vec<(Ballot, Shared)>,
+        rows: Vec<(Ballot, Value)>,
         epoch: Epoch,
         rule: &QuorumRule,
         ballot: Ballot,
@@ -309,8 +344,13 @@ impl Desk {
                 false => ballot,
             };
             let mut tally = Tally::new(rule.clone());
-            let mut round =
-                self.send_accept(row_at(version), epoch, ballot, &rule.members(), value);
+            let mut round = self.send_accept(
+                row_at(version),
+                epoch,
+                ballot,
+                &rule.members(),
+                Rc::new(value),
+            );
             let mut verdict = Verdict::Pending;
             while verdict == Verdict::Pending {
                 let Some(answered) = round.next().await else {
@@ -341,47 +381,7 @@ fn claim(epoch: Epoch, ballot: Ballot) -> Claim {
 
 fn empty(floor: Ballot) -> Shared {
     Rc::new(Value {
-        content: None,
         operations: RecentOperations::after_empty(floor),
-        versions: Versions::default(),
-        not_before_ms: 0,
-    })
-}
-
-const fn has_rows(change: &versions::Change) -> bool {
-    change.keeps.is_some() || change.drops.is_some()
-}
-
-fn rows_of(
-    change: &versions::Change,
-    seen: Option<&Shared>,
-    broken: Breakages,
-) -> Vec<(Ballot, Shared)> {
-    let newest = seen.and_then(|value| Some((value.versions.newest?, value.content)));
-    let kept = newest.filter(|(version, _)| change.keeps == Some(version.id));
-    let kept = kept.map(|(version, content)| (version.id, row_of(version, content)));
-    let dropped = change.drops.filter(|_| !broken.forgets_removed);
-    let dropped = dropped.map(|version| (version, tombstone()));
-    kept.into_iter().chain(dropped).collect()
-}
-
-fn changed(
-    value: &Shared,
-    id: [u8; 16],
-    ballot: Ballot,
-    (versions, content, not_before_ms): (Versions, Option<Written>, u64),
-) -> Shared {
-    let mut operations = value.operations.clone();
-    operations.push(OperationRecord {
-        id,
-        invocation: None,
-        ballot,
-        answer: Vec::new(),
-    });
-    Rc::new(Value {
-        content,
-        operations,
-        versions,
-        not_before_ms,
+        ..Value::default()
     })
 }

@@ -1,0 +1,217 @@
+//! Removals and amendments of versions, with overrides and below their feature level.
+
+use super::versions::row_of;
+use super::*;
+use ringfort_ring::level::Level;
+use ringfort_ring::register::lock::{Held, Lock, Mode, Retention};
+use ringfort_wire::form::level_of;
+use ringfort_wire::locks::{lock, set_lock};
+
+const LEVELS: [Level; 2] = [Level(2), Level(3)];
+const HOLD: Lock = Lock {
+    retention: None,
+    legal_hold: Some(true),
+};
+
+fn retained(mode: Mode, until_ms: u64) -> Lock {
+    Lock {
+        retention: Some(Retention { mode, until_ms }),
+        legal_hold: None,
+    }
+}
+
+impl Rig {
+    /// A key with three versions, oldest first.
+    async fn with_versions(level: Level) -> (Self, [Ballot; 3]) {
+        let (rig, _) = clock::rig();
+        rig.layout.send_replace(Some(Arc::new(RingLayout {
+            level,
+            ..fake::layout()
+        })));
+        let mut ids = [Ballot::ZERO; 3];
+        for (id, body) in ids.iter_mut().zip(["one", "two", "three"]) {
+            *id = rig.put_version(body).await.unwrap();
+        }
+        (rig, ids)
+    }
+
+    async fn edit(
+        &self,
+        bypasses_governance: bool,
+        decide: impl Fn(&mut VersionEdit<'_>) -> Result<Result<(), Held>, Missing> + Send + Sync,
+    ) -> Result<Result<(), Held>, WriteError> {
+        let operation = OperationContext {
+            bypasses_governance,
+            ..self.coordinator.operation(None)
+        };
+        match self
+            .coordinator
+            .edit_versions(BUCKET, &row("k"), operation, decide)
+            .await?
+        {
+            Edited::Done(result) => Ok(result),
+            Edited::Repeated(_) => panic!("no invocation was named"),
+        }
+    }
+
+    async fn lock_version(&self, id: Ballot, lock: Lock) -> Result<Result<(), Held>, WriteError> {
+        self.edit(false, |edit| {
+            let mut head = edit.version(id)?.unwrap().head.unwrap();
+            set_lock(&mut head.extensions, &lock);
+            edit.amend(id, *head)
+        })
+        .await
+    }
+
+    async fn remove_version(&self, id: Ballot) -> Result<(), Held> {
+        self.edit(false, |edit| edit.remove(id)).await.unwrap()
+    }
+
+    async fn lock_of(&self, id: Ballot) -> Option<Lock> {
+        let found = self
+            .coordinator
+            .read_version(BUCKET, &row("k").key, id)
+            .await;
+        Some(lock(&found.unwrap()?.head?.extensions))
+    }
+}
+
+/// The key's Accept reaches one replica. A rival that did not see it overwrites the row, and the retry finds the first attempt.
+#[tokio::test(start_paused = true)]
+async fn an_acknowledged_hold_survives_a_rival_that_overwrites_its_row() {
+    for level in LEVELS {
+        let (rig, [id, ..]) = Rig::with_versions(level).await;
+        let unheld = rig.read_at(&row_of(id)).await.0.unwrap().encode();
+        let (nodes, accepts) = (rig.cluster.nodes.clone(), AtomicU32::new(0));
+        rig.cluster.script(move |node, request| {
+            let is_of_key = matches!(request, Request::Accept(accept) if accept.key == row("k"));
+            let is_lost = node == 1 && is_of_key && accepts.fetch_add(1, Ordering::SeqCst) == 0;
+            if is_lost {
+                for node in nodes.lock().iter_mut() {
+                    node.rows.get_mut(&row_of(id)).unwrap().state = unheld.clone();
+                }
+            }
+            (is_lost || node == 2).then(gone)
+        });
+        assert_eq!(rig.lock_version(id, HOLD).await, Ok(Ok(())));
+        assert_eq!(rig.lock_of(id).await, Some(HOLD), "level {level}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hold_survives_new_versions_other_amendments_and_promotion() {
+    for level in LEVELS {
+        let (rig, [first, second, third]) = Rig::with_versions(level).await;
+        for id in [first, second] {
+            assert_eq!(rig.lock_version(id, HOLD).await, Ok(Ok(())));
+        }
+        let fourth = rig.put_version("four").await.unwrap();
+        for id in [fourth, third] {
+            let key = rig.read_at(&row("k")).await.0.unwrap();
+            assert!(level_of(&key.encode()) <= Some(level));
+            assert_eq!(rig.remove_version(id).await, Ok(()));
+            assert_eq!(rig.remove_version(first).await, Err(Held::Hold));
+            assert_eq!(rig.remove_version(second).await, Err(Held::Hold));
+        }
+        assert_eq!(rig.read_at(&row("k")).await.1, "two");
+        assert_eq!(rig.read_at(&row_of(first)).await.1, "one");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn tidying_moves_an_amendment_to_its_row() {
+    let (rig, [id, ..]) = Rig::with_versions(Level(3)).await;
+    assert_eq!(rig.lock_version(id, HOLD).await, Ok(Ok(())));
+    for was_untidy in [true, false] {
+        assert_eq!(
+            rig.coordinator.tidy_key(BUCKET, &row("k")).await,
+            Ok(was_untidy)
+        );
+    }
+    assert_eq!(rig.lock_of(id).await, Some(HOLD));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_retention_of_an_older_version_ends_by_the_clocks_of_the_replicas() {
+    let (rig, [id, ..]) = Rig::with_versions(Level(3)).await;
+    let ending = retained(Mode::Compliance, clock::NOW_MS);
+    assert_eq!(rig.lock_version(id, ending).await, Ok(Ok(())));
+    rig.set_behind([100; 3]);
+    assert_eq!(
+        rig.lock_version(id, Lock::default()).await,
+        Err(WriteError::Locked)
+    );
+    assert_eq!(
+        rig.edit(true, |edit| edit.remove(id)).await,
+        Err(WriteError::Locked)
+    );
+    assert_eq!(rig.lock_of(id).await, Some(ending));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_bypass_removes_a_governed_version_or_changes_nothing() {
+    let (rig, [first, second, third]) = Rig::with_versions(Level(3)).await;
+    let governed = retained(Mode::Governance, u64::MAX);
+    for id in [second, third] {
+        assert_eq!(rig.lock_version(id, governed).await, Ok(Ok(())));
+        assert!(rig.remove_version(id).await.is_err());
+        rig.cluster
+            .script(|_, request| is_accept(request).then(|| Err(full())));
+        assert_eq!(
+            rig.edit(true, |edit| edit.remove(id)).await,
+            Err(WriteError::Full)
+        );
+        rig.cluster.script(|_, _| None);
+        assert_eq!(rig.lock_of(id).await, Some(governed));
+        assert_eq!(rig.edit(true, |edit| edit.remove(id)).await, Ok(Ok(())));
+        assert_eq!(rig.lock_of(id).await, None);
+    }
+    assert_eq!(
+        rig.lock_version(first, retained(Mode::Compliance, u64::MAX))
+            .await,
+        Ok(Ok(()))
+    );
+    let refused = rig.edit(true, |edit| edit.remove(first)).await;
+    assert_eq!(refused, Ok(Err(Held::Retention(Mode::Compliance))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn full_disks_remove_small_versions_and_free_their_rows() {
+    for level in LEVELS {
+        let (rig, [first, _, third]) = Rig::with_versions(level).await;
+        rig.set_full([true; 3]);
+        // As nodes do if the value has a body.
+        rig.cluster.script(|_, request| {
+            matches!(request, Request::Accept(accept) if accept.claim.born.is_some())
+                .then(|| Err(full()))
+        });
+        assert_eq!(rig.put_version("four").await, Err(WriteError::Full));
+        assert_eq!(rig.remove_version(third).await, Ok(()));
+        assert_eq!(rig.remove_version(first).await, Ok(()));
+        assert_eq!(rig.read_at(&row("k")).await.1, "two");
+        assert_eq!(rig.read_at(&row_of(first)).await.1, "");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn versions_that_were_removed_together_stay_removed_though_their_rows_are_left() {
+    let (rig, [first, second, _]) = Rig::with_versions(Level(3)).await;
+    rig.cluster.script(|_, request| {
+        matches!(request, Request::Accept(accept) if accept.key != row("k")).then(gone)
+    });
+    let removed = rig.edit(false, |edit| {
+        Ok(edit.remove(second)?.and(edit.remove(first)?))
+    });
+    assert_eq!(removed.await, Ok(Ok(())));
+    assert_eq!(
+        [rig.lock_of(first).await, rig.lock_of(second).await],
+        [None; 2]
+    );
+    rig.cluster.script(|_, _| None);
+    rig.put_version("four").await.unwrap();
+    assert!(!is_untidy(&rig.read_at(&row("k")).await.0.unwrap()));
+    assert_eq!(
+        [rig.lock_of(first).await, rig.lock_of(second).await],
+        [None; 2]
+    );
+}

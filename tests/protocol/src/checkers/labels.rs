@@ -1,0 +1,70 @@
+//! Tags and legal holds that were acknowledged stay until another request changes them.
+//!
+//! This is all that holds below feature level 3. There, a change that is under way or has failed can be seen and then vanish.
+
+use super::versions::{Answer, Operation, Request};
+use std::mem::discriminant;
+
+/// What can change about a version.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub struct Labels {
+    /// Its tag; 0 if it has none.
+    pub tag: u16,
+    /// Whether it is under a legal hold.
+    pub is_held: bool,
+}
+
+/// A change of one label.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Label {
+    /// Sets the tag.
+    Tag(u16),
+    /// Sets or lifts the hold.
+    Hold(bool),
+}
+
+impl Labels {
+    /// The labels after a change.
+    #[must_use]
+    pub const fn with(self, label: Label) -> Self {
+        match label {
+            Label::Tag(tag) => Self { tag, ..self },
+            Label::Hold(is_held) => Self { is_held, ..self },
+        }
+    }
+}
+
+/// Holds every read of labels against the changes that were acknowledged before it.
+///
+/// # Errors
+/// The change that was lost.
+pub fn check(history: &[Operation]) -> Result<(), String> {
+    for read in history {
+        let (Request::GetLabels(version), Answer::Labels(found)) = (read.request, &read.answer)
+        else {
+            continue;
+        };
+        let changes = history.iter().filter_map(|op| match op.request {
+            Request::Relabel(of, label) if of == version && op.called <= read.returned => {
+                Some((op, label))
+            }
+            _ => None,
+        });
+        for (change, label) in changes.clone() {
+            // The change itself is among them.
+            let mut rivals = changes.clone().filter(|(op, other)| {
+                op.returned >= change.called && discriminant(other) == discriminant(&label)
+            });
+            let is_explained = rivals.any(|(_, other)| match found {
+                Some(found) => found.with(other) == *found,
+                None => other != Label::Hold(true),
+            });
+            if change.answer == Answer::Done && change.returned < read.called && !is_explained {
+                return Err(format!(
+                    "the acknowledged {label:?} of version {version} is lost: {found:?}"
+                ));
+            }
+        }
+    }
+    Ok(())
+}
