@@ -2,11 +2,13 @@
 
 use crate::pem::{self, Unfit};
 use crate::provider;
-use rustls::sign::CertifiedKey;
+use rustls::sign::{CertifiedKey, SigningKey};
 use rustls::{Error, InconsistentKeys, SignatureScheme};
+use rustls_pki_types::CertificateDer;
 use std::net::IpAddr;
 use std::sync::Arc;
 use x509_parser::extensions::GeneralName;
+use x509_parser::x509::X509Version;
 
 /// When operators are warned that a certificate ends.
 const ENDS_SOON_S: u64 = 14 * 24 * 3600;
@@ -66,7 +68,8 @@ impl Pair {
         let key = pem::private_key(key).map_err(Rejected::Key)?;
         let loaded = provider().key_provider.load_private_key(key);
         let key = loaded.map_err(|error| Rejected::Key(Unfit::Key(error.to_string())))?;
-        for place in 0..chain.len() {
+        let places = candidates(&chain, key.as_ref()).map_err(Rejected::Certificates)?;
+        for place in places {
             // The server's own comes first.
             chain[..=place].rotate_right(1);
             let pair = CertifiedKey::new(chain.clone(), Arc::clone(&key));
@@ -160,6 +163,28 @@ impl Pair {
     pub(crate) fn is_known_to(&self, schemes: &[SignatureScheme]) -> bool {
         self.key.key.choose_scheme(schemes).is_some()
     }
+}
+
+/// The places of the certificates that can be the server's own. An authority above it may have version 1; none may be damaged.
+fn candidates(chain: &[CertificateDer<'_>], key: &dyn SigningKey) -> Result<Vec<usize>, Unfit> {
+    let mut places = Vec::new();
+    for (place, certificate) in chain.iter().enumerate() {
+        let (_, parsed) = x509_parser::parse_x509_certificate(certificate).map_err(|_| {
+            Unfit::Damaged(format!(
+                "certificate {} is incomplete or altered: copy it again",
+                place + 1
+            ))
+        })?;
+        if parsed.version() != X509Version::V1 {
+            places.push(place);
+        } else if key
+            .public_key()
+            .is_some_and(|own| *own == *parsed.public_key().raw)
+        {
+            return Err(Unfit::Version1);
+        }
+    }
+    Ok(places)
 }
 
 fn address(bytes: &[u8]) -> Option<IpAddr> {

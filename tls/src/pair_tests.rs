@@ -13,22 +13,24 @@ fn read(certificates: &str, key: &str) -> Result<Pair, Rejected> {
     Pair::read(certificates.as_bytes(), key.as_bytes())
 }
 
+/// The content of the first element, and what follows it.
+fn element(der: &[u8]) -> (&[u8], &[u8]) {
+    let (head, length) = match der[1] {
+        short @ ..0x80 => (2, usize::from(short)),
+        long => {
+            let head = 2 + usize::from(long & 0x7f);
+            let length = der[2..head].iter();
+            (
+                head,
+                length.fold(0, |sum, byte| (sum << 8) | usize::from(*byte)),
+            )
+        }
+    };
+    der[head..].split_at(length)
+}
+
 /// The key inside of a PKCS #8 key, which is its third element: PKCS #1 or SEC 1.
 fn inner(pkcs8: &[u8]) -> Vec<u8> {
-    fn element(der: &[u8]) -> (&[u8], &[u8]) {
-        let (head, length) = match der[1] {
-            short @ ..0x80 => (2, usize::from(short)),
-            long => {
-                let head = 2 + usize::from(long & 0x7f);
-                let length = der[2..head].iter();
-                (
-                    head,
-                    length.fold(0, |sum, byte| (sum << 8) | usize::from(*byte)),
-                )
-            }
-        };
-        der[head..].split_at(length)
-    }
     let (fields, _) = element(pkcs8);
     let (_version, rest) = element(fields);
     let (_algorithm, rest) = element(rest);
@@ -165,4 +167,59 @@ fn a_certificate_has_its_time() {
     ] {
         assert_eq!(pair.lifetime(now_s), lifetime, "{now_s}");
     }
+}
+
+#[test]
+fn a_chain_is_served_whole_or_refused() {
+    let made = self_signed(&["a.test".to_owned()], NOW_S).unwrap();
+    let (own, above) = (made.certificate.trim(), made.authority.trim());
+    let served =
+        |chain: &[u8]| Pair::read(chain, made.key.as_bytes()).map(|pair| pair.key.cert.len());
+    for between in ["", " ", "\n\u{feff}", "\r", "\nissuer=Zoë\n\t"] {
+        for line_end in ["\n", "\r\n", "\r", " \n    ", " ", "\\n"] {
+            let chain = format!("\u{feff}{own}{between}{above}").replace('\n', line_end);
+            let wide: Vec<u8> = chain.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            assert_eq!(
+                (served(chain.as_bytes()), served(&wide)),
+                (Ok(2), Ok(2)),
+                "{chain}"
+            );
+        }
+    }
+    let commented = format!("{own}\n# {}", above.replace('\n', "\n# "));
+    assert_eq!(served(commented.as_bytes()), Ok(1));
+    for damaged in [
+        above.replacen('-', "", 1),
+        above.replace("-----", "—–"),
+        above.replace(above.lines().nth(2).unwrap(), ""),
+        above.replace("CERTIFICATE", "TRUSTED CERTIFICATE"),
+    ] {
+        assert!(
+            served(format!("{own}\n{damaged}").as_bytes()).is_err(),
+            "{damaged}"
+        );
+    }
+    let der = crate::pem::certificates(own.as_bytes()).unwrap();
+    assert_eq!(served(&der[0]), Err(Rejected::Certificates(Unfit::Binary)));
+}
+
+#[test]
+fn only_an_authority_may_have_version_1() {
+    let version_1 = |certificate: &str| {
+        let sequence = |content: &[u8]| {
+            let length = u16::try_from(content.len()).unwrap().to_be_bytes();
+            [&[0x30, 0x82][..], &length, content].concat()
+        };
+        let der = crate::pem::certificates(certificate.as_bytes()).unwrap();
+        let (signed, signature) = element(element(&der[0]).0);
+        let (_version, fields) = element(signed);
+        pem(
+            "CERTIFICATE",
+            &sequence(&[&sequence(fields)[..], signature].concat()),
+        )
+    };
+    let made = self_signed(&["a.test".to_owned()], NOW_S).unwrap();
+    let refusal = read(&version_1(&made.certificate), &made.key).unwrap_err();
+    assert_eq!(refusal, Rejected::Certificates(Unfit::Version1));
+    assert!(read(&(version_1(&made.authority) + &made.certificate), &made.key).is_ok());
 }

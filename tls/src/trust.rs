@@ -25,7 +25,15 @@ impl Trust {
     /// # Errors
     /// Nothing in the file can be trusted.
     pub fn only(pem: &[u8]) -> Result<Self, Unfit> {
-        Self::of(pem::certificates(pem)?)
+        Self::of(pem::certificates(pem)?, false)
+    }
+
+    /// Those that show one of these very certificates, whatever its names and dates: for a server whose own files these are.
+    ///
+    /// # Errors
+    /// Nothing in the file can be trusted.
+    pub fn pinned(pem: &[u8]) -> Result<Self, Unfit> {
+        Self::of(pem::certificates(pem)?, true)
     }
 
     /// Those that the machine believes, and those of the certificates given.
@@ -37,10 +45,10 @@ impl Trust {
         if let Some(pem) = pem {
             trusted.extend(pem::certificates(pem)?);
         }
-        Self::of(trusted)
+        Self::of(trusted, false)
     }
 
-    fn of(trusted: Vec<CertificateDer<'static>>) -> Result<Self, Unfit> {
+    fn of(trusted: Vec<CertificateDer<'static>>, is_pinned: bool) -> Result<Self, Unfit> {
         let mut roots = RootCertStore::empty();
         // A machine's list may have some that no library reads.
         let (added, _) = roots.add_parsable_certificates(trusted.iter().cloned());
@@ -58,6 +66,7 @@ impl Trust {
             .with_custom_certificate_verifier(Arc::new(Verifier {
                 authorities,
                 trusted,
+                is_pinned,
             }))
             .with_no_client_auth();
         Ok(Self(TlsConnector::from(Arc::new(config))))
@@ -83,6 +92,7 @@ impl Trust {
 struct Verifier {
     authorities: Arc<WebPkiServerVerifier>,
     trusted: Vec<CertificateDer<'static>>,
+    is_pinned: bool,
 }
 
 impl Verifier {
@@ -100,6 +110,12 @@ impl ServerCertVerifier for Verifier {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        if self.is_pinned {
+            let verified = self
+                .is_trusted_itself(end_entity)
+                .then(ServerCertVerified::assertion);
+            return verified.ok_or_else(|| CertificateError::UnknownIssuer.into());
+        }
         if !self.is_trusted_itself(end_entity) {
             return self.authorities.verify_server_cert(
                 end_entity,
