@@ -1,10 +1,11 @@
 //! How joins and disks change a layout. Pure: a layout in, its successor out, or nothing if no change is needed.
 //!
 //! Rows are never touched here: a node or disk that is new has weight 0 and holds nothing until an operator applies a
-//! plan; a disk that takes a lost one's place gets its weight, and the partitions follow.
+//! plan; a node or disk that takes a lost one's place gets its weight, and the partitions follow.
 
+use crate::replacement;
 use ringfort_ring::id::{DiskId, NodeId};
-use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout, NodeEntry};
+use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout, NodeEntry, NodeStanding};
 use std::collections::BTreeSet;
 
 /// A node that wants in.
@@ -63,6 +64,7 @@ pub fn take_in(layout: &Layout, new: &NewNode) -> Result<Option<Layout>, String>
     for (disk, size_bytes) in &new.disks {
         next.disks.push(empty_disk(*disk, index, *size_bytes));
     }
+    replacement::take_over(&mut next, new);
     next.check().map_err(|why| why.to_string())?;
     Ok(Some(next))
 }
@@ -82,7 +84,7 @@ pub fn check_id_is_free(layout: &Layout, id: NodeId) -> Result<(), String> {
     }
 }
 
-/// Checks that a new node could be added to the layout.
+/// Checks that a new node could be added to the layout. It may have the name and the address of a node that is out.
 ///
 /// # Errors
 /// A message that says what it shares with another node.
@@ -91,7 +93,16 @@ pub fn check_unlike_others(layout: &Layout, new: &NewNode) -> Result<(), String>
     for (at, node) in nodes.filter(|(_, node)| node.id != new.id) {
         let disks = layout.disks.iter();
         let disks = disks.filter(|disk| usize::from(disk.node) == at);
-        check_unlike(new, &node.name, &node.address, disks.map(|disk| disk.id))?;
+        let name = &node.name;
+        if node.standing != NodeStanding::Out {
+            check_name_and_address(new, name, &node.address).map_err(|why| {
+                format!(
+                    "{why}. If `{name}` is lost and this node replaces it, first run `ringfort layout apply --out {name}` on \
+                     another node"
+                )
+            })?;
+        }
+        check_disks(new, name, disks.map(|disk| disk.id))?;
     }
     Ok(())
 }
@@ -101,8 +112,13 @@ pub(crate) fn check_unlike(
     new: &NewNode,
     name: &str,
     address: &str,
-    mut disks: impl Iterator<Item = DiskId>,
+    disks: impl Iterator<Item = DiskId>,
 ) -> Result<(), String> {
+    check_name_and_address(new, name, address)?;
+    check_disks(new, name, disks)
+}
+
+fn check_name_and_address(new: &NewNode, name: &str, address: &str) -> Result<(), String> {
     if name == new.name {
         return Err(format!(
             "a node named `{name}` is already in the cluster: choose another --name"
@@ -113,6 +129,14 @@ pub(crate) fn check_unlike(
             "node `{name}` already has the address {address}: give this one its own --listen or --advertise"
         ));
     }
+    Ok(())
+}
+
+fn check_disks(
+    new: &NewNode,
+    name: &str,
+    mut disks: impl Iterator<Item = DiskId>,
+) -> Result<(), String> {
     if disks.any(|disk| new.disks.iter().any(|(own, _)| *own == disk)) {
         return Err(format!(
             "a disk of this node is a copy of a disk of node `{name}`: start with an empty --disk folder"
@@ -314,6 +338,44 @@ mod tests {
         assert!(refusal(&|new| new.name = "n1".into()).contains("--name"));
         assert!(refusal(&|new| new.address = "a:1".into()).contains("--advertise"));
         assert!(refusal(&|new| new.disks[0].0 = disk(1)).contains("--disk"));
+    }
+
+    #[test]
+    fn only_a_node_that_is_out_is_replaced() {
+        let mut layout = held_by_three();
+        layout.nodes[0].zone = "rack".to_owned();
+        layout.disks[0].capacity_bytes = 120;
+        for (name, address) in [("n1", "a:1"), ("n4", "a:1"), ("n1", "a:4")] {
+            let new = NewNode {
+                name: name.to_owned(),
+                address: address.to_owned(),
+                zone: String::new(),
+                ..new_node(4)
+            };
+            for standing in [NodeStanding::In, NodeStanding::Maintenance] {
+                layout.nodes[0].standing = standing;
+                assert!(take_in(&layout, &new).unwrap_err().contains("--out n1"));
+            }
+            layout.nodes[0].standing = NodeStanding::Out;
+            let next = take_in(&layout, &new).unwrap().unwrap();
+            assert_eq!((&next.rows, &next.control), (&layout.rows, &layout.control));
+            assert!(next.nodes[0].name.starts_with("n1-replaced-"));
+            assert_eq!(next.nodes[3].zone, "rack");
+            let weights: Vec<u64> = next.disks.iter().map(|disk| disk.capacity_bytes).collect();
+            assert_eq!(weights, [0, 0, 0, 0, 0, 50, 70]);
+            // The join is repeated if its answer was lost.
+            assert_eq!(check_unlike_others(&next, &new), Ok(()));
+            let copy = NewNode {
+                disks: vec![(disk(1), 100)],
+                ..new
+            };
+            assert!(take_in(&layout, &copy).unwrap_err().contains("--disk"));
+        }
+        let other = take_in(&layout, &new_node(4)).unwrap().unwrap();
+        assert_eq!(
+            (&other.nodes[0], &other.disks[0]),
+            (&layout.nodes[0], &layout.disks[0])
+        );
     }
 
     fn found(open: &[(u128, u64)], failed: usize) -> FoundDisks {

@@ -19,6 +19,7 @@ pub mod plane;
 mod push;
 pub mod recover;
 pub mod recovery;
+mod replacement;
 pub mod sealed;
 pub mod service;
 pub mod token;

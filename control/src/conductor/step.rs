@@ -58,6 +58,9 @@ pub(super) fn next_step(layout: &Layout, facts: &Facts) -> Option<Step> {
             "replacing a member of the control set that is out",
         ));
     }
+    if let Some(next) = crate::replacement::remove_replaced(layout) {
+        return Some(some(next, "removing a node that was replaced"));
+    }
     let limits = Limits {
         joint_max: facts.joint_max,
         balances: true,

@@ -65,6 +65,38 @@ fn joined(row: &ringfort_ring::layout::Row) -> Vec<u16> {
     }
 }
 
+/// Node `old` is out, and node `new` joins with the name and the address of the first node.
+fn replaced(mut layout: Layout, old: u128, new: u128) -> Layout {
+    let (at, _) = layout.node(node_id(old)).unwrap();
+    layout.nodes[at].standing = NodeStanding::Out;
+    let new = crate::entries::NewNode {
+        id: node_id(new),
+        name: "n1".to_owned(),
+        address: "127.0.0.1:1".to_owned(),
+        zone: String::new(),
+        disks: vec![(disk_id(new), 1_000)],
+    };
+    crate::entries::take_in(&layout, &new).unwrap().unwrap()
+}
+
+#[test]
+fn a_replaced_node_leaves_even_if_its_first_replacement_is_lost_too() {
+    let done = run(replaced(replaced(layout(), 1, 6), 6, 7));
+    let names: Vec<&str> = done.nodes.iter().map(|node| node.name.as_str()).collect();
+    assert_eq!(names, ["n2", "n3", "n4", "n5", "n1"]);
+    assert!(holds(&done, disk_id(7)) > 0);
+}
+
+#[test]
+fn a_replaced_node_whose_data_is_still_needed_can_bring_it_back() {
+    let mut before = layout();
+    before.nodes[3].standing = NodeStanding::Out;
+    let stuck = run(replaced(before, 1, 6));
+    assert!(holds(&stuck, disk_id(1)) > 0);
+    let back = next_step(&stuck, &facts(&stuck, vec![Verdict::BackIn(node_id(1))]));
+    assert_eq!(holds(&run(back.unwrap().layout), disk_id(1)), 0);
+}
+
 #[test]
 fn a_layout_that_is_as_it_should_be_takes_no_step() {
     let layout = layout();
