@@ -5,7 +5,10 @@
 
 mod cluster;
 mod disks;
+mod foreign;
 mod nodes;
+
+pub use foreign::foreign_caller;
 
 use crate::health::Finding;
 use crate::message::ClusterStatus;
@@ -14,6 +17,7 @@ use crate::message::ClusterStatus;
 #[must_use]
 pub fn diagnose(status: &ClusterStatus) -> Vec<Finding> {
     let mut findings = Vec::new();
+    foreign::look(status, &mut findings);
     cluster::look(status, &mut findings);
     nodes::look(status, &mut findings);
     disks::look(status, &mut findings);

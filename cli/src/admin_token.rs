@@ -2,11 +2,14 @@
 //! to the folder, so that a lost token can be replaced, too.
 
 use crate::failure::Failure;
+use crate::input::text::unquote;
 use crate::settings::whole_folders;
 use crate::{folder, member, node, secrets};
 use clap::Args;
-use ringfort_gateway::admin::hash_token;
+use ringfort_gateway::admin::{AdminAccess, hash_token};
+use ringfort_wire::authority::Authority;
 use ringfort_wire::environment::Environment;
+use ringfort_wire::identity::Identity;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -32,7 +35,7 @@ pub(crate) fn read_or_create(data: &Path, environment: &Environment) -> Result<S
     }
     let token = folder::admin_token(data, environment)?;
     match secrets::variable(&secrets::environment, VARIABLE) {
-        Ok(Some(given)) if given != token => tracing::warn!(
+        Ok(Some(given)) if given != unquote(&token) => tracing::warn!(
             "ignoring {VARIABLE}, because the data folder has another admin token: replace it with `ringfort cluster admin-token`"
         ),
         Ok(_) => {}
@@ -44,7 +47,7 @@ pub(crate) fn read_or_create(data: &Path, environment: &Environment) -> Result<S
 /// Whether the environment holds this token.
 pub(crate) fn is_given(token: &str) -> bool {
     let given = secrets::variable(&secrets::environment, VARIABLE);
-    given.is_ok_and(|given| given.as_deref() == Some(token))
+    given.is_ok_and(|given| given.as_deref() == Some(unquote(token)))
 }
 
 /// Rejects a token in the environment that a start would reject.
@@ -57,12 +60,39 @@ fn chosen_for_new_folder(data: &Path) -> Result<Option<String>, Failure> {
         return Ok(None);
     }
     match secrets::variable(&secrets::environment, VARIABLE)? {
-        Some(token) if token.len() < CHARS_MIN || !token.bytes().all(|c| c.is_ascii_graphic()) => {
-            Err(Failure::usage(format!(
-                "{VARIABLE} needs at least {CHARS_MIN} printable ASCII characters without spaces; if it is not set, a token is generated"
-            )))
-        }
+        Some(token) if !is_usable(&token) || token.contains(' ') => Err(Failure::usage(format!(
+            "{VARIABLE} needs at least {CHARS_MIN} printable ASCII characters without spaces; if it is not set, a token is generated"
+        ))),
         token => Ok(token),
+    }
+}
+
+fn is_usable(token: &str) -> bool {
+    token.len() >= CHARS_MIN && token.bytes().all(|c| c.is_ascii_graphic() || c == b' ')
+}
+
+/// Who may use the admin API of a process with this certificate.
+pub(crate) fn access(token_hash: [u8; 32], identity: Option<&Identity>) -> AdminAccess {
+    AdminAccess {
+        token_hash,
+        authority: identity.map(|identity| identity.authority().as_ref().into()),
+    }
+}
+
+/// The token for a command that is given a folder: the admin token, or one that the authority in the folder signs.
+pub(crate) fn of_folder(data: &Path) -> Result<String, Failure> {
+    let path = folder::admin_token_path(data);
+    if path.exists() {
+        return secrets::read_secret(&path);
+    }
+    let authority = Authority::load(data).map_err(Failure::start)?;
+    match authority.zip(member::admin_token_hash(data)?) {
+        Some((authority, hash)) => authority.sign_admin_token(&hash).map_err(Failure::failed),
+        None => Err(Failure::usage(format!(
+            "{} contains no admin token: use the folder in which the cluster was created or that of any node of the control \
+             set, or give --admin-token-file. If all are lost, `ringfort cluster admin-token` sets a new token",
+            data.display()
+        ))),
     }
 }
 
@@ -71,12 +101,12 @@ pub(crate) fn exchange(args: &AdminTokenArgs) -> Result<ExitCode, Failure> {
     // The first folder of a store has the token.
     let data = &node::data_folder(whole_folders(&args.data).first())?;
     let token = match &args.admin_token_file {
-        Some(path) => secrets::read_secret(path)?,
+        Some(path) => unquote(&secrets::read_secret(path)?).to_owned(),
         None => folder::draw_token(&Environment::os()),
     };
-    if token.len() < CHARS_MIN {
+    if !is_usable(&token) {
         return Err(Failure::usage(format!(
-            "an admin token needs at least {CHARS_MIN} characters; without --admin-token-file, one is generated"
+            "an admin token needs at least {CHARS_MIN} characters, all printable ASCII; without --admin-token-file, one is generated"
         )));
     }
     // `ringfort server` goes by the file alone.
@@ -118,6 +148,14 @@ mod tests {
         let file = crate::folder::admin_token_path(&data);
         let token = secrets::read_secret(&file).unwrap();
         let kept = |data| member::load(data, Role::Gateway).unwrap().unwrap();
+        assert_eq!(kept(&data).admin_token_hash().unwrap(), hash_token(&token));
+        let given = tempfile::tempdir().unwrap();
+        let exchange_for = |text: String| {
+            folder::write_admin_token(given.path(), &text).unwrap();
+            exchange(&args(&data, Some(folder::admin_token_path(given.path()))))
+        };
+        assert!(exchange_for(format!("\u{feff}'{token}'\r")).is_ok());
+        assert!(exchange_for(format!("{token}é")).is_err());
         assert_eq!(kept(&data).admin_token_hash().unwrap(), hash_token(&token));
         // The next process gets the same.
         let other = tempfile::tempdir().unwrap();

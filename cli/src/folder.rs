@@ -8,6 +8,7 @@
 //! layout              the newest layout known
 //! control             what a node has promised and accepted for the next layouts
 //! tls/                the certificate of --tls-self-signed, and ca.crt for clients
+//! admin-endpoint.json where the last start served the admin API
 //! admin-token         0600, on the process that made the cluster
 //! root-key.json       0600, likewise: the first access key, kept before it is proposed
 //! root-key.made       exists once the first access key is in the catalog, so a deleted key stays deleted

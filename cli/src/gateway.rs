@@ -1,6 +1,8 @@
 //! `ringfort gateway`: an S3 gateway as a separate process. It keeps no data but its certificate and the layout;
 //! there may be any number of them.
 
+use crate::admin_endpoint;
+use crate::admin_token;
 use crate::drain::{DrainOptions, Signals, drain};
 use crate::failure::Failure;
 use crate::folder;
@@ -137,6 +139,7 @@ pub(crate) async fn run(flags: GatewayArgs) -> Result<ExitCode, Failure> {
     let websites = websites::bind(args.website_listen, &args.website_domain).await?;
     let (stop_all, all_stops) = watch::channel(false);
     let admin_listener = listen::bind("--admin-listen", admin_at).await?;
+    admin_endpoint::record(&data, &admin_listener, tls.as_ref());
     let admin_listener = AdminListener::open(
         admin_listener,
         acceptor.clone(),
@@ -243,7 +246,7 @@ pub(crate) async fn run(flags: GatewayArgs) -> Result<ExitCode, Failure> {
         admin::router(
             gateway.catalog().clone(),
             gateway.config().lifecycle_day,
-            membership.admin_token_hash()?,
+            admin_token::access(membership.admin_token_hash()?, Some(&identity)),
             None,
             Some(admin::by_the_control_set(Arc::clone(gateway.coordinator()))),
         ),

@@ -1,10 +1,10 @@
 //! `ringfort user` and `ringfort group`: the users of an account.
 
 use crate::failure::Failure;
+use crate::input::text;
 use crate::remote::{AdminArgs, moment, print_json, print_table, printable};
 use clap::{Args, Subcommand};
 use ringfort_admin::identity::{IdentityChange, IdentityInfo, IdentityList};
-use ringfort_control::file;
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -162,9 +162,5 @@ pub(crate) async fn change(
 
 /// A policy from a file.
 pub(crate) fn read_document(path: &Path) -> Result<String, Failure> {
-    let bytes = file::read(path).map_err(Failure::start)?;
-    let bytes =
-        bytes.ok_or_else(|| Failure::usage(format!("there is no file {}", path.display())))?;
-    String::from_utf8(bytes)
-        .map_err(|_| Failure::usage(format!("the file {} is not UTF-8", path.display())))
+    Ok(text::read("policy", path)?.trim_start().to_owned())
 }

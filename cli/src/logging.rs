@@ -5,6 +5,7 @@ mod text;
 use crate::failure::Failure;
 use clap::{Args, ValueEnum};
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::filter::LevelFilter;
 
 /// How to log.
 #[derive(Args, Clone, Debug)]
@@ -34,7 +35,7 @@ pub(crate) enum LogFormat {
 
 /// Starts logging; once a process.
 pub(crate) fn start(args: &LogArgs) -> Result<(), Failure> {
-    let filter = EnvFilter::try_new(&args.log_level)
+    let filter = EnvFilter::try_new(directives(&args.log_level))
         .map_err(|error| Failure::usage(format!("--log-level {}: {error}", args.log_level)))?;
     let lines = tracing_subscriber::fmt()
         .with_env_filter(filter)
@@ -48,4 +49,21 @@ pub(crate) fn start(args: &LogArgs) -> Result<(), Failure> {
         LogFormat::Json => lines.json().flatten_event(true).try_init(),
     };
     started.map_err(|error| Failure::failed(format!("cannot start logging: {error}")))
+}
+
+/// A filter takes any unknown word for the name of a module, and then logs nothing else.
+fn directives(written: &str) -> String {
+    let mut directives: Vec<&str> = written.split(',').map(str::trim).collect();
+    for directive in &mut directives {
+        let names_module = directive.contains(['=', ':', '[']) || directive.starts_with("ringfort");
+        if directive.eq_ignore_ascii_case("warning") {
+            *directive = "warn";
+        } else if !names_module && directive.parse::<LevelFilter>().is_err() {
+            anstream::eprintln!(
+                "warning: `{directive}` in --log-level (RINGFORT_LOG) counts as the name of a module: the levels are error, warn, \
+                 info, debug and trace"
+            );
+        }
+    }
+    directives.join(",")
 }

@@ -3,6 +3,7 @@
 //! Exit codes: 0 done; 1 failed; 2 the command line, a setting or a folder is invalid, and nothing was
 //! started; 3 stopped without waiting for every request.
 
+mod admin_endpoint;
 mod admin_token;
 mod backup;
 mod backup_file;
@@ -20,6 +21,7 @@ mod gateway;
 mod gateway_settings;
 mod health_metrics;
 mod identity;
+mod input;
 mod key;
 mod layout;
 mod layout_control;
@@ -53,7 +55,7 @@ mod storage;
 mod tls;
 mod websites;
 
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use failure::Failure;
 use std::process::ExitCode;
 
@@ -133,11 +135,18 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let cli = Cli::parse();
+    let (words, variables) = (std::env::args_os().collect(), std::env::vars_os().collect());
+    let (cli, notes) = input::command_line::parse(&Cli::command(), words, &variables)
+        .and_then(|(matches, notes)| Ok((Cli::from_arg_matches(&matches)?, notes)))
+        .unwrap_or_else(|error| error.exit());
     let started = logging::start(&cli.log);
+    for warning in &notes.warnings {
+        tracing::warn!("{warning}");
+    }
     ringfort_storage_node::disk::os::raise_files_max();
     let ended = started.and_then(|()| run(cli.command));
     ended.unwrap_or_else(|failure| {
+        let failure = notes.explain(failure);
         anstream::eprintln!("ringfort: {failure}");
         ExitCode::from(failure.code)
     })

@@ -3,6 +3,7 @@
 use crate::drain::Signals;
 use crate::failure::Failure;
 use crate::folder;
+use crate::input::text::unquote;
 use crate::listen::AdminListener;
 use crate::secrets;
 use ringfort_control::file::Secrecy;
@@ -101,6 +102,12 @@ pub(crate) fn exchange_admin_token(data: &Path, hash: [u8; 32]) -> Result<(), Fa
     member.save(data)
 }
 
+/// The hash of the admin token, if the folder is a member's.
+pub(crate) fn admin_token_hash(data: &Path) -> Result<Option<[u8; 32]>, Failure> {
+    let member = folder::read_json::<Membership>(&path(data))?;
+    member.map(|member| member.admin_token_hash()).transpose()
+}
+
 fn path(data: &Path) -> PathBuf {
     data.join("membership.json")
 }
@@ -133,6 +140,7 @@ pub(crate) fn token(
     file: Option<&Path>,
     is_member: bool,
 ) -> Result<Option<JoinToken>, Failure> {
+    let text = text.filter(|text| !unquote(text).is_empty() || (file.is_none() && !is_member));
     let text = match (text, file) {
         (Some(_), Some(_)) => {
             return Err(Failure::usage(
@@ -146,12 +154,13 @@ pub(crate) fn token(
         },
         (None, None) => return Ok(None),
     };
-    if text.trim().is_empty() {
+    let text = unquote(&text);
+    if text.is_empty() {
         return Err(Failure::usage(
             "--join (RINGFORT_JOIN) is empty: give the token, or leave it out",
         ));
     }
-    JoinToken::parse(&text).map(Some).map_err(Failure::usage)
+    JoinToken::parse(text).map(Some).map_err(Failure::usage)
 }
 
 /// Which cluster this folder belongs to, or is to join.

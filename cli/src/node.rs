@@ -11,6 +11,8 @@ pub(crate) use settings::{
     NodeArgs, NodeSettings, absolute, advertised, data_folder, remembered_path,
 };
 
+use crate::admin_endpoint;
+use crate::admin_token;
 use crate::cluster;
 use crate::drain::{Signals, drain};
 use crate::failure::Failure;
@@ -41,6 +43,7 @@ use ringfort_wire::authority::{self, Authority as CertificateAuthority};
 use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::client::ClientOptions;
 use ringfort_wire::environment::Environment;
+use ringfort_wire::foreign::ForeignCalls;
 use ringfort_wire::id::Payload;
 use ringfort_wire::join::Applicant;
 use ringfort_wire::message::{PingRequest, Request, Response, Role};
@@ -120,6 +123,7 @@ pub(crate) async fn run(flags: NodeArgs) -> Result<ExitCode, Failure> {
     let listener = Reserved::new(listen::bind("--listen", settings.listen).await?);
     let (stop_all, all_stops) = watch::channel(false);
     let admin_listener = listen::bind("--admin-listen", settings.admin_listen).await?;
+    admin_endpoint::record(&data, &admin_listener, tls.as_ref());
     let admin_listener = AdminListener::open(
         admin_listener,
         tls.as_ref().map(Tls::acceptor),
@@ -303,8 +307,20 @@ async fn serve_until_told(running: Running) -> Result<ExitCode, Failure> {
         ..ServerOptions::default()
     };
     let listener = listener.open().await?;
+    let access = admin_token::access(token_hash, Some(&identity));
+    let foreign = Arc::new(ForeignCalls::default());
+    let for_doctor = axum::Extension(Arc::clone(&foreign));
     let serving = tokio::spawn(async move {
-        serve(listener, &identity, service, era, options, serving_stops).await
+        serve(
+            listener,
+            &identity,
+            service,
+            era,
+            foreign,
+            options,
+            serving_stops,
+        )
+        .await
     });
 
     let metrics = Metrics::new(recorder, vec![Arc::clone(&node)]);
@@ -314,11 +330,12 @@ async fn serve_until_told(running: Running) -> Result<ExitCode, Failure> {
         admin::router(
             catalog.clone(),
             defaults.lifecycle_day,
-            token_hash,
+            access.clone(),
             join_tokens,
             Some(admin::by_the_control_set(Arc::clone(&coordinator))),
         )
-        .merge(admin::recovery_router(token_hash, Arc::new(recoverer))),
+        .merge(admin::recovery_router(access, Arc::new(recoverer)))
+        .layer(for_doctor),
         metrics,
         node_ready(&node, &coordinator, &is_draining, data),
     );

@@ -3,8 +3,8 @@
 //! Left out: flags for the secret key, which every user of the machine could read in the list of processes.
 
 use crate::failure::Failure;
-use ringfort_control::file;
-use std::path::{Path, PathBuf};
+use crate::input::{paths, text};
+use std::path::Path;
 
 /// The environment, handed in so that tests need not change the process's own.
 pub(crate) type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
@@ -45,8 +45,6 @@ pub(crate) fn root_keys(lookup: Lookup<'_>) -> Result<Option<GivenKeys>, Failure
             None => return Ok(None),
         },
     };
-    check_access_key(&given.access_key)?;
-    check_secret_key(&given.secret_key)?;
     Ok(Some(given))
 }
 
@@ -56,7 +54,11 @@ fn pair(
     secret: &str,
 ) -> Result<Option<(String, String)>, Failure> {
     match (variable(lookup, access)?, variable(lookup, secret)?) {
-        (Some(access), Some(secret)) => Ok(Some((access, secret))),
+        (Some(access_key), Some(secret_key)) => {
+            check_access_key(access, &access_key)?;
+            check_secret_key(secret, &secret_key)?;
+            Ok(Some((access_key, secret_key)))
+        }
         (None, None) => Ok(None),
         (Some(_), None) => Err(Failure::usage(format!(
             "{access} is set, but {secret} is not: set both, or neither"
@@ -70,32 +72,44 @@ fn pair(
 /// A variable, or the content of the file that `<name>_FILE` names.
 pub(crate) fn variable(lookup: Lookup<'_>, name: &str) -> Result<Option<String>, Failure> {
     let from_file = format!("{name}_FILE");
-    let value = match (lookup(name), lookup(&from_file)) {
+    let is_filled = |value: &String| !text::unquote(value).is_empty();
+    let path = lookup(&from_file).filter(is_filled);
+    let value = match (
+        lookup(name).filter(|value| path.is_none() || is_filled(value)),
+        path,
+    ) {
         (Some(_), Some(_)) => {
             return Err(Failure::usage(format!(
                 "both {name} and {from_file} are set: set one of them"
             )));
         }
-        (Some(value), None) => value.trim().to_owned(),
-        (None, Some(path)) => return read_secret(&PathBuf::from(path)).map(Some),
+        (Some(value), None) => value,
+        (None, Some(path)) => {
+            let path = paths::one(&path, &mut Vec::new());
+            let path = path.map_err(|why| Failure::usage(format!("{from_file}: {why}")))?;
+            read_secret(Path::new(&path))?
+        }
         (None, None) => return Ok(None),
     };
+    let value = text::unquote(&value);
     if value.is_empty() {
         return Err(Failure::usage(format!(
             "{name} is set but empty: give it a value, or unset it"
         )));
     }
-    Ok(Some(value))
+    Ok(Some(value.to_owned()))
 }
 
 /// A secret from a file: its text without white space around it.
 pub(crate) fn read_secret(path: &Path) -> Result<String, Failure> {
-    let bytes = file::read(path).map_err(Failure::start)?.ok_or_else(|| {
-        Failure::usage(format!("the secret file {} does not exist", path.display()))
-    })?;
-    let text = String::from_utf8(bytes)
-        .map_err(|_| Failure::usage(format!("the secret file {} is not UTF-8", path.display())))?;
-    let text = text.trim();
+    let text = text::read("secret", path)?;
+    let text = text::trim(&text);
+    if text.contains('\n') {
+        return Err(Failure::usage(format!(
+            "the secret file {} has several lines: keep only the secret, on one line",
+            path.display()
+        )));
+    }
     if text.is_empty() {
         return Err(Failure::usage(format!(
             "the secret file {} is empty: put the secret into it",
@@ -105,30 +119,31 @@ pub(crate) fn read_secret(path: &Path) -> Result<String, Failure> {
     Ok(text.to_owned())
 }
 
-fn check_access_key(key: &str) -> Result<(), Failure> {
+fn check_access_key(name: &str, key: &str) -> Result<(), Failure> {
     // `/` ends the access key in a credential scope.
     let is_good = |c: u8| c.is_ascii_alphanumeric() || b"-_.".contains(&c);
     if (3..=128).contains(&key.len()) && key.bytes().all(is_good) {
         return Ok(());
     }
-    Err(Failure::usage(
-        "an access key must have 3 to 128 characters: A-Z, a-z, 0-9, `-`, `_` and `.`",
-    ))
+    Err(Failure::usage(format!(
+        "{name}: an access key must have 3 to 128 characters: A-Z, a-z, 0-9, `-`, `_` and `.`"
+    )))
 }
 
-fn check_secret_key(key: &str) -> Result<(), Failure> {
+fn check_secret_key(name: &str, key: &str) -> Result<(), Failure> {
     if (8..=128).contains(&key.len()) && key.bytes().all(|c| c.is_ascii_graphic()) {
         return Ok(());
     }
-    Err(Failure::usage(
-        "a secret key must have 8 to 128 printable ASCII characters without spaces",
-    ))
+    Err(Failure::usage(format!(
+        "{name}: a secret key must have 8 to 128 printable ASCII characters without spaces"
+    )))
 }
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
+    use ringfort_control::file;
     use std::collections::BTreeMap;
 
     fn keys(set: &[(&str, &str)]) -> Result<Option<GivenKeys>, Failure> {
@@ -153,7 +168,7 @@ mod tests {
             ("AWS_SECRET_ACCESS_KEY", "secretaws"),
         ];
         let ours = [
-            ("RINGFORT_ACCESS_KEY", "AKIDOURS"),
+            ("RINGFORT_ACCESS_KEY", "'AKIDOURS'\r"),
             ("RINGFORT_SECRET_KEY", "secretours"),
         ];
         assert_eq!(keys(&aws).unwrap().unwrap().access_key, "AKIDAWS");
@@ -194,7 +209,7 @@ mod tests {
     fn a_secret_file_is_read_without_its_line_end_and_must_not_be_empty() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("secret");
-        file::write_durably(&path, b"hidden123\n", file::Secrecy::Secret).unwrap();
+        file::write_durably(&path, b"\xef\xbb\xbfhidden123\r\n", file::Secrecy::Secret).unwrap();
         assert_eq!(read_secret(&path).unwrap(), "hidden123");
         file::write_durably(&path, b" \n", file::Secrecy::Secret).unwrap();
         assert!(read_secret(&path).unwrap_err().message.contains("is empty"));

@@ -13,6 +13,7 @@ mod spare;
 mod store;
 mod welcome;
 
+use crate::admin_endpoint;
 use crate::admin_token;
 use crate::drain::{Signals, drain};
 use crate::failure::Failure;
@@ -45,6 +46,7 @@ use ringfort_gateway::s3::names::BucketName;
 use ringfort_storage_node::assembly::{Assembly, Options};
 use ringfort_storage_node::node::Node;
 use ringfort_wire::environment::Environment;
+use ringfort_wire::foreign::ForeignCalls;
 pub(crate) use settings::ServerArgs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -114,6 +116,7 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
     let lock = folder::open(&data)?;
 
     spare::restore(&folders)?;
+    network::check_unclaimed(&data, args.node_listen).await?;
     let made = made::made(&folders, &args, &environment)?;
     let key = first_access_key(&data, &environment)?;
     let admin_token = admin_token::read_or_create(&data, &environment)?;
@@ -126,6 +129,7 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
     let s3_listener = listen::bind("--listen", listen).await?;
     let websites = websites::bind(args.website_listen, &args.website_domain).await?;
     let admin_listener = listen::bind("--admin-listen", admin_listen).await?;
+    admin_endpoint::record(&data, &admin_listener, tls.as_ref());
     let endpoint = Endpoint::new(
         s3_listener.local_addr().unwrap_or(listen),
         admin_listener.local_addr().unwrap_or(admin_listen),
@@ -198,6 +202,8 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
     };
     let gateway = make_gateway(&args, assembly.coordinator(), config);
     let token_hash = admin::hash_token(&admin_token);
+    let access = admin_token::access(token_hash, network.as_ref().map(Network::identity));
+    let foreign = Arc::new(ForeignCalls::default());
     let (mut nodes, mut jobs, mut interfaces) = (Vec::new(), Vec::new(), Vec::new());
     for open in open {
         let admitting = network.as_ref();
@@ -253,10 +259,16 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
             catalog,
             store,
         };
-        recovery = admin::recovery_router(token_hash, Arc::new(at_node));
+        recovery = admin::recovery_router(access.clone(), Arc::new(at_node));
         if let Some(network) = network {
             let (drain_max, stops) = (drain_options.timeout, serving_stops.clone());
-            let serving = network.serve(service, Arc::clone(&layouts), drain_max, stops);
+            let serving = network.serve(
+                service,
+                Arc::clone(&layouts),
+                Arc::clone(&foreign),
+                drain_max,
+                stops,
+            );
             others_served = Some(serving.await?);
         }
     }
@@ -265,11 +277,12 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
         admin::router(
             gateway.catalog().clone(),
             gateway.config().lifecycle_day,
-            token_hash,
+            access,
             join_tokens,
             Some(admin::by_the_control_set(Arc::clone(gateway.coordinator()))),
         )
-        .merge(recovery),
+        .merge(recovery)
+        .layer(axum::Extension(foreign)),
         metrics,
         server_ready(&gateway, &is_serving),
     );

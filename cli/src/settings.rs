@@ -5,7 +5,7 @@
 //! unknown key in a file is rejected: a setting that has no effect is worse than none.
 
 use crate::failure::Failure;
-use ringfort_control::file;
+use crate::input::{paths, text};
 use ringfort_control::token::without_tokens;
 use ringfort_gateway::origin::Network;
 use ringfort_gateway::s3::ownership::ObjectOwnership;
@@ -20,17 +20,41 @@ use std::process::ExitCode;
 use std::str::FromStr;
 use std::time::Duration;
 
+/// The keys of a settings file whose values are paths.
+const PATH_KEYS: [&str; 5] = ["data", "disk", "join-file", "tls-cert", "tls-key"];
+
 /// Reads a settings file.
-pub(crate) fn read_file<T: DeserializeOwned>(path: &Path) -> Result<T, Failure> {
-    let bytes = file::read(path).map_err(Failure::start)?.ok_or_else(|| {
-        Failure::usage(format!(
-            "the settings file {} does not exist",
-            path.display()
-        ))
-    })?;
-    let text = String::from_utf8(bytes)
-        .map_err(|_| Failure::usage(format!("{} is not UTF-8", path.display())))?;
-    parse(&text).map_err(|why| Failure::usage(format!("{}: {why}", path.display())))
+pub(crate) fn read_file<T: Serialize + DeserializeOwned>(path: &Path) -> Result<T, Failure> {
+    let refusal = |why| Failure::usage(format!("{}: {why}", path.display()));
+    let written: T = parse(&text::read("settings", path)?).map_err(refusal)?;
+    let mut values = serde_json::to_value(written).map_err(Failure::failed)?;
+    let mut warnings = Vec::new();
+    for (key, value) in values.as_object_mut().into_iter().flatten() {
+        clean(key, value, &mut warnings).map_err(|why| refusal(format!("{key}: {why}")))?;
+    }
+    for warning in warnings {
+        tracing::warn!("{warning}");
+    }
+    serde_json::from_value(values).map_err(Failure::failed)
+}
+
+/// Drops the stray characters that templates put between the quotes.
+fn clean(key: &str, value: &mut Value, warnings: &mut Vec<String>) -> Result<(), String> {
+    match value {
+        Value::Array(items) => items
+            .iter_mut()
+            .try_for_each(|item| clean(key, item, warnings))?,
+        Value::String(path) if PATH_KEYS.contains(&key) => {
+            *path = paths::one(path, warnings)?;
+            // A member does not read its join token.
+            if path.is_empty() && key != "join-file" {
+                return Err("the path is empty: give one, or leave out the key".to_owned());
+            }
+        }
+        Value::String(written) => *written = text::unquote(written).to_owned(),
+        _ => {}
+    }
+    Ok(())
 }
 
 /// Reads settings from TOML.
@@ -59,7 +83,11 @@ fn place_in(text: &str, offset: usize) -> String {
 
 /// Puts Rust type names in TOML errors into plain words.
 fn in_words(error: String) -> String {
-    const WORDS: [(&str, &str); 7] = [
+    const WORDS: [(&str, &str); 8] = [
+        (
+            "expected a boolean",
+            "expected true or false without quotes",
+        ),
         (
             "expected a sequence",
             "expected a list, in brackets: [\"one\", \"two\"]",
@@ -110,7 +138,7 @@ pub(crate) fn read_listen_at<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<SocketAddr>, D::Error> {
     let text = Option::<String>::deserialize(deserializer)?;
-    let address = text.map(|text| listen_at(&text)).transpose();
+    let address = text.map(|text| listen_at(text::trim(&text))).transpose();
     address.map_err(serde::de::Error::custom)
 }
 
@@ -154,9 +182,13 @@ pub(crate) fn folder(path: &Path) -> Result<&Path, Failure> {
 /// Rejects a region that no signature can name, because it contains a separator of the `Authorization` header.
 pub(crate) fn check_region(region: Option<&str>) -> Result<(), Failure> {
     match region {
-        Some(region) if region.is_empty() || region.contains(['/', ',', ' ']) => {
+        Some(region)
+            if region.is_empty()
+                || region.contains(['/', ',', ' '])
+                || text::has_stray_quote(region) =>
+        {
             Err(Failure::usage(format!(
-                "--region `{region}`: give a name such as us-east-1, without slashes, commas or spaces"
+                "--region `{region}`: give a name such as us-east-1, without slashes, commas, quotes or spaces"
             )))
         }
         _ => Ok(()),
@@ -233,6 +265,7 @@ impl FromStr for Span {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
+        let text = text::trim(text);
         let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
         let unit_ms = match &text[digits.len()..] {
             "ms" => 1.0,
@@ -242,7 +275,7 @@ impl FromStr for Span {
             "d" => 86_400_000.0,
             _ => return Err(NO_SPAN.to_owned()),
         };
-        let number: f64 = digits.parse().map_err(|_| NO_SPAN.to_owned())?;
+        let number: f64 = digits.trim_end().parse().map_err(|_| NO_SPAN.to_owned())?;
         // A year: nobody waits for longer, and arithmetic on it cannot overflow.
         if !(0.0..=366.0 * 86_400_000.0).contains(&(number * unit_ms)) {
             return Err("a duration must be 0 to 366 days".to_owned());
@@ -422,5 +455,28 @@ mod tests {
         for bad in ["", "s", "-1s", "1w", "NaN", "inf", "1e9s", "367d", "ä"] {
             assert!(ms(bad).is_err(), "{bad}");
         }
+    }
+
+    #[test]
+    fn a_settings_file_loses_its_stray_characters() {
+        use ringfort_control::file::{Secrecy, write_durably};
+        let folder = tempfile::tempdir().unwrap();
+        let read = |text: &str| {
+            let path = folder.path().join("node.toml");
+            let wide: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            write_durably(&path, &wide, Secrecy::Plain).unwrap();
+            read_file::<crate::node::NodeArgs>(&path)
+        };
+        let plain = read("disk = ['/a']\nzone = 'z'\nout-after = '5m'").unwrap();
+        assert_eq!(
+            read("disk = [' /a']\rzone = 'z '\rout-after = '5 m '").unwrap(),
+            plain
+        );
+        assert!(
+            read("disk = ['/a, /b']")
+                .unwrap_err()
+                .message
+                .contains("several paths")
+        );
     }
 }

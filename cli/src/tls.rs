@@ -179,6 +179,13 @@ impl Tls {
         self.authority.as_deref()
     }
 
+    /// The files of the certificates in use.
+    pub(crate) fn certificate_files(&self) -> impl Iterator<Item = &Path> {
+        self.watched
+            .iter()
+            .map(|watched| watched.files.certificate.as_path())
+    }
+
     /// How a client calls the process at this address, so that the certificate fits.
     pub(crate) fn host(&self, address: IpAddr) -> Option<String> {
         let pairs = self.served.pairs();

@@ -129,9 +129,17 @@ async fn main() {
     let (_stop, stopped) = watch::channel(false);
     tokio::spawn(async move {
         let options = ServerOptions::default();
-        serve(listener, &node, service, Arc::default(), options, stopped)
-            .await
-            .unwrap();
+        serve(
+            listener,
+            &node,
+            service,
+            Arc::default(),
+            Arc::default(),
+            options,
+            stopped,
+        )
+        .await
+        .unwrap();
     });
     let gateway = identity(&authority, NodeId([2; 16]), Role::Gateway);
     let options = ClientOptions::default();

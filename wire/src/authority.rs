@@ -32,6 +32,8 @@ const END_CONTEXT: &str = "ringfort join token end, version 1";
 /// The bytes of the random half that hold a token's expiry, and those that distinguish it from a fully random half.
 const END_BYTES: usize = size_of::<u32>();
 const MARK_BYTES: usize = 4;
+/// How a signed admin token begins, and also the message that is signed: no certificate begins like this.
+const SIGNED_ADMIN_PREFIX: &str = "rfadmin1-";
 const MINUTE_MS: u64 = 60_000;
 /// RFC 5280, 4.1.2.5: the date that means "never expires".
 const NEVER: (i32, u8, u8) = (9999, 12, 31);
@@ -208,6 +210,21 @@ impl Authority {
         tag
     }
 
+    /// A stand-in for the admin token with this hash, which any member can verify ([`is_signed_admin_token`]). It grants nothing
+    /// new, because the authority can admit a gateway. It ends when the admin token is replaced.
+    ///
+    /// # Errors
+    /// If signing fails.
+    pub fn sign_admin_token(&self, token_hash: &[u8; 32]) -> Result<String, IdentityError> {
+        use rcgen::SigningKey as _;
+        let signature = self
+            .issuer
+            .key()
+            .sign(&admin_message(token_hash))
+            .map_err(refused)?;
+        Ok(format!("{SIGNED_ADMIN_PREFIX}{}", hex::encode(signature)))
+    }
+
     /// Saves the authority in a folder, readable only by its owner.
     ///
     /// # Errors
@@ -246,6 +263,23 @@ impl Authority {
         }
         Self::of(key, certificate).map(Some)
     }
+}
+
+/// Whether the authority with this certificate (DER) made `token` with [`Authority::sign_admin_token`].
+#[must_use]
+pub fn is_signed_admin_token(token: &str, authority: &[u8], token_hash: &[u8; 32]) -> bool {
+    let Some(Ok(signature)) = token.strip_prefix(SIGNED_ADMIN_PREFIX).map(hex::decode) else {
+        return false;
+    };
+    let (authority, message) = (CertificateDer::from(authority), admin_message(token_hash));
+    let algorithm = webpki::aws_lc_rs::ECDSA_P256_SHA256;
+    webpki::EndEntityCert::try_from(&authority)
+        .and_then(|signer| signer.verify_signature(algorithm, &message, &signature))
+        .is_ok()
+}
+
+fn admin_message(token_hash: &[u8; 32]) -> Vec<u8> {
+    [SIGNED_ADMIN_PREFIX.as_bytes(), token_hash].concat()
 }
 
 /// Checks that a certificate is for this key: whatever the key signs must be trusted under it.

@@ -460,7 +460,8 @@ async fn shake_hands(
     let failed = |error: std::io::Error| broken(&format!("{address}: {error}"));
     let socket = socket.map_err(failed)?;
     socket.set_nodelay(true).map_err(failed)?;
-    tls::connect(socket, tls, server_name).await.map_err(failed)
+    let secured = tls::connect(socket, tls, server_name).await;
+    secured.map_err(crate::foreign::explain).map_err(failed)
 }
 
 #[cfg(test)]

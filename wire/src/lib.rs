@@ -9,6 +9,7 @@ pub mod client;
 pub mod crc;
 pub mod environment;
 pub mod error;
+pub mod foreign;
 pub mod form;
 pub mod frame;
 #[cfg(test)]

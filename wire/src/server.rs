@@ -14,6 +14,7 @@ mod stranger;
 pub use limits::{LaneLimits, ServerOptions};
 
 use crate::error::{NodeError, NodeErrorCode};
+use crate::foreign::ForeignCalls;
 use crate::frame::{BODY_MAX_BYTES, Frame, FrameError, FrameType, Header, Label};
 use crate::hello::{self, Accepted, CurrentEra, Hello, REPORTS_TIMEOUTS, UNENCRYPTED, Welcome};
 use crate::identity::{Identity, Name};
@@ -33,7 +34,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// The maximum size of a hello.
 const HELLO_MAX_BYTES: u32 = 4 * 1024;
@@ -49,6 +50,7 @@ struct Shared {
     limits: Limits,
     served: metrics::Requests,
     era: Arc<CurrentEra>,
+    foreign: Arc<ForeignCalls>,
     shutdown: watch::Receiver<bool>,
 }
 
@@ -62,6 +64,7 @@ pub async fn serve(
     identity: &Identity,
     service: Arc<dyn Service>,
     era: Arc<CurrentEra>,
+    foreign: Arc<ForeignCalls>,
     options: ServerOptions,
     shutdown: watch::Receiver<bool>,
 ) -> Result<(), TlsError> {
@@ -74,6 +77,7 @@ pub async fn serve(
         limits: Limits::new(&options),
         served: metrics::Requests::served(),
         era,
+        foreign,
         shutdown,
     });
     let mut connections = JoinSet::new();
@@ -192,8 +196,11 @@ async fn connection(socket: TcpStream, shared: &Arc<Shared>, unproved: OwnedSema
 /// The handshake, the hello, and the answer to it. Cancelling drops the socket.
 async fn greet(socket: TcpStream, shared: &Shared) -> Result<Greeted, LinkError> {
     socket.set_nodelay(true)?;
-    let address = socket.peer_addr()?.ip().to_string();
-    let (mut stream, certified) = tls::accept(socket, Arc::clone(&shared.tls)).await?;
+    let from = socket.peer_addr()?.ip();
+    let address = from.to_string();
+    let (mut stream, certified) = tls::accept(socket, Arc::clone(&shared.tls))
+        .await
+        .inspect_err(|error| shared.foreign.note(error, from, Instant::now()))?;
     let liveness = shared.options.liveness;
     let mut greeting = FrameReader::unbuffered(&mut stream, liveness.silence_max);
     let judged = read_hello(&mut greeting).await?.and_then(|hello| {

@@ -220,9 +220,17 @@ impl Served {
         let era = Arc::new(CurrentEra::new(Era(1)));
         let its_era = Arc::clone(&era);
         let task = tokio::spawn(async move {
-            serve(listener, &identity, service, its_era, options, stopped)
-                .await
-                .unwrap();
+            serve(
+                listener,
+                &identity,
+                service,
+                its_era,
+                Arc::default(),
+                options,
+                stopped,
+            )
+            .await
+            .unwrap();
         });
         Self {
             address,

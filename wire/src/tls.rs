@@ -26,7 +26,7 @@ use std::sync::Arc;
 use subtle::ConstantTimeEq as _;
 
 /// Names our protocol in the handshake, so that a connection meant for something else never gets here.
-const ALPN: &[u8] = b"ringfort/1";
+pub(crate) const ALPN: &[u8] = b"ringfort/1";
 
 /// The key, certificate or authority is unusable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -179,7 +179,7 @@ impl ServerCertVerifier for MemberVerifier {
         let meant = if *server_name == any_node() {
             let name = name_of_node(end_entity)?;
             if name.cluster != self.cluster {
-                return Err(CertificateError::NotValidForName.into());
+                return Err(CertificateError::UnknownIssuer.into());
             }
             name.server_name()
         } else {

@@ -6,8 +6,8 @@ use crate::health::Finding;
 use crate::message::{ClusterStatus, DiskState, NodeState};
 
 /// What helps where too few nodes are left.
-const ADD_A_NODE: &str = "add another node (`ringfort cluster token --role node`, with the --admin-endpoint of a storage \
-                          node) and use it (`ringfort layout apply --use NODE`)";
+const ADD_A_NODE: &str = "add another node with the same name or address (`ringfort cluster token --role node` on a storage \
+                          node, then `ringfort node --join TOKEN`)";
 
 pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     for node in &status.nodes {
@@ -119,8 +119,8 @@ fn presence(node: &NodeState, can_spare: bool, findings: &mut Vec<Finding>) {
                  --out {name}`. If you are working on it: `ringfort layout apply --maintenance {name}`."
             ),
             false => format!(
-                "Start it, or check its log and its network. If it is lost for good, {ADD_A_NODE}: too few are left to take \
-                 its data."
+                "Start it, or check its log and its network. If it is lost for good, give it up (`ringfort layout apply --out \
+                 NODE`) and {ADD_A_NODE}: too few are left to take its data."
             ),
         },
     );

@@ -2,6 +2,7 @@
 
 use crate::failure::Failure;
 use crate::folder;
+use crate::input::text::unquote;
 use crate::listen::check_distinct;
 use crate::member;
 use crate::settings::{self, listen_at, read_listen_at};
@@ -202,9 +203,11 @@ impl NodeSettings {
 /// A member's name, zone and address are in the layout: saying something else now would have no effect.
 fn check_unchanged(said: &NodeArgs, kept: &NodeArgs) -> Result<(), Failure> {
     let fixed = |flag: &str, said: Option<String>, kept: Option<String>| match (said, kept) {
-        (Some(said), Some(kept)) if said != kept => Err(Failure::usage(format!(
-            "this node joined with {flag} {kept}, which cannot change to {said}: leave out the flag"
-        ))),
+        (Some(said), Some(kept)) if unquote(&said) != unquote(&kept) => {
+            Err(Failure::usage(format!(
+                "this node joined with {flag} {kept}, which cannot change to {said}: leave out the flag"
+            )))
+        }
         _ => Ok(()),
     };
     fixed("--name", said.name.clone(), kept.name.clone())?;

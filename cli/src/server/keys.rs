@@ -2,6 +2,7 @@
 
 use crate::failure::Failure;
 use crate::folder::{self, RootKey};
+use crate::input::text::unquote;
 use crate::secrets::{self, GivenKeys};
 use ringfort_wire::environment::Environment;
 use std::path::Path;
@@ -27,6 +28,12 @@ pub(super) fn check(data: &Path) -> Result<(), Failure> {
 fn agree(kept: &RootKey, given: Option<&GivenKeys>) -> Result<(), Failure> {
     let Some(given) = given else { return Ok(()) };
     if (&given.access_key, &given.secret_key) == (&kept.access_key, &kept.secret_key) {
+        return Ok(());
+    }
+    if given.access_key == kept.access_key && given.secret_key == unquote(&kept.secret_key) {
+        tracing::warn!(
+            "the first secret key was stored with the quotes around it: clients must include them"
+        );
         return Ok(());
     }
     if given.is_ours {
@@ -60,6 +67,11 @@ mod tests {
             secret_key: "secretone".to_owned(),
             is_ours,
         };
+        let quoted = RootKey {
+            secret_key: "'secretone'".to_owned(),
+            ..kept.clone()
+        };
+        assert!(agree(&quoted, Some(&given("one", true))).is_ok());
         assert!(agree(&kept, None).is_ok());
         assert!(agree(&kept, Some(&given("one", true))).is_ok());
         assert!(agree(&kept, Some(&given("two", false))).is_ok());

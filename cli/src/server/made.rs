@@ -13,6 +13,11 @@ use ringfort_wire::environment::Environment;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 
+/// For a folder that contains several nodes.
+const HOW_TO_GROW: &str = "Several nodes in one folder, which earlier releases created by default, cannot grow. Start a \
+    second server in a new folder, move buckets and access keys with `ringfort backup metadata` and `ringfort backup restore`, and \
+    copy the objects with an S3 client";
+
 /// The content of `server.json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Made {
@@ -106,15 +111,13 @@ fn read(folders: &[PathBuf], args: &ServerArgs) -> Result<Found, Failure> {
             unchanged(data, "--replicas", args.replicas, made.replicas)?;
             if folders.len() > 1 {
                 return Err(Failure::usage(format!(
-                    "{} contains a cluster of {nodes} nodes, which cannot use more --data folders: leave them out, or \
-                     start a new server in other folders",
+                    "{} contains a cluster of {nodes} nodes, which cannot use more --data folders: leave them out. {HOW_TO_GROW}",
                     data.display()
                 )));
             }
             if let Some(flag) = network_flag(args) {
                 return Err(Failure::usage(format!(
-                    "{} contains a cluster of {nodes} nodes, which no other node can join: leave out {flag}, or start a new \
-                     server in another folder, without --nodes",
+                    "{} contains a cluster of {nodes} nodes, which no other node can join: leave out {flag}. {HOW_TO_GROW}",
                     data.display()
                 )));
             }

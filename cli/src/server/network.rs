@@ -15,6 +15,7 @@ use ringfort_storage_node::assembly::{Admitting, Others};
 use ringfort_wire::authority::Authority;
 use ringfort_wire::client::{ClientOptions, TcpTransport};
 use ringfort_wire::environment::Environment;
+use ringfort_wire::foreign::{ForeignCalls, next_caller};
 use ringfort_wire::hello::CurrentEra;
 use ringfort_wire::identity::Identity;
 use ringfort_wire::server::{ServerOptions, serve};
@@ -25,6 +26,32 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+
+/// Each process of a cluster calls a node that it misses about once a second.
+const LISTEN_FOR: Duration = Duration::from_secs(2);
+
+/// Refuses to create a store where a cluster expects one of its nodes: a load balancer would send clients to both.
+pub(super) async fn check_unclaimed(
+    data: &Path,
+    listen: Option<SocketAddr>,
+) -> Result<(), Failure> {
+    let is_new = || !data.join("server.json").exists() && !data.join("membership.json").exists();
+    let Some(listen) = listen.filter(|_| is_new()) else {
+        return Ok(());
+    };
+    let listener = listen::bind("--node-listen", listen).await?;
+    let Ok(caller) = tokio::time::timeout(LISTEN_FOR, next_caller(&listener)).await else {
+        return Ok(());
+    };
+    // Not a usage error: the next start succeeds if the file system was only mounted late.
+    Err(Failure::failed(format!(
+        "not creating a second, empty store in {}: another cluster calls from {} and expects one of its nodes at {listen}. Is the \
+         folder's file system mounted? If that node is lost, run `ringfort layout apply --out NODE` and `ringfort cluster token \
+         --role node` on a surviving node, then `ringfort node --join TOKEN` here. For a separate store, choose another --node-listen",
+        data.display(),
+        caller.map_err(Failure::failed)?
+    )))
+}
 
 /// Refuses join tokens for a store that no other machine can reach.
 pub(super) fn no_tokens() -> JoinTokens {
@@ -81,6 +108,11 @@ impl Network {
         })
     }
 
+    /// The node's certificate.
+    pub(super) fn identity(&self) -> &Identity {
+        &self.identity
+    }
+
     /// Where others reach the node.
     pub(super) fn address(&self) -> &str {
         &self.address
@@ -118,6 +150,7 @@ impl Network {
         self,
         service: Arc<dyn Service>,
         layouts: Arc<LayoutStore>,
+        foreign: Arc<ForeignCalls>,
         drain_max: Duration,
         stops: watch::Receiver<bool>,
     ) -> Result<JoinHandle<()>, Failure> {
@@ -129,7 +162,9 @@ impl Network {
         };
         let (identity, era) = (self.identity, self.era);
         Ok(tokio::spawn(async move {
-            if let Err(error) = serve(listener, &identity, service, era, options, stops).await {
+            if let Err(error) =
+                serve(listener, &identity, service, era, foreign, options, stops).await
+            {
                 tracing::error!(%error, "serving other processes failed");
             }
         }))

@@ -1,4 +1,5 @@
-//! The admin token: known to processes only as its hash, compared in constant time.
+//! The admin token: known to processes only as its hash, compared in constant time. A token that the cluster's authority has signed
+//! stands in for it, so that the cluster can be managed after the machine with the token is lost.
 
 use super::problem::ProblemAnswer;
 use crate::slots::Slot;
@@ -6,6 +7,7 @@ use axum::extract::{Request, State};
 use axum::http::header::AUTHORIZATION;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use ringfort_wire::authority::is_signed_admin_token;
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
 use subtle::ConstantTimeEq;
@@ -16,12 +18,36 @@ pub fn hash_token(token: &str) -> [u8; 32] {
     Sha256::digest(token.as_bytes()).into()
 }
 
+/// Who may use the admin API.
+#[derive(Clone)]
+pub struct AdminAccess {
+    /// See [`hash_token`].
+    pub token_hash: [u8; 32],
+    /// The certificate of the cluster's authority (DER). A server that nobody can join has none.
+    pub authority: Option<Arc<[u8]>>,
+}
+
+impl AdminAccess {
+    fn accepts(&self, token: &str) -> bool {
+        let is_the_token = |token: &str| bool::from(hash_token(token).ct_eq(&self.token_hash));
+        // Env files leave quotes around a value. A client cannot drop them, because older releases stored them with the token.
+        let unquoted = ['"', '\'']
+            .into_iter()
+            .find_map(|quote| token.strip_prefix(quote)?.strip_suffix(quote));
+        let is_signed_by =
+            |authority: &[u8]| is_signed_admin_token(token, authority, &self.token_hash);
+        is_the_token(token)
+            || unquoted.map(str::trim).is_some_and(is_the_token)
+            || self.authority.as_deref().is_some_and(is_signed_by)
+    }
+}
+
 pub(super) async fn check_token(
-    State(hash): State<[u8; 32]>,
+    State(access): State<AdminAccess>,
     request: Request,
     next: Next,
 ) -> Response {
-    if is_authorised(&request, &hash) {
+    if is_authorised(&request, &access) {
         if let Some(slot) = request.extensions().get::<Arc<Slot>>() {
             slot.prove();
         }
@@ -32,7 +58,7 @@ pub(super) async fn check_token(
 }
 
 /// Two headers count as none, so that nobody has to guess which one applies.
-fn is_authorised(request: &Request, hash: &[u8; 32]) -> bool {
+fn is_authorised(request: &Request, access: &AdminAccess) -> bool {
     let mut values = request.headers().get_all(AUTHORIZATION).iter();
     let (Some(value), None) = (values.next(), values.next()) else {
         return false;
@@ -44,7 +70,7 @@ fn is_authorised(request: &Request, hash: &[u8; 32]) -> bool {
         .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))
         .map(|(_, token)| token.trim());
     match token {
-        Some(token) if !token.is_empty() => bool::from(hash_token(token).ct_eq(hash)),
+        Some(token) if !token.is_empty() => access.accepts(token),
         _ => false,
     }
 }
@@ -54,6 +80,15 @@ fn is_authorised(request: &Request, hash: &[u8; 32]) -> bool {
 mod tests {
     use super::*;
     use axum::body::Body;
+    use ringfort_ring::id::ClusterId;
+    use ringfort_wire::authority::Authority;
+
+    fn by_token(token: &str) -> AdminAccess {
+        AdminAccess {
+            token_hash: hash_token(token),
+            authority: None,
+        }
+    }
 
     fn request(values: &[&str]) -> Request {
         let mut request = Request::builder();
@@ -65,9 +100,14 @@ mod tests {
 
     #[test]
     fn only_the_one_token_opens() {
-        let hash = hash_token("s3cret");
-        for good in ["Bearer s3cret", "bearer s3cret", "Bearer  s3cret "] {
-            assert!(is_authorised(&request(&[good]), &hash), "{good}");
+        let access = by_token("s3cret");
+        for good in [
+            "Bearer s3cret",
+            "bearer s3cret",
+            "Bearer  s3cret ",
+            "Bearer 's3cret'",
+        ] {
+            assert!(is_authorised(&request(&[good]), &access), "{good}");
         }
         for bad in [
             "",
@@ -78,14 +118,29 @@ mod tests {
             "Bearer s3cre",
             "Bearer s3cret2",
         ] {
-            assert!(!is_authorised(&request(&[bad]), &hash), "{bad}");
+            assert!(!is_authorised(&request(&[bad]), &access), "{bad}");
         }
-        assert!(!is_authorised(&request(&[]), &hash));
+        assert!(!is_authorised(&request(&[]), &access));
         assert!(!is_authorised(
             &request(&["Bearer s3cret", "Bearer s3cret"]),
-            &hash
+            &access
         ));
         // An empty token is refused even if its hash matches.
-        assert!(!is_authorised(&request(&["Bearer "]), &hash_token("")));
+        assert!(!is_authorised(&request(&["Bearer "]), &by_token("")));
+    }
+
+    #[test]
+    fn a_signed_token_needs_this_authority_and_ends_with_the_admin_token() {
+        let [own, other] = [(); 2].map(|()| Authority::create(ClusterId::from_u128(1)).unwrap());
+        let access = AdminAccess {
+            authority: Some(own.certificate().as_ref().into()),
+            ..by_token("new")
+        };
+        let signed = |by: &Authority, token| by.sign_admin_token(&hash_token(token)).unwrap();
+        assert!(access.accepts(&signed(&own, "new")));
+        assert!(!access.accepts(&signed(&own, "old")));
+        assert!(!access.accepts(&signed(&other, "new")));
+        assert!(!access.accepts("rfadmin1-"));
+        assert!(!by_token("new").accepts(&signed(&own, "new")));
     }
 }

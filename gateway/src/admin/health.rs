@@ -5,8 +5,8 @@ use super::bad_disks::bad_disks;
 use super::status;
 use crate::coordinator::Coordinator;
 use axum::Json;
-use axum::extract::State;
-use ringfort_admin::doctor::diagnose;
+use axum::extract::{Extension, State};
+use ringfort_admin::doctor::{diagnose, foreign_caller};
 use ringfort_admin::figures::moment;
 use ringfort_admin::health::{
     ControlState, Diagnosis, DiskHealthState, FeatureState, ReplicationState,
@@ -19,6 +19,7 @@ use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout, NodeEntry, NodeStan
 use ringfort_ring::level::Level;
 use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::error::CallError;
+use ringfort_wire::foreign::ForeignCalls;
 use ringfort_wire::message::{
     ClusterHealth, ClusterHealthRequest, ControlStandingReply, ControlStandingRequest,
     NodeCondition, NodeHealthReply, NodeHealthRequest, ReleasesRequest,
@@ -312,10 +313,18 @@ pub(super) async fn paused_moves(layout: &Arc<Layout>) -> Option<u64> {
     counted.await.ok()
 }
 
-pub(super) async fn doctor(State(context): State<Context>) -> Json<Diagnosis> {
+pub(super) async fn doctor(
+    State(context): State<Context>,
+    foreign: Option<Extension<Arc<ForeignCalls>>>,
+) -> Json<Diagnosis> {
+    let caller = foreign.and_then(|calls| calls.caller(tokio::time::Instant::now()));
     let status = status::gather(&context).await;
     Json(Diagnosis {
-        findings: diagnose(&status),
+        findings: caller
+            .map(foreign_caller)
+            .into_iter()
+            .chain(diagnose(&status))
+            .collect(),
         release: status.release,
         replication: status.replication,
         features: status.features,

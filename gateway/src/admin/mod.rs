@@ -25,7 +25,7 @@ mod scrub;
 mod status;
 mod tokens;
 
-pub use access::hash_token;
+pub use access::{AdminAccess, hash_token};
 pub use layout::{ChangeLayout, by_the_control_set};
 pub use origin::AdminPeer;
 pub use recovery::{Recover, recovery_router};
@@ -72,12 +72,12 @@ struct Context {
     change_layout: Option<ChangeLayout>,
 }
 
-/// The routes of the admin API. `admin_token_hash` is the SHA-256 of the token ([`hash_token`]). `join_tokens` is set only on
-/// storage nodes, and `change_layout` only if the process can reach whoever decides the layout.
+/// The routes of the admin API. `join_tokens` is set only on storage nodes, and `change_layout` only if the process can reach
+/// whoever decides the layout. A storage node adds its [`ringfort_wire::foreign::ForeignCalls`] as an extension, for `doctor`.
 pub fn router(
     catalog: Catalog,
     lifecycle_day: Duration,
-    admin_token_hash: [u8; 32],
+    access: AdminAccess,
     join_tokens: Option<JoinTokens>,
     change_layout: Option<ChangeLayout>,
 ) -> Router {
@@ -149,9 +149,6 @@ pub fn router(
         )
         .layer(DefaultBodyLimit::max(BODY_MAX_BYTES))
         // Outermost, so that a caller without the token cannot even learn which routes exist.
-        .layer(middleware::from_fn_with_state(
-            admin_token_hash,
-            access::check_token,
-        ))
+        .layer(middleware::from_fn_with_state(access, access::check_token))
         .with_state(context)
 }

@@ -1,6 +1,6 @@
 //! Gives up lost data for good. The implementation is passed in: only a storage node can do it.
 
-use super::access;
+use super::access::{self, AdminAccess};
 use super::problem::{Body, ProblemAnswer};
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -25,14 +25,11 @@ pub trait Recover: Send + Sync {
 }
 
 /// The recovery routes, to be mounted alongside those of [`super::router`], behind the same token.
-pub fn recovery_router(admin_token_hash: [u8; 32], recover: Arc<dyn Recover>) -> Router {
+pub fn recovery_router(access: AdminAccess, recover: Arc<dyn Recover>) -> Router {
     Router::new()
         .route(RECOVERY_PATH, get(history).post(carry_out))
         .route(RECOVERY_PLAN_PATH, post(plan))
-        .layer(middleware::from_fn_with_state(
-            admin_token_hash,
-            access::check_token,
-        ))
+        .layer(middleware::from_fn_with_state(access, access::check_token))
         .with_state(recover)
 }
 

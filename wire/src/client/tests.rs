@@ -161,6 +161,7 @@ async fn a_server_killed_in_mid_call_is_unreachable_and_is_found_again_when_it_i
             &node,
             Echo::shared(),
             era,
+            Arc::default(),
             patient_server(),
             stopped,
         )

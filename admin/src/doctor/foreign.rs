@@ -1,0 +1,44 @@
+//! Findings about an address that two clusters claim, as each of them sees it.
+
+use super::problem;
+use crate::health::Finding;
+use crate::message::ClusterStatus;
+use ringfort_wire::foreign::ANOTHER_CLUSTER;
+use std::net::IpAddr;
+
+pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
+    for node in &status.nodes {
+        if node
+            .error
+            .as_ref()
+            .is_some_and(|why| why.contains(ANOTHER_CLUSTER))
+        {
+            let (name, address) = (&node.name, &node.address);
+            findings.push(problem(
+                "address-of-another-cluster",
+                name,
+                format!("Another cluster answers at {address}, the address of node {name}: clients of that machine see other data."),
+                format!(
+                    "If a second store was created there by mistake, copy what clients wrote to it, and stop it. Then start {name} \
+                     with its old folder. If that is lost, run `ringfort layout apply --out {name}`, and start `ringfort node \
+                     --join TOKEN` there with an empty folder."
+                ),
+            ));
+        }
+    }
+}
+
+/// The finding of a process that members of another cluster keep calling.
+#[must_use]
+pub fn foreign_caller(from: IpAddr) -> Finding {
+    problem(
+        "called-by-another-cluster",
+        "",
+        format!(
+            "Another cluster keeps calling from {from}: it expects one of its nodes at this address, and has other data."
+        ),
+        "If this machine should replace that node, copy what clients wrote here, and stop this process. Run `ringfort layout apply \
+         --out NODE` in the other cluster, and start `ringfort node --join TOKEN` here with an empty folder. Otherwise, remove the \
+         node from the other cluster.",
+    )
+}

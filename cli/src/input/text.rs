@@ -1,0 +1,111 @@
+//! Text without what its editor or its env file added.
+
+use crate::failure::Failure;
+use ringfort_control::file;
+use std::path::Path;
+
+const QUOTES: [(char, char); 4] = [('"', '"'), ('\'', '\''), ('“', '”'), ('‘', '’')];
+const BYTE_ORDER_MARK: char = '\u{feff}';
+/// Windows' `copy` appends Ctrl-Z.
+const END_OF_FILE: char = '\u{1a}';
+
+/// Reads a file in UTF-8 or UTF-16, with any line ends. `kind` names it in errors: "settings", "secret".
+pub(crate) fn read(kind: &str, path: &Path) -> Result<String, Failure> {
+    let refusal = |why: &str| Failure::usage(format!("the {kind} file {} {why}", path.display()));
+    let bytes = file::read(path).map_err(Failure::start)?;
+    decode(&bytes.ok_or_else(|| refusal("does not exist"))?).map_err(|why| refusal(&why))
+}
+
+fn decode(bytes: &[u8]) -> Result<String, String> {
+    // Without a mark, the first character tells: in these files it is ASCII.
+    let text = match bytes {
+        [0xff, 0xfe, ..] | [_, 0, ..] => utf16(bytes, u16::from_le_bytes)?,
+        [0xfe, 0xff, ..] | [0, _, ..] => utf16(bytes, u16::from_be_bytes)?,
+        _ => String::from_utf8(bytes.to_vec()).map_err(|error| {
+            let valid = &bytes[..error.utf8_error().valid_up_to()];
+            let line = valid.split(|byte| *byte == b'\n').count();
+            format!("is not UTF-8 (line {line}): save it as UTF-8")
+        })?,
+    };
+    let text = text
+        .trim_start_matches(BYTE_ORDER_MARK)
+        .trim_end_matches([END_OF_FILE, '\0']);
+    Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
+}
+
+fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
+    let (pairs, rest) = bytes.as_chunks::<2>();
+    let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
+    match String::from_utf16(&units) {
+        Ok(text) if rest.is_empty() && !text.contains('\0') => Ok(text),
+        _ => Err("is not UTF-8 or UTF-16: save it as UTF-8".to_owned()),
+    }
+}
+
+/// Without white space and invisible characters at either end.
+pub(crate) fn trim(text: &str) -> &str {
+    text.trim_matches(|c: char| {
+        c.is_whitespace() || c.is_control() || matches!(c, BYTE_ORDER_MARK | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}')
+    })
+}
+
+/// Also without a pair of quotes around all of it.
+pub(crate) fn unquote(text: &str) -> &str {
+    let text = trim(text);
+    let inside = QUOTES.into_iter().find_map(|(open, close)| {
+        let inside = text.strip_prefix(open)?.strip_suffix(close)?;
+        (!inside.contains(close)).then_some(inside)
+    });
+    inside.map_or(text, trim)
+}
+
+/// Whether a quote is left at either end.
+pub(crate) fn has_stray_quote(text: &str) -> bool {
+    QUOTES
+        .into_iter()
+        .any(|(open, close)| text.starts_with(open) || text.ends_with(close))
+}
+
+/// A list without the quotes or the brackets around all of it.
+pub(super) fn unwrap_list(text: &str) -> &str {
+    let text = unquote(text);
+    let inside = text
+        .strip_prefix('[')
+        .and_then(|text| text.strip_suffix(']'));
+    inside
+        .filter(|inside| !inside.contains(']'))
+        .unwrap_or(text)
+}
+
+/// The items between commas or line breaks.
+pub(super) fn items(list: &str) -> impl Iterator<Item = &str> {
+    list.split([',', '\n'])
+        .map(unquote)
+        .filter(|item| !item.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_encoding_and_line_end_gives_the_same_text() {
+        let plain = "a = 'Zoë 🪣'\nb = 2\n";
+        for mark in ["", "\u{feff}"] {
+            for line_end in ["\n", "\r\n", "\r"] {
+                let saved = format!("{mark}{}", plain.replace('\n', line_end));
+                let little: Vec<u8> = saved.encode_utf16().flat_map(u16::to_le_bytes).collect();
+                let big = saved.encode_utf16().flat_map(u16::to_be_bytes).collect();
+                for bytes in [little, big, saved.into_bytes()] {
+                    assert_eq!(decode(&bytes).unwrap(), plain);
+                }
+            }
+        }
+        assert!(decode(b"a\nZo\xeb\n").unwrap_err().contains("line 2"));
+        assert!(
+            decode(b"\xff\xfe\0\0a\0\0\0")
+                .unwrap_err()
+                .contains("save it as UTF-8")
+        );
+    }
+}
