@@ -18,17 +18,21 @@ fn every_example_is_read() {
 fn the_nodes_unit_waits_for_the_disks_of_its_settings_and_opens_them() {
     let node: NodeArgs = settings::parse(include_str!("../../deploy/config/node.toml")).unwrap();
     let unit = include_str!("../../deploy/systemd/ringfort-node.service");
-    for key in ["RequiresMountsFor=", "ReadWritePaths="] {
-        let paths = unit
-            .lines()
-            .find_map(|line| line.strip_prefix(key))
-            .unwrap();
-        for disk in &node.disk {
-            let mut paths = paths.split(' ').map(|path| path.trim_start_matches('-'));
-            let is_in = paths.any(|path| disk.starts_with(path));
-            assert!(is_in, "{key} lacks {}", disk.display());
-        }
+    let names = |key: &str, wanted: &str| {
+        let lines = unit.lines().filter_map(|line| line.strip_prefix(key));
+        lines.flat_map(str::split_whitespace).any(|it| it == wanted)
+    };
+    for disk in &node.disk {
+        let path = disk.parent().unwrap().to_str().unwrap();
+        let mount = format!("{}.mount", path[1..].replace('/', "-"));
+        assert!(
+            names("Wants=", &mount) && names("After=", &mount),
+            "{mount}"
+        );
+        assert!(names("ReadWritePaths=", &format!("-{path}")), "{path}");
     }
+    // One lost disk would stop the node.
+    assert!(!unit.contains("\nRequires"));
 }
 
 #[test]

@@ -56,7 +56,9 @@ def test_manifests_are_those_of_helm():
     linted = subprocess.run(["helm", "lint", "--strict", CHART], capture_output=True, text=True)
     assert linted.returncode == 0, linted.stdout
     nodes = {"count": 5, "env": [{"name": "RINGFORT_OUT_AFTER", "value": "30m"}], "nodeSelector": {"disks": "ssd"}}
-    for values in ({"secret": "mine"}, {"secret": "mine", "storageClass": "fast", "replicas": 5, "nodes": nodes}):
+    spread = {"onePerMachine": True, "topologySpreadConstraints": [{"maxSkew": 1}]}
+    production = {"secret": "mine", "tlsSecret": "tls", "zoneFrom": "spec.nodeName", "nodes": spread, "gateways": spread}
+    for values in ({"secret": "mine"}, production, {"secret": "mine", "storageClass": "fast", "replicas": 5, "nodes": nodes}):
         assert by_hand("store", values) == by_helm("store", values)
     assert ("Secret", "store-keys") in by_helm("store", {})
 
@@ -107,6 +109,20 @@ def test_a_secret_of_ones_own_is_used():
     assert [volume["secret"]["secretName"] for volume in volumes if "secret" in volume] == ["mine"]
 
 
+def test_adding_a_node_restarts_no_pod():
+    three, four = (rendered("store", nodes={"count": count}) for count in (3, 4))
+    for name in PODS:
+        assert three["StatefulSet", name]["spec"]["template"] == four["StatefulSet", name]["spec"]["template"]
+        assert three["PodDisruptionBudget", name]["spec"]["maxUnavailable"] == 1
+
+
+def test_probes_use_tls_if_gateways_do():
+    for secret, scheme in (("", None), ("certificate", "HTTPS")):
+        (container,) = rendered("store", tlsSecret=secret)["StatefulSet", "store-gateway"]["spec"]["template"]["spec"]["containers"]
+        assert {container[f"{kind}Probe"]["httpGet"].get("scheme") for kind in ("startup", "liveness", "readiness")} == {scheme}
+        assert any(entry["name"] == "RINGFORT_TLS_CERT" for entry in container["env"]) == bool(secret)
+
+
 class Pods:
     def __init__(self, machine, manifests):
         self.machine, self.manifests, self.starts = machine, manifests, 0
@@ -138,7 +154,12 @@ class Pods:
 
     def environment(self, of, pod):
         (container,) = self.manifests["StatefulSet", of]["spec"]["template"]["spec"]["containers"]
-        return " ".join(f"{entry['name']}={entry.get('value', pod)}" for entry in container["env"]), " ".join(container["command"])
+        return " ".join(f"{entry['name']}={self.value(entry, pod)}" for entry in container["env"]), " ".join(container["command"])
+
+    def value(self, variable, pod):
+        if source := variable.get("valueFrom", {}).get("configMapKeyRef"):
+            return self.manifests["ConfigMap", source["name"]]["data"][source["key"]]
+        return variable.get("value", pod)
 
     def start_one(self, of, number):
         pod = f"{of}-{number}"
@@ -191,14 +212,11 @@ def test_pods_form_a_cluster_and_survive_a_power_cut(release):
         pods.client("get")
         machine.wait_for("grep 'a node named `store-node-0` is already in the cluster' /run/store-node-0.log", "its refusal")
 
-        pods.name("store-node", 3)
-        pods.start_one("store-node", 3)
-        pods.wait_ready("store-node-3")
-        replace, remove = re.split(r"(?m)^(?=kubectl .*--remove)", blocks("Kubernetes", "OPERATIONS.md")[0])
-        machine.run(pods.kubectl(replace))
-        machine.wait_for(pods.kubectl(remove), "the control set without the lost node")
+        machine.run(pods.kubectl(blocks("Kubernetes", "OPERATIONS.md")[0]))
         machine.run("ip netns delete store-node-0")
         pods.start_one("store-node", 0)
         pods.wait_ready("store-node-0")
+        machine.run(pods.kubectl("kubectl exec store-node-1 -- ringfort layout apply --wait"))
+        pods.client("get")
     finally:
         machine.stop()

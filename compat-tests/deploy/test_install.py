@@ -105,7 +105,7 @@ def test_rpm(machine, next_release):
     life_of_a_package(machine, install, blocks("Upgrade and go back")[1], remove)
 
 
-def test_node(machine):
+def test_node_and_gateway(machine):
     """Joins the cluster of another node on the same machine."""
     machine.run(blocks("Debian and Ubuntu")[0].splitlines()[0])
     first = "ringfort cluster init --data /srv/first --name n1 --listen 127.0.0.1:9020 --admin-listen 127.0.0.1:9021"
@@ -113,15 +113,26 @@ def test_node(machine):
     machine.run("ringfort node --data /srv/first >/run/first.log 2>&1 &")
     (token,) = json.loads(machine.run("cat /run/made.json"))["join_tokens"]["nodes"]
     machine.run("echo 127.0.0.1 n2.example.net >>/etc/hosts")
-    (join,) = blocks("Nodes and gateways")
+    join, join_gateway = blocks("Nodes and gateways")
     machine.run(f"{{ {join}\n}} <<<{token}")
     ready = "curl -fs http://127.0.0.1:9011/health/ready"
     machine.wait_for(ready, "the node of the package")
     assert machine.run("ps -o user= -C ringfort").split().count("ringfort") == 1
 
+    machine.run(f"ringfort cluster token --data /srv/first --role gateway | {{ {join_gateway}\n}}")
+    gateway_ready = "curl -fs http://127.0.0.1:9001/health/ready"
+    machine.wait_for(gateway_ready, "the gateway beside the node")
+
     machine.run("runuser -u ringfort -- ringfort cluster admin-token --data /var/lib/ringfort")
     machine.run("systemctl restart ringfort-node")
     machine.wait_for(ready, "the node with another admin token")
+
+    # Earlier packages kept the gateway in the node's folder.
+    machine.run(f"systemctl stop ringfort-node ringfort-gateway; rm -r {DATA}/* /etc/ringfort/*join-token")
+    machine.run(f"mv {DATA}-gateway/* {DATA}; rmdir {DATA}-gateway")
+    machine.run(blocks("Debian and Ubuntu")[0].splitlines()[0])
+    machine.run("systemctl start ringfort-gateway")
+    machine.wait_for("curl -fs http://127.0.0.1:9001/metrics", "the gateway after an upgrade")
 
 
 def test_binary_alone(machine, next_release):

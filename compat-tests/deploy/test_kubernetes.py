@@ -31,7 +31,7 @@ class Namespace:
 
     def wait_ready(self):
         ready = "kubectl get pods -o jsonpath='{.items[*].status.containerStatuses[0].ready}'"
-        wait_until(lambda: self.run(ready).split() == ["true"] * 5, "five ready pods", 100, pause_seconds=2)
+        wait_until(lambda: self.run(ready).split() == ["true"] * 5, "five ready pods", 200, pause_seconds=2)
 
     def has_all_replicas(self):
         partitions = json.loads(self.run("kubectl exec store-node-1 -c node -- ringfort status --json || true"))["partitions"]

@@ -105,6 +105,21 @@ def test_health_checks_are_no_requests_that_work(tmp_path):
     assert not fires_by_rates("RingfortRequestsFail", checks | {requests % ("PutObject", 200): 1}, tmp_path)
 
 
+def test_rate_limits_are_no_failures(tmp_path):
+    failed = 'ringfort_s3_requests_total{job="ringfort", operation="PutObject", status="503"}'
+    limited = 'ringfort_rate_limited_total{job="ringfort", of="key", effect="refused"}'
+    assert not fires_by_rates("RingfortRequestsFail", {failed: 50, limited: 50}, tmp_path)
+    assert fires_by_rates("RingfortRequestsFail", {failed: 60, limited: 50}, tmp_path)
+
+
+def test_early_warnings(tmp_path):
+    free, total = (f'ringfort_disk_{name}_bytes{{job="ringfort", disk="d"}}' for name in ("free", "total"))
+    assert fires_by_rates("RingfortDiskAlmostFull", {free: 1, total: 10}, tmp_path)
+    assert not fires_by_rates("RingfortDiskAlmostFull", {free: 2, total: 10}, tmp_path)
+    assert fires_by_rates("RingfortNotMonitored", {'up{job="other"}': 1}, tmp_path)
+    assert not fires_by_rates("RingfortNotMonitored", {'up{job="ringfort"}': 1}, tmp_path)
+
+
 def test_every_alert_has_a_cause_here():
     source = Path(__file__).read_text()
     assert not [name for name in alerts() if f'"{name}"' not in source]

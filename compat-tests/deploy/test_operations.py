@@ -31,7 +31,7 @@ def hosts(tmp_path):
 
 
 def writers(hosts, action, host, *more):
-    keys = json.loads(hosts.run("H1", "cat ringfort/root-key.json"))
+    keys = json.loads(hosts.machine.run("cat /run/root-key.json"))
     arguments = [action, f"http://{ADDRESSES[host]}:9000", keys["access_key"], keys["secret_key"], *map(str, more)]
     argv = hosts.machine.in_network([sys.executable, "-m", "harness.writers", *arguments])
     return subprocess.Popen(argv, cwd=Path(__file__).parents[1], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
@@ -43,7 +43,7 @@ def output_of(hosts, clients):
     return printed
 
 
-def test_one_process_grows_to_three_machines_under_load(hosts):
+def test_one_process_grows_to_three_machines_under_load_and_replaces_the_first(hosts):
     first, *others = blocks("Grow to three machines", "../README.md")[0].splitlines()
     assert len(others) < 10
     alone = re.sub(r"--node-listen \S+", "", first)
@@ -52,11 +52,11 @@ def test_one_process_grows_to_three_machines_under_load(hosts):
     hosts.stop(server)
 
     server = hosts.follow(first)
+    hosts.run("H1", "cp ringfort/root-key.json /run/")
     with writers(hosts, "write", "H1") as clients:
         assert clients.stdout.readline() == "writing\n"
         began = time.monotonic()
-        for line in others:
-            hosts.follow(line)
+        _, n3, _ = filter(None, [hosts.follow(line) for line in others])
         seconds = time.monotonic() - began
         count = int(output_of(hosts, clients))
     assert count > OBJECTS_AT_FIRST
@@ -68,8 +68,30 @@ def test_one_process_grows_to_three_machines_under_load(hosts):
     # The two new machines have everything, and the first one comes back as one of three.
     hosts.stop(server, "KILL")
     output_of(hosts, writers(hosts, "check", "H2", count))
-    hosts.follow(alone)
+    server = hosts.follow(alone)
     output_of(hosts, writers(hosts, "check", "H1", count + 1))
+
+    hosts.stop(server, "KILL")
+    hosts.run("H1", "rm -r ringfort")
+    check_a_second_store_is_noticed(hosts, first, alone)
+    for line in blocks("Replace a machine", "FAILURES.md")[0].splitlines():
+        hosts.follow(line)
+    hosts.wait_for("H2", f"shown=$(ringfort layout show {DATA}); [[ $shown != *replaced* ]]")
+    # A gateway, too, accepts the folder of a node. The new node has all data and a vote.
+    hosts.run("H2", f"ringfort key list {DATA} --admin-endpoint http://127.0.0.1:9001")
+    hosts.stop(n3, "KILL")
+    output_of(hosts, writers(hosts, "check", "H1", count + 2))
+    hosts.wait_for("H1", f"ringfort layout apply {DATA} --maintenance n3 --yes")
+
+
+def check_a_second_store_is_noticed(hosts, first, alone):
+    assert "not creating a second, empty store" in hosts.run("H1", f"timeout 60 {parse(first)[1]} 2>&1 || true")
+    hosts.stop(hosts.follow(alone))
+    second = hosts.follow(first)
+    for host, code in (("H1", "called-by-another-cluster"), ("H2", "address-of-another-cluster")):
+        hosts.wait_for(host, f"[[ $(ringfort doctor {DATA} --json) == *{code}* ]]")
+    hosts.stop(second)
+    hosts.run("H1", "rm -r ringfort")
 
 
 def create_cluster(hosts, init, starts):
@@ -102,6 +124,8 @@ def test_a_cluster_on_one_machine_gets_tls_and_a_new_admin_token(hosts):
     hosts.stop(gateway)
     hosts.start("H1", serve)
     hosts.wait_for("H1", ask)
+    # As a container's health check does it. The certificate does not name the address, and the machine does not know its authority.
+    hosts.wait_for("H1", "ringfort status --data g1 --admin-token-file n1/admin-token")
 
     hosts.run("H1", blocks("The admin token", "OPERATIONS.md")[0])
     ask_n2 = "ringfort status --data n1 --admin-endpoint http://127.0.0.1:9021"

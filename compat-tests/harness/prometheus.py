@@ -72,7 +72,9 @@ class Prometheus:
         return float(found[0]["value"][1]) if found else None
 
     def firing(self):
-        return {alert["labels"]["alertname"] for alert in self.ask("alerts")["alerts"] if alert["state"] == "firing"}
+        names = {alert["labels"]["alertname"] for alert in self.ask("alerts")["alerts"] if alert["state"] == "firing"}
+        # That one depends on the machine that runs the tests.
+        return names - {"RingfortDiskAlmostFull"}
 
     def wait_fires(self, *names):
         wait_until(lambda: set(names) <= self.firing(), f"alerts {names}", 60, 0.3)

@@ -10,6 +10,14 @@ groups:
           summary: "{{ $labels.instance }} does not answer"
           description: Clients are served as long as a majority of the replicas is up. Start the process again.
 
+      - alert: RingfortNotMonitored
+        expr: absent(up{job="ringfort"})
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: Prometheus finds no Ringfort process
+          description: No other alert can fire. Check that the processes exist, and the targets of the job `ringfort`.
+
       - alert: RingfortUnavailable
         expr: max(ringfort_partitions{job="ringfort", state="without_quorum"}) > 0
         for: 1m
@@ -20,13 +28,14 @@ groups:
 
       - alert: RingfortRequestsFail
         expr: |
-          sum(rate(ringfort_s3_requests_total{job="ringfort", operation!="Health", status=~"500|503"}[5m]))
+          (sum(rate(ringfort_s3_requests_total{job="ringfort", operation!="Health", status=~"500|503"}[5m]))
+            - (sum(rate(ringfort_rate_limited_total{job="ringfort", effect="refused"}[5m])) or vector(0)))
             / sum(rate(ringfort_s3_requests_total{job="ringfort", operation!="Health"}[5m])) > 0.01
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the requests fail"
-          description: There is no quorum, disks are full, or a gateway is overloaded.
+          description: There is no quorum, disks are full, or a gateway is overloaded. Requests over a rate limit do not count.
 
       - alert: RingfortReplicasMissing
         expr: max(ringfort_replication_short_partitions{job="ringfort"}) > 0
@@ -42,6 +51,14 @@ groups:
         annotations:
           summary: "Disk {{ $labels.disk }} of {{ $labels.instance }} takes no writes"
           description: A write or fsync has failed, or the index is damaged. The log of the node has the reason.
+
+      - alert: RingfortDiskAlmostFull
+        expr: ringfort_disk_free_bytes{job="ringfort"} / ringfort_disk_total_bytes{job="ringfort"} < 0.15
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Disk {{ $labels.disk }} of {{ $labels.instance }} has {{ $value | humanizePercentage }} free"
+          description: Add disks or delete objects before it refuses new ones.
 
       - alert: RingfortDiskFull
         expr: ringfort_disk_full{job="ringfort"} == 1

@@ -4,6 +4,12 @@
 set -e
 getent passwd ringfort >/dev/null ||
   useradd --system --user-group --home-dir /var/lib/ringfort --no-create-home --shell /usr/sbin/nologin ringfort
+# Earlier packages kept a gateway's certificate in the node's folder. The original stays for the running process and for a rollback.
+gateway=/var/lib/ringfort-gateway
+if [ ! -e "$gateway" ] && grep -qs '"role": "gateway"' /var/lib/ringfort/membership.json; then
+  cp -a /var/lib/ringfort/. "$gateway.new"
+  mv "$gateway.new" "$gateway"
+fi
 if [ -d /run/systemd/system ]; then
   systemctl daemon-reload
 fi

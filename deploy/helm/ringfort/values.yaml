@@ -8,7 +8,11 @@ imagePullSecrets: []
 nodes:
   # At least `replicas`. Nodes that you add later get no data until you run `ringfort layout apply --use`.
   count: 3
+  # Fixed at the installation: Kubernetes refuses a change. To grow a volume, edit its PersistentVolumeClaim.
   storage: 100Gi
+  # true, for production: a pod waits rather than share a machine with another node. false: it only avoids that.
+  onePerMachine: false
+  topologySpreadConstraints: []
   resources: {}
   nodeSelector: {}
   tolerations: []
@@ -16,7 +20,10 @@ nodes:
   env: []
 gateways:
   count: 2
+  # Fixed at the installation.
   storage: 100Mi
+  onePerMachine: false
+  topologySpreadConstraints: []
   resources: {}
   nodeSelector: {}
   tolerations: []
@@ -26,9 +33,14 @@ gateways:
 # Fixed at the installation: 1, 3 or 5 copies of each object.
 replicas: 3
 partitions: 4096
-# Empty: the default of the cluster.
+# Fixed at the installation. Empty: the default of the cluster.
 storageClass: ""
 region: us-east-1
+# The field of its pod from which a new node takes its zone: spec.nodeName, or a label such as metadata.labels['example.net/zone'].
+# Replicas are kept in distinct zones. Give nodes that have already joined their zones with `ringfort layout apply --zone`.
+zoneFrom: ""
+# A secret with `tls.crt` and `tls.key`. Gateways then serve only HTTPS, on the S3 port and the admin port.
+tlsSecret: ""
 
 # A secret with `access-key`, `secret-key` and `admin-token` (at least 32 characters). Empty: the chart makes one at the installation
 # and keeps it. Tools that only render charts, such as Argo CD, need one of yours.

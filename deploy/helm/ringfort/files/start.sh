@@ -53,6 +53,10 @@ create() {
 busybox mkdir -p "$RINGFORT_DATA"
 if [ "$role" = node ]; then
   export RINGFORT_ADVERTISE="$RINGFORT_NAME.$NODE:9010"
+  # A node keeps the zone that it joined with, even if its pod moves.
+  if [ -n "${ZONE-}" ] && [ ! -e "$RINGFORT_DATA/settings.json" ]; then
+    export RINGFORT_ZONE="$ZONE"
+  fi
 fi
 if [ -e "$RINGFORT_DATA/membership.json" ]; then
   # The secret may have another token since the last start.

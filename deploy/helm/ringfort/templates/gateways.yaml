@@ -27,8 +27,17 @@ spec:
       imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
       nodeSelector: {{ toJson .Values.gateways.nodeSelector }}
       tolerations: {{ toJson .Values.gateways.tolerations }}
+      {{- if .Values.gateways.topologySpreadConstraints }}
+      topologySpreadConstraints: {{ toJson .Values.gateways.topologySpreadConstraints }}
+      {{- end }}
       affinity:
         podAntiAffinity:
+          {{- if .Values.gateways.onePerMachine }}
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {app: {{ .Release.Name }}-gateway}
+          {{- end }}
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100
               podAffinityTerm:
@@ -59,14 +68,18 @@ spec:
             - {name: RINGFORT_ADMIN_LISTEN, value: ":9011"}
             - {name: PATH, value: "/usr/bin:/shell"}
             - {name: KEYS, value: /keys}
-            # For `kubectl exec`.
-            - {name: RINGFORT_ADMIN_ENDPOINT, value: "http://127.0.0.1:9011"}
             - {name: RINGFORT_ADMIN_TOKEN_FILE, value: /keys/admin-token}
             - {name: NODE, value: {{ .Release.Name }}-node}
-            - {name: NODES, value: "{{ .Values.nodes.count }}"}
+            # Not a value of the template, or adding a node would restart every pod.
+            - name: NODES
+              valueFrom: {configMapKeyRef: {name: {{ .Release.Name }}-script, key: nodes}}
             - {name: RINGFORT_REGION, value: {{ toJson .Values.region }}}
             # Time for the Service to leave the pod out.
             - {name: RINGFORT_DRAIN_DELAY, value: 5s}
+            {{- if .Values.tlsSecret }}
+            - {name: RINGFORT_TLS_CERT, value: /tls/tls.crt}
+            - {name: RINGFORT_TLS_KEY, value: /tls/tls.key}
+            {{- end }}
             {{- range .Values.gateways.env }}
             - {{ toJson . }}
             {{- end }}
@@ -75,15 +88,15 @@ spec:
             - {name: admin, containerPort: 9011}
           # Until the process runs, it may wait for others.
           startupProbe:
-            httpGet: {path: /health/live, port: admin}
+            httpGet: {path: /health/live, port: admin{{ if .Values.tlsSecret }}, scheme: HTTPS{{ end }} }
             periodSeconds: 5
             failureThreshold: 360
           livenessProbe:
-            httpGet: {path: /health/live, port: admin}
+            httpGet: {path: /health/live, port: admin{{ if .Values.tlsSecret }}, scheme: HTTPS{{ end }} }
             periodSeconds: 10
             failureThreshold: 6
           readinessProbe:
-            httpGet: {path: /health/ready, port: admin}
+            httpGet: {path: /health/ready, port: admin{{ if .Values.tlsSecret }}, scheme: HTTPS{{ end }} }
             periodSeconds: 5
           resources: {{ toJson .Values.gateways.resources }}
           volumeMounts:
@@ -91,7 +104,16 @@ spec:
             - {name: shell, mountPath: /shell, readOnly: true}
             - {name: script, mountPath: /script, readOnly: true}
             - {name: keys, mountPath: /keys, readOnly: true}
+            {{- if .Values.tlsSecret }}
+            - {name: tls, mountPath: /tls, readOnly: true}
+            {{- end }}
       volumes:
+        {{- if .Values.tlsSecret }}
+        - name: tls
+          secret:
+            secretName: {{ toJson .Values.tlsSecret }}
+            defaultMode: 0440
+        {{- end }}
         - {name: shell, emptyDir: {}}
         - name: script
           configMap: {name: {{ .Release.Name }}-script}

@@ -7,8 +7,6 @@ spec:
   replicas: {{ .Values.nodes.count }}
   # No node is ready before all first nodes have joined, or after a power cut before a majority is back.
   podManagementPolicy: Parallel
-  # An upgrade restarts the next node when this one has caught up.
-  minReadySeconds: 90
   selector:
     matchLabels: {app: {{ .Release.Name }}-node}
   template:
@@ -29,8 +27,17 @@ spec:
       imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
       nodeSelector: {{ toJson .Values.nodes.nodeSelector }}
       tolerations: {{ toJson .Values.nodes.tolerations }}
+      {{- if .Values.nodes.topologySpreadConstraints }}
+      topologySpreadConstraints: {{ toJson .Values.nodes.topologySpreadConstraints }}
+      {{- end }}
       affinity:
         podAntiAffinity:
+          {{- if .Values.nodes.onePerMachine }}
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {app: {{ .Release.Name }}-node}
+          {{- end }}
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100
               podAffinityTerm:
@@ -65,9 +72,15 @@ spec:
             - {name: RINGFORT_ADMIN_ENDPOINT, value: "http://127.0.0.1:9011"}
             - {name: RINGFORT_ADMIN_TOKEN_FILE, value: /keys/admin-token}
             - {name: NODE, value: {{ .Release.Name }}-node}
-            - {name: NODES, value: "{{ .Values.nodes.count }}"}
+            # Not a value of the template, or adding a node would restart every pod.
+            - name: NODES
+              valueFrom: {configMapKeyRef: {name: {{ .Release.Name }}-script, key: nodes}}
             - {name: RINGFORT_REPLICAS, value: "{{ .Values.replicas }}"}
             - {name: RINGFORT_PARTITIONS, value: "{{ .Values.partitions }}"}
+            {{- if .Values.zoneFrom }}
+            - name: ZONE
+              valueFrom: {fieldRef: {fieldPath: {{ toJson .Values.zoneFrom }}}}
+            {{- end }}
             {{- range .Values.nodes.env }}
             - {{ toJson . }}
             {{- end }}
@@ -85,6 +98,9 @@ spec:
             failureThreshold: 6
           readinessProbe:
             httpGet: {path: /health/ready, port: admin}
+            # Time to catch up before an upgrade or a drain stops the next node. The node serves meanwhile. With `Parallel`, most
+            # versions of Kubernetes ignore minReadySeconds.
+            initialDelaySeconds: 90
             periodSeconds: 5
           resources: {{ toJson .Values.nodes.resources }}
           volumeMounts:

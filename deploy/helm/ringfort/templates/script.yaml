@@ -3,5 +3,6 @@ kind: ConfigMap
 metadata:
   name: {{ .Release.Name }}-script
 data:
+  nodes: "{{ .Values.nodes.count }}"
   start.sh: |
 {{ .Files.Get "files/start.sh" | indent 4 }}

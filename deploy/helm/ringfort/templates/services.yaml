@@ -42,3 +42,12 @@ spec:
   maxUnavailable: 1
   selector:
     matchLabels: {app: {{ .Release.Name }}-node}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ .Release.Name }}-gateway
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app: {{ .Release.Name }}-gateway}
