@@ -14,6 +14,7 @@ pub(crate) async fn serve(stream: Stream, node: Identity, peer: Name, service: A
         limits: Limits::new(&options),
         served: metrics::Requests::served(),
         era: Arc::default(),
+        foreign: Arc::default(),
         shutdown,
     });
     let (read, mut write) = tokio::io::split(stream);
