@@ -10,9 +10,6 @@ use ringfort_wire::manifest::{KeyState, PartState};
 use ringfort_wire::message::{After, ListWhat};
 use std::collections::HashSet;
 
-/// How many names to request per page.
-const NAMES_A_PAGE: usize = 1_000;
-
 impl Coordinator {
     /// Empties the register of a part whose upload has ended. Returns whether there was anything to empty.
     ///
@@ -75,7 +72,7 @@ impl Coordinator {
                 prefix: catalog::BUCKET_PREFIX.to_owned(),
                 after,
                 delimiter: None,
-                limit: NAMES_A_PAGE,
+                limit: self.scan_page(),
                 what: ListWhat::Objects,
             };
             let page = self.list(BucketRef::SYSTEM, &query).await?;

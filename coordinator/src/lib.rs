@@ -90,6 +90,8 @@ pub struct CoordinatorOptions {
     pub repairs_max: usize,
     /// With this many operations in progress, Reads and Prepares go to a majority first instead of all replicas.
     pub busy_from: usize,
+    /// How many versions or buckets garbage collection and `verify` list at once, 1 to 1,000.
+    pub scan_page: usize,
 }
 
 impl Default for CoordinatorOptions {
@@ -103,6 +105,7 @@ impl Default for CoordinatorOptions {
             delete_grace: Duration::from_secs(60),
             repairs_max: 32,
             busy_from: 4,
+            scan_page: 1_000,
         }
     }
 }
@@ -128,6 +131,7 @@ struct Inner {
     health: Health,
     links: Links,
     hints: Hints,
+    version_cache: owners::VersionCache,
     repairs: Arc<Semaphore>,
     looked_at_again: LookedAtAgain,
     /// Limits the bytes of chunks that are stored on a majority but still in flight to a slower replica.
@@ -165,6 +169,7 @@ impl Coordinator {
                 load: fanout::Load::default(),
                 health: Health::default(),
                 hints: Hints::default(),
+                version_cache: owners::VersionCache::default(),
                 repairs: Arc::new(Semaphore::new(options.repairs_max)),
                 looked_at_again: LookedAtAgain::default(),
                 straggling: Arc::new(Semaphore::new(
@@ -217,6 +222,12 @@ impl Coordinator {
     #[must_use]
     pub fn inline_max(&self) -> usize {
         self.inner.options.inline_max_bytes
+    }
+
+    /// How many entries a scan lists at once.
+    #[must_use]
+    pub fn scan_page(&self) -> usize {
+        self.inner.options.scan_page
     }
 
     /// A new operation, with `operation_timeout` as its time limit.

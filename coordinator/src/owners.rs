@@ -3,11 +3,15 @@
 //! A job on a node knows a chunk's owner (bucket, key, operation or upload) and the key's partition, but not the bucket's record,
 //! so it reads in whatever generation the replicas report. It serves no client, so the bucket's rules do not apply.
 
+mod search;
+
+pub(crate) use search::VersionCache;
+
 use super::{BucketRef, Coordinator, ReadError};
 use ringfort_ring::id::{Generation, PartitionId};
-use ringfort_wire::id::{BucketId, ChunkId, RowKey};
+use ringfort_wire::id::{BucketId, ChunkId, ObjectKey, RowKey};
 use ringfort_wire::manifest::{BodyOwner, BodyPlace, ChunkOwner, KeyState};
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 /// How many newer generations a job may run into while it reads one row.
 const GENERATIONS_MAX: usize = 4;
@@ -55,40 +59,62 @@ impl Coordinator {
             .bucket_of_row(owner.bucket, owner.partition, held, &row)
             .await?;
         let read = self.read::<KeyState>(bucket, &row, false).await?;
-        self.named_by(bucket, read.state.as_ref(), owner).await
+        let owners = HashSet::from([owner.owner]);
+        let named = self.named_by(bucket, &owner.key, read.state.as_ref(), &owners);
+        Ok(named.await?.remove(&owner.owner).unwrap_or(Owned::Nothing))
     }
 
-    /// Which of an owner's chunks a key's value, or an older version of the key, refers to.
+    /// For each of the owners: which of its chunks a key's value, or an older version of the key, refers to. One search of the
+    /// versions serves them all.
     ///
     /// # Errors
-    /// If fetching the body's chunk list or listing the key's versions fails.
+    /// If fetching a body's chunk list or listing the key's versions fails.
     pub async fn named_by(
         &self,
         bucket: BucketRef,
+        key: &ObjectKey,
         state: Option<&KeyState>,
-        owner: &ChunkOwner,
-    ) -> Result<Owned, ReadError> {
-        let Some(state) = state else {
-            return Ok(Owned::Nothing);
-        };
-        let named = self.named_by_value(state, &owner.owner).await?;
-        let has_older = state.versions().newest.is_some() && state.has_noted_versions();
-        if named != Owned::Nothing || !has_older {
-            return Ok(named);
-        }
-        let found = self.version_of(bucket, &owner.key, &owner.owner).await?;
-        // Read the key first: the version may be the newest by now, and it is written to its row before it leaves the key.
-        let row = found.map(|id| owner.key.row_of(id));
-        for holder in std::iter::once(owner.key.clone()).chain(row) {
-            let holder = RowKey::object(owner.bucket, holder);
-            let read = self.read::<KeyState>(bucket, &holder, false).await?;
-            let state = read.state.unwrap_or_default();
-            let named = self.named_by_value(&state, &owner.owner).await?;
-            if named != Owned::Nothing {
-                return Ok(named);
+        owners: &HashSet<BodyOwner>,
+    ) -> Result<HashMap<BodyOwner, Owned>, ReadError> {
+        let empty = KeyState::default();
+        let state = state.unwrap_or(&empty);
+        let versions = state.versions();
+        let has_older = versions.newest.is_some() && state.has_noted_versions();
+        let (mut named, mut sought) = (HashMap::new(), HashSet::new());
+        for owner in owners {
+            let mut owned = self.named_by_value(state, owner).await?;
+            if owned == Owned::Nothing && has_older {
+                let cached = self.inner.version_cache.get(owner);
+                if let Some(id) = cached.filter(|id| versions.counts_row(*id)) {
+                    owned = self.named_by_row(bucket, key.row_of(id), owner).await?;
+                }
+                if owned == Owned::Nothing {
+                    sought.insert(*owner);
+                }
             }
+            named.insert(*owner, owned);
         }
-        Ok(Owned::Nothing)
+        for (owner, id) in self.versions_of(bucket, key, &sought).await? {
+            // Read the key first: the version may be the newest by now, and it is written to its row before it leaves the key.
+            let mut owned = self.named_by_row(bucket, key.clone(), &owner).await?;
+            if owned == Owned::Nothing {
+                owned = self.named_by_row(bucket, key.row_of(id), &owner).await?;
+            }
+            named.insert(owner, owned);
+        }
+        Ok(named)
+    }
+
+    async fn named_by_row(
+        &self,
+        bucket: BucketRef,
+        row: ObjectKey,
+        owner: &BodyOwner,
+    ) -> Result<Owned, ReadError> {
+        let row = RowKey::object(bucket.id, row);
+        let read = self.read::<KeyState>(bucket, &row, false).await?;
+        let state = read.state.unwrap_or_default();
+        self.named_by_value(&state, owner).await
     }
 
     async fn named_by_value(

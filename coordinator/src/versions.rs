@@ -11,16 +11,10 @@ use super::{
     Seen, VersionQuery,
 };
 use ringfort_ring::ballot::Ballot;
-use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::register::versions::{self, Version, Versions};
 use ringfort_wire::id::{ObjectKey, RowKey};
 use ringfort_wire::manifest::{BodyOwner, KeyState};
 use ringfort_wire::message::ObjectSummary;
-
-/// A version is usually created within this time of the start of its operation.
-const SOON_MS: u64 = 60_000;
-/// How many versions to request per page.
-const PAGE: usize = 1_000;
 
 /// An older version and its object's summary, which is `None` for a delete marker.
 pub type OlderVersion = (Version, Option<(ObjectSummary, BodyOwner)>);
@@ -150,42 +144,6 @@ impl Coordinator {
     ) -> Result<Option<Ballot>, ReadError> {
         let page = self.older_versions(bucket, key, id, 1).await?;
         Ok(page.first().map(|(version, _)| version.id))
-    }
-
-    /// The version of a key whose chunks belong to `owner`, if there is one.
-    ///
-    /// # Errors
-    /// If the listing fails.
-    pub(crate) async fn version_of(
-        &self,
-        bucket: BucketRef,
-        key: &ObjectKey,
-        owner: &BodyOwner,
-    ) -> Result<Option<Ballot>, ReadError> {
-        // A version is newer than its operation's birth. There is no such bound for an upload.
-        let (born, mut after) = match owner {
-            BodyOwner::Operation(operation) => (operation.born, operation.born.plus_ms(SOON_MS)),
-            BodyOwner::Upload(_) => (Timestamp::ZERO, Timestamp::MAX),
-        };
-        let mut from = Ballot::last_at(after);
-        loop {
-            let page = self.older_versions(bucket, key, from, PAGE).await?;
-            let found = page.iter().find(|(_, object)| {
-                let of = object.as_ref().map(|(_, owner)| owner);
-                of == Some(owner)
-            });
-            if let Some((version, _)) = found {
-                return Ok(Some(version.id));
-            }
-            match page.last() {
-                Some((last, _)) if page.len() == PAGE && last.id.time >= born => from = last.id,
-                _ if after != Timestamp::MAX => {
-                    after = Timestamp::MAX;
-                    from = Ballot::last_at(after);
-                }
-                _ => return Ok(None),
-            }
-        }
     }
 
     /// Versions of one key that are older than `id`, the newest first, at most 1,000: only the replicas of the key are asked. The

@@ -6,13 +6,12 @@
 
 use super::pass::Pass;
 use super::rules::{is_named_here, is_spared, is_young};
-use ringfort_coordinator::{BucketRef, Coordinator, Owned, ReadError};
+use ringfort_coordinator::{BucketRef, Owned, ReadError};
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::PartitionId;
 use ringfort_wire::id::{BucketId, ChunkId, ObjectKey, RowKey};
 use ringfort_wire::manifest::{ChunkOwner, ChunkRef, KeyState};
-use std::collections::HashMap;
-use std::collections::hash_map::Entry;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -24,7 +23,7 @@ const NAMED_MAX: usize = 1_000_000;
 /// How long after its grace period a chunk still counts as being deleted.
 const DELETION: Duration = Duration::from_secs(5);
 
-/// How many versions of a key are searched for the one that an operation created.
+/// How many versions of a key on this disk are searched for an owner, before other disks are asked.
 const VERSIONS_NEAR: usize = 64;
 
 /// The verdicts on the owners that this pass has seen.
@@ -73,26 +72,6 @@ impl Judged {
     }
 }
 
-/// The chunks that one value of a key refers to, by owner. Each owner is resolved once, because a long chunk list has to be
-/// fetched.
-#[derive(Default)]
-struct Named(HashMap<ChunkOwner, Owned>);
-
-impl Named {
-    async fn by(
-        &mut self,
-        coordinator: &Coordinator,
-        bucket: BucketRef,
-        state: Option<&KeyState>,
-        owner: &ChunkOwner,
-    ) -> Result<&Owned, ReadError> {
-        Ok(match self.0.entry(owner.clone()) {
-            Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(new) => new.insert(coordinator.named_by(bucket, state, owner).await?),
-        })
-    }
-}
-
 /// A key, with its bucket and partition.
 type Key = (BucketId, PartitionId, ObjectKey);
 
@@ -128,7 +107,8 @@ impl Pass<'_> {
                 if let Some(state) = self.disk.own_state(&row) {
                     chunks.retain(|(chunk, owner)| !is_named_here(&state, owner, chunk.id));
                     if state.has_noted_versions() {
-                        chunks.retain(|(chunk, owner)| !self.is_of_version(owner, chunk.id));
+                        chunks
+                            .retain(|(chunk, owner)| !self.is_of_version(&state, owner, chunk.id));
                     }
                 }
             }
@@ -150,10 +130,15 @@ impl Pass<'_> {
     }
 
     /// Whether an older version on this disk refers to the chunk. Searches only the likeliest versions.
-    fn is_of_version(&self, owner: &ChunkOwner, chunk: ChunkId) -> bool {
-        let versions = self.disk.own_versions(owner, VERSIONS_NEAR);
-        let mut versions = versions.iter();
-        versions.any(|version| is_named_here(version, owner, chunk))
+    fn is_of_version(&self, key: &KeyState, owner: &ChunkOwner, chunk: ChunkId) -> bool {
+        let count = VERSIONS_NEAR.min(self.collector.coordinator.scan_page());
+        let exists = |row: &KeyState| {
+            let version = row.versions().newest;
+            version.is_some_and(|version| key.versions().counts_row(version.id))
+        };
+        let rows = self.disk.own_versions(owner, count);
+        rows.iter()
+            .any(|row| is_named_here(row, owner, chunk) && exists(row))
     }
 
     /// Which of these chunks of one key are dead.
@@ -172,7 +157,7 @@ impl Pass<'_> {
             }
             return Ok(chunks.iter().map(|(chunk, _)| *chunk).collect());
         }
-        let suspects = self.filter_by_read(bucket, row, chunks, bound).await?;
+        let mut suspects = self.filter_by_read(bucket, row, chunks, bound).await?;
         if suspects.is_empty() {
             return Ok(Vec::new());
         }
@@ -180,20 +165,13 @@ impl Pass<'_> {
         let state = coordinator
             .write_with_bound::<KeyState>(bucket, row, bound)
             .await?;
-        let mut dead = Vec::new();
-        let mut named = Named::default();
-        for (chunk, owner) in suspects {
-            let owned = named
-                .by(&coordinator, bucket, state.as_ref(), &owner)
-                .await?;
-            if !is_spared(owned, chunk.id) {
-                dead.push(chunk);
-            }
-        }
-        for (owner, owned) in named.0 {
+        let named = self
+            .spare_named(bucket, row, state.as_ref(), &mut suspects)
+            .await?;
+        for (owner, owned) in named {
             self.bury(&owner, owned);
         }
-        Ok(dead)
+        Ok(suspects.into_iter().map(|(chunk, _)| chunk).collect())
     }
 
     /// The chunks that are old enough to be judged, and that a linearizable read does not show to be alive.
@@ -206,24 +184,39 @@ impl Pass<'_> {
     ) -> Result<Vec<(ChunkRef, ChunkOwner)>, ReadError> {
         let coordinator = self.collector.coordinator.clone();
         let read = coordinator.read::<KeyState>(bucket, row, false).await?;
-        let mut suspects = Vec::new();
-        let mut named = Named::default();
-        for (chunk, owner) in chunks {
-            if is_young(&owner.owner, bound) {
-                continue;
-            }
-            let state = read.state.as_ref();
-            let owned = named.by(&coordinator, bucket, state, owner).await?;
-            if !is_spared(owned, chunk.id) {
-                suspects.push((*chunk, owner.clone()));
-            }
-        }
-        for (owner, owned) in named.0 {
+        let mut suspects = chunks.to_vec();
+        suspects.retain(|(_, owner)| !is_young(&owner.owner, bound));
+        let named = self
+            .spare_named(bucket, row, read.state.as_ref(), &mut suspects)
+            .await?;
+        for (owner, owned) in named {
             if owned != Owned::Nothing {
                 self.judged.note(&owner, Fate::Living(owned));
             }
         }
         Ok(suspects)
+    }
+
+    /// Removes the suspects that the key's value or one of its older versions refers to. Returns what each owner refers to.
+    async fn spare_named(
+        &self,
+        bucket: BucketRef,
+        row: &RowKey,
+        state: Option<&KeyState>,
+        suspects: &mut Vec<(ChunkRef, ChunkOwner)>,
+    ) -> Result<HashMap<ChunkOwner, Owned>, ReadError> {
+        let owners: HashSet<_> = suspects.iter().map(|(_, owner)| owner.owner).collect();
+        let coordinator = &self.collector.coordinator;
+        let mut found = coordinator
+            .named_by(bucket, &row.key, state, &owners)
+            .await?;
+        let named: HashMap<_, _> = suspects
+            .iter()
+            .filter_map(|(_, owner)| found.remove(&owner.owner).map(|it| (owner.clone(), it)))
+            .collect();
+        suspects
+            .retain(|(chunk, owner)| named.get(owner).is_some_and(|it| !is_spared(it, chunk.id)));
+        Ok(named)
     }
 
     /// Marks an owner as dead, except for the chunks named by the value chosen with the bound. Counted once per pass.

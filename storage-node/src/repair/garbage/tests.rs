@@ -5,6 +5,7 @@ mod buckets;
 mod orphans;
 mod removed_versions;
 mod tombstones;
+mod versions;
 
 use super::{Collector, GarbagePace, GarbageReport, Memory, collect_disk};
 use crate::repair::testing::{Cluster, node_id};
@@ -98,6 +99,7 @@ impl Collected {
         let options = CoordinatorOptions {
             inline_max_bytes: 100,
             chunk_bytes: 64 << 10,
+            scan_page: 3,
             ..CoordinatorOptions::default()
         };
         let cluster = Cluster::open(3, &environment, options, |_, config| {

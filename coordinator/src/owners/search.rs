@@ -1,0 +1,100 @@
+//! Finds the versions of a key that own given chunks.
+//!
+//! An owner that is not found loses its chunks, so only a listing of all versions may conclude that. Timestamps and earlier
+//! searches only suggest where to look first: after a clock was corrected, a version can be older than its operation's birth.
+
+use crate::{BucketRef, Coordinator, OlderVersion, ReadError};
+use parking_lot::Mutex;
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::hlc::Timestamp;
+use ringfort_wire::id::ObjectKey;
+use ringfort_wire::manifest::BodyOwner;
+use std::collections::{HashMap, HashSet};
+
+/// A version is usually created within this time of the start of its operation.
+const SOON_MS: u64 = 60_000;
+/// How many owners the cache holds, in about 20 MB.
+const CACHED_MAX: usize = 400_000;
+
+/// The versions that earlier searches passed, by their owner's id. Without it, each chunk of a key would cost a listing of the
+/// key. An entry may be outdated, and a missing one proves nothing.
+#[derive(Default)]
+pub(crate) struct VersionCache(Mutex<HashMap<[u8; 16], Ballot>>);
+
+impl VersionCache {
+    pub(super) fn get(&self, owner: &BodyOwner) -> Option<Ballot> {
+        self.0.lock().get(&id_of(owner)).copied()
+    }
+
+    fn insert(&self, owner: &BodyOwner, version: Ballot) {
+        let mut cached = self.0.lock();
+        if cached.len() >= CACHED_MAX {
+            cached.clear();
+        }
+        cached.insert(id_of(owner), version);
+    }
+}
+
+const fn id_of(owner: &BodyOwner) -> [u8; 16] {
+    match owner {
+        BodyOwner::Operation(operation) => operation.id,
+        BodyOwner::Upload(upload) => upload.0,
+    }
+}
+
+impl Coordinator {
+    /// The version of each of these owners. One that is left out has no version that existed throughout the call.
+    pub(super) async fn versions_of(
+        &self,
+        bucket: BucketRef,
+        key: &ObjectKey,
+        owners: &HashSet<BodyOwner>,
+    ) -> Result<HashMap<BodyOwner, Ballot>, ReadError> {
+        let limit = self.scan_page();
+        let mut found = HashMap::new();
+        let born = owners.iter().filter_map(birth_of).max();
+        if let Some(born) = born {
+            let likely = Ballot::last_at(born.plus_ms(SOON_MS));
+            let page = self.older_versions(bucket, key, likely, limit).await?;
+            self.match_owners(&page, owners, &mut found);
+        }
+        let mut from = Ballot::last_at(Timestamp::MAX);
+        while found.len() < owners.len() {
+            let page = self.older_versions(bucket, key, from, limit).await?;
+            self.match_owners(&page, owners, &mut found);
+            match page.last() {
+                Some((last, _)) if page.len() == limit => from = last.id,
+                _ => break,
+            }
+        }
+        Ok(found)
+    }
+
+    /// Adds the versions of `owners` to `found`, and caches all versions that are likely to have chunks.
+    fn match_owners(
+        &self,
+        page: &[OlderVersion],
+        owners: &HashSet<BodyOwner>,
+        found: &mut HashMap<BodyOwner, Ballot>,
+    ) {
+        for (version, object) in page {
+            let Some((summary, owner)) = object else {
+                continue;
+            };
+            if owners.contains(owner) {
+                found.insert(*owner, version.id);
+            }
+            let is_small = usize::try_from(summary.size).is_ok_and(|it| it <= self.inline_max());
+            if !is_small || matches!(owner, BodyOwner::Upload(_)) {
+                self.inner.version_cache.insert(owner, version.id);
+            }
+        }
+    }
+}
+
+const fn birth_of(owner: &BodyOwner) -> Option<Timestamp> {
+    match owner {
+        BodyOwner::Operation(operation) => Some(operation.born),
+        BodyOwner::Upload(_) => None,
+    }
+}
