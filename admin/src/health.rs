@@ -114,6 +114,9 @@ pub struct NodeWatchState {
     pub clock_error_ms: u64,
     /// How far ahead of its clock it lets a ballot be.
     pub max_clock_skew_ms: Option<u64>,
+    /// How far the promise horizon that its disks started with is ahead of its clock, in milliseconds.
+    #[serde(default)]
+    pub horizon_ahead_ms: u64,
 }
 
 impl NodeWatchState {

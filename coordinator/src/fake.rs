@@ -227,6 +227,12 @@ impl FakeNode {
                 let body = request.wants_body.then(|| row.body.clone());
                 Ok((Response::Read(reply), body.unwrap_or_default()))
             }
+            Request::Ping(_) => plain(Response::Ping(PingReply {
+                clock_ms: guard.now_ms,
+                layout_version: 1,
+                horizon_wait_ms: 0,
+                serving: Vec::new(),
+            })),
             Request::Withdraw(_) => plain(Response::Withdraw(WithdrawReply {})),
             Request::StoreChunk(_) if self.is_full => Err(full()),
             Request::StoreChunk(request) => {

@@ -12,9 +12,7 @@ use ringfort_ring::layout::{DiskStanding, Layout};
 use ringfort_ring::quorum::Replica;
 use ringfort_wire::error::CallError;
 use ringfort_wire::link::Pulse;
-use ringfort_wire::message::{
-    ClusterHealth, ClusterHealthRequest, NodeCondition, PingReply, PingRequest,
-};
+use ringfort_wire::message::{ClusterHealth, ClusterHealthRequest, NodeCondition, PingReply};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -248,7 +246,7 @@ impl Coordinator {
     /// `None` if the node is down. For a load balancer's purposes, it is if it takes more than a second over a clear link.
     async fn probe(&self, node: NodeId) -> Option<PingReply> {
         let health = &self.inner.health;
-        let call = self.ask_node(node, PingRequest {});
+        let call = self.ping(node);
         match tokio::time::timeout(Duration::from_secs(1), call).await {
             Ok(reply) => {
                 let reply = reply.ok()?;

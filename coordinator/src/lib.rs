@@ -6,6 +6,7 @@
 mod body_reader;
 mod body_writer;
 mod chunks;
+mod clocks;
 mod congestion;
 #[cfg(test)]
 mod fake;
@@ -35,6 +36,7 @@ mod window;
 
 pub use body_reader::BodyStream;
 pub use body_writer::{Body, BodyWriter, PlacedBody};
+pub use clocks::ClockBounds;
 pub use owners::Owned;
 pub use readiness::Readiness;
 pub use types::*;
@@ -130,6 +132,7 @@ struct Inner {
     load: fanout::Load,
     health: Health,
     links: Links,
+    clocks: clocks::ClockSamples,
     hints: Hints,
     version_cache: owners::VersionCache,
     repairs: Arc<Semaphore>,
@@ -168,6 +171,7 @@ impl Coordinator {
                 queue: KeyQueue::default(),
                 load: fanout::Load::default(),
                 health: Health::default(),
+                clocks: clocks::ClockSamples::default(),
                 hints: Hints::default(),
                 version_cache: owners::VersionCache::default(),
                 repairs: Arc::new(Semaphore::new(options.repairs_max)),

@@ -14,7 +14,7 @@ use super::fanout::Answers;
 use super::patience::Patience;
 use super::view::Place;
 use super::{
-    BucketRef, Change, Coordinator, InlineBody, OperationContext, Proposed, ReadError,
+    BucketRef, Change, ClockBounds, Coordinator, InlineBody, OperationContext, Proposed, ReadError,
     RegisterState, RowRead, RowWrite, Seen, WriteError,
 };
 use bytes::Bytes;
@@ -109,6 +109,8 @@ struct Round<'a, S, R> {
     /// What the Accepts of earlier attempts may have written and replaced. Their outcome is learnt later.
     sent: Vec<Sent<S>>,
     shown: Option<Shown>,
+    /// The time of this attempt, by the replicas' clocks.
+    clocks: ClockBounds,
     /// The next ballot must exceed this, as well as every ballot from this process's clock.
     past: Ballot,
     /// Replicas whose promise reported a full disk.
@@ -162,6 +164,7 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
             pending: Pending::Nothing,
             sent: Vec::new(),
             shown: None,
+            clocks: ClockBounds::UNKNOWN,
             past: Ballot::ZERO,
             full: Vec::new(),
             late: None,
@@ -220,6 +223,7 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
             }
         }
         self.hear_of_lower_floors().await;
+        self.read_clocks(&reached).await?;
         let mut settles_first = false;
         let step = loop {
             let (mut step, mut encoded) = match self.decide_with_rows(&mut decide).await {
@@ -270,6 +274,21 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
             Step::Done(outcome) => Ok(self.finish(outcome)),
             step => Err(self.setback(step, &reached)),
         }
+    }
+
+    /// Finds out the replicas' time, if the operation may date or expire an object. Without it, the attempt ends.
+    async fn read_clocks(&mut self, reached: &Reached) -> Result<(), Setback> {
+        if self.identity.is_some() || self.row.bucket == BucketId::SYSTEM {
+            return Ok(());
+        }
+        let deadline = self.attempt_deadline();
+        let Some(clocks) = self.coordinator.clock_bounds(&self.place, deadline).await else {
+            self.withdraw();
+            let step = self.proposer.abandon();
+            return Err(self.setback(step, reached));
+        };
+        self.clocks = clocks;
+        Ok(())
     }
 
     /// Each attempt uses the newest layout: it has its own ballot, and counts in only one epoch.
@@ -333,6 +352,7 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
             ballot,
             accepted,
             rows: &self.lookups.rows,
+            clocks: self.clocks,
         });
         let mut recorded = (self.operation.id.id, self.operation.invocation);
         let (rows, change) = match change {

@@ -112,6 +112,7 @@ impl Rig {
             parts: Vec::new(),
         };
         let seen = Seen {
+            clocks: ClockBounds::UNKNOWN,
             state: None,
             ballot: self.coordinator.environment().ballot_past(Ballot::ZERO),
             accepted: Ballot::ZERO,

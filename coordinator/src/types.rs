@@ -1,5 +1,6 @@
 //! The coordinator's request, result and error types.
 
+use crate::ClockBounds;
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{Generation, PartitionId};
@@ -207,19 +208,32 @@ pub struct Seen<'a, S> {
     pub accepted: Ballot,
     /// The version rows that [`Change::ReadRows`] has asked for since this value was seen.
     pub rows: &'a [FoundRow],
+    /// The time by the replicas' clocks. Unknown in the system bucket, where nothing expires.
+    pub clocks: ClockBounds,
 }
 
 impl<S> Seen<'_, S> {
     /// The time that users see for this write, in milliseconds since 1970. It is never earlier than `before_ms`, the time of the
     /// write that it replaces. Like the order of writes it follows the ballot, unless replicas asked for that ballot and it does
-    /// not come from a clock.
+    /// not come from a clock. If the replicas' clocks disagree with it, theirs count.
     #[must_use]
     pub fn written_ms(&self, now_ms: u64, before_ms: u64) -> u64 {
         let written_ms = match self.ballot.is_asked() {
             true => now_ms,
             false => self.ballot.time.ms(),
         };
-        written_ms.max(before_ms)
+        self.clocks.correct(written_ms).max(before_ms)
+    }
+
+    /// Whether a majority of the replicas agrees that this time has come. By promising, they have compared the ballot with their
+    /// clocks, unless they asked for it.
+    #[must_use]
+    pub fn has_reached(&self, time_ms: u64) -> bool {
+        if self.ballot.is_asked() {
+            self.clocks.has_reached(time_ms)
+        } else {
+            time_ms <= self.ballot.time.ms()
+        }
     }
 }
 

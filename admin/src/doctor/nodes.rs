@@ -1,7 +1,7 @@
 //! Findings about a node: whether it is up, its standing, its clock, garbage that it cannot collect.
 
 use super::{note, problem};
-use crate::figures::moment;
+use crate::figures::{moment, span};
 use crate::health::Finding;
 use crate::message::{ClusterStatus, DiskState, NodeState};
 
@@ -14,6 +14,7 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
         presence(node, can_spare(status, node), findings);
     }
     clocks(status, findings);
+    horizons(status, findings);
     garbage(status, findings);
 }
 
@@ -209,6 +210,29 @@ fn clocks(status: &ClusterStatus, findings: &mut Vec<Finding>) {
         )
         .passing(),
     );
+}
+
+fn horizons(status: &ClusterStatus, findings: &mut Vec<Finding>) {
+    /// Far more than any restart leaves behind.
+    const FAR_MS: u64 = 60_000;
+    let ahead_ms = |node: &NodeState| node.watch.horizon_ahead_ms;
+    let nodes = || status.nodes.iter().filter(|node| ahead_ms(node) > FAR_MS);
+    let Some(furthest_ms) = nodes().map(ahead_ms).max() else {
+        return;
+    };
+    let names: Vec<_> = nodes().map(|node| node.name.as_str()).collect();
+    findings.push(note(
+        "horizon-ahead",
+        "",
+        format!(
+            "The promise horizon of {} is {} ahead of the clock: a clock was that far ahead, or is that far behind now. Until \
+             then, writes need an extra round, and objects that were written under a later date keep it.",
+            names.join(", "),
+            span(furthest_ms / 1_000)
+        ),
+        "Check the date on all machines, and start Ringfort only after their clocks are synchronised. If the date is right, \
+         nothing: expiry and garbage collection go on.",
+    ));
 }
 
 fn garbage(status: &ClusterStatus, findings: &mut Vec<Finding>) {

@@ -476,6 +476,17 @@ fn clocks_are_held_against_each_other_and_against_the_one_who_asks() {
 }
 
 #[test]
+fn a_horizon_far_ahead_is_reported() {
+    let ahead = |ms| move |status: &mut ClusterStatus| status.nodes[1].watch.horizon_ahead_ms = ms;
+    check(ahead(1_000), &[], &[]);
+    check(
+        ahead(86_400_000),
+        &["*horizon-ahead"],
+        &["of n2 is", "Check the date"],
+    );
+}
+
+#[test]
 fn what_decides_the_layout_is_looked_at() {
     let control = |names: &'static [&'static str]| {
         move |status: &mut ClusterStatus| {

@@ -70,7 +70,7 @@ impl Coordinator {
         Ok(found)
     }
 
-    /// Adds the versions of `owners` to `found`, and caches all versions that are likely to have chunks.
+    /// Adds the versions of `owners` to `found`, and caches the whole page.
     fn match_owners(
         &self,
         page: &[OlderVersion],
@@ -78,16 +78,13 @@ impl Coordinator {
         found: &mut HashMap<BodyOwner, Ballot>,
     ) {
         for (version, object) in page {
-            let Some((summary, owner)) = object else {
+            let Some((_, owner)) = object else {
                 continue;
             };
             if owners.contains(owner) {
                 found.insert(*owner, version.id);
             }
-            let is_small = usize::try_from(summary.size).is_ok_and(|it| it <= self.inline_max());
-            if !is_small || matches!(owner, BodyOwner::Upload(_)) {
-                self.inner.version_cache.insert(owner, version.id);
-            }
+            self.inner.version_cache.insert(owner, version.id);
         }
     }
 }

@@ -96,3 +96,58 @@ async fn an_operation_is_born_behind_the_bound_that_refused_the_one_before() {
     assert!(matches!(rig.put("k", "now").await, Err(WriteError::TooOld)));
     rig.put("k", "now").await.unwrap();
 }
+
+/// The date that a write would get now, and whether `time_ms` has come.
+async fn time_seen(coordinator: &Coordinator, time_ms: u64) -> (u64, bool) {
+    let (key, operation) = (row("k"), coordinator.operation(None));
+    let now_ms = coordinator.environment().now_ms();
+    let decide = |seen: Seen<'_, KeyState>| {
+        Change::Refuse((seen.written_ms(now_ms, 0), seen.has_reached(time_ms)))
+    };
+    match coordinator.propose(BUCKET, &key, &operation, decide).await {
+        Ok(Proposed::Refused(seen)) => seen,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Another gateway of the same cluster, with a clock of its own.
+fn gateway_at(rig: &Rig, now_ms: u64) -> Coordinator {
+    let clock = Arc::new(HandClock(AtomicU64::new(now_ms)));
+    Coordinator::new(
+        Arc::new(rig.cluster.clone()),
+        rig.layout.subscribe(),
+        Environment::new(clock, Arc::new(OsEntropy)),
+        CoordinatorOptions::default(),
+    )
+}
+
+/// Default retention and expiry count from the date of a write, so a slow gateway shortened both.
+#[tokio::test(start_paused = true)]
+async fn a_slow_gateway_dates_writes_by_the_replicas() {
+    let (rig, _clock) = rig();
+    // The first replica to answer runs on the same machine.
+    rig.cluster.nodes.lock()[0].behind_ms = DAY_MS;
+    let slow = gateway_at(&rig, NOW_MS - DAY_MS);
+    assert_eq!(time_seen(&slow, 0).await.0, NOW_MS);
+}
+
+#[tokio::test(start_paused = true)]
+async fn beyond_a_far_horizon_the_replicas_say_what_is_due() {
+    let (rig, _clock) = rig();
+    for node in rig.cluster.nodes.lock().iter_mut() {
+        node.horizon = Timestamp::from_ms(NOW_MS + 365 * DAY_MS);
+    }
+    assert_eq!(time_seen(&rig.coordinator, NOW_MS).await, (NOW_MS, true));
+    let fast = gateway_at(&rig, NOW_MS + 2 * DAY_MS);
+    assert_eq!(time_seen(&fast, NOW_MS + DAY_MS).await, (NOW_MS, false));
+}
+
+#[tokio::test(start_paused = true)]
+async fn samples_of_the_replicas_clocks_do_not_outlive_a_correction() {
+    let (rig, clock) = rig();
+    clock.0.store(NOW_MS + DAY_MS, Ordering::SeqCst);
+    rig.put("k", "then").await.unwrap();
+    clock.0.store(NOW_MS, Ordering::SeqCst);
+    let seen = time_seen(&rig.coordinator, NOW_MS + DAY_MS).await;
+    assert_eq!(seen, (NOW_MS, false));
+}

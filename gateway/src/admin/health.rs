@@ -22,7 +22,7 @@ use ringfort_wire::error::CallError;
 use ringfort_wire::foreign::ForeignCalls;
 use ringfort_wire::message::{
     ClusterHealth, ClusterHealthRequest, ControlStandingReply, ControlStandingRequest,
-    NodeCondition, NodeHealthReply, NodeHealthRequest, ReleasesRequest,
+    NodeCondition, NodeHealthReply, NodeHealthRequest, PingRequest, ReleasesRequest,
 };
 use ringfort_wire::release::obstacles;
 use std::collections::BTreeMap;
@@ -43,6 +43,7 @@ struct Measured {
     reply: NodeHealthReply,
     ahead_ms: i64,
     error_ms: u64,
+    horizon_ahead_ms: u64,
 }
 
 /// Asks all nodes for their measurements, and the control set for its view of the cluster.
@@ -53,6 +54,7 @@ pub(super) async fn gather(coordinator: &Coordinator, layout: &Layout) -> Gather
         let reply = coordinator.ask_node(node.id, NodeHealthRequest {}).await;
         let after_ms = environment.now_ms();
         let reply = reply.ok()?;
+        let ping = coordinator.ask_node(node.id, PingRequest {}).await;
         let error_ms = after_ms.saturating_sub(before_ms).div_ceil(2);
         let signed = |ms: u64| i64::try_from(ms).unwrap_or(i64::MAX);
         let ahead_ms =
@@ -63,6 +65,7 @@ pub(super) async fn gather(coordinator: &Coordinator, layout: &Layout) -> Gather
                 reply,
                 ahead_ms,
                 error_ms,
+                horizon_ahead_ms: ping.map_or(0, |ping| ping.horizon_wait_ms),
             },
         ))
     });
@@ -209,6 +212,7 @@ impl Gathered {
         if let Some(measured) = measured {
             watch.clock_ahead_ms = Some(measured.ahead_ms);
             watch.clock_error_ms = measured.error_ms;
+            watch.horizon_ahead_ms = measured.horizon_ahead_ms;
             watch.max_clock_skew_ms = Some(measured.reply.max_clock_skew_ms);
         }
         let slow = seen.map_or(&[][..], |seen| &seen.slow);

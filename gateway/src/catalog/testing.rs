@@ -17,8 +17,8 @@ use ringfort_wire::error::{CallError, NodeError, NodeErrorCode};
 use ringfort_wire::id::{Payload, RowKey};
 use ringfort_wire::manifest::KeyState;
 use ringfort_wire::message::{
-    AcceptReply, After, DiskUsage, ListEntry, ListReply, ListRequest, ObjectSummary, PrepareReply,
-    ReadReply, Request, Response, Usage, UsageReply, UsageRequest,
+    AcceptReply, After, DiskUsage, ListEntry, ListReply, ListRequest, ObjectSummary, PingReply,
+    PrepareReply, ReadReply, Request, Response, Usage, UsageReply, UsageRequest,
 };
 use ringfort_wire::transport::{BoxFuture, Lane, Transport};
 use std::collections::BTreeMap;
@@ -199,6 +199,12 @@ impl OneNode {
                 Ok((Response::Read(reply), row.body.clone()))
             }
             Request::Usage(request) => plain(Response::Usage(usage(&request))),
+            Request::Ping(_) => plain(Response::Ping(PingReply {
+                clock_ms: now_ms,
+                layout_version: 1,
+                horizon_wait_ms: 0,
+                serving: Vec::new(),
+            })),
             Request::List(request) => plain(Response::List(list(&rows, &request))),
             other => Err(NodeError::new(NodeErrorCode::UnknownRequest, other.name()).into()),
         }

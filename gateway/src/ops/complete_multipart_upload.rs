@@ -130,7 +130,8 @@ fn ended_as(
     id: UploadId,
     digest: [u8; 16],
 ) -> Option<(WriteReceipt, Ballot)> {
-    match &find_ended(state, id)?.how {
+    let ended = find_ended(state, id)?;
+    match &ended.how {
         UploadEnd::Completed {
             etag,
             version,
@@ -139,7 +140,7 @@ fn ended_as(
         } if *parts_digest == digest => {
             let receipt = WriteReceipt {
                 etag: etag.clone(),
-                modified_ms: version.time.ms(),
+                modified_ms: ended.ended_ms,
                 checksums: checksums.clone(),
                 part_count: etag
                     .rsplit_once('-')
@@ -270,7 +271,8 @@ impl Completion {
                 // A concurrent Complete with the same list may have found other chunks with the same bytes.
                 let used = self.made.list.chunks.iter().map(|chunk| chunk.id).collect();
                 clear_parts(call, bucket, self.id, used);
-                Ok(as_placed(bucket, self.receipt(ballot.time.ms()), ballot))
+                let modified_ms = state.head.map_or(now_ms, |head| head.modified_ms);
+                Ok(as_placed(bucket, self.receipt(modified_ms), ballot))
             }
             Ok(Proposed::AlreadyDone { record, .. }) => Ok(as_placed(
                 bucket,

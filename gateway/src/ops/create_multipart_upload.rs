@@ -23,7 +23,7 @@ pub(super) async fn create_multipart_upload(
     let checksum = multipart_checksum(call.headers())?;
     let key = call.object_key()?;
     let id = UploadId(call.coordinator().environment().random_id());
-    let upload = OpenUpload {
+    let mut upload = OpenUpload {
         id,
         initiated_ms: call.now_ms(),
         initiator: call.account().to_owned(),
@@ -47,6 +47,7 @@ pub(super) async fn create_multipart_upload(
     let row = call.row(bucket)?;
     let decide = |seen: Seen<'_, KeyState>| {
         let mut state = seen.state.cloned().unwrap_or_default();
+        upload.initiated_ms = seen.written_ms(call.now_ms(), 0);
         uploads::trim_ended(&mut state, upload.initiated_ms);
         state.uploads.push(upload.clone());
         if !uploads::has_room(&state.uploads) {

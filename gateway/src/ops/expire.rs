@@ -1,8 +1,8 @@
 //! Removes what lifecycle rules expire: objects, older versions, delete markers, uploads.
 //!
 //! Promises: every removal is one proposal that checks what it finds in the same round. Anything written, tagged or replaced
-//! since it was inspected stays, unless the rules say otherwise. Expiry is decided by the ballot's time, which replicas compare
-//! with their own clocks, so a gateway whose clock is ahead removes nothing early.
+//! since it was inspected stays, unless the rules say otherwise. The clocks of a majority of the replicas must agree that
+//! it is due, so a gateway whose clock is ahead removes nothing early.
 
 mod versions;
 
@@ -14,7 +14,6 @@ use crate::catalog::{Bucket, Removed};
 use crate::coordinator::{Change, Coordinator, InlineBody, Proposed, Seen};
 use crate::exchange::Failure;
 use crate::s3::lifecycle::{Day, Fate, Lifecycle, Subject};
-use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::lock::Lock;
 use ringfort_wire::id::{ObjectKey, RowKey};
 use ringfort_wire::labels;
@@ -31,10 +30,9 @@ pub(crate) struct Expiry<'a> {
     pub(crate) day: Day,
 }
 
-/// Whether it is due, by the time of a proposal's ballot. A ballot that replicas asked for carries no clock time, so the removal
-/// waits for another day.
-fn is_due(fate: Option<Fate<'_>>, ballot: Ballot) -> bool {
-    fate.is_some_and(|fate| !ballot.is_asked() && fate.at_ms <= ballot.time.ms())
+/// Whether it is due, by the clocks of the key's replicas.
+fn is_due(fate: Option<Fate<'_>>, seen: &Seen<'_, KeyState>) -> bool {
+    fate.is_some_and(|fate| seen.has_reached(fate.at_ms))
 }
 
 /// Whether a removal is worth a proposal: it is due, and the version is not locked.
@@ -71,7 +69,7 @@ impl Expiry<'_> {
                 let head = state.head.as_deref();
                 let fate = head.and_then(|head| self.fate_of(key, head));
                 rule = fate.map(|fate| fate.rule.id.as_str());
-                is_due(fate, seen.ballot)
+                is_due(fate, &seen)
             });
             let Some(state) = state else {
                 return Change::Refuse(());
@@ -126,7 +124,7 @@ impl Expiry<'_> {
                 let fate = self
                     .lifecycle
                     .upload_expires(self.day, key.as_str(), initiated_ms);
-                let is_due = is_due(fate, seen.ballot);
+                let is_due = is_due(fate, &seen);
                 let rule = fate.map(|fate| fate.rule.id.as_str());
                 aborted.extend(is_due.then_some((upload.id, rule)));
                 !is_due

@@ -8,7 +8,7 @@ use crate::engine::walk::{Place, WalkedRow};
 use crate::engine::{Commit, Mutation, StoredRow};
 use parking_lot::MutexGuard;
 use ringfort_ring::ballot::Ballot;
-use ringfort_ring::hlc::Timestamp;
+use ringfort_ring::hlc::{Clock, Timestamp};
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::register::acceptor::{Guard, Reason, Refusal};
 use ringfort_ring::register::bound;
@@ -72,8 +72,8 @@ impl DiskReplica {
         }
     }
 
-    /// Durably raises the floor of a partition, but never beyond its own clock minus `age_ms`, because that would reject live
-    /// writes.
+    /// Durably raises the floor of a partition, but not beyond its own clock minus `age_ms`, because that would reject live
+    /// writes. A floor among the ballots that a wrong clock has left far ahead is exempt: they never get old (DESIGN 4.16).
     pub(crate) async fn raise_floor(
         &self,
         request: RaiseFloorRequest,
@@ -83,7 +83,12 @@ impl DiskReplica {
         if let Err(refusal) = check_epoch(&guard, request.epoch) {
             return Ok(RaiseFloorReply::Refused(refusal));
         }
-        check_age("floor", request.floor.time, &guard, age_ms)?;
+        let time = request.floor.time;
+        let is_far_ahead = time > Timestamp::from_ms(guard.now_ms).plus_ms(Clock::REACH_MS);
+        let is_in_use = time <= self.inner.horizon.granted_up_to().max(guard.floor.time);
+        if !(is_far_ahead && is_in_use) {
+            check_age("floor", time, &guard, age_ms)?;
+        }
         if guard.floor < request.floor {
             let raised = self.inner.engine.submit(Mutation::Floor {
                 partition: request.partition,

@@ -251,8 +251,7 @@ impl Expiry<'_> {
             };
             let tags = found.head.map(|head| labels::tags(&head.extensions));
             let fate = self.fate_of_older(key, listed, tags.as_ref(), position.behind);
-            let is_removed =
-                is_due(fate, edit.seen().ballot) && edit.remove(listed.version.id)?.is_ok();
+            let is_removed = is_due(fate, edit.seen()) && edit.remove(listed.version.id)?.is_ok();
             expired.extend(fate.filter(|_| is_removed).map(|fate| (*listed, fate)));
             position.pass(listed, !is_removed);
         }
@@ -291,7 +290,7 @@ impl Expiry<'_> {
         let edited =
             self.coordinator
                 .edit_versions(self.bucket.reference, &row, operation, |edit| {
-                    Ok(is_due(Some(fate), edit.seen().ballot)
+                    Ok(is_due(Some(fate), edit.seen())
                         && edit.is_newest(marker.id)
                         && edit.second_newest()?.is_none()
                         && edit.remove(marker.id)?.is_ok())

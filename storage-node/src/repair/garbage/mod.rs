@@ -14,6 +14,7 @@ mod rules;
 #[cfg(test)]
 mod tests;
 mod tombstones;
+mod undated;
 
 pub(crate) use pass::{Collector, Memory, collect_disk};
 

@@ -2,12 +2,14 @@
 
 use super::orphans::Judged;
 use super::rules::{Kind, has_turn, is_first, kind_of};
-use super::tombstones::{Dropped, Tombstones, collect_partition};
+use super::tombstones::{Dropped, Tombstones, collect_partition, raise_floor};
+use super::undated::RaisedFloors;
 use super::{GarbagePace, GarbageReport};
 use crate::engine::walk::{Place, WalkedRow};
 use crate::replica::DiskReplica;
 use ringfort_coordinator::{BucketRef, Coordinator, ReadError};
-use ringfort_ring::hlc::Timestamp;
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::hlc::{Clock, Timestamp};
 use ringfort_ring::id::{Generation, NodeId, PartitionId};
 use ringfort_ring::layout::Layout;
 use ringfort_ring::register::bound;
@@ -67,6 +69,7 @@ pub(crate) struct Memory {
     chunks_after: Option<ChunkId>,
     /// Chunks that will be deleted when their grace period ends.
     condemned: HashMap<ChunkId, Instant>,
+    floors: HashMap<PartitionId, RaisedFloors>,
 }
 
 impl Memory {
@@ -80,10 +83,13 @@ impl Memory {
         }
     }
 
-    fn begin_pass(&mut self) {
+    fn begin_pass(&mut self, tombstone_age: Duration) {
         self.pass += 1;
         let now = Instant::now();
         self.condemned.retain(|_, until| *until > now);
+        for floors in self.floors.values_mut() {
+            floors.advance(now, tombstone_age);
+        }
     }
 
     /// Resumes the chunk scan, or starts a new one if it is due. `first` gives the turn and the starting point of the first scan.
@@ -133,6 +139,8 @@ pub(super) struct Pass<'a> {
     chunks_read: usize,
     tombstones: BTreeMap<PartitionId, Tombstones>,
     gathered: usize,
+    /// The floors to raise, so that undated tombstones begin to age.
+    floors_wanted: BTreeMap<PartitionId, Ballot>,
     /// Partitions in which this pass can drop nothing: gathering more of their tombstones would crowd out the others.
     waiting: HashSet<PartitionId>,
     /// The buckets that existed when they were last listed.
@@ -151,7 +159,7 @@ pub(crate) async fn collect_disk(
     disk: &DiskReplica,
     layout: &Layout,
 ) -> GarbageReport {
-    memory.begin_pass();
+    memory.begin_pass(collector.pace.tombstone_age);
     let generations = disk.engine().generations(None, usize::MAX);
     let raised = generations
         .into_iter()
@@ -167,6 +175,7 @@ pub(crate) async fn collect_disk(
         chunks_read: 0,
         tombstones: BTreeMap::new(),
         gathered: 0,
+        floors_wanted: BTreeMap::new(),
         waiting: HashSet::new(),
         buckets: HashSet::new(),
         removed: HashSet::new(),
@@ -192,6 +201,7 @@ impl Pass<'_> {
                     self.gathered = 0;
                     Stage::Rows(behind)
                 } else {
+                    self.raise_floors().await;
                     self.begin_chunks()
                 };
             }
@@ -257,13 +267,26 @@ impl Pass<'_> {
             return;
         };
         let now_ms = self.collector.environment.now_ms();
-        let cutoff = self.cutoff(self.collector.pace.tombstone_age_ms());
+        let age_ms = self.collector.pace.tombstone_age_ms();
+        // A ballot that is less far ahead is simply waited for.
+        let far = Timestamp::from_ms(now_ms).plus_ms(age_ms);
+        let is_undated = row.ballot.time > far.plus_ms(Clock::REACH_MS + SKEW_MS);
+        let cutoff = if is_undated {
+            Timestamp::MAX
+        } else {
+            self.cutoff(age_ms)
+        };
         let kind = kind_of(&row.key, row.ballot, &row.state, now_ms, cutoff);
         let has_turn = has_turn(&rule, self.disk.id(), self.memory.pass);
         match kind {
             Kind::Tombstone { is_old } => {
                 if is_first(&rule, self.disk.id()) {
                     self.report.tombstones += 1;
+                    let is_old = if is_undated {
+                        self.date_by_floor(&row)
+                    } else {
+                        is_old
+                    };
                     if is_old && !self.waiting.contains(&row.partition) {
                         self.gathered += 1;
                         let rows = self.tombstones.entry(row.partition).or_default();
@@ -277,6 +300,30 @@ impl Pass<'_> {
             }
             Kind::Untidy { is_old } if has_turn => self.tidy_key(&row, is_old).await,
             Kind::Part(_) | Kind::Key | Kind::Untidy { .. } | Kind::Unknown => {}
+        }
+    }
+
+    /// Returns whether an undated tombstone is old. If not, it may need a floor above it.
+    fn date_by_floor(&mut self, row: &WalkedRow) -> bool {
+        let floors = self.memory.floors.entry(row.partition).or_default();
+        let is_old = floors.is_old(row.ballot);
+        if !is_old && floors.may_raise() {
+            let wanted = self.floors_wanted.entry(row.partition).or_default();
+            *wanted = row.ballot.max(*wanted);
+        }
+        is_old
+    }
+
+    async fn raise_floors(&mut self) {
+        while let Some((partition, floor)) = self.floors_wanted.pop_first() {
+            if raise_floor(self.collector, self.layout, partition, floor).await {
+                let floors = self.memory.floors.entry(partition).or_default();
+                floors.note_raised(floor, Instant::now());
+                self.report.floors_raised += 1;
+            } else if self.waiting.insert(partition) {
+                self.report.partitions_waiting += 1;
+            }
+            tokio::time::sleep(self.collector.pace.pause).await;
         }
     }
 

@@ -10,8 +10,8 @@ use ringfort_ring::quorum::{QuorumRule, Replica};
 use ringfort_ring::register::collect::{self, Holding, Verdict};
 use ringfort_wire::id::RowKey;
 use ringfort_wire::message::{
-    DropRowsReply, DropRowsRequest, RaiseFloorReply, RaiseFloorRequest, SurveyTombstonesReply,
-    SurveyTombstonesRequest, TOMBSTONES_MAX,
+    DropRowsReply, DropRowsRequest, PingRequest, RaiseFloorReply, RaiseFloorRequest,
+    SurveyTombstonesReply, SurveyTombstonesRequest, TOMBSTONES_MAX,
 };
 
 /// Rows and the ballots of their tombstones.
@@ -79,12 +79,7 @@ pub(super) async fn collect_partition(
         Verdict::Behind => return Dropped::Waits,
         Verdict::No => return Dropped::Nothing,
     };
-    let raised = members.nodes.iter().map(|(member, node)| async {
-        let is_raised = raise(collector, &members, *member, *node, floor).await;
-        is_raised.then_some(*member)
-    });
-    let raised: Vec<Replica> = join_all(raised).await.into_iter().flatten().collect();
-    if !collect::is_on_all(&members.rule, &raised) {
+    if !raise_on_all(collector, &members, floor).await {
         return Dropped::Waits;
     }
     // Drop on all members at once: the less time the replicas differ, the less a sweep finds to repair. If one misses the drop,
@@ -98,6 +93,34 @@ pub(super) async fn collect_partition(
         Some(count) if dropped.iter().all(Option::is_some) => Dropped::Rows(count),
         _ => Dropped::Waits,
     }
+}
+
+/// Raises a partition's floor without dropping anything. Returns whether all members have done so.
+pub(super) async fn raise_floor(
+    collector: &Collector,
+    layout: &Layout,
+    partition: PartitionId,
+    floor: Ballot,
+) -> bool {
+    let Some(members) = Members::of(layout, partition) else {
+        return false;
+    };
+    // While a member is away, each pass would raise the others' floors in vain.
+    for (_, node) in &members.nodes {
+        if collector.ask(*node, PingRequest {}).await.is_err() {
+            return false;
+        }
+    }
+    raise_on_all(collector, &members, floor).await
+}
+
+async fn raise_on_all(collector: &Collector, members: &Members, floor: Ballot) -> bool {
+    let raised = members.nodes.iter().map(|(member, node)| async {
+        let is_raised = raise(collector, members, *member, *node, floor).await;
+        is_raised.then_some(*member)
+    });
+    let raised: Vec<Replica> = join_all(raised).await.into_iter().flatten().collect();
+    collect::is_on_all(&members.rule, &raised)
 }
 
 async fn survey(

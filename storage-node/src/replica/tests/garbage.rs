@@ -195,6 +195,8 @@ async fn a_floor_never_comes_near_the_clock() {
     rig.pass_ms(AGE_MS);
     rig.raise_floor(ballot(0)).await.unwrap();
     rig.raise_floor(ballot(1)).await.unwrap_err();
+    // Nor can a collector whose clock is ahead put one where no ballot has been.
+    rig.raise_floor(ballot(100 * AGE_MS)).await.unwrap_err();
 }
 
 #[tokio::test]

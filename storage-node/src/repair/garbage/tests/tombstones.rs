@@ -121,3 +121,23 @@ async fn tombstones_that_have_to_stay_hold_nothing_else_up() {
     // Each partition was tried once, not for each of its tombstones.
     assert_eq!(report.partitions_waiting, 1);
 }
+
+/// Ballots that a wrong date has left a year ahead looked young for a year.
+#[tokio::test(flavor = "multi_thread")]
+async fn tombstones_far_ahead_of_the_clock_age_too() {
+    let mut cluster = Collected::new().await;
+    let right_ms = cluster.clock.now_ms();
+    cluster.pass(10_000 * AGE);
+    cluster.put(BUCKET, "early", b"value").await;
+    cluster.clock.0.store(right_ms, Ordering::SeqCst);
+    cluster.delete(BUCKET, "early").await;
+    let young = cluster.collect(3).await;
+    assert_eq!((young.floors_raised, young.rows_dropped), (1, 0));
+    cluster.delete(BUCKET, "late").await;
+    cluster.collector.pace.tombstone_age = Duration::ZERO;
+    cluster.collect(1).await;
+    assert_eq!(rows(&cluster), [row(BUCKET.id, "late")]);
+    cluster.collect(1).await;
+    assert_eq!(cluster.sizes(), [(0, 0); 3]);
+    cluster.put(BUCKET, "early", b"again").await;
+}

@@ -1,0 +1,216 @@
+//! The time by the clocks of a row's replicas (DESIGN 4.16).
+//!
+//! Retention and expiry count from the date of a write, so one process's clock must not decide that date. Replicas refuse
+//! ballots that are ahead of them, but not those that are behind, nor those that they asked for. Pings carry each node's clock,
+//! so a write needs a message of its own only if the last pings are old, or this process's clock has been set since.
+
+use crate::Coordinator;
+use crate::propose::STRAGGLER;
+use crate::view::Place;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use parking_lot::RwLock;
+use ringfort_ring::id::NodeId;
+use ringfort_ring::quorum::{QuorumRule, Replica};
+use ringfort_wire::error::CallError;
+use ringfort_wire::message::{PingReply, PingRequest};
+use std::collections::HashMap;
+use tokio::time::{Instant, timeout_at};
+
+/// Clocks that differ by no more than this agree.
+const TOLERANCE_MS: u64 = 500;
+/// How long a sample is used: several rounds of pings.
+const SAMPLE_LIFETIME_MS: u64 = 5_000;
+
+/// The true time lies within these bounds, unless the clocks of a majority of the replicas are wrong.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ClockBounds {
+    /// A majority's clocks have reached this time, in milliseconds since 1970.
+    earliest_ms: u64,
+    /// A majority's clocks have not passed this time.
+    latest_ms: u64,
+}
+
+impl ClockBounds {
+    /// No replica was asked.
+    pub const UNKNOWN: Self = Self {
+        earliest_ms: 0,
+        latest_ms: u64::MAX,
+    };
+
+    /// Combines the bounds of single clocks. `None` if they are no majority.
+    fn of_majority(rule: &QuorumRule, clocks: &[(Replica, Self)]) -> Option<Self> {
+        let most = |is_so: &dyn Fn(&Self) -> bool| {
+            rule.holds(|replica| clocks.iter().any(|(of, it)| *of == replica && is_so(it)))
+        };
+        let earliest = clocks.iter().map(|(_, it)| it.earliest_ms);
+        let latest = clocks.iter().map(|(_, it)| it.latest_ms);
+        Some(Self {
+            earliest_ms: earliest
+                .filter(|ms| most(&|it| it.earliest_ms >= *ms))
+                .max()?,
+            latest_ms: latest.filter(|ms| most(&|it| it.latest_ms <= *ms)).min()?,
+        })
+    }
+
+    /// `time_ms` if the replicas agree with it, and otherwise the nearest time that they do show.
+    pub(crate) fn correct(self, time_ms: u64) -> u64 {
+        let nearest_ms = time_ms.min(self.latest_ms).max(self.earliest_ms);
+        if nearest_ms.abs_diff(time_ms) > TOLERANCE_MS {
+            nearest_ms
+        } else {
+            time_ms
+        }
+    }
+
+    /// Whether a majority's clocks agree that this time has come.
+    pub(crate) fn has_reached(self, time_ms: u64) -> bool {
+        time_ms <= self.earliest_ms.saturating_add(TOLERANCE_MS)
+    }
+
+    fn is_tight(self) -> bool {
+        self.latest_ms.saturating_sub(self.earliest_ms) <= TOLERANCE_MS
+    }
+}
+
+/// The last sample of each node's clock.
+#[derive(Default)]
+pub(crate) struct ClockSamples(RwLock<HashMap<NodeId, Sample>>);
+
+/// What a node's clock showed at some instant between `sent` and `received`.
+struct Sample {
+    clock_ms: u64,
+    sent: Instant,
+    received: Instant,
+    /// This process's clock at `sent`.
+    own_ms: u64,
+}
+
+impl Sample {
+    fn bounds(&self, now: Instant) -> ClockBounds {
+        ClockBounds {
+            earliest_ms: self.clock_ms.saturating_add(elapsed_ms(self.received, now)),
+            latest_ms: self.clock_ms.saturating_add(elapsed_ms(self.sent, now)),
+        }
+    }
+
+    /// Whatever has set this process's clock may have set the node's too, so that ends the sample's life.
+    fn is_current(&self, now: Instant, own_ms: u64) -> bool {
+        let age_ms = elapsed_ms(self.sent, now);
+        let step_ms = own_ms.abs_diff(self.own_ms.saturating_add(age_ms));
+        age_ms <= SAMPLE_LIFETIME_MS && step_ms <= TOLERANCE_MS
+    }
+}
+
+fn elapsed_ms(from: Instant, to: Instant) -> u64 {
+    u64::try_from(to.saturating_duration_since(from).as_millis()).unwrap_or(u64::MAX)
+}
+
+impl Coordinator {
+    /// Pings a node, and keeps a sample of its clock.
+    pub(crate) async fn ping(&self, node: NodeId) -> Result<PingReply, CallError> {
+        let (sent, own_ms) = (Instant::now(), self.environment().now_ms());
+        let reply = self.ask_node(node, PingRequest {}).await?;
+        let sample = Sample {
+            clock_ms: reply.clock_ms,
+            sent,
+            received: Instant::now(),
+            own_ms,
+        };
+        let mut samples = self.inner.clocks.0.write();
+        if samples.get(&node).is_none_or(|known| known.sent <= sent) {
+            samples.insert(node, sample);
+        }
+        Ok(reply)
+    }
+
+    /// The time by the clocks of a partition's replicas. `None` if no majority tells it before the deadline.
+    pub(crate) async fn clock_bounds(
+        &self,
+        place: &Place,
+        mut deadline: Instant,
+    ) -> Option<ClockBounds> {
+        let (targets, mut asked) = (place.targets(), None);
+        let mut pings = FuturesUnordered::new();
+        loop {
+            let (clocks, is_complete) = self.sampled_clocks(&targets, asked);
+            let bounds = ClockBounds::of_majority(&place.rule, &clocks);
+            match bounds {
+                Some(bounds) if bounds.is_tight() || is_complete => return Some(bounds),
+                // The clocks disagree, and the remaining replicas can tell which one is right.
+                Some(_) => deadline = deadline.min(Instant::now() + STRAGGLER),
+                None => {}
+            }
+            if asked.is_none() {
+                asked = Some(Instant::now());
+                for (_, node) in &targets {
+                    pings.push(self.ping(*node));
+                }
+            }
+            if !matches!(timeout_at(deadline, pings.next()).await, Ok(Some(_))) {
+                return bounds;
+            }
+        }
+    }
+
+    /// The clocks whose samples are current or were taken since `asked`, and whether all other nodes are known to be silent.
+    fn sampled_clocks(
+        &self,
+        targets: &[(Replica, NodeId)],
+        asked: Option<Instant>,
+    ) -> (Vec<(Replica, ClockBounds)>, bool) {
+        let (now, own_ms) = (Instant::now(), self.environment().now_ms());
+        let is_usable =
+            |it: &&Sample| it.is_current(now, own_ms) || asked.is_some_and(|at| it.sent >= at);
+        let samples = self.inner.clocks.0.read();
+        let (mut clocks, mut is_complete) = (Vec::new(), true);
+        for (replica, node) in targets {
+            match samples.get(node).filter(is_usable) {
+                Some(sample) => clocks.push((*replica, sample.bounds(now))),
+                None => is_complete &= self.inner.health.is_suspect(*node),
+            }
+        }
+        (clocks, is_complete)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringfort_ring::id::{DiskId, Epoch};
+
+    const SLOW: u64 = 10_000;
+    const RIGHT: u64 = 50_000;
+    const FAST: u64 = 90_000;
+
+    /// The bounds if so many of three replicas answer.
+    fn bounds(clocks_ms: &[u64]) -> Option<ClockBounds> {
+        let replicas = [1, 2, 3].map(|n| Replica {
+            disk: DiskId([n; 16]),
+            joined: Epoch(1),
+        });
+        let clocks = clocks_ms.iter().map(|ms| ClockBounds {
+            earliest_ms: *ms,
+            latest_ms: *ms,
+        });
+        let clocks: Vec<_> = replicas.into_iter().zip(clocks).collect();
+        ClockBounds::of_majority(&QuorumRule::stable(replicas.to_vec()), &clocks)
+    }
+
+    #[test]
+    fn one_wrong_machine_changes_no_date() {
+        for wrong in [SLOW, FAST] {
+            let date = |own, clocks: &[u64]| bounds(clocks).unwrap().correct(own);
+            assert_eq!(date(wrong, &[RIGHT, RIGHT]), RIGHT);
+            assert_eq!(date(wrong, &[wrong, RIGHT, RIGHT]), RIGHT);
+            assert_eq!(date(RIGHT, &[wrong, RIGHT]), RIGHT);
+        }
+    }
+
+    #[test]
+    fn a_time_has_come_only_when_a_majority_says_so() {
+        assert_eq!(bounds(&[FAST]), None);
+        assert!(!bounds(&[FAST, RIGHT]).unwrap().has_reached(FAST));
+        assert!(bounds(&[SLOW, RIGHT, FAST]).unwrap().has_reached(RIGHT));
+        assert!(!ClockBounds::UNKNOWN.has_reached(SLOW));
+    }
+}
