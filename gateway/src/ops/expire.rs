@@ -150,9 +150,15 @@ impl Expiry<'_> {
         let proposed = self
             .coordinator
             .propose(self.bucket.reference, &row, &operation, decide);
-        if let Proposed::Refused(()) = proposed.await? {
+        let Proposed::Written {
+            state, replaced, ..
+        } = proposed.await?
+        else {
             return Ok(Removed::default());
-        }
+        };
+        // The attempt that was chosen may be an earlier one, when fewer uploads were due. The others still need their parts.
+        let before = replaced.unwrap_or_default();
+        aborted.retain(|(id, _)| before.has_open(*id) && !state.has_open(*id));
         for (id, rule) in &aborted {
             self.note("ExpireUpload", *rule, key, &format!("?uploadId={id}"));
             let reference = self.bucket.reference;
