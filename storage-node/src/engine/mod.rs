@@ -24,6 +24,7 @@ mod store;
 mod sync_times;
 #[cfg(test)]
 pub(crate) mod testing;
+mod tombstone_runs;
 mod types;
 mod usage;
 pub(crate) mod walk;

@@ -9,6 +9,7 @@
 use super::index::doubt;
 use super::index::rows::{RowEntry, RowTable, object_key, part_key, row_key};
 use super::store::Store;
+use super::tombstone_runs::TombstoneRuns;
 use super::{Engine, EngineError};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::PartitionId;
@@ -71,6 +72,7 @@ pub(crate) struct Sums {
     by_bucket: BTreeMap<(BucketId, PartitionId), Sum>,
     /// The last row counted, in index order. `None` once all are counted.
     reached: Option<(RowTable, Vec<u8>)>,
+    tombstone_runs: TombstoneRuns,
 }
 
 impl Sums {
@@ -78,6 +80,7 @@ impl Sums {
         Self {
             by_bucket: BTreeMap::new(),
             reached: Some((RowTable::Objects, Vec::new())),
+            tombstone_runs: TombstoneRuns::default(),
         }
     }
 
@@ -138,6 +141,10 @@ fn held(table: RowTable, row: Option<&RowEntry>) -> Sum {
     }
 }
 
+fn has_object(row: &RowEntry) -> bool {
+    Key::read(Some(row)).size.is_some()
+}
+
 /// Whether a row has already been counted.
 fn is_in(reached: Option<&(RowTable, Vec<u8>)>, table: RowTable, key: &[u8]) -> bool {
     reached.is_none_or(|(of, last)| (table, key) <= (*of, &last[..]))
@@ -162,6 +169,12 @@ impl Store {
         let key = self.named(at.0, &at.1)?;
         let mut sum = Sum::default();
         if key.part.is_some() || key.key.split().1.is_some() {
+            if key.part.is_none()
+                && new.is_some_and(has_object)
+                && let Some(sums) = &mut self.state.write().sums
+            {
+                sums.tombstone_runs.note_object(&at.1);
+            }
             if is_in(at.0, &at.1) && self.counts(&key)? {
                 sum += held(at.0, new);
                 sum += -held(at.0, old);
@@ -231,7 +244,7 @@ impl Store {
         let mut rows = match first == last {
             true => Vec::new(),
             // The newest come first.
-            false => self.all_rows(RowTable::Objects, row(last), row(first))?,
+            false => self.rows_with_objects(row(last), &row(first))?,
         };
         let removed: BTreeSet<Ballot> = old.removed.iter().chain(&new.removed).copied().collect();
         for id in removed {
@@ -242,6 +255,30 @@ impl Store {
             }
         }
         Ok(rows)
+    }
+
+    /// The version rows in a range of index keys, without tombstones and delete markers.
+    fn rows_with_objects(
+        &self,
+        first: Vec<u8>,
+        last: &[u8],
+    ) -> Result<Vec<(Vec<u8>, RowEntry)>, EngineError> {
+        let to = Bound::Included(last.to_vec());
+        let read = |from, limit| self.rows(RowTable::Objects, from, to.clone(), limit);
+        // The cache is taken out, because reading rows locks the state. No row changes meanwhile: this is the writer.
+        let take = |sums: &mut Sums| std::mem::take(&mut sums.tombstone_runs);
+        let mut runs = self
+            .state
+            .write()
+            .sums
+            .as_mut()
+            .map(take)
+            .unwrap_or_default();
+        let found = runs.scan(first, read, has_object);
+        if let Some(sums) = &mut self.state.write().sums {
+            sums.tombstone_runs = runs;
+        }
+        found
     }
 
     fn all_rows(

@@ -206,3 +206,41 @@ fn what_is_counted_is_what_the_rows_hold_whatever_comes_in_which_order() {
         assert_eq!(counted(&engine), Some(model.usage()), "seed {seed}");
     }
 }
+
+#[test]
+fn a_version_that_a_repair_brings_into_a_run_of_tombstones_is_counted() {
+    let engine = create(&SimulatedDisk::new(0));
+    while engine.count_once().now_or_never().unwrap().unwrap() {}
+    let (key, mut time) = (ObjectKey::parse("k").unwrap(), 0);
+    let mut put = |row: ObjectKey, id: Option<u64>| {
+        let mut state = KeyState::default();
+        if let Some(id) = id {
+            state.head = head(id, 1);
+            let version = Version {
+                id: at(id),
+                is_null: false,
+                made_ms: 1,
+            };
+            state.set_versions(Versions::default().put(version).next);
+        }
+        time += 1;
+        let row = Mutation::Row {
+            partition: PARTITION,
+            epoch: Epoch(1),
+            key: RowKey::object(BUCKET, row),
+            ballot: at(time),
+            state: state.encode(),
+            body: Bytes::new(),
+        };
+        write(&engine, [row]);
+        counted(&engine).unwrap().objects
+    };
+    for id in 2..100 {
+        put(key.row_of(at(id)), None);
+    }
+    assert_eq!(put(key.clone(), Some(100)), 1);
+    assert_eq!(put(key.row_of(at(50)), Some(50)), 2);
+    assert_eq!(put(key.clone(), Some(1)), 1);
+    assert_eq!(put(key.clone(), Some(30)), 1);
+    assert_eq!(put(key, Some(101)), 2);
+}
