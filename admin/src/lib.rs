@@ -18,3 +18,4 @@ pub mod quota;
 pub mod rate_limit;
 pub mod recovery;
 pub mod role;
+pub mod verify;

@@ -53,6 +53,7 @@ mod settings;
 mod status;
 mod storage;
 mod tls;
+mod verify;
 mod websites;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
@@ -94,8 +95,8 @@ enum Command {
     Repair(repair::RepairArgs),
     /// Read back everything on the disks and repair damage
     Scrub(scrub::ScrubArgs),
-    /// Read back everything on the disks and repair nothing
-    Verify(scrub::ScrubArgs),
+    /// Read back everything on the disks, and check that every object can be read
+    Verify(verify::VerifyArgs),
     /// Show and change which disks hold which data
     #[command(subcommand)]
     Layout(layout::LayoutCommand),
@@ -168,8 +169,8 @@ fn run(command: Command) -> Result<ExitCode, Failure> {
             Command::Status(args) => status::run(args).await,
             Command::Doctor(args) => doctor::run(args).await,
             Command::Repair(args) => repair::run(args).await,
-            Command::Scrub(args) => scrub::run(args, true).await,
-            Command::Verify(args) => scrub::run(args, false).await,
+            Command::Scrub(args) => scrub::run(&args, true).await,
+            Command::Verify(args) => verify::run(args).await,
             Command::Layout(command) => layout::run(command).await,
             Command::UnsafeRecover(args) => recover::run(args).await,
             Command::Backup(command) => backup::run(command).await,

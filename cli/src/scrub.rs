@@ -22,15 +22,15 @@ const PATIENCE: Duration = Duration::from_secs(60);
 pub(crate) struct ScrubArgs {
     /// Only the disks of this node [default: all nodes]
     #[arg(long)]
-    node: Option<String>,
+    pub(crate) node: Option<String>,
     /// Wait until everything is read, and show what was found
     #[arg(long)]
-    wait: bool,
+    pub(crate) wait: bool,
     /// At most this many MiB per second on each node [default: 64]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
-    rate_mib: Option<u64>,
+    pub(crate) rate_mib: Option<u64>,
     #[command(flatten)]
-    admin: AdminArgs,
+    pub(crate) admin: AdminArgs,
 }
 
 /// A pass that has ended.
@@ -43,10 +43,10 @@ struct Ended {
 }
 
 /// Runs the command.
-pub(crate) async fn run(args: ScrubArgs, is_mending: bool) -> Result<ExitCode, Failure> {
+pub(crate) async fn run(args: &ScrubArgs, is_mending: bool) -> Result<ExitCode, Failure> {
     let client = args.admin.client()?;
     let wanted = StartScrub {
-        node: args.node,
+        node: args.node.clone(),
         rate_mib: args.rate_mib,
         is_mending,
     };

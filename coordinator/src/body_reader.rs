@@ -48,6 +48,14 @@ impl Coordinator {
         }
     }
 
+    /// Bytes `range` of one chunk.
+    ///
+    /// # Errors
+    /// If no replica that answers has them intact.
+    pub async fn read_chunk(&self, chunk: ChunkRef, range: Range<u32>) -> Result<Bytes, ReadError> {
+        self.start_fetch(chunk, range, None).await
+    }
+
     /// Bytes `range` of the concatenation of these chunks.
     fn read_chunks(
         &self,

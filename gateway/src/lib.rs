@@ -22,6 +22,7 @@ pub mod server;
 pub mod slots;
 mod state;
 mod sts;
+pub mod verify;
 
 pub use ringfort_coordinator as coordinator;
 pub use state::Gateway;

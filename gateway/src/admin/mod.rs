@@ -24,6 +24,7 @@ mod roles;
 mod scrub;
 mod status;
 mod tokens;
+mod verify;
 
 pub use access::{AdminAccess, hash_token};
 pub use layout::{ChangeLayout, by_the_control_set};
@@ -55,6 +56,7 @@ use ringfort_admin::quota::{ACCOUNTS_PATH, QUOTA_PATH};
 use ringfort_admin::rate_limit::RATE_LIMIT_PATH;
 use ringfort_admin::recovery::RECOVERY_PATH;
 use ringfort_admin::role::ROLES_PATH;
+use ringfort_admin::verify::VERIFY_PATH;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -123,6 +125,7 @@ pub fn router(
         .route(&account_quota_path, put(quotas::set_of_account))
         .route(&explain_path, post(policy::explain))
         .route(SCRUB_PATH, get(scrub::show).post(scrub::start))
+        .route(VERIFY_PATH, post(verify::page))
         .route(DOCTOR_PATH, get(health::doctor))
         .route(
             REPAIR_PATH,

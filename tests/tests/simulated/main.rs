@@ -8,4 +8,5 @@ mod older_versions;
 mod policies;
 mod simulation;
 mod stale_buckets;
+mod verify;
 mod versions;

@@ -1,0 +1,60 @@
+"""`ringfort verify` names the versions that cannot be read."""
+
+import json
+import subprocess
+
+import pytest
+from harness.clients import s3_client
+from harness.cluster import Cluster
+from harness.segments import Disk
+
+CLASS = "REDUCED_REDUNDANCY"
+
+
+@pytest.fixture
+def one_node():
+    made = Cluster(nodes=1, gateways=1, replicas=1).start()
+    yield made
+    panics = made.panics()
+    made.stop()
+    assert not panics, panics
+
+
+def verify(cluster, *args, code):
+    argv = [cluster.binary, "verify", *args, "--admin-endpoint", f"http://{cluster.node_admin[0]}"]
+    env = {**cluster.env, "RINGFORT_ADMIN_TOKEN": cluster.admin_token}
+    done = subprocess.run(argv, check=False, capture_output=True, text=True, timeout=600, env=env)
+    assert done.returncode == code, done.stdout + done.stderr
+    return done
+
+
+def test_versions_without_an_intact_copy_are_named(one_node):
+    one_node.admin("layout", "apply", "--yes", "--wait", "--class", f"{CLASS}:replicas=1")
+    s3 = s3_client(one_node.endpoints[0], one_node.keys)
+    s3.create_bucket(Bucket="kept")
+    s3.put_bucket_versioning(Bucket="kept", VersioningConfiguration={"Status": "Enabled"})
+    upload = {"Bucket": "kept", "Key": "parts"}
+    upload["UploadId"] = s3.create_multipart_upload(**upload)["UploadId"]
+    part = {"PartNumber": 1, "ETag": s3.upload_part(**upload, PartNumber=1, Body=b"a" * 1_000)["ETag"]}
+    damaged = {
+        "parts": s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [part]})["VersionId"],
+        "in a class": s3.put_object(Bucket="kept", Key="in a class", Body=b"a" * 200_000, StorageClass=CLASS)["VersionId"],
+    }
+    s3.put_object(Bucket="kept", Key="parts", Body=b"b" * 200_000)
+    clean = json.loads(verify(one_node, "--objects", "--json", code=0).stdout)
+    assert clean == {"versions": 3, "bytes_read": 401_000, "unreadable": [], "unchecked": [], "is_complete": True}
+    assert "versions checked: 3" in verify(one_node, "--wait", code=0).stdout
+
+    for chunk in Disk(one_node.folder / "n1" / "disk1").chunks().values():
+        if chunk.payload().startswith(b"a"):
+            with open(chunk.path, "r+b") as file:
+                file.seek(chunk.payload_at)
+                file.write(b"x")
+    both = verify(one_node, "--wait", "--json", code=1)
+    assert [disk["rotten_chunks"] for disk in json.loads(both.stdout)] == [2]
+    assert all(f"s3://kept/{key} (version {version})" in both.stderr for key, version in damaged.items()), both.stderr
+    found = json.loads(verify(one_node, "--objects", "--bucket", "kept", "--json", code=1).stdout)
+    assert {it["key"]: it["version_id"] for it in found["unreadable"]} == damaged
+
+    assert "NoSuchBucket" in verify(one_node, "--objects", "--bucket", "absent", code=1).stderr
+    verify(one_node, "--bucket", "kept", code=2)
