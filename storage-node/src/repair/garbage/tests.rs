@@ -18,6 +18,7 @@ use ringfort_coordinator::{
 };
 use ringfort_ring::id::{Epoch, Era, Generation, NodeId, PartitionId};
 use ringfort_ring::layout::{Layout, Member, Members, Row};
+use ringfort_ring::level::Level;
 use ringfort_wire::catalog::first_generation;
 use ringfort_wire::environment::{Environment, OsEntropy, WallClock};
 use ringfort_wire::error::CallError;
@@ -108,7 +109,8 @@ impl Collected {
             config.garbage = pace();
         })
         .await;
-        let layout = cluster.layout_of(1, rotated_rows());
+        let mut layout = cluster.layout_of(1, rotated_rows());
+        Arc::make_mut(&mut layout).level = Level::NEWEST;
         cluster.take_in_all(&layout).await;
         Self {
             collector: Collector {
