@@ -231,3 +231,38 @@ def test_each_deletion_by_a_lifecycle_rule_has_a_line(server, client):
     assert {(it["by"], it["action"], it["what"]) for it in noted()} == owed
     assert {(it["account"], it["client"]) for it in noted()} == {("root", "")}
     assert client.get_object(Bucket=plain, Key="kept")["Body"].read() == b"x"
+
+
+def test_lines_name_what_a_request_touched(server, client):
+    bucket = fresh_name()
+    client.create_bucket(Bucket=bucket, ObjectOwnership="ObjectWriter")
+    client.put_object(Bucket=bucket, Key="a b")
+    client.copy_object(Bucket=bucket, Key="c", CopySource=f"/{bucket}/a b", ACL="public-read")
+    client.put_object_acl(Bucket=bucket, Key="c", GrantRead='id="root"')
+    client.put_bucket_acl(Bucket=bucket, ACL="public-read-write")
+    client.delete_bucket_ownership_controls(Bucket=bucket)
+    client.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": "c"}, {"Key": "a b", "ETag": "other"}], "Quiet": True})
+    impostor = s3_client(server.endpoint, Keys(server.keys.access_key, "wrong"))
+    assert error_of(impostor.get_object, Bucket=bucket, Key="c") == (403, "SignatureDoesNotMatch")
+
+    def requests():
+        return {it["operation"]: it for it in server.lines("request") if it.get("bucket") == bucket}
+
+    wait_until(lambda: "GetObject" in requests(), "the last request's line", READY_SECONDS)
+    copy, refused = requests()["CopyObject"], requests()["GetObject"]
+    assert (copy["key"], copy["source"], copy["acl"]) == ("c", f"{bucket}/a b", "public-read")
+    assert (refused["access_key_id"], refused["claimed_key_id"]) == ("", server.keys.access_key)
+    assert {it["key"]: it["code"] for it in server.lines("entry") if it["bucket"] == bucket} == {"c": "", "a b": "PreconditionFailed"}
+    assert [(it["action"], it["value"]) for it in server.changes(bucket)] == [
+        ("CreateBucket", "ObjectWriter, private"),
+        ("PutObjectAcl", "read:id=root"),
+        ("PutBucketAcl", "public-read-write"),
+        ("DeleteBucketOwnershipControls", "none"),
+    ]
+
+
+def test_backups_and_wrong_admin_tokens_have_lines(server):
+    assert http_status(f"{server.admin_endpoint}/admin/v1/keys", READY_SECONDS) == 401
+    server.run("backup", "metadata", "--output", str(server.folder / "backup"))
+    owed = {("127.0.0.1", "/admin/v1/keys", 401), ("127.0.0.1", "/admin/v1/backup/registers", 200)}
+    wait_until(lambda: owed <= {(it["client"], it["path"], it["status"]) for it in server.lines("admin")}, "both lines", READY_SECONDS)

@@ -58,6 +58,17 @@ def test_forms_have_a_signature_version_and_age(cluster, s3, bucket, is_external
         assert [forms.send(**client.generate_presigned_post(bucket, "k"))[0] for client in (s3, old)] == [204, 403]
 
 
+def test_a_version_2_url_escapes_no_limit_on_its_age(cluster, s3, bucket, is_external):
+    if is_external:
+        pytest.skip("needs a gateway that allows Signature Version 2")
+    old = s3_client(cluster.endpoints[1], cluster.keys, signature_version="s3")
+    place = {"Bucket": bucket, "Key": "k"}
+    s3.put_object(**place)
+    put_policy(s3, bucket, "Deny", "s3:GetObject", {"NumericGreaterThan": {"s3:signatureAge": 900_000}})
+    assert [fetch("GET", client.generate_presigned_url("get_object", place))[0] for client in (s3, old)] == [200, 403]
+    old.head_object(**place)
+
+
 def test_an_account_matches_by_name_and_by_number(cluster, s3, bucket, is_external):
     if is_external:
         pytest.skip("needs the IAM API")

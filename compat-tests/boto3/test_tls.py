@@ -122,6 +122,20 @@ def test_boto3_reads_back_what_it_wrote(server):
     assert done["Location"] == f"{server.endpoint}/{bucket}/m"
 
 
+def test_a_policy_can_demand_a_tls_version(server):
+    s3, bucket = server.client(server.certificate), fresh_name()
+    s3.create_bucket(Bucket=bucket)
+    condition = {"NumericGreaterThan": {"s3:TlsVersion": 1.2}}
+    statement = {"Effect": "Allow", "Principal": "*", "Action": "s3:ListBucket", "Resource": "*", "Condition": condition}
+    s3.put_bucket_policy(Bucket=bucket, Policy=json.dumps({"Statement": statement}))
+    for version, status in ((ssl.TLSVersion.TLSv1_2, 403), (ssl.TLSVersion.TLSv1_3, 200)):
+        context = ssl.create_default_context(cafile=server.certificate)
+        context.maximum_version = version
+        with contextlib.closing(http.client.HTTPSConnection("127.0.0.1", server.s3, timeout=30, context=context)) as connection:
+            connection.request("GET", f"/{bucket}")
+            assert connection.getresponse().status == status
+
+
 def test_a_client_that_does_not_trust_the_certificate_sends_nothing(server):
     with pytest.raises(SSLError):
         server.client(server.folder / "other.crt").list_buckets()

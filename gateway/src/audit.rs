@@ -53,6 +53,11 @@ pub(crate) fn excerpt(text: &str) -> String {
     text.chars().take(EXCERPT_CHARS).collect()
 }
 
+/// An unchecked path or name, cut to the length of the longest key.
+pub(crate) fn shortened(text: &str) -> &str {
+    &text[..text.floor_char_boundary(1024)]
+}
+
 /// An object by name. `selected`: the version or upload, as a query names it, or nothing.
 pub(crate) fn object_name(bucket: &str, key: &ObjectKey, selected: &str) -> String {
     format!("{bucket}/{}{selected}", key.as_str())

@@ -14,7 +14,8 @@ use std::str::FromStr;
 pub(crate) struct Peer {
     /// `None`: the connection is none of a listener's.
     pub(crate) address: Option<SocketAddr>,
-    pub(crate) is_tls: bool,
+    /// `1.2` or `1.3`; `None` without TLS.
+    pub(crate) tls_version: Option<&'static str>,
 }
 
 /// Where a request comes from.
@@ -24,6 +25,8 @@ pub(crate) struct Origin {
     pub(crate) address: Option<IpAddr>,
     /// Whether the client speaks TLS, with this server or with a trusted proxy.
     pub(crate) is_secure: bool,
+    /// The client's version of TLS. Proxies do not report it.
+    pub(crate) tls_version: Option<&'static str>,
 }
 
 /// What headers say of the client, if anything.
@@ -64,14 +67,23 @@ impl Origin {
         }
         let schemes = told.iter().filter_map(|told| told.is_secure);
         let is_secure = schemes.reduce(|a, b| a && b).unwrap_or(own.is_secure);
-        Ok(Self { address, is_secure })
+        let is_direct = told
+            .iter()
+            .all(|told| told.client.is_none() && told.is_secure.is_none());
+        let tls_version = own.tls_version.filter(|_| is_direct);
+        Ok(Self {
+            address,
+            is_secure,
+            tls_version,
+        })
     }
 
     /// The other end of the connection itself.
     pub(crate) fn without_headers(peer: Peer) -> Self {
         Self {
             address: peer.address.map(|address| address.ip().to_canonical()),
-            is_secure: peer.is_tls,
+            is_secure: peer.tls_version.is_some(),
+            tls_version: peer.tls_version,
         }
     }
 }
@@ -102,18 +114,22 @@ fn told_by_forwarded(
 ) -> Forwarded {
     let mut hops = Vec::new();
     let mut schemes = Vec::new();
+    let mut names_client = false;
     for hop in values(headers, "forwarded") {
         let parameter = |wanted: &str| {
             let mut pairs = split(hop.as_bytes(), b';').filter_map(|pair| pair.split_once('='));
             let found = pairs.find(|(name, _)| name.trim().eq_ignore_ascii_case(wanted));
             found.map(|(_, value)| value.trim().trim_matches('"'))
         };
+        names_client |= parameter("for").is_some();
         hops.push(parameter("for").and_then(read_address));
         schemes.push(parameter("proto").map(|scheme| scheme.eq_ignore_ascii_case("https")));
     }
     let place = client_among(proxy, &hops, is_trusted);
+    // `for` is optional: a proxy may name the client in the other header alone.
+    let defers = !names_client && values(headers, "x-forwarded-for").next().is_some();
     Forwarded {
-        client: place.map(|place| hops[place]),
+        client: place.filter(|_| !defers).map(|place| hops[place]),
         is_secure: place.and_then(|place| schemes[place]),
     }
 }

@@ -13,7 +13,15 @@ fn of(peer: &str, is_tls: bool, headers: &[(&str, &str)]) -> Result<Origin, S3Er
     }
     let trusted = ["10.0.0.0/8", "fd00::/16"].map(|text| text.parse().unwrap());
     let address = Some(SocketAddr::new(peer.parse().unwrap(), 4711));
-    Origin::of(Peer { address, is_tls }, &map, &trusted)
+    let tls_version = is_tls.then_some("1.3");
+    Origin::of(
+        Peer {
+            address,
+            tls_version,
+        },
+        &map,
+        &trusted,
+    )
 }
 
 /// The client's address behind a trusted proxy.
@@ -151,4 +159,25 @@ fn a_network_has_the_addresses_that_begin_like_it() {
             "{bad}"
         );
     }
+}
+
+#[test]
+fn forwarded_may_leave_the_client_to_the_other_header() {
+    let headers = [
+        ("forwarded", "proto=https"),
+        ("x-forwarded-for", "203.0.113.7"),
+    ];
+    assert_eq!(client(&headers), "203.0.113.7");
+    assert!(of(PROXY, false, &headers).unwrap().is_secure);
+    assert_eq!(client(&headers[..1]), "unknown");
+}
+
+#[test]
+fn a_proxys_tls_version_is_not_the_clients() {
+    let headers = [("x-forwarded-for", "203.0.113.7")];
+    let version = |peer| of(peer, true, &headers).unwrap().tls_version;
+    assert_eq!(
+        (version(PROXY), version("198.51.100.1")),
+        (None, Some("1.3"))
+    );
 }

@@ -164,6 +164,9 @@ impl fmt::Display for Condition {
 impl Condition {
     /// Whether the request fulfils the condition of a statement with this effect.
     pub(crate) fn holds(&self, context: &Context, effect: Effect) -> bool {
+        if context.is_waived(&self.key) {
+            return effect == Effect::Allow;
+        }
         let (operator, values) = (self.operator, context.get(&self.key));
         if operator.test == Test::Null {
             // A set operator ignores absence, so the answer is always the same.
@@ -227,11 +230,37 @@ impl Condition {
                 Some(wanted) if spellings().any(|given| fits(given, &wanted)) => {
                     return Some(true);
                 }
+                Some(wanted) if self.matches_respelled(given, test, &wanted, context) => {
+                    return Some(true);
+                }
                 Some(_) => {}
                 None => is_unknown = true,
             }
         }
         (!is_unknown).then_some(false)
+    }
+
+    /// Whether the policy spells the value in another way, or lists it among grantees that the request names all of.
+    fn matches_respelled(
+        &self,
+        given: &str,
+        test: Test,
+        wanted: &[Part],
+        context: &Context,
+    ) -> bool {
+        let is_match = |value: &str, wanted: &[Part]| {
+            let mut spellings = context.spellings(&self.key, value).iter();
+            spellings.any(|spelling| test.matches(spelling, wanted))
+        };
+        if !self.key.starts_with("s3:x-amz-grant-") {
+            return is_match(given, wanted);
+        }
+        let mut grantees = wanted
+            .split(|part| *part == Part::Char(','))
+            .map(|it| it.strip_prefix(&[Part::Char(' ')]).unwrap_or(it));
+        let values = context.get(&self.key);
+        grantees.clone().any(|grantee| is_match(given, grantee))
+            && grantees.all(|grantee| values.iter().any(|value| is_match(value, grantee)))
     }
 }
 

@@ -17,12 +17,18 @@ pub(crate) fn folded(key: &str) -> String {
 
 /// Values by condition key. Keys are case-insensitive, except for the keys of object tags.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Context(HashMap<String, Vec<String>>);
+pub struct Context {
+    values: HashMap<String, Vec<String>>,
+    /// Other spellings, by key and value.
+    spellings: HashMap<String, HashMap<String, Vec<String>>>,
+    /// Prefixes of the keys whose conditions count in the requester's favour.
+    waived: &'static [&'static str],
+}
 
 impl Context {
     /// Adds a value.
     pub fn add(&mut self, key: &str, value: impl Into<String>) {
-        let values = self.0.entry(folded(key)).or_default();
+        let values = self.values.entry(folded(key)).or_default();
         values.push(value.into());
     }
 
@@ -36,9 +42,34 @@ impl Context {
         }
     }
 
+    /// Adds a value that a policy may also spell in these ways.
+    pub fn add_spelled(&mut self, key: &str, value: impl Into<String>, spellings: Vec<String>) {
+        let value = value.into();
+        self.spellings
+            .entry(folded(key))
+            .or_default()
+            .insert(value.clone(), spellings);
+        self.add(key, value);
+    }
+
+    /// Makes conditions on keys with these lower-case prefixes hold in an `Allow` and fail in a `Deny`. This is for requests
+    /// that change nothing, and whose values are no longer known.
+    pub fn waive(&mut self, prefixes: &'static [&'static str]) {
+        self.waived = prefixes;
+    }
+
+    pub(crate) fn is_waived(&self, key: &str) -> bool {
+        self.waived.iter().any(|prefix| key.starts_with(prefix))
+    }
+
+    pub(crate) fn spellings(&self, key: &str, value: &str) -> &[String] {
+        let found = self.spellings.get(key).and_then(|all| all.get(value));
+        found.map_or(&[], Vec::as_slice)
+    }
+
     /// Removes all values of a key.
     pub fn remove(&mut self, key: &str) {
-        self.0.remove(&folded(key));
+        self.values.remove(&folded(key));
     }
 
     /// The same with one more value.
@@ -51,6 +82,6 @@ impl Context {
     /// The values of a key, given in lower case except for an object's tag key; empty if the request does not have it.
     #[must_use]
     pub fn get(&self, key: &str) -> &[String] {
-        self.0.get(key).map_or(&[], Vec::as_slice)
+        self.values.get(key).map_or(&[], Vec::as_slice)
     }
 }

@@ -151,7 +151,8 @@ pub fn router(
             },
         )
         .layer(DefaultBodyLimit::max(BODY_MAX_BYTES))
-        // Outermost, so that a caller without the token cannot even learn which routes exist.
+        // Before all routes, so that a caller without the token cannot even learn which routes exist.
         .layer(middleware::from_fn_with_state(access, access::check_token))
+        .layer(middleware::from_fn(origin::audit_request))
         .with_state(context)
 }

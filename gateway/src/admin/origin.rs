@@ -1,8 +1,11 @@
 //! Where a request to the admin API comes from, for the audit log.
 
-use crate::audit::Changed;
-use axum::extract::FromRequestParts;
+use crate::audit::{Changed, shortened};
+use axum::extract::{FromRequestParts, Request};
+use axum::http::StatusCode;
 use axum::http::request::Parts;
+use axum::middleware::Next;
+use axum::response::Response;
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
 
@@ -36,4 +39,22 @@ impl AdminPeer {
         }
         .write();
     }
+}
+
+/// Logs requests with a wrong token, and those of backups, which export every secret. Changes have lines of their own.
+pub(super) async fn audit_request(peer: AdminPeer, request: Request, next: Next) -> Response {
+    let (method, uri) = (request.method().clone(), request.uri().clone());
+    let response = next.run(request).await;
+    if response.status() == StatusCode::UNAUTHORIZED || uri.path().starts_with("/admin/v1/backup/")
+    {
+        tracing::info!(
+            target: "ringfort::audit",
+            client = peer.address().map(|address| address.to_string()).unwrap_or_default(),
+            method = shortened(method.as_str()),
+            path = shortened(uri.path()),
+            status = response.status().as_u16(),
+            "admin"
+        );
+    }
+    response
 }

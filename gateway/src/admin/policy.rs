@@ -9,7 +9,6 @@ use crate::authorization::{
 use crate::catalog::{AccessKey, Bucket, CatalogError, NamedPolicy};
 use crate::s3::access_list::allows::is_by_object;
 use crate::s3::names::BucketName;
-use crate::s3::query::Query;
 use crate::s3::sigv4::Signing;
 use axum::Json;
 use axum::extract::{Path, State};
@@ -51,9 +50,7 @@ pub(super) async fn explain(
         signing: Signing::default(),
         is_presigned: false,
         is_form: false,
-        keeps_tags: false,
         headers: &HeaderMap::new(),
-        query: &Query::default(),
         address: None,
         is_encrypted: false,
         now_ms: context.coordinator.environment().now_ms(),

@@ -30,6 +30,7 @@ pub fn recovery_router(access: AdminAccess, recover: Arc<dyn Recover>) -> Router
         .route(RECOVERY_PATH, get(history).post(carry_out))
         .route(RECOVERY_PLAN_PATH, post(plan))
         .layer(middleware::from_fn_with_state(access, access::check_token))
+        .layer(middleware::from_fn(super::origin::audit_request))
         .with_state(recover)
 }
 

@@ -1,18 +1,13 @@
-//! What policies can ask about a request: the values of condition keys
+//! What policies can ask about a request's sender and connection: the values of condition keys
 //! (<https://docs.aws.amazon.com/service-authorization/latest/reference/list_amazons3.html#amazons3-policy-keys>).
 
 use super::identity::{caller, principal_of};
 use super::permission::Permission;
 use crate::catalog::{AccessKey, Bucket};
-use crate::s3::object_lock::{hold_name, mode_name};
-use crate::s3::query::Query;
 use crate::s3::sigv4::Signing;
-use crate::s3::tags;
 use crate::s3::time::iso8601;
 use http::{HeaderMap, HeaderValue};
 use ringfort_policy::{Context, Request};
-use ringfort_ring::register::lock::Lock;
-use ringfort_wire::labels::Tags;
 use std::borrow::Cow;
 use std::net::IpAddr;
 
@@ -23,10 +18,7 @@ pub(crate) struct Facts<'a> {
     pub(crate) is_presigned: bool,
     /// Whether it is a form upload.
     pub(crate) is_form: bool,
-    /// Tags in its headers have no effect, as in a copy that keeps the tags of its source.
-    pub(crate) keeps_tags: bool,
     pub(crate) headers: &'a HeaderMap,
-    pub(crate) query: &'a Query,
     /// The client's address, if known.
     pub(crate) address: Option<IpAddr>,
     pub(crate) is_encrypted: bool,
@@ -68,29 +60,6 @@ impl RequestTo {
     }
 }
 
-/// Headers that supply the values of the condition keys with the same names.
-const HEADERS: [&str; 17] = [
-    "if-match",
-    "if-none-match",
-    "x-amz-acl",
-    "x-amz-content-sha256",
-    "x-amz-copy-source",
-    "x-amz-grant-full-control",
-    "x-amz-grant-read",
-    "x-amz-grant-read-acp",
-    "x-amz-grant-write",
-    "x-amz-grant-write-acp",
-    "x-amz-metadata-directive",
-    "x-amz-object-ownership",
-    "x-amz-server-side-encryption",
-    "x-amz-server-side-encryption-aws-kms-key-id",
-    "x-amz-server-side-encryption-customer-algorithm",
-    "x-amz-storage-class",
-    "x-amz-website-redirect-location",
-];
-
-const DAY_MS: u64 = 24 * 60 * 60 * 1000;
-
 impl Facts<'_> {
     /// The values for a request to this bucket.
     pub(crate) fn context(&self, bucket: &Bucket) -> Context {
@@ -103,11 +72,6 @@ impl Facts<'_> {
         self.add_requester(&mut context);
         self.add_connection(&mut context);
         self.add_headers(&mut context);
-        for name in ["prefix", "delimiter", "max-keys"] {
-            if let Some(value) = self.query.get(name) {
-                context.add(&format!("s3:{name}"), value);
-            }
-        }
         context.add("aws:ResourceAccount", account);
         context.add("s3:ResourceAccount", account);
         context
@@ -176,50 +140,10 @@ impl Facts<'_> {
 
     fn add_headers(&self, context: &mut Context) {
         for (key, header) in [("aws:Referer", "referer"), ("aws:UserAgent", "user-agent")] {
-            if let Some(value) = self.headers.get(header) {
+            for value in self.headers.get_all(header) {
                 context.add(key, text(value));
             }
         }
-        for name in HEADERS {
-            // Repeated headers form one value, which is how the code that acts on them reads them.
-            let lines = self.headers.get_all(name).iter();
-            let lines: Vec<_> = lines.map(text).collect();
-            if !lines.is_empty() {
-                context.add(&format!("s3:{name}"), lines.join(","));
-            }
-        }
-        if self.keeps_tags {
-            return;
-        }
-        // Invalid tags are refused later.
-        let tags = tags::from_headers(self.headers).unwrap_or_default();
-        add_tags(context, "s3:RequestObjectTag/", &tags);
-    }
-}
-
-/// Adds a value for each tag. For the request's own tags, also adds each key to the list of tag keys.
-pub(crate) fn add_tags(context: &mut Context, prefix: &str, tags: &Tags) {
-    for (key, value) in tags {
-        context.add(&format!("{prefix}{key}"), value.as_str());
-        if prefix.eq_ignore_ascii_case("s3:RequestObjectTag/") {
-            context.add("s3:RequestObjectTagKeys", key.as_str());
-        }
-    }
-}
-
-/// Adds the retention and the legal hold that a request sets.
-pub(crate) fn add_lock(context: &mut Context, lock: &Lock, now_ms: u64) {
-    if let Some(retention) = &lock.retention {
-        let days = retention.until_ms.saturating_sub(now_ms).div_ceil(DAY_MS);
-        context.add("s3:object-lock-mode", mode_name(retention.mode));
-        context.add(
-            "s3:object-lock-retain-until-date",
-            iso8601(retention.until_ms),
-        );
-        context.add("s3:object-lock-remaining-retention-days", days.to_string());
-    }
-    if let Some(is_on) = lock.legal_hold {
-        context.add("s3:object-lock-legal-hold", hold_name(is_on));
     }
 }
 

@@ -9,8 +9,10 @@ mod decision;
 mod granted;
 pub(crate) mod identity;
 mod permission;
+mod request_keys;
 
-pub(crate) use context::{Facts, add_lock, add_tags, request_to};
+pub(crate) use context::{Facts, request_to};
 pub(crate) use decision::{AccessList, Asked, Decision, decide};
 pub(crate) use granted::granted;
 pub(crate) use permission::{Permission, needed};
+pub(crate) use request_keys::{NEW_OBJECT_KEYS, add_condition, add_parameters, add_request_tags};

@@ -3,7 +3,7 @@
 
 use crate::s3::configuration::Configuration;
 use crate::s3::operation::Operation;
-use http::{HeaderMap, HeaderName};
+use crate::s3::parameters::Parameters;
 
 /// One of S3's permissions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,15 +17,11 @@ impl Permission {
     /// The permission with this name, such as `s3:GetObject`, if any operation needs it.
     pub(crate) fn find(name: &str) -> Option<Self> {
         let name = name.strip_prefix("s3:")?;
-        let by_header = BY_HEADER.iter().map(|(_, name)| Self {
-            name,
-            level: Level::Write,
-        });
         let operations = Operation::SERVED.iter().flat_map(|operation| {
-            let of = |names_version| needed(*operation, names_version, &HeaderMap::new());
+            let of = |names_version| needed(*operation, names_version, &Parameters::default());
             of(false).into_iter().chain(of(true))
         });
-        let mut all = operations.chain(by_header).chain([BYPASS]);
+        let mut all = operations.chain([BYPASS]);
         all.find(|permission| permission.name.eq_ignore_ascii_case(name))
     }
 }
@@ -102,6 +98,9 @@ const fn table(operation: Operation) -> Row {
             row(Administer, &["PutBucketPublicAccessBlock"]),
         Operation::GetBucketTagging => row(Read, &["GetBucketTagging"]),
         Operation::PutBucketTagging | Operation::DeleteBucketTagging => row(ManageBucket, &["PutBucketTagging"]),
+        Operation::ListTagsForResource => row(Read, &["ListTagsForResource"]),
+        Operation::TagResource => row(ManageBucket, &["TagResource"]),
+        Operation::UntagResource => row(ManageBucket, &["UntagResource"]),
         Operation::ListObjectVersions => row(Read, &["ListBucketVersions"]),
         Operation::ListMultipartUploads => row(Read, &["ListBucketMultipartUploads"]),
         Operation::GetObject | Operation::HeadObject => versioned(Read, &["GetObject"], &["GetObjectVersion"]),
@@ -132,15 +131,6 @@ const fn table(operation: Operation) -> Row {
     }
 }
 
-/// Headers that add a permission to the row of an operation that creates an object.
-const BY_HEADER: [(&str, &str); 3] = [
-    ("x-amz-tagging", "PutObjectTagging"),
-    ("x-amz-object-lock-mode", "PutObjectRetention"),
-    ("x-amz-object-lock-legal-hold", "PutObjectLegalHold"),
-];
-
-const BYPASS_HEADER: HeaderName = HeaderName::from_static("x-amz-bypass-governance-retention");
-
 /// Needed to end governance retention early.
 const BYPASS: Permission = Permission {
     name: "BypassGovernanceRetention",
@@ -151,7 +141,7 @@ const BYPASS: Permission = Permission {
 pub(crate) fn needed(
     operation: Operation,
     names_version: bool,
-    headers: &HeaderMap,
+    parameters: &Parameters,
 ) -> Vec<Permission> {
     let row = match operation {
         Operation::GetConfiguration(setting) => return vec![of_setting(setting, Level::Read)],
@@ -176,23 +166,17 @@ pub(crate) fn needed(
         .iter()
         .map(|name| Permission { name, level })
         .collect();
-    if let Operation::PutObject
-    | Operation::PostObject
-    | Operation::CopyObject
-    | Operation::CreateMultipartUpload = operation
-    {
-        let asked = BY_HEADER
-            .iter()
-            .filter(|(header, _)| headers.contains_key(*header));
+    if operation.describes_object() {
+        let extras = [
+            (!parameters.tags.is_empty(), "PutObjectTagging"),
+            (parameters.lock.retention.is_some(), "PutObjectRetention"),
+            (parameters.lock.legal_hold.is_some(), "PutObjectLegalHold"),
+            (parameters.acl.is_some(), "PutObjectAcl"),
+        ];
+        let asked = extras.into_iter().filter(|(is_asked, _)| *is_asked);
         permissions.extend(asked.map(|(_, name)| Permission { name, level }));
-        let is_list = |name: &str| name == "x-amz-acl" || name.starts_with("x-amz-grant-");
-        if headers.keys().any(|name| is_list(name.as_str())) {
-            let name = "PutObjectAcl";
-            permissions.push(Permission { name, level });
-        }
     }
-    let bypass = headers.get(BYPASS_HEADER);
-    if bypass.is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"true")) {
+    if parameters.bypasses_governance {
         permissions.push(BYPASS);
     }
     permissions
@@ -235,7 +219,15 @@ mod tests {
             .iter()
             .map(|(name, value)| (http::HeaderName::from_static(name), value.parse().unwrap()))
             .collect();
-        let needed = needed(operation, names_version, &headers);
+        let routed = crate::s3::route::Routed {
+            operation,
+            bucket: None,
+            key: None,
+            version: None,
+            query: Default::default(),
+        };
+        let parameters = Parameters::parse(&routed, &headers, 0).unwrap();
+        let needed = needed(operation, names_version, &parameters);
         needed.iter().map(|permission| permission.name).collect()
     }
 
@@ -243,7 +235,7 @@ mod tests {
     fn every_operation_needs_something_and_writes_need_more_than_to_read() {
         for operation in Operation::SERVED {
             for names_version in [false, true] {
-                let needed = needed(*operation, names_version, &HeaderMap::new());
+                let needed = needed(*operation, names_version, &Parameters::default());
                 assert!(!needed.is_empty(), "{operation:?}");
                 let reads = needed.iter().all(|it| it.level == Level::Read);
                 assert_eq!(reads, !operation.is_write(), "{operation:?}");
@@ -283,6 +275,10 @@ mod tests {
         let headers = [
             ("x-amz-tagging", "a=b"),
             ("x-amz-object-lock-mode", "GOVERNANCE"),
+            (
+                "x-amz-object-lock-retain-until-date",
+                "2100-01-01T00:00:00Z",
+            ),
         ];
         assert_eq!(
             names(Operation::PutObject, false, &headers),

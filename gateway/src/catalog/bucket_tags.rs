@@ -22,19 +22,33 @@ impl Catalog {
     /// # Errors
     /// `NoSuchBucket`; or if the register could not be read or changed.
     pub async fn set_bucket_tags(&self, bucket: &Bucket, tags: &Tags) -> Result<(), CatalogError> {
+        self.change_bucket_tags(bucket, |_| Ok(tags.clone())).await
+    }
+
+    /// Computes a bucket's tags from its current ones. No concurrent change is lost.
+    ///
+    /// # Errors
+    /// The error of `change`; or as [`Catalog::set_bucket_tags`].
+    pub async fn change_bucket_tags<E: From<CatalogError>>(
+        &self,
+        bucket: &Bucket,
+        change: impl Fn(Tags) -> Result<Tags, E>,
+    ) -> Result<(), E> {
         let register = bucket_register::register_name(&bucket.name);
         for _ in 0..ATTEMPTS_MAX {
             let found = self.settled_bucket(&bucket.name).await?;
             let mut next = same(bucket, &found)?.clone();
-            if labels::tags(&next.extensions) == *tags {
+            let current = labels::tags(&next.extensions);
+            let tags = change(current.clone())?;
+            if tags == current {
                 return Ok(());
             }
-            labels::set_tags(&mut next.extensions, tags);
+            labels::set_tags(&mut next.extensions, &tags);
             if self.registers.swap(&register, &found, Some(&next)).await? == Swap::Done {
                 return Ok(());
             }
         }
-        Err(CatalogError::Busy)
+        Err(CatalogError::Busy.into())
     }
 }
 

@@ -123,7 +123,7 @@ fn fuzz_routes_and_parameters() {
         let name = parts.headers.get("host").and_then(|it| it.to_str().ok());
         let _ = checked(host::website_bucket(name.unwrap_or_default(), &domains));
         let query = Meaning::of(&parts, &domains)?.routed.query;
-        paging::max_keys(&query)?;
+        paging::Listing::of_objects(&query)?;
         paging::max_uploads(&query)?;
         paging::max_parts(&query)?;
         paging::max_buckets(&query)?;
@@ -245,7 +245,7 @@ fn fuzz_forwarded_headers() {
     let trusted = ["10.0.0.0/8".parse().unwrap()];
     let peer = Peer {
         address: "10.0.0.1:80".parse().ok(),
-        is_tls: false,
+        tls_version: None,
     };
     let examples = [
         "for=10.1.1.1;proto=https, for=\"[2001:db8::1]:4711\"",

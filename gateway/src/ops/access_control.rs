@@ -9,14 +9,14 @@ use super::invocation::Invocation;
 use super::relabel::relabel;
 use crate::catalog::{AccessKey, Bucket};
 use crate::exchange::{Answer, Failure, empty, xml};
-use crate::s3::access_list::{Asked, CANNED, Canned, no_access_list, of_new_object, takes_list};
+use crate::s3::access_list::{Asked, CANNED, Canned, no_access_list, of_new_object};
 use crate::s3::condition::WriteCondition;
 use crate::s3::error::{ErrorCode, S3Error};
 use crate::s3::names::VersionId;
 use crate::s3::operation::Operation;
 use crate::s3::xml::access_control::{read_access_control, write_access_control};
 use bytes::Bytes;
-use http::{HeaderMap, StatusCode};
+use http::StatusCode;
 use ringfort_wire::access_list::{AccessList, set_access_list};
 use ringfort_wire::manifest::{Extensions, ObjectHead};
 
@@ -44,6 +44,7 @@ pub(super) async fn put_bucket_acl(
     check_owner(owner.as_deref(), &bucket.owner)?;
     let list = asked.list(&bucket.owner, &bucket.owner)?;
     call.gateway.catalog().set_list(bucket, &list).await?;
+    call.note_change(bucket, &asked.to_string());
     Ok(empty(StatusCode::OK))
 }
 
@@ -72,13 +73,14 @@ pub(super) async fn put_object_acl(
         set_access_list(&mut head.extensions, &list, &bucket.owner);
         Ok(list != before)
     };
-    relabel(call, bucket, &WriteCondition::None, invocation, change).await?;
+    let changed = relabel(call, bucket, &WriteCondition::None, invocation, change).await?;
+    call.note_change_of(bucket, call.object_key()?, &changed, &asked.to_string());
     Ok(empty(StatusCode::OK))
 }
 
 /// The list that a request asks for, and the owner if it names one.
-fn asked(headers: &HeaderMap, document: &Bytes) -> Result<(Option<String>, Asked), S3Error> {
-    match (Asked::from_headers(headers)?, document.is_empty()) {
+fn asked(in_headers: Option<&Asked>, document: &Bytes) -> Result<(Option<String>, Asked), S3Error> {
+    match (in_headers.cloned(), document.is_empty()) {
         (Some(asked), true) => Ok((None, asked)),
         (Some(_), false) => Err(ErrorCode::UnexpectedContent.into()),
         (None, false) => read_access_control(document).map(|(owner, asked)| (Some(owner), asked)),
@@ -127,7 +129,7 @@ impl Call {
         bucket: &Bucket,
         document: &Bytes,
     ) -> Result<Option<(Option<String>, Asked)>, Failure> {
-        let (owner, asked) = asked(self.headers(), document)?;
+        let (owner, asked) = asked(self.parameters.acl.as_ref(), document)?;
         if !bucket.sharing.has_lists() {
             let operation = self.routed.operation;
             check_owners_alone(operation, owner.as_deref(), &asked, &bucket.owner)?;
@@ -171,13 +173,10 @@ impl Call {
 
     /// Refuses the ACL that the headers give a new object if it names an unknown grantee.
     pub(super) async fn check_list(&self, bucket: &Bucket) -> Result<(), Failure> {
-        if !takes_list(self.routed.operation) {
-            return Ok(());
-        }
         let is_guest = |key: &AccessKey| key.owner != bucket.owner && !key.list_grants(bucket);
-        match Asked::from_headers(self.headers())? {
+        match &self.parameters.acl {
             Some(asked) if bucket.sharing.has_lists() => {
-                Box::pin(self.check_asked(bucket, &asked)).await
+                Box::pin(self.check_asked(bucket, asked)).await
             }
             // From another account, `private` asks to keep the bucket's owner out, which needs ACLs.
             Some(Asked::Canned(Canned::Private)) if self.key.as_deref().is_some_and(is_guest) => {
@@ -189,20 +188,16 @@ impl Call {
 
     /// Whether the request creates an object whose ACL only gives the bucket's owner full control.
     pub(super) fn hands_over(&self, bucket: &Bucket) -> bool {
-        let creates = matches!(
-            self.routed.operation,
-            Operation::PutObject | Operation::CopyObject | Operation::CreateMultipartUpload
-        );
-        creates
-            && match Asked::from_headers(self.headers()) {
-                Ok(Some(Asked::Canned(Canned::Private)) | None) | Err(_) => false,
-                Ok(Some(asked)) => asked.is_owners_alone(&bucket.owner),
+        self.routed.operation.describes_object()
+            && match &self.parameters.acl {
+                Some(Asked::Canned(Canned::Private)) | None => false,
+                Some(asked) => asked.is_owners_alone(&bucket.owner),
             }
     }
 
     /// Adds the new object's owner, and who else may use it.
     pub(super) fn add_list(&self, bucket: &Bucket, labels: &mut Extensions) -> Result<(), S3Error> {
-        let asked = Asked::from_headers(self.headers())?;
+        let asked = self.parameters.acl.as_ref();
         if !bucket.sharing.has_lists() {
             // It may have been given an ACL before its bucket changed.
             set_access_list(labels, &AccessList::private(&bucket.owner), &bucket.owner);
@@ -213,13 +208,13 @@ impl Call {
                 _ => Ok(()),
             };
         }
-        if let Some(asked) = &asked {
+        if let Some(asked) = asked {
             refuse_public(bucket, asked)?;
         }
         let ownership = bucket.sharing.ownership;
         // An anonymous upload belongs to the bucket owner.
         let writer = self.key.as_ref().map_or(&bucket.owner, |key| &key.owner);
-        let list = of_new_object(ownership, asked.as_ref(), writer, &bucket.owner)?;
+        let list = of_new_object(ownership, asked, writer, &bucket.owner)?;
         set_access_list(labels, &list, &bucket.owner);
         Ok(())
     }
@@ -232,20 +227,22 @@ mod tests {
 
     #[test]
     fn a_list_is_in_the_headers_or_in_a_document() {
-        let mut canned = HeaderMap::new();
-        canned.insert(CANNED, "private".parse().unwrap());
+        let canned = Asked::Canned(Canned::Private);
         let xml = Bytes::from_static(
             b"<AccessControlPolicy><Owner><ID>me</ID></Owner><AccessControlList/></AccessControlPolicy>",
         );
-        let check = |headers: &HeaderMap, document: &Bytes| {
+        let check = |headers: Option<&Asked>, document: &Bytes| {
             let asked = asked(headers, document).map_err(|error| error.code);
             asked.map(|(owner, _)| owner)
         };
-        assert_eq!(check(&canned, &Bytes::new()), Ok(None));
-        assert_eq!(check(&HeaderMap::new(), &xml), Ok(Some("me".to_owned())));
-        assert_eq!(check(&canned, &xml), Err(ErrorCode::UnexpectedContent));
+        assert_eq!(check(Some(&canned), &Bytes::new()), Ok(None));
+        assert_eq!(check(None, &xml), Ok(Some("me".to_owned())));
         assert_eq!(
-            check(&HeaderMap::new(), &Bytes::new()),
+            check(Some(&canned), &xml),
+            Err(ErrorCode::UnexpectedContent)
+        );
+        assert_eq!(
+            check(None, &Bytes::new()),
             Err(ErrorCode::MissingSecurityHeader)
         );
     }

@@ -50,6 +50,7 @@ pub(super) fn may_be_stale(failure: &Failure) -> bool {
 impl Call {
     async fn admit(&self, bucket: &Bucket, pace: &mut Pace) -> Result<(), Failure> {
         check_expected_owner(self.headers(), &bucket.owner, None)?;
+        self.check_parameters()?;
         self.check_bypass(bucket)?;
         self.check_checksums()?;
         self.check_list(bucket).await?;

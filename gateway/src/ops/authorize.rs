@@ -6,41 +6,69 @@ use super::Call;
 use super::versions::find_version;
 use crate::authorization::identity::{self, Own};
 use crate::authorization::{
-    AccessList, Asked, Facts, Permission, add_lock, add_tags, decide, needed, request_to,
+    AccessList, Asked, Decision, Facts, Permission, add_condition, add_parameters,
+    add_request_tags, decide, needed, request_to,
 };
 use crate::catalog::{AccessKey, Bucket, Role};
 use crate::exchange::Failure;
+use crate::s3::condition::WriteCondition;
 use crate::s3::error::{ErrorCode, S3Error};
 use crate::s3::names::{BucketName, VersionId};
-use crate::s3::object_lock;
 use crate::s3::operation::Operation;
-use crate::s3::query::Query;
+use crate::s3::parameters::Parameters;
 use crate::s3::sigv4::PayloadMode;
-use crate::s3::tags::{Tagged, are_copied};
 use crate::s3::unsupported::check_expected_owner;
-use crate::s3::xml::object_lock::{read_legal_hold, read_retention};
-use crate::s3::xml::tagging::read_tagging;
 use futures_util::FutureExt as _;
 use ringfort_policy::{Context, Verdict};
-use ringfort_ring::register::lock::Lock;
 use ringfort_wire::id::ObjectKey;
 use ringfort_wire::labels::tags;
 use ringfort_wire::manifest::ObjectHead;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 /// The account that S3 shows for anonymous requests.
 const ANONYMOUS: &str = "65a011a29cdf8ec533ec3d1ccaae921c";
 
 const EXISTING_TAG: &str = "s3:existingobjecttag/";
-const REQUEST_TAG: &str = "s3:requestobjecttag/";
+
+static NO_PARAMETERS: LazyLock<Parameters> = LazyLock::new(Parameters::default);
 
 /// An action and its target: a bucket, or an object if a key is named.
 pub(super) struct Target<'a> {
+    pub(super) operation: Operation,
+    parameters: &'a Parameters,
+    /// The write's condition. Each entry of DeleteObjects has its own.
+    condition: &'a WriteCondition,
     pub(super) permissions: Vec<Permission>,
     pub(super) key: Option<&'a ObjectKey>,
     pub(super) version: Option<&'a VersionId>,
     /// A key that a listing would show.
     listed: Option<&'a str>,
+}
+
+impl<'a> Target<'a> {
+    /// An operation with these parameters.
+    pub(super) fn new(
+        operation: Operation,
+        key: Option<&'a ObjectKey>,
+        version: Option<&'a VersionId>,
+        parameters: &'a Parameters,
+    ) -> Self {
+        Self {
+            operation,
+            parameters,
+            condition: &parameters.condition,
+            permissions: needed(operation, version.is_some(), parameters),
+            key,
+            version,
+            listed: None,
+        }
+    }
+}
+
+fn add_existing_tags(context: &mut Context, head: &ObjectHead) {
+    for (key, value) in tags(&head.extensions) {
+        context.add(&format!("{EXISTING_TAG}{key}"), value);
+    }
 }
 
 fn is_missing(failure: &Failure) -> bool {
@@ -64,25 +92,39 @@ impl Call {
     /// What the request itself asks for.
     pub(super) fn target(&self) -> Target<'_> {
         let routed = &self.routed;
-        self.target_of(
+        Target::new(
             routed.operation,
             routed.key.as_ref(),
             routed.version.as_ref(),
+            &self.parameters,
         )
     }
 
-    /// What an operation would do to another object: a copy's source, an entry of DeleteObjects.
+    /// An operation that the request implies, such as showing a legal hold. The request's parameters do not apply to it.
     pub(super) fn target_of<'a>(
         &self,
         operation: Operation,
         key: Option<&'a ObjectKey>,
         version: Option<&'a VersionId>,
     ) -> Target<'a> {
+        Target::new(operation, key, version, &NO_PARAMETERS)
+    }
+
+    /// A deletion that the request asks for, such as an entry of DeleteObjects. It bypasses governance if the request does.
+    pub(super) fn deletion<'a>(
+        &'a self,
+        key: &'a ObjectKey,
+        version: Option<&'a VersionId>,
+        condition: &'a WriteCondition,
+    ) -> Target<'a> {
         Target {
-            permissions: needed(operation, version.is_some(), self.headers()),
-            key,
-            version,
-            listed: None,
+            condition,
+            ..Target::new(
+                Operation::DeleteObject,
+                Some(key),
+                version,
+                &self.parameters,
+            )
         }
     }
 
@@ -177,6 +219,9 @@ impl Call {
             return Ok(());
         }
         let context = self.context(bucket, target, None).await?;
+        if target.operation.continues_upload() {
+            return self.authorize_upload(bucket, target, context).boxed().await;
+        }
         match self.list_of_target(bucket, target).await? {
             Some(list) => Ok(self.permit(bucket, target, &list, &context)?),
             None => Box::pin(self.permit_missing(bucket, target, &context)).await,
@@ -196,40 +241,52 @@ impl Call {
             granted: self.granted(bucket, target, list),
         };
         let is_allowed = |permission: &Permission| {
-            let requester = self.key.as_deref();
-            let (mut policy, mut own) = (Verdict::Silent, Own::ByRole);
-            if bucket.policy.is_some() || self.has_policies() {
-                let asked = request_to(*permission, bucket, target.key.map(ObjectKey::as_str));
-                let asked = asked.with(requester, context);
-                let rules = bucket.policy.as_ref().map(|policy| &policy.rules);
-                policy = rules.map_or(policy, |rules| rules.judge(&asked));
-                // A user whom only the bucket policy lets upload may hand the upload to the owner, too.
-                if permission.name == "PutObjectAcl"
-                    && matches!(policy, Verdict::Silent)
-                    && self.hands_over(bucket)
-                {
-                    let upload = ringfort_policy::Request {
-                        action: "s3:PutObject",
-                        ..asked
-                    };
-                    policy = rules.map_or(policy, |rules| rules.judge(&upload));
-                }
-                own = requester.map_or(own, |key| identity::ask(key, &asked));
-            }
-            decide(&Asked {
-                requester,
-                permission: *permission,
-                bucket,
-                policy,
-                own,
-                access_list: &access_list,
-            })
-            .is_allowed()
+            self.decide(bucket, target, *permission, &access_list, context)
+                .is_allowed()
         };
         match !target.permissions.is_empty() && target.permissions.iter().all(is_allowed) {
             true => Ok(()),
             false => Err(ErrorCode::AccessDenied.into()),
         }
+    }
+
+    /// The decision on one of the target's permissions.
+    pub(super) fn decide(
+        &self,
+        bucket: &Bucket,
+        target: &Target<'_>,
+        permission: Permission,
+        access_list: &AccessList<'_>,
+        context: &Context,
+    ) -> Decision {
+        let requester = self.key.as_deref();
+        let (mut policy, mut own) = (Verdict::Silent, Own::ByRole);
+        if bucket.policy.is_some() || self.has_policies() {
+            let asked = request_to(permission, bucket, target.key.map(ObjectKey::as_str));
+            let asked = asked.with(requester, context);
+            let rules = bucket.policy.as_ref().map(|policy| &policy.rules);
+            policy = rules.map_or(policy, |rules| rules.judge(&asked));
+            // A user whom only the bucket policy lets upload may hand the upload to the owner, too.
+            if permission.name == "PutObjectAcl"
+                && matches!(policy, Verdict::Silent)
+                && self.hands_over(bucket)
+            {
+                let upload = ringfort_policy::Request {
+                    action: "s3:PutObject",
+                    ..asked
+                };
+                policy = rules.map_or(policy, |rules| rules.judge(&upload));
+            }
+            own = requester.map_or(own, |key| identity::ask(key, &asked));
+        }
+        decide(&Asked {
+            requester,
+            permission,
+            bucket,
+            policy,
+            own,
+            access_list,
+        })
     }
 
     /// Whether policies grant or restrict what the requester may do.
@@ -247,7 +304,7 @@ impl Call {
             caller: None,
             action,
             resource: &format!("arn:aws:s3:::{bucket}"),
-            context: &self.facts().context_in(&key.owner),
+            context: &self.context_in(&key.owner, &self.parameters),
         };
         identity::ask(key, &asked)
     }
@@ -262,9 +319,10 @@ impl Call {
         if bucket.policy.is_none() && !self.has_policies() {
             return Ok(Context::default());
         }
-        let mut context = self.facts().context(bucket);
+        let mut context = self.context_in(&bucket.owner, target.parameters);
+        add_condition(&mut context, target.condition);
         let makes_object = matches!(
-            self.routed.operation,
+            target.operation,
             Operation::PutObject
                 | Operation::PostObject
                 | Operation::CopyObject
@@ -274,26 +332,21 @@ impl Call {
         if let Some(version) = target.version {
             context.add("s3:versionid", version.as_str());
         }
-        if let Some(tags) = self.new_tags.get() {
-            add_tags(&mut context, REQUEST_TAG, tags);
-        }
-        if let Some(lock) = self.requested_lock() {
-            add_lock(&mut context, &lock, self.now_ms());
+        if target.parameters.copies_tags {
+            add_request_tags(&mut context, &self.copied_tags.lock());
         }
         if let Some(name) = target.listed {
-            // The request's own prefix does not apply to this listing.
-            context.remove("s3:prefix");
             context.add("s3:prefix", name);
         }
         if !self.asks_for_tags(bucket) {
             return Ok(context);
         }
         if let Some(head) = found {
-            add_tags(&mut context, EXISTING_TAG, &tags(&head.extensions));
+            add_existing_tags(&mut context, head);
         } else if let Some(key) = target.key {
             let found = find_version(self, bucket, key, target.version, false);
             match found.boxed().await {
-                Ok(found) => add_tags(&mut context, EXISTING_TAG, &tags(&found.head.extensions)),
+                Ok(found) => add_existing_tags(&mut context, &found.head),
                 // There is no object, so there are no tags to check.
                 Err(Failure::Refused(_)) => {}
                 Err(failure) => return Err(failure),
@@ -304,58 +357,42 @@ impl Call {
 
     /// Whether a relevant policy depends on the tags of an existing object.
     pub(super) fn asks_for_tags(&self, bucket: &Bucket) -> bool {
+        self.asks_for(bucket, EXISTING_TAG)
+    }
+
+    /// Whether a relevant policy depends on a condition key with this lower-case prefix.
+    pub(super) fn asks_for(&self, bucket: &Bucket, prefix: &str) -> bool {
         let own = self.key.as_deref().and_then(identity::principal_of);
         let by_own = own.is_some_and(|own| {
             let mut policies = own.policies.iter().chain(&own.limits);
-            policies.any(|named| named.rules.asks_for(EXISTING_TAG))
+            policies.any(|named| named.rules.asks_for(prefix))
         });
         let policy = bucket.policy.as_ref();
-        by_own || policy.is_some_and(|policy| policy.rules.asks_for(EXISTING_TAG))
+        by_own || policy.is_some_and(|policy| policy.rules.asks_for(prefix))
     }
 
-    /// Notes the tags or the lock that the request's document sets. The operation itself rejects a malformed document.
-    pub(super) fn note_document(&self, document: &[u8]) {
-        let mut lock = Lock::default();
-        match self.routed.operation {
-            Operation::PutObjectTagging => {
-                let tags = || read_tagging(document, Tagged::Object).unwrap_or_default();
-                self.new_tags.get_or_init(tags);
-            }
-            Operation::PutObjectRetention => {
-                lock.retention = read_retention(document).unwrap_or_default()
-            }
-            Operation::PutObjectLegalHold => lock.legal_hold = read_legal_hold(document).ok(),
-            _ => {}
+    /// The context of a request with these parameters to a resource of this account.
+    fn context_in(&self, account: &str, parameters: &Parameters) -> Context {
+        let mut context = self.facts().context_in(account);
+        add_parameters(&mut context, parameters, self.now_ms());
+        if let Some(version) = self.origin.tls_version {
+            context.add("s3:TlsVersion", version);
         }
-        self.new_lock.get_or_init(|| lock);
-    }
-
-    fn requested_lock(&self) -> Option<Lock> {
-        match self.routed.operation {
-            Operation::PutObject | Operation::CopyObject | Operation::CreateMultipartUpload => {
-                object_lock::from_headers(self.headers(), self.now_ms()).ok()
-            }
-            _ => self.new_lock.get().copied(),
+        if self.key.is_some()
+            && let Some(hash) = self.verified.payload().content_sha256()
+        {
+            context.add("s3:x-amz-content-sha256", hash);
         }
+        context
     }
 
-    /// Parameters such as `prefix` count only in listings: a client can add them to any request.
     fn facts(&self) -> Facts<'_> {
         Facts {
-            signing: self.verified.signing(),
+            signing: self.verified.signing().with_credible_time(self.now_ms()),
             requester: self.key.as_deref(),
             is_presigned: self.verified.is_presigned(),
             is_form: matches!(self.verified.payload(), PayloadMode::File(_)),
-            keeps_tags: self.routed.operation == Operation::CopyObject
-                && are_copied(self.headers()).unwrap_or(true),
             headers: self.headers(),
-            query: match self.routed.operation {
-                Operation::ListObjects
-                | Operation::ListObjectsV2
-                | Operation::ListObjectVersions
-                | Operation::ListMultipartUploads => &self.routed.query,
-                _ => Query::NONE,
-            },
             address: self.origin.address,
             is_encrypted: self.origin.is_secure,
             now_ms: self.now_ms(),

@@ -4,9 +4,10 @@
 
 use super::Call;
 use super::access_control::refuse_public;
+use super::authorize::Target;
 use crate::catalog::{Bucket, Sharing};
 use crate::exchange::{Answer, Failure, empty, xml};
-use crate::s3::access_list::{Asked, no_access_list};
+use crate::s3::access_list::no_access_list;
 use crate::s3::error::{ErrorCode, S3Error};
 use crate::s3::operation::Operation;
 use crate::s3::ownership::{OBJECT_OWNERSHIP, ObjectOwnership};
@@ -33,6 +34,7 @@ pub(super) async fn put_bucket_ownership_controls(
     }
     let catalog = call.gateway.catalog();
     catalog.set_ownership(bucket, Some(ownership)).await?;
+    call.note_change(bucket, ownership.name());
     Ok(empty(StatusCode::OK))
 }
 
@@ -48,6 +50,7 @@ pub(super) async fn delete_bucket_ownership_controls(
     }
     let catalog = call.gateway.catalog();
     catalog.set_ownership(bucket, None).await?;
+    call.note_change(bucket, "none");
     Ok(empty(StatusCode::NO_CONTENT))
 }
 
@@ -60,10 +63,10 @@ impl Call {
     /// The sharing settings of the bucket that the request creates.
     pub(super) async fn new_sharing(&self) -> Result<Sharing, Failure> {
         let owner = &self.signer()?.owner;
-        let chosen = ObjectOwnership::from_headers(self.headers())?;
+        let chosen = self.parameters.ownership;
         let default = self.gateway.config().default_object_ownership;
         let mut sharing = Sharing::new(chosen.unwrap_or(default), owner);
-        let asked = Asked::from_headers(self.headers())?;
+        let asked = self.parameters.acl.as_ref();
         if !sharing.has_lists() {
             return match asked {
                 Some(asked) if !asked.is_owners_alone(owner) => {
@@ -74,7 +77,7 @@ impl Call {
         }
         self.require_form(Form::OBJECT_OWNERSHIP, OBJECT_OWNERSHIP)?;
         if let Some(asked) = asked {
-            self.check_accounts(&asked, owner).await?;
+            self.check_accounts(asked, owner).await?;
             sharing.list = asked.list(owner, owner)?;
         }
         Ok(sharing)
@@ -87,20 +90,34 @@ impl Call {
         there: &Bucket,
         sharing: &Sharing,
     ) -> Result<bool, Failure> {
-        let chosen = ObjectOwnership::from_headers(self.headers())?;
+        let chosen = self.parameters.ownership;
         if chosen.is_some() && chosen != there.sharing.ownership {
             return Ok(false);
         }
         if !there.sharing.has_lists() {
             return Ok(sharing.list == there.sharing.list);
         }
-        let change = self.target_of(Operation::PutBucketAcl, None, None);
+        let change = Target::new(Operation::PutBucketAcl, None, None, &self.parameters);
         self.authorize(there, &change).await?;
-        if let Some(asked) = Asked::from_headers(self.headers())? {
-            refuse_public(there, &asked)?;
+        if let Some(asked) = self.parameters.acl.as_ref() {
+            refuse_public(there, asked)?;
         }
         let catalog = self.gateway.catalog();
         catalog.set_list(there, &sharing.list).await?;
+        self.note_sharing(there);
         Ok(true)
+    }
+
+    /// Notes the object ownership and the ACL that CreateBucket has given a bucket, if ACLs apply to it.
+    pub(super) fn note_sharing(&self, bucket: &Bucket) {
+        if bucket.sharing.has_lists() {
+            let ownership = bucket
+                .sharing
+                .ownership
+                .map_or("none", ObjectOwnership::name);
+            let acl = self.parameters.acl.as_ref().map(ToString::to_string);
+            let acl = acl.as_deref().unwrap_or("private");
+            self.note_change(bucket, &format!("{ownership}, {acl}"));
+        }
     }
 }

@@ -44,7 +44,7 @@ pub(super) async fn complete_multipart_upload(
         ErrorCode::InvalidPartOrder => error.with_extra("UploadId", id.to_string()),
         _ => error,
     })?;
-    let condition = WriteCondition::parse(call.headers())?;
+    let condition = call.parameters.condition.clone();
     let digest = digest_of(&asked);
     let read = call
         .coordinator()

@@ -2,6 +2,7 @@
 //!
 //! The copy has its own chunks. Keys never share chunks (DESIGN 4.13), so deleting one object never has to check another.
 
+use super::authorize::Target;
 use super::copy_source::{Source, put_source_version};
 use super::expiration::put_expiration;
 use super::store_object::{Draft, ObjectWrite, Placed};
@@ -11,13 +12,11 @@ use crate::catalog::Bucket;
 use crate::exchange::{Answer, Copied, Failure, pump, xml};
 use crate::s3::checksum::ChecksumAlgorithm;
 use crate::s3::checksum_headers::asked_algorithm;
-use crate::s3::copy_source::CopySource;
 use crate::s3::error::ErrorCode;
 use crate::s3::etag::ETag;
 use crate::s3::headers::{MetadataDirective, ObjectHeaders};
 use crate::s3::names::VersionId;
 use crate::s3::operation::Operation;
-use crate::s3::tags;
 use crate::s3::versioning::Versioning;
 use crate::s3::xml::write_object::copy_object as write_copy;
 use ringfort_wire::labels::{set_tags, tags as tags_of};
@@ -26,8 +25,11 @@ use std::sync::Arc;
 
 /// Reads the source, stores a copy, then makes that the object.
 pub(super) async fn copy_object(call: &Call, bucket: &Arc<Bucket>) -> Result<Answer, Failure> {
-    let named = CopySource::from_headers(call.headers())?.ok_or(ErrorCode::InvalidArgument)?;
-    let directive = MetadataDirective::from_headers(call.headers())?;
+    let named = call
+        .parameters
+        .copy_source
+        .as_ref()
+        .ok_or(ErrorCode::InvalidArgument)?;
     // A copy of an older version onto its key makes it the newest again.
     if named.version.is_none() || bucket.versioning == Versioning::Unversioned {
         named.refuse_onto_itself(&bucket.name, call.object_key()?, call.headers())?;
@@ -35,22 +37,21 @@ pub(super) async fn copy_object(call: &Call, bucket: &Arc<Bucket>) -> Result<Ans
     let algorithm = asked_algorithm(call.headers())?;
     // The source's storage class and lock are not copied.
     let mut labels = call.labels(bucket)?;
-    let copies_tags = tags::are_copied(call.headers())?;
-    let replacement = match directive {
-        MetadataDirective::Copy => None,
-        MetadataDirective::Replace => Some(ObjectHeaders::from_request(call.headers())?),
+    let replacement = match call.parameters.metadata_directive {
+        None | Some(MetadataDirective::Copy) => None,
+        Some(MetadataDirective::Replace) => Some(ObjectHeaders::from_request(call.headers())?),
     };
     let storing = ObjectWrite::begin(call, bucket)?;
-    let source = Source::open(call, bucket, &named).await?;
+    let source = Source::open(call, bucket, named).await?;
     let size = source.head.size;
     Source::check_size(size)?;
-    if copies_tags {
+    if call.parameters.copies_tags {
         let copied = tags_of(&source.head.extensions);
         set_tags(&mut labels, &copied);
+        call.copied_tags.lock().clone_from(&copied);
         if !copied.is_empty() {
-            call.new_tags.get_or_init(|| copied);
             let key = call.routed.key.as_ref();
-            let tag = call.target_of(Operation::PutObjectTagging, key, None);
+            let tag = Target::new(Operation::PutObjectTagging, key, None, &call.parameters);
             call.authorize(bucket, &tag).await?;
             // A policy may ask for them.
             call.authorize(bucket, &call.target()).await?;

@@ -1,6 +1,7 @@
 //! The object that CopyObject and UploadPartCopy read.
 
 use super::admission::may_be_stale;
+use super::authorize::Target;
 use super::object_answer::modified;
 use super::versions::find_version;
 use super::{Call, PUT_BYTES_MAX, put_header};
@@ -13,7 +14,7 @@ use crate::s3::error::{ErrorCode, S3Error};
 use crate::s3::etag::ETag;
 use crate::s3::names::VersionId;
 use crate::s3::operation::Operation;
-use crate::s3::tags::are_copied;
+use crate::s3::parameters::Parameters;
 use crate::s3::unsupported::check_expected_owner;
 use crate::s3::versioning::Versioning;
 use bytes::Bytes;
@@ -82,7 +83,12 @@ impl Source {
         is_fresh: bool,
     ) -> Result<Self, Failure> {
         let version = named.version.as_ref();
-        let read = call.target_of(Operation::GetObject, Some(&named.key), version);
+        // The other parameters describe the new object, and say nothing about this one.
+        let parameters = Parameters {
+            copy_source: Some(named.clone()),
+            ..Parameters::default()
+        };
+        let read = Target::new(Operation::GetObject, Some(&named.key), version, &parameters);
         let bucket = call.judge(&named.bucket, &read, is_fresh).await?;
         check_expected_owner(call.headers(), &target.owner, Some(&bucket.owner))?;
         let found = find_version(call, &bucket, &named.key, version, true).await;
@@ -97,9 +103,13 @@ impl Source {
         let context = call.context(&bucket, &read, Some(&found.head)).await?;
         let list = bucket.list_of(&found.head.extensions);
         call.permit(&bucket, &read, &list, &context)?;
-        let is_copy = call.routed.operation == Operation::CopyObject;
-        if is_copy && are_copied(call.headers())? && !tags(&found.head.extensions).is_empty() {
-            let read = call.target_of(Operation::GetObjectTagging, Some(&named.key), version);
+        if call.parameters.copies_tags && !tags(&found.head.extensions).is_empty() {
+            let read = Target::new(
+                Operation::GetObjectTagging,
+                Some(&named.key),
+                version,
+                &parameters,
+            );
             let context = call.context(&bucket, &read, Some(&found.head)).await?;
             // An object's ACL does not cover its tags.
             call.permit(&bucket, &read, &bucket.sharing.list, &context)?;

@@ -1,6 +1,7 @@
 //! CreateMultipartUpload (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_CreateMultipartUpload.html>).
 
 use super::invocation::Invocation;
+use super::upload_access::record_initiation;
 use super::uploads;
 use super::{Call, checksums, put_header};
 use crate::catalog::Bucket;
@@ -22,10 +23,11 @@ pub(super) async fn create_multipart_upload(
     let object = ObjectHeaders::from_request(call.headers())?;
     let checksum = multipart_checksum(call.headers())?;
     let key = call.object_key()?;
-    let id = UploadId(call.coordinator().environment().random_id());
+    let initiated_ms = call.now_ms();
+    let id = new_id(initiated_ms, call.coordinator().environment().random_id());
     let mut upload = OpenUpload {
         id,
-        initiated_ms: call.now_ms(),
+        initiated_ms,
         initiator: call.account().to_owned(),
         headers: object.headers,
         metadata: object.metadata,
@@ -43,6 +45,8 @@ pub(super) async fn create_multipart_upload(
         .with(format!("{checksum:?}").as_bytes())
         .with_labels(&upload.extensions)
         .digest();
+    // After the digest, which must match if a retry reaches an older release.
+    record_initiation(&mut upload, call.signer()?, &call.parameters);
     let operation = call.coordinator().operation(invocation);
     let row = call.row(bucket)?;
     let decide = |seen: Seen<'_, KeyState>| {
@@ -87,6 +91,13 @@ pub(super) async fn create_multipart_upload(
         put_header(answer.headers_mut(), "x-amz-checksum-type", kind.name());
     }
     Ok(answer)
+}
+
+/// An id begins with 48 bits of the time, so that listings show a key's uploads in the order in which they were started.
+fn new_id(initiated_ms: u64, mut random: [u8; 16]) -> UploadId {
+    let [_, _, time @ ..] = initiated_ms.to_be_bytes();
+    random[..time.len()].copy_from_slice(&time);
+    UploadId(random)
 }
 
 fn too_many(open: usize) -> S3Error {

@@ -12,7 +12,6 @@ use crate::quota;
 use crate::s3::condition::WriteCondition;
 use crate::s3::error::{ErrorCode, S3Error};
 use crate::s3::names::VersionId;
-use crate::s3::operation::Operation;
 use crate::s3::versioning::Versioning;
 use http::StatusCode;
 use ringfort_ring::ballot::Ballot;
@@ -22,7 +21,7 @@ use std::sync::Arc;
 
 /// Removes the object. Succeeds even if it does not exist.
 pub(super) async fn delete_object(call: &Call, bucket: &Arc<Bucket>) -> Result<Answer, Failure> {
-    let condition = WriteCondition::parse(call.headers())?;
+    let condition = call.parameters.condition.clone();
     let key = call.object_key()?;
     let version = call.routed.version.as_ref();
     let invocation = Invocation::of(call, bucket, key)
@@ -109,7 +108,7 @@ async fn delete_key(
     invocation: Option<InvocationDigest>,
 ) -> Result<Deleted, Failure> {
     let operation = call.coordinator().operation(invocation);
-    let target = call.target_of(Operation::DeleteObject, Some(key), None);
+    let target = call.deletion(key, None, condition);
     let mut bucket = Arc::clone(bucket);
     for _ in 0..ATTEMPTS_MAX {
         let row = RowKey::object(bucket.reference.id, key.clone());

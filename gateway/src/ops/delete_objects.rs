@@ -13,7 +13,6 @@ use crate::s3::checksum_headers::RequestChecksums;
 use crate::s3::condition::WriteCondition;
 use crate::s3::error::{ErrorCode, S3Error};
 use crate::s3::names::VersionId;
-use crate::s3::operation::Operation;
 use crate::s3::sigv4::PayloadMode;
 use crate::s3::versioning::Versioning;
 use crate::s3::xml::read_delete::{DeleteEntry, read_delete};
@@ -76,10 +75,12 @@ async fn allows_any(
     entries: &[DeleteEntry],
 ) -> Result<bool, Failure> {
     for entry in entries {
-        let (Ok(key), Ok(version)) = (entry.object_key(), entry.version()) else {
+        let (Ok(key), Ok(version), Ok(condition)) =
+            (entry.object_key(), entry.version(), condition_of(entry))
+        else {
             continue;
         };
-        let target = call.target_of(Operation::DeleteObject, Some(&key), version.as_ref());
+        let target = call.deletion(&key, version.as_ref(), &condition);
         match call.authorize(bucket, &target).await {
             Err(Failure::Refused(_)) => {}
             decided => return decided.map(|()| true),
@@ -111,7 +112,7 @@ async fn delete_of_key(
     }
     let results = entries.into_iter().zip(results);
     results
-        .map(|(entry, result)| outcome(call, entry, result))
+        .map(|(entry, result)| outcome(call, bucket, entry, result))
         .collect()
 }
 
@@ -135,7 +136,7 @@ async fn delete_together(
         let (Ok(Some(version)), Ok(condition)) = (entry.version(), condition_of(entry)) else {
             break;
         };
-        let target = call.target_of(Operation::DeleteObject, Some(&key), Some(&version));
+        let target = call.deletion(&key, Some(&version), &condition);
         if version.is_foreign() || call.authorize(bucket, &target).await.is_err() {
             break;
         }
@@ -163,6 +164,7 @@ async fn delete_together(
 /// The bucket was deleted or replaced. That fails the whole request, not just this entry.
 fn outcome(
     call: &Call,
+    bucket: &Bucket,
     entry: DeleteEntry,
     result: Result<Deleted, Failure>,
 ) -> Result<DeleteOutcome, Failure> {
@@ -178,6 +180,7 @@ fn outcome(
             refusal(&failure)
         }),
     };
+    call.note_entry(bucket, &entry, result.as_ref().err());
     Ok(DeleteOutcome {
         key: entry.key,
         version_id: entry.version_id,
@@ -197,7 +200,7 @@ async fn delete_entry(
     let key = entry.object_key()?;
     let condition = condition_of(entry)?;
     let version = entry.version()?;
-    let target = call.target_of(Operation::DeleteObject, Some(&key), version.as_ref());
+    let target = call.deletion(&key, version.as_ref(), &condition);
     let mut bucket = match call.authorize(bucket, &target).await {
         Ok(()) => Arc::clone(bucket),
         Err(_) => {

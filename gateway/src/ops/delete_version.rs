@@ -68,7 +68,7 @@ pub(super) async fn delete_versions(
 ) -> Result<Vec<Outcome>, Failure> {
     let (coordinator, now_ms) = (call.coordinator(), call.now_ms());
     let mut operation = coordinator.operation(invocation);
-    let is_bypass = call.bypasses_governance()?;
+    let is_bypass = call.parameters.bypasses_governance;
     operation.bypasses_governance = is_bypass;
     let row = RowKey::object(bucket.reference.id, key.clone());
     let edited = coordinator.edit_versions(bucket.reference, &row, operation, |edit| {

@@ -6,7 +6,7 @@ use super::{
     bucket_versioning, bucket_website, complete_multipart_upload, copy_object,
     create_multipart_upload, delete_bucket, delete_object, delete_objects, get_object,
     get_object_attributes, get_part, head_bucket, list_multipart_uploads, list_object_versions,
-    list_objects, list_parts, object_lock, object_tagging, upload_part_copy,
+    list_objects, list_parts, object_lock, object_tagging, resource_tags, upload_part_copy,
 };
 use crate::catalog::Bucket;
 use crate::exchange::{Answer, Failure};
@@ -69,6 +69,10 @@ pub(super) fn act<'a>(
         Operation::DeleteBucketTagging => {
             bucket_tagging::delete_bucket_tagging(call, bucket).boxed()
         }
+        Operation::ListTagsForResource => resource_tags::list_tags(call, bucket).boxed(),
+        Operation::TagResource | Operation::UntagResource => {
+            resource_tags::change_tags(call, bucket).boxed()
+        }
         Operation::GetBucketLifecycleConfiguration => {
             ready(bucket_lifecycle::get_bucket_lifecycle(bucket)).boxed()
         }
@@ -124,9 +128,7 @@ pub(super) fn act<'a>(
         }
         Operation::GetObjectAcl => access_control::get_object_acl(call, bucket).boxed(),
         Operation::GetObjectTagging => object_tagging::get_object_tagging(call, bucket).boxed(),
-        Operation::PutObjectTagging => {
-            object_tagging::put_object_tagging(call, bucket, document).boxed()
-        }
+        Operation::PutObjectTagging => object_tagging::put_object_tagging(call, bucket).boxed(),
         Operation::DeleteObjectTagging => {
             object_tagging::delete_object_tagging(call, bucket).boxed()
         }

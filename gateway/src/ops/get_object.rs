@@ -92,6 +92,8 @@ pub(super) async fn get_object(call: &Call, bucket: &Bucket) -> Result<Answer, F
         AnswerBody::Empty
     };
     let mut answer = respond(call, head, &overrides, &selected, body);
+    call.hide_restricted(bucket, head, answer.headers_mut())
+        .await?;
     call.put_found_version(bucket, &found, answer.headers_mut());
     // As on S3, omitted if a version is named, even the newest.
     if call.routed.version.is_none() {

@@ -7,9 +7,8 @@ use crate::catalog::Bucket;
 use crate::exchange::Failure;
 use crate::s3::checksum_headers::newer_algorithm;
 use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::operation::Operation;
-use crate::s3::storage_class::{self, STORAGE_CLASS};
-use crate::s3::tags::{self, TAGGING};
+use crate::s3::storage_class::{STANDARD, STORAGE_CLASS};
+use crate::s3::tags::TAGGING;
 use ringfort_ring::level::Level;
 use ringfort_wire::form::Form;
 use ringfort_wire::labels::{self, Tags};
@@ -19,17 +18,16 @@ impl Call {
     /// The labels of an object that is put, copied or uploaded in parts.
     pub(super) fn labels(&self, bucket: &Bucket) -> Result<Extensions, Failure> {
         let mut extensions = Extensions::new();
-        if let Some(class) = storage_class::from_headers(self.headers())? {
+        if let Some(class) = self
+            .parameters
+            .storage_class
+            .filter(|class| *class != STANDARD)
+        {
             self.require_form(Form::STORAGE_CLASS, STORAGE_CLASS)?;
             labels::set_storage_class(&mut extensions, class);
         }
-        // A copy that keeps its source's tags is not given others.
-        let is_copy = self.routed.operation == Operation::CopyObject;
-        if !is_copy || !tags::are_copied(self.headers())? {
-            let tags = tags::from_headers(self.headers())?;
-            self.require_tags(&tags)?;
-            labels::set_tags(&mut extensions, &tags);
-        }
+        self.require_tags(&self.parameters.tags)?;
+        labels::set_tags(&mut extensions, &self.parameters.tags);
         self.add_lock(bucket, &mut extensions)?;
         self.add_list(bucket, &mut extensions)?;
         Ok(extensions)

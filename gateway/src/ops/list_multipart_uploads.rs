@@ -1,7 +1,7 @@
 //! ListMultipartUploads (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListMultipartUploads.html>).
 //!
-//! By key, then by upload id: ids are random, so that a marker means the same on every page, whatever was opened or
-//! ended in between.
+//! By key, then by upload id, which begins with the upload's start time. So a marker means the same on every page, whatever was
+//! opened or ended in between.
 
 use super::list_position::after_marker;
 use super::{Call, checksums, owner};
@@ -9,7 +9,7 @@ use crate::catalog::Bucket;
 use crate::coordinator::{ListQuery, Listed, ReadError};
 use crate::exchange::{Answer, Failure, xml};
 use crate::s3::error::S3Error;
-use crate::s3::paging::{delimiter, encodes_url, max_uploads};
+use crate::s3::paging::{encodes_url, max_uploads};
 use crate::s3::xml::write_multipart::{
     ListMultipartUploads, ListedUpload, list_multipart_uploads as write_uploads,
 };
@@ -24,15 +24,15 @@ pub(super) async fn list_multipart_uploads(
     let query = &call.routed.query;
     let uploads_max = max_uploads(query)?;
     let encodes_url = encodes_url(query)?;
-    let prefix = query.get("prefix").unwrap_or("");
-    let delimiter = delimiter(query);
+    let prefix = call.parameters.listing.prefix();
+    let delimiter = call.parameters.listing.delimiter();
     let key_marker = query.get("key-marker").unwrap_or("");
     let id_marker = id_marker(key_marker, query.get("upload-id-marker"))?;
     let mut answer = ListMultipartUploads {
         bucket: bucket.name.as_str().to_owned(),
         key_marker: key_marker.to_owned(),
         upload_id_marker: query.get("upload-id-marker").unwrap_or("").to_owned(),
-        prefix: query.get("prefix").map(str::to_owned),
+        prefix: call.parameters.listing.prefix.clone(),
         delimiter: delimiter.map(str::to_owned),
         max_uploads: uploads_max,
         encodes_url,

@@ -8,7 +8,7 @@ use crate::coordinator::{AfterVersion, ListQuery, Listed, ListedVersion, Version
 use crate::exchange::{Answer, Failure, xml};
 use crate::s3::error::S3Error;
 use crate::s3::names::VersionId;
-use crate::s3::paging::{delimiter, encodes_url, max_keys};
+use crate::s3::paging::encodes_url;
 use crate::s3::versioning::{Versioning, id_text, stored_id};
 use crate::s3::xml::write_versions::{Shown, ShownVersion, VersionsPage, list_versions};
 use ringfort_wire::id::{ObjectKey, RowKey};
@@ -21,11 +21,11 @@ pub(super) async fn list_object_versions(call: &Call, bucket: &Bucket) -> Result
     let version_id_marker = query.get("version-id-marker");
     let mut page = VersionsPage {
         bucket: bucket.name.as_str().to_owned(),
-        prefix: query.get("prefix").unwrap_or("").to_owned(),
+        prefix: call.parameters.listing.prefix().to_owned(),
         key_marker: query.get("key-marker").unwrap_or("").to_owned(),
         version_id_marker: version_id_marker.unwrap_or("").to_owned(),
-        delimiter: delimiter(query).map(str::to_owned),
-        max_keys: max_keys(query)?,
+        delimiter: call.parameters.listing.delimiter().map(str::to_owned),
+        max_keys: call.parameters.listing.page_size(),
         encodes_url: encodes_url(query)?,
         ..VersionsPage::default()
     };

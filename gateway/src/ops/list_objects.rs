@@ -5,7 +5,7 @@ use super::{Call, checksums, owner};
 use crate::catalog::Bucket;
 use crate::coordinator::{ListQuery, Listed};
 use crate::exchange::{Answer, Failure, xml};
-use crate::s3::paging::{delimiter, encodes_url, fetches_owner, max_keys};
+use crate::s3::paging::{encodes_url, fetches_owner};
 use crate::s3::token;
 use crate::s3::xml::write_list::{
     ListPage, ListV2, ListedObject, list_objects as write_v1, list_objects_v2 as write_v2,
@@ -75,9 +75,9 @@ impl Asked {
     fn parse(call: &Call, shows_owner: bool) -> Result<Self, Failure> {
         let query = &call.routed.query;
         Ok(Self {
-            prefix: query.get("prefix").unwrap_or("").to_owned(),
-            delimiter: delimiter(query).map(str::to_owned),
-            max_keys: max_keys(query)?,
+            prefix: call.parameters.listing.prefix().to_owned(),
+            delimiter: call.parameters.listing.delimiter().map(str::to_owned),
+            max_keys: call.parameters.listing.page_size(),
             encodes_url: encodes_url(query)?,
             shows_owner,
         })

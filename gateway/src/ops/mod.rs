@@ -51,9 +51,11 @@ mod object_lock;
 mod object_tagging;
 mod put_object;
 mod relabel;
+mod resource_tags;
 mod room;
 mod sharing;
 mod store_object;
+mod upload_access;
 mod upload_part;
 mod upload_part_copy;
 mod uploads;
@@ -69,6 +71,7 @@ use crate::rate_limits::Pace;
 use crate::s3::error::{ErrorCode, S3Error};
 use crate::s3::host::UnknownHost;
 use crate::s3::operation::Operation;
+use crate::s3::parameters::Parameters;
 use crate::s3::payload::PayloadReader;
 use crate::s3::route::Routed;
 use crate::s3::sigv4::Verified;
@@ -80,10 +83,10 @@ use futures_util::FutureExt as _;
 use http::header::{CONTENT_LENGTH, HOST, HeaderValue, IntoHeaderName};
 use http::request::Parts;
 use http::{HeaderMap, Method};
-use ringfort_ring::register::lock::Lock;
+use parking_lot::Mutex;
 use ringfort_wire::id::{ObjectKey, RowKey};
 use ringfort_wire::labels::Tags;
-use std::sync::{Arc, LazyLock, OnceLock};
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -105,10 +108,11 @@ pub(crate) struct Call {
     /// The key that signed it; `None`: anonymous.
     pub(crate) key: Option<Arc<AccessKey>>,
     pub(crate) origin: Origin,
-    /// The tags in the request's document, once it is read.
-    pub(crate) new_tags: OnceLock<Tags>,
-    /// The same for a retention or a legal hold.
-    pub(crate) new_lock: OnceLock<Lock>,
+    pub(crate) parameters: Parameters,
+    /// Why the parameters could not be parsed. The request then ends with this error, unless it is denied.
+    invalid: Option<S3Error>,
+    /// The tags that a copy takes from its source, once that is read.
+    copied_tags: Mutex<Tags>,
     pub(crate) request_id: String,
     /// How far it is, for those who wait for it. Only the few operations that may take long look at it.
     pub(crate) work: LazyLock<Arc<Work>>,
@@ -116,7 +120,49 @@ pub(crate) struct Call {
     pub(crate) _permit: Arc<OwnedSemaphorePermit>,
 }
 
+/// Who sent a request.
+pub(crate) struct Sender {
+    pub(crate) verified: Verified,
+    /// `None`: anonymous.
+    pub(crate) key: Option<Arc<AccessKey>>,
+    pub(crate) origin: Origin,
+}
+
 impl Call {
+    /// Parses the request's parameters. `parts` has the headers that count, including those from a query or a form.
+    pub(crate) fn new(
+        gateway: &Arc<Gateway>,
+        parts: Parts,
+        routed: Routed,
+        sender: Sender,
+        request_id: &str,
+        permit: Arc<OwnedSemaphorePermit>,
+    ) -> Self {
+        let now_ms = gateway.coordinator().environment().now_ms();
+        let (parameters, invalid) = match Parameters::parse(&routed, &parts.headers, now_ms) {
+            Ok(parameters) => (parameters, None),
+            Err(error) => (Parameters::default(), Some(error)),
+        };
+        Self {
+            gateway: Arc::clone(gateway),
+            parts,
+            routed,
+            verified: sender.verified,
+            key: sender.key,
+            origin: sender.origin,
+            parameters,
+            invalid,
+            copied_tags: Mutex::default(),
+            request_id: request_id.to_owned(),
+            work: LazyLock::default(),
+            _permit: permit,
+        }
+    }
+
+    fn check_parameters(&self) -> Result<(), S3Error> {
+        self.invalid.clone().map_or(Ok(()), Err)
+    }
+
     fn headers(&self) -> &HeaderMap {
         &self.parts.headers
     }
@@ -190,6 +236,9 @@ fn answers_from_catalog(operation: Operation) -> bool {
             | Operation::GetBucketTagging
             | Operation::PutBucketTagging
             | Operation::DeleteBucketTagging
+            | Operation::ListTagsForResource
+            | Operation::TagResource
+            | Operation::UntagResource
             | Operation::GetBucketLifecycleConfiguration
             | Operation::PutBucketLifecycleConfiguration
             | Operation::DeleteBucketLifecycle
@@ -216,16 +265,26 @@ fn answers_from_catalog(operation: Operation) -> bool {
 ///
 /// # Errors
 /// The error for the client.
-pub(crate) async fn run(call: Call, mut incoming: Incoming) -> Result<Answer, S3Error> {
-    let call = Arc::new(call);
+pub(crate) async fn run(mut call: Call, mut incoming: Incoming) -> Result<Answer, S3Error> {
     let mut pace = Pace::default();
     if let Some(key) = &call.key {
         let limits = call.gateway.rate_limits();
         limits.enter_key(&mut pace, key, call.routed.operation)?;
         incoming.slow_down(&pace);
     }
-    let done = run_inner(&call, incoming, &mut pace).await;
-    let answer = done.map_err(|failure| client_error(&call, &failure))?;
+    if !call.routed.operation.streams_body() {
+        call.verified.refuse_streaming()?;
+    }
+    let answer = if Parameters::are_in_document(call.routed.operation) {
+        let done = run_with_document(&mut call, incoming, &mut pace)
+            .boxed()
+            .await;
+        done.map_err(|failure| client_error(&call, &failure))?
+    } else {
+        let call = Arc::new(call);
+        let done = run_inner(&call, incoming, &mut pace).await;
+        done.map_err(|failure| client_error(&call, &failure))?
+    };
     Ok(throttle(answer, pace).await)
 }
 
@@ -252,35 +311,33 @@ fn client_error(call: &Call, failure: &Failure) -> S3Error {
     refusal(failure)
 }
 
+/// Reads the document first, because a policy may have conditions on what it sets.
+async fn run_with_document(
+    call: &mut Call,
+    incoming: Incoming,
+    pace: &mut Pace,
+) -> Result<Answer, Failure> {
+    let operation = call.routed.operation;
+    let document = document(call, incoming).await?;
+    if let Err(error) = call.parameters.read_document(operation, &document) {
+        call.invalid.get_or_insert(error);
+    }
+    if operation == Operation::CreateBucket {
+        return create_bucket::create_bucket(call).boxed().await;
+    }
+    let bucket = authorized_bucket(call, pace).await?;
+    act_on(call, bucket, &document).await
+}
+
 async fn run_inner(
     call: &Arc<Call>,
     mut incoming: Incoming,
     pace: &mut Pace,
 ) -> Result<Answer, Failure> {
     let operation = call.routed.operation;
-    if !operation.streams_body() {
-        call.verified.refuse_streaming()?;
-    }
-    match operation {
-        Operation::ListBuckets => {
-            refuse_content(call, &incoming)?;
-            return list_buckets::list_buckets(call).boxed().await;
-        }
-        Operation::CreateBucket => {
-            call.signer()?;
-            let document = document(call, incoming).await?;
-            return create_bucket::create_bucket(call, &document).boxed().await;
-        }
-        Operation::PutObjectTagging
-        | Operation::PutObjectRetention
-        | Operation::PutObjectLegalHold => {
-            // A policy may have conditions on what the document sets.
-            let document = document(call, incoming).await?;
-            call.note_document(&document);
-            let bucket = authorized_bucket(call, pace).await?;
-            return act_on(call, bucket, &document).await;
-        }
-        _ => {}
+    if operation == Operation::ListBuckets {
+        refuse_content(call, &incoming)?;
+        return list_buckets::list_buckets(call).boxed().await;
     }
     let bucket = authorized_bucket(call, pace).await?;
     incoming.slow_down(pace);

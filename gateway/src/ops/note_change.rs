@@ -1,11 +1,13 @@
-//! Records in the audit log the changes that S3 requests make to permissions and locks.
+//! Records in the audit log the changes that S3 requests make to permissions and locks, and the entries of DeleteObjects.
 
 use super::Call;
-use crate::audit::{Changed, object_name};
+use crate::audit::{Changed, object_name, shortened};
 use crate::catalog::Bucket;
+use crate::s3::error::S3Error;
 use crate::s3::names::VersionId;
 use crate::s3::object_lock::mode_name;
 use crate::s3::time::iso8601;
+use crate::s3::xml::read_delete::DeleteEntry;
 use ringfort_ring::register::lock::Retention;
 use ringfort_wire::id::ObjectKey;
 use ringfort_wire::locks::{BucketLock, Period};
@@ -27,6 +29,19 @@ impl Call {
         let version = format!("?versionId={}", version.as_str());
         let name = object_name(bucket.name.as_str(), key, &version);
         self.note(&name, value);
+    }
+
+    /// Notes the outcome of one entry of DeleteObjects.
+    pub(super) fn note_entry(&self, bucket: &Bucket, entry: &DeleteEntry, error: Option<&S3Error>) {
+        tracing::info!(
+            target: "ringfort::audit",
+            request_id = self.request_id.as_str(),
+            bucket = bucket.name.as_str(),
+            key = shortened(&entry.key),
+            version_id = entry.version_id.as_deref().map_or("", shortened),
+            code = error.map_or("", |error| error.code.as_str()),
+            "entry"
+        );
     }
 
     fn note(&self, what: &str, value: &str) {

@@ -1,9 +1,12 @@
 //! The headers that describe an object in answers to GET and HEAD.
 
-use super::{checksums, put_header};
+use super::{Call, checksums, put_header};
+use crate::catalog::Bucket;
+use crate::exchange::Failure;
 use crate::s3::etag::ETag;
 use crate::s3::headers::{ResponseOverrides, write_stored};
 use crate::s3::object_lock;
+use crate::s3::operation::Operation;
 use crate::s3::storage_class::STORAGE_CLASS;
 use crate::s3::time::http_date;
 use http::header::{ACCEPT_RANGES, CACHE_CONTROL, ETAG, EXPIRES, HeaderValue, LAST_MODIFIED};
@@ -14,6 +17,45 @@ use ringfort_wire::manifest::{ObjectHead, StoredChecksum};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 const CHECKSUM_MODE: HeaderName = HeaderName::from_static("x-amz-checksum-mode");
+const TAGGING_COUNT: HeaderName = HeaderName::from_static("x-amz-tagging-count");
+
+/// Headers that S3 shows only to those who may call the operation that reads them
+/// (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_HeadObject.html>).
+static RESTRICTED: [(HeaderName, Operation); 4] = [
+    (object_lock::MODE, Operation::GetObjectRetention),
+    (object_lock::UNTIL, Operation::GetObjectRetention),
+    (object_lock::LEGAL_HOLD, Operation::GetObjectLegalHold),
+    (TAGGING_COUNT, Operation::GetObjectTagging),
+];
+
+impl Call {
+    /// Removes the headers that the requester may not see.
+    pub(super) async fn hide_restricted(
+        &self,
+        bucket: &Bucket,
+        head: &ObjectHead,
+        headers: &mut HeaderMap,
+    ) -> Result<(), Failure> {
+        for (name, operation) in &RESTRICTED {
+            if !headers.contains_key(name) {
+                continue;
+            }
+            let read = self.target_of(
+                *operation,
+                self.routed.key.as_ref(),
+                self.routed.version.as_ref(),
+            );
+            let context = self.context(bucket, &read, Some(head)).await?;
+            if self
+                .permit(bucket, &read, &bucket.sharing.list, &context)
+                .is_err()
+            {
+                headers.remove(name);
+            }
+        }
+        Ok(())
+    }
+}
 
 /// The headers that a 304 repeats from the 200 it stands for (RFC 9110, 15.4.5): a copy onto itself may have changed how long
 /// caches keep an object without changing its ETag.
@@ -50,7 +92,7 @@ pub(super) fn write_object(
     }
     let tags = labels::tags(&head.extensions);
     if !tags.is_empty() {
-        headers.insert("x-amz-tagging-count", HeaderValue::from(tags.len()));
+        headers.insert(TAGGING_COUNT, HeaderValue::from(tags.len()));
     }
     object_lock::write_headers(&lock(&head.extensions), headers);
     headers.insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));

@@ -12,13 +12,10 @@ use crate::s3::condition::WriteCondition;
 use crate::s3::error::{ErrorCode, S3Error};
 use crate::s3::names::VersionId;
 use crate::s3::object_lock::{
-    BYPASS, begin, check_future, from_headers, hold_name, is_on, refuse_held,
-    refuse_unlocked_bucket,
+    BYPASS, begin, check_future, hold_name, refuse_held, refuse_unlocked_bucket,
 };
 use crate::s3::operation::Operation;
-use crate::s3::xml::object_lock::{
-    read_legal_hold, read_retention, write_legal_hold, write_retention,
-};
+use crate::s3::xml::object_lock::{write_legal_hold, write_retention};
 use bytes::Bytes;
 use http::StatusCode;
 use ringfort_ring::register::lock::Lock;
@@ -57,12 +54,12 @@ pub(super) async fn put_object_retention(
     bucket: &Bucket,
     document: &Bytes,
 ) -> Result<Answer, Failure> {
-    let retention = read_retention(document)?;
+    let retention = call.parameters.lock.retention;
     let now_ms = call.now_ms();
     if let Some(retention) = &retention {
         check_future(retention.until_ms, now_ms)?;
     }
-    let may_bypass = call.bypasses_governance()?;
+    let may_bypass = call.parameters.bypasses_governance;
     let value = retention_in_words(retention.as_ref(), may_bypass);
     change(call, bucket, document, &value, |held| {
         held.change(retention, now_ms, may_bypass)
@@ -78,7 +75,11 @@ pub(super) async fn put_object_legal_hold(
     bucket: &Bucket,
     document: &Bytes,
 ) -> Result<Answer, Failure> {
-    let is_held = read_legal_hold(document)?;
+    let is_held = call
+        .parameters
+        .lock
+        .legal_hold
+        .ok_or(ErrorCode::MalformedXML)?;
     change(call, bucket, document, hold_name(is_held), |held| {
         Ok(Lock {
             legal_hold: Some(is_held),
@@ -123,7 +124,7 @@ fn require_lock(bucket: &Bucket) -> Result<(), S3Error> {
 impl Call {
     /// Adds the lock that the request gives the new object.
     pub(super) fn add_lock(&self, bucket: &Bucket, labels: &mut Extensions) -> Result<(), S3Error> {
-        let asked = from_headers(self.headers(), self.now_ms())?;
+        let asked = self.parameters.lock;
         if asked != Lock::default() {
             require_lock(bucket)?;
             set_lock(labels, &asked);
@@ -131,17 +132,8 @@ impl Call {
         Ok(())
     }
 
-    /// Whether the request bypasses governance. The permission for that was checked along with the others.
-    ///
-    /// # Errors
-    /// `InvalidArgument`.
-    pub(super) fn bypasses_governance(&self) -> Result<bool, S3Error> {
-        is_on(self.headers(), BYPASS)
-    }
-
     /// Refuses the bypass header, whatever its value, on a bucket without object lock.
     pub(super) fn check_bypass(&self, bucket: &Bucket) -> Result<(), S3Error> {
-        self.bypasses_governance()?;
         // Programs that empty buckets, such as ceph/s3-tests, send it with DeleteObjects to every bucket.
         let is_batch = self.routed.operation == Operation::DeleteObjects;
         if is_batch || bucket.lock.is_some() || !self.headers().contains_key(BYPASS) {

@@ -7,12 +7,9 @@ use super::relabel::relabel;
 use super::versions::put_version_id;
 use crate::catalog::Bucket;
 use crate::exchange::{Answer, Failure, empty, xml};
-use crate::s3::condition::WriteCondition;
 use crate::s3::names::VersionId;
-use crate::s3::tags::Tagged;
 use crate::s3::versioning::Versioning;
-use crate::s3::xml::tagging::{read_tagging, write_tagging};
-use bytes::Bytes;
+use crate::s3::xml::tagging::write_tagging;
 use http::StatusCode;
 use ringfort_wire::labels::{self, Tags};
 use ringfort_wire::manifest::ObjectHead;
@@ -26,14 +23,10 @@ pub(super) async fn get_object_tagging(call: &Call, bucket: &Bucket) -> Result<A
 }
 
 /// Replaces all tags of an object.
-pub(super) async fn put_object_tagging(
-    call: &Call,
-    bucket: &Bucket,
-    document: &Bytes,
-) -> Result<Answer, Failure> {
-    let tags = read_tagging(document, Tagged::Object)?;
-    call.require_tags(&tags)?;
-    set(call, bucket, &tags, StatusCode::OK).await
+pub(super) async fn put_object_tagging(call: &Call, bucket: &Bucket) -> Result<Answer, Failure> {
+    let tags = &call.parameters.tags;
+    call.require_tags(tags)?;
+    set(call, bucket, tags, StatusCode::OK).await
 }
 
 /// Removes all tags of an object. Succeeds even if there are none.
@@ -47,7 +40,7 @@ async fn set(
     tags: &Tags,
     status: StatusCode,
 ) -> Result<Answer, Failure> {
-    let condition = WriteCondition::parse(call.headers())?;
+    let condition = call.parameters.condition.clone();
     let named = call.routed.version.as_ref().map_or("", VersionId::as_str);
     let invocation = Invocation::of(call, bucket, call.object_key()?)
         .with_condition(&condition)

@@ -13,7 +13,7 @@ use ringfort_policy::Policy;
 use ringfort_wire::id::{ObjectKey, RowKey};
 use ringfort_wire::labels::set_tags;
 use ringfort_wire::manifest::{BodyOwner, BodyPlace, KeyState, ObjectHead};
-use std::sync::{Arc, LazyLock, OnceLock};
+use std::sync::Arc;
 
 const POLICY: &str = r#"{"Statement": {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject*",
     "Resource": "arn:aws:s3:::photos/*", "Condition": {"StringEquals": {"s3:ExistingObjectTag/level": "public"}}}}"#;
@@ -33,19 +33,13 @@ fn get(gateway: &Arc<Gateway>, uri: &str) -> Call {
     let request = http::Request::builder().uri(uri).body(()).unwrap();
     let parts = request.into_parts().0;
     let permit = Arc::clone(&gateway.requests).try_acquire_owned().unwrap();
-    Call {
-        gateway: Arc::clone(gateway),
-        routed: Meaning::of(&parts, &[]).unwrap().routed,
+    let routed = Meaning::of(&parts, &[]).unwrap().routed;
+    let sender = crate::ops::Sender {
         verified: admit_anonymous(&parts).unwrap(),
-        parts,
         key: None,
         origin: Default::default(),
-        new_tags: OnceLock::new(),
-        new_lock: OnceLock::new(),
-        request_id: String::new(),
-        work: LazyLock::default(),
-        _permit: Arc::new(permit),
-    }
+    };
+    Call::new(gateway, parts, routed, sender, "", Arc::new(permit))
 }
 
 /// Writes the object with this tag.

@@ -92,7 +92,7 @@ impl<'a> ObjectWrite<'a> {
             bucket: Arc::clone(bucket),
             key: call.object_key()?.clone(),
             operation: call.coordinator().operation(None),
-            condition: WriteCondition::parse(call.headers())?,
+            condition: call.parameters.condition.clone(),
         })
     }
 

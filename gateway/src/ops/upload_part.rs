@@ -95,21 +95,23 @@ pub(super) fn algorithm_of(upload: &OpenUpload) -> ChecksumAlgorithm {
         })
 }
 
-/// A part's checksum must use the algorithm that its upload began with.
+/// A part's checksum must use the algorithm that its upload began with. A composite checksum needs one for every part.
 fn check_algorithm(upload: &OpenUpload, sent: Option<ChecksumAlgorithm>) -> Result<(), S3Error> {
-    match (upload.checksum, sent) {
-        (Some((kind, _)), Some(sent)) if checksums::to_algorithm(kind) != sent => {
-            Err(S3Error::with_message(
-                ErrorCode::InvalidRequest,
-                format!(
-                    "Checksum Type mismatch occurred, expected checksum Type: {}, actual checksum Type: {}",
-                    checksums::to_algorithm(kind).name().to_ascii_lowercase(),
-                    sent.name().to_ascii_lowercase()
-                ),
-            ))
-        }
-        _ => Ok(()),
+    let Some((kind, is_composite)) = upload.checksum else {
+        return Ok(());
+    };
+    let expected = checksums::to_algorithm(kind);
+    if sent.map_or(!is_composite, |sent| sent == expected) {
+        return Ok(());
     }
+    Err(S3Error::with_message(
+        ErrorCode::InvalidRequest,
+        format!(
+            "Checksum Type mismatch occurred, expected checksum Type: {}, actual checksum Type: {}",
+            expected.name().to_ascii_lowercase(),
+            sent.map_or("null", |sent| sent.name()).to_ascii_lowercase()
+        ),
+    ))
 }
 
 /// Refuses a part of `size` bytes that exceeds a quota, before it is read.

@@ -5,7 +5,6 @@ use super::upload_part::{algorithm_of, check_room, chunk_owner, require_number, 
 use super::{Call, checksums};
 use crate::catalog::Bucket;
 use crate::exchange::{Answer, Copied, Failure, pump, xml};
-use crate::s3::copy_source::CopySource;
 use crate::s3::error::ErrorCode;
 use crate::s3::etag::ETag;
 use crate::s3::range::CopyRange;
@@ -16,14 +15,18 @@ use std::sync::Arc;
 /// Stores a range of another object as one part.
 pub(super) async fn upload_part_copy(call: &Call, bucket: &Arc<Bucket>) -> Result<Answer, Failure> {
     let number = require_number(call)?;
-    let named = CopySource::from_headers(call.headers())?.ok_or(ErrorCode::InvalidArgument)?;
+    let named = call
+        .parameters
+        .copy_source
+        .as_ref()
+        .ok_or(ErrorCode::InvalidArgument)?;
     let range = call
         .headers()
         .get("x-amz-copy-source-range")
         .map(|value| CopyRange::parse(value.as_bytes()))
         .transpose()?;
     let upload = call.open_upload(bucket).await?;
-    let source = Source::open(call, bucket, &named).await?;
+    let source = Source::open(call, bucket, named).await?;
     let bytes = match range {
         Some(range) => {
             let range = range.within(source.head.size)?;

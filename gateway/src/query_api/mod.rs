@@ -15,7 +15,6 @@ pub(crate) use reply::{Reply, answer, refusal};
 use crate::authorization::Facts;
 use crate::catalog::AccessKey;
 use crate::origin::Origin;
-use crate::s3::query::Query;
 use crate::s3::sigv4::Signing;
 use crate::state::Gateway;
 use futures_util::future::BoxFuture;
@@ -84,7 +83,7 @@ impl QueryCall {
         account: &str,
         tags: &[(String, String)],
     ) -> Context {
-        let mut context = self.facts(requester, &Query::default()).context_in(account);
+        let mut context = self.facts(requester).context_in(account);
         for (name, value) in tags {
             context.add(&format!("aws:ResourceTag/{name}"), value);
             context.add(&format!("iam:ResourceTag/{name}"), value);
@@ -96,21 +95,14 @@ impl QueryCall {
         self.gateway.coordinator().environment().now_ms()
     }
 
-    /// What policies can ask about it. `requester`: whoever is judged, if it has an access key; `none`: a query without parameters,
-    /// for they are in the form.
-    pub(crate) fn facts<'a>(
-        &'a self,
-        requester: Option<&'a AccessKey>,
-        none: &'a Query,
-    ) -> Facts<'a> {
+    /// What policies can ask about it. `requester`: whoever is judged, if it has an access key.
+    pub(crate) fn facts<'a>(&'a self, requester: Option<&'a AccessKey>) -> Facts<'a> {
         Facts {
             requester,
             signing: Signing::default(),
             is_presigned: false,
             is_form: false,
-            keeps_tags: false,
             headers: &self.headers,
-            query: none,
             address: self.origin.address,
             is_encrypted: self.origin.is_secure,
             now_ms: self.now_ms(),

@@ -53,6 +53,12 @@ enum Absence {
 }
 
 impl Configuration {
+    /// All of them.
+    #[must_use]
+    pub fn all() -> &'static [Self] {
+        TABLE
+    }
+
     /// The setting with this name, if it can be read.
     #[must_use]
     pub fn find(of: Owner, sub_resource: &str) -> Option<&'static Self> {

@@ -63,7 +63,12 @@ impl ObjectHeaders {
 }
 
 fn redirect(headers: &HeaderMap) -> Option<(String, String)> {
-    joined(headers, REDIRECT).map(|location| (REDIRECT.to_owned(), location))
+    redirect_location(headers).map(|location| (REDIRECT.to_owned(), location))
+}
+
+/// The website redirect. A value from a query or a form may end in spaces, which no header would carry to a browser.
+pub(super) fn redirect_location(headers: &HeaderMap) -> Option<String> {
+    Some(text_of(headers.get(REDIRECT)?.as_bytes().trim_ascii()))
 }
 
 fn standard_headers(headers: &HeaderMap) -> Vec<(String, String)> {
@@ -157,9 +162,24 @@ pub enum MetadataDirective {
 impl MetadataDirective {
     /// Reads `x-amz-metadata-directive`; copying is the default.
     pub fn from_headers(headers: &HeaderMap) -> Result<Self, S3Error> {
+        Ok(Self::named(headers)?.unwrap_or(Self::Copy))
+    }
+
+    /// S3's name.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Copy => "COPY",
+            Self::Replace => "REPLACE",
+        }
+    }
+
+    /// The directive that the request names, if any.
+    pub(super) fn named(headers: &HeaderMap) -> Result<Option<Self>, S3Error> {
         match joined(headers, "x-amz-metadata-directive").as_deref() {
-            None | Some("COPY") => Ok(Self::Copy),
-            Some("REPLACE") => Ok(Self::Replace),
+            None => Ok(None),
+            Some("COPY") => Ok(Some(Self::Copy)),
+            Some("REPLACE") => Ok(Some(Self::Replace)),
             Some(other) => Err(S3Error::invalid_argument(
                 "Unknown metadata directive.",
                 "x-amz-metadata-directive",

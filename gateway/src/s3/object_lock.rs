@@ -11,9 +11,9 @@ use ringfort_wire::locks::{DefaultRetention, Period};
 pub const BUCKET_LOCK: &str = "x-amz-bucket-object-lock-enabled";
 /// Ends governance early.
 pub const BYPASS: &str = "x-amz-bypass-governance-retention";
-const MODE: HeaderName = HeaderName::from_static("x-amz-object-lock-mode");
-const UNTIL: HeaderName = HeaderName::from_static("x-amz-object-lock-retain-until-date");
-const LEGAL_HOLD: HeaderName = HeaderName::from_static("x-amz-object-lock-legal-hold");
+pub(crate) const MODE: HeaderName = HeaderName::from_static("x-amz-object-lock-mode");
+pub(crate) const UNTIL: HeaderName = HeaderName::from_static("x-amz-object-lock-retain-until-date");
+pub(crate) const LEGAL_HOLD: HeaderName = HeaderName::from_static("x-amz-object-lock-legal-hold");
 
 const DAY_MS: u64 = 86_400_000;
 

@@ -1,4 +1,4 @@
-//! The operations of S3, by AWS's names.
+//! The operations of S3, by AWS's names (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_Operations.html>).
 //!
 //! One variant for each operation that Ringfort answers, and one for all those that it recognises but does not offer.
 
@@ -10,7 +10,7 @@ macro_rules! operations {
         /// What a request asks for.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         pub enum Operation {
-            $(#[doc = concat!("<https://docs.aws.amazon.com/AmazonS3/latest/API/API_", stringify!($name), ".html>")] $name,)+
+            $(#[doc = concat!("AWS's `", stringify!($name), "`.")] $name,)+
             /// A read of a setting that Ringfort does not support.
             GetConfiguration(&'static Configuration),
             /// A write of such a setting, which may only restate the current value.
@@ -111,6 +111,9 @@ operations! {
     AbortMultipartUpload
     ListParts
     GetPart
+    ListTagsForResource
+    TagResource
+    UntagResource
 }
 
 impl Operation {
@@ -135,6 +138,8 @@ impl Operation {
                 | Self::PutObjectAcl
                 | Self::PutBucketTagging
                 | Self::DeleteBucketTagging
+                | Self::TagResource
+                | Self::UntagResource
                 | Self::PutBucketLifecycleConfiguration
                 | Self::DeleteBucketLifecycle
                 | Self::PutBucketCors
@@ -186,6 +191,47 @@ impl Operation {
         }
     }
 
+    /// Whether the request's headers describe a new object: its ACL, tags, lock and storage class.
+    #[must_use]
+    pub const fn describes_object(self) -> bool {
+        matches!(
+            self,
+            Self::PutObject | Self::PostObject | Self::CopyObject | Self::CreateMultipartUpload
+        )
+    }
+
+    /// Whether the operation writes, lists or ends the parts of an upload.
+    #[must_use]
+    pub const fn continues_upload(self) -> bool {
+        matches!(
+            self,
+            Self::UploadPart
+                | Self::UploadPartCopy
+                | Self::CompleteMultipartUpload
+                | Self::AbortMultipartUpload
+                | Self::ListParts
+        )
+    }
+
+    /// Whether anonymous requests are refused, whatever policies and ACLs say. Parts take space that no listing of objects shows,
+    /// and a copy stores bytes that the client has not sent.
+    #[must_use]
+    pub const fn needs_signature(self) -> bool {
+        matches!(
+            self,
+            Self::CreateBucket
+                | Self::CopyObject
+                | Self::CreateMultipartUpload
+                | Self::UploadPart
+                | Self::UploadPartCopy
+                | Self::CompleteMultipartUpload
+                | Self::ListTagsForResource
+                | Self::TagResource
+                | Self::UntagResource
+                | Self::Unsupported { .. }
+        )
+    }
+
     /// Whether the operation reads another object.
     #[must_use]
     pub const fn is_copy(self) -> bool {
@@ -219,6 +265,7 @@ impl Operation {
             | Self::PutBucketCors
             | Self::PutBucketWebsite
             | Self::PutObjectTagging
+            | Self::TagResource
             | Self::PutConfiguration(_) => super::xml::OTHER_BYTES_MAX,
             _ => 0,
         }

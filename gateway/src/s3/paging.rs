@@ -12,9 +12,54 @@ pub const BUCKETS_PAGE_MAX: u32 = 10_000;
 /// Parts of one upload.
 pub const PART_NUMBER_MAX: u16 = 10_000;
 
-/// `max-keys`, at most 1,000, which is also the default.
-pub fn max_keys(query: &Query) -> Result<u32, S3Error> {
-    page_size(query, "max-keys")
+/// What a listing selects. As on AWS, policies can tell an empty prefix or delimiter from none.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Listing {
+    /// `prefix`.
+    pub prefix: Option<String>,
+    /// `delimiter`.
+    pub delimiter: Option<String>,
+    /// `max-keys`, before it is capped.
+    pub max_keys: Option<u32>,
+}
+
+impl Listing {
+    /// Reads the query of a listing of objects or versions.
+    pub fn of_objects(query: &Query) -> Result<Self, S3Error> {
+        Ok(Self {
+            max_keys: number(query, "max-keys")?,
+            ..Self::of_uploads(query)
+        })
+    }
+
+    /// Reads the query of a listing of uploads, which has no `max-keys`.
+    #[must_use]
+    pub fn of_uploads(query: &Query) -> Self {
+        let text = |name| query.get(name).map(str::to_owned);
+        Self {
+            prefix: text("prefix"),
+            delimiter: text("delimiter"),
+            max_keys: None,
+        }
+    }
+
+    /// What the listed keys begin with.
+    #[must_use]
+    pub fn prefix(&self) -> &str {
+        self.prefix.as_deref().unwrap_or("")
+    }
+
+    /// The delimiter; an empty one counts as absent.
+    #[must_use]
+    pub fn delimiter(&self) -> Option<&str> {
+        self.delimiter.as_deref().filter(|text| !text.is_empty())
+    }
+
+    /// The keys in one page: at most 1,000, which is also the default.
+    #[must_use]
+    pub fn page_size(&self) -> u32 {
+        self.max_keys.map_or(PAGE_MAX, |size| size.min(PAGE_MAX))
+    }
 }
 
 /// `max-uploads`, at most 1,000, which is also the default.
@@ -90,12 +135,6 @@ pub fn fetches_owner(query: &Query) -> bool {
         .is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
 
-/// The delimiter; an empty one counts as absent.
-#[must_use]
-pub fn delimiter(query: &Query) -> Option<&str> {
-    query.get_spoken("delimiter")
-}
-
 fn number(query: &Query, name: &'static str) -> Result<Option<u32>, S3Error> {
     let Some(text) = query.get_spoken(name) else {
         return Ok(None);
@@ -133,6 +172,10 @@ fn digits(text: &str) -> Option<u32> {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
+
+    fn max_keys(query: &Query) -> Result<u32, S3Error> {
+        Listing::of_objects(query).map(|listing| listing.page_size())
+    }
     use crate::s3::error::ErrorCode;
 
     fn query(raw: &str) -> Query {

@@ -10,18 +10,16 @@ pub const TARGET_BYTES_MAX: usize = 16 * 1024;
 /// Parameters in one query.
 pub const PARAMETERS_MAX: usize = 128;
 
-/// The decoded parameters. No name occurs twice: a second one would let two readers see two different requests.
+/// The only parameter that is a list.
+pub const TAG_KEYS: &str = "tagKeys";
+
+/// The decoded parameters. No name but [`TAG_KEYS`] occurs twice: a second one would let two readers see two different requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Query {
     parameters: Vec<(String, String)>,
 }
 
 impl Query {
-    /// A query without parameters.
-    pub const NONE: &'static Self = &Self {
-        parameters: Vec::new(),
-    };
-
     /// Reads the raw query. In it, `+` is a space, as in S3; a plus is sent as `%2B`.
     pub fn parse(raw: &str) -> Result<Self, S3Error> {
         if raw.len() > TARGET_BYTES_MAX {
@@ -37,7 +35,7 @@ impl Query {
             }
             let (name, value) = piece.split_once('=').unwrap_or((piece, ""));
             let name = decode(name)?;
-            if parameters.iter().any(|(known, _)| *known == name) {
+            if name != TAG_KEYS && parameters.iter().any(|(known, _)| *known == name) {
                 return Err(S3Error::invalid_argument(
                     "Conflicting query string parameters: a parameter was given more than once",
                     "ResourceType",

@@ -5,6 +5,7 @@
 //! keys are checked elsewhere.
 
 use super::configuration::{Configuration, Owner};
+use super::control;
 use super::copy_source::COPY_SOURCE;
 use super::error::{ErrorCode, S3Error};
 use super::host::{UnknownHost, bucket_label, is_upload, lists_objects};
@@ -49,6 +50,16 @@ pub fn route(
         return Err(ErrorCode::URITooLong.into());
     }
     let query = Query::parse(raw_query)?;
+    if control::is_control(raw_path, headers) {
+        let (operation, bucket) = control::route(method, raw_path)?;
+        return Ok(Routed {
+            operation,
+            bucket,
+            key: None,
+            version: None,
+            query,
+        });
+    }
     let unknown_host = UnknownHost::find(host, base_domains);
     let placed = place(raw_path, host, base_domains);
     let (bucket, key) = placed.map_err(|error| match &unknown_host {

@@ -172,14 +172,18 @@ pub fn check_expected_owner(
     owner: &str,
     source_owner: Option<&str>,
 ) -> Result<(), S3Error> {
-    let differs = |name: &str, owner: &str| {
-        headers.get_all(name).iter().any(|value| {
-            value.as_bytes() != owner.as_bytes() && value.as_bytes() != account_id(owner).as_bytes()
-        })
-    };
-    if differs("x-amz-expected-bucket-owner", owner)
-        || source_owner.is_some_and(|owner| differs("x-amz-source-expected-bucket-owner", owner))
-    {
+    check_named_owner(headers, "x-amz-expected-bucket-owner", owner)?;
+    source_owner.map_or(Ok(()), |owner| {
+        check_named_owner(headers, "x-amz-source-expected-bucket-owner", owner)
+    })
+}
+
+/// Refuses a request whose header `name` names another account than `owner`.
+pub fn check_named_owner(headers: &HeaderMap, name: &str, owner: &str) -> Result<(), S3Error> {
+    let differs = headers.get_all(name).iter().any(|value| {
+        value.as_bytes() != owner.as_bytes() && value.as_bytes() != account_id(owner).as_bytes()
+    });
+    if differs {
         return Err(ErrorCode::AccessDenied.into());
     }
     Ok(())

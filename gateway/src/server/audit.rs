@@ -1,17 +1,19 @@
 //! The audit log: one line per request, whatever its outcome.
 //!
 //! Client-supplied text is logged as a string value: the log format quotes it once, so a line feed or an escape sequence cannot
-//! break out. Headers, queries and bodies are never logged: they carry signatures and secrets.
+//! break out. Headers, queries and bodies are never logged as sent: they carry signatures and secrets.
 
+use crate::audit::{object_name, shortened};
 use crate::origin::Origin;
+use crate::s3::names::{BucketName, VersionId};
+use crate::s3::parameters::Parameters;
+use crate::s3::route::Routed;
 use http::Method;
+use ringfort_wire::id::ObjectKey;
 use std::borrow::Cow;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
-
-/// Longer paths are truncated.
-const PATH_BYTES_MAX: usize = 1024;
 
 /// The other end of a connection, formatted once for all its requests.
 #[derive(Default)]
@@ -53,12 +55,54 @@ pub(super) struct Audit {
     pub(super) path: String,
     /// AWS's name for the operation; empty until it is known.
     pub(super) operation: &'static str,
+    /// Whether it is a request to S3 Control.
+    pub(super) is_control: bool,
+    pub(super) bucket: Option<BucketName>,
+    pub(super) key: Option<ObjectKey>,
+    pub(super) version: Option<VersionId>,
+    /// The object that a copy reads.
+    pub(super) source: Option<String>,
+    /// The ACL in the headers.
+    pub(super) acl: Option<String>,
+    /// The key that signed the request.
     pub(super) access_key_id: Option<String>,
+    /// The key that a wrong or expired signature names. Unknown ids are left out: they may be misplaced secrets.
+    pub(super) claimed_key_id: Option<String>,
     /// The error code of a non-S3 answer; empty if there is none.
     pub(super) code: &'static str,
 }
 
 impl Audit {
+    pub(super) fn note_route(&mut self, routed: &Routed) {
+        self.operation = routed.operation.name();
+        self.bucket.clone_from(&routed.bucket);
+        self.key.clone_from(&routed.key);
+        self.version.clone_from(&routed.version);
+    }
+
+    pub(super) fn note_key(&mut self, id: &str, is_verified: bool) {
+        if is_verified {
+            self.access_key_id = Some(id.to_owned());
+        } else {
+            self.claimed_key_id = Some(id.to_owned());
+        }
+    }
+
+    pub(super) fn note_parameters(&mut self, parameters: &Parameters) {
+        if let Some(source) = &parameters.copy_source {
+            let version = source
+                .version
+                .as_ref()
+                .map(|id| format!("?versionId={}", id.as_str()));
+            self.source = Some(object_name(
+                source.bucket.as_str(),
+                &source.key,
+                &version.unwrap_or_default(),
+            ));
+        }
+        self.acl = parameters.acl.as_ref().map(ToString::to_string);
+    }
+
     /// The operation's name for metrics.
     pub(super) fn operation(&self) -> &'static str {
         if self.operation.is_empty() {
@@ -70,7 +114,6 @@ impl Audit {
 
     /// Writes the line. `code` is S3's error code, or empty.
     pub(super) fn write(&self, status: u16, code: &'static str, received: u64, took: Duration) {
-        let end = self.path.floor_char_boundary(PATH_BYTES_MAX);
         tracing::info!(
             target: "ringfort::audit",
             request_id = %self.request_id,
@@ -78,13 +121,19 @@ impl Audit {
             client = &*self.peer.client(self.origin.address),
             tls = self.origin.is_secure,
             method = self.method.as_str(),
-            path = &self.path[..end],
+            path = shortened(&self.path),
             operation = self.operation(),
             access_key_id = self.access_key_id.as_deref().unwrap_or(""),
             status,
             code,
             received,
             took_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX),
+            bucket = self.bucket.as_ref().map(BucketName::as_str),
+            key = self.key.as_ref().map(ObjectKey::as_str),
+            version_id = self.version.as_ref().map(VersionId::as_str),
+            source = self.source.as_deref(),
+            acl = self.acl.as_deref(),
+            claimed_key_id = self.claimed_key_id.as_deref(),
             "request"
         );
     }

@@ -32,7 +32,11 @@ pub(super) async fn preflight(gateway: &Gateway, parts: &Parts) -> Result<Answer
     Ok(answer)
 }
 
-fn named_bucket(parts: &Parts, gateway: &Gateway) -> Result<Option<BucketName>, S3Error> {
+/// The bucket that a request addresses, whatever it asks for.
+pub(super) fn named_bucket(
+    parts: &Parts,
+    gateway: &Gateway,
+) -> Result<Option<BucketName>, S3Error> {
     let config = gateway.config();
     if !config.is_website {
         return bucket_of(parts, &config.base_domains);

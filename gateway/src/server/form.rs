@@ -21,7 +21,7 @@ use crate::sts;
 use http::header::{CONTENT_TYPE, ETAG, HeaderValue, LOCATION};
 use http::request::Parts;
 use http::{HeaderMap, StatusCode};
-use std::sync::{Arc, LazyLock, OnceLock};
+use std::sync::Arc;
 use tokio::sync::OwnedSemaphorePermit;
 
 /// Stores the file of a form.
@@ -48,14 +48,16 @@ pub(super) async fn post_object(
     let length = body_length(&parts.headers, false)?;
     let (form, incoming) = incoming.form(&boundary).await?;
     let key = form.key()?;
+    audit.key = Some(key.clone());
     let (verified, allowed, access_key) = match FormAuth::read(|name| form.get(name))? {
         // The bucket's owner decides whether anonymous uploads are allowed.
         None => (sigv4::admit_anonymous_form(), FileSize::ANY, None),
         Some(auth) => {
             let (id, token) = (auth.access_key_id(), auth.session_token());
             let access_key = sts::signer(gateway, id, token).await?;
-            let verified = gateway.verifier.verify_form(&auth, &access_key.secret)?;
-            audit.access_key_id = Some(access_key.id.clone());
+            let verified = gateway.verifier.verify_form(&auth, &access_key.secret);
+            audit.note_key(&access_key.id, verified.is_ok());
+            let verified = verified?;
             connection.prove();
             let now_ms = gateway.coordinator().environment().now_ms();
             let policy = Policy::read(auth.policy())?;
@@ -82,19 +84,13 @@ pub(super) async fn post_object(
         version: None,
         query: Query::default(),
     };
-    let call = ops::Call {
-        gateway: Arc::clone(gateway),
-        parts,
-        routed,
+    let sender = ops::Sender {
         verified,
         key: access_key,
         origin: audit.origin,
-        new_tags: OnceLock::new(),
-        new_lock: OnceLock::new(),
-        request_id: audit.request_id.clone(),
-        work: LazyLock::default(),
-        _permit: permit,
     };
+    let call = ops::Call::new(gateway, parts, routed, sender, &audit.request_id, permit);
+    audit.note_parameters(&call.parameters);
     // Boxed: this future contains those of all operations.
     let stored = Box::pin(ops::run(call, incoming)).await?;
     Ok(told(

@@ -15,6 +15,9 @@ use std::sync::Arc;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 
+/// The version's number in a handshake (RFC 8446, 4.2.1).
+const TLS_1_3: u16 = 0x0304;
+
 /// A connection that was just accepted.
 pub(super) struct Newcomer {
     pub(super) stream: TcpStream,
@@ -31,13 +34,16 @@ impl Newcomer {
         mut shutdown: watch::Receiver<bool>,
     ) {
         let Self { stream, peer, slot } = self;
-        let client = |slot, is_tls| {
+        let client = |slot, tls_version| {
             let address = Some(peer);
-            let peer = Peer { address, is_tls };
+            let peer = Peer {
+                address,
+                tls_version,
+            };
             Some(Client { peer, slot })
         };
         let Some(tls) = tls else {
-            return connection::serve(gateway, stream, client(slot, false), shutdown).await;
+            return connection::serve(gateway, stream, client(slot, None), shutdown).await;
         };
         let greeted = tokio::select! {
             greeted = tokio::time::timeout(gateway.config().head_timeout, tls.greet(stream)) => greeted,
@@ -46,7 +52,12 @@ impl Newcomer {
         };
         match greeted {
             Ok(Ok(Greeted::Tls(stream))) => {
-                connection::serve(gateway, *stream, client(slot, true), shutdown).await;
+                // The listener offers only these two.
+                let version = match stream.get_ref().1.protocol_version().map(u16::from) {
+                    Some(TLS_1_3) => "1.3",
+                    _ => "1.2",
+                };
+                connection::serve(gateway, *stream, client(slot, Some(version)), shutdown).await;
             }
             Ok(Ok(Greeted::Http(stream))) => {
                 metrics::handshake_failed();

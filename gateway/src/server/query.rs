@@ -76,8 +76,7 @@ async fn run(
         false => None,
         true => {
             let auth = sigv4::parse_for(service, &parts, Sha256::digest(&body).into())?;
-            let (_, key) = prove(gateway, &auth, &parts).await?;
-            audit.access_key_id = Some(key.id.clone());
+            let (_, key) = prove(gateway, &auth, &parts, audit).await?;
             connection.prove();
             gateway.rate_limits().enter_query(&key)?;
             Some(key)

@@ -14,6 +14,7 @@ use crate::exchange::{Answer, AnswerBody, Incoming, Progress, caught};
 use crate::metrics::{self, InFlight};
 use crate::ops;
 use crate::origin::{Origin, Peer};
+use crate::s3::control;
 use crate::s3::error::{ErrorCode, S3Error};
 use crate::s3::headers::check_section_size;
 use crate::s3::meaning::Meaning;
@@ -30,7 +31,7 @@ use http_body::Body as _;
 use ringfort_wire::unstoppable::Unstoppable;
 use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;
-use std::sync::{Arc, LazyLock, OnceLock};
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
@@ -57,9 +58,8 @@ pub(super) async fn answer(
         origin: *origin.as_ref().unwrap_or(&Origin::without_headers(peer)),
         method: request.method().clone(),
         path: request.uri().path().to_owned(),
-        operation: "",
-        access_key_id: None,
-        code: "",
+        is_control: control::is_control(request.uri().path(), request.headers()),
+        ..Audit::default()
     };
     let mark = connection.mark();
     let in_flight = InFlight::request();
@@ -222,6 +222,9 @@ async fn handle(
     audit: &mut Audit,
 ) -> Result<Answer, S3Error> {
     check_section_size(&parts.headers)?;
+    if parts.method == Method::OPTIONS || gateway.config().is_website {
+        audit.bucket = browser::named_bucket(&parts, gateway).ok().flatten();
+    }
     if parts.method == Method::OPTIONS {
         audit.operation = "Preflight";
         return Box::pin(browser::preflight(gateway, &parts)).await;
@@ -237,7 +240,9 @@ async fn handle(
     // Parsed first, for the audit line and the region. Errors are reported only after the signature is checked.
     let meaning = Meaning::of(&parts, &gateway.config().base_domains);
     if let Ok(meaning) = &meaning {
-        audit.operation = meaning.routed.operation.name();
+        audit.note_route(&meaning.routed);
+    } else if !audit.is_control {
+        audit.bucket = browser::named_bucket(&parts, gateway).ok().flatten();
     }
     if audit.operation == Operation::PostObject.name() {
         // Boxed: this future holds all the state of an upload.
@@ -249,14 +254,13 @@ async fn handle(
         AuthRequest::Anonymous => {
             let meaning = meaning?;
             let verified = sigv4::admit_anonymous(&parts)?;
-            if meaning.routed.operation.require_supported().is_err() {
+            if meaning.routed.operation.needs_signature() {
                 return Err(ErrorCode::AccessDenied.into());
             }
             (Ok(meaning), verified, None)
         }
         auth => {
-            let (verified, key) = prove(gateway, &auth, &parts).await?;
-            audit.access_key_id = Some(key.id.clone());
+            let (verified, key) = prove(gateway, &auth, &parts, audit).await?;
             connection.prove();
             (meaning, verified, Some(key))
         }
@@ -267,19 +271,13 @@ async fn handle(
         parts.headers = headers;
     }
     refuse_unsupported_headers(routed.operation, &parts.headers)?;
-    let call = ops::Call {
-        gateway: Arc::clone(gateway),
-        parts,
-        routed,
+    let sender = ops::Sender {
         verified,
         key,
         origin: audit.origin,
-        new_tags: OnceLock::new(),
-        new_lock: OnceLock::new(),
-        request_id: audit.request_id.clone(),
-        work: LazyLock::default(),
-        _permit: permit,
     };
+    let call = ops::Call::new(gateway, parts, routed, sender, &audit.request_id, permit);
+    audit.note_parameters(&call.parameters);
     // Boxed: this future contains those of all operations.
     Box::pin(ops::run(call, incoming)).await
 }
@@ -292,13 +290,15 @@ pub(super) async fn prove(
     gateway: &Gateway,
     auth: &AuthRequest,
     parts: &Parts,
+    audit: &mut Audit,
 ) -> Result<(Verified, Arc<AccessKey>), S3Error> {
     gateway.verifier.check_allowed(auth)?;
     let (id, token) = (auth.access_key_id(), sigv4::session_token(parts)?);
     let key = sts::signer(gateway, id.unwrap_or_default(), token.as_deref()).await?;
     let now = UNIX_EPOCH + Duration::from_millis(gateway.coordinator().environment().now_ms());
-    let verified = gateway.verifier.verify(auth, parts, &key.secret, now)?;
-    Ok((verified, key))
+    let verified = gateway.verifier.verify(auth, parts, &key.secret, now);
+    audit.note_key(&key.id, verified.is_ok());
+    Ok((verified?, key))
 }
 
 /// Turns an error into an answer, and adds the headers that every answer carries.
@@ -361,7 +361,10 @@ fn error_answer(error: &S3Error, is_head: bool, audit: &Audit, host_id: &str) ->
         }
     }
     if error.has_body() && !is_head {
-        let document = error.to_xml(&audit.path, &audit.request_id, host_id);
+        let mut document = error.to_xml(&audit.path, &audit.request_id, host_id);
+        if audit.is_control {
+            document = control::wrap_error(&document);
+        }
         answer
             .headers_mut()
             .insert(CONTENT_TYPE, HeaderValue::from_static("application/xml"));

@@ -20,7 +20,7 @@ use crate::state::Gateway;
 use http::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, HOST, HeaderValue, LOCATION};
 use http::request::Parts;
 use http::{HeaderMap, Method, StatusCode};
-use std::sync::{Arc, LazyLock, OnceLock};
+use std::sync::Arc;
 use tokio::sync::OwnedSemaphorePermit;
 
 /// How many attempts a visit gets if the website's configuration keeps changing.
@@ -181,19 +181,20 @@ impl Visitor<'_> {
             version: None,
             query: Query::default(),
         };
-        let call = ops::Call {
-            gateway: Arc::clone(self.gateway),
+        let sender = ops::Sender {
             verified: admit_anonymous(&parts)?,
-            parts,
-            routed,
             key: None,
             origin: self.origin,
-            request_id: self.request_id.clone(),
-            work: LazyLock::default(),
-            new_tags: OnceLock::new(),
-            new_lock: OnceLock::new(),
-            _permit: Arc::clone(&self.permit),
         };
+        let permit = Arc::clone(&self.permit);
+        let call = ops::Call::new(
+            self.gateway,
+            parts,
+            routed,
+            sender,
+            &self.request_id,
+            permit,
+        );
         // Boxed: this future contains those of all operations.
         Box::pin(ops::read(call)).await
     }

@@ -472,7 +472,7 @@ impl Draw {
                 upload,
                 number,
                 body,
-                promise: Promise::None,
+                promise: self.least_promise(upload),
             }
         };
         [
@@ -518,8 +518,18 @@ impl Draw {
                 let algorithm = self.random.pick(&[own, own, own, other]);
                 Promise::Checksum(algorithm, is_right)
             }
+            Promise::None => self.least_promise(upload),
             promise => promise,
         }
+    }
+
+    /// The checksum without which the upload refuses a part, if any.
+    fn least_promise(&self, upload: usize) -> Promise {
+        let begun = upload.checked_sub(1).and_then(|at| self.uploads.get(at));
+        let composite = begun.copied().flatten().filter(|kind| kind.is_composite);
+        composite.map_or(Promise::None, |kind| {
+            Promise::Checksum(kind.algorithm, true)
+        })
     }
 
     fn complete(&mut self) -> Operation {

@@ -198,7 +198,8 @@ impl Store {
     ) -> Result<Expected, Expected> {
         let open = self.open(upload)?;
         let algorithm = open.algorithm();
-        if promise.algorithm().is_some_and(|it| it != algorithm) {
+        let needs_one = open.kind.is_some_and(|kind| kind.is_composite);
+        if promise.algorithm().map_or(needs_one, |it| it != algorithm) {
             return Err(Expected::error(400, "InvalidRequest"));
         }
         if let Some((status, code)) = promise.refusal() {

@@ -6,6 +6,7 @@ mod lost_answers;
 mod model;
 mod older_versions;
 mod policies;
+mod requests;
 mod simulation;
 mod stale_buckets;
 mod verify;

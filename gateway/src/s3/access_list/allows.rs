@@ -30,8 +30,6 @@ const BY_BUCKET: [(Permission, &[&str]); 4] = [
             // For the ACL that the object is created with.
             "PutObjectAcl",
             "DeleteObject",
-            "AbortMultipartUpload",
-            "ListMultipartUploadParts",
         ],
     ),
     (Permission::ReadAcp, &["GetBucketAcl"]),

@@ -12,10 +12,18 @@ use super::ownership::ObjectOwnership;
 use grantee::grantees;
 use http::HeaderMap;
 use ringfort_wire::access_list::{AccessList, Grant, Grantee, Permission};
+use std::fmt;
 
 /// The header that names a canned list.
 pub const CANNED: &str = "x-amz-acl";
 const GRANT: &str = "x-amz-grant-";
+const GRANT_HEADERS: [(&str, Permission); 5] = [
+    ("x-amz-grant-read", Permission::Read),
+    ("x-amz-grant-write", Permission::Write),
+    ("x-amz-grant-read-acp", Permission::ReadAcp),
+    ("x-amz-grant-write-acp", Permission::WriteAcp),
+    ("x-amz-grant-full-control", Permission::FullControl),
+];
 /// S3's limit on the grants in one ACL.
 const GRANTS_MAX: usize = 100;
 
@@ -50,28 +58,39 @@ pub enum Canned {
 }
 
 impl Canned {
+    const ALL: [Self; 8] = [
+        Self::Private,
+        Self::PublicRead,
+        Self::PublicReadWrite,
+        Self::AuthenticatedRead,
+        Self::AwsExecRead,
+        Self::BucketOwnerRead,
+        Self::BucketOwnerFullControl,
+        Self::LogDeliveryWrite,
+    ];
+
+    /// S3's name.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Private => "private",
+            Self::PublicRead => "public-read",
+            Self::PublicReadWrite => "public-read-write",
+            Self::AuthenticatedRead => "authenticated-read",
+            Self::AwsExecRead => "aws-exec-read",
+            Self::BucketOwnerRead => "bucket-owner-read",
+            Self::BucketOwnerFullControl => "bucket-owner-full-control",
+            Self::LogDeliveryWrite => "log-delivery-write",
+        }
+    }
+
     /// The canned ACL with this name.
     ///
     /// # Errors
     /// `InvalidArgument`.
     pub fn parse(name: &str) -> Result<Self, S3Error> {
-        Ok(match name {
-            "private" => Self::Private,
-            "public-read" => Self::PublicRead,
-            "public-read-write" => Self::PublicReadWrite,
-            "authenticated-read" => Self::AuthenticatedRead,
-            "aws-exec-read" => Self::AwsExecRead,
-            "bucket-owner-read" => Self::BucketOwnerRead,
-            "bucket-owner-full-control" => Self::BucketOwnerFullControl,
-            "log-delivery-write" => Self::LogDeliveryWrite,
-            _ => {
-                return Err(S3Error::invalid_argument(
-                    "Invalid canned ACL",
-                    CANNED,
-                    name,
-                ));
-            }
-        })
+        let found = Self::ALL.into_iter().find(|known| known.name() == name);
+        found.ok_or_else(|| S3Error::invalid_argument("Invalid canned ACL", CANNED, name))
     }
 
     /// What it grants besides full control for the owner.
@@ -105,17 +124,13 @@ impl Asked {
         let mut grants = Vec::new();
         let mut names_grants = false;
         for (name, value) in headers {
-            let Some(permission) = name.as_str().strip_prefix(GRANT) else {
+            if !name.as_str().starts_with(GRANT) {
                 continue;
-            };
-            let permission = match permission {
-                "read" => Permission::Read,
-                "write" => Permission::Write,
-                "read-acp" => Permission::ReadAcp,
-                "write-acp" => Permission::WriteAcp,
-                "full-control" => Permission::FullControl,
-                _ => return Err(not_implemented(name.as_str())),
-            };
+            }
+            let known = GRANT_HEADERS
+                .into_iter()
+                .find(|(known, _)| *known == name.as_str());
+            let (_, permission) = known.ok_or_else(|| not_implemented(name.as_str()))?;
             names_grants = true;
             let value = value.to_str().unwrap_or("\u{fffd}");
             for grantee in grantees(name.as_str(), value)? {
@@ -200,6 +215,42 @@ impl Asked {
             _ => None,
         })
     }
+}
+
+/// The ACL in one line: a canned ACL's name, or grants such as `read:id=NAME`.
+impl fmt::Display for Asked {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let grants = match self {
+            Self::Canned(canned) => return f.write_str(canned.name()),
+            Self::Grants(grants) => grants,
+        };
+        let mut separator = "";
+        for (header, grantees) in grant_headers(grants) {
+            for (kind, name) in grantees {
+                write!(
+                    f,
+                    "{separator}{}:{kind}={name}",
+                    header.trim_start_matches(GRANT)
+                )?;
+                separator = " ";
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The headers that ask for these grants, each with its grantees: `id` or `uri`, and the name.
+pub fn grant_headers(
+    grants: &[Grant],
+) -> impl Iterator<Item = (&'static str, Vec<(&'static str, &str)>)> {
+    GRANT_HEADERS.into_iter().map(move |(header, permission)| {
+        let granted = grants.iter().filter(|grant| grant.permission == permission);
+        let grantees = granted.map(|grant| match &grant.grantee {
+            Grantee::Account(account) => ("id", account.as_str()),
+            group => ("uri", group_uri(group).unwrap_or_default()),
+        });
+        (header, grantees.collect())
+    })
 }
 
 /// The ACL of an object that `writer` puts into a bucket with ACLs enabled.

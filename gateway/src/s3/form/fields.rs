@@ -132,6 +132,15 @@ impl Form {
             let refused = |why: &'static str| S3Error::invalid_argument(why, name, value);
             let header = match name {
                 _ if OF_SIGNATURE.contains(&name) => continue,
+                "x-amz-acl" | "x-amz-tagging"
+                    if self
+                        .get(&name["x-amz-".len()..])
+                        .is_some_and(|twin| twin != value) =>
+                {
+                    return Err(refused(
+                        "Another field of the form sets this to a different value",
+                    ));
+                }
                 "acl" => "x-amz-acl",
                 "tagging" => {
                     let tags = HeaderValue::from_str(&tagging(value)?).map_err(|_| malformed())?;

@@ -39,6 +39,20 @@ pub enum PayloadMode {
 }
 
 impl PayloadMode {
+    /// The value of `x-amz-content-sha256` that stands for it; `None` for a form, which has none.
+    #[must_use]
+    pub fn content_sha256(&self) -> Option<String> {
+        let keyword = match self {
+            Self::Hash(hash) => return Some(hex::encode(hash)),
+            Self::File(_) => return None,
+            Self::Unsigned => "UNSIGNED-PAYLOAD",
+            Self::StreamingSigned(_) => "STREAMING-AWS4-HMAC-SHA256-PAYLOAD",
+            Self::StreamingSignedTrailer(_) => "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER",
+            Self::StreamingUnsignedTrailer => "STREAMING-UNSIGNED-PAYLOAD-TRAILER",
+        };
+        Some(keyword.to_owned())
+    }
+
     /// Whether the body is `aws-chunked`.
     #[must_use]
     pub const fn is_streaming(&self) -> bool {

@@ -38,7 +38,7 @@ pub struct Verified {
 pub struct Signing {
     /// Whether it is Signature Version 2.
     pub is_version_2: bool,
-    /// When it was made, in seconds since 1970. Known only for version 4.
+    /// When it was made, in seconds since 1970. URLs and forms of version 2 do not say.
     pub unix_s: Option<i64>,
 }
 
@@ -47,6 +47,20 @@ impl Signing {
         is_version_2: true,
         unix_s: None,
     };
+
+    /// The same as policies see it. A signature without a date, or a form that is dated in the future, may be of any age. It
+    /// counts as made in 1970, so that it escapes no limit on `s3:signatureAge`.
+    #[must_use]
+    pub fn with_credible_time(self, now_ms: u64) -> Self {
+        let now_s = i64::try_from(now_ms / 1000).unwrap_or(i64::MAX);
+        let credible = self
+            .unix_s
+            .filter(|made_s| *made_s <= now_s.saturating_add(MAX_SKEW_S));
+        Self {
+            unix_s: Some(credible.unwrap_or(0)),
+            ..self
+        }
+    }
 
     pub(super) const fn version_4(time: &RequestTime) -> Self {
         Self {
@@ -173,9 +187,12 @@ impl Verifier {
         secret: &str,
         now_s: i64,
     ) -> Result<Verified, S3Error> {
-        auth.check(parts, secret, now_s, self.version_2()?)?;
+        let unix_s = auth.check(parts, secret, now_s, self.version_2()?)?;
         Ok(Verified {
-            signing: Signing::VERSION_2,
+            signing: Signing {
+                unix_s,
+                ..Signing::VERSION_2
+            },
             access_key_id: Some(auth.access_key_id.clone()),
             is_presigned: auth.is_presigned(),
             // It says no more about the body than an anonymous request does.

@@ -110,21 +110,22 @@ impl Version2Auth {
         self.expires.is_some()
     }
 
-    /// Verifies the signature.
+    /// Verifies the signature. Returns when it was made, if it says so.
     pub(super) fn check(
         &self,
         parts: &Parts,
         secret: &str,
         now_s: i64,
         base_domains: &[String],
-    ) -> Result<(), S3Error> {
-        match &self.expires {
+    ) -> Result<Option<i64>, S3Error> {
+        let signed_s = match &self.expires {
             Some(expires) => {
                 check_expiry(expires, now_s)?;
                 check_sub_resources(parts)?;
+                None
             }
-            None => check_time(&parts.headers, now_s)?,
-        }
+            None => Some(check_time(&parts.headers, now_s)?),
+        };
         // A bucket may be signed as if a slash followed. After a key, the slash would name a different object.
         let host = parts.headers.get(HOST).and_then(|host| host.to_str().ok());
         let is_in_host = host.is_some_and(|host| bucket_label(host, base_domains).is_some());
@@ -135,7 +136,7 @@ impl Version2Auth {
             text.is_ok_and(|text| is_signature(secret, &text, &self.signature))
         });
         if is_signed {
-            return Ok(());
+            return Ok(signed_s);
         }
         let text = self.string_to_sign(parts, base_domains, "")?;
         Err(S3Error::new(ErrorCode::SignatureDoesNotMatch)
@@ -266,7 +267,7 @@ fn check_expiry(expires: &str, now_s: i64) -> Result<(), S3Error> {
         .with_extra("ServerTime", extended(now_s)))
 }
 
-fn check_time(headers: &HeaderMap, now_s: i64) -> Result<(), S3Error> {
+fn check_time(headers: &HeaderMap, now_s: i64) -> Result<i64, S3Error> {
     let value = headers.get("x-amz-date").or_else(|| headers.get(DATE));
     let time = value.and_then(|value| RequestTime::parse_date(value.to_str().ok()?));
     let time = time.ok_or_else(|| {
@@ -276,7 +277,7 @@ fn check_time(headers: &HeaderMap, now_s: i64) -> Result<(), S3Error> {
         )
     })?;
     if time.unix_s().abs_diff(now_s) <= MAX_SKEW_S.unsigned_abs() {
-        return Ok(());
+        return Ok(time.unix_s());
     }
     Err(S3Error::new(ErrorCode::RequestTimeTooSkewed)
         .with_extra("RequestTime", time.basic())

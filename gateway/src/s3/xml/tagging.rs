@@ -15,15 +15,32 @@ const ROOT: &str = "Tagging";
 /// # Errors
 /// `MissingRequestBodyError`, `MalformedXML`; as [`to_set`].
 pub fn read_tagging(document: &[u8], tagged: Tagged) -> Result<Tags, S3Error> {
+    read_tags(document, ROOT, "TagSet", tagged)
+}
+
+/// Reads the body of S3 Control's TagResource.
+///
+/// # Errors
+/// As [`read_tagging`].
+pub fn read_resource_tags(document: &[u8]) -> Result<Tags, S3Error> {
+    read_tags(document, "TagResourceRequest", "Tags", Tagged::Bucket)
+}
+
+fn read_tags(
+    document: &[u8],
+    root: &'static str,
+    element: &str,
+    tagged: Tagged,
+) -> Result<Tags, S3Error> {
     if document.is_empty() {
         return Err(ErrorCode::MissingRequestBodyError.into());
     }
     let mut list = TagList::default();
     let mut set = None;
-    walk(document, OTHER_BYTES_MAX, ROOT, |step| match step {
+    walk(document, OTHER_BYTES_MAX, root, |step| match step {
         Step::Open(_) => Ok(()),
-        Step::Close(["TagSet"], _) => set_once(&mut set, ()),
-        Step::Close(["TagSet", inside @ ..], text) => list.close(inside, text),
+        Step::Close([name], _) if *name == element => set_once(&mut set, ()),
+        Step::Close([name, inside @ ..], text) if *name == element => list.close(inside, text),
         Step::Close(..) => Err(malformed()),
     })?;
     set.ok_or_else(malformed)?;
@@ -57,15 +74,25 @@ impl TagList {
 /// Writes the answer of a request that reads them.
 #[must_use]
 pub fn write_tagging(tags: &Tags) -> String {
-    let mut document = Document::new(ROOT);
-    document.open("TagSet");
+    write_tags(ROOT, "TagSet", tags)
+}
+
+/// Writes the answer of S3 Control's ListTagsForResource.
+#[must_use]
+pub fn write_resource_tags(tags: &Tags) -> String {
+    write_tags("ListTagsForResourceResult", "Tags", tags)
+}
+
+fn write_tags(root: &'static str, element: &str, tags: &Tags) -> String {
+    let mut document = Document::new(root);
+    document.open(element);
     for (key, value) in tags {
         document.open("Tag");
         document.text("Key", key);
         document.text("Value", value);
         document.close("Tag");
     }
-    document.close("TagSet");
+    document.close(element);
     document.finish()
 }
 

@@ -1,0 +1,189 @@
+//! Authorizes requests that name a multipart upload
+//! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/mpuoverview.html#mpuAndPermissions>).
+//!
+//! Parts and Complete are judged by the ACL, tags, lock and storage class that the upload began with. The initiator may list and
+//! abort its upload. Neither changes while an upload is open, so the operation need not check again.
+
+use super::Call;
+use super::authorize::Target;
+use super::uploads::{find_ended, find_open};
+use crate::authorization::identity::principal_of;
+use crate::authorization::{AccessList, Decision, NEW_OBJECT_KEYS, add_parameters};
+use crate::catalog::{AccessKey, Bucket};
+use crate::exchange::Failure;
+use crate::s3::access_list::{Asked, Canned};
+use crate::s3::error::ErrorCode;
+use crate::s3::headers::REDIRECT;
+use crate::s3::operation::Operation;
+use crate::s3::parameters::Parameters;
+use crate::s3::storage_class::{self, STANDARD};
+use ringfort_policy::Context;
+use ringfort_wire::access_list::Grant;
+use ringfort_wire::labels;
+use ringfort_wire::locks::lock;
+use ringfort_wire::manifest::{KeyState, OpenUpload};
+use serde::{Deserialize, Serialize};
+
+/// The tag of an [`Initiation`] in an upload's extensions. It is below 256, so older releases keep it without reading it.
+const INITIATION_TAG: u16 = 40;
+
+/// What authorization needs to know about the request that started an upload, and cannot tell from the upload's labels.
+#[derive(Default, Serialize, Deserialize)]
+struct Initiation {
+    initiator: [u8; 12],
+    canned_acl: Option<String>,
+    grants: Vec<Grant>,
+    names_standard_class: bool,
+}
+
+impl Initiation {
+    /// `None`: an older release started the upload.
+    fn of(upload: &OpenUpload) -> Option<Self> {
+        let (_, bytes) = upload
+            .extensions
+            .iter()
+            .find(|(tag, _)| *tag == INITIATION_TAG)?;
+        postcard::from_bytes(bytes).ok()
+    }
+}
+
+/// Identifies a user, a role session or a standalone key within its account. A user's keys share it; a later user with the same
+/// name does not.
+fn identity_digest(key: &AccessKey) -> [u8; 12] {
+    let id = principal_of(key).map_or(&key.id, |principal| &principal.id);
+    let mut digest = [0; 12];
+    blake3::Hasher::new()
+        .update(id.as_bytes())
+        .finalize_xof()
+        .fill(&mut digest);
+    digest
+}
+
+/// Records who starts the upload, and with which parameters.
+pub(super) fn record_initiation(upload: &mut OpenUpload, key: &AccessKey, parameters: &Parameters) {
+    let (canned_acl, grants) = match &parameters.acl {
+        Some(Asked::Canned(canned)) => (Some(canned.name().to_owned()), Vec::new()),
+        Some(Asked::Grants(grants)) => (None, grants.clone()),
+        None => (None, Vec::new()),
+    };
+    let initiation = Initiation {
+        initiator: identity_digest(key),
+        canned_acl,
+        grants,
+        names_standard_class: parameters.storage_class == Some(STANDARD),
+    };
+    let bytes = postcard::to_allocvec(&initiation)
+        .expect("serialising plain data to a vector does not fail");
+    upload.extensions.push((INITIATION_TAG, bytes));
+}
+
+/// The parameters that the upload was started with.
+fn parameters_of(upload: &OpenUpload) -> Parameters {
+    let initiation = Initiation::of(upload).unwrap_or_default();
+    let canned = initiation
+        .canned_acl
+        .and_then(|name| Canned::parse(&name).ok());
+    let class = labels::storage_class(&upload.extensions)
+        .and_then(|name| storage_class::parse(name).ok()?);
+    let redirect = upload.headers.iter().find(|(name, _)| name == REDIRECT);
+    Parameters {
+        acl: Some(canned.map_or(Asked::Grants(initiation.grants), Asked::Canned)),
+        storage_class: class.or(initiation.names_standard_class.then_some(STANDARD)),
+        tags: labels::tags(&upload.extensions),
+        lock: lock(&upload.extensions),
+        redirect: redirect.map(|(_, location)| location.clone()),
+        ..Parameters::default()
+    }
+}
+
+/// The upload that a request names.
+enum Named {
+    Open(Box<OpenUpload>),
+    Ended,
+    Unknown,
+}
+
+impl Named {
+    fn add_to(&self, context: &mut Context) {
+        match self {
+            Self::Open(upload) => {
+                add_parameters(context, &parameters_of(upload), upload.initiated_ms)
+            }
+            // The request can change nothing. It gets `NoSuchUpload`, or the answer to an earlier try that must not turn into a 403.
+            Self::Ended | Self::Unknown => context.waive(&NEW_OBJECT_KEYS),
+        }
+    }
+}
+
+impl Call {
+    /// Authorizes a request that writes, lists, completes or aborts an upload. Reads the upload only if the decision needs it.
+    pub(super) async fn authorize_upload(
+        &self,
+        bucket: &Bucket,
+        target: &Target<'_>,
+        mut context: Context,
+    ) -> Result<(), Failure> {
+        let mut named = None;
+        if NEW_OBJECT_KEYS.iter().any(|key| self.asks_for(bucket, key)) {
+            named
+                .insert(self.named_upload(bucket).await?)
+                .add_to(&mut context);
+        }
+        let permitted = self.permit(bucket, target, &bucket.sharing.list, &context);
+        let is_initiators_right = matches!(
+            target.operation,
+            Operation::AbortMultipartUpload | Operation::ListParts
+        );
+        if permitted.is_ok() || !is_initiators_right {
+            return Ok(permitted?);
+        }
+        // An initiator who may no longer upload has no rights to the upload either.
+        let key = self.signer()?;
+        let write = self.target_of(Operation::UploadPart, target.key, None);
+        self.permit(bucket, &write, &bucket.sharing.list, &context)?;
+        let named = match named {
+            Some(named) => named,
+            None => self.named_upload(bucket).await?,
+        };
+        let is_initiator = match named {
+            Named::Open(upload) if upload.initiator == key.owner => {
+                Initiation::of(&upload).is_some_and(|it| it.initiator == identity_digest(key))
+            }
+            // Perhaps a retry of the initiator's abort.
+            Named::Ended => true,
+            Named::Open(_) | Named::Unknown => return Err(ErrorCode::AccessDenied.into()),
+        };
+        // The initiator's account has the permission as if by an ACL. The initiator itself needs only that nothing forbids it.
+        let as_granted = AccessList {
+            owner: &bucket.owner,
+            granted: target.permissions.iter().map(|it| it.name).collect(),
+        };
+        let is_allowed = target.permissions.iter().all(|permission| {
+            match self.decide(bucket, target, *permission, &as_granted, &context) {
+                Decision::NotAllowed | Decision::DeniedByKey => is_initiator,
+                decision => decision.is_allowed(),
+            }
+        });
+        if is_allowed {
+            Ok(())
+        } else {
+            Err(ErrorCode::AccessDenied.into())
+        }
+    }
+
+    async fn named_upload(&self, bucket: &Bucket) -> Result<Named, Failure> {
+        let Ok(id) = self.upload_id() else {
+            return Ok(Named::Unknown);
+        };
+        let row = self.row(bucket)?;
+        let read = self
+            .coordinator()
+            .read::<KeyState>(bucket.reference, &row, false);
+        let state = read.await?.state;
+        Ok(match find_open(state.as_ref(), id) {
+            Some(upload) => Named::Open(Box::new(upload.clone())),
+            None if find_ended(state.as_ref(), id).is_some() => Named::Ended,
+            None => Named::Unknown,
+        })
+    }
+}

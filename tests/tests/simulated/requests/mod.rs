@@ -1,0 +1,10 @@
+//! Authorization sees an S3 request as the operation does.
+
+#![allow(clippy::unwrap_used, reason = "test code")]
+
+mod client;
+mod examples;
+mod rights;
+mod spellings;
+mod uploads;
+mod values;
