@@ -162,5 +162,13 @@ pub(crate) async fn change(
 
 /// A policy from a file.
 pub(crate) fn read_document(path: &Path) -> Result<String, Failure> {
-    Ok(text::read("policy", path)?.trim_start().to_owned())
+    let document = text::read("policy", path)?;
+    match text::json_mistake(&document) {
+        // The same exit code and error code as for the mistakes that the server finds.
+        Some(mistake) => Err(Failure::failed(format!(
+            "{}: {mistake} (MalformedPolicy)",
+            path.display()
+        ))),
+        None => Ok(document.trim_start().to_owned()),
+    }
 }

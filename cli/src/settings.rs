@@ -62,22 +62,24 @@ pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, String> {
     toml::from_str(text).map_err(|error| {
         let why = in_words(without_tokens(error.message()));
         match error.span() {
-            Some(span) => format!("{}: {why}", place_in(text, span.start)),
+            Some(span) => locate(&why, text, span.start),
             None => why,
         }
     })
 }
 
-/// The number and the key of the line at an offset. Never its value, which may be a token.
-fn place_in(text: &str, offset: usize) -> String {
+/// An error with the number and the key of the line at an offset. Never its value, which may be a token.
+fn locate(why: &str, text: &str, offset: usize) -> String {
     let before = text.bytes().take(offset);
     let index = before.filter(|byte| *byte == b'\n').count();
     let line = text.lines().nth(index).unwrap_or_default();
     let is_key = |key: &&str| key.bytes().all(|it| it.is_ascii_lowercase() || it == b'-');
     let key = line.split_once('=').map(|(key, _)| key.trim());
+    let hint =
+        text::pasting_mistake(line).map_or_else(String::new, |mistake| format!("; {mistake}"));
     match key.filter(is_key) {
-        Some(key) => format!("line {} ({key})", index + 1),
-        None => format!("line {}", index + 1),
+        Some(key) => format!("line {} ({key}): {why}{hint}", index + 1),
+        None => format!("line {}: {why}{hint}", index + 1),
     }
 }
 
@@ -385,6 +387,7 @@ mod tests {
             drain_delay: Option<Span>,
         }
         let refusal = |text| parse::<Some4>(text).unwrap_err();
+        assert!(refusal("nodes =\u{a0}3").contains("no-break space"));
         assert!(refusal("nodes = '3'").contains("whole number"));
         assert!(refusal("base-domain = 's3.x'").contains("in brackets"));
         assert!(refusal("drain-delay = true").contains("30s"));

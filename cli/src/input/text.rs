@@ -42,11 +42,47 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
     }
 }
 
+/// Names what a web page or a word processor left in a line that does not parse.
+pub(crate) fn pasting_mistake(line: &str) -> Option<&'static str> {
+    let is_invisible = |c: char| !c.is_ascii() && is_blank(c);
+    if line.contains(is_invisible) {
+        Some("the line contains a no-break space or another invisible character: type it again")
+    } else if line.contains(['“', '”', '‘', '’']) {
+        Some("the line contains typographic quotes: use \"")
+    } else if line.trim_start().starts_with("```") {
+        Some("the line is a Markdown fence: remove it")
+    } else {
+        None
+    }
+}
+
+/// Names what people add to JSON, if that is why it does not parse. Other mistakes are left to the document's own parser.
+pub(crate) fn json_mistake(json: &str) -> Option<String> {
+    if json.trim().is_empty() {
+        return Some("the file is empty".to_owned());
+    }
+    let error = serde_json::from_str::<serde_json::Value>(json).err()?;
+    let line = json.lines().nth(error.line().checked_sub(1)?)?;
+    let found = line.as_bytes().get(error.column().checked_sub(1)?);
+    let mistake = if error.to_string().starts_with("trailing comma") {
+        "JSON allows no comma before a closing bracket"
+    } else if matches!(found, Some(b'/' | b'#')) {
+        "JSON allows no comments"
+    } else {
+        pasting_mistake(line)?
+    };
+    Some(format!("line {}: {mistake}", error.line()))
+}
+
 /// Without white space and invisible characters at either end.
 pub(crate) fn trim(text: &str) -> &str {
-    text.trim_matches(|c: char| {
-        c.is_whitespace() || c.is_control() || matches!(c, BYTE_ORDER_MARK | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}')
-    })
+    text.trim_matches(is_blank)
+}
+
+fn is_blank(c: char) -> bool {
+    c.is_whitespace()
+        || c.is_control()
+        || matches!(c, BYTE_ORDER_MARK | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}')
 }
 
 /// Also without a pair of quotes around all of it.
@@ -107,5 +143,19 @@ mod tests {
                 .unwrap_err()
                 .contains("save it as UTF-8")
         );
+    }
+
+    #[test]
+    fn what_was_pasted_into_json_is_named() {
+        for (json, cause) in [
+            ("{\"a\": 1,\n}", "line 2: JSON allows no comma"),
+            ("// a\n{}", "comments"),
+            ("```json\n{}\n```", "Markdown"),
+            ("{\u{a0}}", "no-break space"),
+            ("{“a”: 1}", "typographic"),
+        ] {
+            assert!(json_mistake(json).unwrap().contains(cause), "{json}");
+        }
+        assert_eq!(json_mistake("{\"a\": \"“\u{a0}//\"}"), None);
     }
 }
