@@ -40,6 +40,9 @@ fn presence(node: &NodeState, can_spare: bool, findings: &mut Vec<Finding>) {
             let remedy = if node.is_reachable {
                 "Nothing: it comes back in by itself when it has been up for long enough."
                     .to_owned()
+            } else if can_spare && name.ends_with(&format!("-replaced-{:.8}", node.id)) {
+                "Wait: another node has replaced it, and it is removed when its data is rebuilt."
+                    .to_owned()
             } else if !can_spare {
                 format!(
                     "Start it: it comes back in by itself and is filled again. If it is lost for good, {ADD_A_NODE}: too \
