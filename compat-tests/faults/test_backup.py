@@ -145,7 +145,7 @@ def test_a_backup_outlives_a_bucket_that_is_deleted_meanwhile(two_clusters, tmp_
             admin = HTTPConnection(cluster.node_admin[0])
             admin.request(self.command, self.path, self.rfile.read(int(self.headers.get("content-length", 0))), dict(self.headers))
             answer = admin.getresponse()
-            self.send_response(answer.status)
+            self.send_response_only(answer.status)
             self.end_headers()
             self.wfile.write(answer.read())
             admin.close()

@@ -206,9 +206,9 @@ impl TcpTransport {
         let book = self.book.read();
         let mut there = book.nodes.iter().filter(|(_, it)| *it.address == *address);
         there.find_map(|(id, node)| {
-            let slots = &node.pools[Lane::Metadata as usize].slots;
-            let mut open = slots.iter().filter_map(Slot::open);
-            Some((open.find(|it| !it.is_busy())?, *id))
+            let pool = &node.pools[Lane::Metadata as usize];
+            let mut open = pool.slots.iter().filter_map(Slot::open);
+            Some((pool.for_small_call(open.find(|it| !it.is_busy())?), *id))
         })
     }
 
@@ -381,10 +381,20 @@ impl Pool {
         let slot = &self.slots[self.turn(lane)];
         let other = || self.slots.iter().find_map(Slot::open);
         let connection = slot.ready().or_else(other).ok_or(slot)?;
-        if is_small && connection.is_congested() {
-            return Ok(self.express.ready().unwrap_or(connection));
+        Ok(if is_small {
+            self.for_small_call(connection)
+        } else {
+            connection
+        })
+    }
+
+    /// The express connection, if the usual one is congested.
+    fn for_small_call(&self, usual: Connection) -> Connection {
+        if usual.is_congested() {
+            self.express.ready().unwrap_or(usual)
+        } else {
+            usual
         }
-        Ok(connection)
     }
 
     async fn connection(

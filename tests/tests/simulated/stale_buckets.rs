@@ -4,6 +4,7 @@
 
 use http::{Method, StatusCode};
 use ringfort_tests::clients::client::{Client, Request, create_bucket};
+use ringfort_tests::model::digest::md5_base64;
 use ringfort_tests::whole::calm::on_cluster;
 use std::time::Duration;
 
@@ -42,6 +43,7 @@ async fn send(
     let [line, query, headers, body] =
         case.map(|text| text.replace("BUCKET", bucket).replace("ID", id));
     let (method, key) = line.split_once(' ').unwrap();
+    let headers = format!("{headers}&content-md5={}", md5_base64(body.as_bytes()));
     let request = Request {
         method: method.parse::<Method>().unwrap(),
         path: &format!("/{bucket}{key}"),
