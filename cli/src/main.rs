@@ -38,6 +38,7 @@ mod node;
 mod oidc;
 mod order;
 mod policy;
+mod probe;
 mod quota;
 mod rate_limit;
 mod rebuild;
@@ -153,9 +154,13 @@ fn main() -> ExitCode {
     })
 }
 
+/// A hung disk holds up to 200 threads, and a hung controller takes all its disks with it. Threads start on demand.
+const BLOCKING_THREADS_MAX: usize = 8_192;
+
 fn run(command: Command) -> Result<ExitCode, Failure> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
+        .max_blocking_threads(BLOCKING_THREADS_MAX)
         .build()
         .map_err(|error| Failure::failed(format!("the runtime cannot start: {error}")))?;
     runtime.spawn(ringfort_wire::buffers::free_unused());

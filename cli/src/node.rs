@@ -117,7 +117,7 @@ pub(crate) async fn run(flags: NodeArgs) -> Result<ExitCode, Failure> {
     let mut settings = NodeSettings::new(&args, &data, id)?;
     let layouts = Arc::new(LayoutStore::open(&data, cluster).map_err(Failure::start)?);
     // Before anything is opened: an empty folder would become a new disk.
-    disks::settle(&mut settings, &args, layouts.current().as_deref(), id)?;
+    let awaited = disks::settle(&mut settings, &args, layouts.current().as_deref(), id)?;
     let names = tls::names(&[], &[settings.admin_listen]);
     let tls = tls_settings(&args)?.open(&data, &names, &environment)?;
     let listener = Reserved::new(listen::bind("--listen", settings.listen).await?);
@@ -137,7 +137,8 @@ pub(crate) async fn run(flags: NodeArgs) -> Result<ExitCode, Failure> {
 
     let storage = StorageSettings::from(&args);
     let (name, folders) = (settings.name.clone(), settings.disks.clone());
-    let config = storage.node(id, name, cluster, folders)?;
+    let mut config = storage.node(id, name, cluster, folders)?;
+    config.awaited = awaited;
     let open = open_node(data.clone(), config, environment.clone(), &layouts).await?;
     disks::remember(&settings)?;
     let membership = match (membership, token) {
@@ -268,6 +269,8 @@ async fn serve_until_told(running: Running) -> Result<ExitCode, Failure> {
     ringfort_gateway::metrics::describe();
     let defaults = GatewayConfig::default();
     let catalog = Catalog::new(Arc::clone(&coordinator), &defaults.region);
+    // Read once: a health check must not wait for a disk.
+    let owes_key = Arc::new(AtomicBool::new(first_key::is_owed(data) != Ok(false)));
     let is_draining = Arc::new(AtomicBool::new(false));
     let token_hash = membership.admin_token_hash()?;
     let held = CertificateAuthority::load(data).map_err(Failure::start)?;
@@ -337,15 +340,16 @@ async fn serve_until_told(running: Running) -> Result<ExitCode, Failure> {
         .merge(admin::recovery_router(access, Arc::new(recoverer)))
         .layer(for_doctor),
         metrics,
-        node_ready(&node, &coordinator, &is_draining, data),
+        node_ready(&node, &coordinator, &is_draining, &owes_key),
     );
     admin_listener.show(routes);
     tokio::spawn(removed::tell(Arc::clone(&layouts), node.id(), all_stops));
     {
         let data = data.clone();
         tokio::spawn(async move {
-            if let Err(failure) = first_key::propose(&data, &catalog).await {
-                tracing::error!(%failure, "cannot create the first access key");
+            match first_key::propose(&data, &catalog).await {
+                Ok(()) => owes_key.store(false, Ordering::Relaxed),
+                Err(failure) => tracing::error!(%failure, "cannot create the first access key"),
             }
         });
     }
@@ -437,13 +441,13 @@ fn node_ready(
     node: &Arc<Node>,
     coordinator: &Arc<Coordinator>,
     is_draining: &Arc<AtomicBool>,
-    data: &Path,
+    owes_key: &Arc<AtomicBool>,
 ) -> Ready {
     let (node, coordinator) = (Arc::clone(node), Arc::clone(coordinator));
-    let (is_draining, data) = (Arc::clone(is_draining), data.to_owned());
+    let (is_draining, owes_key) = (Arc::clone(is_draining), Arc::clone(owes_key));
     Arc::new(move || {
         let (node, coordinator) = (Arc::clone(&node), Arc::clone(&coordinator));
-        let (is_draining, data) = (Arc::clone(&is_draining), data.clone());
+        let (is_draining, owes_key) = (Arc::clone(&is_draining), Arc::clone(&owes_key));
         Box::pin(async move {
             if is_draining.load(Ordering::Relaxed) {
                 return (false, "shutting down".to_owned());
@@ -481,14 +485,13 @@ fn node_ready(
                     format!("writes are accepted again in {} ms", ping.horizon_wait_ms),
                 );
             }
-            match first_key::is_owed(&data) {
-                Ok(false) => (true, "ready".to_owned()),
-                Ok(true) => (
+            if owes_key.load(Ordering::Relaxed) {
+                return (
                     false,
                     "waiting for a quorum to create the first access key".to_owned(),
-                ),
-                Err(failure) => (false, failure.message),
+                );
             }
+            (true, "ready".to_owned())
         })
     })
 }

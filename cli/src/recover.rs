@@ -16,6 +16,7 @@ use ringfort_ring::id::{NodeId, PartitionId};
 use ringfort_ring::layout::Layout;
 use ringfort_ring::placement::partition_of_shard;
 use ringfort_ring::recover::Fate;
+use ringfort_wire::blocking::wait_in_place;
 use ringfort_wire::message::RecoveryAccount;
 use ringfort_wire::transport::BoxFuture;
 use std::collections::BTreeMap;
@@ -306,7 +307,10 @@ impl Recover for AtNode {
 
     fn history(&self) -> RecoveryHistory {
         RecoveryHistory {
-            recoveries: self.store.accounts().iter().map(entry).collect(),
+            recoveries: wait_in_place(|| self.store.accounts())
+                .iter()
+                .map(entry)
+                .collect(),
         }
     }
 

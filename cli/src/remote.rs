@@ -81,7 +81,7 @@ impl AdminArgs {
 
     /// The folder with the token: the first one of a store.
     fn data(&self) -> Option<PathBuf> {
-        whole_folders(&self.data).into_iter().next()
+        crate::server::folder_for_commands(&whole_folders(&self.data))
     }
 
     fn trust(&self) -> Result<Trust, Failure> {

@@ -4,6 +4,7 @@
 //! lists; with several nodes, a folder for each. The gateway reaches the nodes by function calls.
 
 mod first_bucket;
+mod home;
 mod keys;
 mod made;
 mod network;
@@ -34,6 +35,8 @@ use crate::storage::StorageSettings;
 use crate::tls::{self, Tls, TlsSettings};
 use crate::websites;
 use axum::Router;
+use home::Home;
+pub(crate) use home::for_commands as folder_for_commands;
 use keys::first_access_key;
 pub(crate) use made::disks_of;
 use network::Network;
@@ -87,9 +90,9 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
     for folder in &folders {
         settings_folder(folder)?;
     }
-    let data = node::data_folder(folders.first())?;
+    let mut home = Home::find(&folders, is_check)?;
+    let data = home.path().to_owned();
     let bucket = args.bucket.as_deref().map(parse_bucket).transpose()?;
-    spare::check_order(&folders)?;
     let oidc_issuers = oidc::issuers(&args.oidc_issuer, &args.oidc_audience)?;
     let listen = args
         .listen
@@ -104,7 +107,7 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
         ("--website-listen", args.website_listen),
     ])?;
     if is_check {
-        if made::check(&folders, &args)? {
+        if made::check(home.folders(), &args)? && data == folders[0] {
             store::check(&folders, &args)?;
         }
         keys::check(&data)?;
@@ -115,9 +118,10 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
     let environment = Environment::os();
     let lock = folder::open(&data)?;
 
-    spare::restore(&folders)?;
+    spare::restore(home.folders())?;
+    home.catch_up().map_err(Failure::start)?;
     network::check_unclaimed(&data, args.node_listen).await?;
-    let made = made::made(&folders, &args, &environment)?;
+    let made = made::made(home.folders(), &args, &environment)?;
     let key = first_access_key(&data, &environment)?;
     let admin_token = admin_token::read_or_create(&data, &environment)?;
     let names = tls::names(
@@ -154,7 +158,13 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
     let store = match made.is_store {
         true => {
             let known = layouts.current();
-            Some(Store::open(&folders, &args, known.as_deref(), ids[0])?)
+            Some(Store::open(
+                &data,
+                &folders,
+                &args,
+                known.as_deref(),
+                ids[0],
+            )?)
         }
         false => None,
     };
@@ -180,6 +190,9 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
         store.remember(&data)?;
     }
     nodes::form_layout(&layouts, &made, cluster, address.as_deref(), &open)?;
+    if let Some(store) = &store {
+        home.mirror(&layouts, ids[0], &store.disks()[1..])?;
+    }
     let options = Options {
         folder: data.clone(),
         layouts: Arc::clone(&layouts),
@@ -224,7 +237,6 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
         jobs.push(Box::pin(told));
     }
     let recoverer = Arc::new(assembly.recoverer());
-    // Before disks are confirmed: the copies have to know the layout that does it.
     let (prepared, is_prepared) = watch::channel(false);
     for disk in store.iter().flat_map(|store| &store.disks()[1..]) {
         let (shown, stops) = (layouts.subscribe(), all_stops.clone());

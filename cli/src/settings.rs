@@ -164,7 +164,7 @@ pub(crate) fn read_folders<'de, D: Deserializer<'de>>(
 pub(crate) fn whole_folders(listed: &[PathBuf]) -> Vec<PathBuf> {
     let names: Vec<&OsStr> = listed.iter().map(|folder| folder.as_os_str()).collect();
     let whole = PathBuf::from(names.join(OsStr::new(",")));
-    match listed.len() > 1 && whole.is_dir() {
+    match listed.len() > 1 && crate::probe::one(&whole, Path::is_dir) == Some(true) {
         true => vec![whole],
         false => listed.to_vec(),
     }

@@ -126,6 +126,7 @@ impl StorageSettings {
             name,
             cluster,
             disks,
+            awaited: Vec::new(),
             max_clock_skew_ms: self.max_clock_skew_ms.unwrap_or(500),
             engine,
             sweep: self.sweep()?,

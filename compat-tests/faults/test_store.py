@@ -72,8 +72,6 @@ def test_footprint_of_one_gib(tmp_path):
 def replace(store, disk):
     """By docs/FAILURES.md: an empty disk, and a file that says that it is new."""
     shutil.rmtree(disk)
-    code, said = store.refuses_to_start()
-    assert code == 1 and "new-disk" in said, said
     holds = disk / "disk1" if disk == store.data else disk
     holds.mkdir(parents=True, exist_ok=True)
     (holds / "new-disk").touch()
@@ -94,6 +92,9 @@ def test_three_disks_have_three_replicas_and_any_disk_can_be_lost(tmp_path):
         replace(store, store.data)
         code, said = check_settings(tmp_path, "--data", a)
         assert code == 2 and "name the store's other folders" in said, said
+        # Without `term`, the copies are as an older release leaves them: they may be behind, so a recovery is needed.
+        for disk in (b, c):
+            (disk / "store" / "term").unlink()
         # S3 opens without a quorum, also when it is restarted, and the bucket follows.
         store.process.restart_argv += ["--bucket", "late"]
         for _ in range(2):
@@ -107,12 +108,57 @@ def test_three_disks_have_three_replicas_and_any_disk_can_be_lost(tmp_path):
         wait_until(lambda: "late" in [it["Name"] for it in store.s3().list_buckets()["Buckets"]], "the bucket", 60)
         wait_until(lambda: not (a / "disk1" / "new-disk").exists(), "a disk that is new no more", 60)
         wait_whole(store)
-        for disk in store.disks[1:]:
+        for disk in (b, a):
             store.stop()
             replace(store, disk)
             store.start()
             assert_kept(store.s3())
             wait_whole(store)
+    finally:
+        store.process.terminate()
+
+
+def test_a_server_starts_without_any_one_disk_and_takes_it_back(tmp_path):
+    store = Store(tmp_path, disks=("a", "b", "c")).start()
+    try:
+        fill(store)
+        s3 = store.s3()
+        # Commands find the admin token on a further disk, too.
+        a, b, store.data = store.disks
+        for disk in (a, b):
+            store.stop()
+            away = disk.rename(tmp_path / "away")
+            disk.mkdir()
+            store.start()
+            assert_kept(s3)
+            s3.put_object(Bucket="kept", Key=disk.name, Body=b"degraded")
+            assert str(disk) in str(store.ringfort("doctor", codes=(1,)))
+            assert not os.listdir(disk)
+            away.rename(disk)
+            wait_whole(store)
+        assert s3.get_object(Bucket="kept", Key="a")["Body"].read() == b"degraded"
+        assert "old copy" not in (tmp_path / "server.log").read_text()
+    finally:
+        store.process.terminate()
+
+
+def test_a_first_disk_that_disappears_is_rebuilt_on_the_others(tmp_path):
+    store = Store(tmp_path, disks=("a", "b", "c", "d"), more=("--partitions", "16", "--down-after", "3s", "--out-after", "4s")).start()
+    try:
+        fill(store)
+        s3 = store.s3()
+        a, store.data = store.disks[:2]
+        a.rename(tmp_path / "away")
+
+        def standings():
+            return [disk["standing"] for disk in store.ringfort("status", codes=(0, 1))["nodes"][0]["disks"]]
+
+        wait_until(lambda: "out" in standings(), "a disk that is out", 60)
+        wait_whole(store)
+        store.stop()
+        store.start()
+        assert_kept(s3)
+        assert not a.exists()
     finally:
         store.process.terminate()
 

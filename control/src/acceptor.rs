@@ -120,6 +120,15 @@ impl ControlAcceptor {
         write(&folder.join(FILE_NAME), &state)
     }
 
+    /// Lets the node of a folder vote as if it had promised nothing. Only for the sole node of a cluster, with the newest layout
+    /// that was ever visible: no other process can have relied on its promises. Blocks on the disk.
+    ///
+    /// # Errors
+    /// I/O errors.
+    pub fn reset(folder: &Path) -> Result<(), FileError> {
+        write(&folder.join(FILE_NAME), &State::default())
+    }
+
     /// Whether something was accepted here that is newer than the layout known to be chosen: a proposer may have stopped
     /// half-way, and it should be settled. Returns `false` instead of waiting for the state, which is locked during writes.
     #[must_use]
@@ -236,7 +245,14 @@ impl ControlAcceptor {
             };
         }
         if next != *state {
-            write(&self.path, &next)?;
+            // A sole node's only proposer ends with its process, and acts on a layout only once that is stored. So this file is
+            // not needed, and a server with several disks can decide while the first one is away.
+            let is_sole = |layout: &Layout| layout.nodes.len() == 1;
+            let is_private =
+                chosen.as_deref().is_some_and(is_sole) && next.acceptor.value().is_none_or(is_sole);
+            if !(is_private && self.layouts.is_mirrored()) {
+                write(&self.path, &next)?;
+            }
             *state = next;
         }
         Ok(answer)

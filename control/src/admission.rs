@@ -14,6 +14,7 @@ use crate::token::JoinToken;
 use ringfort_ring::id::NodeId;
 use ringfort_ring::layout::Layout;
 use ringfort_wire::authority::{Authority, TOKEN_HALF, request_key_digest};
+use ringfort_wire::blocking::wait_in_place;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::id::Payload;
@@ -375,9 +376,7 @@ impl Admission {
         if authority.fingerprint() != self.authority_sha256 {
             return Err("it did not issue this node's certificate".to_owned());
         }
-        authority
-            .save(&self.folder)
-            .map_err(|why| why.to_string())?;
+        wait_in_place(|| authority.save(&self.folder)).map_err(|why| why.to_string())?;
         // Nobody else can have set it: each node has one keeper.
         let _ = self.held.set(Arc::new(authority));
         Ok(())

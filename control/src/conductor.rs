@@ -18,8 +18,8 @@ use crate::horizons::Horizons;
 use crate::layout_store::LayoutStore;
 use crate::plane::{ControlError, ControlPlane};
 use reports::Reports;
-use ringfort_ring::id::NodeId;
-use ringfort_ring::layout::Layout;
+use ringfort_ring::id::{DiskId, NodeId};
+use ringfort_ring::layout::{DiskStanding, Layout};
 use ringfort_ring::liveness::{self, Liveness, LivenessSettings, Verdict};
 use ringfort_wire::environment::Environment;
 use ringfort_wire::id::Payload;
@@ -78,6 +78,8 @@ struct Watching {
     /// What nodes measured when they were last asked, and when to ask again.
     measured: BTreeMap<NodeId, NodeHealthReply>,
     measure_at: Option<Instant>,
+    /// The disks that were left out of those measurements.
+    absent: Vec<DiskId>,
     /// What the wall clock said at the last look, and when that was.
     clock: Option<(Instant, u64)>,
 }
@@ -91,6 +93,7 @@ impl Watching {
             truth: Truth::default(),
             measured: BTreeMap::new(),
             measure_at: None,
+            absent: Vec::new(),
             clock: None,
         }
     }
@@ -230,6 +233,9 @@ impl Conductor {
             if let Some(measured) = measured {
                 watching.measure_at = Some(self.pulse.after(Instant::now(), MEASURE_EVERY));
                 tell_syncs(&measured, &mut watching.liveness, now_ms);
+                watching.absent =
+                    absent_disks(&layout, &measured, &watching.absent, &watching.liveness);
+                watching.liveness.observe_absent(now_ms, &watching.absent);
                 watching.measured = measured;
             }
             // Keep this for absent nodes too: room for their data is checked when they no longer answer.
@@ -328,6 +334,25 @@ impl Conductor {
         }
         Ok(taken.is_some())
     }
+}
+
+/// The disks that hang or are missing. A node that misses an answer changes nothing, but one that is down is judged as a whole.
+fn absent_disks(
+    layout: &Layout,
+    measured: &BTreeMap<NodeId, NodeHealthReply>,
+    before: &[DiskId],
+    liveness: &Liveness,
+) -> Vec<DiskId> {
+    let down = liveness.silent();
+    let absent = layout.disks.iter().filter(|disk| {
+        let node = layout.nodes.get(usize::from(disk.node));
+        disk.standing == DiskStanding::In
+            && node.is_some_and(|node| match measured.get(&node.id) {
+                Some(reply) => reply.disks.iter().all(|it| it.disk != disk.id),
+                None => before.contains(&disk.id) && !down.contains(&node.id),
+            })
+    });
+    absent.map(|disk| disk.id).collect()
 }
 
 /// Reports how long each disk's syncs take, except for disks that had no writes.

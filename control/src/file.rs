@@ -50,6 +50,8 @@ pub enum Kind {
     Horizons = 5,
     /// Recoveries that a node has taken or heard of.
     Recovery = 6,
+    /// Which start of a server wrote a copy of its layout.
+    Term = 7,
 }
 
 /// A file could not be read or written.

@@ -5,13 +5,15 @@
 //! `authority` for the first, `plane` for the others).
 
 use crate::file::{self, FileError, Kind, Secrecy};
+use crate::file_threads::FileThreads;
+use crate::mirror::Mirror;
 use crate::sealed;
 use parking_lot::Mutex;
 use ringfort_ring::id::ClusterId;
 use ringfort_ring::layout::Layout;
 use ringfort_ring::level::Level;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
 
 const FILE_NAME: &str = "layout";
@@ -28,6 +30,9 @@ pub struct LayoutStore {
     shown: watch::Sender<Option<Arc<Layout>>>,
     /// Held while a newer layout is written, so that two cannot overtake each other.
     writing: Mutex<()>,
+    mirror: OnceLock<Mirror>,
+    /// For async callers of [`LayoutStore::adopt`].
+    pub(crate) threads: FileThreads,
 }
 
 /// Why a layout was refused.
@@ -94,7 +99,21 @@ impl LayoutStore {
             cluster,
             shown: watch::Sender::new(known.map(Arc::new)),
             writing: Mutex::new(()),
+            mirror: OnceLock::new(),
+            threads: FileThreads::default(),
         })
+    }
+
+    /// Stores all further layouts through a mirror that began with the current one.
+    ///
+    /// # Panics
+    /// If it is called twice.
+    pub fn mirror_with(&self, mirror: Mirror) {
+        assert!(self.mirror.set(mirror).is_ok(), "a process has one mirror");
+    }
+
+    pub(crate) fn is_mirrored(&self) -> bool {
+        self.mirror.get().is_some()
     }
 
     /// The cluster whose layouts it takes.
@@ -140,10 +159,18 @@ impl LayoutStore {
                 };
             }
         }
-        sealed::write(&self.path, &encode(&layout), Secrecy::Plain)?;
+        match self.mirror.get() {
+            Some(mirror) => mirror.write(&layout)?,
+            None => sealed::write(&self.path, &encode(&layout), Secrecy::Plain)?,
+        }
         self.shown.send_replace(Some(Arc::new(layout)));
         Ok(true)
     }
+}
+
+/// Replaces the layout of a folder. Blocks.
+pub(crate) fn write(folder: &Path, layout: &Layout) -> Result<(), FileError> {
+    sealed::write(&folder.join(FILE_NAME), &encode(layout), Secrecy::Plain)
 }
 
 fn check(layout: &Layout, own: ClusterId) -> Result<(), LayoutError> {

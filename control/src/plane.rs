@@ -15,7 +15,6 @@ use ringfort_ring::control::{Proposer, Step, place};
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Incarnation, NodeId};
 use ringfort_ring::layout::Layout;
-use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::error::CallError;
 use ringfort_wire::id::Payload;
@@ -369,7 +368,12 @@ impl ControlPlane {
     /// Stores a chosen layout.
     async fn keep(&self, layout: &Arc<Layout>) -> Result<(), ControlError> {
         let (layouts, layout) = (Arc::clone(&self.inner.layouts), Layout::clone(layout));
-        let kept = spawn_blocking(move || layouts.adopt(layout)).await;
+        let kept = self
+            .inner
+            .layouts
+            .threads
+            .run(move || layouts.adopt(layout))
+            .await;
         match kept {
             Ok(Ok(_) | Err(LayoutError::Older { .. })) => Ok(()),
             Ok(Err(error)) => {

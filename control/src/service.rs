@@ -8,13 +8,13 @@ use crate::callers::Callers;
 use crate::claims::Claims;
 use crate::entries;
 use crate::file::FileError;
+use crate::file_threads::FileThreads;
 use crate::layout_store::{LayoutError, LayoutStore};
 use crate::plane::{ControlError, ControlPlane};
 use crate::recovery::RecoveryStore;
 use bytes::Bytes;
 use ringfort_ring::control::place;
 use ringfort_ring::layout::Layout;
-use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::id::Payload;
 use ringfort_wire::message::{
@@ -67,6 +67,7 @@ pub struct ControlService {
     admission: Option<Arc<Admission>>,
     control: Option<ControlDoor>,
     callers: Callers,
+    threads: FileThreads,
 }
 
 impl std::fmt::Debug for ControlService {
@@ -85,6 +86,7 @@ impl ControlService {
             admission: None,
             control: None,
             callers: Callers::default(),
+            threads: FileThreads::default(),
         }
     }
 
@@ -128,10 +130,11 @@ impl Service for ControlService {
                 Box::pin(async { Err(NodeError::new(NodeErrorCode::Unauthorised, what)) })
             }
             (Request::FetchAuthority(_), Peer::Node(to)) if self.admission.is_some() => {
+                let threads = self.threads.clone();
                 let (admission, to) = (self.admission.clone(), *to);
                 Box::pin(async move {
                     let admission = admission.ok_or_else(|| unavailable("no authority"))?;
-                    let reply = off_thread(move || admission.hand_over(to)).await?;
+                    let reply = off_thread(&threads, move || admission.hand_over(to)).await?;
                     Ok((Response::FetchAuthority(reply), Payload::new()))
                 })
             }
@@ -148,9 +151,10 @@ impl Service for ControlService {
                 })
             }
             (Request::Join(join), _) => {
+                let threads = self.threads.clone();
                 let (authority, control) = (self.authority.clone(), self.control.clone());
                 Box::pin(async move {
-                    let reply = admit(authority, control, join).await?;
+                    let reply = admit(authority, control, &threads, join).await?;
                     Ok((Response::Join(reply), Payload::new()))
                 })
             }
@@ -172,17 +176,19 @@ impl Service for ControlService {
                 | Request::NoteRecovery(_)),
                 _,
             ) if self.control.is_some() => {
+                let threads = self.threads.clone();
                 let control = self.control.clone();
                 Box::pin(async move {
                     let control = control.ok_or_else(|| unavailable("no control register"))?;
-                    Ok((answer(control, request).await?, Payload::new()))
+                    Ok((answer(control, &threads, request).await?, Payload::new()))
                 })
             }
             (Request::SurveyRecovery(asked), _) if self.control.is_some() => {
+                let threads = self.threads.clone();
                 let (control, inner) = (self.control.clone(), Arc::clone(&self.inner));
                 Box::pin(async move {
                     let control = control.ok_or_else(|| unavailable("no control register"))?;
-                    let reply = survey(&control, inner.as_ref(), peer, asked).await?;
+                    let reply = survey(&control, &threads, inner.as_ref(), peer, asked).await?;
                     Ok((Response::SurveyRecovery(reply), Payload::new()))
                 })
             }
@@ -207,7 +213,11 @@ fn unavailable(why: impl Into<String>) -> NodeError {
 }
 
 /// Answers for the control register. Syncs run off the async threads, and to completion even if the caller leaves.
-async fn answer(control: ControlDoor, request: Request) -> Result<Response, NodeError> {
+async fn answer(
+    control: ControlDoor,
+    threads: &FileThreads,
+    request: Request,
+) -> Result<Response, NodeError> {
     let ControlDoor {
         acceptor,
         layouts,
@@ -216,7 +226,7 @@ async fn answer(control: ControlDoor, request: Request) -> Result<Response, Node
     } = control;
     match request {
         Request::ControlPrepare(asked) => {
-            let promised = off_thread(move || {
+            let promised = off_thread(threads, move || {
                 let is_free = recovery.taken().is_none();
                 is_free.then(|| acceptor.prepare(asked.ballot, asked.known))
             });
@@ -229,7 +239,7 @@ async fn answer(control: ControlDoor, request: Request) -> Result<Response, Node
             ))
         }
         Request::ControlAccept(asked) => {
-            let accepted = off_thread(move || {
+            let accepted = off_thread(threads, move || {
                 let rule = || acceptor.accept(asked.ballot, &asked.layout);
                 recovery.accepting(&asked.layout, rule)
             });
@@ -242,11 +252,14 @@ async fn answer(control: ControlDoor, request: Request) -> Result<Response, Node
             ))
         }
         Request::OfferLayout(offer) => {
-            let reply = off_thread(move || take_offer(&layouts, offer)).await??;
+            let reply = off_thread(&layouts.threads.clone(), move || {
+                take_offer(&layouts, offer)
+            })
+            .await??;
             Ok(Response::OfferLayout(reply))
         }
         Request::TakeRecovery(asked) => {
-            let taken = off_thread(move || {
+            let taken = off_thread(threads, move || {
                 let taken = recovery.take(&asked, || acceptor.accepted_era())?;
                 if taken == Ok(true) {
                     acceptor.begin_anew()?;
@@ -261,7 +274,7 @@ async fn answer(control: ControlDoor, request: Request) -> Result<Response, Node
             ))
         }
         Request::NoteRecovery(asked) => {
-            let noted = off_thread(move || recovery.note(&asked.account)).await?;
+            let noted = off_thread(threads, move || recovery.note(&asked.account)).await?;
             noted.map_err(of_file)?;
             Ok(Response::NoteRecovery(NoteRecoveryReply {}))
         }
@@ -282,7 +295,7 @@ async fn answer(control: ControlDoor, request: Request) -> Result<Response, Node
         }
         Request::ControlStanding(_) => {
             // A promise that is on its way to disk holds the acceptor.
-            let standing = off_thread(move || ControlStandingReply {
+            let standing = off_thread(threads, move || ControlStandingReply {
                 taken: recovery.taken().map(|taken| (taken.layout.era, taken.base)),
                 ..acceptor.standing()
             });
@@ -297,9 +310,11 @@ async fn answer(control: ControlDoor, request: Request) -> Result<Response, Node
 }
 
 async fn off_thread<T: Send + 'static>(
+    threads: &FileThreads,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, NodeError> {
-    spawn_blocking(work)
+    threads
+        .run(work)
         .await
         .map_err(|_| unavailable("the request was interrupted; its outcome is unknown"))
 }
@@ -316,6 +331,7 @@ fn of_file(error: FileError) -> NodeError {
 /// What this node knows that a recovery must not ignore.
 async fn survey(
     control: &ControlDoor,
+    threads: &FileThreads,
     inner: &dyn Service,
     peer: Peer,
     asked: SurveyRecoveryRequest,
@@ -326,7 +342,7 @@ async fn survey(
         _ => Vec::new(),
     };
     let recovery = Arc::clone(&control.recovery);
-    let taken = off_thread(move || recovery.taken()).await?;
+    let taken = off_thread(threads, move || recovery.taken()).await?;
     let known = control.layouts.current();
     let newer = known.filter(|layout| place(layout) > asked.known);
     Ok(SurveyRecoveryReply {
@@ -375,6 +391,7 @@ fn take_offer(
 async fn admit(
     authority: Option<Arc<Authority>>,
     control: Option<ControlDoor>,
+    threads: &FileThreads,
     join: JoinRequest,
 ) -> Result<JoinReply, NodeError> {
     let Some(authority) = authority else {
@@ -394,7 +411,7 @@ async fn admit(
     let (id, name) = (join.id, join.name.clone());
     // It runs to completion even if the caller leaves; the joiner may retry.
     let asked = Arc::clone(&authority);
-    let answer = off_thread(move || asked.join(&join)).await?;
+    let answer = off_thread(threads, move || asked.join(&join)).await?;
     let reply = answer.map_err(|error| {
         tracing::error!(%error, "a join failed");
         NodeError::new(NodeErrorCode::Io, error.to_string())

@@ -96,7 +96,11 @@ impl OpenNode {
     ) -> Result<Arc<ControlAcceptor>, FileError> {
         create_folder(folder)?;
         let acceptor = ControlAcceptor::open(folder, config.id, Arc::clone(layouts))?;
-        for disk in &config.disks {
+        for disk in config
+            .disks
+            .iter()
+            .filter(|it| !config.awaited.contains(it))
+        {
             create_folder(disk)?;
         }
         Ok(Arc::new(acceptor))
@@ -366,11 +370,13 @@ impl Assembly {
             Arc::clone(&self.options.layouts),
             stops.clone(),
         );
+        let monitoring = Arc::clone(node).monitor_disks(stops.clone());
         let (node, transport) = (Arc::clone(node), Arc::clone(&self.transport));
         let (coordinator, until) = (Arc::clone(&self.coordinator), stops.clone());
         vec![
             conductor.run(stops.clone()),
             Box::pin(announcing),
+            Box::pin(monitoring),
             Box::pin(async move { node.run(transport, coordinator, until).await }),
         ]
     }

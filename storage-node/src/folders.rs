@@ -51,6 +51,8 @@ pub struct DiskFolders<'a> {
     pub remembered: &'a [PathBuf],
     /// Where the node's own folder was then. Earlier releases did not record it.
     pub data_then: Option<&'a Path>,
+    /// Whether other disks have replicas of a disk's data, so that starting without it is of use.
+    pub is_replicated: bool,
     /// The disks that the layout counts on.
     pub counted_on: Vec<CountedOn>,
     /// Whether the layout names a disk, counted on or not.
@@ -136,16 +138,7 @@ impl DiskFolders<'_> {
     /// # Errors
     /// If the choice would discard a disk.
     pub fn choose(&self) -> Result<Vec<PathBuf>, FoldersError> {
-        let mut had = Vec::new();
-        for folder in self.remembered {
-            let now = self.found_now(folder);
-            // Two folders with the same name are still two disks.
-            had.push(if had.contains(&now) {
-                folder.clone()
-            } else {
-                now
-            });
-        }
+        let had = self.earlier();
         let left_out = had.iter().find(|folder| !self.named.contains(folder));
         let folders: Vec<PathBuf> = match left_out {
             None => {
@@ -162,16 +155,21 @@ impl DiskFolders<'_> {
             return Ok(folders);
         };
         let holds = |wanted: Held| move |folder: &&PathBuf| (self.look)(folder) == wanted;
-        if let Some(folder) = had.iter().find(holds(Held::Nothing)) {
+        let awaited = self.awaited(&folders);
+        let mut empty = had.iter().filter(holds(Held::Nothing));
+        if let Some(folder) = empty.find(|folder| !awaited.contains(folder)) {
             return Err(FoldersError::Gone {
                 folder: folder.clone(),
                 is_there: folder.is_dir(),
                 disk: disk.id,
             });
         }
-        // A missing disk may be in a folder that cannot be read, or was replaced.
-        let explains =
-            |folder: &&PathBuf| (self.look)(folder) == Held::Unknown || (self.says_new)(folder);
+        // A missing disk may be in a folder that cannot be read or is not mounted, or was replaced.
+        let explains = |folder: &&PathBuf| {
+            (self.look)(folder) == Held::Unknown
+                || awaited.contains(folder)
+                || (self.says_new)(folder)
+        };
         let explained = folders.iter().filter(explains).count();
         let strange = had.iter().find_map(|folder| match (self.look)(folder) {
             Held::Disk(found) if !(self.is_known)(found) && !(self.says_new)(folder) => {
@@ -202,6 +200,36 @@ impl DiskFolders<'_> {
             }),
             _ => Ok(folders),
         }
+    }
+
+    /// Those of the chosen folders that held a disk and show none now. The node starts without them, if it has another disk.
+    #[must_use]
+    pub fn awaited(&self, chosen: &[PathBuf]) -> Vec<PathBuf> {
+        let has_disk = self.missing_from(chosen).len() < self.counted_on.len();
+        let is_away = |folder: &PathBuf| match (self.look)(folder) {
+            Held::Nothing => has_disk && self.is_replicated,
+            Held::Unknown => !self.counted_on.is_empty(),
+            Held::Disk(_) | Held::NewDisk { .. } => false,
+        };
+        let had = self.earlier().into_iter();
+        had.filter(|it| chosen.contains(it))
+            .filter(is_away)
+            .collect()
+    }
+
+    /// Where the folders of earlier starts are now.
+    fn earlier(&self) -> Vec<PathBuf> {
+        let mut had = Vec::new();
+        for folder in self.remembered {
+            let now = self.found_now(folder);
+            // Two folders with the same name are still two disks.
+            had.push(if had.contains(&now) {
+                folder.clone()
+            } else {
+                now
+            });
+        }
+        had
     }
 
     /// The disks that the layout counts on and that are in none of the folders.

@@ -2,6 +2,7 @@
 
 mod disks;
 mod late_writes;
+mod monitor;
 mod rounds;
 mod upkeep;
 
@@ -40,6 +41,8 @@ pub struct NodeConfig {
     pub cluster: ClusterId,
     /// The folders of its disks; an empty or missing folder becomes a new disk.
     pub disks: Vec<PathBuf>,
+    /// Those of them that may not be mounted. Nothing is written there until a disk of the layout appears.
+    pub awaited: Vec<PathBuf>,
     /// How far ahead of this node's clock a ballot may be, in milliseconds (default 500).
     pub max_clock_skew_ms: u64,
     /// The engine's settings.
@@ -159,9 +162,7 @@ impl Node {
             let kept = kept_on(disk.engine());
             board.lock().take_up(disk.id(), kept, every_ms);
         });
-        let named = layout.borrow().clone();
-        let is_member = named.is_some_and(|layout| layout.node(config.id).is_some());
-        let disks = Disks::open(open, &config, &environment, on_open, is_member)?;
+        let disks = Disks::open(open, &config, &environment, on_open, layout.clone())?;
         Ok(Arc::new(Self {
             inner: Arc::new(Inner {
                 config,
@@ -219,7 +220,9 @@ impl Node {
         let open = self.inner.disks.iter().map(DiskReplica::status);
         let failed = self.inner.disks.slots().iter().filter_map(Slot::trouble);
         let failed = failed.map(|(id, why)| DiskStatus {
-            id,
+            id: id
+                .or_else(|| self.inner.disks.only_missing())
+                .unwrap_or_default(),
             writes_closed: Some(why),
             rows: 0,
             chunks: 0,
@@ -305,6 +308,12 @@ impl Node {
 
     pub(crate) fn disks_open(&self) -> Vec<&DiskReplica> {
         self.inner.disks.iter().collect()
+    }
+
+    /// The disks that are being opened, and respond.
+    pub(crate) fn disks_opening(&self) -> Vec<DiskId> {
+        let slots = self.inner.disks.slots().iter();
+        slots.filter_map(Slot::opening).collect()
     }
 
     /// Confirms the disks' starts without a control set.

@@ -92,8 +92,14 @@ fn writes(node: &NodeState, disk: &DiskState, findings: &mut Vec<Finding>) {
 fn remedy_for_closed(node: &NodeState, disk: &DiskState, short: &str) -> String {
     let node = &node.name;
     match (disk.is_absent, disk.partitions) {
+        (false, _) if disk.standing == "out" => format!(
+            "It is out, and its data is rebuilt on other disks. To replace it, stop {node}, put an empty disk in its place, \
+             create a file named `new-disk` in its folder, and start the node. Or start {node} without its folder."
+        ),
         (false, _) => format!(
-            "If the reason mentions a restart, restart {node}. Otherwise check the device and the log of {node}. If the disk is \
+            "If the reason mentions a restart, restart {node}. Otherwise check the device, its mount and the log of {node}. A \
+             disk that hangs or is missing serves again when it returns; after --out-after, its data is rebuilt if other disks \
+             can take its place. If the disk is \
              broken, stop the node, put an empty disk in its place, create a file named `new-disk` in its folder, and start \
              the node: the data is copied from the other replicas."
         ),

@@ -2,29 +2,33 @@
 
 use super::settings::{NodeArgs, NodeSettings, absolute, remembered_path};
 use crate::failure::Failure;
-use crate::folder;
+use crate::{folder, probe};
 use ringfort_control::file::Secrecy;
 use ringfort_ring::id::NodeId;
 use ringfort_ring::layout::Layout;
-use ringfort_storage_node::folders::{DiskFolders, FoldersError, counted_on, look_into, says_new};
+use ringfort_storage_node::folders::{
+    DiskFolders, FoldersError, Held, counted_on, look_into, says_new,
+};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// Decides which folders to open, from those named now (`args`) and those remembered.
+/// Decides which folders to open, from those named now (`args`) and those remembered. Returns those whose disk is away.
 pub(super) fn settle(
     settings: &mut NodeSettings,
     args: &NodeArgs,
     layout: Option<&Layout>,
     node: NodeId,
-) -> Result<(), Failure> {
+) -> Result<Vec<PathBuf>, Failure> {
     let Some(kept) = folder::read_json::<NodeArgs>(&remembered_path(&settings.data))? else {
-        return Ok(());
+        return Ok(Vec::new());
     };
     let named: &[PathBuf] = match args.disk.is_empty() {
         true => &[],
         false => &settings.disks,
     };
     let chosen = choose(&settings.data, named, &kept, (layout, node));
-    settings.disks = chosen.map_err(|error| match error {
+    let (disks, awaited) = chosen.map_err(|error| match error {
         FoldersError::LeftOut(_) => Failure::usage(error),
         // A file system may be mounted in a moment, and a disk put back.
         FoldersError::Gone { .. }
@@ -32,32 +36,53 @@ pub(super) fn settle(
         | FoldersError::Needed { .. }
         | FoldersError::SingleCopies { .. } => Failure::failed(error),
     })?;
-    Ok(())
+    settings.disks = disks;
+    Ok(awaited)
 }
 
-/// Decides it, from the folders named now and what the node's own folder remembers.
+/// Decides it, from the folders named now and what the node's own folder remembers. Returns all folders, and those of them
+/// whose disk is away.
 pub(crate) fn choose(
     data: &Path,
     named: &[PathBuf],
     kept: &NodeArgs,
     (layout, node): (Option<&Layout>, NodeId),
-) -> Result<Vec<PathBuf>, FoldersError> {
+) -> Result<(Vec<PathBuf>, Vec<PathBuf>), FoldersError> {
     let default = [data.join("disk1")];
     let remembered = match kept.disk.is_empty() {
         true => &default[..],
         false => &kept.disk,
+    };
+    // Each folder is inspected once, because a hung one costs seconds.
+    let inspect = |folder: &Path| (look_into(folder), says_new(folder));
+    let likely = if named.is_empty() { remembered } else { named };
+    let seen: BTreeMap<_, _> = likely
+        .iter()
+        .cloned()
+        .zip(probe::each(likely, inspect))
+        .collect();
+    let seen = RefCell::new(seen);
+    let look = |folder: &Path| {
+        let mut seen = seen.borrow_mut();
+        let found = seen
+            .entry(folder.to_owned())
+            .or_insert_with(|| probe::one(folder, inspect));
+        found.unwrap_or((Held::Unknown, false))
     };
     let folders = DiskFolders {
         data,
         named,
         remembered,
         data_then: kept.data.as_deref(),
+        is_replicated: layout.is_some_and(|layout| layout.replicas > 1),
         counted_on: counted_on(layout, node),
         is_known: &|disk| layout.is_some_and(|layout| layout.disk(disk).is_some()),
-        look: &look_into,
-        says_new: &says_new,
+        look: &|folder| look(folder).0,
+        says_new: &|folder| look(folder).1,
     };
-    folders.choose()
+    let chosen = folders.choose()?;
+    let awaited = folders.awaited(&chosen);
+    Ok((chosen, awaited))
 }
 
 /// Keeps the folders for later starts, once the node has begun with them.
@@ -78,7 +103,9 @@ pub(super) fn remember(settings: &NodeSettings) -> Result<(), Failure> {
 pub(crate) fn remembered_disks(data: &Path) -> Result<Vec<PathBuf>, Failure> {
     let data = absolute(data)?;
     let kept = folder::read_json(&remembered_path(&data))?.unwrap_or_default();
-    choose(&data, &[], &kept, (None, NodeId::default())).map_err(Failure::usage)
+    choose(&data, &[], &kept, (None, NodeId::default()))
+        .map(|(disks, _)| disks)
+        .map_err(Failure::usage)
 }
 
 #[cfg(test)]

@@ -54,7 +54,8 @@ pub(super) async fn open(
             Some(store) => (data.to_owned(), store.disks().to_vec()),
             None => (data.join(&name), vec![data.join(&name).join("disk1")]),
         };
-        let config = settings.node(*id, name, cluster, disks)?;
+        let mut config = settings.node(*id, name, cluster, disks)?;
+        config.awaited = store.map(Store::awaited).unwrap_or_default().to_vec();
         let node = open_node(folder, config, environment.clone(), layouts);
         opening.push(tokio::spawn(node));
     }

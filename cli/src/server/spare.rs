@@ -1,8 +1,8 @@
 //! Copies of a store's own small files on its other disks, so that it can lose any disk, also the first one.
 //!
-//! They are in the folder `store` of each further disk, and are restored when the first disk is replaced. `control`, what the
-//! node has promised as a member of the control set, is not copied: with an old copy, the node could decide a layout twice. It
-//! decides again after `ringfort unsafe-recover`.
+//! They are in the folder `store` of each further disk. The server runs from one while the first disk is away (`home`), and
+//! restores them when it is replaced. The layout gets there through the mirror. `control`, what the node has promised as a member
+//! of the control set, is not copied: with an old copy, the node could decide a layout twice.
 
 use super::made::Made;
 use crate::failure::Failure;
@@ -10,6 +10,7 @@ use crate::folder;
 use ringfort_control::acceptor::ControlAcceptor;
 use ringfort_control::file::{self, FileError, Secrecy};
 use ringfort_control::layout_store::look_at_layout;
+use ringfort_control::mirror::LayoutCopy;
 use ringfort_ring::id::DiskId;
 use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout};
 use ringfort_storage_node::disk::os::NEW_DISK;
@@ -22,11 +23,11 @@ use tokio::sync::watch;
 
 /// Between two tries to write a copy.
 const AGAIN_AFTER: Duration = Duration::from_secs(5);
-const FOLDER: &str = "store";
+pub(super) const FOLDER: &str = "store";
 /// Each disk has this file.
-const ANCHOR: &str = "anchor";
+pub(super) const ANCHOR: &str = "anchor";
 /// The last one is written last: if it exists, all do.
-const FILES: [(&str, Secrecy); 10] = [
+const FILES: &[(&str, Secrecy)] = &[
     ("settings.json", Secrecy::Plain),
     ("layout", Secrecy::Plain),
     ("admin-token", Secrecy::Secret),
@@ -36,6 +37,11 @@ const FILES: [(&str, Secrecy); 10] = [
     ("authority.crt", Secrecy::Plain),
     ("node.key", Secrecy::Secret),
     ("node.crt", Secrecy::Plain),
+    ("tls/server.key", Secrecy::Secret),
+    ("tls/server.crt", Secrecy::Plain),
+    ("tls/ca.crt", Secrecy::Plain),
+    ("admin-endpoint.json", Secrecy::Plain),
+    ("recovery", Secrecy::Plain),
     ("server.json", Secrecy::Plain),
 ];
 
@@ -165,6 +171,12 @@ pub(super) fn restore(folders: &[PathBuf]) -> Result<(), Failure> {
             disk = disk.display(),
         )));
     }
+    if keeps_vote(&layout, &folders[1..]) {
+        ControlAcceptor::reset(data).map_err(Failure::start)?;
+        copy_files(&copy, data).map_err(Failure::start)?;
+        tracing::warn!(from = %copy.display(), "restored the server's own files; the new disk is filled from the others");
+        return Ok(());
+    }
     ControlAcceptor::mark_lost(data).map_err(Failure::start)?;
     copy_files(&copy, data).map_err(Failure::start)?;
     let disks = std::iter::once(&disk).chain(&folders[1..]);
@@ -172,6 +184,21 @@ pub(super) fn restore(folders: &[PathBuf]) -> Result<(), Failure> {
     let next = what_next(&layout, lost(&layout, &held).as_deref());
     tracing::warn!(from = %copy.display(), "restored the server's own files. {next}");
     Ok(())
+}
+
+/// Whether the server is its cluster's only node, and so many copies are left that one has the newest layout.
+fn keeps_vote(layout: &Layout, further: &[PathBuf]) -> bool {
+    let copies = further
+        .iter()
+        .filter_map(|disk| LayoutCopy::read(&disk.join(FOLDER)).ok().flatten());
+    let mirrored = copies.filter(LayoutCopy::is_mirrored).count();
+    let counted = layout
+        .disks
+        .iter()
+        .filter(|it| it.standing == DiskStanding::In);
+    layout.nodes.len() == 1
+        && layout.replicas > 1
+        && 2 * mirrored > counted.count().max(further.len() + 1)
 }
 
 /// The layout of a copy whose files can be used.
@@ -217,18 +244,47 @@ fn what_next(layout: &Layout, lost: Option<&[DiskId]>) -> String {
     }
 }
 
-/// Copies the files that differ.
+/// Copies all files to a first folder that was replaced.
 fn copy_files(from: &Path, to: &Path) -> Result<(), FileError> {
-    file::create_folder(to)?;
-    for (name, secrecy) in FILES {
+    copy_some(from, to, |_| true)
+}
+
+/// Gives a first folder that has returned what was written in its absence. Its own secrets stay: an operator may have replaced
+/// them.
+pub(super) fn bring_back(copy: &Path, first: &Path) -> Result<(), FileError> {
+    copy_some(copy, first, |name| {
+        matches!(name, "settings.json" | "recovery") || !first.join(name).exists()
+    })
+}
+
+/// Copies those of the wanted files that differ.
+fn copy_some(from: &Path, to: &Path, is_wanted: impl Fn(&str) -> bool) -> Result<(), FileError> {
+    for &(name, secrecy) in FILES.iter().filter(|(name, _)| is_wanted(name)) {
         let (source, target) = (from.join(name), to.join(name));
         if let Some(bytes) = file::read(&source)?
             && file::read(&target)?.as_ref() != Some(&bytes)
         {
+            file::create_folder(target.parent().unwrap_or(to))?;
             file::write_durably(&target, &bytes, secrecy)?;
         }
     }
     Ok(())
+}
+
+/// Updates the copy on a disk, unless the disk is away or belongs to another store.
+fn update_copy(home: &Path, disk: &Path) -> Result<(), FileError> {
+    let copy = disk.join(FOLDER);
+    let cluster = |folder| look_at_layout(folder).map(|it| it.map(|layout| layout.cluster));
+    let found = cluster(&copy)?;
+    if found.is_none() || found != cluster(home)? {
+        let source = std::io::Error::other("its disk is missing");
+        return Err(FileError::Io {
+            what: "use",
+            path: copy.clone(),
+            source,
+        });
+    }
+    copy_some(home, &copy, |name| name != "layout")
 }
 
 /// Updates the copy in the folder of a further disk with each new layout, and when `is_prepared` changes, until `shutdown`
@@ -240,12 +296,15 @@ pub(super) async fn keep(
     mut is_prepared: watch::Receiver<bool>,
     mut shutdown: watch::Receiver<bool>,
 ) {
+    if std::path::absolute(&data).is_ok_and(|data| data == disk.join(FOLDER)) {
+        return;
+    }
     let mut is_told = false;
     loop {
         drop(layouts.borrow_and_update());
         drop(is_prepared.borrow_and_update());
-        let (from, to) = (data.clone(), disk.join(FOLDER));
-        let copied = spawn_blocking(move || copy_files(&from, &to)).await;
+        let (from, to) = (data.clone(), disk.clone());
+        let copied = spawn_blocking(move || update_copy(&from, &to)).await;
         let error = match copied {
             Ok(Ok(())) => None,
             Ok(Err(error)) => Some(error.to_string()),

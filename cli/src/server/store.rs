@@ -5,8 +5,8 @@ use super::made::Made;
 use super::nodes;
 use super::settings::ServerArgs;
 use crate::failure::Failure;
-use crate::folder;
 use crate::node::{NodeArgs, absolute, advertised, choose_disks, remembered_path};
+use crate::{folder, probe};
 use ringfort_control::file::{self, Secrecy};
 use ringfort_control::layout_store::look_at_layout;
 use ringfort_ring::id::{DiskId, NodeId};
@@ -24,21 +24,23 @@ use std::path::{Path, PathBuf};
 pub(super) struct Store {
     node: NodeId,
     kept: NodeArgs,
+    awaited: Vec<PathBuf>,
 }
 
 impl Store {
-    /// From the folders of `--data`, and what the first of them remembers of earlier starts.
+    /// From the folders of `--data`, and what its `home` remembers of earlier starts.
     pub(super) fn open(
+        home: &Path,
         folders: &[PathBuf],
         args: &ServerArgs,
         layout: Option<&Layout>,
         node: NodeId,
     ) -> Result<Self, Failure> {
         let (data, named) = named(folders)?;
-        let kept = folder::read_json::<NodeArgs>(&remembered_path(&data))?;
+        let kept = folder::read_json::<NodeArgs>(&remembered_path(home))?;
         let reached_at = reached_at(args, kept.as_ref())?;
-        let disk = match kept {
-            None => named,
+        let (disk, awaited) = match kept {
+            None => (named, Vec::new()),
             Some(kept) => {
                 // The first folder alone names the store, not its disks.
                 let named: &[PathBuf] = if folders.len() > 1 { &named } else { &[] };
@@ -53,7 +55,11 @@ impl Store {
             disk,
             ..NodeArgs::default()
         };
-        Ok(Self { node, kept })
+        Ok(Self {
+            node,
+            kept,
+            awaited,
+        })
     }
 
     /// The folders of its disks.
@@ -61,9 +67,19 @@ impl Store {
         &self.kept.disk
     }
 
+    /// Those of them whose disk was away at the start.
+    pub(super) fn awaited(&self) -> &[PathBuf] {
+        &self.awaited
+    }
+
     /// Whether two of its disks are folders of one file system, and fail together.
     pub(super) fn shares_a_disk(&self) -> bool {
-        let mut devices = self.kept.disk.iter().filter_map(|disk| device_of(disk));
+        let mut present = self.kept.disk.clone();
+        present.retain(|disk| !self.awaited.contains(disk));
+        let mut devices = probe::each(&present, device_of)
+            .into_iter()
+            .flatten()
+            .flatten();
         let mut seen = BTreeSet::new();
         devices.any(|device| !seen.insert(device))
     }
@@ -123,11 +139,11 @@ pub(super) fn check(folders: &[PathBuf], args: &ServerArgs) -> Result<(), Failur
     if counted_disks(&data)?.is_some_and(|counted| counted <= named_again) {
         return Ok(());
     }
-    for disk in disks {
+    for disk in disks.into_iter().filter(|disk| !named.contains(disk)) {
         // The disk of an empty folder may be in another one now.
         let names = file::names_in(&disk).map_err(Failure::start)?;
         let is_of_a_disk = |name: &OsString| NOT_OF_A_DISK.iter().all(|other| name != other);
-        if !named.contains(&disk) && names.is_some_and(|names| names.iter().any(is_of_a_disk)) {
+        if names.is_some_and(|names| names.iter().any(is_of_a_disk)) {
             return Err(in_words(FoldersError::LeftOut(disk), None));
         }
     }
@@ -231,7 +247,9 @@ mod tests {
         let parent = tempfile::tempdir().unwrap();
         let at = |name: &str| parent.path().join(name);
         let node = NodeId::from_u128(1);
-        let open = |folders: &[PathBuf]| Store::open(folders, &ServerArgs::default(), None, node);
+        let open = |folders: &[PathBuf]| {
+            Store::open(&folders[0], folders, &ServerArgs::default(), None, node)
+        };
         crate::folder::open(&at("a")).unwrap();
         let first = open(&[at("a"), at("b")]).unwrap();
         assert_eq!(first.disks(), [at("a").join("disk1"), at("b")]);
@@ -261,7 +279,7 @@ mod tests {
             crate::folder::open(folder).unwrap();
         }
         let none = ServerArgs::default();
-        let store = Store::open(&folders, &none, None, NodeId::from_u128(1)).unwrap();
+        let store = Store::open(&folders[0], &folders, &none, None, NodeId::from_u128(1)).unwrap();
         store.remember(&at("a")).unwrap();
         // An empty folder is one that a disk may have left.
         assert_eq!(check(&folders[..2], &none), Ok(()));

@@ -245,7 +245,8 @@ mod tests {
         let layout = spare::tests::layout(ClusterId::from_u128(7));
         let said = |folders: &[PathBuf]| {
             let args = ServerArgs::default();
-            let store = Store::open(folders, &args, None, NodeId::from_u128(1)).unwrap();
+            let store =
+                Store::open(&folders[0], folders, &args, None, NodeId::from_u128(1)).unwrap();
             replicas(&layout, Some(&store))
         };
         let folders = ["/absent/a", "/absent/b"].map(PathBuf::from);
@@ -260,7 +261,7 @@ mod tests {
         layout.replicas = 3;
         let args = ServerArgs::default();
         let folders = [PathBuf::from("/absent/a")];
-        let store = Store::open(&folders, &args, None, NodeId::from_u128(1)).unwrap();
+        let store = Store::open(&folders[0], &folders, &args, None, NodeId::from_u128(1)).unwrap();
         let said = replicas(&layout, Some(&store));
         assert!(
             said.starts_with("1 of each object, being raised to 3"),

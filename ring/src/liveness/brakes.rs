@@ -44,7 +44,7 @@ impl fmt::Display for Brake {
 }
 
 /// The percentage of free space that a repair may fill.
-const FILL_PERCENT: u128 = 90;
+pub(super) const FILL_PERCENT: u128 = 90;
 
 /// What the brakes are based on, at one moment.
 pub(super) struct Brakes<'a> {

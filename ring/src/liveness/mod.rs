@@ -18,6 +18,7 @@ use crate::layout::{DiskStanding, Layout, NodeEntry, NodeStanding};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
+mod absent;
 mod brakes;
 mod evidence;
 mod settings;
@@ -26,6 +27,7 @@ mod slow;
 pub use brakes::Brake;
 pub use settings::LivenessSettings;
 
+use absent::AbsentDisks;
 use brakes::Brakes;
 use evidence::{Evidence, Reports};
 use slow::SlowDisk;
@@ -47,7 +49,7 @@ pub enum Verdict {
     Held(NodeId, Brake),
     /// The node is out and has been back for long enough: set its standing to in. Repeated until the layout says so.
     BackIn(NodeId),
-    /// The disk is lost: set its standing to out. Repeated until the layout says so.
+    /// The disk is lost, or has been absent for too long: set its standing to out. Repeated until the layout says so.
     DiskOut(DiskId),
     /// The disk's syncs are slow: route around it. This alone never marks it out. Reported once.
     Slow(DiskId),
@@ -98,6 +100,7 @@ pub struct Liveness {
     settings: LivenessSettings,
     watched: BTreeMap<NodeId, Watched>,
     disks: BTreeMap<DiskId, SlowDisk>,
+    absent: AbsentDisks,
     /// Nodes that were reported out at layout version `proposed_for`. They count as out until the version changes, because the
     /// caller may be proposing that change.
     proposed: BTreeSet<NodeId>,
@@ -131,11 +134,12 @@ struct Watched {
 impl Liveness {
     /// A state machine with no observations yet.
     #[must_use]
-    pub const fn new(settings: LivenessSettings) -> Self {
+    pub fn new(settings: LivenessSettings) -> Self {
         Self {
             settings,
             watched: BTreeMap::new(),
             disks: BTreeMap::new(),
+            absent: AbsentDisks::default(),
             proposed: BTreeSet::new(),
             proposed_for: 0,
             last_tick_ms: None,
@@ -153,6 +157,11 @@ impl Liveness {
     pub fn observe_sync(&mut self, now_ms: u64, disk: DiskId, median_ms: u64) {
         let slow = self.disks.entry(disk).or_default();
         slow.take(now_ms, median_ms, &self.settings);
+    }
+
+    /// Records all the disks that hang or are missing although their node answers.
+    pub fn observe_absent(&mut self, now_ms: u64, disks: &[DiskId]) {
+        self.absent.observe(now_ms, disks);
     }
 
     /// A node's state; `None` if nothing was heard about it.
@@ -195,6 +204,7 @@ impl Liveness {
             for watched in self.watched.values_mut() {
                 watched.restart(now_ms);
             }
+            self.absent = AbsentDisks::default();
         }
         self.watched.retain(|id, _| layout.node(*id).is_some());
         let known: BTreeSet<DiskId> = layout.disks.iter().map(|disk| disk.id).collect();
@@ -231,6 +241,13 @@ impl Liveness {
                 verdicts.push(Verdict::DiskOut(disk.id));
             }
         }
+        let is_silent = |it: &Watched| matches!(it.health, Health::Suspect | Health::Down);
+        let silent = self.watched.iter().filter(|(_, it)| is_silent(it));
+        let silent = silent.map(|(id, _)| *id).collect();
+        let absent = self
+            .absent
+            .due(now_ms, layout, facts, &silent, &self.settings);
+        verdicts.extend(absent.map(Verdict::DiskOut));
         for (id, disk) in &mut self.disks {
             verdicts.extend(disk.change(now_ms, &self.settings).map(|is_slow| {
                 if is_slow {

@@ -11,6 +11,8 @@ mod direct;
 pub(crate) mod few_open;
 pub mod os;
 pub mod simulated;
+pub(crate) mod watchdog;
+pub(crate) mod watched;
 
 /// One data folder, held by one process at a time. Names are flat: no separators.
 pub trait Disk: Send + Sync + Debug {

@@ -17,15 +17,17 @@ use rustix::io::{ReadWriteFlags, preadv2};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice, IoSliceMut};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 const LOCK_FILE: &str = "lock";
 /// The file that an operator creates to mark an empty folder as a new disk.
 pub const NEW_DISK: &str = "new-disk";
+/// The file that is written to see whether an idle disk responds.
+pub(crate) const PROBE_FILE: &str = "probe";
 /// Names that are not part of a disk. Most file systems have `lost+found` in their root.
-pub const NOT_OF_A_DISK: [&str; 3] = [LOCK_FILE, NEW_DISK, "lost+found"];
+pub const NOT_OF_A_DISK: [&str; 4] = [LOCK_FILE, NEW_DISK, PROBE_FILE, "lost+found"];
 
 /// Raises this process's limit on open files and sockets to the hard limit: most systems default to 1,024. If the system refuses,
 /// the limit stays as it is.
@@ -98,7 +100,24 @@ impl OsDisk {
                 "not a valid name for a file in a data folder",
             ));
         }
+        self.check_mounted()?;
         Ok(self.folder.join(name))
+    }
+
+    /// After a lazy unmount, the path leads below the mount point. The error is transient, because the disk has lost nothing.
+    fn check_mounted(&self) -> io::Result<()> {
+        let own = self.directory.metadata()?;
+        match std::fs::metadata(&self.folder) {
+            Ok(found) if (found.dev(), found.ino()) == (own.dev(), own.ino()) => Ok(()),
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => Err(io::Error::new(
+                io::ErrorKind::WouldBlock,
+                format!(
+                    "{} was unmounted, moved or removed; if it is back, restart the node",
+                    self.folder.display()
+                ),
+            )),
+        }
     }
 }
 
@@ -254,6 +273,18 @@ mod tests {
         assert_eq!(second.kind(), io::ErrorKind::WouldBlock);
         drop(first);
         OsDisk::open(&folder).unwrap();
+    }
+
+    #[test]
+    fn nothing_is_created_where_the_folder_used_to_be() {
+        let parent = tempfile::tempdir().unwrap();
+        let [folder, away] = ["disk", "away"].map(|name| parent.path().join(name));
+        let disk = OsDisk::open(&folder).unwrap();
+        std::fs::rename(&folder, &away).unwrap();
+        std::fs::create_dir(&folder).unwrap();
+        assert!(crate::disk::is_transient(&disk.create("a", 0).unwrap_err()));
+        std::fs::rename(&away, &folder).unwrap();
+        disk.create("a", 0).unwrap();
     }
 
     #[test]

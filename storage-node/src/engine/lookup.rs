@@ -41,10 +41,12 @@ impl Engine {
         let row = match seen {
             Seen::InMemory(row) => row.map(|(row, segment)| stored(row, segment)),
             // If compaction removes its segment meanwhile, the row has changed, so `row_now` will not return this one.
-            Seen::Below => store.reading(|| store.index.row(at.0, &at.1))?.map(|row| {
-                let segment = store.segment(row.location.position.segment);
-                stored(row, segment)
-            }),
+            Seen::Below => self
+                .in_place(|| store.reading(|| store.index.row(at.0, &at.1)))?
+                .map(|row| {
+                    let segment = store.segment(row.location.position.segment);
+                    stored(row, segment)
+                }),
         };
         Ok(FoundRow {
             at,

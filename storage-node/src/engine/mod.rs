@@ -5,10 +5,12 @@
 //! object (`index/lists.rs`). DESIGN section 5.
 
 pub(crate) mod anchor;
+mod availability;
 mod checkpoint;
 pub(crate) mod compare;
 mod index;
 mod leaves;
+mod limits;
 mod lookup;
 mod open;
 mod queue;
@@ -80,7 +82,7 @@ struct Inner {
     threads: Mutex<Vec<JoinHandle<()>>>,
     room: Arc<Semaphore>,
     rows_room: Arc<Semaphore>,
-    reads: Arc<Semaphore>,
+    limits: limits::Limits,
     horizon_found: Timestamp,
 }
 
@@ -155,7 +157,7 @@ impl Engine {
     }
 
     async fn room_in(&self, room: &Arc<Semaphore>, bytes: u32) -> Result<Permit, EngineError> {
-        self.inner.store.gate.check()?;
+        self.check_writes()?;
         let bytes = bytes.min(self.inner.store.options.queue_bytes);
         let permit = Arc::clone(room).acquire_many_owned(bytes).await;
         permit
@@ -269,32 +271,31 @@ impl Engine {
     /// `WritesClosed`, `Full`.
     pub async fn record_horizon(&self, horizon: Timestamp) -> Result<(), EngineError> {
         // Skips the queue of reads: writes wait for it.
-        self.on_a_thread(move |inner| inner.store.write_anchor(horizon))
+        let permit = self.acquire(&self.inner.limits.horizon).await?;
+        self.run_with(permit, move |inner| inner.store.write_anchor(horizon))
             .await
     }
 
-    /// Whether space is so low that clients' bodies must be refused. If the disk was full, queries it again: without writes, the
-    /// cached value may never be refreshed.
+    /// Whether space is so low that clients' bodies must be refused.
     #[must_use]
     pub fn is_full(&self) -> bool {
-        let store = &self.inner.store;
-        let reserve = store.options.reserve_bytes;
-        store.counters.free_bytes.load(Ordering::Relaxed) < reserve
-            && store.ask_free_bytes() < reserve
+        self.free_bytes() < self.reserve_bytes()
     }
 
     /// Whether a copy of a chunk or body would be accepted: repair may use the upper half of the reserve. Call this before
-    /// fetching the bytes. Checks the disk again if it was full before.
+    /// fetching the bytes.
     #[must_use]
     pub fn has_room_for_copies(&self) -> bool {
-        let store = &self.inner.store;
-        let least = store.options.left_by_bodies();
-        store.gate.check().is_ok()
-            && (store.counters.free_bytes.load(Ordering::Relaxed) >= least
-                || store.ask_free_bytes() >= least)
+        self.takes_writes() && self.free_bytes() >= self.inner.store.options.left_by_bodies()
     }
 
-    /// Queries the file system for its free bytes.
+    /// The free bytes as the writer, compaction or the probe last saw them.
+    #[must_use]
+    pub fn free_bytes(&self) -> u64 {
+        self.inner.store.counters.free_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Queries the file system for its free bytes. Blocks.
     #[must_use]
     pub fn free_bytes_now(&self) -> u64 {
         self.inner.store.ask_free_bytes()
@@ -314,13 +315,15 @@ impl Engine {
 
     /// Like [`Engine::takes_writes`], but returns the reason.
     pub(crate) fn check_writes(&self) -> Result<(), EngineError> {
-        self.inner.store.gate.check()
+        self.inner.store.gate.check()?;
+        self.unavailable()
+            .map_or(Ok(()), |why| Err(EngineError::WritesClosed { why }))
     }
 
     /// Whether the disk accepts writes.
     #[must_use]
     pub fn takes_writes(&self) -> bool {
-        self.inner.store.gate.check().is_ok()
+        self.check_writes().is_ok()
     }
 
     /// Statistics.
@@ -376,8 +379,8 @@ impl Engine {
     pub async fn list_once(&self) -> Result<bool, EngineError> {
         // Require headroom, or a nearly full disk would rebuild the lists over and over.
         let wanted = self.reserve_bytes().saturating_mul(2);
-        let has_room = self.inner.store.ask_free_bytes() >= wanted;
         self.on_a_thread(move |inner| {
+            let has_room = inner.store.ask_free_bytes() >= wanted;
             let listed = inner.store.index.list_on(LISTED_AT_ONCE, has_room);
             listed.map_err(|error| inner.store.doubt(error))
         })
@@ -420,50 +423,6 @@ impl Engine {
             writer.write_anchor();
         }
     }
-
-    /// Runs a read off the async threads. Concurrent reads are limited and start in FIFO order.
-    async fn blocking<T: Send + 'static>(
-        &self,
-        read: impl FnOnce(&Inner) -> Result<T, EngineError> + Send + 'static,
-    ) -> Result<T, EngineError> {
-        // Cancel safe: a read that has started runs to completion, and its result is discarded.
-        let permit = Arc::clone(&self.inner.reads).acquire_owned().await;
-        let permit = permit.map_err(|_| stopped())?;
-        let options = &self.inner.store.options;
-        if options.is_driven_by_caller && !options.driven_read_takes.is_zero() {
-            tokio::time::sleep(options.driven_read_takes).await;
-        }
-        self.on_a_thread(move |inner| {
-            let result = read(inner);
-            drop(permit);
-            result
-        })
-        .await
-    }
-
-    /// Runs blocking disk work off the async threads, without queuing. For work that others wait for and that is never requested
-    /// twice at once.
-    #[allow(
-        clippy::disallowed_methods,
-        reason = "compaction waits for the engine's own threads, which no async thread may; a driven engine never comes here"
-    )]
-    async fn on_a_thread<T: Send + 'static>(
-        &self,
-        run: impl FnOnce(&Inner) -> Result<T, EngineError> + Send + 'static,
-    ) -> Result<T, EngineError> {
-        let inner = Arc::clone(&self.inner);
-        if inner.store.options.is_driven_by_caller {
-            return run(&inner);
-        }
-        // Also cancel safe.
-        let task = tokio::task::spawn_blocking(move || run(&inner));
-        task.await.unwrap_or_else(|error| {
-            Err(EngineError::Io {
-                what: "run on an IO thread".to_owned(),
-                message: error.to_string(),
-            })
-        })
-    }
 }
 
 impl Inner {
@@ -485,6 +444,12 @@ impl Drop for Inner {
     fn drop(&mut self) {
         self.queue.stop();
         self.checkpointer.stop();
+        let is_responsive = self.store.watchdog.condition().reason().is_none();
+        if !is_responsive && !self.store.options.is_driven_by_caller {
+            // Joining the threads or closing the index would hang too. The next start recovers as after a crash.
+            std::mem::forget(Arc::clone(&self.store));
+            return;
+        }
         let me = std::thread::current().id();
         for thread in self.threads.lock().drain(..) {
             if thread.thread().id() != me {

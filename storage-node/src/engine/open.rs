@@ -1,7 +1,8 @@
 //! Creating and opening a disk.
 
 use super::anchor::{ANCHOR_NAME, Anchor, AnchorFacts};
-use super::index::redb_index::INDEX_NAME;
+use super::index::redb_index::{INDEX_NAME, RENEWED_NAME};
+use super::limits::Limits;
 use super::reclaim::Reclaimer;
 use super::recovery::{self, Opened, io_failure};
 use super::segment::file::{HEADER_LEN, SegmentFile, segment_name, segment_number};
@@ -9,6 +10,8 @@ use super::segment::scan::{Found, Scanner};
 use super::types::{EngineError, EngineOptions, RecoveryReport};
 use super::{Engine, Inner};
 use crate::disk::Disk;
+use crate::disk::watchdog::Watchdog;
+use crate::disk::watched::WatchedDisk;
 use parking_lot::Mutex;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{ClusterId, DiskId};
@@ -129,7 +132,22 @@ impl Engine {
         disk: Arc<dyn Disk>,
         options: EngineOptions,
     ) -> Result<(Self, RecoveryReport), EngineError> {
-        Self::start(recovery::open(&disk, &options, None)?)
+        Self::open_watched(disk, &Watchdog::new(options.hung_after), &options, None)
+    }
+
+    /// Opens a disk under the caller's watchdog. If the index must be rebuilt, `rebuild` says why.
+    pub(crate) fn open_watched(
+        disk: Arc<dyn Disk>,
+        watchdog: &Arc<Watchdog>,
+        options: &EngineOptions,
+        rebuild: Option<String>,
+    ) -> Result<(Self, RecoveryReport), EngineError> {
+        let disk: Arc<dyn Disk> = Arc::new(WatchedDisk {
+            disk,
+            watchdog: Arc::clone(watchdog),
+            bulk_files: &[INDEX_NAME, RENEWED_NAME],
+        });
+        Self::start(recovery::open(&disk, watchdog, options, rebuild)?)
     }
 
     /// Opens a disk and rebuilds its index from the segments alone. Blocks while it reads the whole disk.
@@ -141,7 +159,12 @@ impl Engine {
         options: EngineOptions,
     ) -> Result<(Self, RecoveryReport), EngineError> {
         let why = "a rebuild was requested".to_owned();
-        Self::start(recovery::open(&disk, &options, Some(why))?)
+        Self::open_watched(
+            disk,
+            &Watchdog::new(options.hung_after),
+            &options,
+            Some(why),
+        )
     }
 
     fn start(opened: Opened) -> Result<(Self, RecoveryReport), EngineError> {
@@ -170,7 +193,7 @@ impl Engine {
             threads: Mutex::new(Vec::new()),
             room: Arc::new(Semaphore::new(room)),
             rows_room: Arc::new(Semaphore::new(room)),
-            reads: Arc::new(Semaphore::new(options.reads_at_once.max(1))),
+            limits: Limits::new(options.reads_at_once),
             horizon_found,
             checkpointer: Arc::clone(&checkpointer),
             store,

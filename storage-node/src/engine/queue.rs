@@ -51,6 +51,7 @@ struct Waiting {
     copies: VecDeque<Item>,
     bytes: u64,
     is_stopping: bool,
+    has_moved: bool,
 }
 
 /// What the writer finds when it wakes.
@@ -110,6 +111,7 @@ impl Queue {
             return None;
         }
         let item = line.pop_front()?;
+        waiting.has_moved = true;
         waiting.bytes = waiting.bytes.saturating_sub(item.payload_len());
         Some(item)
     }
@@ -143,6 +145,13 @@ impl Queue {
     pub(crate) fn stop(&self) {
         self.waiting.lock().is_stopping = true;
         self.wake.notify_all();
+    }
+
+    /// Whether items are waiting, and none was taken since the last call.
+    pub(crate) fn is_stalled(&self) -> bool {
+        let mut waiting = self.waiting.lock();
+        let is_empty = waiting.submitted.is_empty() && waiting.copies.is_empty();
+        !std::mem::take(&mut waiting.has_moved) && !is_empty
     }
 
     /// The number of queued items and bytes.

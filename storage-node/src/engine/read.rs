@@ -34,7 +34,8 @@ impl Engine {
     /// `Corrupt` if the index does not read back.
     pub fn row(&self, key: &RowKey) -> Result<Option<StoredRow>, EngineError> {
         let (store, at) = (&self.inner.store, index_key(key));
-        let found = store.with_segment(|| store.row(&at), |row| row.location.position)?;
+        let found =
+            self.in_place(|| store.with_segment(|| store.row(&at), |row| row.location.position))?;
         Ok(found.map(|(row, segment)| stored(row, segment)))
     }
 
@@ -83,7 +84,7 @@ impl Engine {
             Bound::Unbounded => Bound::Included(object_key(bucket, &[])),
         };
         let to = following(bucket.0.to_vec());
-        self.scan(RowTable::Objects, &from, &to, limit, |key| Some(key.key))
+        self.in_place(|| self.scan(RowTable::Objects, &from, &to, limit, |key| Some(key.key)))
     }
 
     /// Like [`Engine::scan_objects`], but for listings: omits bodies and stops before `to`. If `is_sparse`, it may skip rows
@@ -191,7 +192,7 @@ impl Engine {
     /// # Errors
     /// `Corrupt` if the index does not read back.
     pub fn has_chunk(&self, id: ChunkId) -> Result<bool, EngineError> {
-        Ok(self.inner.store.chunk(id)?.is_some())
+        Ok(self.in_place(|| self.inner.store.chunk(id))?.is_some())
     }
 
     /// Reads a range of a chunk, clamped to its length, and verifies every 64 KiB frame that the range touches. `None` if the

@@ -38,6 +38,7 @@ use super::types::{EngineError, EngineOptions, PartitionFacts, RecoveryReport};
 use super::write_gate::WriteGate;
 use crate::disk::Disk;
 use crate::disk::few_open::FewOpen;
+use crate::disk::watchdog::Watchdog;
 use parking_lot::{Mutex, RwLock};
 use removals::{Contested, Log, Removals};
 use ringfort_ring::id::PartitionId;
@@ -76,6 +77,7 @@ fn lost(what: String, place: String) -> EngineError {
 /// Opens a disk. If the index must be rebuilt, `rebuild` says why.
 pub(crate) fn open(
     disk: &Arc<dyn Disk>,
+    watchdog: &Arc<Watchdog>,
     options: &EngineOptions,
     rebuild: Option<String>,
 ) -> Result<Opened, EngineError> {
@@ -87,19 +89,19 @@ pub(crate) fn open(
     let is_first = rebuild.is_none();
     let missing = match is_first {
         true => Vec::new(),
-        false => missing::give_up_what_is_gone(disk, options, &names)?,
+        false => missing::give_up_what_is_gone(disk, watchdog, options, &names)?,
     };
     let names = disk.list().map_err(io_failure("list the data folder"))?;
-    match Opening::begin(disk, options, &names, rebuild)? {
+    match Opening::begin(disk, watchdog, options, &names, rebuild)? {
         Ok(opening) => match opening.finish() {
-            Err((_, Some(doubt))) if is_first => reopen(disk, options, doubt),
+            Err((_, Some(doubt))) if is_first => reopen(disk, watchdog, options, doubt),
             Err((error, _)) => Err(error),
             Ok(mut opened) => {
                 opened.report.missing_segments.extend(missing);
                 Ok(opened)
             }
         },
-        Err(doubt) if is_first => reopen(disk, options, doubt),
+        Err(doubt) if is_first => reopen(disk, watchdog, options, doubt),
         Err(doubt) => Err(EngineError::Io {
             what: "rebuild the index".to_owned(),
             message: doubt,
@@ -109,11 +111,12 @@ pub(crate) fn open(
 
 fn reopen(
     disk: &Arc<dyn Disk>,
+    watchdog: &Arc<Watchdog>,
     options: &EngineOptions,
     doubt: String,
 ) -> Result<Opened, EngineError> {
     tracing::warn!(doubt, "rebuilding the index from the segments");
-    open(disk, options, Some(doubt))
+    open(disk, watchdog, options, Some(doubt))
 }
 
 struct Opening {
@@ -141,6 +144,7 @@ impl Opening {
     /// Loads the state up to the checkpoint. The inner error says why the index is suspect.
     fn begin(
         disk: &Arc<dyn Disk>,
+        watchdog: &Arc<Watchdog>,
         options: &EngineOptions,
         names: &[String],
         rebuild: Option<String>,
@@ -295,7 +299,8 @@ impl Opening {
             disk_id: ids.0,
             cluster: ids.1,
             options: options.clone(),
-            index: Box::new(index),
+            index: Arc::new(index),
+            watchdog: Arc::clone(watchdog),
             index_doubt: Mutex::new(None),
             state: RwLock::new(state),
             apply_gate: Mutex::new(()),

@@ -157,7 +157,7 @@ impl Engine {
     /// # Errors
     /// `Corrupt` if the index does not read back.
     pub fn still_counts(&self, rotten: &Rotten) -> Result<bool, EngineError> {
-        Ok(self.inner.location_now(rotten)? == Some(rotten.at))
+        self.in_place(|| Ok(self.inner.location_now(rotten)? == Some(rotten.at)))
     }
 
     /// Whether one or both slots of the anchor were bad. With `mends`, both are rewritten.

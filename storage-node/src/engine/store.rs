@@ -26,12 +26,12 @@ use super::types::{EngineError, EngineOptions};
 use super::usage::{Sum, Sums};
 use super::write_gate::WriteGate;
 use crate::disk::few_open::FewOpen;
+use crate::disk::watchdog::Watchdog;
 use crate::disk::{Disk, is_full, is_transient};
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{ClusterId, DiskId};
-use ringfort_wire::blocking::wait_in_place;
 use ringfort_wire::id::{ChunkId, RowKey};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -97,7 +97,8 @@ pub(crate) struct Store {
     pub(crate) disk_id: DiskId,
     pub(crate) cluster: ClusterId,
     pub(crate) options: EngineOptions,
-    pub(crate) index: Box<dyn Index>,
+    pub(crate) index: Arc<dyn Index>,
+    pub(crate) watchdog: Arc<Watchdog>,
     pub(crate) index_doubt: Mutex<Option<String>>,
     pub(crate) state: RwLock<State>,
     /// Held while a commit is applied and while a checkpoint freezes the table. A checkpoint therefore holds whole commits, and
@@ -264,18 +265,22 @@ impl Store {
         if doubt.is_none() {
             tracing::error!(disk = %self.disk_id, why, "the index may be damaged; the next start rebuilds it");
             *doubt = Some(why.clone());
-            let noted = self
-                .disk
-                .create(DOUBT_NAME, 0)
-                .and_then(|_| self.disk.sync_directory());
+            // "The highest ballot wins" cannot be enforced without an index.
+            let why = format!("the index may be damaged ({why}); the next start rebuilds it");
+            self.gate.close_until_restart(&why);
+            // Statistics take this lock, and must not wait for the disk.
+            drop(doubt);
+            let disk = Arc::clone(&self.disk);
+            let note = move || {
+                disk.create(DOUBT_NAME, 0)
+                    .and_then(|_| disk.sync_directory())
+            };
+            let noted = self.watchdog.offload(note).and_then(|noted| noted);
             if let Err(error) = noted
                 && error.kind() != std::io::ErrorKind::AlreadyExists
             {
                 tracing::error!(disk = %self.disk_id, %error, "cannot note that the index may be damaged");
             }
-            // "The highest ballot wins" cannot be enforced without an index.
-            let why = format!("the index may be damaged ({why}); the next start rebuilds it");
-            self.gate.close_until_restart(&why);
         }
         EngineError::Corrupt {
             what: format!("the index: {why}"),
@@ -293,7 +298,11 @@ impl Store {
             if !matches!(result, Err(IndexError::Transient(_))) {
                 break;
             }
-            result = wait_in_place(|| self.index.revive()).and_then(|()| read());
+            let index = Arc::clone(&self.index);
+            let Ok(revived) = self.watchdog.offload(move || index.revive()) else {
+                break;
+            };
+            result = revived.and_then(|()| read());
         }
         result.map_err(|error| self.doubt(error))
     }

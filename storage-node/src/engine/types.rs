@@ -194,7 +194,7 @@ pub struct EngineOptions {
     pub index_cache_bytes: usize,
     /// Bytes that [`Engine::reserve`](crate::engine::Engine::reserve) hands out at a time (default 32 MiB).
     pub queue_bytes: u32,
-    /// Maximum concurrent reads of bodies and chunks (default 32).
+    /// Maximum concurrent reads of bodies and chunks (default 32). Lookups and scans of the index each have the same limit.
     pub reads_at_once: usize,
     /// Maximum open files of finished segments (default 256).
     pub segments_open: usize,
@@ -202,6 +202,8 @@ pub struct EngineOptions {
     pub removals_at_once: usize,
     /// How long a starting member waits for the next disk to open before it serves with those that are open (default 10 s).
     pub awaited_for: Duration,
+    /// How long a call may take before the disk counts as hung (default 30 s).
+    pub hung_after: Duration,
     /// Whether to sync at all (default true). Turn off only for benchmarks: a crash may then lose acknowledged writes.
     pub is_durable: bool,
     /// Starts no threads: the caller drives the engine with [`Engine::step`](crate::engine::Engine::step), and everything runs on
@@ -269,6 +271,7 @@ impl Default for EngineOptions {
             segments_open: 256,
             removals_at_once: 2_000_000,
             awaited_for: Duration::from_secs(10),
+            hung_after: Duration::from_secs(30),
             is_durable: true,
             is_driven_by_caller: false,
             driven_read_takes: Duration::ZERO,

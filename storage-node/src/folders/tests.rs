@@ -47,6 +47,7 @@ fn chosen_where(
                 single_copies: None,
             })
             .collect(),
+        is_replicated: false,
         is_known: &|it| it < disk(10),
         look: &|folder| held.get(folder).copied().unwrap_or(Held::Nothing),
         says_new: &|folder| {
@@ -232,4 +233,36 @@ fn a_look_into_a_folder_makes_nothing_and_tells_a_disk() {
     assert!(!folder.join("new-disk").exists());
     std::fs::write(folder.join("anchor"), "rot").unwrap();
     assert_eq!(look_into(&folder), Held::Unknown);
+}
+
+#[test]
+fn a_node_starts_without_a_disk_if_it_has_another() {
+    let remembered = ["/mnt/a", "/mnt/b"].map(PathBuf::from);
+    let awaited = |held: [Held; 2], counted_on: &[u128]| {
+        let counted = |id: &u128| CountedOn {
+            id: disk(*id),
+            can_be_lost: true,
+            single_copies: None,
+        };
+        let folders = DiskFolders {
+            data: Path::new("/now"),
+            named: &[],
+            remembered: &remembered,
+            data_then: Some(Path::new("/now")),
+            is_replicated: true,
+            counted_on: counted_on.iter().map(counted).collect(),
+            is_known: &|_| true,
+            look: &|folder| held[usize::from(folder.ends_with("b"))],
+            says_new: &|_| false,
+        };
+        folders.choose().map(|chosen| folders.awaited(&chosen))
+    };
+    for away in [Held::Nothing, Held::Unknown] {
+        assert_eq!(awaited([away, TWO], &[1, 2]).unwrap(), remembered[..1]);
+        // The disk was given up, but its mount point is still no place for a new one.
+        assert_eq!(awaited([away, TWO], &[2]).unwrap(), remembered[..1]);
+    }
+    assert!(awaited([NEW, TWO], &[1, 2]).unwrap().is_empty());
+    assert!(awaited([Held::Nothing; 2], &[]).unwrap().is_empty());
+    awaited([Held::Nothing; 2], &[1, 2]).unwrap_err();
 }

@@ -4,12 +4,16 @@
 //! all of them, because it is about to announce its disks. Caller-driven disks are opened one at a time, on the caller's thread.
 
 use super::{NodeConfig, NodeStartError, OpenDisk};
-use crate::engine::{Engine, RecoveryReport};
-use crate::folders::forget_new_disk;
+use crate::disk::os::NEW_DISK;
+use crate::disk::watchdog::{Call, Condition, Watchdog};
+use crate::engine::{Engine, EngineError, RecoveryReport};
+use crate::folders::{Held, forget_new_disk, look_into};
 use crate::replica::DiskReplica;
 use crate::replica::start::Start;
+use parking_lot::Mutex;
 use ringfort_ring::id::{BootId, DiskId};
 use ringfort_ring::layout::Layout;
+use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::environment::Environment;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
@@ -21,49 +25,83 @@ use tokio::sync::watch;
 /// Called for each opened disk before it becomes visible.
 pub(super) type OnOpen = Arc<dyn Fn(&DiskReplica) + Send + Sync>;
 
+/// The pause before a folder is tried again. It doubles after each failure with a disk that is there.
+const RETRY_MIN: Duration = Duration::from_secs(2);
+const RETRY_MAX: Duration = Duration::from_secs(32);
+
 /// One folder, and the result of opening it.
-#[derive(Default)]
 pub(super) struct Slot {
     folder: PathBuf,
     /// Known before opening finishes, if the folder already held a disk.
     id: OnceLock<DiskId>,
-    outcome: OnceLock<Result<DiskReplica, NodeStartError>>,
+    disk: OnceLock<DiskReplica>,
+    /// Why the last attempt failed.
+    failure: Mutex<Option<NodeStartError>>,
+    watchdog: Arc<Watchdog>,
 }
 
 impl Slot {
     /// The disk, if it is open.
     pub(super) fn disk(&self) -> Option<&DiskReplica> {
-        self.outcome.get().and_then(|outcome| outcome.as_ref().ok())
+        self.disk.get()
+    }
+
+    fn failure(&self) -> Option<NodeStartError> {
+        self.failure.lock().clone()
+    }
+
+    /// Whether the first attempt to open it has ended.
+    fn is_settled(&self) -> bool {
+        self.failure().is_some() || self.disk().is_some()
+    }
+
+    /// The disk's id, while the first attempt to open it makes progress.
+    pub(super) fn opening(&self) -> Option<DiskId> {
+        let is_busy = !self.is_settled() && self.watchdog.condition() == Condition::Responsive;
+        self.id.get().copied().filter(|_| is_busy)
+    }
+
+    /// Advances its watchdog.
+    pub(super) fn tick(&self) {
+        if let Some(disk) = self.disk() {
+            disk.engine().tick();
+        } else if let Some(why) = self.watchdog.tick(false).and_then(|it| it.reason()) {
+            tracing::error!(folder = %self.folder.display(), why, "cannot open a disk");
+        }
     }
 
     /// Why the disk is unavailable, for an operator; `None` if it is open.
-    pub(super) fn trouble(&self) -> Option<(DiskId, String)> {
+    pub(super) fn trouble(&self) -> Option<(Option<DiskId>, String)> {
+        if self.disk().is_some() {
+            return None;
+        }
         let folder = self.folder.display();
-        let why = match self.outcome.get() {
-            Some(Ok(_)) => return None,
-            Some(Err(error)) => format!("cannot open {folder}: {error}"),
+        let hang = self.watchdog.condition().reason();
+        let why = match hang.or_else(|| self.failure().map(|it| it.to_string())) {
+            Some(why) => format!("cannot open {folder}: {why}"),
             None => format!(
                 "{folder} is still being opened: its index is being rebuilt, or the disk hangs; the node's log says which"
             ),
         };
-        Some((self.id.get().copied().unwrap_or_default(), why))
+        Some((self.id.get().copied(), why))
     }
 }
 
 /// All disks, in the configured order.
 pub(super) struct Disks {
     slots: Vec<Slot>,
-    /// How many folders have been opened or have failed to open.
-    settled: watch::Sender<usize>,
+    opener: Opener,
+    /// Notified after each attempt to open a folder.
+    settled: watch::Sender<()>,
 }
 
 /// Everything needed to open a disk.
-#[derive(Clone)]
 struct Opener {
     open: OpenDisk,
-    config: Arc<NodeConfig>,
+    config: NodeConfig,
     environment: Environment,
     on_open: OnOpen,
+    layouts: watch::Receiver<Option<Arc<Layout>>>,
 }
 
 impl Disks {
@@ -76,46 +114,47 @@ impl Disks {
         config: &NodeConfig,
         environment: &Environment,
         on_open: OnOpen,
-        is_member: bool,
+        layouts: watch::Receiver<Option<Arc<Layout>>>,
     ) -> Result<Arc<Self>, NodeStartError> {
         let slots = config.disks.iter().map(|folder| Slot {
             folder: folder.clone(),
-            ..Slot::default()
+            id: OnceLock::new(),
+            disk: OnceLock::new(),
+            failure: Mutex::default(),
+            watchdog: Watchdog::new(config.engine.hung_after),
         });
+        let named = layouts.borrow().clone();
+        let is_member = named.is_some_and(|layout| layout.node(config.id).is_some());
         let disks = Arc::new(Self {
             slots: slots.collect(),
-            settled: watch::Sender::new(0),
+            opener: Opener {
+                open,
+                config: config.clone(),
+                environment: environment.clone(),
+                on_open,
+                layouts,
+            },
+            settled: watch::Sender::new(()),
         });
-        let opener = Opener {
-            open,
-            config: Arc::new(config.clone()),
-            environment: environment.clone(),
-            on_open,
-        };
         if config.engine.is_driven_by_caller {
             for slot in &disks.slots {
-                disks.settle(slot, opener.open(slot));
+                disks.settle(slot, disks.opener.open(slot));
             }
         } else {
             let patience = is_member.then_some(config.engine.awaited_for);
-            disks.open_side_by_side(&opener, patience);
+            disks.open_side_by_side(patience);
         }
         disks.judge()?;
         Ok(disks)
     }
 
-    fn open_side_by_side(self: &Arc<Self>, opener: &Opener, patience: Option<Duration>) {
+    fn open_side_by_side(self: &Arc<Self>, patience: Option<Duration>) {
         let (told, heard) = mpsc::channel();
         for (at, slot) in self.slots.iter().enumerate() {
-            let (disks, opener, told) = (Arc::clone(self), opener.clone(), told.clone());
+            let (disks, told) = (Arc::clone(self), told.clone());
             let run = move || {
-                let slot = &disks.slots[at];
-                let opened = catch_unwind(AssertUnwindSafe(|| opener.open(slot)));
-                let opened = opened.unwrap_or_else(|_| {
-                    let why = "opening it panicked, which is a bug: the node's log says where";
-                    Err(in_folder(&slot.folder, why))
-                });
-                disks.settle(slot, opened);
+                disks.try_open(at);
+                drop(disks);
                 // The receiver is gone if the node is already serving.
                 let _ = told.send(());
             };
@@ -136,41 +175,93 @@ impl Disks {
                 Err(RecvTimeoutError::Timeout) => break,
             }
         }
-        for slot in self
-            .slots
-            .iter()
-            .filter(|slot| slot.outcome.get().is_none())
-        {
+        for slot in self.slots.iter().filter(|slot| !slot.is_settled()) {
             let folder = slot.folder.display();
             tracing::warn!(%folder, "a disk is slow to open; serving without it until it is ready");
         }
     }
 
+    /// Blocks.
+    fn try_open(&self, at: usize) {
+        let slot = &self.slots[at];
+        let opened = catch_unwind(AssertUnwindSafe(|| self.opener.open(slot)));
+        let opened = opened.unwrap_or_else(|_| {
+            let why = "opening it panicked, which is a bug: the node's log says where";
+            Err(in_folder(&slot.folder, why))
+        });
+        self.settle(slot, opened);
+    }
+
+    /// Tries a folder again until its disk is open, or turns out to be corrupt.
+    pub(super) async fn reopen(self: &Arc<Self>, at: usize) {
+        let (slot, mut pause) = (&self.slots[at], RETRY_MIN);
+        if self.opener.config.engine.is_driven_by_caller {
+            return;
+        }
+        self.until(|| slot.is_settled()).await;
+        while let Some(failure) = slot.failure() {
+            if let NodeStartError::Disk {
+                error: EngineError::Corrupt { .. },
+                ..
+            } = failure
+            {
+                return;
+            }
+            tokio::time::sleep(pause).await;
+            let disks = Arc::clone(self);
+            if spawn_blocking(move || disks.try_open(at)).await.is_err() {
+                // The process is ending.
+                return;
+            }
+            if slot.id.get().is_some() {
+                pause = (pause * 2).min(RETRY_MAX);
+            }
+        }
+    }
+
     fn settle(&self, slot: &Slot, outcome: Result<DiskReplica, NodeStartError>) {
-        match &outcome {
+        match outcome {
             Ok(disk) => {
                 tracing::info!(disk = %disk.id(), folder = %slot.folder.display(), "opened a disk");
+                // No attempt follows one that has succeeded.
+                let _ = slot.id.set(disk.id());
+                drop(slot.disk.set(disk));
+                *slot.failure.lock() = None;
             }
-            Err(error) => tracing::error!(%error, "cannot open a disk; continuing with the others"),
+            Err(error) => {
+                if slot.failure.lock().replace(error.clone()).as_ref() != Some(&error) {
+                    tracing::error!(%error, "cannot open a disk; continuing with the others");
+                }
+            }
         }
-        // Each folder is opened once.
-        drop(slot.outcome.set(outcome));
-        self.settled.send_modify(|settled| *settled += 1);
+        self.settled.send_replace(());
+    }
+
+    /// The disk that belongs in the one awaited folder whose content is unknown, if the layout leaves no choice.
+    pub(super) fn only_missing(&self) -> Option<DiskId> {
+        let config = &self.opener.config;
+        let mut unknown = self.slots.iter().filter(|slot| slot.id.get().is_none());
+        let is_awaited = config.awaited.contains(&unknown.next()?.folder);
+        let layout = self.opener.layouts.borrow().clone()?;
+        let (node, _) = layout.node(config.id)?;
+        let mut missing = layout.disks.iter().filter(|disk| {
+            let is_found = self.slots.iter().any(|it| it.id.get() == Some(&disk.id));
+            usize::from(disk.node) == node && disk.capacity_bytes > 0 && !is_found
+        });
+        let id = missing.next()?.id;
+        (is_awaited && unknown.next().is_none() && missing.next().is_none()).then_some(id)
     }
 
     /// Whether the node may start.
     fn judge(&self) -> Result<(), NodeStartError> {
-        let failed = || {
-            let outcomes = self.slots.iter().filter_map(|slot| slot.outcome.get());
-            outcomes.filter_map(|outcome| outcome.as_ref().err())
-        };
+        let failed = || self.slots.iter().filter_map(Slot::failure);
         let is_anothers =
-            |error: &&NodeStartError| matches!(error, NodeStartError::OtherCluster { .. });
+            |error: &NodeStartError| matches!(error, NodeStartError::OtherCluster { .. });
         if let Some(error) = failed().find(is_anothers) {
-            return Err(error.clone());
+            return Err(error);
         }
         match failed().next() {
-            Some(error) if failed().count() == self.slots.len() => Err(error.clone()),
+            Some(error) if failed().count() == self.slots.len() => Err(error),
             _ => Ok(()),
         }
     }
@@ -184,12 +275,16 @@ impl Disks {
         self.slots.iter().filter_map(Slot::disk)
     }
 
-    /// Waits for a folder's disk to open; `None` if it cannot be opened.
-    pub(super) async fn when_open(&self, slot: &'_ Slot) -> Option<DiskReplica> {
+    /// Waits for a folder's disk to open, which may never happen.
+    pub(super) async fn when_open(&self, slot: &'_ Slot) -> DiskReplica {
+        self.until(|| slot.disk().is_some()).await;
+        slot.disk().cloned().expect("a disk stays open")
+    }
+
+    async fn until(&self, is_so: impl Fn() -> bool) {
         let mut settled = self.settled.subscribe();
         // The sender lives as long as this value.
-        let _ = settled.wait_for(|_| slot.outcome.get().is_some()).await;
-        slot.disk().cloned()
+        let _ = settled.wait_for(|()| is_so()).await;
     }
 
     /// Removes the new-disk marker of each disk that the layout names. Blocks.
@@ -206,11 +301,7 @@ impl Disks {
 
     /// Resolves once every folder has been opened or has failed to open.
     pub(super) async fn when_settled(&self) {
-        let mut settled = self.settled.subscribe();
-        // As above.
-        let _ = settled
-            .wait_for(|settled| *settled == self.slots.len())
-            .await;
+        self.until(|| self.slots.iter().all(Slot::is_settled)).await;
     }
 }
 
@@ -222,10 +313,37 @@ fn in_folder(folder: &Path, why: impl std::fmt::Display) -> NodeStartError {
 }
 
 impl Opener {
+    /// Refuses a folder that may be the bare mount point of a disk.
+    fn check_returned(&self, slot: &Slot) -> Result<(), NodeStartError> {
+        let layout = self.layouts.borrow().clone();
+        let why = match slot.watchdog.watch(Call::Read, || look_into(&slot.folder)) {
+            Held::Disk(id) if layout.is_some_and(|it| it.disk(id).is_some()) => return Ok(()),
+            // Opening it says what is wrong.
+            Held::Unknown => return Ok(()),
+            Held::Disk(id) => {
+                format!("it holds disk {id}, which is not in the layout: restart the node")
+            }
+            Held::NewDisk { .. } => {
+                "it is marked as a new disk: restart the node to use it".to_owned()
+            }
+            Held::Nothing => format!(
+                "it is empty or missing: mount its file system. If the disk was replaced, create an empty file {}/{NEW_DISK} \
+                 and start the node again",
+                slot.folder.display()
+            ),
+        };
+        Err(in_folder(&slot.folder, why))
+    }
+
     fn open(&self, slot: &Slot) -> Result<DiskReplica, NodeStartError> {
         let (folder, config) = (&slot.folder, &self.config);
         let name = folder.display().to_string();
-        let disk = (self.open)(folder).map_err(|error| in_folder(folder, error))?;
+        let may_create = !config.awaited.contains(folder) && !slot.is_settled();
+        if !may_create {
+            self.check_returned(slot)?;
+        }
+        let disk = slot.watchdog.watch(Call::Other, || (self.open)(folder));
+        let disk = disk.map_err(|error| in_folder(folder, error))?;
         let fail = |error| NodeStartError::Disk {
             folder: name.clone(),
             error,
@@ -238,20 +356,25 @@ impl Opener {
         let options = config.engine.clone();
         let (engine, report) = if Engine::exists(disk.as_ref()).map_err(fail)? {
             if let Some((id, cluster)) = Engine::ids_of(disk.as_ref()).map_err(fail)? {
-                // Each folder is opened once.
+                // An earlier attempt may have set it.
                 let _ = slot.id.set(id);
                 if cluster != config.cluster {
                     return Err(other_cluster(cluster));
                 }
             }
-            Engine::open(disk, options).map_err(fail)?
+            Engine::open_watched(disk, &slot.watchdog, &options, None).map_err(fail)?
+        } else if !may_create {
+            return Err(in_folder(folder, "it holds no disk"));
         } else {
             let id = DiskId(self.environment.random_id());
             let engine = Engine::create(disk, id, config.cluster, options).map_err(fail)?;
             (engine, RecoveryReport::default())
         };
         // Done last, so that nothing is written to a folder that another process is using.
-        let start = Start::note(folder, BootId(self.environment.random_id()));
+        let boot = BootId(self.environment.random_id());
+        let start = slot
+            .watchdog
+            .watch(Call::Other, || Start::note(folder, boot));
         let start = start.map_err(|error| in_folder(folder, error))?;
         let disk = DiskReplica::new(
             engine,

@@ -1,5 +1,7 @@
 //! A disk that takes long or hangs holds up itself alone.
 
+mod hung_disks;
+
 use super::*;
 use crate::disk::DiskFile;
 use crate::disk::simulated::SimulatedDisk;
@@ -19,21 +21,57 @@ use std::time::Duration;
 /// Holds up whoever comes by, while it is closed.
 #[derive(Debug, Default)]
 struct Gate {
-    is_closed: Mutex<bool>,
+    state: Mutex<GateState>,
     changed: Condvar,
 }
 
+#[derive(Debug, Default)]
+struct GateState {
+    /// The kinds of calls that hang, as bits.
+    hangs: u64,
+    /// How many of those still pass first.
+    spared: u64,
+    /// The threads that hang now, and the most that ever did.
+    held: usize,
+    held_max: usize,
+}
+
+const READS: u64 = 1;
+const WRITES: u64 = 2;
+const FOLDER: u64 = 4;
+
 impl Gate {
     fn set_closed(&self, is_closed: bool) {
-        *self.is_closed.lock() = is_closed;
+        self.hang(
+            if is_closed {
+                READS | WRITES | FOLDER
+            } else {
+                0
+            },
+            0,
+        );
+    }
+
+    fn hang(&self, kinds: u64, spared: u64) {
+        let mut state = self.state.lock();
+        (state.hangs, state.spared) = (kinds, spared);
         self.changed.notify_all();
     }
 
-    fn pass(&self) {
-        let mut is_closed = self.is_closed.lock();
-        while *is_closed {
-            self.changed.wait(&mut is_closed);
+    fn pass(&self, kind: u64) {
+        let mut state = self.state.lock();
+        if state.hangs & kind == 0 {
+            return;
         }
+        if state.spared > 0 {
+            state.spared -= 1;
+            return;
+        }
+        state.held += 1;
+        state.held_max = state.held_max.max(state.held);
+        self.changed
+            .wait_while(&mut state, |it| it.hangs & kind != 0);
+        state.held -= 1;
     }
 }
 
@@ -49,36 +87,37 @@ impl Hanging {
 
 impl Disk for Hanging {
     fn create(&self, name: &str, len_bytes: u64) -> io::Result<Arc<dyn DiskFile>> {
-        self.1.pass();
+        self.1.pass(FOLDER);
         Ok(self.file(self.0.create(name, len_bytes)?))
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
-        self.1.pass();
+        self.1.pass(FOLDER);
         Ok(self.file(self.0.open(name)?))
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
-        self.1.pass();
+        self.1.pass(FOLDER);
         self.0.list()
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        self.1.pass();
+        self.1.pass(FOLDER);
         self.0.remove(name)
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.1.pass();
+        self.1.pass(FOLDER);
         self.0.rename(from, to)
     }
 
     fn sync_directory(&self) -> io::Result<()> {
-        self.1.pass();
+        self.1.pass(FOLDER);
         self.0.sync_directory()
     }
 
     fn free_bytes(&self) -> io::Result<u64> {
+        self.1.pass(FOLDER);
         self.0.free_bytes()
     }
 
@@ -92,30 +131,32 @@ struct HangingFile(Arc<dyn DiskFile>, Arc<Gate>);
 
 impl DiskFile for HangingFile {
     fn read_exact_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
-        self.1.pass();
+        self.1.pass(READS);
         self.0.read_exact_at(offset, into)
     }
 
     fn write_all_at(&self, offset: u64, parts: &[IoSlice<'_>]) -> io::Result<()> {
-        self.1.pass();
+        self.1.pass(WRITES);
         self.0.write_all_at(offset, parts)
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.1.pass();
+        self.1.pass(WRITES);
         self.0.sync()
     }
 
     fn len(&self) -> io::Result<u64> {
-        self.1.pass();
+        self.1.pass(WRITES);
         self.0.len()
     }
 
     fn set_len(&self, len_bytes: u64) -> io::Result<()> {
-        self.1.pass();
+        self.1.pass(WRITES);
         self.0.set_len(len_bytes)
     }
 }
+
+const READS_AT_ONCE: usize = 2;
 
 /// A node with two disks in memory, of which the first hangs now and then.
 struct Rig {
@@ -147,11 +188,14 @@ impl Rig {
             disks: ["0", "1"]
                 .map(|name| self.folder.path().join(name))
                 .to_vec(),
+            awaited: Vec::new(),
             max_clock_skew_ms: 500,
             engine: EngineOptions {
                 segment_bytes: 1 << 20,
                 reserve_bytes: 0,
                 awaited_for: Duration::ZERO,
+                index_cache_bytes: 0,
+                reads_at_once: READS_AT_ONCE,
                 ..EngineOptions::default()
             },
             sweep: SweepPace::default(),

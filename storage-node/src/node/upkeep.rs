@@ -77,9 +77,8 @@ impl Node {
             pace: self.inner.config.garbage,
         };
         let disks = self.inner.disks.slots().iter().map(|slot| async {
-            if let Some(disk) = self.inner.disks.when_open(slot).await {
-                self.run_disk_jobs(&disk, transport.as_ref(), &joiner).await;
-            }
+            let disk = self.inner.disks.when_open(slot).await;
+            self.run_disk_jobs(&disk, transport.as_ref(), &joiner).await;
         });
         let open = || self.inner.disks.iter().cloned().collect::<Vec<_>>();
         // Boxed: it contains the futures of all jobs.
@@ -145,15 +144,20 @@ impl Node {
         }
     }
 
-    /// Finishes what is queued and writes a checkpoint, so that the next start is quick.
+    /// Finishes what is queued and writes a checkpoint, so that the next start is quick. Gives up on a disk that hangs.
     pub async fn shutdown(&self) {
         let disks = self.inner.disks.iter().map(|disk| async {
             disk.deletions().run_due(true);
-            if let Err(error) = disk.checkpoint().await {
+            let written = disk.engine().while_available(disk.checkpoint()).await;
+            if let Err(error) = written.and_then(|it| it.map_err(|error| error.to_string())) {
                 tracing::warn!(%error, disk = %disk.id(), "cannot write a checkpoint at shutdown; the next start has to replay the log");
             }
         });
-        futures_util::future::join_all(disks).await;
+        tokio::select! {
+            biased;
+            _ = futures_util::future::join_all(disks) => {}
+            () = self.tick_watchdogs() => {}
+        }
     }
 
     async fn follow_layout(&self, disk: &DiskReplica, taken: &Notify) {
@@ -196,6 +200,7 @@ impl Node {
     fn disks_of_round<T>(&self, rounds: &Rounds<'_, T>) -> Vec<DiskReplica> {
         let disks = self.inner.disks.iter();
         let free = disks.filter(|disk| disk.is_taken() && !rounds.is_busy(disk.id()));
+        let free = free.filter(|disk| disk.engine().unavailable().is_none());
         free.cloned().collect()
     }
 
@@ -234,11 +239,16 @@ impl Node {
                 let (layout, progress) = (Arc::clone(&layout), board.progress());
                 rounds.begin(disk.id(), async move {
                     let sweep = sweep_disk(sweeper, &disk, &layout, &mut plan, scope, progress);
-                    (sweep.await, plan)
+                    let report = disk.engine().while_available(Box::pin(sweep)).await;
+                    report.ok().map(|report| (report, plan))
                 });
             }
             let (ended, left) = rounds.end().await;
-            for (disk, (report, plan)) in ended {
+            for (disk, swept) in ended {
+                let Some((report, plan)) = swept else {
+                    whole.failed += 1;
+                    continue;
+                };
                 whole.add(&report);
                 plans.insert(disk, plan);
             }
@@ -329,8 +339,9 @@ impl Node {
                 let mut memory = memories.remove(&disk.id()).unwrap_or_default();
                 let layout = Arc::clone(&layout);
                 rounds.begin(disk.id(), async move {
-                    let report = collect_disk(collector, &mut memory, &disk, &layout).await;
-                    (memory, report)
+                    let pass = Box::pin(collect_disk(collector, &mut memory, &disk, &layout));
+                    let report = disk.engine().while_available(pass).await;
+                    report.map(|report| (memory, report)).unwrap_or_default()
                 });
             }
             for (disk, (memory, report)) in rounds.end().await.0 {
@@ -353,7 +364,9 @@ impl Node {
 
 async fn run_deletions(disk: &DiskReplica, pulse: Pulse) {
     loop {
-        disk.deletions().run_due(false);
+        if disk.engine().unavailable().is_none() {
+            disk.deletions().run_due(false);
+        }
         pulse.wait(Duration::from_millis(500)).await;
     }
 }

@@ -220,9 +220,7 @@ impl Pass<'_> {
             self.under_way.until = self.engine().newest_segment();
             self.under_way.pass.bytes_expected = self.engine().bytes_from(ScrubCursor::default());
         }
-        if let Some(why) = self.engine().stats().writes_closed {
-            return Err(EngineError::WritesClosed { why });
-        }
+        self.engine().check_writes()?;
         let going = self.read_segments().await?;
         if going != Going::On {
             return Ok(going);

@@ -47,6 +47,7 @@ impl Cluster {
                 name: format!("n{index}"),
                 cluster: CLUSTER,
                 disks: vec![folder.path().join(format!("d{index}"))],
+                awaited: Vec::new(),
                 max_clock_skew_ms: 500,
                 engine: EngineOptions {
                     reserve_bytes: 0,

@@ -24,7 +24,10 @@ impl DiskReplica {
             return Ok(StoreChunkReply::Refused(refusal));
         }
         verify(&request.chunk, &data).await?;
-        let is_here = self.inner.engine.has_chunk(request.chunk.id);
+        let is_here = self
+            .engine()
+            .look_up(|it| it.has_chunk(request.chunk.id))
+            .await;
         if is_here.map_err(node_error)? {
             // Check the epoch again, as below: hashing took time.
             let guard = self.guard(request.to, request.partition, BucketId::SYSTEM)?;

@@ -6,7 +6,6 @@ use super::{DiskReplica, node_error};
 use crate::engine::compare::LeafMasks;
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::merkle::Leaves;
-use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{
     ChangeCountsReply, DigestsReply, DigestsRequest, LeafSet, PartitionDigest, ScanChunksReply,
@@ -96,9 +95,11 @@ impl DiskReplica {
         let engine = self.inner.engine.clone();
         let limit = usize::from(request.limit.max(1));
         let after = request.after;
-        let scanned =
-            blocking(move || engine.scan_row_leaves(&masks, after.as_ref(), (EXAMINE, limit)))
-                .await?;
+        let scanned = self
+            .engine()
+            .scanning(move || engine.scan_row_leaves(&masks, after.as_ref(), (EXAMINE, limit)))
+            .await
+            .map_err(node_error)?;
         let is_cut = scanned.found.len() > limit;
         let rows: Vec<_> = scanned.found.into_iter().take(limit).collect();
         let examined = if is_cut {
@@ -130,8 +131,11 @@ impl DiskReplica {
         let engine = self.inner.engine.clone();
         let limit = usize::from(request.limit.max(1));
         let after = request.after;
-        let scanned =
-            blocking(move || engine.scan_chunk_leaves(&masks, after, (EXAMINE, limit))).await?;
+        let scanned = self
+            .engine()
+            .scanning(move || engine.scan_chunk_leaves(&masks, after, (EXAMINE, limit)))
+            .await
+            .map_err(node_error)?;
         let is_cut = scanned.found.len() > limit;
         let named: Vec<_> = scanned.found.into_iter().take(limit).collect();
         let mut examined = if is_cut {
@@ -170,17 +174,5 @@ fn shown(leaves: &Leaves) -> Vec<u64> {
         Vec::new()
     } else {
         leaves.sums().to_vec()
-    }
-}
-
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, crate::engine::EngineError> + Send + 'static,
-) -> Result<T, NodeError> {
-    match spawn_blocking(work).await {
-        Ok(done) => done.map_err(node_error),
-        Err(_) => Err(NodeError::new(
-            NodeErrorCode::Unavailable,
-            "the node is stopping",
-        )),
     }
 }

@@ -52,7 +52,7 @@ pub(crate) async fn compare_list(
         Ok(sources) => sources,
         Err((shard, refusal)) => return Ok(CompareListReply::Refused { shard, refusal }),
     };
-    walking(move || {
+    walking(sources, move |sources| {
         let walk = Walk::new(sources, &request.list, request.up_to.clone());
         compare(walk, &request)
     })

@@ -13,7 +13,6 @@ use ringfort_ring::id::PartitionId;
 use ringfort_ring::register::acceptor::{Guard, Reason, Refusal};
 use ringfort_ring::register::bound;
 use ringfort_ring::register::collect::Holding;
-use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::id::{BucketId, ChunkId, RowKey};
 use ringfort_wire::manifest::{BodyOwner, ChunkOwner, ChunkRef, KeyState};
@@ -37,12 +36,14 @@ impl DiskReplica {
             return Ok(SurveyTombstonesReply::Refused(refusal));
         }
         let replica = self.clone();
-        let held = on_blocking_thread(move || {
+        let held = self.engine().scanning(move || {
             let rows = request.rows.iter();
-            rows.map(|(key, ballot)| replica.holding(key, *ballot))
-                .collect::<Result<Vec<Holding>, NodeError>>()
+            let held = rows.map(|(key, ballot)| replica.holding(key, *ballot));
+            Ok(held.collect::<Result<Vec<Holding>, NodeError>>())
         });
-        Ok(SurveyTombstonesReply::Held(held.await??))
+        Ok(SurveyTombstonesReply::Held(
+            held.await.map_err(node_error)??,
+        ))
     }
 
     pub(super) fn holding(&self, key: &RowKey, ballot: Ballot) -> Result<Holding, NodeError> {
@@ -64,7 +65,7 @@ impl DiskReplica {
         key: &RowKey,
     ) -> Result<(MutexGuard<'_, Shard>, Option<StoredRow>), NodeError> {
         loop {
-            let found = self.find_row(key)?;
+            let found = self.engine().find_row(key).map_err(node_error)?;
             let shard = self.inner.slots.lock(key);
             if let Some(row) = self.row_now(&found) {
                 return Ok((shard, row));
@@ -112,7 +113,11 @@ impl DiskReplica {
     ) -> Result<DropRowsReply, NodeError> {
         check_count(request.rows.len())?;
         let replica = self.clone();
-        let submitted = on_blocking_thread(move || replica.submit_drops(request)).await?;
+        let submitted = self
+            .engine()
+            .scanning(move || Ok(replica.submit_drops(request)))
+            .await
+            .map_err(node_error)?;
         let commits = match submitted? {
             Ok(commits) => commits,
             Err(refusal) => return Ok(DropRowsReply::Refused(refusal)),
@@ -192,8 +197,10 @@ impl DiskReplica {
         whole: &Arc<BTreeSet<BucketId>>,
     ) -> Result<Scanned<WalkedRow, Place>, NodeError> {
         let (engine, whole) = (self.inner.engine.clone(), Arc::clone(whole));
-        let walked = on_blocking_thread(move || engine.walk_rows(after, examine, &whole));
-        walked.await?.map_err(node_error)
+        let walked = self
+            .engine()
+            .scanning(move || engine.walk_rows(after, examine, &whole));
+        walked.await.map_err(node_error)
     }
 
     /// Chunks after `after` whose partition is `wanted`, with their owners; examines at most `examine`. A chunk whose record is
@@ -206,8 +213,10 @@ impl DiskReplica {
     ) -> Result<Scanned<(ChunkRef, ChunkOwner), ChunkId>, NodeError> {
         let engine = self.inner.engine.clone();
         let examine = examine.max(1);
-        let walked = on_blocking_thread(move || engine.scan_chunks(after, examine));
-        let walked = walked.await?.map_err(node_error)?;
+        let walked = self
+            .engine()
+            .scanning(move || engine.scan_chunks(after, examine));
+        let walked = walked.await.map_err(node_error)?;
         let last = walked.last().map(|(id, _)| *id);
         let examined = last.filter(|_| walked.len() == examine);
         let mut found = Vec::new();
@@ -275,12 +284,4 @@ fn check_age(what: &str, at: Timestamp, guard: &Guard, age_ms: u64) -> Result<()
             guard.now_ms,
         ),
     ))
-}
-
-async fn on_blocking_thread<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, NodeError> {
-    spawn_blocking(work)
-        .await
-        .map_err(|error| NodeError::new(NodeErrorCode::Unavailable, error.to_string()))
 }

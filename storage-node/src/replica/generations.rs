@@ -50,6 +50,8 @@ impl Generations {
         if engine.generation(bucket) >= generation {
             return Ok(());
         }
+        // Or every request would leave a record in the queue of a hung disk.
+        engine.check_writes()?;
         let commit = self.show(engine, bucket, generation);
         commit.await?;
         // It is durable, so the engine reports it from now on.

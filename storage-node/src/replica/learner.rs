@@ -14,7 +14,6 @@ use ringfort_ring::id::{Epoch, Era, Generation, PartitionId};
 use ringfort_ring::layout::{DiskStanding, Layout, Member, Members as RowMembers};
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::recover::{begins_empty, is_recovered};
-use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::id::{BucketId, ChunkId, Payload, RowKey};
 use ringfort_wire::message::{
@@ -180,10 +179,12 @@ impl DiskReplica {
         let mut dropped = 0;
         loop {
             let (engine, wanted, from) = (self.inner.engine.clone(), masks.clone(), after);
-            let scanned = blocking(move || {
-                engine.scan_row_leaves(&wanted, from.as_ref(), (EXAMINE, EXAMINE))
-            })
-            .await?;
+            let scanned = self
+                .engine()
+                .scanning(move || {
+                    engine.scan_row_leaves(&wanted, from.as_ref(), (EXAMINE, EXAMINE))
+                })
+                .await?;
             let mut commits = Vec::with_capacity(scanned.found.len());
             for (key, _, ballot) in scanned.found {
                 commits.push(self.inner.engine.submit(Mutation::DropRow { key, ballot }));
@@ -206,7 +207,9 @@ impl DiskReplica {
         after: Option<ChunkId>,
     ) -> Result<Scanned<(ChunkId, PartitionId), ChunkId>, EngineError> {
         let (engine, wanted) = (self.inner.engine.clone(), leaves.clone());
-        blocking(move || engine.scan_chunk_leaves(&wanted, after, (EXAMINE, EXAMINE))).await
+        self.engine()
+            .scanning(move || engine.scan_chunk_leaves(&wanted, after, (EXAMINE, EXAMINE)))
+            .await
     }
 
     /// Deletes the chunks of partitions that this disk no longer holds.
@@ -475,16 +478,4 @@ fn all_leaves(partitions: &[PartitionId]) -> LeafMasks {
         .iter()
         .map(|partition| (*partition, ALL_LEAVES))
         .collect()
-}
-
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, EngineError> + Send + 'static,
-) -> Result<T, EngineError> {
-    match spawn_blocking(work).await {
-        Ok(done) => done,
-        Err(error) => Err(EngineError::Io {
-            what: "run on an IO thread".to_owned(),
-            message: error.to_string(),
-        }),
-    }
 }

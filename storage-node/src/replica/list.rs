@@ -8,7 +8,6 @@ use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Generation, Shard};
 use ringfort_ring::placement;
 use ringfort_ring::register::acceptor::{self, Reason, Refusal, Slot};
-use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::glance::{mentions_uploads, object_summary};
 use ringfort_wire::id::{BucketId, ObjectKey};
@@ -40,7 +39,10 @@ pub(crate) async fn list(
         Ok(sources) => sources,
         Err((shard, refusal)) => return Ok(ListReply::Refused { shard, refusal }),
     };
-    walking(move || show(Walk::new(sources, &request, None), &request)).await
+    walking(sources, move |sources| {
+        show(Walk::new(sources, &request, None), &request)
+    })
+    .await
 }
 
 /// The disks' engines, each with the shards requested from it; or the shard whose claim is refused.
@@ -96,15 +98,16 @@ pub(super) async fn sources(
 
 /// Runs a walk of the index on a blocking thread.
 pub(super) async fn walking<T: Send + 'static>(
-    walk: impl FnOnce() -> Result<T, EngineError> + Send + 'static,
+    sources: Vec<Source>,
+    walk: impl FnOnce(Vec<Source>) -> Result<T, EngineError> + Send + 'static,
 ) -> Result<T, NodeError> {
-    match spawn_blocking(walk).await {
-        Ok(walked) => walked.map_err(node_error),
-        Err(error) => Err(NodeError::new(
-            NodeErrorCode::Unavailable,
-            format!("the listing was interrupted: {error}"),
-        )),
-    }
+    let first = sources.first().map(|(engine, _)| engine.clone());
+    let walked = match first {
+        None => walk(sources),
+        Some(engine) if sources.len() == 1 => engine.scanning(|| walk(sources)).await,
+        Some(engine) => engine.scanning_several(|| walk(sources)).await,
+    };
+    walked.map_err(node_error)
 }
 
 impl DiskReplica {

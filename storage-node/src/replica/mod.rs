@@ -155,7 +155,13 @@ impl DiskReplica {
     pub(crate) fn is_over(&self) -> Option<String> {
         match self.inner.start.standing() {
             StartStanding::Refused(why) => Some(why),
-            StartStanding::Asking | StartStanding::Taken => self.inner.engine.stats().writes_closed,
+            StartStanding::Asking | StartStanding::Taken => {
+                let engine = &self.inner.engine;
+                engine
+                    .stats()
+                    .writes_closed
+                    .or_else(|| engine.unavailable())
+            }
         }
     }
 
@@ -277,7 +283,11 @@ impl DiskReplica {
             garbage_bytes: stats.garbage_bytes,
             free_bytes: stats.free_bytes,
             total_bytes: stats.total_bytes,
-            missing_chunks: self.inner.missing.count(),
+            // An unavailable disk fetches nothing. Its count would outlast the rebuild of its data on other disks.
+            missing_chunks: match self.inner.engine.unavailable() {
+                None => self.inner.missing.count(),
+                Some(_) => 0,
+            },
             recovery: self.recovery_in_words(),
         }
     }

@@ -2,7 +2,6 @@
 
 use super::{DiskReplica, node_error};
 use ringfort_ring::register::acceptor::{self, Slot};
-use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{ReadPartsReply, ReadPartsRequest};
 
@@ -32,13 +31,10 @@ impl DiskReplica {
             .unwrap_or(ROWS_MAX)
             .clamp(1, ROWS_MAX);
         let (engine, key) = (self.inner.engine.clone(), request.after.key.clone());
-        let scan = spawn_blocking(move || {
-            engine.scan_parts(bucket, &key, part.upload, part.number, limit)
-        });
-        let found = scan
-            .await
-            .map_err(|error| NodeError::new(NodeErrorCode::Unavailable, error.to_string()))?
-            .map_err(node_error)?;
+        let scan = self
+            .engine()
+            .scanning(move || engine.scan_parts(bucket, &key, part.upload, part.number, limit));
+        let found = scan.await.map_err(node_error)?;
         let mut is_complete = found.len() < limit;
         let mut rows = Vec::new();
         let mut bytes = 0;

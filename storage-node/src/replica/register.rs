@@ -31,7 +31,7 @@ impl DiskReplica {
         let (mut may_hold, mut place) = (true, None);
         loop {
             self.inner.members.settled(request.partition).await?;
-            let found = self.find_row(key)?;
+            let found = self.find_row(key).await?;
             // A disk that is closed for writes makes no promises: the next start may still find an Accept whose fsync failed, and
             // a promise given in between would have hidden it.
             self.inner.engine.check_writes().map_err(node_error)?;
@@ -129,7 +129,7 @@ impl DiskReplica {
         let not_before_ms = not_before_ms(key, state);
         let mut fate = loop {
             self.inner.members.settled(*partition).await?;
-            let found = self.find_row(key)?;
+            let found = self.find_row(key).await?;
             let mut earlier = match self.admit_accept(&request, &body, not_before_ms, &found)? {
                 Admitted::Answered(reply) => return Ok(reply),
                 Admitted::Submitted(commit) => {
@@ -248,7 +248,8 @@ impl DiskReplica {
         self.inner.members.settled(request.partition).await?;
         for _ in 0..3 {
             let guard = self.guard(request.to, request.partition, key.bucket)?;
-            let row = self.inner.engine.row(key).map_err(node_error)?;
+            let row = self.engine().look_up(|engine| engine.row(key));
+            let row = row.await.map_err(node_error)?;
             let durable = row.as_ref().map_or(Ballot::ZERO, |row| row.ballot);
             let slot = acceptor::Slot {
                 promised: durable,
@@ -296,8 +297,9 @@ impl DiskReplica {
     }
 
     /// Looks up a register's row. Call it before taking a lock, because it may wait for the disk.
-    pub(super) fn find_row(&self, key: &RowKey) -> Result<FoundRow, NodeError> {
-        self.inner.engine.find_row(key).map_err(node_error)
+    async fn find_row(&self, key: &RowKey) -> Result<FoundRow, NodeError> {
+        let found = self.engine().look_up(|engine| engine.find_row(key));
+        found.await.map_err(node_error)
     }
 
     /// The found row as it is now, without waiting; `None` if it must be looked up again.

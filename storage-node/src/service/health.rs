@@ -12,9 +12,25 @@ pub(super) fn node_health(node: &Node) -> NodeHealthReply {
     NodeHealthReply {
         clock_ms: node.environment().now_ms(),
         max_clock_skew_ms: node.max_clock_skew_ms(),
-        disks: node.disk_healths(),
+        disks: responsive_disks(node),
         compared: node.sweep_board().compared(),
     }
+}
+
+/// The conductor takes a disk that is left out for absent. One that is busy rebuilding its index is not.
+fn responsive_disks(node: &Node) -> Vec<DiskHealth> {
+    let opening = node.disks_opening().into_iter().map(|disk| DiskHealth {
+        disk,
+        syncs: 0,
+        sync_median_us: 0,
+        sync_max_us: 0,
+        free_bytes: 0,
+        reserve_bytes: 0,
+        is_full: false,
+    });
+    let open = node.disks_open().into_iter();
+    let open = open.filter(|disk| disk.engine().unavailable().is_none());
+    open.map(disk_health).chain(opening).collect()
 }
 
 pub(super) fn cluster_health(node: &Node) -> ClusterHealthReply {
@@ -58,7 +74,7 @@ fn disk_health(disk: &DiskReplica) -> DiskHealth {
     let engine = disk.engine();
     let times = engine.sync_times();
     let us = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
-    let (free_bytes, reserve_bytes) = (engine.free_bytes_now(), engine.reserve_bytes());
+    let (free_bytes, reserve_bytes) = (engine.free_bytes(), engine.reserve_bytes());
     DiskHealth {
         disk: disk.id(),
         syncs: u32::try_from(times.syncs).unwrap_or(u32::MAX),

@@ -22,6 +22,9 @@ pub(super) async fn usage(node: &Node, request: &UsageRequest) -> Result<UsageRe
     // An old copy's data does not count.
     for disk in node.disks_open().into_iter().filter(|it| it.is_taken()) {
         let engine = disk.engine();
+        if engine.unavailable().is_some() {
+            continue;
+        }
         let mut began = Instant::now();
         while engine.count_once().await.map_err(node_error)? && began < until {
             // Client writes wait for each piece, so leave them half of the time.

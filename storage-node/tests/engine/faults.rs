@@ -305,6 +305,7 @@ fn below_the_reserve_bodies_are_refused_and_deletes_go_through() {
     assert_eq!(engine.partition(PartitionId(1)).floor, ballot(3));
     // Nothing is written any more; room is made behind the engine's back.
     disk.set_capacity(None);
+    assert!(engine.free_bytes_now() > engine.reserve_bytes());
     assert!(!engine.is_full());
 }
 

@@ -243,6 +243,7 @@ impl Machine {
             name: short(self.id),
             cluster: world.cluster,
             disks: vec![folder.join("disk")],
+            awaited: Vec::new(),
             max_clock_skew_ms: settings::MAX_CLOCK_SKEW_MS,
             engine: world.engine.clone(),
             sweep: settings::sweep(),

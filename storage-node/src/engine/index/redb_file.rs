@@ -12,7 +12,8 @@
 //! redb gives up on a file after one failed call, so a failed read is retried before redb sees the error.
 
 use crate::disk::DiskFile;
-use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use crate::disk::watchdog::is_abandoned;
+use parking_lot::{Condvar, Mutex};
 use redb::StorageBackend;
 use ringfort_wire::blocking::wait_in_place;
 use ringfort_wire::crc;
@@ -36,16 +37,42 @@ pub(super) enum Access {
 /// One redb instance's hold on a file. Its opener ends it here, and learns more about a failed call than redb reports.
 #[derive(Debug)]
 pub(super) struct Hold {
-    access: RwLock<Access>,
+    /// Never held during a call, so that nobody waits here for a hung disk.
+    calls: Mutex<Calls>,
+    finished: Condvar,
     has_failed: AtomicBool,
     is_full: AtomicBool,
     is_sync_failed: AtomicBool,
 }
 
+#[derive(Debug)]
+struct Calls {
+    access: Access,
+    /// The access that each call in progress needs.
+    running: Vec<Access>,
+}
+
+/// A call in progress.
+struct Entered<'a>(&'a Hold, Access);
+
+impl Drop for Entered<'_> {
+    fn drop(&mut self) {
+        let mut calls = self.0.calls.lock();
+        if let Some(at) = calls.running.iter().position(|needs| *needs == self.1) {
+            calls.running.swap_remove(at);
+        }
+        self.0.finished.notify_all();
+    }
+}
+
 impl Default for Hold {
     fn default() -> Self {
         Self {
-            access: RwLock::new(Access::Writes),
+            calls: Mutex::new(Calls {
+                access: Access::Writes,
+                running: Vec::new(),
+            }),
+            finished: Condvar::new(),
             has_failed: AtomicBool::new(false),
             is_full: AtomicBool::new(false),
             is_sync_failed: AtomicBool::new(false),
@@ -54,14 +81,16 @@ impl Default for Hold {
 }
 
 impl Hold {
-    /// Restricts redb's access. On return, calls in progress have finished and another redb instance may use the file.
+    /// Restricts redb's access. On return, calls that need more have finished and another redb instance may use the file.
     pub(super) fn limit(&self, to: Access) {
-        let mut access = self.access.write();
-        *access = to.min(*access);
+        let mut calls = self.calls.lock();
+        calls.access = to.min(calls.access);
+        let exceeds = |calls: &mut Calls| calls.running.iter().any(|needs| *needs > to);
+        self.finished.wait_while(&mut calls, exceeds);
     }
 
     pub(super) fn access(&self) -> Access {
-        *self.access.read()
+        self.calls.lock().access
     }
 
     /// Whether any call has failed. If so, redb refuses all further calls.
@@ -77,12 +106,13 @@ impl Hold {
         self.is_sync_failed.load(Ordering::SeqCst)
     }
 
-    fn enter(&self, wanted: Access) -> io::Result<RwLockReadGuard<'_, Access>> {
-        let access = self.access.read();
-        if *access < wanted {
+    fn enter(&self, wanted: Access) -> io::Result<Entered<'_>> {
+        let mut calls = self.calls.lock();
+        if calls.access < wanted {
             return Err(io::Error::other("the index was reopened"));
         }
-        Ok(access)
+        calls.running.push(wanted);
+        Ok(Entered(self, wanted))
     }
 
     fn note<T>(&self, result: io::Result<T>) -> io::Result<T> {
@@ -150,11 +180,12 @@ impl RedbFile {
     fn read_blocks(&self, first: u64, count: usize) -> io::Result<Vec<u8>> {
         let error = match self.read_blocks_once(first, count) {
             Ok(bytes) => return Ok(bytes),
+            Err(error) if is_abandoned(&error) => return Err(error),
             Err(error) => error,
         };
         let is_the_place = !is_damage(&error) && wait_in_place(|| self.reads_elsewhere(first));
         self.read_blocks_once(first, count).map_err(|error| {
-            if is_the_place && !is_damage(&error) {
+            if is_the_place && !is_damage(&error) && !is_abandoned(&error) {
                 return damage(format!("block {first} of the index: {error}"));
             }
             error

@@ -14,12 +14,14 @@ use super::super::segment::file::segment_number;
 use super::super::types::{EngineError, EngineOptions};
 use super::{Opening, lost};
 use crate::disk::Disk;
+use crate::disk::watchdog::Watchdog;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// If any segments are missing, gives up the disk's identity in every partition. Returns the missing segments.
 pub(super) fn give_up_what_is_gone(
     disk: &Arc<dyn Disk>,
+    watchdog: &Arc<Watchdog>,
     options: &EngineOptions,
     names: &[String],
 ) -> Result<Vec<u64>, EngineError> {
@@ -28,7 +30,7 @@ pub(super) fn give_up_what_is_gone(
         return Ok(missing);
     };
     tracing::error!(segments = ?missing, "segment files are missing: this disk gives up its partitions and copies them again");
-    let doubt = match Opening::begin(disk, options, names, None)? {
+    let doubt = match Opening::begin(disk, watchdog, options, names, None)? {
         Ok(mut opening) => {
             opening.gives_up_all = true;
             match opening.finish() {

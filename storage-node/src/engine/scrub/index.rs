@@ -5,11 +5,12 @@
 //! rewritten. If everything can still be read, from memory or from intact blocks, the index is copied to a new file. Otherwise it
 //! is in doubt, and is rebuilt from the segments at the next start.
 
+use crate::disk::watchdog::in_task;
 use crate::engine::index::digest::{Digest, term};
 use crate::engine::index::facts::Counts;
 use crate::engine::index::lists::{Kind, Listed, may_hold_garbage};
 use crate::engine::index::rows::RowTable;
-use crate::engine::index::{Index, IndexError, PIECE_BYTES, RowList, Snapshot, TRIES, doubt};
+use crate::engine::index::{IndexError, PIECE_BYTES, RowList, Snapshot, TRIES, doubt};
 use crate::engine::types::EngineError;
 use crate::engine::{Engine, Inner};
 use ringfort_ring::id::PartitionId;
@@ -18,6 +19,7 @@ use ringfort_wire::glance::mentions_uploads;
 use ringfort_wire::id::ChunkId;
 use std::collections::HashMap;
 use std::ops::Bound;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Entries checked per page.
@@ -202,11 +204,16 @@ impl Walk {
 }
 
 /// A copy in progress; abandoned if nobody continues it.
-struct Renewing<'a>(&'a dyn Index);
+struct Renewing<'a>(&'a Inner);
 
 impl Drop for Renewing<'_> {
     fn drop(&mut self) {
-        self.0.stop_renewal();
+        let store = &self.0.store;
+        let index = Arc::clone(&store.index);
+        // On a hung disk the copy stays, until the next renewal or start.
+        drop(in_task(|| {
+            store.watchdog.offload(move || index.stop_renewal())
+        }));
     }
 }
 
@@ -271,8 +278,7 @@ impl Engine {
     /// `Corrupt` if it does not read back: the old one stays, and nothing is closed yet ([`Engine::doubt_index`]).
     /// `Full` if there is no room for a copy. `Io` if the disk does not respond. `WritesClosed`.
     pub async fn renew_index(&self, bytes_per_s: Option<u64>) -> Result<(), EngineError> {
-        let store = &self.inner.store;
-        let _renewing = Renewing(&*store.index);
+        let _renewing = Renewing(&self.inner);
         let copy_on = |inner: &Inner| {
             inner.store.gate.check()?;
             inner.store.index.renew_on().map_err(|error| match error {
@@ -291,7 +297,7 @@ impl Engine {
 
     /// Marks the index as untrustworthy: the disk stops accepting writes, and the index is rebuilt at the next start.
     pub fn doubt_index(&self, why: &str) {
-        self.inner.store.doubt(doubt(why));
+        in_task(|| self.inner.store.doubt(doubt(why)));
     }
 }
 

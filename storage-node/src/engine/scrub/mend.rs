@@ -30,7 +30,9 @@ impl Engine {
                 },
                 _,
             ) => {
-                let row = store.row_of(key)?.filter(|row| row.location == rotten.at);
+                let row = self
+                    .in_place(|| store.row_of(key))?
+                    .filter(|row| row.location == rotten.at);
                 let Some(row) = row else {
                     return Ok(None);
                 };

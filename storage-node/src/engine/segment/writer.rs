@@ -326,13 +326,14 @@ impl Writer {
             last.location.position.offset + last.location.record_len()
         });
         let zeros = self.zeros.behind(start, end, self.room_end);
+        // A write that bypasses the page cache waits for the device as the sync does, so both are timed.
+        let began = Instant::now();
         if let Err(error) = write_commit(&segment, &commit, zeros) {
             let error = self.on_failed_write(&segment, start, &error);
             finish_all(commit, &Err(error));
             return;
         }
         if self.store.options.is_durable {
-            let began = Instant::now();
             if let Err(error) = segment.file.sync() {
                 let error = self.store.gate.close(&format!("a sync failed: {error}"));
                 finish_all(commit, &Err(error));

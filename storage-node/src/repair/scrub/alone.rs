@@ -67,6 +67,7 @@ async fn first_scrub(damage: fn(&Path)) -> ScrubPass {
         name: "n".to_owned(),
         cluster: ClusterId::from_u128(7),
         disks: vec![folder.path().join("disk")],
+        awaited: Vec::new(),
         max_clock_skew_ms: 500,
         engine: EngineOptions {
             segment_bytes: 4 << 20,

@@ -74,6 +74,7 @@ async fn a_full_disk_leaves_what_it_misses_until_there_is_room() {
     assert_eq!(rig.replica.inner.missing.count(), 1);
     // The upper half of the reserve is for repair.
     room_for(40 << 20);
+    rig.replica.engine().probe(false).await.unwrap();
     let fetched = rig.replica.fetch_missing(transport.as_ref(), &layout);
     assert!(fetched.await);
     // Nobody else holds the partition: it is nowhere.

@@ -1,0 +1,217 @@
+//! Disks that hang or are missing while their node answers.
+//!
+//! Such a disk is out after the same time as a node that is down. A disk that is out never returns, so it stays in unless the
+//! others can really take its place.
+
+use super::brakes::FILL_PERCENT;
+use super::{Facts, LivenessSettings};
+use crate::assign::Caps;
+use crate::id::{DiskId, NodeId};
+use crate::layout::{DiskEntry, DiskStanding, Layout, NodeEntry, NodeStanding};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+
+/// Since when each disk has been absent without interruption.
+#[derive(Clone, Debug, Default)]
+pub(super) struct AbsentDisks(BTreeMap<DiskId, u64>);
+
+impl AbsentDisks {
+    pub(super) fn observe(&mut self, now_ms: u64, absent: &[DiskId]) {
+        let since = |disk: &DiskId| (*disk, self.0.get(disk).copied().unwrap_or(now_ms));
+        self.0 = absent.iter().map(since).collect();
+    }
+
+    /// The next disk to mark out. One at a time, so that each is judged on a layout without the one before.
+    pub(super) fn due(
+        &self,
+        now_ms: u64,
+        layout: &Layout,
+        facts: &Facts<'_>,
+        silent: &BTreeSet<NodeId>,
+        settings: &LivenessSettings,
+    ) -> Option<DiskId> {
+        let wait_ms = settings.out_after_ms.max(settings.down_after_ms);
+        let due = self
+            .0
+            .iter()
+            .filter(|(_, since)| now_ms.saturating_sub(**since) >= wait_ms);
+        let is_away = |disk: &&DiskEntry| {
+            let node = layout.nodes.get(usize::from(disk.node));
+            self.0.contains_key(&disk.id)
+                || facts.lost.contains(&disk.id)
+                || node.is_none_or(|node| silent.contains(&node.id))
+        };
+        due.map(|(id, _)| *id).find(|id| {
+            let survivors = Survivors {
+                layout,
+                away: layout
+                    .disks
+                    .iter()
+                    .filter(is_away)
+                    .map(|it| it.id)
+                    .collect(),
+                used_bytes: facts.used_bytes.iter().copied().collect(),
+            };
+            survivors.can_replace(*id, settings)
+        })
+    }
+}
+
+/// The disks that serve.
+struct Survivors<'a> {
+    layout: &'a Layout,
+    away: BTreeSet<DiskId>,
+    used_bytes: BTreeMap<DiskId, u64>,
+}
+
+impl Survivors<'_> {
+    fn can_replace(&self, id: DiskId, settings: &LivenessSettings) -> bool {
+        let layout = self.layout;
+        let (Some((at, disk)), Some(node)) = (layout.disk(id), layout.node_of(id)) else {
+            return false;
+        };
+        let replicas = self.replicas();
+        disk.standing == DiskStanding::In
+            && node.standing == NodeStanding::In
+            && (replicas[at] > 0 || disk.capacity_bytes > 0)
+            && self.keep_copies_apart(|_| true)
+            && self.are_enough_in(settings.in_min_percent)
+            && layout.single_copies_on(id).is_none()
+            && layout.can_lose_beside(id, |_, replica| !self.serves(replica.disk))
+            && self.have_room(node, replicas[at], &replicas)
+    }
+
+    fn serves(&self, disk: DiskId) -> bool {
+        !self.away.contains(&disk) && self.used_bytes.contains_key(&disk)
+    }
+
+    /// How many replicas each disk holds.
+    fn replicas(&self) -> Vec<u128> {
+        let mut replicas = alloc::vec![0; self.layout.disks.len()];
+        for member in self.layout.rows.iter().flat_map(|row| row.deciders()) {
+            if let Some(count) = replicas.get_mut(usize::from(member.disk)) {
+                *count += 1;
+            }
+        }
+        replicas
+    }
+
+    /// Whether those on the given nodes can keep copies as far apart as all disks do now.
+    fn keep_copies_apart(&self, counts: impl Fn(&NodeEntry) -> bool) -> bool {
+        let is_in = |disk: &DiskEntry, node: &NodeEntry| {
+            disk.standing == DiskStanding::In && node.standing != NodeStanding::Out
+        };
+        let is_left = |disk: &DiskEntry, node: &NodeEntry| {
+            is_in(disk, node) && self.serves(disk.id) && counts(node)
+        };
+        let caps = Caps::among(self.layout, is_in).zip(Caps::among(self.layout, is_left));
+        caps.is_some_and(|(before, after)| !after.is_looser_than(before))
+    }
+
+    fn are_enough_in(&self, percent: u64) -> bool {
+        let (mut all, mut left) = (0_u64, 0_u64);
+        for disk in self.layout.disks.iter().filter(|it| it.capacity_bytes > 0) {
+            all += 1;
+            left += u64::from(disk.standing == DiskStanding::In && self.serves(disk.id));
+        }
+        left * 100 >= all.saturating_mul(percent)
+    }
+
+    /// Whether there is room for so many replicas of a disk of `own`. They may have to stay on its node, or in its zone.
+    fn have_room(&self, own: &NodeEntry, wanted: u128, replicas: &[u128]) -> bool {
+        let may_leave_node = self.keep_copies_apart(|node| node.id != own.id);
+        let may_leave_zone = self.keep_copies_apart(|node| node.zone != own.zone);
+        let may_take = |node: &NodeEntry| {
+            node.id == own.id || (may_leave_node && (may_leave_zone || node.zone == own.zone))
+        };
+        let (mut used_bytes, mut held, mut free_bytes) = (0_u128, 0_u128, 0_u128);
+        for (disk, replicas) in self.layout.disks.iter().zip(replicas) {
+            let Some(used) = self
+                .used_bytes
+                .get(&disk.id)
+                .filter(|_| self.serves(disk.id))
+            else {
+                continue;
+            };
+            used_bytes += u128::from(*used);
+            held += replicas;
+            let node = self.layout.nodes.get(usize::from(disk.node));
+            if self.layout.weight_bytes(disk) > 0 && node.is_some_and(may_take) {
+                free_bytes += u128::from(disk.size_bytes.saturating_sub(*used));
+            }
+        }
+        let needed_bytes = (used_bytes * wanted).checked_div(held).unwrap_or(0);
+        needed_bytes * 100 <= free_bytes * FILL_PERCENT
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+    use crate::assign::first_layout;
+    use crate::id::ClusterId;
+    use crate::liveness::{Liveness, Verdict};
+    use crate::topology::{DiskSpec, NodeSpec, Topology};
+    use alloc::{format, vec};
+
+    /// Disk 12 is the second one of node 1. Each has 1,000 bytes.
+    fn layout(nodes: u128, disks: u128, replicas: u8) -> Layout {
+        let disk = |id| DiskSpec {
+            id: DiskId::from_u128(id),
+            capacity_bytes: 1_000,
+        };
+        let node = |number| NodeSpec {
+            id: NodeId::from_u128(number),
+            name: format!("n{number}"),
+            address: format!("a:{number}"),
+            zone: "z".into(),
+            disks: (1..=disks).map(|at| disk(number * 10 + at)).collect(),
+        };
+        let topology = Topology {
+            cluster: ClusterId::from_u128(1),
+            replicas,
+            control: vec![NodeId::from_u128(1)],
+            nodes: (1..=nodes).map(node).collect(),
+        };
+        first_layout(&topology, 256).unwrap()
+    }
+
+    /// The second at which a disk is first marked out. The absent ones respond once, after 100 seconds.
+    fn out_at(layout: &Layout, absent: &[u128], used: u64) -> Option<u64> {
+        let absent: Vec<DiskId> = absent.iter().copied().map(DiskId::from_u128).collect();
+        let serving = layout.disks.iter().filter(|it| !absent.contains(&it.id));
+        let used: Vec<_> = serving.map(|disk| (disk.id, used)).collect();
+        let facts = Facts {
+            lost: &[],
+            used_bytes: &used,
+        };
+        let mut liveness = Liveness::new(LivenessSettings::default());
+        (0..800).find(|second| {
+            liveness.observe_absent(second * 1_000, if *second == 100 { &[] } else { &absent });
+            let verdicts = liveness.tick(second * 1_000, layout, &facts);
+            verdicts.iter().any(|it| matches!(it, Verdict::DiskOut(_)))
+        })
+    }
+
+    #[test]
+    fn an_absent_disk_is_out_only_if_others_can_take_its_place() {
+        for (nodes, disks) in [(3, 2), (1, 4), (4, 1)] {
+            assert_eq!(out_at(&layout(nodes, disks, 3), &[11], 100), Some(701));
+        }
+        for (why, layout, absent, used) in [
+            ("no fourth disk", layout(1, 3, 3), &[11][..], 100),
+            ("no fourth node", layout(3, 1, 3), &[11], 100),
+            ("the only copy", layout(4, 2, 1), &[11], 100),
+            ("no room on its node", layout(3, 2, 3), &[11], 600),
+            (
+                "a partition has no majority",
+                layout(3, 4, 3),
+                &[11, 21],
+                100,
+            ),
+        ] {
+            assert_eq!(out_at(&layout, absent, used), None, "{why}");
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! Watches a node's disks: ticks their watchdogs, probes them, and opens those that were away at the start.
+//!
+//! It has a task of its own and never waits for a disk in place, because those that do rely on its ticks to give up.
+
+use super::Node;
+use super::disks::Slot;
+use crate::disk::watchdog::TICK;
+use futures_util::future::join_all;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+const PROBE_EVERY: Duration = Duration::from_secs(2);
+/// After this many probes without a commit, one writes. With `hung_after`, that reports an idle disk within a minute.
+const IDLE_PROBES: u32 = 7;
+
+impl Node {
+    /// Watches the disks until `shutdown` turns true. Run it once, in its own task.
+    pub async fn monitor_disks(self: Arc<Self>, mut shutdown: watch::Receiver<bool>) {
+        let (node, disks) = (&*self, &self.inner.disks);
+        let each = disks
+            .slots()
+            .iter()
+            .enumerate()
+            .map(|(at, slot)| async move {
+                disks.reopen(at).await;
+                node.probe(slot).await;
+            });
+        let each = join_all(each);
+        tokio::select! {
+            biased;
+            _ = shutdown.wait_for(|stop| *stop) => {}
+            _ = async { tokio::join!(self.tick_watchdogs(), each) } => {}
+        }
+    }
+
+    /// Never returns.
+    pub(super) async fn tick_watchdogs(&self) {
+        loop {
+            self.inner.pulse.wait(TICK).await;
+            self.inner.disks.slots().iter().for_each(Slot::tick);
+        }
+    }
+
+    async fn probe(&self, slot: &Slot) {
+        let disk = self.inner.disks.when_open(slot).await;
+        let (mut commits, mut idle) = (0, 0);
+        loop {
+            self.inner.pulse.wait(PROBE_EVERY).await;
+            let before = std::mem::replace(&mut commits, disk.engine().stats().commits);
+            idle = if before == commits {
+                idle % IDLE_PROBES + 1
+            } else {
+                0
+            };
+            if let Err(error) = disk.engine().probe(idle == IDLE_PROBES).await {
+                // A disk that is closed, full or missing is reported as such.
+                tracing::debug!(%error, disk = %disk.id(), "cannot probe a disk");
+            }
+        }
+    }
+}

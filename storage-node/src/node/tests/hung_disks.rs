@@ -1,0 +1,262 @@
+//! One of two disks hangs under load. The seed draws which kinds of calls hang, from which call on, and the requests.
+//!
+//! Threads are real, so a seed fixes the fault and the load but not the order of events. The test ticks the watchdog itself.
+
+use super::*;
+use crate::disk::simulated::Random;
+use crate::engine::Mutation;
+use futures_util::FutureExt as _;
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::hlc::Timestamp;
+use ringfort_ring::id::{Generation, Shard};
+use ringfort_ring::quorum::Replica;
+use ringfort_ring::register::acceptor::Claim;
+use ringfort_wire::id::{BucketId, ChunkId, ObjectKey, RowKey};
+use ringfort_wire::manifest::KeyState;
+use ringfort_wire::message::*;
+use tokio::runtime::Runtime;
+
+const SEEDS: u64 = 12;
+const KEYS: u64 = 50;
+const REQUESTS: usize = 200;
+const BUCKET: BucketId = BucketId([3; 16]);
+/// Lookups, scans and reads; the writer, the checkpointer, the horizon and the probe.
+const HELD_MAX: usize = 3 * READS_AT_ONCE + 4;
+
+fn key(number: u64) -> RowKey {
+    RowKey::object(BUCKET, ObjectKey::parse(format!("k{number}")).unwrap())
+}
+
+fn ballot(ms: u64) -> Ballot {
+    Ballot {
+        time: Timestamp::from_ms(ms),
+        ..Ballot::ZERO
+    }
+}
+
+fn row(partition: u32, number: u64) -> Mutation {
+    Mutation::Row {
+        partition: PartitionId(partition),
+        epoch: Epoch(1),
+        key: key(number),
+        ballot: ballot(1),
+        state: KeyState::default().encode(),
+        body: Payload::from_static(b"body"),
+    }
+}
+
+/// A request for the disk that holds this partition.
+fn draw(random: &mut Random, node: &Node, partition: u32) -> Request {
+    let (epoch, generation, key) = (Epoch(1), Generation(0), key(random.below(KEYS)));
+    let to = Replica {
+        disk: node.disks()[partition as usize].0,
+        joined: epoch,
+    };
+    let partition = PartitionId(partition);
+    let claim = Claim {
+        ballot: ballot(node.environment().now_ms()),
+        epoch,
+        generation,
+        born: None,
+    };
+    let state = KeyState::default().encode();
+    match random.below(6) {
+        0 => Request::Read(ReadRequest {
+            to,
+            partition,
+            epoch,
+            generation,
+            key,
+            wants_body: true,
+        }),
+        1 => Request::Prepare(PrepareRequest {
+            to,
+            partition,
+            key,
+            claim,
+        }),
+        2 => Request::Accept(AcceptRequest {
+            to,
+            partition,
+            key,
+            claim,
+            state,
+        }),
+        3 => Request::FetchChunk(FetchChunkRequest {
+            to,
+            partition,
+            epoch,
+            id: ChunkId([1; 16]),
+            from: 0,
+            len: 1,
+        }),
+        4 => Request::NodeHealth(NodeHealthRequest {}),
+        _ => Request::List(ListRequest {
+            bucket: BUCKET,
+            generation,
+            shard_count: 1,
+            shards: vec![ShardClaim {
+                shard: Shard(0),
+                partition,
+                to,
+                epoch,
+            }],
+            prefix: String::new(),
+            after: After::Start,
+            delimiter: None,
+            limit: 10,
+            examine_limit: 10,
+            what: ListWhat::Objects,
+        }),
+    }
+}
+
+/// Fields are dropped in order: the disk must return before the runtime waits for its threads.
+struct Run {
+    rig: Rig,
+    node: Arc<Node>,
+    runtime: Runtime,
+    seed: u64,
+    random: Random,
+}
+
+impl Run {
+    fn new(seed: u64) -> Self {
+        let mut builder = tokio::runtime::Builder::new_multi_thread();
+        builder.worker_threads(2).max_blocking_threads(4 * HELD_MAX);
+        let (rig, runtime) = (Rig::new(), builder.enable_all().build().unwrap());
+        let node = runtime.block_on(async {
+            let node = rig.open().await;
+            node.take_disks_for_test();
+            rig.publish(&node.disks(), 1);
+            for (partition, disk) in (0..).zip(node.disks_open()) {
+                disk.adopt_layout(&node.layout().unwrap()).await.unwrap();
+                let rows = (0..KEYS).map(|number| disk.engine().submit(row(partition, number)));
+                futures_util::future::try_join_all(rows).await.unwrap();
+                disk.checkpoint().await.unwrap();
+            }
+            node
+        });
+        Self {
+            rig,
+            node,
+            runtime,
+            seed,
+            random: Random::new(seed),
+        }
+    }
+
+    /// Polls from outside the runtime, which may have no thread left.
+    fn until(&self, what: &str, is_so: impl Fn() -> bool) {
+        let seed = self.seed;
+        for _ in 0..120_000 {
+            let held = self.rig.gate.state.lock().held_max;
+            assert!(
+                held <= HELD_MAX,
+                "seed {seed}: the hung disk holds {held} threads"
+            );
+            if is_so() {
+                return;
+            }
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        panic!("seed {seed}: {what} never happened");
+    }
+
+    fn finish<T: Send + 'static>(
+        &self,
+        what: &str,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> T {
+        let task = self.runtime.spawn(work);
+        self.until(what, || task.is_finished());
+        task.now_or_never().unwrap().unwrap()
+    }
+
+    fn request(&mut self, partition: u32) -> impl Future<Output = Result<(), NodeError>> + use<> {
+        let request = draw(&mut self.random, &self.node, partition);
+        let answer = self
+            .node
+            .handle(Peer::Node(self.node.id()), request, Payload::new());
+        answer.map(|answer| answer.map(drop))
+    }
+
+    fn assert_serves(&mut self, partition: u32) {
+        for _ in 0..20 {
+            let answer = self.request(partition);
+            assert_eq!(
+                self.finish("an answer", answer),
+                Ok(()),
+                "seed {}",
+                self.seed
+            );
+        }
+    }
+
+    fn tick_until_reported(&self, expected: [bool; 2]) {
+        self.until("the report", || {
+            self.node.engines()[0].tick();
+            let statuses = self.node.disk_statuses();
+            statuses
+                .iter()
+                .map(|it| it.writes_closed.is_some())
+                .eq(expected)
+        });
+    }
+}
+
+#[test]
+fn a_hung_disk_holds_few_threads_is_reported_and_returns() {
+    for seed in 1..=SEEDS {
+        let mut run = Run::new(seed);
+        run.rig
+            .gate
+            .hang(1 + run.random.below(7), run.random.below(10));
+        let engine = run.node.engines().remove(0);
+        let probes = run
+            .runtime
+            .spawn(async move { while engine.probe(true).await.is_ok() {} });
+        let mut load = Vec::new();
+        for _ in 0..REQUESTS {
+            let answer = run.request(0);
+            load.push(if run.random.chance(1, 2) {
+                run.runtime.spawn(answer.map(drop))
+            } else {
+                // Its caller gives up.
+                run.runtime.spawn(async { drop(answer.now_or_never()) })
+            });
+        }
+        run.until("the hang", || run.rig.gate.state.lock().held > 0);
+        probes.abort();
+        run.assert_serves(1);
+        run.node.disks_open()[0].note_rotten_chunk(ChunkId([2; 16]));
+        run.tick_until_reported([true, false]);
+        assert_eq!(run.node.disk_statuses()[0].missing_chunks, 0);
+        run.assert_serves(1);
+        let node = Arc::clone(&run.node);
+        run.finish("the last checkpoint", async move { node.shutdown().await });
+
+        run.rig.gate.set_closed(false);
+        run.until("the end of the load", || {
+            load.iter().all(|it| it.is_finished())
+        });
+        run.tick_until_reported([false, false]);
+        run.assert_serves(0);
+    }
+}
+
+/// One task runs the jobs of all disks, and no timeout can end a call that blocks its own task.
+#[test]
+fn a_task_gives_up_on_a_lookup_that_hangs() {
+    let mut run = Run::new(0);
+    run.rig.gate.hang(READS, 0);
+    let engine = run.node.engines().remove(0);
+    let found = run.runtime.spawn(async move { engine.row(&key(0)) });
+    run.until("the hang", || run.rig.gate.state.lock().held > 0);
+    run.tick_until_reported([true, false]);
+    let found = run.finish("giving up", found).unwrap();
+    assert!(matches!(found, Err(EngineError::Io { .. })), "{found:?}");
+    run.rig.gate.set_closed(false);
+    run.tick_until_reported([false, false]);
+    run.assert_serves(0);
+}
