@@ -34,7 +34,12 @@ pub(crate) fn is_on(name: &str) -> bool {{
 """
 
 # By the first word of `caught_by`: arguments of `simulate`, and how many seeds are run at a time.
-SIMULATIONS = {"rows": ([], 500), "clusters": (["--cluster"], 100), "whole": (["--whole"], 8)}
+SIMULATIONS = {
+    "rows": ([], 500),
+    "clusters": (["--cluster"], 100),
+    "whole": (["--whole"], 4),
+    "mixed": (["--whole", "--theme", "Mixed"], 8),
+}
 # What a simulation says of a seed that a slow machine alone may have kept from its end: no proof.
 SLOW = "a run comes to its end"
 # The exit code of a program of Rust that panicked.

@@ -7,10 +7,12 @@
 //! - [`control`]: the control register's machines, likewise;
 //! - [`checkers`]: what a history must satisfy, each named for the promise that it guards;
 //! - [`recorded`]: histories that clients of real processes wrote down, of any length;
+//! - [`fingerprint`]: the hash of a trace;
 //! - [`random`]: the one source of chance.
 
 pub mod checkers;
 pub mod control;
+pub mod fingerprint;
 pub mod random;
 pub mod recorded;
 pub mod simulation;

@@ -55,6 +55,9 @@ pub fn torn(id: &str, body: &[u8]) -> Option<String> {
     let Some(whole) = whole else {
         return Some(format!("{} bytes that say they are {id}'s", body.len()));
     };
+    if whole == body {
+        return None;
+    }
     let at = whole.iter().zip(body).position(|(a, b)| a != b)?;
     let end = (at + 40).min(body.len());
     let there = String::from_utf8_lossy(&body[at..end]).into_owned();

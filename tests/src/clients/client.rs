@@ -267,6 +267,25 @@ impl Client {
         is_known || self.expected.contains(&code.as_str())
     }
 
+    /// Asks a gateway once, where nothing may fail.
+    ///
+    /// # Errors
+    /// Any outcome but 2xx, in words.
+    pub async fn demand(&mut self, gateway: usize, request: Request<'_>) -> Result<Answer, String> {
+        let why = match self.ask(gateway, request.clone()).await.answer {
+            Ok(answer) if answer.status().is_success() => return Ok(answer),
+            Ok(answer) => {
+                let error = Element::parse(&answer.body).unwrap_or_default();
+                format!("{}: {}", answer.code(), error.text_of("Message"))
+            }
+            Err(failure) => failure.to_string(),
+        };
+        Err(format!(
+            "{} {} {:?}: {why}",
+            request.method, request.path, request.query
+        ))
+    }
+
     /// Asks one gateway after the other until one says 2xx, for up to a minute: for what must be there before a
     /// workload begins.
     ///

@@ -7,6 +7,7 @@
 //! - [`register`]: the workload that [`recorded`](crate::recorded) judges; [`rounds`]: the same without end;
 //! - [`listings`], [`buckets`], [`counters`]: workloads that judge themselves, and run [`beside`](mod@beside) the register's;
 //! - [`versioned`]: workloads on versions, delete markers, locks and lifecycle rules;
+//! - [`inventory`]: reads and deletes all that buckets list;
 //! - [`document`]: XML, as far as answers need it;
 //! - [`options`]: what the programs that drive them are told.
 //!
@@ -20,6 +21,7 @@ pub mod client;
 pub mod cluster;
 pub mod counters;
 pub mod document;
+pub mod inventory;
 pub mod listings;
 pub mod options;
 pub mod reach;

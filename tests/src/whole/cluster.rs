@@ -19,6 +19,7 @@ use ringfort_gateway::catalog::Role;
 use ringfort_ring::assign::first_layout;
 use ringfort_ring::id::{ClusterId, NodeId};
 use ringfort_ring::layout::Layout;
+use ringfort_ring::level::Level;
 use ringfort_ring::topology::{DiskSpec, NodeSpec, Topology};
 use std::path::Path;
 use std::sync::Arc;
@@ -47,6 +48,8 @@ pub struct Cluster {
     pub has_late_garbage: AtomicBool,
     /// A lie that its checkers must see.
     pub lie: Option<Mutation>,
+    partitions: u32,
+    level: Level,
 }
 
 impl Cluster {
@@ -70,14 +73,16 @@ impl Cluster {
             folder: folder.to_owned(),
             seeds: nodes.clone().map(|number| address(id(number))).collect(),
             engine: settings.engine(),
+            limits: settings.limits.clone(),
             seed,
         };
+        world.network.limit_pages(settings.limits.rows_per_page);
         let start = Instant::now();
         let machine = |number| Machine::new(&world, number, SimulatedClock::new(start));
         let gateway = |number: u8| {
             let id = id(GATEWAYS_FROM + number);
             let mut machine = GatewayMachine::new(&world, id, SimulatedClock::new(start));
-            if settings.has_versions {
+            if settings.has_short_days() {
                 machine.config.lifecycle_day = settings::LIFECYCLE_DAY;
             }
             Mutex::new(machine)
@@ -89,6 +94,8 @@ impl Cluster {
             client_clock: SimulatedClock::new(start),
             has_late_garbage: AtomicBool::new(false),
             lie,
+            partitions: settings.partitions,
+            level: settings.level,
             world,
         }
     }
@@ -118,8 +125,9 @@ impl Cluster {
             control: Topology::suggest_control(&nodes, 3),
             nodes,
         };
-        let layout = first_layout(&topology, settings::PARTITIONS);
-        let layout = layout.map_err(|error| error.to_string())?;
+        let layout = first_layout(&topology, self.partitions);
+        let mut layout = layout.map_err(|error| error.to_string())?;
+        layout.level = self.level;
         for machine in &self.machines {
             let machine = machine.lock();
             let running = machine.running.as_ref().ok_or("a node does not run")?;
@@ -182,6 +190,40 @@ impl Cluster {
             sleep(Duration::from_millis(250)).await;
         }
         Err(format!("no access key could be made: {last}"))
+    }
+
+    /// Sets every clock, the clients' too, ahead of the true time.
+    pub(super) fn set_clocks(&self, error_ms: i64) {
+        for machine in &self.machines {
+            machine.lock().clock.set_error_ms(error_ms);
+        }
+        for gateway in &self.gateways.0 {
+            gateway.lock().clock.set_error_ms(error_ms);
+        }
+        self.client_clock.set_error_ms(error_ms);
+    }
+
+    /// Starts the nodes that do not run.
+    pub(super) fn start_nodes(&self) -> Result<(), String> {
+        let mut stopped = self
+            .machines
+            .iter()
+            .filter(|it| it.lock().running.is_none());
+        stopped.try_for_each(|machine| machine.lock().start())
+    }
+
+    /// Restarts every process with its clock set anew.
+    pub(super) fn restart_with_clocks(&self, error_ms: i64) -> Result<(), String> {
+        self.set_clocks(error_ms);
+        for machine in &self.machines {
+            machine.lock().crash(false);
+        }
+        for gateway in &self.gateways.0 {
+            let mut gateway = gateway.lock();
+            gateway.crash();
+            gateway.start();
+        }
+        self.start_nodes()
     }
 
     /// The newest layout that any node knows.

@@ -1,7 +1,7 @@
 //! Disks: the engine's own simulated one with its operations in the trace, and the driver that gives an engine its turns.
 //!
 //! Faults, each of which an engine must survive as `storage-node/src/disk/simulated.rs` states: power loss between and
-//! within operations, slow and failing syncs, no room, rot.
+//! within operations, slow, hung and failing syncs, no room, rot.
 
 use super::network::Life;
 use super::trace::Trace;
@@ -14,6 +14,7 @@ use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 /// A machine's disk. Clones are the same disk.
@@ -23,6 +24,7 @@ pub struct MachineDisk {
     pub platter: SimulatedDisk,
     /// A sync takes up to so long, in milliseconds.
     sync_max_ms: Arc<AtomicU64>,
+    is_hung: watch::Sender<bool>,
     /// A lie that the checkers must see: syncs do nothing, and say that they did.
     lies: Arc<AtomicBool>,
 }
@@ -34,6 +36,7 @@ impl MachineDisk {
         Self {
             platter: SimulatedDisk::new(seed),
             sync_max_ms: Arc::new(AtomicU64::new(QUICK_MS)),
+            is_hung: watch::Sender::new(false),
             lies: Arc::default(),
         }
     }
@@ -54,6 +57,11 @@ impl MachineDisk {
         self.sync_max_ms.store(most_ms, Ordering::Relaxed);
     }
 
+    /// While a disk hangs, its commits wait. Reads cannot: they would block the only thread.
+    pub fn set_hung(&self, is_hung: bool) {
+        self.is_hung.send_replace(is_hung);
+    }
+
     /// Syncs lie from now on.
     pub fn lie(&self) {
         self.lies.store(true, Ordering::Relaxed);
@@ -65,6 +73,7 @@ const QUICK_MS: u64 = 3;
 /// Gives an engine its turns for as long as its process lives.
 pub async fn drive(engine: Engine, disk: MachineDisk, life: Life, random: Arc<Mutex<Random>>) {
     const QUIET_AFTER: Duration = Duration::from_millis(50);
+    let mut is_hung = disk.is_hung.subscribe();
     loop {
         if timeout(QUIET_AFTER, engine.has_work()).await.is_err() {
             engine.quiet();
@@ -73,6 +82,7 @@ pub async fn drive(engine: Engine, disk: MachineDisk, life: Life, random: Arc<Mu
         let most_ms = disk.sync_max_ms.load(Ordering::Relaxed);
         let sync_ms = random.lock().between(0, most_ms);
         sleep(Duration::from_millis(sync_ms)).await;
+        drop(is_hung.wait_for(|is_hung| !is_hung).await);
         if life.is_over() {
             return;
         }

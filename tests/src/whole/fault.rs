@@ -51,6 +51,10 @@ pub enum Fault {
     FailedCheckpoint,
     /// A node rebuilds its index, and loses power in the middle of that.
     TornRebuild,
+    /// A disk finishes no commit, and reports no error.
+    HungDisk,
+    /// The gateways' clocks are wrong by up to ten minutes, so briefly that requests outlast it.
+    ClockSpike,
 }
 
 impl Fault {
@@ -79,11 +83,17 @@ impl Fault {
         Self::FullAndSlow,
         Self::FailedCheckpoint,
         Self::TornRebuild,
+        Self::HungDisk,
+        Self::ClockSpike,
     ];
 
     /// Those that strain the engine. Each is drawn by itself.
-    pub(super) const OF_THE_ENGINE: [Self; 3] =
-        [Self::FullAndSlow, Self::FailedCheckpoint, Self::TornRebuild];
+    pub(super) const OF_THE_ENGINE: [Self; 4] = [
+        Self::FullAndSlow,
+        Self::FailedCheckpoint,
+        Self::TornRebuild,
+        Self::HungDisk,
+    ];
 
     /// The fault of that name.
     #[must_use]
@@ -96,7 +106,7 @@ impl Fault {
     pub(super) fn is_drawn(self) -> bool {
         !matches!(
             self,
-            Self::Resized | Self::Reclassed | Self::ClocksFar | Self::FlippedBit
+            Self::Resized | Self::Reclassed | Self::ClocksFar | Self::ClockSpike | Self::FlippedBit
         ) && !Self::OF_THE_ENGINE.contains(&self)
     }
 

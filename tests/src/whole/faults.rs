@@ -210,6 +210,10 @@ impl<'a> Faults<'a> {
                 }
                 self.later(long_ms, End::Disk(machine));
             }
+            Fault::HungDisk => {
+                self.cluster.machines[machine].lock().disk.set_hung(true);
+                self.later(long_ms, End::Disk(machine));
+            }
             Fault::FailedCheckpoint => {
                 let is_copied = self.random.chance(500);
                 let wait = Duration::from_millis(self.random.between(0, 100));
@@ -240,12 +244,12 @@ impl<'a> Faults<'a> {
                     i64::try_from(self.random.between(most_ms / 4, most_ms)).unwrap_or(0);
                 let error_ms = self.random.pick(&[error_ms, error_ms, -error_ms]);
                 let clocks = self.some_clocks(machine);
-                let late = &self.cluster.has_late_garbage;
-                late.fetch_or(error_ms > 0, Ordering::Relaxed);
-                for clock in &clocks {
-                    self.set_clock(*clock, error_ms);
-                }
-                self.later(long_ms, End::Clocks(clocks));
+                self.set_far_off(clocks, error_ms, long_ms);
+            }
+            Fault::ClockSpike => {
+                let error_ms = self.random.pick(&[-600_000, 30_000, 30_000, 600_000]);
+                let gateways = (self.cluster.machines.len()..self.clocks()).collect();
+                self.set_far_off(gateways, error_ms, short_ms / 2);
             }
             Fault::FlippedBit => {
                 self.crash(machine, false);
@@ -282,6 +286,15 @@ impl<'a> Faults<'a> {
             }
             Fault::Reclassed => self.redefine_class(node),
         }
+    }
+
+    fn set_far_off(&mut self, clocks: Vec<usize>, error_ms: i64, lasts_ms: u64) {
+        let late = &self.cluster.has_late_garbage;
+        late.fetch_or(error_ms > 0, Ordering::Relaxed);
+        for clock in &clocks {
+            self.set_clock(*clock, error_ms);
+        }
+        self.later(lasts_ms, End::Clocks(clocks));
     }
 
     fn damage_small_file(&mut self, machine: usize) {
@@ -387,6 +400,7 @@ impl<'a> Faults<'a> {
             End::Disk(machine) => {
                 let machine = self.cluster.machines[machine].lock();
                 machine.disk.set_sync_max_ms(None);
+                machine.disk.set_hung(false);
                 machine.disk.platter.set_capacity(Some(DISK_BYTES));
             }
             End::Clocks(clocks) => {

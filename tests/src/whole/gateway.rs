@@ -2,7 +2,6 @@
 
 use super::clock::SimulatedClock;
 use super::node::{Process, World, ask_layout, copy_folder, folder_of};
-use super::settings;
 use crate::clients::reach::{Connecting, Reach, Stream};
 use crate::random::mix;
 use parking_lot::Mutex;
@@ -16,6 +15,7 @@ use ringfort_ring::id::NodeId;
 use ringfort_wire::transport::Transport;
 use std::io;
 use std::sync::Arc;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 /// Bytes on their way between a client and a gateway, each direction.
 const PIPE_BYTES: usize = 64 << 10;
@@ -67,7 +67,7 @@ impl GatewayMachine {
             Arc::clone(&line),
             layouts.subscribe(),
             environment,
-            settings::coordinator(),
+            self.world.limits.coordinator.clone(),
         ));
         let stops = process.stops();
         process.spawn(follow_layout(
@@ -109,6 +109,24 @@ impl GatewayMachine {
 
 /// The gateways of a run, as clients reach them.
 pub struct Gateways(pub Vec<Mutex<GatewayMachine>>);
+
+impl Gateways {
+    /// Probes a gateway as a load balancer does.
+    pub(super) async fn check_ready(&self, gateway: usize) -> Result<(), String> {
+        const PROBE: &[u8] = b"GET /health/ready HTTP/1.1\r\nHost: g\r\nConnection: close\r\n\r\n";
+        let mut answer = String::new();
+        let probe = async {
+            let mut stream = self.connect(gateway).await?;
+            stream.write_all(PROBE).await?;
+            stream.read_to_string(&mut answer).await
+        };
+        probe.await.map_err(|error| error.to_string())?;
+        if !answer.starts_with("HTTP/1.1 200") {
+            return Err(format!("g{gateway} is not ready: {answer:?}"));
+        }
+        Ok(())
+    }
+}
 
 impl Reach for Gateways {
     fn gateways(&self) -> usize {

@@ -33,6 +33,7 @@ pub fn run_seed(binary: &Path, seed: u64, bias: &Bias) -> Report {
     if let Some(lie) = bias.lie {
         command.args(["--mutation", lie.name()]);
     }
+    command.args(["--theme", &format!("{:?}", bias.theme_of(seed))]);
     for fault in &bias.faults {
         command.args(["--fault", &format!("{fault:?}")]);
     }

@@ -4,10 +4,10 @@
 //! A run is one thread, one tokio runtime with a paused clock, and one process: nothing else decides what comes first, so
 //! the same seed gives the same trace, byte by byte.
 //!
-//! - [`settings`]: what a seed decides before anything runs;
+//! - [`settings`]: what a seed decides before anything runs; [`theme`]: what it concentrates on; [`limits`]: its page sizes;
 //! - [`trace`]: what happened, as a hash and, if asked for, in words;
 //! - [`clock`]: time and randomness of a process;
-//! - [`network`]: what carries requests between processes, late, or not at all;
+//! - [`network`]: what carries requests between processes, late, or not at all; `link`: a narrow part of it;
 //! - [`disk`]: disks that lose power, fill up and rot, and whoever drives their engines;
 //! - [`node`], [`gateway`]: one process each, started, crashed and started again;
 //! - [`cluster`]: all of them;
@@ -18,19 +18,24 @@
 //! - [`mutation`]: lies that the checkers must see;
 //! - [`calm`]: a cluster on which nothing goes wrong but what a test does to it;
 //! - [`rest`]: what must hold when nothing goes wrong any more;
+//! - `incident`: what some themes do then; `closing`: the checks that end every run;
 //! - [`run`](mod@run): one seed from its begin to its verdict;
 //! - [`many`]: many seeds, each in a process of its own.
 
 mod ballast;
 pub mod calm;
 pub mod clock;
+mod closing;
 pub mod cluster;
 mod damage;
 pub mod disk;
 pub mod fault;
 pub mod faults;
 pub mod gateway;
+mod incident;
 pub mod joins;
+pub mod limits;
+mod link;
 pub mod many;
 pub mod mutation;
 pub mod network;
@@ -39,5 +44,6 @@ pub mod operator;
 pub mod rest;
 pub mod run;
 pub mod settings;
+pub mod theme;
 pub mod trace;
 pub mod workload;

@@ -7,6 +7,7 @@
 //! Faults, each of which clients must survive without a broken promise: late and overtaken messages, lost requests, lost
 //! answers, links cut in one direction or both, a process that is not there.
 
+use super::link::NarrowLink;
 use super::mutation::{Liar, Mutation};
 use super::trace::Trace;
 use crate::random::Random;
@@ -16,7 +17,7 @@ use ringfort_ring::id::NodeId;
 use ringfort_storage_node::disk::simulated::SimulatedDisk;
 use ringfort_wire::error::{CallError, NodeError};
 use ringfort_wire::id::Payload;
-use ringfort_wire::message::{Request, Response};
+use ringfort_wire::message::{Request, Response, SPARSE_LISTING};
 use ringfort_wire::transport::{BoxFuture, Lane, Peer, Service, Transport};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -93,6 +94,9 @@ struct State {
     unanswered: BTreeSet<&'static str>,
     /// Whether listings take long, and see little.
     is_list_slow: bool,
+    rows_per_page: Option<u32>,
+    accept_jitter_ms: u64,
+    narrow_link: Option<Arc<NarrowLink>>,
 }
 
 /// The network. Clones are the same network.
@@ -129,6 +133,9 @@ impl Network {
             liar: Liar::default(),
             unanswered: BTreeSet::new(),
             is_list_slow: false,
+            rows_per_page: None,
+            accept_jitter_ms: 0,
+            narrow_link: None,
         };
         Self {
             trace,
@@ -166,6 +173,21 @@ impl Network {
         self.state.lock().is_list_slow = true;
     }
 
+    /// Nodes end each page of a listing after this many rows.
+    pub(super) fn limit_pages(&self, rows: Option<u32>) {
+        self.state.lock().rows_per_page = rows;
+    }
+
+    /// Half of all Accepts take up to this much longer, so that other proposals find values on a minority.
+    pub(super) fn set_accept_jitter(&self, most_ms: u64) {
+        self.state.lock().accept_jitter_ms = most_ms;
+    }
+
+    /// Limits the rate of bodies between gateways and nodes, or lifts the limit.
+    pub(super) fn narrow(&self, mbit_per_s: Option<u64>) {
+        self.state.lock().narrow_link = mbit_per_s.map(|rate| Arc::new(NarrowLink::new(rate)));
+    }
+
     /// All links are whole again.
     pub fn mend(&self) {
         let mut state = self.state.lock();
@@ -190,16 +212,19 @@ impl Network {
         self.state.lock().carried
     }
 
-    fn draw(&self) -> Fate {
+    fn draw(&self, request: &Request) -> Fate {
         let mut state = self.state.lock();
-        let weather = state.weather;
+        let (weather, jitter_ms) = (state.weather, state.accept_jitter_ms);
         let random = &mut state.random;
         let mut delay = || {
             let is_late = random.chance(weather.late_permille);
             let most_ms = if is_late { weather.late_max_ms } else { 2 };
             Duration::from_millis(random.between(0, most_ms))
         };
-        let (there, back) = (delay(), delay());
+        let (mut there, back) = (delay(), delay());
+        if jitter_ms > 0 && matches!(request, Request::Accept(_)) && random.chance(500) {
+            there += Duration::from_millis(random.between(0, jitter_ms));
+        }
         let fate = Fate {
             there,
             back,
@@ -237,7 +262,7 @@ impl Network {
         payload: Payload,
         deadline: Duration,
     ) -> Result<(Response, Payload), CallError> {
-        let fate = self.draw();
+        let fate = self.draw(&request);
         let number = fate.number.to_be_bytes();
         let name = request.name();
         self.trace.note(
@@ -253,17 +278,7 @@ impl Network {
         if fate.is_request_lost || self.is_cut(from, to) {
             return self.silence(fate).await;
         }
-        let asked = match &mut request {
-            Request::List(asked) => Some(asked),
-            Request::CompareList(asked) => Some(&mut asked.list),
-            _ => None,
-        };
-        if let Some(asked) = asked
-            && self.state.lock().is_list_slow
-        {
-            asked.examine_limit = 1;
-            sleep(Duration::from_secs(1)).await;
-        }
+        self.shorten_page(&mut request).await;
         if let Some(answer) = self.state.lock().liar.instead(&request) {
             return Ok(answer);
         }
@@ -300,6 +315,32 @@ impl Network {
         }
         self.note_answer(fate, name, &answer);
         Ok(answer?)
+    }
+
+    async fn transmit(&self, ends: (NodeId, NodeId), lane: Lane, payload: &[u8]) {
+        let link = self.state.lock().narrow_link.clone();
+        let has_gateway = ends.0.max(ends.1).0[15] >= GATEWAYS_FROM;
+        if let Some(link) = link
+            && has_gateway
+            && !payload.is_empty()
+        {
+            link.transmit(ends, lane, payload).await;
+        }
+    }
+
+    async fn shorten_page(&self, request: &mut Request) {
+        let limit = match request {
+            Request::List(asked) => &mut asked.examine_limit,
+            Request::CompareList(asked) => &mut asked.list.examine_limit,
+            _ => return,
+        };
+        if let Some(rows) = self.state.lock().rows_per_page {
+            *limit = rows | (*limit & SPARSE_LISTING);
+        }
+        if self.state.lock().is_list_slow {
+            *limit = 1;
+            sleep(Duration::from_secs(1)).await;
+        }
     }
 
     fn note_answer(
@@ -376,10 +417,17 @@ pub struct Line {
 }
 
 impl Transport for Line {
+    fn is_congested(&self, node: NodeId, lane: Lane) -> bool {
+        let link = self.network.state.lock().narrow_link.clone();
+        link.is_some_and(|link| {
+            link.is_congested((self.from, node), lane) || link.is_congested((node, self.from), lane)
+        })
+    }
+
     fn send(
         &self,
         node: NodeId,
-        _lane: Lane,
+        lane: Lane,
         request: Request,
         payload: Payload,
         deadline: Duration,
@@ -389,8 +437,13 @@ impl Transport for Line {
             if life.is_over() {
                 return std::future::pending().await;
             }
+            // As over TCP, a call does not time out while its bytes move.
+            network.transmit((from, node), lane, &payload).await;
             let carried = network.carry((from, node), request, payload, deadline);
             let answer = timeout(deadline, carried).await;
+            if let Ok(Ok((_, payload))) = &answer {
+                network.transmit((node, from), lane, payload).await;
+            }
             if life.is_over() {
                 return std::future::pending().await;
             }

@@ -5,6 +5,7 @@
 
 use super::clock::SimulatedClock;
 use super::disk::{MachineDisk, drive};
+use super::limits::Limits;
 use super::network::{Life, Network, short};
 use super::settings;
 use super::trace::Trace;
@@ -13,6 +14,7 @@ use parking_lot::Mutex;
 use ringfort_control::admission::{Admission, ClaimToken, IsClaimed};
 use ringfort_control::file::create_folder;
 use ringfort_control::layout_store::LayoutStore;
+use ringfort_control::recover::Recoverer;
 use ringfort_gateway::catalog::Catalog;
 use ringfort_ring::id::{ClusterId, NodeId};
 use ringfort_storage_node::assembly::{Admitting, Assembly, OpenNode, Options, Others, Started};
@@ -48,6 +50,8 @@ pub struct World {
     pub seeds: Vec<String>,
     /// The options of every disk's engine.
     pub engine: EngineOptions,
+    /// The sizes of pages and batches.
+    pub limits: Limits,
     /// The run's seed.
     pub seed: u64,
 }
@@ -124,6 +128,8 @@ pub struct Running {
     pub service: Arc<dyn Service>,
     /// What it admits members with.
     pub admission: Option<Arc<Admission>>,
+    /// Carries out `unsafe-recover`.
+    pub recoverer: Arc<Recoverer>,
 }
 
 /// Where a node is said to listen.
@@ -246,10 +252,10 @@ impl Machine {
             awaited: Vec::new(),
             max_clock_skew_ms: settings::MAX_CLOCK_SKEW_MS,
             engine: world.engine.clone(),
-            sweep: settings::sweep(),
+            sweep: world.limits.sweep,
             join: settings::join(),
             scrub: settings::scrub(),
-            garbage: settings::garbage(),
+            garbage: world.limits.garbage,
         };
         let own_disk = self.disk.opened(self.id.0[15], world.trace.clone());
         let disks = Arc::new(move |_: &Path| Ok(Arc::clone(&own_disk)));
@@ -278,7 +284,7 @@ impl Machine {
             layouts,
             environment,
             others: Some(others),
-            coordinator: settings::coordinator(),
+            coordinator: world.limits.coordinator.clone(),
             conductor: settings::conductor(),
         };
         let assembly = Assembly::new(std::slice::from_ref(&open), options).map_err(in_words)?;
@@ -305,6 +311,7 @@ impl Machine {
         world
             .network
             .listen(self.id, Arc::clone(&service), process.life.clone());
+        let recoverer = Arc::new(assembly.recoverer());
         for job in jobs.into_iter().chain(assembly.jobs(&stops)) {
             process.spawn(job);
         }
@@ -313,6 +320,7 @@ impl Machine {
             node,
             service,
             admission,
+            recoverer,
         });
         self.is_damaged = false;
         Ok(())

@@ -1,29 +1,33 @@
 //! One seed: a cluster is formed, used while things go wrong, left alone, and judged.
 
 use super::ballast::Ballast;
+use super::closing::Closing;
 use super::cluster::Cluster;
 use super::fault::Fault;
 use super::faults::{Faults, Happened, NOT_STARTED};
+use super::incident::Incident;
 use super::joins::join_in_pairs;
 use super::rest::{await_rest, await_scrubbed};
 use super::settings::{Bias, Settings};
+use super::theme::Theme;
 use super::trace::Trace;
 use super::workload::{self, Asked};
 use crate::clients;
 use crate::clients::register::Register;
 use crate::clients::versioned::Versioned;
-use crate::random::mix;
+use crate::random::{Random, mix};
 use crate::recorded;
 use ringfort_ring::id::Epoch;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// States of one key that are looked at before it counts as undecided.
-const STEPS_MAX: usize = 2_000_000;
+pub(super) const STEPS_MAX: usize = 2_000_000;
 
 /// How long it may take to read every key once all is well again.
 const READ_WITHIN: Duration = Duration::from_secs(100);
@@ -67,8 +71,15 @@ pub struct Report {
 }
 
 impl Report {
+    /// Records a failed check as a broken promise.
+    pub(super) fn check(&mut self, promise: &str, outcome: Result<(), String>) {
+        if let Err(why) = outcome {
+            self.violations.push((promise.to_owned(), vec![why]));
+        }
+    }
+
     /// Adds what a workload came to.
-    fn take_in(&mut self, judged: recorded::Report) {
+    pub(super) fn take_in(&mut self, judged: recorded::Report) {
         self.operations += count(judged.operations);
         self.acknowledged += count(judged.acknowledged);
         self.unknown += count(judged.unknown);
@@ -115,7 +126,7 @@ pub fn run(seed: u64, bias: &Bias, folder: &Path, is_shown: bool) -> Report {
 }
 
 async fn whole(seed: u64, bias: &Bias, folder: &Path, is_shown: bool) -> Report {
-    let settings = Settings::draw(seed).biased(bias);
+    let settings = Settings::draw(seed, bias.theme_of(seed)).biased(bias);
     let trace = Trace::new(is_shown);
     trace.note("settings", &[], || format!("{settings:?}"));
     let cluster = Cluster::new(seed, &settings, folder, &trace, bias.lie);
@@ -123,7 +134,7 @@ async fn whole(seed: u64, bias: &Bias, folder: &Path, is_shown: bool) -> Report 
         seed,
         ..Report::default()
     };
-    if let Err(why) = use_it(&cluster, &settings, seed, &mut report).await {
+    if let Err(why) = Box::pin(use_it(&cluster, &settings, seed, &mut report)).await {
         let promise = match why.contains(NOT_STARTED) {
             true => "a disk that lost power opens again",
             false => HEALS,
@@ -174,12 +185,41 @@ async fn await_writes(
     Ok(())
 }
 
+/// The whole cluster runs with a date far ahead, long enough to write and to collect garbage, and restarts with the right one.
+async fn start_ahead(cluster: &Cluster, register: &Arc<Register>) -> Result<(), String> {
+    const MINUTE_MS: i64 = 60_000;
+    let mut random = Random::new(mix(cluster.world.seed ^ 9));
+    cluster.has_late_garbage.store(true, Ordering::Relaxed);
+    cluster.restart_with_clocks(random.pick(&[10, 24 * 60, 365 * 24 * 60]) * MINUTE_MS)?;
+    register.write_all(Duration::from_secs(30)).await?;
+    sleep(Duration::from_millis(random.between(0, 6_000))).await;
+    cluster.restart_with_clocks(0)
+}
+
+/// Ends a run whose cluster is at rest.
+async fn close(
+    cluster: &Cluster,
+    clients: &clients::cluster::Cluster,
+    settings: &Settings,
+    report: &mut Report,
+) -> Result<(), String> {
+    let mut closing = Closing::new(cluster, clients);
+    if settings.has_short_days() && cluster.has_late_garbage.load(Ordering::Relaxed) {
+        let expired = closing.await_new_expiry().await;
+        report.check("expiry goes on after a wrong clock", expired);
+    }
+    closing.run(report).await
+}
+
 async fn check_versions(
     clients: &clients::cluster::Cluster,
     mut versions: Versioned,
     report: &mut Report,
 ) -> Result<(), String> {
-    if !report.faults.contains_key(&Fault::ClocksFar)
+    if !report
+        .faults
+        .keys()
+        .any(|it| matches!(it, Fault::ClocksFar | Fault::ClockSpike))
         && let Err(why) = versions.await_expiry(clients).await
     {
         let broken = ("expired versions are removed".to_owned(), vec![why]);
@@ -203,6 +243,11 @@ async fn use_it(
     let clients = cluster.clients(seed);
     let register = workload::register(&clients, settings, seed).await?;
     let ballast = Ballast::put(&clients, settings).await?;
+    if settings.theme == Theme::WrongDate {
+        start_ahead(cluster, &register).await?;
+    }
+    let network = &cluster.world.network;
+    network.set_accept_jitter(settings.accept_jitter_ms);
     let until = Instant::now() + settings.lasts;
     let faults = Faults::new(cluster, settings, mix(seed ^ 2));
     let (stop, stops) = watch::channel(false);
@@ -214,8 +259,16 @@ async fn use_it(
     let beside = workload::beside(&clients, settings, seed, stops.clone());
     let joining = join_in_pairs(cluster, mix(seed ^ 6), stops.clone());
     let versions = Box::pin(workload::versions(&clients, settings, seed, stops.clone()));
-    let (happened, (), beside, joins, versions) =
-        tokio::join!(going_wrong, register.run(stops), beside, joining, versions);
+    let contests = workload::contests(&clients, settings, seed, stops.clone());
+    let (happened, (), beside, joins, versions, contests) = tokio::join!(
+        going_wrong,
+        register.run(stops),
+        beside,
+        joining,
+        versions,
+        contests
+    );
+    network.set_accept_jitter(0);
     report.faults = happened?;
     let segments = cluster.machines.iter().map(|it| it.lock().segments());
     report.segments = count(segments.max().unwrap_or(0));
@@ -236,6 +289,9 @@ async fn use_it(
     if at_rest.is_ok() && report.faults.contains_key(&Fault::Rot) {
         at_rest = await_scrubbed(cluster).await;
     }
+    if at_rest.is_ok() {
+        at_rest = Box::pin(Incident::new(cluster, &clients, settings).run(report)).await;
+    }
     let all_read = timeout(READ_WITHIN, register.read_all()).await;
     let all_read = all_read.unwrap_or_else(|_| Err("not every key can be read".to_owned()));
     let lines = register.take_lines();
@@ -250,6 +306,11 @@ async fn use_it(
     if let Some(versions) = versions {
         let checked = check_versions(&clients, versions, report).await;
         at_rest = at_rest.and(checked);
+    }
+    for contest in contests {
+        let judged = contest.finish().await;
+        *report.asked.entry("older versions".to_owned()).or_default() += count(judged.operations);
+        report.take_in(judged);
     }
     if let Some(ballast) = ballast
         && let Err(why) = ballast.check(&clients).await
@@ -276,5 +337,10 @@ async fn use_it(
         let broken = ("every answer is owed".to_owned(), surprises);
         report.violations.push(broken);
     }
-    at_rest.and(all_read)
+    at_rest.and(all_read)?;
+    // After a lie or a broken promise, the disks can be in any state.
+    if cluster.lie.is_some() || !report.violations.is_empty() {
+        return Ok(());
+    }
+    Box::pin(close(cluster, &clients, settings, report)).await
 }

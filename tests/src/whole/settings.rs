@@ -1,13 +1,16 @@
 //! What a seed decides before anything runs: how large the cluster is, how long it is used, what may go wrong.
 
 use super::fault::Fault;
+use super::limits::Limits;
 use super::mutation::Mutation;
+use super::theme::Theme;
 use super::workload::{draw_beside, draw_mix};
 use crate::clients::beside::Beside;
 use crate::clients::register::Mix;
 use crate::random::{Random, mix};
 use ringfort_control::conductor::ConductorSettings;
 use ringfort_coordinator::CoordinatorOptions;
+use ringfort_ring::level::Level;
 use ringfort_ring::liveness::LivenessSettings;
 use ringfort_storage_node::engine::EngineOptions;
 use ringfort_storage_node::repair::{GarbagePace, JoinPace, ScrubPace, SweepPace};
@@ -34,6 +37,8 @@ const FLIPS: u64 = 0x666c_6970;
 const STRAINS: u64 = 0x73_7472_6169;
 /// For the draw about the size of segments.
 const SEGMENTS: u64 = 0x7365_676d;
+/// For the draws about limits and the theme.
+const THEMES: u64 = 0x74_6865_6d65;
 /// And for the draw about storage classes.
 const CLASSES: u64 = 0x63_6c61_7373;
 /// The storage class that clients use in seeds that define it.
@@ -46,15 +51,36 @@ pub const LIFECYCLE_DAY: Duration = Duration::from_secs(2);
 pub struct Bias {
     /// A lie that the checkers must see.
     pub lie: Option<Mutation>,
+    /// The theme. `None`: the seed's, or the mixed one if there is a lie or there are faults.
+    pub theme: Option<Theme>,
     /// What goes wrong; nothing here: what the seed says.
     pub faults: Vec<Fault>,
     /// Clients pause at least this long on average, in milliseconds. A seed then has the same faults and takes less CPU time.
     pub least_pause_ms: u64,
 }
 
+impl Bias {
+    /// The theme with which a seed runs.
+    #[must_use]
+    pub fn theme_of(&self, seed: u64) -> Theme {
+        let is_mixed = self.lie.is_some() || !self.faults.is_empty();
+        self.theme
+            .or(is_mixed.then_some(Theme::Mixed))
+            .unwrap_or(Theme::of(seed))
+    }
+}
+
 /// A seed's cluster.
 #[derive(Clone, Debug)]
 pub struct Settings {
+    /// What the seed concentrates on.
+    pub theme: Theme,
+    /// The sizes of pages and batches.
+    pub limits: Limits,
+    /// The feature level.
+    pub level: Level,
+    /// Partitions.
+    pub partitions: u32,
     /// Storage nodes, each with one disk.
     pub nodes: u8,
     /// Gateways.
@@ -73,6 +99,10 @@ pub struct Settings {
     pub beside: Vec<Beside>,
     /// Whether clients also use versions, locks and lifecycle rules.
     pub has_versions: bool,
+    /// Keys whose older versions clients compete for.
+    pub contested_keys: u64,
+    /// The longest extra delay of an Accept while clients work, in milliseconds.
+    pub accept_jitter_ms: u64,
     /// Whether a segment holds only a few commits, and only a few may be open.
     pub has_tiny_segments: bool,
     /// Whether a large object fills hundreds of tiny segments on each disk.
@@ -90,6 +120,10 @@ impl Settings {
     #[must_use]
     pub fn calm() -> Self {
         Self {
+            theme: Theme::Mixed,
+            limits: Limits::usual(),
+            partitions: PARTITIONS,
+            level: Level::NEWEST,
             nodes: 3,
             gateways: 2,
             clients: 1,
@@ -99,6 +133,8 @@ impl Settings {
             mix: Mix::default(),
             beside: Vec::new(),
             has_versions: false,
+            contested_keys: 0,
+            accept_jitter_ms: 0,
             has_tiny_segments: false,
             has_ballast: false,
             lasts: Duration::ZERO,
@@ -123,6 +159,7 @@ impl Settings {
         self.versions_pause_ms = self.versions_pause_ms.max(bias.least_pause_ms);
         // Lies are there to test the checker of the register's history.
         self.has_versions &= bias.lie.is_none();
+        self.contested_keys *= u64::from(bias.lie.is_none());
         self.has_ballast &= bias.lie.is_none();
         if matches!(
             bias.lie,
@@ -135,7 +172,7 @@ impl Settings {
 
     /// The settings of a seed. Each seed has its own few kinds of faults: all at once would hide what one of them shows.
     #[must_use]
-    pub fn draw(seed: u64) -> Self {
+    pub fn draw(seed: u64, theme: Theme) -> Self {
         let mut random = Random::new(seed);
         let mut faults: Vec<Fault> = Vec::new();
         for fault in Fault::ALL.iter().filter(|fault| fault.is_drawn()) {
@@ -173,7 +210,13 @@ impl Settings {
         let pause_ms = random.pick(&[10, 60, 200]);
         let mut segments = Random::new(mix(seed ^ SEGMENTS));
         let has_tiny_segments = segments.chance(200);
+        let mut themed = Random::new(mix(seed ^ THEMES));
         let settings = Self {
+            limits: if themed.chance(500) {
+                Limits::tiny(&mut themed)
+            } else {
+                Limits::usual()
+            },
             nodes,
             gateways,
             clients,
@@ -188,8 +231,16 @@ impl Settings {
             lasts: Duration::from_millis(random.between(4_000, 16_000)),
             faults,
             calm_ms: random.between(300, 3_000),
+            ..Self::calm()
         };
-        settings.with_resizes(&mut Random::new(mix(seed ^ RESIZES)))
+        let mut mixed = settings.with_resizes(&mut Random::new(mix(seed ^ RESIZES)));
+        mixed.contested_keys = u64::from(mixed.has_versions);
+        theme.narrow(mixed, &mut themed)
+    }
+
+    /// Whether a day of lifecycle rules lasts [`LIFECYCLE_DAY`].
+    pub(super) fn has_short_days(&self) -> bool {
+        self.has_versions || self.theme == Theme::BusyKeys
     }
 
     /// Small segments and early checkpoints, so that all of the engine has its part in a short run.
@@ -211,6 +262,7 @@ impl Settings {
                 segment_bytes: 8 << 10,
                 segments_open: 4,
                 removals_at_once: 16,
+                hung_after: Duration::from_secs(5),
                 ..usual
             },
             false => usual,
@@ -276,7 +328,8 @@ pub fn scrub() -> ScrubPace {
 #[must_use]
 pub fn garbage() -> GarbagePace {
     GarbagePace {
-        every: Duration::from_secs(8),
+        every: Duration::from_secs(4),
+        chunks_every: Duration::from_secs(3),
         tombstone_age: Duration::from_secs(25),
         orphan_age: Duration::from_secs(60),
         delete_grace: Duration::from_secs(5),

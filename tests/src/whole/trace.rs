@@ -1,8 +1,7 @@
 //! What happened in a run, in order: a hash of it, and the words where somebody reads them.
 
 use parking_lot::Mutex;
-use std::collections::hash_map::DefaultHasher;
-use std::hash::Hasher as _;
+use ringfort_protocol_tests::fingerprint::Fingerprint;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -15,8 +14,9 @@ pub struct Trace {
     so_far: Arc<Mutex<SoFar>>,
 }
 
+#[derive(Default)]
 struct SoFar {
-    hasher: DefaultHasher,
+    fingerprint: Fingerprint,
     events: u64,
 }
 
@@ -24,15 +24,10 @@ impl Trace {
     /// An empty one, which begins now.
     #[must_use]
     pub fn new(is_shown: bool) -> Self {
-        let so_far = SoFar {
-            // Its keys are fixed, unlike those of hash maps.
-            hasher: DefaultHasher::new(),
-            events: 0,
-        };
         Self {
             start: Instant::now(),
             is_shown,
-            so_far: Arc::new(Mutex::new(so_far)),
+            so_far: Arc::default(),
         }
     }
 
@@ -60,18 +55,16 @@ impl Trace {
         }
         let mut so_far = self.so_far.lock();
         so_far.events += 1;
-        so_far.hasher.write_u64(at_ms);
-        so_far.hasher.write(what.as_bytes());
-        for bytes in of {
-            so_far.hasher.write_usize(bytes.len());
-            so_far.hasher.write(bytes);
-        }
+        so_far
+            .fingerprint
+            .add(&[&at_ms.to_be_bytes(), what.as_bytes()]);
+        so_far.fingerprint.add(of);
     }
 
     /// The hash of everything so far.
     #[must_use]
     pub fn hash(&self) -> u64 {
-        self.so_far.lock().hasher.finish()
+        self.so_far.lock().fingerprint.value()
     }
 
     /// Events so far.

@@ -3,10 +3,12 @@
 
 use super::fault::Fault;
 use super::settings::{CLASS, Settings};
+use super::theme::Theme;
 use crate::clients::beside::{self, Beside};
 use crate::clients::client::create_bucket;
 use crate::clients::cluster::Cluster;
 use crate::clients::register::{Mix, Register, Sizes, Workload};
+use crate::clients::versioned::contest::{Contest, build_history};
 use crate::clients::versioned::{self, Versioned};
 use crate::random::{Random, mix};
 use crate::recorded::Report;
@@ -67,13 +69,13 @@ pub(super) async fn register(
     seed: u64,
 ) -> Result<Arc<Register>, String> {
     create_bucket(clients, "register").await?;
-    if settings.has_versions {
+    if settings.has_versions || settings.contested_keys > 0 {
         versioned::prepare(clients).await?;
     }
     Ok(Register::new(clients, workload(settings, seed)))
 }
 
-fn workload(settings: &Settings, seed: u64) -> Workload {
+pub(super) fn workload(settings: &Settings, seed: u64) -> Workload {
     Workload {
         clients: settings.clients,
         keys: settings.keys,
@@ -119,7 +121,29 @@ pub(super) async fn versions(
         pause: Duration::from_millis(settings.versions_pause_ms),
         ..workload(settings, seed ^ 7)
     };
-    Some(Versioned::run(clients, &workload, stop).await)
+    let history = async {
+        if settings.theme == Theme::Clocks {
+            build_history(clients, &workload, stop.clone()).await;
+        }
+    };
+    Some(tokio::join!(Versioned::run(clients, &workload, stop.clone()), history).0)
+}
+
+/// Runs the seed's contests for older versions until they are stopped.
+pub(super) async fn contests(
+    clients: &Cluster,
+    settings: &Settings,
+    seed: u64,
+    stop: watch::Receiver<bool>,
+) -> Vec<Contest> {
+    let contests = (0..settings.contested_keys).map(|key| {
+        let workload = Workload {
+            pause: Duration::from_millis(2 * settings.versions_pause_ms),
+            ..workload(settings, mix(seed) ^ key)
+        };
+        Contest::new(clients, &workload).run(stop.clone())
+    });
+    futures_util::future::join_all(contests).await
 }
 
 /// What a line of a history is, for people.

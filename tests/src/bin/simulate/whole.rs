@@ -1,5 +1,6 @@
 //! `simulate --whole`: runs many seeds of the real code, on all cores.
 //!
+//! `--theme NAME` gives every seed the same theme.
 //! `--fault NAME`, which can be repeated, replaces the faults that a seed draws. `--pause-ms N` makes clients pause at least that
 //! long between requests: with 200, a seed has the same faults, fewer operations, and takes less time.
 
@@ -10,7 +11,9 @@ use ringfort_tests::whole::many::{CHILD, child, kept, run_seed};
 use ringfort_tests::whole::mutation::Mutation;
 use ringfort_tests::whole::run::{LIVENESS, Report};
 use ringfort_tests::whole::settings::Bias;
+use ringfort_tests::whole::theme::Theme;
 use ringfort_tests::whole::workload::Asked;
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -50,6 +53,7 @@ struct Sums {
     /// In how many seeds each fault happened.
     faults: Happened,
     asked: Asked,
+    themes: BTreeMap<Theme, u64>,
 }
 
 pub(crate) fn main(words: &[String]) -> ExitCode {
@@ -102,6 +106,11 @@ fn parse(words: &[String]) -> Result<Wish, String> {
                 let found = Mutation::parse(name);
                 bias.lie = Some(found.ok_or(format!("no mutation is called {name}"))?);
             }
+            "--theme" => {
+                let name = value()?;
+                let found = Theme::parse(name);
+                bias.theme = Some(found.ok_or(format!("no theme is called {name}"))?);
+            }
             "--fault" => {
                 let name = value()?;
                 let found = Fault::parse(name);
@@ -144,6 +153,7 @@ fn run_many(arguments: &Arguments) -> ExitCode {
             let (report, is_broken) = judge(&binary, (seed, &arguments.bias), is_twice);
             let mut all = all.lock();
             all.count(&report, is_twice, is_broken);
+            *all.themes.entry(arguments.bias.theme_of(seed)).or_default() += 1;
             if all.seeds.is_multiple_of(PROGRESS_EVERY) {
                 eprintln!("{} done, {} broken", all.seeds, all.broken);
             }
@@ -178,6 +188,7 @@ fn run_many(arguments: &Arguments) -> ExitCode {
         all.lasted_ms / 1_000,
     );
     println!("operations by kind: {:?}", all.asked);
+    println!("number of seeds with each theme: {:?}", all.themes);
     println!("number of seeds with each fault: {:?}", all.faults);
     println!(
         "number of seeds with at least {MANY_SEGMENTS} segments on a disk: {}",

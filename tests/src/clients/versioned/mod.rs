@@ -2,8 +2,10 @@
 //!
 //! - `race`: clients race to write, remove, read and list the versions of a key; `history` checks the result;
 //! - `locks`: locks race with deletions and with lifecycle rules;
-//! - `requests`: what both of them send.
+//! - [`contest`]: tags, holds and removals compete for older versions;
+//! - `requests`: what they all send.
 
+pub mod contest;
 mod history;
 mod locks;
 mod race;

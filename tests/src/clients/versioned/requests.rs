@@ -1,4 +1,4 @@
-//! One client's requests about versions, each sent to a random gateway.
+//! One client's requests about versions, sent to random gateways or always to the same.
 
 use crate::clients::body;
 use crate::clients::client::{Client, Exchange, Request};
@@ -29,6 +29,7 @@ pub(super) struct Requests {
     pub(super) random: Random,
     sizes: Sizes,
     pause: Duration,
+    gateway: Option<usize>,
 }
 
 impl Requests {
@@ -39,7 +40,14 @@ impl Requests {
             random: Random::new(seed),
             sizes: workload.sizes.clone(),
             pause: workload.pause,
+            gateway: None,
         }
+    }
+
+    /// The same client, tied to one gateway. The numbers wrap around.
+    pub(super) fn through(mut self, gateway: usize) -> Self {
+        self.gateway = Some(gateway % self.client.cluster().gateways());
+        self
     }
 
     pub(super) fn stamp(&self) -> u64 {
@@ -59,8 +67,8 @@ impl Requests {
     }
 
     pub(super) async fn send(&mut self, request: Request<'_>) -> Exchange {
-        let gateway = self.random.index(self.client.cluster().gateways());
-        self.client.ask(gateway, request).await
+        let any = self.random.index(self.client.cluster().gateways());
+        self.client.ask(self.gateway.unwrap_or(any), request).await
     }
 
     pub(super) async fn configure(

@@ -1,0 +1,142 @@
+//! Reads and deletes whatever the listings of some buckets show, whoever wrote it. Nobody else may write meanwhile.
+
+use super::body;
+use super::client::{Answer, Client, Request};
+use super::cluster::Cluster;
+use super::document::Element;
+use http::Method;
+use std::time::Duration;
+
+/// A kind of listing: its query parameter, and the parameter and element of its second marker.
+type Listing = [&'static str; 3];
+const VERSIONS: Listing = ["versions", "version-id-marker", "NextVersionIdMarker"];
+const UPLOADS: Listing = ["uploads", "upload-id-marker", "NextUploadIdMarker"];
+
+/// A client that goes through whole buckets.
+pub struct Inventory {
+    client: Client,
+    buckets: Vec<String>,
+}
+
+impl Inventory {
+    /// Sends nothing yet.
+    #[must_use]
+    pub fn new(cluster: &Cluster, buckets: Vec<String>) -> Self {
+        let client = Client::new(cluster, Duration::from_secs(30)).expecting(&["AccessDenied"]);
+        Self { client, buckets }
+    }
+
+    /// Keeps lifecycle rules from deleting anything more.
+    ///
+    /// # Errors
+    /// A request failed.
+    pub async fn remove_lifecycle_rules(&mut self) -> Result<(), String> {
+        for bucket in self.buckets.clone() {
+            let path = format!("/{bucket}");
+            self.delete(&path, &[("lifecycle", "")]).await?;
+        }
+        Ok(())
+    }
+
+    /// Reads every listed version.
+    ///
+    /// # Errors
+    /// The first one that cannot be read, or differs from its entry.
+    pub async fn read_all(&mut self) -> Result<(), String> {
+        for (path, entry) in self.list(VERSIONS, "Version").await? {
+            let (id, etag) = (entry.text_of("VersionId"), entry.text_of("ETag"));
+            let read = self.get(&path, &[("versionId", id)]).await?;
+            // The ETag of an upload in parts depends on where they were cut.
+            let is_intact = if etag.contains('-') {
+                read.etag() == etag && body::torn(&body::id_of(&read.body), &read.body).is_none()
+            } else {
+                body::etag(&read.body) == etag
+            };
+            if !is_intact || read.body.len().to_string() != entry.text_of("Size") {
+                return Err(format!("version {id} of {path} differs from its entry"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Aborts all uploads and deletes all objects. Versioned keys keep a delete marker. Retentions must have ended.
+    ///
+    /// # Errors
+    /// A request failed.
+    pub async fn delete_objects(&mut self) -> Result<(), String> {
+        for (path, upload) in self.list(UPLOADS, "Upload").await? {
+            let query = [("uploadId", upload.text_of("UploadId"))];
+            self.delete(&path, &query).await?;
+        }
+        for (path, entry) in self.list(VERSIONS, "Version").await? {
+            if entry.text_of("IsLatest") == "true" {
+                self.delete(&path, &[]).await?;
+            }
+        }
+        for (path, entry) in self.list(VERSIONS, "Version").await? {
+            let version = ("versionId", entry.text_of("VersionId"));
+            let deleted = self.delete(&path, &[version]).await;
+            if !deleted
+                .as_ref()
+                .is_err_and(|it| it.contains("AccessDenied"))
+            {
+                deleted?;
+                continue;
+            }
+            let release = Request {
+                query: &[("legal-hold", ""), version],
+                body: "<LegalHold><Status>OFF</Status></LegalHold>".into(),
+                ..Request::new(Method::PUT, &path)
+            };
+            self.client.demand(0, release).await?;
+            self.delete(&path, &[version]).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes all delete markers.
+    ///
+    /// # Errors
+    /// A request failed.
+    pub async fn delete_markers(&mut self) -> Result<(), String> {
+        for (path, entry) in self.list(VERSIONS, "DeleteMarker").await? {
+            let query = [("versionId", entry.text_of("VersionId"))];
+            self.delete(&path, &query).await?;
+        }
+        Ok(())
+    }
+
+    /// The entries of one name in all buckets, each with the path of its key.
+    async fn list(
+        &mut self,
+        [listing, id_marker, next_id]: Listing,
+        name: &str,
+    ) -> Result<Vec<(String, Element)>, String> {
+        let mut entries = Vec::new();
+        for bucket in self.buckets.clone() {
+            let (path, mut page) = (format!("/{bucket}"), Element::default());
+            while page.text_of("IsTruncated") != "false" {
+                let mut query = vec![
+                    ("key-marker", page.text_of("NextKeyMarker")),
+                    (id_marker, page.text_of(next_id)),
+                ];
+                query.retain(|(_, marker)| !marker.is_empty());
+                query.push((listing, ""));
+                page = Element::parse(&self.get(&path, &query).await?.body)?;
+                let named = page.all(name).cloned();
+                entries.extend(named.map(|it| (format!("{path}/{}", it.text_of("Key")), it)));
+            }
+        }
+        Ok(entries)
+    }
+
+    async fn get(&mut self, path: &str, query: &[(&str, &str)]) -> Result<Answer, String> {
+        let request = Request::new(Method::GET, path);
+        self.client.demand(0, Request { query, ..request }).await
+    }
+
+    async fn delete(&mut self, path: &str, query: &[(&str, &str)]) -> Result<Answer, String> {
+        let request = Request::new(Method::DELETE, path);
+        self.client.demand(0, Request { query, ..request }).await
+    }
+}

@@ -1,0 +1,195 @@
+//! The checks that end every run: garbage collection has taken nothing that is listed, and takes everything that is deleted.
+//!
+//! All clocks jump ahead together, which ends every retention and makes all garbage old at no cost. The buckets stay: deleting a
+//! bucket removes its rows in another way, which would hide leaks.
+
+use super::cluster::Cluster;
+use super::network::short;
+use super::run::Report;
+use crate::clients::client::{Client, Request, create_bucket};
+use crate::clients::cluster::Cluster as Clients;
+use crate::clients::inventory::Inventory;
+use futures_util::TryStreamExt as _;
+use http::Method;
+use ringfort_ring::layout::DiskStanding;
+use ringfort_storage_node::engine::{Engine, EngineError};
+use ringfort_wire::id::BucketId;
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::sleep;
+
+const DAY_MS: i64 = 86_400_000;
+/// Past the end of the clients' retentions.
+const FIRST_JUMP_MS: i64 = 75 * 365 * DAY_MS;
+/// Longer than a key remembers its uploads.
+const JUMP_MS: i64 = 8 * DAY_MS;
+/// Far more collections than any garbage needs.
+const PASSES_MAX: usize = 40;
+/// More than any run stores.
+const ROWS_MAX: usize = 100_000;
+
+/// What must be gone from the disks.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Gone {
+    /// Inline bodies and chunks.
+    Bodies,
+    /// Also all rows, apart from the catalog's.
+    Everything,
+    /// The rows of one bucket.
+    RowsOf(BucketId),
+}
+
+pub(super) struct Closing<'a> {
+    cluster: &'a Cluster,
+    clients: &'a Clients,
+    ahead_ms: i64,
+}
+
+impl<'a> Closing<'a> {
+    pub(super) fn new(cluster: &'a Cluster, clients: &'a Clients) -> Self {
+        Self {
+            cluster,
+            clients,
+            ahead_ms: 0,
+        }
+    }
+
+    /// Whatever the clocks once showed, objects in a new bucket expire and their tombstones are collected.
+    pub(super) async fn await_new_expiry(&mut self) -> Result<(), String> {
+        const RULE: &str = "<LifecycleConfiguration><Rule><Filter/><Status>Enabled</Status>\
+                            <Expiration><Days>1</Days></Expiration></Rule></LifecycleConfiguration>";
+        create_bucket(self.clients, "later").await?;
+        let mut client = Client::new(self.clients, Duration::from_secs(30));
+        let rule = Request {
+            query: &[("lifecycle", "")],
+            body: RULE.into(),
+            ..Request::new(Method::PUT, "/later")
+        };
+        client.insist(rule).await?;
+        for path in ["/later/a", "/later/b", "/later/c"] {
+            let put = Request {
+                body: path.into(),
+                ..Request::new(Method::PUT, path)
+            };
+            client.insist(put).await?;
+        }
+        let bucket = self.buckets().await?.remove("later");
+        let bucket = bucket.ok_or("a new bucket is not listed")?;
+        self.await_gone(Gone::RowsOf(bucket), 0).await
+    }
+
+    pub(super) async fn run(&mut self, report: &mut Report) -> Result<(), String> {
+        let buckets = self.buckets().await?.into_keys().collect();
+        let mut inventory = Inventory::new(self.clients, buckets);
+        inventory.remove_lifecycle_rules().await?;
+        // A restart empties the caches, which could spare collection its searches. A damaged disk may not start again.
+        if !report.faults.keys().any(|fault| fault.destroys()) {
+            self.cluster.restart_with_clocks(0)?;
+        }
+        self.jump(FIRST_JUMP_MS);
+        let garbage = &self.cluster.world.limits.garbage;
+        // The three replicas of a partition take turns.
+        sleep(garbage.every * 4 + garbage.delete_grace).await;
+        let read = inventory.read_all().await;
+        report.check("every listed version reads back", read);
+        let freed = self.delete_all(&mut inventory).await;
+        report.check("deleted data leaves no live bytes", freed);
+        Ok(())
+    }
+
+    async fn delete_all(&mut self, inventory: &mut Inventory) -> Result<(), String> {
+        inventory.delete_objects().await?;
+        self.await_gone(Gone::Bodies, JUMP_MS).await?;
+        inventory.delete_markers().await?;
+        self.await_gone(Gone::Everything, JUMP_MS).await
+    }
+
+    fn jump(&mut self, by_ms: i64) {
+        self.ahead_ms += by_ms;
+        self.cluster.set_clocks(self.ahead_ms);
+    }
+
+    async fn await_gone(&mut self, gone: Gone, jump_ms: i64) -> Result<(), String> {
+        let (buckets, mut left) = (self.buckets().await?, Vec::new());
+        for _ in 0..PASSES_MAX {
+            left.clear();
+            for (node, engine) in self.engines() {
+                let found = leftovers(&engine, &buckets, gone).await;
+                let found = found.map_err(|error| format!("{node}: {error}"))?;
+                left.extend(found.iter().take(2).map(|it| format!("{node} keeps {it}")));
+            }
+            if left.is_empty() {
+                return Ok(());
+            }
+            self.jump(jump_ms);
+            sleep(self.cluster.world.limits.garbage.every).await;
+        }
+        Err(left.join("; "))
+    }
+
+    /// The disks in service, with the names of their nodes. A disk that was given up keeps its data for the operator.
+    fn engines(&self) -> Vec<(String, Engine)> {
+        let layout = self.cluster.layout();
+        let is_in = |engine: &Engine| {
+            let entry = layout.as_ref().and_then(|it| it.disk(engine.disk_id()));
+            entry.is_some_and(|(_, disk)| disk.standing != DiskStanding::Out)
+        };
+        let mut engines = Vec::new();
+        for machine in &self.cluster.machines {
+            let machine = machine.lock();
+            let own = machine.running.iter().flat_map(|it| it.node.engines());
+            engines.extend(own.filter(is_in).map(|it| (short(machine.id), it)));
+        }
+        engines
+    }
+
+    async fn buckets(&self) -> Result<BTreeMap<String, BucketId>, String> {
+        let machine = &self.cluster.gateways.0[0];
+        let gateway = (machine.lock().running.as_ref()).map(|it| Arc::clone(&it.1));
+        let gateway = gateway.ok_or("no gateway runs")?;
+        let (catalog, mut buckets) = (gateway.catalog(), BTreeMap::new());
+        let names = catalog.bucket_names("", None).try_collect::<Vec<_>>().await;
+        for name in names.map_err(|error| error.to_string())? {
+            let bucket = catalog.bucket_fresh(&name).await;
+            let bucket = bucket.map_err(|error| error.to_string())?;
+            buckets.extend(bucket.map(|it| (name.as_str().to_owned(), it.reference.id)));
+        }
+        Ok(buckets)
+    }
+}
+
+/// Describes what a disk holds although it should be gone.
+async fn leftovers(
+    engine: &Engine,
+    buckets: &BTreeMap<String, BucketId>,
+    gone: Gone,
+) -> Result<Vec<String>, EngineError> {
+    let rows = |bucket| engine.scan_objects(bucket, Bound::Unbounded, ROWS_MAX);
+    let mut left = Vec::new();
+    for (name, id) in buckets {
+        if matches!(gone, Gone::RowsOf(bucket) if bucket != *id) {
+            continue;
+        }
+        for (key, row) in rows(*id)? {
+            if gone != Gone::Bodies || !row.body.is_empty() {
+                left.push(format!("{key:?} in {name} with {} bytes", row.body.len()));
+            }
+        }
+    }
+    if matches!(gone, Gone::RowsOf(_)) {
+        return Ok(left);
+    }
+    if let Some((chunk, _)) = engine.scan_chunks(None, 1)?.pop() {
+        let owner = engine.chunk_facts(chunk).await.ok().flatten();
+        left.push(format!("a chunk of {:?}", owner.map(|it| it.owner)));
+    }
+    if gone == Gone::Everything {
+        // This also counts parts, and the rows of deleted buckets.
+        let stats = engine.stats();
+        let count = stats.rows + stats.parts - rows(BucketId::SYSTEM)?.len() as u64;
+        left.extend((count > 0).then(|| format!("{count} rows")));
+    }
+    Ok(left)
+}

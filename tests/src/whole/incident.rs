@@ -1,0 +1,244 @@
+//! What some themes do to a cluster at rest. As nothing else is wrong, they can demand progress, which random faults cannot.
+
+use super::cluster::Cluster;
+use super::network::{Weather, short};
+use super::rest::await_rest;
+use super::run::{Report, STEPS_MAX};
+use super::settings::Settings;
+use super::theme::Theme;
+use super::workload::workload;
+use crate::clients::client::{Client, Request, create_bucket};
+use crate::clients::cluster::Cluster as Clients;
+use crate::clients::register::{Register, Workload};
+use crate::clients::{body, versioned};
+use crate::random::{Random, mix};
+use crate::recorded;
+use futures_util::future::{join_all, try_join_all};
+use http::Method;
+use ringfort_control::recover::Wanted;
+use ringfort_ring::id::{NodeId, PartitionId};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+const BUCKET: &str = "incident";
+/// Clients outwait any transfer: only the cluster can fail one.
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(900);
+
+pub(super) struct Incident<'a> {
+    cluster: &'a Cluster,
+    clients: &'a Clients,
+    settings: &'a Settings,
+    random: Random,
+}
+
+impl<'a> Incident<'a> {
+    pub(super) fn new(cluster: &'a Cluster, clients: &'a Clients, settings: &'a Settings) -> Self {
+        Self {
+            cluster,
+            clients,
+            settings,
+            random: Random::new(mix(cluster.world.seed ^ 8)),
+        }
+    }
+
+    /// Runs the theme's incident, if it has one, and waits until the cluster is at rest again.
+    pub(super) async fn run(mut self, report: &mut Report) -> Result<(), String> {
+        let (promise, outcome) = match self.settings.theme {
+            Theme::Mixed | Theme::OlderVersions | Theme::Clocks | Theme::WrongDate => return Ok(()),
+            Theme::NarrowLinks => ("a narrow link fails no request", self.narrow_link().await),
+            Theme::BusyKeys => ("a busy key starves nobody", self.busy_key(report).await),
+            Theme::HungDisks => ("a hung disk costs only itself", self.hang_disk().await),
+            Theme::NineNodes => ("a partial outage stays partial", self.stop_two().await),
+            Theme::Recovery => ("a recovery restores service", self.lose_two(report).await),
+        };
+        report.check(promise, outcome);
+        await_rest(self.cluster, true).await
+    }
+
+    /// Uploads and downloads as many large objects at once as the usual tools do, and sometimes many small ones too.
+    async fn narrow_link(&mut self) -> Result<(), String> {
+        create_bucket(self.clients, BUCKET).await?;
+        let network = &self.cluster.world.network;
+        network.narrow(Some(self.random.pick(&[20, 50, 100])));
+        let (large, small) = (8 + self.random.index(9), self.random.pick(&[0, 10, 50]));
+        let inline_max = self.settings.limits.coordinator.inline_max_bytes;
+        let sizes = [vec![self.chunks(2); large], vec![inline_max; small]].concat();
+        let transfers = (0..)
+            .zip(sizes)
+            .map(|(key, bytes)| self.transfer(key, bytes));
+        let transfers = join_all(transfers).await;
+        network.narrow(None);
+        transfers.into_iter().collect()
+    }
+
+    async fn busy_key(&mut self, report: &mut Report) -> Result<(), String> {
+        let workload = workload(self.settings, self.random.bits());
+        let network = &self.cluster.world.network;
+        network.set_accept_jitter(self.settings.accept_jitter_ms);
+        let judged = Box::pin(versioned::contest::on_busy_key(self.clients, &workload)).await;
+        network.set_accept_jitter(0);
+        report.take_in(judged?);
+        Ok(())
+    }
+
+    async fn hang_disk(&mut self) -> Result<(), String> {
+        create_bucket(self.clients, BUCKET).await?;
+        let machine = &self.cluster.machines[self.random.index(self.cluster.machines.len())];
+        let node = machine.lock().id;
+        machine.lock().disk.set_hung(true);
+        let rebuilt = self.transfer_until_rebuilt(node).await;
+        machine.lock().disk.set_hung(false);
+        rebuilt
+    }
+
+    async fn transfer_until_rebuilt(&self, node: NodeId) -> Result<(), String> {
+        // A minute to notice, and the rest to copy.
+        let deadline = Instant::now() + Duration::from_secs(90);
+        for key in (0..4).cycle().take_while(|_| self.holds_replicas(node)) {
+            if Instant::now() > deadline {
+                return Err(format!("the disk of {} is not rebuilt", short(node)));
+            }
+            self.transfer(key, self.chunks(2)).await?;
+            sleep(Duration::from_secs(1)).await;
+        }
+        Ok(())
+    }
+
+    fn holds_replicas(&self, node: NodeId) -> bool {
+        (0..self.settings.partitions).any(|partition| self.holders(partition).contains(&node))
+    }
+
+    fn holders(&self, partition: u32) -> Vec<NodeId> {
+        let holders = || {
+            let layout = self.cluster.layout()?;
+            let rule = layout.rule(PartitionId(partition))?;
+            let replicas = rule.members().into_iter();
+            let nodes = replicas.map(|it| Some(layout.node_of(it.disk)?.id));
+            nodes.collect::<Option<Vec<_>>>()
+        };
+        holders().expect("every partition of a formed cluster is on nodes")
+    }
+
+    /// Cuts the power of two nodes that share a partition.
+    fn crash_majority(&mut self) -> Vec<NodeId> {
+        let partitions: Vec<_> = (0..self.settings.partitions).collect();
+        let partition = self.random.pick(&partitions);
+        let mut nodes = self.holders(partition);
+        nodes.remove(self.random.index(nodes.len()));
+        for machine in &self.cluster.machines {
+            let mut machine = machine.lock();
+            if nodes.contains(&machine.id) {
+                machine.crash(true);
+            }
+        }
+        nodes
+    }
+
+    async fn stop_two(&mut self) -> Result<(), String> {
+        create_bucket(self.clients, BUCKET).await?;
+        self.crash_majority();
+        sleep(Duration::from_secs(3)).await;
+        let served = self.use_remaining_partitions().await;
+        self.cluster.start_nodes()?;
+        served
+    }
+
+    /// While the catalog has its majority, gateways are ready, and a key that takes a small object also takes a large one.
+    async fn use_remaining_partitions(&self) -> Result<(), String> {
+        let mut client = Client::new(self.clients, CLIENT_TIMEOUT);
+        let buckets = client.demand(0, Request::new(Method::GET, "/")).await;
+        if buckets.is_err() {
+            return Ok(());
+        }
+        let transfers = (0..4).map(|key| async move {
+            if self.transfer(key, body::BYTES_MIN).await.is_ok() {
+                self.transfer(key, self.chunks(12)).await?;
+            }
+            Ok::<(), String>(())
+        });
+        try_join_all(transfers).await?;
+        self.cluster.gateways.check_ready(0).await
+    }
+
+    /// All replicas are equal when the nodes are lost, so the recovery may lose nothing. Clients keep working throughout.
+    async fn lose_two(&mut self, report: &mut Report) -> Result<(), String> {
+        let workload = Workload {
+            name: "recovery".to_owned(),
+            ..workload(self.settings, self.random.bits())
+        };
+        let register = Register::new(self.clients, workload);
+        let lost = self.crash_majority();
+        let (stop, stops) = watch::channel(false);
+        let operate = async {
+            let _stop_at_end = stop;
+            self.recover(&lost).await?;
+            register.write_all(Duration::from_secs(60)).await?;
+            // They come back with their old disks, which must not vote.
+            self.cluster.start_nodes()?;
+            sleep(Duration::from_secs(3)).await;
+            Ok::<(), String>(())
+        };
+        tokio::join!(operate, register.run(stops)).0?;
+        register.read_all().await?;
+        report.take_in(recorded::check(&register.take_lines(), STEPS_MAX));
+        Ok(())
+    }
+
+    /// Repeats the command at any remaining node until it succeeds. Lost messages and a power loss can interrupt the first attempts.
+    async fn recover(&mut self, lost: &[NodeId]) -> Result<(), String> {
+        let wanted = Wanted {
+            nodes: lost.iter().copied().collect(),
+            ..Wanted::default()
+        };
+        let machines = self.cluster.machines.iter();
+        let remaining: Vec<_> = machines.filter(|it| it.lock().is_up()).collect();
+        let network = &self.cluster.world.network;
+        let (interruptions, mut last) = (self.random.below(3), String::new());
+        for attempt in 0..10 {
+            sleep(Duration::from_millis(self.random.between(0, 3_000))).await;
+            let machine = self.random.pick(&remaining);
+            let recoverer = (machine.lock().running.as_ref()).map(|it| Arc::clone(&it.recoverer));
+            let recoverer = recoverer.ok_or("a remaining node does not run")?;
+            if attempt >= interruptions {
+                match recoverer.carry_out(&wanted).await {
+                    Ok(_) => return Ok(()),
+                    Err(why) => last = why,
+                }
+                continue;
+            }
+            network.set_weather(Weather {
+                lost_permille: 100,
+                ..Weather::default()
+            });
+            let cut_after = Duration::from_millis(self.random.between(0, 20));
+            drop(tokio::time::timeout(cut_after, recoverer.carry_out(&wanted)).await);
+            network.set_weather(Weather::default());
+            machine.lock().crash(true);
+            machine.lock().start()?;
+        }
+        Err(last)
+    }
+
+    fn chunks(&self, count: usize) -> usize {
+        count * self.settings.limits.coordinator.chunk_bytes
+    }
+
+    /// Writes an object and reads it back, without retries.
+    async fn transfer(&self, key: u64, bytes: usize) -> Result<(), String> {
+        let body = body::of(&body::id(&key.to_string(), bytes)).unwrap_or_default();
+        let path = format!("/{BUCKET}/{key}");
+        let mut client = Client::new(self.clients, CLIENT_TIMEOUT);
+        let put = Request {
+            body: body.clone(),
+            ..Request::new(Method::PUT, &path)
+        };
+        client.demand(0, put).await?;
+        let read = client.demand(0, Request::new(Method::GET, &path)).await?;
+        if read.body != body {
+            return Err(format!("{path} has other bytes than were written"));
+        }
+        Ok(())
+    }
+}

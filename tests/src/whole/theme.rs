@@ -1,0 +1,161 @@
+//! Swarm testing: each seed has one theme, and leaves out what would hide it. Any twelve consecutive seeds cover all themes.
+
+use super::fault::Fault;
+use super::limits::Limits;
+use super::settings::Settings;
+use crate::random::Random;
+use ringfort_ring::level::Level;
+use std::time::Duration;
+
+/// What a seed concentrates on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Theme {
+    /// Any faults and any workloads.
+    Mixed,
+    /// Tags, holds and removals compete for older versions, through three gateways whose writes overtake each other.
+    OlderVersions,
+    /// Clocks are ahead and behind while clients use versions, locks and lifecycle rules. Pages are tiny.
+    Clocks,
+    /// The same, after the whole cluster has once run with a date far ahead.
+    WrongDate,
+    /// Parallel transfers share a narrow link. Nothing else is wrong.
+    NarrowLinks,
+    /// Older versions change and expire while their key is overwritten without a pause. Nothing is wrong.
+    BusyKeys,
+    /// Disks hang: first briefly, then one until its data has been rebuilt.
+    HungDisks,
+    /// Nine nodes meet any faults, and then two of them are down.
+    NineNodes,
+    /// Two nodes are lost, and an operator runs `unsafe-recover`.
+    Recovery,
+}
+
+impl Theme {
+    const CYCLE: [Self; 12] = [
+        Self::Mixed,
+        Self::OlderVersions,
+        Self::Clocks,
+        Self::NarrowLinks,
+        Self::BusyKeys,
+        Self::Mixed,
+        Self::WrongDate,
+        Self::Mixed,
+        Self::HungDisks,
+        Self::NineNodes,
+        Self::Recovery,
+        Self::Mixed,
+    ];
+
+    /// The theme of a seed.
+    #[must_use]
+    pub fn of(seed: u64) -> Self {
+        Self::CYCLE[usize::try_from(seed % Self::CYCLE.len() as u64).unwrap_or(0)]
+    }
+
+    /// The theme of that name.
+    #[must_use]
+    pub fn parse(name: &str) -> Option<Self> {
+        Self::CYCLE.into_iter().find(|it| format!("{it:?}") == name)
+    }
+
+    /// Narrows the settings of a mixed seed down to this theme.
+    pub(super) fn narrow(self, mixed: Settings, random: &mut Random) -> Settings {
+        let light = Settings {
+            theme: self,
+            clients: 2,
+            pause_ms: 300,
+            versions_pause_ms: 150,
+            beside: Vec::new(),
+            has_ballast: false,
+            lasts: Duration::from_millis(random.between(3_000, 6_000)),
+            calm_ms: random.between(300, 1_500),
+            ..mixed.clone()
+        };
+        let faultless = Settings {
+            nodes: 3,
+            clients: 1,
+            has_versions: false,
+            contested_keys: 0,
+            faults: Vec::new(),
+            ..light.clone()
+        };
+        let mut with_another = |faults: &[Fault]| {
+            let others = [Fault::Cut, Fault::PowerLoss, Fault::GatewayKilled];
+            [faults, &[random.pick(&others)]].concat()
+        };
+        match self {
+            // Clients that hardly pause cost the most, so they meet their faults in half the time.
+            Self::Mixed if mixed.pause_ms <= 10 => Settings {
+                lasts: mixed.lasts / 2,
+                calm_ms: mixed.calm_ms / 2,
+                ..mixed
+            },
+            Self::Mixed => mixed,
+            Self::OlderVersions => Settings {
+                gateways: 3,
+                pause_ms: 1_000,
+                contested_keys: 3,
+                versions_pause_ms: 10,
+                faults: with_another(&[Fault::ClockWithin]),
+                calm_ms: 5_000,
+                accept_jitter_ms: random.pick(&[30, 60, 120]),
+                // Below level 3, these changes take another path.
+                level: if random.chance(300) {
+                    Level(2)
+                } else {
+                    Level::NEWEST
+                },
+                lasts: Duration::from_secs(6),
+                ..faultless
+            },
+            Self::Clocks | Self::WrongDate => {
+                // Long faults block writes, so most are brief.
+                let mut faults = with_another(&[Fault::ClocksFar, Fault::ClockBeyond]);
+                faults.extend([Fault::ClockSpike].repeat(if self == Self::Clocks {
+                    12
+                } else {
+                    1
+                }));
+                Settings {
+                    nodes: 3,
+                    has_versions: true,
+                    contested_keys: 1,
+                    faults,
+                    limits: Limits::tiny(random),
+                    calm_ms: 800,
+                    lasts: Duration::from_secs(9),
+                    ..light
+                }
+            }
+            Self::NarrowLinks => {
+                let mut limits = Limits::usual();
+                // It must exceed the longest upload.
+                limits.garbage.orphan_age = Duration::from_secs(3_600);
+                Settings {
+                    limits,
+                    ..faultless
+                }
+            }
+            Self::BusyKeys => Settings {
+                gateways: random.pick(&[1, 1, 2]),
+                limits: Limits::usual(),
+                accept_jitter_ms: 100,
+                ..faultless
+            },
+            Self::HungDisks => Settings {
+                nodes: 4,
+                faults: with_another(&[Fault::HungDisk, Fault::HungDisk]),
+                ..light
+            },
+            Self::NineNodes => Settings {
+                nodes: 9,
+                partitions: 32,
+                ..light
+            },
+            Self::Recovery => Settings {
+                faults: with_another(&[Fault::Storm]),
+                ..light
+            },
+        }
+    }
+}
