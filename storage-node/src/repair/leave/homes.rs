@@ -183,17 +183,18 @@ impl<'a> Homes<'a> {
             return true;
         }
         let engine = self.disk.engine();
-        // A chunk that is gone or unreadable cannot be handed over.
-        let Ok(Some(facts)) = engine.chunk_facts(chunk).await else {
-            return true;
+        let facts = match engine.chunk_facts(chunk).await {
+            Ok(Some(facts)) => facts,
+            failed => return is_lost(&failed) || holders >= least,
         };
         match self.is_wanted(chunk, &facts.owner).await {
             Some(true) => {}
             Some(false) => return true,
             None => return holders >= least,
         }
-        let Ok(Some(data)) = engine.chunk(chunk, 0..facts.len_bytes).await else {
-            return true;
+        let data = match engine.chunk(chunk, 0..facts.len_bytes).await {
+            Ok(Some(data)) => data,
+            failed => return is_lost(&failed) || holders >= least,
         };
         for home in without {
             let request = StoreChunkRequest {
@@ -228,5 +229,25 @@ impl<'a> Homes<'a> {
             Owned::Chunks(named) => named.contains(&chunk),
             Owned::Nothing => false,
         })
+    }
+}
+
+/// Whether a read shows that a chunk can never be handed over. After any other error, this may be its last copy.
+fn is_lost<T>(read: &Result<Option<T>, EngineError>) -> bool {
+    matches!(read, Ok(None) | Err(EngineError::Corrupt { .. }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_system_call_gives_up_no_chunk() {
+        let failed = EngineError::Io {
+            what: "open a segment".to_owned(),
+            message: "too many open files".to_owned(),
+        };
+        assert!(!is_lost::<()>(&Err(failed)));
+        assert!(is_lost::<()>(&Ok(None)));
     }
 }
