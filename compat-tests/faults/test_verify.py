@@ -28,6 +28,12 @@ def verify(cluster, *args, code):
     return done
 
 
+def damage(record):
+    with open(record.path, "r+b") as file:
+        file.seek(record.end - 1)
+        file.write(b"x")
+
+
 def test_versions_without_an_intact_copy_are_named(one_node):
     one_node.admin("layout", "apply", "--yes", "--wait", "--class", f"{CLASS}:replicas=1")
     s3 = s3_client(one_node.endpoints[0], one_node.keys)
@@ -47,9 +53,7 @@ def test_versions_without_an_intact_copy_are_named(one_node):
 
     for chunk in Disk(one_node.folder / "n1" / "disk1").chunks().values():
         if chunk.payload().startswith(b"a"):
-            with open(chunk.path, "r+b") as file:
-                file.seek(chunk.payload_at)
-                file.write(b"x")
+            damage(chunk)
     both = verify(one_node, "--wait", "--json", code=1)
     assert [disk["rotten_chunks"] for disk in json.loads(both.stdout)] == [2]
     assert all(f"s3://kept/{key} (version {version})" in both.stderr for key, version in damaged.items()), both.stderr
@@ -58,3 +62,11 @@ def test_versions_without_an_intact_copy_are_named(one_node):
 
     assert "NoSuchBucket" in verify(one_node, "--objects", "--bucket", "absent", code=1).stderr
     verify(one_node, "--bucket", "kept", code=2)
+
+    # A version that is not named can be read, even if the body in its key's own row is lost.
+    older = s3.put_object(Bucket="kept", Key="small", Body=b"older")["VersionId"]
+    newest = s3.put_object(Bucket="kept", Key="small", Body=b"c" * 3_000)["VersionId"]
+    assert s3.get_object(Bucket="kept", Key="small", VersionId=newest)["Body"].read() == b"c" * 3_000
+    (row,) = [row for row in Disk(one_node.folder / "n1" / "disk1").rows().values() if row.body() == b"c" * 3_000]
+    damage(row)
+    assert s3.get_object(Bucket="kept", Key="small", VersionId=older)["Body"].read() == b"older"

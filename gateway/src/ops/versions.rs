@@ -5,7 +5,7 @@
 
 use super::{ATTEMPTS_MAX, Call, no_such_key, put_header};
 use crate::catalog::Bucket;
-use crate::coordinator::{Change, Coordinator, InlineBody, Seen, behind_rows};
+use crate::coordinator::{Change, Coordinator, InlineBody, RegisterState as _, Seen, behind_rows};
 use crate::exchange::Failure;
 use crate::s3::error::{ErrorCode, S3Error};
 use crate::s3::names::VersionId;
@@ -94,9 +94,17 @@ async fn look_for(
 ) -> Result<Option<Found>, Failure> {
     let (coordinator, operation) = (call.coordinator(), call.routed.operation);
     let mut row = RowKey::object(bucket.reference.id, key.clone());
-    let read = coordinator
-        .read::<KeyState>(bucket.reference, &row, wants_body)
+    // An older version must stay readable if the body of the newest one is lost.
+    let mut read = coordinator
+        .read::<KeyState>(bucket.reference, &row, wants_body && named.is_none())
         .await?;
+    if wants_body
+        && let Some((named, state)) = named.zip(read.state.as_ref())
+        && state.inline_len() > 0
+        && named.find(&state.versions()) == state.versions().newest.map(|newest| newest.id)
+    {
+        read = coordinator.read(bucket.reference, &row, true).await?;
+    }
     let (mut state, mut body) = (read.state.unwrap_or_default(), read.body);
     let versions = state.versions();
     if let Some(named) = named {
