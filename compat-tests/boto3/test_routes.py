@@ -156,7 +156,7 @@ STS = {
 
 # By handler.
 ADMIN = {
-    "status::status": "GET status", "health::doctor": "GET doctor",
+    "status::status": "GET status", "health::doctor": "GET doctor", "verify::page": "POST verify",
     "keys::list": "GET keys", "keys::create": "POST keys", "keys::delete": "DELETE keys/none", "keys::set_status": "PUT keys/none",
     "rate_limits::set_of_key": "PUT keys/none/limit", "rate_limits::set_of_bucket": "PUT buckets/none/limit",
     "identities::list": "GET identities/root", "identities::change": "POST identities/root",
