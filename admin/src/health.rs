@@ -72,21 +72,41 @@ pub struct FeatureState {
     pub obstacles: Vec<String>,
 }
 
+/// What each feature level gives a store.
+const LEVEL_BENEFITS: [(u8, &str); 3] = [
+    (
+        1,
+        "adds versions, locks, lifecycle rules, policies and users",
+    ),
+    (2, "adds storage classes with their own replicas"),
+    (
+        3,
+        "makes changes to the tags, holds and retention of older versions atomic",
+    ),
+];
+
 impl FeatureState {
-    /// The level, and whether it can be raised.
+    /// The level, whether it can be raised, and why to raise it.
     #[must_use]
     pub fn sentence(&self) -> String {
         let Self { level, newest, .. } = self;
         if newest <= level {
-            format!("{level}, the highest of this release")
-        } else if self.obstacles.is_empty() {
+            return format!("{level}, the highest of this release");
+        }
+        let missing = LEVEL_BENEFITS
+            .iter()
+            .filter(|(from, _)| level < from && from <= newest);
+        let benefits: String = missing
+            .map(|(from, benefit)| format!(". Level {from} {benefit}"))
+            .collect();
+        if self.obstacles.is_empty() {
             format!(
                 "{level}. All processes support {newest}: `ringfort layout apply --level {newest}` raises it, which cannot \
-                 be undone"
+                 be undone{benefits}"
             )
         } else {
             format!(
-                "{level}. It cannot be raised to {newest} yet: {}",
+                "{level}. It cannot be raised to {newest} yet: {}{benefits}",
                 self.obstacles.join("; ")
             )
         }
