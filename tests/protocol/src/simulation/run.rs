@@ -11,7 +11,7 @@ use super::mover::Mover;
 use super::mutation::Mutation;
 use super::replica::Replica;
 use super::settings::Plan;
-use super::versions::{Shelves, make_room};
+use super::versions::{Shelves, make_room, race_for_labels};
 use super::workload::Client;
 use super::world::{Event, World, identity};
 use crate::checkers::history::{Answer, Condition, Operation, Request, Written};
@@ -63,6 +63,9 @@ pub fn run_versions(seed: u64, mutation: Option<Mutation>) -> Report {
         );
     }
     let mut world = World::new(seed, mutation);
+    if seed % 4 == 1 {
+        race_for_labels(&mut world.settings);
+    }
     let keys = make_room(&mut world.settings);
     report(seed, Simulation::of_one_row(world).with_versions(keys))
 }

@@ -82,6 +82,8 @@ pub(super) struct Settings {
     pub(super) refused: u64,
     /// Whether a promise that was overtaken while it waited for an fsync is refused, or answered all the same.
     pub(super) refuses_overtaken: bool,
+    /// Whether clients of versions do little else than change and read the labels of one version.
+    pub(super) races_for_labels: bool,
 }
 
 impl Settings {
@@ -152,6 +154,7 @@ impl Settings {
             copies_settled: true,
             refused: 0,
             refuses_overtaken: random.chance(500),
+            races_for_labels: false,
         };
         settings.theme(random);
         settings

@@ -100,6 +100,31 @@ pub(super) fn make_room(settings: &mut Settings) -> usize {
     keys
 }
 
+/// Settings under which changes of one older version overlap: many clients, one key, and uneven delays instead of outages.
+pub(super) fn race_for_labels(settings: &mut Settings) {
+    *settings = Settings {
+        races_for_labels: true,
+        clients: 3,
+        keys: 1,
+        operations: 24,
+        think_us: 500,
+        lost: 100,
+        late: 250,
+        delay_us: 300,
+        late_us: 5_000,
+        fsync_us: 100,
+        round_timeout_us: 5_000,
+        backoff_us: 1_000,
+        attempts: 20,
+        sleepy: 300,
+        sleep_us: 3_000,
+        skew_ms: 0,
+        crashes: 0,
+        cuts: 0,
+        ..settings.clone()
+    };
+}
+
 impl Shelves {
     pub(super) fn new(world: &mut World, keys: usize) -> Self {
         let settings = world.settings.clone();
@@ -114,7 +139,11 @@ impl Shelves {
             remove: random.pick(&[2, 4, 8]),
             read: random.pick(&[2, 4]),
             list: random.pick(&[1, 3]),
-            relabel: random.pick(&[0, 0, 6, 30]),
+            relabel: if settings.races_for_labels {
+                100
+            } else {
+                random.pick(&[0, 0, 0, 10])
+            },
             null: random.pick(&[0, 0, 300, 600]),
         };
         // Versions are never suspended where there are locks.
