@@ -121,7 +121,17 @@ impl Coordinator {
         state: &KeyState,
         owner: &BodyOwner,
     ) -> Result<Owned, ReadError> {
-        if let Some(head) = state.head.as_ref().filter(|head| head.owner == *owner) {
+        let overrides = state.overrides();
+        let amended = overrides
+            .amended()
+            .map(|(_, head)| head)
+            .find(|head| head.owner == *owner);
+        if let Some(head) = state
+            .head
+            .as_deref()
+            .filter(|head| head.owner == *owner)
+            .or(amended)
+        {
             let list = self.body_list(&head.body).await?;
             let mut chunks: HashSet<_> = list.chunks.iter().map(|chunk| chunk.id).collect();
             if let BodyPlace::Listed(listing) = &head.body {

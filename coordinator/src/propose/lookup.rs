@@ -13,7 +13,6 @@ use futures_util::future::{BoxFuture, join, try_join_all};
 use ringfort_ring::register::proposer::Step;
 use ringfort_wire::id::RowKey;
 use ringfort_wire::manifest::KeyState;
-use tokio::time::timeout_at;
 
 /// What has been read for the value that the promises showed.
 #[derive(Default)]
@@ -46,11 +45,8 @@ impl<S: RegisterState, R: Send> Round<'_, S, R> {
         for row in wanted {
             reads.push(read_row(self.coordinator, self.bucket, self.row, row));
         }
-        let reads = timeout_at(self.operation.deadline, try_join_all(reads));
-        let (rows, body) = join(reads, self.kept_body()).await;
-        let late = |_| WriteError::NotEnoughReplicas("no majority answered in time".to_owned());
-        let rows = rows.map_err(late)??;
-        self.lookups.rows.extend(rows);
+        let (rows, body) = join(try_join_all(reads), self.kept_body()).await;
+        self.lookups.rows.extend(rows?);
         self.lookups.body = body;
         Ok(())
     }

@@ -3,13 +3,12 @@
 //! This is all that holds below feature level 3. There, a change that is under way or has failed can be seen and then vanish.
 
 use super::versions::{Answer, Operation, Request};
-use std::mem::discriminant;
 
 /// What can change about a version.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Labels {
-    /// Its tag; 0 if it has none.
-    pub tag: u16,
+    /// Its tags, one bit each.
+    pub tags: u64,
     /// Whether it is under a legal hold.
     pub is_held: bool,
 }
@@ -17,7 +16,7 @@ pub struct Labels {
 /// A change of one label.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Label {
-    /// Sets the tag.
+    /// Adds a tag. Unlike in S3, the others stay, so that no later request hides the loss of one.
     Tag(u16),
     /// Sets or lifts the hold.
     Hold(bool),
@@ -28,7 +27,10 @@ impl Labels {
     #[must_use]
     pub const fn with(self, label: Label) -> Self {
         match label {
-            Label::Tag(tag) => Self { tag, ..self },
+            Label::Tag(tag) => Self {
+                tags: self.tags | 1 << (tag % 64),
+                ..self
+            },
             Label::Hold(is_held) => Self { is_held, ..self },
         }
     }
@@ -53,7 +55,9 @@ pub fn check(history: &[Operation]) -> Result<(), String> {
         for (change, label) in changes.clone() {
             // The change itself is among them.
             let mut rivals = changes.clone().filter(|(op, other)| {
-                op.returned >= change.called && discriminant(other) == discriminant(&label)
+                op.returned >= change.called
+                    && (*other == label
+                        || matches!((other, label), (Label::Hold(_), Label::Hold(_))))
             });
             let is_explained = rivals.any(|(_, other)| match found {
                 Some(found) => found.with(other) == *found,

@@ -289,6 +289,7 @@ impl Desk {
                                     self.back_off().await;
                                     continue;
                                 }
+                                self.stumble().await;
                                 value = next;
                                 Decision::Write
                             }
