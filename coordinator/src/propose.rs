@@ -8,6 +8,7 @@ mod outcome;
 mod prepare;
 mod rows;
 mod split;
+mod unresolved;
 
 use super::congestion::round_deadline;
 use super::fanout::Answers;
@@ -32,8 +33,10 @@ use ringfort_wire::transport::Lane;
 use rows::RowsFirst;
 use split::Split;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
+use unresolved::UnresolvedAccepts;
 
 /// How long to wait for the last answers when the others already suggest what to do.
 pub(super) const STRAGGLER: Duration = Duration::from_millis(250);
@@ -122,6 +125,9 @@ struct Round<'a, S, R> {
     /// Rows that must be read before the next decision.
     wanted: Vec<RowRead>,
     lookups: Lookups,
+    /// Whether any attempt has read rows.
+    has_read_rows: bool,
+    unresolved: UnresolvedAccepts,
     /// How far back the operation history of the last value seen reaches.
     since: Ballot,
     /// How many attempts have failed.
@@ -171,6 +177,8 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
             rows: Vec::new(),
             wanted: Vec::new(),
             lookups: Lookups::default(),
+            has_read_rows: false,
+            unresolved: UnresolvedAccepts::default(),
             since: Ballot::ZERO,
             retries: 0,
             patience: Patience::until(deadline),
@@ -346,6 +354,12 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
             };
             return Ok((self.proposer.decide(Decision::AlreadyDone, since), None));
         }
+        let chosen = view.is_settled.then_some(accepted);
+        if self.has_read_rows && self.unresolved.prove_absent(since, chosen) {
+            // No record of this operation can have been trimmed.
+            self.since = Ballot::ZERO;
+        }
+        let since = self.since;
         let ballot = self.proposer.ballot();
         let change = decide(Seen {
             state: state.as_ref(),
@@ -373,7 +387,7 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
             // Rows are only ever written together with a value.
             Change::WriteBehind { .. } => Ok((self.proposer.abandon(), None)),
             Change::ReadRows(wanted) => {
-                self.wanted = wanted;
+                (self.wanted, self.has_read_rows) = (wanted, true);
                 Ok((Step::Decide, None))
             }
             Change::Refuse(answer) => {
@@ -506,6 +520,10 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
         let (partition, targets) = (self.place.partition, self.place.targets());
         let (coordinator, bucket) = (self.coordinator.clone(), self.bucket);
         let missed = Arc::new(row.clone());
+        let unrefused = self
+            .unresolved
+            .unrefused(claim.ballot)
+            .filter(|_| row == self.row);
         self.coordinator.fan_out_watched(
             Lane::Metadata,
             &targets,
@@ -524,6 +542,9 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
                     Ok((AcceptReply::Accepted, _)) => false,
                     // A refusal usually means that a higher round is in progress, which writes to all replicas.
                     Ok((AcceptReply::Refused(refusal), _)) => {
+                        if let Some(unrefused) = &unrefused {
+                            unrefused.fetch_sub(1, Ordering::Relaxed);
+                        }
                         matches!(refusal.reason, Reason::Horizon | Reason::Locked)
                     }
                     Err(_) => true,
@@ -538,6 +559,10 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
 
     async fn accept(&mut self, value: Value, encoded: Encoded, reached: &mut Reached) -> Step {
         let claim = self.claim(value == Value::New && !self.needs_reserve(&encoded));
+        if value == Value::New {
+            self.unresolved
+                .add(claim.ballot, self.place.rule.members().len());
+        }
         let mut answers = self.send_accept(self.row, claim, &encoded);
         let (mut deadline, mut split) = (self.attempt_deadline(), self.split());
         // Set once full disks or a lock rule out a majority. We then wait only to learn whether any replica accepted.

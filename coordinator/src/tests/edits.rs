@@ -2,8 +2,10 @@
 
 use super::versions::row_of;
 use super::*;
+use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::level::Level;
 use ringfort_ring::register::lock::{Held, Lock, Mode, Retention};
+use ringfort_ring::register::operations::RecentOperations;
 use ringfort_wire::form::level_of;
 use ringfort_wire::locks::{lock, set_lock};
 
@@ -214,4 +216,30 @@ async fn versions_that_were_removed_together_stay_removed_though_their_rows_are_
         [rig.lock_of(first).await, rig.lock_of(second).await],
         [None; 2]
     );
+}
+
+/// Another gateway overtakes the first Accept, and writes so often that the key's history no longer reaches back to it.
+#[tokio::test(start_paused = true)]
+async fn an_accept_that_all_refused_leaves_no_doubt_on_a_busy_key() {
+    for is_one_silent in [false, true] {
+        let (rig, [id, ..]) = Rig::with_versions(Level(3)).await;
+        let mut key = rig.read_at(&row("k")).await.0.unwrap();
+        let rival = Ballot::last_at(Timestamp::from_ms(clock::NOW_MS + 1));
+        key.operations = RecentOperations::after_empty(rival);
+        let nodes = rig.cluster.nodes.clone();
+        rig.cluster.script(move |node, request| {
+            if matches!(request, Request::Accept(accept) if accept.claim.ballot < rival) {
+                let mut nodes = nodes.lock();
+                let held = nodes[node].rows.get_mut(&row("k")).unwrap();
+                (held.slot.accepted, held.slot.durable, held.state) = (rival, rival, key.encode());
+            }
+            (is_one_silent && node == 2).then(gone)
+        });
+        let held = rig.lock_version(id, HOLD).await;
+        if is_one_silent {
+            assert!(matches!(held, Err(WriteError::OutcomeUnknown(_))));
+        } else {
+            assert_eq!(held, Ok(Ok(())));
+        }
+    }
 }

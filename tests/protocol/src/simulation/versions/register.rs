@@ -245,6 +245,8 @@ impl Desk {
     ) -> Ended {
         let mut proposer: Proposer<Shared> = Proposer::new(QuorumRule::stable(Vec::new()));
         let mut past = Ballot::ZERO;
+        // Accepts that may have been applied. Refusals resolve none here, because this network doubles messages.
+        let mut unresolved: Vec<Ballot> = Vec::new();
         for _ in 0..self.attempts() {
             let (epoch, rule) = self.place(key);
             proposer.start_in(rule.clone(), self.fresh_ballot(past.time));
@@ -256,12 +258,16 @@ impl Desk {
             {
                 let (seen, floor) = (view.state.cloned(), view.floor);
                 let is_settled = view.is_settled || broken.builds_on_unchosen;
-                let since = seen
+                let mut since = seen
                     .as_ref()
                     .map_or(floor, |value| value.operations.since());
                 let own = seen.as_ref().and_then(|value| value.operations.find(id));
                 let mut value = seen.clone().unwrap_or_else(|| empty(floor));
                 let mut after = None;
+                if own.is_none() && unresolved.iter().all(|sent| since < *sent) {
+                    unresolved.retain(|sent| !view.is_settled || *sent >= view.accepted);
+                    since = Ballot::ZERO;
+                }
                 let decision = match own {
                     Some(record) => {
                         done_at = record.ballot;
@@ -291,6 +297,7 @@ impl Desk {
                                 }
                                 self.stumble().await;
                                 value = next;
+                                unresolved.push(ballot);
                                 Decision::Write
                             }
                         }
