@@ -43,6 +43,7 @@ LIFECYCLE = xml("LifecycleConfiguration/Rule", xml("Status", "Enabled") + xml("F
 RETENTION = xml("Retention", xml("Mode", "GOVERNANCE") + xml("RetainUntilDate", "2099-01-01T00:00:00Z"))
 PARTS = xml("CompleteMultipartUpload/Part", xml("PartNumber", "1") + xml("ETag", hashlib.md5(b"x").hexdigest()))
 PRIVATE, SOURCE = {"x-amz-acl": "private"}, {"x-amz-copy-source": "mine/source"}
+RESOURCE = "/v20180820/tags/arn%3Aaws%3As3%3A%3A%3Amine?x-amz-account-id=root"
 
 # Operation, request, all permissions that it needs, and its body or headers.
 S3 = [
@@ -83,6 +84,9 @@ S3 = [
     ("PutBucketTagging", "PUT /mine?tagging", "PutBucketTagging", TAGS),
     ("GetBucketTagging", "GET /mine?tagging", "GetBucketTagging"),
     ("DeleteBucketTagging", "DELETE /mine?tagging", "PutBucketTagging"),
+    ("TagResource", f"POST {RESOURCE}", "TagResource", xml("TagResourceRequest/Tags/Tag", xml("Key", "a") + xml("Value", "b"))),
+    ("ListTagsForResource", f"GET {RESOURCE}", "ListTagsForResource"),
+    ("UntagResource", f"DELETE {RESOURCE}&tagKeys=a", "UntagResource"),
     ("PutObject", "PUT /mine/new", "PutObject", "x"),
     ("PutObject", "PUT /mine/new", "PutObject PutObjectTagging", {"x-amz-tagging": "a=b"}),
     ("PutObject", "PUT /mine/new", "PutObject PutObjectAcl", PRIVATE),
