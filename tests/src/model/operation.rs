@@ -326,6 +326,12 @@ impl Operation {
         };
         match self {
             Self::Twice(once) => once.fault(),
+            // Of several faults, the one in a header is reported.
+            Self::Copy { condition, .. } | Self::Complete { condition, .. }
+                if !condition.is_known() =>
+            {
+                unknown(condition)
+            }
             Self::Put {
                 promise, condition, ..
             } => unknown(condition).or(promise.refusal()),
@@ -362,7 +368,6 @@ impl Operation {
             Self::Complete { parts, .. } if parts.windows(2).any(|two| two[0].0 >= two[1].0) => {
                 Some((400, "InvalidPartOrder"))
             }
-            Self::Copy { condition, .. } | Self::Complete { condition, .. } => unknown(condition),
             _ => None,
         }
     }
