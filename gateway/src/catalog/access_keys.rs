@@ -163,7 +163,7 @@ impl Catalog {
         self.check_document_levels(terms.policy.as_deref())?;
         // A key from a backup brings its own record of the owners.
         if let (Some(names), None) = (&spec.buckets, &terms.bucket_owners) {
-            terms.bucket_owners = Some(self.bucket_owners(names).await?);
+            terms.bucket_owners = Some(self.bucket_owners(names, u64::MAX).await?);
         }
         let mut record = self.new_key(spec, &terms)?;
         limit.write(&mut record.extensions);

@@ -1,5 +1,7 @@
 //! Which buckets an access key's list stands for. A name can pass to another account, so a key records the owner of each.
 
+use super::access_keys::to_key;
+use super::record::{self, KeyRecord};
 use super::{AccessKey, Bucket, Catalog, CatalogError};
 use crate::s3::names::BucketName;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -29,10 +31,25 @@ impl AccessKey {
 }
 
 impl Catalog {
-    /// The owners of those of the named buckets that exist.
+    /// A key's record for a backup. A restore keeps no creation times, so a key that relies on them gets its owners recorded here.
+    pub(super) async fn with_bucket_owners(&self, stored: &[u8]) -> Result<Vec<u8>, CatalogError> {
+        // A backup also keeps records that this release cannot read.
+        if let Ok(mut record) = record::decode::<KeyRecord>(stored)
+            && let Ok(mut key) = to_key(record.clone())
+            && let (Some(names), None) = (&key.buckets, &key.terms.bucket_owners)
+        {
+            key.terms.bucket_owners = Some(self.bucket_owners(names, key.created_ms).await?);
+            record.set_terms(&key.terms);
+            return Ok(record::encode(&record));
+        }
+        Ok(stored.to_vec())
+    }
+
+    /// The owners of those of the named buckets that exist, and were created no later than `until_ms`.
     pub(super) async fn bucket_owners(
         &self,
         names: &[String],
+        until_ms: u64,
     ) -> Result<BTreeMap<String, String>, CatalogError> {
         let names: Vec<_> = names
             .iter()
@@ -42,7 +59,9 @@ impl Catalog {
         let mut buckets = self.buckets_named(stream::iter(names).boxed());
         let mut owners = BTreeMap::new();
         while let Some(bucket) = buckets.try_next().await? {
-            owners.insert(bucket.name.as_str().to_owned(), bucket.owner.clone());
+            if bucket.created_ms <= until_ms {
+                owners.insert(bucket.name.as_str().to_owned(), bucket.owner.clone());
+            }
         }
         Ok(owners)
     }
@@ -90,6 +109,40 @@ mod tests {
             assert!(key.list_grants(&shared) && key.list_grants(&bucket("later", "root")));
             assert!(!key.list_grants(&bucket("shared", "second")));
             assert!(!key.list_grants(&bucket("later", "first")));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_backup_records_the_owners_for_a_key_of_an_older_release() {
+        let catalog = OneNode::default().catalog();
+        let shared = bucket("shared", "first");
+        catalog
+            .create_bucket(
+                &shared.name,
+                "first",
+                &Default::default(),
+                None,
+                &shared.sharing,
+            )
+            .await
+            .unwrap();
+        let id = catalog
+            .create_key(NewKey::drawn(Role::ReadWrite))
+            .await
+            .unwrap()
+            .id;
+        for (created_ms, count) in [(0, 0), (u64::MAX, 1)] {
+            let changed = catalog.change_key(&id, |record, _| {
+                record.buckets = Some(vec!["shared".to_owned()]);
+                record.created_ms = created_ms;
+            });
+            changed.await.unwrap();
+            let (registers, _) = catalog.save_registers(Some("key/"), 1).await.unwrap();
+            let (name, _, bytes) = &registers[0];
+            let Ok(Saved::Key(_, terms, _)) = Saved::read(name, bytes) else {
+                panic!("{name} is not a key")
+            };
+            assert_eq!(terms.bucket_owners.unwrap().len(), count);
         }
     }
 

@@ -130,10 +130,15 @@ impl Catalog {
         let read: Vec<Option<SavedRegister>> = stream::iter(names)
             .map(|name| {
                 async move {
-                    let value = self.registers.read_raw(&name).await?;
-                    Ok::<_, CatalogError>(
-                        value.map(|(ballot, bytes)| (name, ballot, bytes.to_vec())),
-                    )
+                    let Some((ballot, stored)) = self.registers.read_raw(&name).await? else {
+                        return Ok(None);
+                    };
+                    let bytes = if name.starts_with("key/") {
+                        self.with_bucket_owners(&stored).await?
+                    } else {
+                        stored.to_vec()
+                    };
+                    Ok::<_, CatalogError>(Some((name, ballot, bytes)))
                 }
                 .boxed()
             })

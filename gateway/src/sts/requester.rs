@@ -105,7 +105,8 @@ async fn session(
         .as_ref()
         .is_some_and(|key| !has_started(key, claims, sealed_by))
     {
-        return Err(no_such_key(key_id));
+        // The id exists, but these credentials belong to its earlier secret.
+        return Err(ErrorCode::SignatureDoesNotMatch.into());
     }
     let limit = catalog.session_limit(&parent.owner, inline.as_deref(), &trailer.managed_policies);
     if let Some(limit) = limit.await.map_err(|error| refusal(&error.into()))? {
