@@ -4,6 +4,8 @@
 //! since it was inspected stays, unless the rules say otherwise. The clocks of a majority of the replicas must agree that
 //! it is due, so a gateway whose clock is ahead removes nothing early.
 
+#[cfg(test)]
+mod upload_tests;
 mod versions;
 
 use super::end_upload::clear_parts_of;
