@@ -4,7 +4,7 @@ use super::session_arn;
 use super::session_policies::{POLICY_CHARS_MAX, SessionPolicies};
 use super::token::{Claims, RoleSource, Source, Trailer, fingerprint, seal};
 use crate::audit::{Changed, excerpt};
-use crate::authorization::identity::{Own, ask, caller};
+use crate::authorization::identity::{Own, ask, caller, principal_of};
 use crate::catalog::{AccessKey, Identity, Kind, Role, read_role_arn};
 use crate::query_api::{Form, QueryCall, QueryError, Reply};
 use ringfort_policy::{Grant, Request, SESSION_CLAIMS, Verdict, account_id};
@@ -260,7 +260,8 @@ pub(super) async fn assume_role(call: &QueryCall, key: &AccessKey) -> Result<Rep
         ))
     };
     // Otherwise a role would let it do what its own policy does not allow.
-    if key.terms.policy.is_some() {
+    let has_limits = principal_of(key).is_some_and(|principal| !principal.limits.is_empty());
+    if key.terms.policy.is_some() || key.is_of_session_token() && has_limits {
         return Err(QueryError::denied(
             "sts:AssumeRole needs an access key without a policy of its own",
         ));

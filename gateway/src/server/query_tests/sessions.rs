@@ -94,6 +94,21 @@ async fn a_session_may_do_what_one_of_its_policies_allows() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_session_without_a_role_cannot_escape_a_denial_through_a_role() {
+    let account = Account::new().await;
+    let denial = json!({"Effect": "Deny", "Action": "s3:Delete*", "Resource": "*"});
+    let inline = document(json!([allow_all(), denial]));
+    for (form, code) in [
+        ("AssumeRole".to_owned(), None),
+        (format!("AssumeRole&Policy={inline}"), Some("AccessDenied")),
+    ] {
+        let reply = account.run(&form).await;
+        let session = account.credentials(&reply).await.unwrap();
+        assert_eq!(account.ask(&session, &assume()).await.err(), code);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_session_without_a_role_cannot_shed_its_policy() {
     let account = Account::new().await;
     let inline = document(json!({"Effect": "Allow", "Action": "s3:GetObject", "Resource": "*"}));
