@@ -203,6 +203,13 @@ impl Desk {
         }
     }
 
+    /// A ballot just above `past`, however far ahead of the clocks that is.
+    pub(super) fn asked_ballot(&self, past: Ballot) -> Ballot {
+        let mut random = [0; 10];
+        random[..8].copy_from_slice(&self.0.borrow_mut().random.bits().to_be_bytes());
+        Ballot::asked_past(past, random)
+    }
+
     /// Asks each member the same of one register.
     pub(super) fn ask(&self, row: usize, members: &[Identity], request: &Request) -> Round {
         let mut inner = self.0.borrow_mut();

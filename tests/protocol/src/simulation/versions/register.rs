@@ -13,6 +13,9 @@ use ringfort_ring::register::proposer::{Decision, Outcome, Proposer, Step, Value
 use ringfort_ring::register::reader::{Reader, Reading};
 use std::rc::Rc;
 
+/// After so many attempts, a read stops waiting for its clock and uses the ballot that replicas ask for (DESIGN 4.16).
+const ATTEMPTS_BY_CLOCK: u64 = 50;
+
 /// What a change makes of the value that it finds.
 pub(super) enum Wanted {
     /// Nothing: give this answer, once the value is settled.
@@ -96,7 +99,8 @@ pub(super) struct Breakages {
 impl Desk {
     /// What is chosen of a register; `None` where that cannot be told.
     pub(super) async fn read(&self, row: usize) -> Option<Option<Shared>> {
-        for _ in 0..self.attempts() {
+        let mut asked = None;
+        for attempt in 0..self.attempts() {
             let (epoch, rule) = self.place(row);
             let members = rule.members();
             let mut reader = Reader::new(rule);
@@ -134,7 +138,8 @@ impl Desk {
                     return Some(value.and_then(|(_, value)| value));
                 }
                 Reading::Split => {
-                    if let Some(value) = self.settle(row).await {
+                    asked = asked.filter(|_| attempt >= ATTEMPTS_BY_CLOCK);
+                    if let Some(value) = self.settle(row, &mut asked).await {
                         return Some(value);
                     }
                 }
@@ -146,12 +151,16 @@ impl Desk {
     }
 
     /// One identity round; what is chosen then.
-    async fn settle(&self, row: usize) -> Option<Option<Shared>> {
+    async fn settle(&self, row: usize, asked: &mut Option<Ballot>) -> Option<Option<Shared>> {
         let (epoch, rule) = self.place(row);
         let mut proposer = Proposer::new(rule.clone());
-        let ballot = self.fresh_ballot(Timestamp::ZERO);
+        let ballot = match *asked {
+            Some(past) => self.asked_ballot(past),
+            None => self.fresh_ballot(Timestamp::ZERO),
+        };
         proposer.start(ballot);
         if self.prepare(&mut proposer, row, epoch).await != Step::Decide {
+            *asked = proposer.asked();
             return None;
         }
         let view = proposer.view()?;
