@@ -18,6 +18,7 @@ use crate::clients::versioned::Versioned;
 use crate::random::{Random, mix};
 use crate::recorded;
 use ringfort_ring::id::Epoch;
+use ringfort_ring::recover::first_version;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::sync::atomic::Ordering;
@@ -60,7 +61,7 @@ pub struct Report {
     pub unknown: u64,
     /// Requests between processes, and those of them, or of their answers, that were lost.
     pub messages: (u64, u64),
-    /// Versions of the layout.
+    /// Versions of the layout, since the last recovery if there was one.
     pub layouts: u64,
     /// The most segments that a disk had when the faults ended.
     pub segments: u64,
@@ -144,7 +145,9 @@ async fn whole(seed: u64, bias: &Bias, folder: &Path, is_shown: bool) -> Report 
     }
     let carried = cluster.world.network.carried();
     report.messages = (carried.sent, carried.lost);
-    report.layouts = cluster.layout().map_or(0, |layout| layout.version);
+    report.layouts = cluster
+        .layout()
+        .map_or(0, |layout| layout.version - first_version(layout.era) + 1);
     report.trace_hash = trace.hash();
     report.events = trace.events();
     report.lasted_ms = trace.elapsed_ms();
