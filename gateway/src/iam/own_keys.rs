@@ -3,7 +3,7 @@
 
 use super::access::{require, signer};
 use super::keys::no_such_key;
-use crate::catalog::{AccessKey, KEYS_MAX, NewKey, Role};
+use crate::catalog::{AccessKey, KEYS_MAX, KeyTerms, NewKey, Role};
 use crate::query_api::{QueryCall, QueryError};
 
 /// Whether a standalone key asks about itself.
@@ -44,11 +44,8 @@ pub(super) async fn create(call: &QueryCall) -> Result<AccessKey, QueryError> {
         owner: Some(own.owner.clone()),
         ..NewKey::drawn(Role::Admin)
     };
-    let key = catalog.create_key(new).await?;
-    if !own.rate_limit.is_none() {
-        catalog.set_key_rate_limit(&key.id, own.rate_limit).await?;
-    }
-    Ok(key)
+    let created = catalog.create_limited_key(new, KeyTerms::default(), own.rate_limit);
+    Ok(created.await?)
 }
 
 /// The id in the form, which must be of one of the requester's own keys. `is_revoked`: that key will stop working, so another must
