@@ -81,7 +81,7 @@ const LEVEL_BENEFITS: [(u8, &str); 3] = [
     (2, "adds storage classes with their own replicas"),
     (
         3,
-        "makes changes to the tags, holds and retention of older versions atomic",
+        "makes changes to the tags, holds and retention of older versions atomic, and adds `s3:TlsVersion` to policies",
     ),
 ];
 
