@@ -168,6 +168,9 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
         }
         false => None,
     };
+    if let Some(store) = &store {
+        home.check_majority(store.awaited())?;
+    }
     let network = match store.as_ref().and_then(Store::reached_at) {
         Some(at) => {
             let ids = (ids[0], cluster);

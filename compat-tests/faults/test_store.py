@@ -142,6 +142,36 @@ def test_a_server_starts_without_any_one_disk_and_takes_it_back(tmp_path):
         store.process.terminate()
 
 
+@pytest.mark.parametrize(("stale", "unmounted", "empty"), ["cab", "acb", "cad"])
+def test_an_empty_folder_does_not_outvote_a_missing_disk(tmp_path, stale, unmounted, empty):
+    """Together with a disk that missed writes, it would fork the layout, and the disk that has them would return as an old copy."""
+    store = Store(tmp_path, disks=("a", "b", "c"), more=("--partitions", "16")).start()
+    stale, unmounted, b, away = (tmp_path / name for name in (stale, unmounted, "b", "away"))
+    try:
+        s3 = store.s3()
+        s3.create_bucket(Bucket="kept")
+        wait_whole(store)
+        store.stop()
+        stale.rename(away)
+        store.start()
+        s3.put_object(Bucket="kept", Key="k", Body=b"on two disks")
+        store.stop()
+        away.rename(stale)
+        unmounted.rename(away)
+        if empty == "b":
+            replace(store, b)
+        else:
+            shutil.rmtree(b)
+            store.process.restart_argv += ["--data", str(tmp_path / "d"), "--data", str(tmp_path / "e")]
+        code, said = store.refuses_to_start()
+        assert code == 1 and "only 1 of the server's 3 disks" in said, said
+        away.rename(unmounted)
+        store.start()
+        assert s3.get_object(Bucket="kept", Key="k")["Body"].read() == b"on two disks"
+    finally:
+        store.process.terminate()
+
+
 def test_a_first_disk_that_disappears_is_rebuilt_on_the_others(tmp_path):
     store = Store(tmp_path, disks=("a", "b", "c", "d"), more=("--partitions", "16", "--down-after", "3s", "--out-after", "4s")).start()
     try:

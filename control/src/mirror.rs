@@ -171,9 +171,18 @@ impl State {
     fn has_majority(&self) -> bool {
         let is_done = |outcome: &&(u64, Result<(), String>)| **outcome == (self.round, Ok(()));
         let has_first = self.outcomes.first().filter(is_done).is_some();
-        2 * self.outcomes.iter().filter(is_done).count() + usize::from(has_first)
-            > self.outcomes.len()
+        is_majority(
+            self.outcomes.iter().filter(is_done).count(),
+            self.outcomes.len(),
+            has_first,
+        )
     }
+}
+
+/// Whether `count` of `total` folders are a majority. The first folder breaks a tie.
+#[must_use]
+pub fn is_majority(count: usize, total: usize, has_first: bool) -> bool {
+    2 * count + usize::from(has_first) > total
 }
 
 impl Shared {

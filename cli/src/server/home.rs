@@ -8,7 +8,7 @@ use crate::{folder, probe};
 use ringfort_control::acceptor::ControlAcceptor;
 use ringfort_control::file::{self, FileError, Secrecy};
 use ringfort_control::layout_store::LayoutStore;
-use ringfort_control::mirror::{LayoutCopy, Mirror, Target, Vote};
+use ringfort_control::mirror::{LayoutCopy, Mirror, Target, Vote, is_majority};
 use ringfort_ring::id::NodeId;
 use ringfort_storage_node::disk::os::NEW_DISK;
 use std::path::{Path, PathBuf};
@@ -123,6 +123,30 @@ impl Home {
         }
     }
 
+    /// Refuses a start if a missing disk may hold a newer layout than all that are present. Going on would fork the layout, and that
+    /// disk would return as an old copy and lose its data. New and replaced folders know no layout, so they do not count. Blocks.
+    pub(super) fn check_majority(&self, awaited: &[PathBuf]) -> Result<(), Failure> {
+        let has_first = self.path() == self.first;
+        let base = self.base.as_ref().filter(|base| base.is_mirrored());
+        let Some(base) = base.filter(|_| !has_first || !awaited.is_empty()) else {
+            return Ok(());
+        };
+        let counts =
+            |copy: &LayoutCopy| copy.is_mirrored() && copy.layout.cluster == base.layout.cluster;
+        let first_counts =
+            has_first && matches!(LayoutCopy::read(&self.first), Ok(Some(copy)) if counts(&copy));
+        let present =
+            usize::from(first_counts) + self.copies.iter().filter(|(_, copy)| counts(copy)).count();
+        let total = remembered(self.path()).len() + 1;
+        if is_majority(present, total, first_counts) {
+            return Ok(());
+        }
+        Err(Failure::failed(format!(
+            "the layout is on only {present} of the server's {total} disks, and a missing one may have newer data. {}",
+            remedy()
+        )))
+    }
+
     /// Keeps the layout on a majority of the first folder and the `further` disks from now on. Blocks.
     pub(super) fn mirror(
         self,
@@ -146,15 +170,18 @@ impl Home {
             .base
             .unwrap_or_else(|| LayoutCopy::first((*layout).clone()));
         base.layout = (*layout).clone();
-        let mirror = Mirror::begin(targets, &home, node, base).map_err(|error| {
-            Failure::failed(format!(
-                "{error}. Mount the missing disks and start again. If they are lost, replace them: create an empty file \
-                 {NEW_DISK} in the folder of each"
-            ))
-        })?;
+        let mirror = Mirror::begin(targets, &home, node, base)
+            .map_err(|error| Failure::failed(format!("{error}. {}", remedy())))?;
         layouts.mirror_with(mirror);
         Ok(())
     }
+}
+
+fn remedy() -> String {
+    format!(
+        "Mount the missing disks and start again. Only if all of them are lost for good, replace them: create an empty file \
+         {NEW_DISK} in the folder of each (in disk1/ of the first folder)"
+    )
 }
 
 /// The folder in which a command finds the admin token: the first of `--data`, or else a further disk's copy.
