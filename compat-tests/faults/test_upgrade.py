@@ -158,7 +158,11 @@ def last_raised(upgrade, new, called):
     """All of them go over to the new release; the level rises when the last one has."""
     cluster = upgrade.cluster
     upgrade.use(new, *cluster.nodes[:2])
-    assert f"n3 is {called}" in upgrade.raise_level(codes=(1,))
+    # If n3 is the conductor, it refuses in its own words.
+    said = upgrade.raise_level(codes=(1,))
+    assert f"n3 is {called}" in said or f"level {LEVEL} needs a newer release" in said, said
+    features = cluster.status()["features"]
+    assert features["level"] < LEVEL and f"n3 is {called}" in str(features["obstacles"]), features
     upgrade.use(new, cluster.nodes[2], cluster.gateways[0])
     gateway = json.loads((cluster.folder / "g2" / "identity.json").read_text())["id"]
     assert f"gateway {gateway[:8]}" in upgrade.raise_level(codes=(1,))
