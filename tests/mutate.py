@@ -47,6 +47,11 @@ PANICKED = 101
 HANGS_AFTER_SECONDS = 300
 
 
+def crate_of(path: Path) -> Path:
+    """The folder of the innermost crate that contains this path."""
+    return next(folder for folder in (path, *path.parents) if (folder / "Cargo.toml").exists())
+
+
 def edit(mutations):
     """The files that change, as they will be; and what is wrong with the table, in words."""
     texts, wrong = {}, []
@@ -64,7 +69,7 @@ def edit(mutations):
             texts[path] = texts.get(path, text).replace(find, broken)
         program, test = one["caught_by"].split()
         function = f"fn {test.split('::')[-1]}("
-        sources = (ROOT / program.split("/")[0]).rglob("*.rs")
+        sources = (file for folder in ("src", "tests") for file in (crate_of(ROOT / program) / folder).rglob("*.rs"))
         if program not in SIMULATIONS and not any(function in source.read_text() for source in sources):
             wrong.append(f"{name}: there is no test {test}")
     return texts, wrong
@@ -75,9 +80,10 @@ def copy(texts):
     workspace = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]
     files = [ROOT / name for name in ("Cargo.toml", "Cargo.lock", "rust-toolchain.toml")]
     files += [file for member in workspace["members"] for file in (ROOT / member).rglob("*") if file.is_file()]
+    files = [file for file in files if "node_modules" not in file.parts]
     wanted = {file: file.read_bytes() for file in files}
     wanted.update({file: text.encode() for file, text in texts.items()})
-    for source in {ROOT / file.relative_to(ROOT).parts[0] / "src" for file in texts}:
+    for source in {crate_of(file) / "src" for file in texts}:
         wanted[source / "mutation.rs"] = SWITCH_MODULE.encode()
         wanted[source / "lib.rs"] += b"\nmod mutation;\n"
     # Another version is another package: beside the real one it shares the crates that both are built on.

@@ -6,7 +6,7 @@ use crate::input::text::unquote;
 use crate::settings::whole_folders;
 use crate::{folder, member, node, secrets};
 use clap::Args;
-use ringfort_gateway::admin::{AdminAccess, hash_token};
+use ringfort_admin_server::{AdminAccess, hash_token};
 use ringfort_wire::authority::Authority;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::identity::Identity;

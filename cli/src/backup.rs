@@ -6,13 +6,13 @@ use crate::remote::{AdminArgs, bytes, moment, print_json};
 use clap::{Args, Subcommand};
 use ringfort_admin::backup::{RestoreRequest, SavedRegister};
 use ringfort_admin::client::AdminError;
-use ringfort_gateway::s3::names::VersionId;
-use ringfort_gateway::s3::object_lock::mode_name;
-use ringfort_gateway::s3::versioning::id_text;
+use ringfort_s3::names::VersionId;
+use ringfort_s3::object_lock::mode_name;
+use ringfort_s3::versioning::id_text;
 use ringfort_ring::layout::Layout;
-use ringfort_wire::id::ObjectKey;
-use ringfort_wire::manifest::{BodyPlace, KeyState};
-use ringfort_wire::{labels, locks};
+use ringfort_types::id::ObjectKey;
+use ringfort_types::manifest::{BodyPlace, KeyState};
+use ringfort_types::{labels, locks};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -253,7 +253,7 @@ fn print_version(bucket: &str, object: &Object) {
     anstream::println!("{line}");
 }
 
-fn chunks_of(body: &BodyPlace) -> impl Iterator<Item = ringfort_wire::id::ChunkId> {
+fn chunks_of(body: &BodyPlace) -> impl Iterator<Item = ringfort_types::id::ChunkId> {
     let chunks = match body {
         BodyPlace::Inline => Vec::new(),
         BodyPlace::Chunks(list) => list.chunks.iter().map(|chunk| chunk.id).collect(),

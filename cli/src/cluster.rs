@@ -12,7 +12,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use ringfort_admin::message::{CreateToken, TokenRole};
 use ringfort_control::authority::{Authority, ClusterPlan, Member, check_sizes};
 use ringfort_control::token::JoinToken;
-use ringfort_gateway::admin::hash_token;
+use ringfort_admin_server::hash_token;
 use ringfort_wire::authority::Authority as CertificateAuthority;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::identity::{Identity, NodeKey};

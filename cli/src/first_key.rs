@@ -5,9 +5,9 @@ use crate::failure::Failure;
 use crate::folder;
 use crate::folder::RootKey;
 use ringfort_control::file::{self, Secrecy};
-use ringfort_gateway::audit::Changed;
-use ringfort_gateway::catalog::{Catalog, CatalogError, NewKey, Role};
-use ringfort_gateway::coordinator::WriteError;
+use ringfort_catalog::audit::Changed;
+use ringfort_catalog::{Catalog, CatalogError, NewKey, Role};
+use ringfort_coordinator::WriteError;
 use std::path::Path;
 use std::time::Duration;
 

@@ -145,7 +145,7 @@ fn main() -> ExitCode {
     for warning in &notes.warnings {
         tracing::warn!("{warning}");
     }
-    ringfort_storage_node::disk::os::raise_files_max();
+    ringfort_engine::disk::os::raise_files_max();
     let ended = started.and_then(|()| run(cli.command));
     ended.unwrap_or_else(|failure| {
         let failure = notes.explain(failure);

@@ -1,7 +1,7 @@
 //! The OpenID Connect providers whose tokens gateways exchange for credentials.
 
 use crate::failure::Failure;
-use ringfort_gateway::config::Issuer;
+use ringfort_access::oidc::Issuer;
 
 /// Reads `--oidc-issuer`, and refuses settings that would have no effect.
 pub(crate) fn issuers(given: &[String], audiences: &[String]) -> Result<Vec<Issuer>, Failure> {

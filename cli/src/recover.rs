@@ -10,8 +10,8 @@ use ringfort_admin::recovery::{
 };
 use ringfort_control::recover::{Outlook, Recoverer, Wanted};
 use ringfort_control::recovery::RecoveryStore;
-use ringfort_gateway::admin::Recover;
-use ringfort_gateway::catalog::Catalog;
+use ringfort_admin_server::Recover;
+use ringfort_catalog::Catalog;
 use ringfort_ring::id::{NodeId, PartitionId};
 use ringfort_ring::layout::Layout;
 use ringfort_ring::placement::partition_of_shard;

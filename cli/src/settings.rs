@@ -7,8 +7,8 @@
 use crate::failure::Failure;
 use crate::input::{paths, text};
 use ringfort_control::token::without_tokens;
-use ringfort_gateway::origin::Network;
-use ringfort_gateway::s3::ownership::ObjectOwnership;
+use ringfort_s3::origin::Network;
+use ringfort_s3::ownership::ObjectOwnership;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;

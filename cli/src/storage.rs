@@ -8,7 +8,7 @@ use ringfort_control::conductor::ConductorSettings;
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_ring::id::{ClusterId, NodeId};
 use ringfort_storage_node::assembly::{OpenError, OpenNode};
-use ringfort_storage_node::engine::{EngineError, EngineOptions};
+use ringfort_engine::{EngineError, EngineOptions};
 use ringfort_storage_node::node::{NodeConfig, NodeStartError};
 use ringfort_storage_node::repair::{GarbagePace, JoinPace, ScrubPace, SweepPace};
 use ringfort_wire::blocking::spawn_blocking;

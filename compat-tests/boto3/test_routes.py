@@ -189,12 +189,12 @@ def between(text, start, end):
 
 
 def test_every_route_has_an_entry():
-    operations = between(source("gateway/src/s3/operation.rs"), "\noperations! {", "}").split()
-    settings = between(source("gateway/src/s3/configuration.rs"), "static TABLE", "\n];")
+    operations = between(source("gateway/s3/src/operation.rs"), "\noperations! {", "}").split()
+    settings = between(source("gateway/s3/src/configuration.rs"), "static TABLE", "\n];")
     operations += re.findall(r'(?:\(\s*"[\w-]+",\s*|_by\()"(\w+)"', settings)
     assert {row[0] for row in S3} == set(operations)
-    assert set(STS) == set(re.findall(r'\("(\w+)", &', between(source("gateway/src/sts/mod.rs"), "const ACTIONS", "];")))
-    code = "".join(path.read_text() for folder in ("gateway/src", "cli/src") for path in (ROOT / folder).rglob("*.rs"))
+    assert set(STS) == set(re.findall(r'\("(\w+)", &', between(source("gateway/access/src/sts/mod.rs"), "const ACTIONS", "];")))
+    code = "".join(path.read_text() for folder in ("gateway/src", "admin/server/src", "cli/src") for path in (ROOT / folder).rglob("*.rs"))
     routed = set()
     for route in code.split(".route(")[1:]:
         route = route.split(";")[0]
@@ -320,7 +320,7 @@ def test_s3(server, ownership):
 
 def test_iam(server):
     """All actions have the same rule, so a new one is tested without an entry."""
-    table = between(source("gateway/src/iam/mod.rs"), "const ACTIONS", "\n];")
+    table = between(source("gateway/access/src/iam/mod.rs"), "const ACTIONS", "\n];")
     actions = re.findall(r'\(\s*"(\w+)",\s*&', table)
     assert len(actions) == table.count(".boxed()") > 70
     iam = server.iam

@@ -17,7 +17,7 @@ use ringfort_wire::authority::{Authority, TOKEN_HALF, request_key_digest};
 use ringfort_wire::blocking::wait_in_place;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
-use ringfort_wire::id::Payload;
+use ringfort_types::id::Payload;
 use ringfort_wire::join::SecretDigest;
 use ringfort_wire::message::{
     FetchAuthorityReply, FetchAuthorityRequest, JoinReply, JoinRequest, Role,

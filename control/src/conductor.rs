@@ -22,7 +22,7 @@ use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_ring::layout::{DiskStanding, Layout};
 use ringfort_ring::liveness::{self, Liveness, LivenessSettings, Verdict};
 use ringfort_wire::environment::Environment;
-use ringfort_wire::id::Payload;
+use ringfort_types::id::Payload;
 use ringfort_wire::link::Pulse;
 use ringfort_wire::message::{NodeHealthReply, NodeHealthRequest, SyncStatusRequest};
 use ringfort_wire::transport::{BoxFuture, Lane, Transport, call};

@@ -17,7 +17,7 @@ use ringfort_ring::id::{Incarnation, NodeId};
 use ringfort_ring::layout::Layout;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::error::CallError;
-use ringfort_wire::id::Payload;
+use ringfort_types::id::Payload;
 use ringfort_wire::message::{
     Call, ControlAcceptReply, ControlAcceptRequest, ControlPrepareReply, ControlPrepareRequest,
 };

@@ -16,7 +16,7 @@ use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding};
 use ringfort_ring::recover::{Fate, Loss, Recovery, recover};
 use ringfort_wire::environment::Environment;
 use ringfort_wire::error::CallError;
-use ringfort_wire::id::Payload;
+use ringfort_types::id::Payload;
 use ringfort_wire::message::{
     Call, NoteRecoveryRequest, OfferLayoutRequest, RecoveryAccount, TakeRecoveryReply,
     TakeRecoveryRequest,

@@ -4,8 +4,8 @@ use super::{BucketRef, Coordinator, ReadError};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, Stream, StreamExt};
-use ringfort_wire::id::RowKey;
-use ringfort_wire::manifest::{BodyPlace, ChunkOwner, ChunkRef, ObjectHead};
+use ringfort_types::id::RowKey;
+use ringfort_types::manifest::{BodyPlace, ChunkOwner, ChunkRef, ObjectHead};
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::pin::Pin;
@@ -144,7 +144,7 @@ fn pieces(chunks: &[ChunkRef], range: &Range<u64>) -> Vec<(ChunkRef, Range<u32>)
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ringfort_wire::id::ChunkId;
+    use ringfort_types::id::ChunkId;
 
     fn chunk(len: u32) -> ChunkRef {
         ChunkRef {

@@ -17,7 +17,7 @@ use ringfort_ring::quorum::{Replica, Tally, Verdict};
 use ringfort_ring::register::acceptor::Reason;
 use ringfort_wire::blocking::digest;
 use ringfort_wire::error::{CallError, NodeErrorCode};
-use ringfort_wire::manifest::{ChunkOwner, ChunkRef};
+use ringfort_types::manifest::{ChunkOwner, ChunkRef};
 use ringfort_wire::message::{
     DeleteChunksRequest, FetchChunkReply, FetchChunkRequest, StoreChunkReply, StoreChunkRequest,
 };

@@ -4,7 +4,7 @@ use super::Coordinator;
 use super::types::BucketRef;
 use ringfort_ring::id::NodeId;
 use ringfort_ring::layout::Layout;
-use ringfort_wire::id::RowKey;
+use ringfort_types::id::RowKey;
 use ringfort_wire::transport::{Lane, TRANSFER_MAX, Transport};
 use std::pin::pin;
 use std::sync::Arc;

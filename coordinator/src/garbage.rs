@@ -4,9 +4,9 @@ use super::{
     BucketRef, Change, Coordinator, InlineBody, ListQuery, Listed, Proposed, ReadError, Seen,
     WriteError,
 };
-use ringfort_wire::catalog;
-use ringfort_wire::id::{BucketId, RowKey};
-use ringfort_wire::manifest::{KeyState, PartState};
+use ringfort_types::catalog;
+use ringfort_types::id::{BucketId, RowKey};
+use ringfort_types::manifest::{KeyState, PartState};
 use ringfort_wire::message::{After, ListWhat};
 use std::collections::HashSet;
 
@@ -101,7 +101,7 @@ impl Coordinator {
     async fn bucket_id(&self, entry: &Listed) -> Result<Option<BucketId>, ReadError> {
         let name = entry.name();
         let corrupt = |why: &str| ReadError::Corrupt(format!("the register {name}: {why}"));
-        let key = ringfort_wire::id::ObjectKey::parse(name).ok_or_else(|| corrupt("no key"))?;
+        let key = ringfort_types::id::ObjectKey::parse(name).ok_or_else(|| corrupt("no key"))?;
         let row = RowKey::object(BucketId::SYSTEM, key);
         let read = self.read::<KeyState>(BucketRef::SYSTEM, &row, true).await?;
         if read.state.is_none_or(|state| state.head.is_none()) {

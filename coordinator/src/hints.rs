@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 use ringfort_ring::id::{DiskId, PartitionId};
 use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding};
 use ringfort_ring::quorum::Replica;
-use ringfort_wire::id::{ChunkId, RowKey};
-use ringfort_wire::manifest::{ChunkOwner, ChunkRef};
+use ringfort_types::id::{ChunkId, RowKey};
+use ringfort_types::manifest::{ChunkOwner, ChunkRef};
 use ringfort_wire::message::{DeleteChunksRequest, NoteChunksRequest};
 use ringfort_wire::transport::Lane;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -268,8 +268,8 @@ impl Coordinator {
 mod tests {
     use super::*;
     use ringfort_ring::id::Epoch;
-    use ringfort_wire::id::{BucketId, ObjectKey, UploadId};
-    use ringfort_wire::manifest::BodyOwner;
+    use ringfort_types::id::{BucketId, ObjectKey, UploadId};
+    use ringfort_types::manifest::BodyOwner;
 
     #[test]
     fn a_deletion_is_remembered_and_takes_the_place_of_a_chunk_to_be_fetched() {

@@ -1,7 +1,7 @@
 //! Queues a gateway's writes to the same key (DESIGN 4.3): two proposers in one process would only abort each other's rounds.
 
 use parking_lot::Mutex;
-use ringfort_wire::id::RowKey;
+use ringfort_types::id::RowKey;
 use std::collections::HashMap;
 use std::sync::Arc;
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
@@ -50,7 +50,7 @@ impl Drop for Turn {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ringfort_wire::id::{BucketId, ObjectKey};
+    use ringfort_types::id::{BucketId, ObjectKey};
 
     #[tokio::test]
     async fn a_turn_excludes_the_next_and_leaves_nothing_behind() {

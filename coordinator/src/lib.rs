@@ -59,7 +59,7 @@ use ringfort_ring::id::NodeId;
 use ringfort_ring::layout::Layout;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::error::{CallError, NodeErrorCode};
-use ringfort_wire::id::{InvocationDigest, OperationId};
+use ringfort_types::id::{InvocationDigest, OperationId};
 use ringfort_wire::message::{
     Call, ChangeLayoutReply, ChangeLayoutRequest, GarbageStatusReply, GarbageStatusRequest,
     NodeStatusReply, NodeStatusRequest,
@@ -78,7 +78,7 @@ use window::Window;
 pub struct CoordinatorOptions {
     /// Bodies up to this many bytes ride with the Accept.
     pub inline_max_bytes: usize,
-    /// A body is cut into chunks of this many bytes, at most [`ringfort_wire::manifest::ChunkRef::MAX_BYTES`].
+    /// A body is cut into chunks of this many bytes, at most [`ringfort_types::manifest::ChunkRef::MAX_BYTES`].
     pub chunk_bytes: usize,
     /// How many chunks of one body are in flight at once.
     pub chunks_in_flight: usize,

@@ -25,8 +25,8 @@ use ringfort_ring::id::Shard;
 use ringfort_ring::placement;
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::reader::{Reader, Reading};
-use ringfort_wire::id::{ObjectKey, RowKey};
-use ringfort_wire::manifest::KeyState;
+use ringfort_types::id::{ObjectKey, RowKey};
+use ringfort_types::manifest::KeyState;
 use ringfort_wire::message::{
     After, ListWhat, ObjectSummary, UploadSummary, VersionsSummary, common_prefix,
 };

@@ -9,8 +9,8 @@ pub(crate) use search::VersionCache;
 
 use super::{BucketRef, Coordinator, ReadError};
 use ringfort_ring::id::{Generation, PartitionId};
-use ringfort_wire::id::{BucketId, ChunkId, ObjectKey, RowKey};
-use ringfort_wire::manifest::{BodyOwner, BodyPlace, ChunkOwner, KeyState};
+use ringfort_types::id::{BucketId, ChunkId, ObjectKey, RowKey};
+use ringfort_types::manifest::{BodyOwner, BodyPlace, ChunkOwner, KeyState};
 use std::collections::{HashMap, HashSet};
 
 /// How many newer generations a job may run into while it reads one row.

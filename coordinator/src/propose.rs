@@ -27,7 +27,7 @@ use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::acceptor::{Claim, Reason};
 use ringfort_ring::register::operations::{OperationRecord, RecentOperations};
 use ringfort_ring::register::proposer::{Decision, Outcome, Proposer, Step, Value};
-use ringfort_wire::id::{BucketId, RowKey};
+use ringfort_types::id::{BucketId, RowKey};
 use ringfort_wire::message::{AcceptReply, AcceptRequest, PrepareReply};
 use ringfort_wire::transport::Lane;
 use rows::RowsFirst;

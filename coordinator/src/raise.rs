@@ -9,7 +9,7 @@ use bytes::Bytes;
 use ringfort_ring::id::Generation;
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::acceptor::Reason;
-use ringfort_wire::manifest::ObjectHead;
+use ringfort_types::manifest::ObjectHead;
 use ringfort_wire::message::RaiseRequest;
 use ringfort_wire::transport::Lane;
 use std::collections::HashSet;
@@ -85,7 +85,7 @@ impl Coordinator {
 
     /// Deletes the chunks of an object that a chosen value replaced, after a grace period for reads in progress.
     pub fn delete_replaced(&self, head: &ObjectHead) {
-        use ringfort_wire::manifest::BodyPlace;
+        use ringfort_types::manifest::BodyPlace;
         let grace = self.inner.options.delete_grace;
         match &head.body {
             BodyPlace::Inline => {}

@@ -11,7 +11,7 @@ use ringfort_ring::id::NodeId;
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::acceptor::{Reason, Refusal};
 use ringfort_ring::register::reader::{Reader, Reading};
-use ringfort_wire::id::RowKey;
+use ringfort_types::id::RowKey;
 use ringfort_wire::message::{ReadReply, ReadRequest};
 use ringfort_wire::transport::Lane;
 use std::time::Duration;

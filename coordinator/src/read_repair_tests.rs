@@ -1,7 +1,7 @@
 //! When a read needs no repair, and how rows wait for a second look.
 
 use super::*;
-use ringfort_wire::id::ObjectKey;
+use ringfort_types::id::ObjectKey;
 
 #[test]
 fn a_read_whose_last_answer_is_there_needs_no_repair() {

@@ -24,8 +24,8 @@ use ringfort_ring::id::{DiskId, Generation};
 use ringfort_ring::layout::Layout as RingLayout;
 use ringfort_wire::environment::{OsEntropy, WallClock};
 use ringfort_wire::error::NodeError;
-use ringfort_wire::id::{BucketId, ChunkId, ObjectKey, RowKey, UploadId};
-use ringfort_wire::manifest::{
+use ringfort_types::id::{BucketId, ChunkId, ObjectKey, RowKey, UploadId};
+use ringfort_types::manifest::{
     BodyList, BodyOwner, BodyPlace, ChunkOwner, ChunkRef, KeyState, ObjectHead,
 };
 use ringfort_wire::message::{After, ListEntry, ListReply, ListWhat, Request, Response};

@@ -7,9 +7,9 @@ use ringfort_ring::id::{Generation, PartitionId};
 use ringfort_ring::register::lock::Held;
 use ringfort_ring::register::operations::{OperationRecord, RecentOperations};
 use ringfort_ring::register::versions::Version;
-use ringfort_wire::id::{BucketId, InvocationDigest, OperationId, RowKey, UploadId};
-use ringfort_wire::locks::{lock, set_lock};
-use ringfort_wire::manifest::{BodyOwner, BodyPlace, ChunkRef, DecodeError, KeyState, PartState};
+use ringfort_types::id::{BucketId, InvocationDigest, OperationId, RowKey, UploadId};
+use ringfort_types::locks::{lock, set_lock};
+use ringfort_types::manifest::{BodyOwner, BodyPlace, ChunkRef, DecodeError, KeyState, PartState};
 use ringfort_wire::message::{ObjectSummary, UploadSummary};
 use std::borrow::Cow;
 use tokio::time::Instant;
@@ -477,7 +477,7 @@ pub enum AfterVersion {
     /// After all versions of this key, or at some other position between keys.
     Key(ringfort_wire::message::After),
     /// After this version of a key.
-    Version(ringfort_wire::id::ObjectKey, Ballot),
+    Version(ringfort_types::id::ObjectKey, Ballot),
 }
 
 /// One entry of a page of versions.
@@ -514,7 +514,7 @@ pub struct ListedPart {
     /// 1 to 10,000.
     pub number: u16,
     /// The part.
-    pub part: ringfort_wire::manifest::PartHead,
+    pub part: ringfort_types::manifest::PartHead,
     /// The chunks of the parts that it has replaced.
     pub replaced: Vec<ChunkRef>,
 }
@@ -523,7 +523,7 @@ pub struct ListedPart {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UploadRef {
     /// The key.
-    pub key: ringfort_wire::id::ObjectKey,
+    pub key: ringfort_types::id::ObjectKey,
     /// The upload.
     pub upload: UploadId,
 }

@@ -7,7 +7,7 @@ use crate::congestion::round_deadline;
 use bytes::Bytes;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use ringfort_ring::id::{DiskId, PartitionId};
-use ringfort_wire::id::BucketId;
+use ringfort_types::id::BucketId;
 use ringfort_wire::message::{DiskUsage, Usage, UsageRequest};
 use ringfort_wire::transport::Lane;
 use std::collections::{BTreeMap, HashMap};

@@ -12,8 +12,8 @@ use super::{
 };
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::versions::{self, Version, Versions};
-use ringfort_wire::id::{ObjectKey, RowKey};
-use ringfort_wire::manifest::{BodyOwner, KeyState};
+use ringfort_types::id::{ObjectKey, RowKey};
+use ringfort_types::manifest::{BodyOwner, KeyState};
 use ringfort_wire::message::ObjectSummary;
 
 /// An older version and its object's summary, which is `None` for a delete marker.

@@ -1,11 +1,10 @@
 //! The gateway's settings: plain values, each with its unit and effect.
 
-mod issuer;
 
-pub use issuer::Issuer;
+use ringfort_access::oidc::Issuer;
 
-use crate::origin::Network;
-use crate::s3::ownership::ObjectOwnership;
+use ringfort_s3::origin::Network;
+use ringfort_s3::ownership::ObjectOwnership;
 use std::time::Duration;
 
 /// How a gateway speaks S3. Components are passed to constructors, never kept here.

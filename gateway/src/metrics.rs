@@ -1,6 +1,7 @@
 //! The names and descriptions of the gateway's metrics. No other file spells a name.
 
-use crate::s3::operation::Operation;
+use ringfort_objects::metrics::QUOTA_EXCEEDED;
+use ringfort_s3::operation::Operation;
 use metrics::{
     Counter, Gauge, Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram,
     gauge, histogram,
@@ -36,9 +37,6 @@ pub const LIFECYCLE_REMOVED: &str = "ringfort_lifecycle_removed_total";
 pub const LIFECYCLE_REMOVED_BYTES: &str = "ringfort_lifecycle_removed_bytes_total";
 /// Keys that lifecycle rules skipped, and buckets whose work was interrupted.
 pub const LIFECYCLE_FAILED: &str = "ringfort_lifecycle_failed_total";
-/// Writes refused because they exceed a quota, by kind of holder.
-pub const QUOTA_EXCEEDED: &str = "ringfort_quota_exceeded_total";
-
 /// Requests refused or slowed down by a rate limit, by kind of holder.
 pub const RATE_LIMITED: &str = "ringfort_rate_limited_total";
 
@@ -92,11 +90,6 @@ pub fn describe() {
     );
     ringfort_coordinator::metrics::describe();
     begin_at_zero();
-}
-
-/// A write was refused because it exceeds the quota of a bucket or an account.
-pub(crate) fn quota_exceeded(whose: &'static str) {
-    counter!(QUOTA_EXCEEDED, "of" => whose).increment(1);
 }
 
 /// A request met the rate limit of an access key or a bucket: it was refused or slowed down.

@@ -5,13 +5,13 @@
 //!
 //! Without a limit, a request only checks a flag.
 
-use crate::catalog::{AccessKey, Bucket, RateLimit};
+use ringfort_catalog::{AccessKey, Bucket, RateLimit};
 use crate::metrics;
-use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::operation::Operation;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::operation::Operation;
 use parking_lot::Mutex;
 use ringfort_ring::rate::{Meter, Rate, Turn};
-use ringfort_wire::id::BucketId;
+use ringfort_types::id::BucketId;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

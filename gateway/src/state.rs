@@ -1,22 +1,15 @@
 //! What the requests of a gateway share.
 
-use crate::catalog::{AccessKey, Catalog, Turn};
+use ringfort_catalog::Catalog;
 use crate::config::GatewayConfig;
-use crate::coordinator::Coordinator;
+use ringfort_coordinator::Coordinator;
 use crate::exchange::WorkRegistry;
-use crate::oidc::Providers;
-use crate::quota::Quotas;
+use ringfort_access::IdentityService;
+use ringfort_objects::quota::Quotas;
 use crate::rate_limits::RateLimits;
-use crate::s3::sigv4::Verifier;
-use quick_cache::sync::Cache;
+use ringfort_s3::sigv4::Verifier;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, watch};
-
-/// How many sessions a gateway caches.
-const SESSIONS_CACHED: usize = 10_000;
-
-/// Sessions of temporary credentials, by the hash of their token. An entry is valid for as long as a cached access key.
-pub(crate) type SessionCache = Cache<[u8; 32], (Turn, Arc<AccessKey>)>;
 
 /// A gateway: speaks S3 to clients, and coordinates quorums of storage nodes.
 pub struct Gateway {
@@ -24,8 +17,7 @@ pub struct Gateway {
     catalog: Catalog,
     quotas: Arc<Quotas>,
     rate_limits: Arc<RateLimits>,
-    sessions: Arc<SessionCache>,
-    oidc_providers: Arc<Providers>,
+    identities: Arc<IdentityService>,
     config: GatewayConfig,
     pub(crate) verifier: Verifier,
     pub(crate) requests: Arc<Semaphore>,
@@ -51,8 +43,7 @@ impl Gateway {
         Arc::new(Self {
             quotas: Quotas::new(catalog.clone()),
             rate_limits: Arc::new(RateLimits::new(config.requests_max)),
-            sessions: Arc::new(Cache::new(SESSIONS_CACHED)),
-            oidc_providers: Arc::new(Providers::new(&config.oidc_issuers, &config.oidc_audiences)),
+identities: IdentityService::new(catalog.clone(), &config.oidc_issuers, &config.oidc_audiences),
             catalog,
             verifier,
             requests: Arc::new(Semaphore::new(config.requests_max)),
@@ -73,8 +64,7 @@ impl Gateway {
             catalog: self.catalog.clone(),
             quotas: Arc::clone(&self.quotas),
             rate_limits: Arc::clone(&self.rate_limits),
-            sessions: Arc::clone(&self.sessions),
-            oidc_providers: Arc::clone(&self.oidc_providers),
+identities: Arc::clone(&self.identities),
             config: GatewayConfig {
                 base_domains: domains,
                 is_website: true,
@@ -125,14 +115,10 @@ impl Gateway {
         &self.rate_limits
     }
 
-    /// The cached sessions of temporary credentials.
-    pub(crate) fn sessions(&self) -> &SessionCache {
-        &self.sessions
-    }
-
-    /// The configured OpenID Connect providers.
-    pub(crate) fn oidc_providers(&self) -> &Providers {
-        &self.oidc_providers
+    /// Resolves credentials, and backs IAM and STS.
+    #[must_use]
+    pub fn identities(&self) -> &Arc<IdentityService> {
+        &self.identities
     }
 
     /// Its settings.

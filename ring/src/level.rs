@@ -1,7 +1,7 @@
 //! The feature level: which stored forms a cluster may write, because all of its processes can read them.
 //!
 //! It is part of the layout, so gateways and nodes see the same level, and it never decreases. At [`Level::FIRST`] the first
-//! release can read everything that is stored or sent. See `ringfort_wire::form` for which form needs which level.
+//! release can read everything that is stored or sent. See `ringfort_types::form` for which form needs which level.
 
 use core::fmt;
 use serde::{Deserialize, Serialize};

@@ -9,7 +9,7 @@ use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Epoch, Era, NodeId};
 use ringfort_ring::layout::Layout;
 use ringfort_wire::blocking::spawn_blocking;
-use ringfort_wire::id::Payload;
+use ringfort_types::id::Payload;
 use ringfort_wire::message::{ClaimAnswer, ClaimDisksRequest};
 use ringfort_wire::transport::{Lane, Transport, call};
 use std::sync::Arc;

@@ -1,13 +1,10 @@
-//! Stores and repairs data: the storage engine, its services and jobs.
+//! A storage node: the replicas on its disks, their services, and the jobs that repair them.
 
 pub mod assembly;
 mod claim;
-pub mod disk;
-pub mod engine;
 pub mod folders;
 mod jobs;
 pub mod node;
-mod partition_map;
 pub mod repair;
 mod replica;
 pub mod service;

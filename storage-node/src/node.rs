@@ -6,9 +6,9 @@ mod monitor;
 mod rounds;
 mod upkeep;
 
-use crate::disk::Disk;
-use crate::disk::os::OsDisk;
-use crate::engine::{Engine, EngineError, EngineOptions};
+use ringfort_engine::disk::Disk;
+use ringfort_engine::disk::os::OsDisk;
+use ringfort_engine::{Engine, EngineError, EngineOptions};
 use crate::repair::{
     Board, GarbagePace, GarbageTotals, JoinPace, JoinTotals, ScrubPace, SweepBoard, SweepPace,
     SweepTotals, kept_on,
@@ -194,7 +194,7 @@ impl Node {
     }
 
     /// The engines of its open disks, for a caller that drives them (see
-    /// [`EngineOptions::is_driven_by_caller`](crate::engine::EngineOptions::is_driven_by_caller)).
+    /// [`EngineOptions::is_driven_by_caller`](ringfort_engine::EngineOptions::is_driven_by_caller)).
     #[must_use]
     pub fn engines(&self) -> Vec<Engine> {
         let disks = self.inner.disks.iter();

@@ -8,6 +8,7 @@ mod pair;
 mod pem;
 mod self_signed;
 mod served;
+pub mod slots;
 mod trust;
 
 pub use accept::{Acceptor, Greeted, refuse_http};

@@ -14,7 +14,7 @@ pub(crate) use connection::{broken, read_welcome, say_hello, too_long, unreachab
 use crate::environment::Environment;
 use crate::error::CallError;
 use crate::hello::CurrentEra;
-use crate::id::{BucketId, Payload};
+use ringfort_types::id::{BucketId, Payload};
 use crate::identity::{Identity, Name};
 use crate::link::Liveness;
 use crate::message::{Request, Response, Role};

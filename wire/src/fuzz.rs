@@ -1,19 +1,19 @@
 //! Fuzzing of what other processes send. The target for messages is in `message/tests.rs`, beside the samples that it uses.
 #![allow(clippy::unwrap_used, reason = "test code")]
 
-use crate::access_list::{AccessList, access_list, set_access_list};
+use ringfort_types::access_list::{AccessList, access_list, set_access_list};
 use crate::authority::{Authority, request_key_digest};
 use crate::frame::{
     Frame, FrameType, HEADER_BYTES, Header, Label, PAYLOAD_MAX_BYTES, Sums, body_max,
 };
 use crate::glance::object_summary;
 use crate::hello::{Hello, Welcome, judge};
-use crate::id::UploadId;
+use ringfort_types::id::UploadId;
 use crate::identity::{Name, NodeKey};
 use crate::join::JoinToken;
-use crate::manifest::{BodyList, BodyOwner, BodyPlace, KeyState, ObjectHead, PartState};
+use ringfort_types::manifest::{BodyList, BodyOwner, BodyPlace, KeyState, ObjectHead, PartState};
 use crate::message::{Role, decode, encode};
-use crate::{labels, locks};
+use ringfort_types::{labels, locks};
 use bytes::Bytes;
 use ringfort_fuzz::{fuzz, fuzz_text};
 use ringfort_ring::ballot::Ballot;

@@ -1,7 +1,7 @@
 //! What a listing shows of a key, read without building the rest of its state.
 
-use crate::form::{Form, check_version, level_of};
-use crate::manifest::{ChecksumKind, DecodeError, EndedUpload, OpenUpload};
+use ringfort_types::form::{Form, check_version, level_of};
+use ringfort_types::manifest::{ChecksumKind, DecodeError, EndedUpload, OpenUpload};
 use crate::message::ObjectSummary;
 use ringfort_ring::register::operations::RecentOperations;
 use ringfort_ring::register::versions::Versions;
@@ -12,7 +12,7 @@ const ID: usize = 16;
 /// Bytes of a chunk's hash.
 const HASH: usize = 32;
 
-/// Whether an encoded [`crate::manifest::KeyState`] has an open upload or remembers an ended one. `false` if it is malformed.
+/// Whether an encoded [`ringfort_types::manifest::KeyState`] has an open upload or remembers an ended one. `false` if it is malformed.
 ///
 /// Ended uploads count because the end may have reached only one replica. If that replica omitted the row, it would seem to agree
 /// with one that has missed the upload altogether, and a listing would hide an upload that is still open.
@@ -60,7 +60,7 @@ fn find_overrides(state: &[u8]) -> Result<bool, DecodeError> {
     Ok(is_found)
 }
 
-/// The object in an encoded [`crate::manifest::KeyState`], or `None` if it has none.
+/// The object in an encoded [`ringfort_types::manifest::KeyState`], or `None` if it has none.
 ///
 /// # Errors
 /// The same as for decoding the whole state, but only for the fields that are read.
@@ -75,7 +75,7 @@ pub fn object_summary(state: &[u8]) -> Result<Option<ObjectSummary>, DecodeError
     summary_of_head(fields).map(Some)
 }
 
-/// Walks through [`crate::manifest::ObjectHead`], field by field.
+/// Walks through [`ringfort_types::manifest::ObjectHead`], field by field.
 fn summary_of_head(mut head: Fields<'_>) -> Result<ObjectSummary, DecodeError> {
     head.skip_ballot()?;
     head.skip_owner()?;
@@ -154,7 +154,7 @@ impl<'a> Fields<'a> {
         self.read::<(&[u8], &[u8])>().map(drop)
     }
 
-    /// A [`crate::manifest::ObjectHead`]. Allocates nothing, because checkpoints call it for every row.
+    /// A [`ringfort_types::manifest::ObjectHead`]. Allocates nothing, because checkpoints call it for every row.
     fn skip_head(&mut self) -> Result<(), DecodeError> {
         self.skip_ballot()?;
         self.skip_owner()?;
@@ -173,7 +173,7 @@ impl<'a> Fields<'a> {
         self.skip(ID)
     }
 
-    /// A [`crate::manifest::BodyOwner`]: an operation with its time, or an upload.
+    /// A [`ringfort_types::manifest::BodyOwner`]: an operation with its time, or an upload.
     fn skip_owner(&mut self) -> Result<(), DecodeError> {
         match self.read::<u32>()? {
             0 => {
@@ -185,7 +185,7 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// A [`crate::manifest::BodyPlace`]: inline, chunks and parts, or the chunks that hold their list.
+    /// A [`ringfort_types::manifest::BodyPlace`]: inline, chunks and parts, or the chunks that hold their list.
     fn skip_body(&mut self) -> Result<(), DecodeError> {
         match self.read::<u32>()? {
             0 => Ok(()),
@@ -214,9 +214,9 @@ impl<'a> Fields<'a> {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
-    use crate::id::{ChunkId, OperationId, UploadId};
-    use crate::labels::set_storage_class;
-    use crate::manifest::{
+    use ringfort_types::id::{ChunkId, OperationId, UploadId};
+    use ringfort_types::labels::set_storage_class;
+    use ringfort_types::manifest::{
         BodyList, BodyOwner, BodyPlace, ChunkRef, KeyState, ObjectHead, PartSummary, StoredChecksum,
     };
     use ringfort_ring::ballot::Ballot;

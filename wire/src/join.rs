@@ -9,7 +9,7 @@ use crate::client::{broken, connect, read_welcome, say_hello, too_long, unreacha
 use crate::error::CallError;
 use crate::frame::{Frame, FrameType, Label};
 use crate::hello::{CurrentEra, Hello, PROTOCOLS};
-use crate::id::Payload;
+use ringfort_types::id::Payload;
 use crate::identity::{Identity, IdentityError, NodeKey};
 use crate::link::{FrameReader, Liveness, write_one};
 use crate::message::{self, JoinReply, JoinRequest, Request, Response, Role};

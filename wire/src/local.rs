@@ -2,7 +2,7 @@
 //! and others are not.
 
 use crate::error::CallError;
-use crate::id::Payload;
+use ringfort_types::id::Payload;
 use crate::message::{Request, Response};
 use crate::transport::{BoxFuture, Done, Lane, Peer, Service, Transport};
 use parking_lot::RwLock;

@@ -6,7 +6,7 @@ use crate::client::{ClientOptions, TcpTransport};
 use crate::environment::Environment;
 use crate::error::{NodeError, NodeErrorCode};
 use crate::hello::CurrentEra;
-use crate::id::{BucketId, ChunkId, ObjectKey, Payload, RowKey};
+use ringfort_types::id::{BucketId, ChunkId, ObjectKey, Payload, RowKey};
 use crate::identity::{Identity, NodeKey};
 use crate::link::Liveness;
 use crate::message::*;

@@ -1,7 +1,7 @@
 //! How a request reaches a node: over a socket, or, within one process, by a function call.
 
 use crate::error::{CallError, NodeError, NodeErrorCode};
-use crate::id::Payload;
+use ringfort_types::id::Payload;
 use crate::identity::Name;
 use crate::message::{Call, Request, Response};
 use crate::release::Release;

@@ -3,7 +3,7 @@
 //! Every request logs a dozen fields, and the library formats and styles each name and value even if there are no colours. Here
 //! they are copied. Colours, messages and errors are left to the library.
 
-use ringfort_gateway::s3::time::iso8601;
+use ringfort_s3::time::iso8601;
 use std::error::Error;
 use std::fmt;
 use std::time::{Duration, UNIX_EPOCH};

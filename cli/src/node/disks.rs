@@ -113,8 +113,8 @@ pub(crate) fn remembered_disks(data: &Path) -> Result<Vec<PathBuf>, Failure> {
 mod tests {
     use super::*;
     use ringfort_ring::id::{ClusterId, DiskId};
-    use ringfort_storage_node::disk::os::OsDisk;
-    use ringfort_storage_node::engine::{Engine, EngineOptions};
+    use ringfort_engine::disk::os::OsDisk;
+    use ringfort_engine::{Engine, EngineOptions};
     use std::sync::Arc;
 
     #[test]

@@ -2,9 +2,9 @@
 
 use crate::first_key::ROOT_ACCOUNT;
 use ringfort_gateway::Gateway;
-use ringfort_gateway::catalog::{Created, Sharing};
-use ringfort_gateway::s3::names::BucketName;
-use ringfort_wire::labels::Tags;
+use ringfort_catalog::{Created, Sharing};
+use ringfort_s3::names::BucketName;
+use ringfort_types::labels::Tags;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;

@@ -10,7 +10,7 @@ use ringfort_control::file::{self, FileError, Secrecy};
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_control::mirror::{LayoutCopy, Mirror, Target, Vote, is_majority};
 use ringfort_ring::id::NodeId;
-use ringfort_storage_node::disk::os::NEW_DISK;
+use ringfort_engine::disk::os::NEW_DISK;
 use std::path::{Path, PathBuf};
 
 const MADE: &str = "server.json";

@@ -13,7 +13,7 @@ use ringfort_control::layout_store::look_at_layout;
 use ringfort_control::mirror::LayoutCopy;
 use ringfort_ring::id::DiskId;
 use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout};
-use ringfort_storage_node::disk::os::NEW_DISK;
+use ringfort_engine::disk::os::NEW_DISK;
 use ringfort_storage_node::folders::{Held, look_into};
 use ringfort_wire::blocking::spawn_blocking;
 use std::path::{Path, PathBuf};

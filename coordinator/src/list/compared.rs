@@ -139,7 +139,7 @@ fn add(shown: &mut Shown, entry: &ListEntry) {
 }
 
 /// The key of an entry, or that of its witness.
-const fn key_of(entry: &ListEntry) -> &ringfort_wire::id::ObjectKey {
+const fn key_of(entry: &ListEntry) -> &ringfort_types::id::ObjectKey {
     match entry {
         ListEntry::Row { key, .. } | ListEntry::Version { key, .. } => key,
         ListEntry::Prefix { witness, .. } => witness,
@@ -248,7 +248,7 @@ mod tests {
     use crate::list::plan::tests::asked;
     use ringfort_ring::ballot::Ballot;
     use ringfort_ring::hlc::Timestamp;
-    use ringfort_wire::id::ObjectKey;
+    use ringfort_types::id::ObjectKey;
     use ringfort_wire::message::{After, ListWhat, ObjectSummary};
 
     const BUCKET: BucketRef = BucketRef {

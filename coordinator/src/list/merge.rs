@@ -7,8 +7,8 @@ use ringfort_ring::placement;
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::overrides::Overrides;
 use ringfort_ring::register::versions::Versions;
-use ringfort_wire::id::ObjectKey;
-use ringfort_wire::manifest::BodyOwner;
+use ringfort_types::id::ObjectKey;
+use ringfort_types::manifest::BodyOwner;
 use ringfort_wire::message::{After, AmendedSummary, ListEntry, ObjectSummary, UploadSummary};
 use std::collections::{BTreeMap, HashMap};
 

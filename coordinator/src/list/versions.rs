@@ -14,7 +14,7 @@ use crate::view::ClusterView;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::overrides::Overrides;
 use ringfort_ring::register::versions::Versions;
-use ringfort_wire::id::ObjectKey;
+use ringfort_types::id::ObjectKey;
 use ringfort_wire::message::{After, AmendedSummary, ListWhat, common_prefix};
 use std::sync::Arc;
 use tokio::time::Instant;

@@ -7,8 +7,8 @@ use crate::{BucketRef, Coordinator, OlderVersion, ReadError};
 use parking_lot::Mutex;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
-use ringfort_wire::id::ObjectKey;
-use ringfort_wire::manifest::BodyOwner;
+use ringfort_types::id::ObjectKey;
+use ringfort_types::manifest::BodyOwner;
 use std::collections::{HashMap, HashSet};
 
 /// A version is usually created within this time of the start of its operation.

@@ -7,7 +7,7 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_ring::ballots::Failed;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::register::proposer::Decision;
-use ringfort_wire::id::RowKey;
+use ringfort_types::id::RowKey;
 
 impl Coordinator {
     /// Gets the register's highest value chosen. With `must_write`, rewrites it even if it is chosen already.

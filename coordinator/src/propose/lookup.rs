@@ -11,8 +11,8 @@ use crate::{
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, join, try_join_all};
 use ringfort_ring::register::proposer::Step;
-use ringfort_wire::id::RowKey;
-use ringfort_wire::manifest::KeyState;
+use ringfort_types::id::RowKey;
+use ringfort_types::manifest::KeyState;
 
 /// What has been read for the value that the promises showed.
 #[derive(Default)]

@@ -6,8 +6,8 @@ use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::level::Level;
 use ringfort_ring::register::lock::{Held, Lock, Mode, Retention};
 use ringfort_ring::register::operations::RecentOperations;
-use ringfort_wire::form::level_of;
-use ringfort_wire::locks::{lock, set_lock};
+use ringfort_types::form::level_of;
+use ringfort_types::locks::{lock, set_lock};
 
 const LEVELS: [Level; 2] = [Level(2), Level(3)];
 const HOLD: Lock = Lock {

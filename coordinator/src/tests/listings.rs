@@ -5,7 +5,7 @@ use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::Shard;
 use ringfort_ring::level::Level;
 use ringfort_wire::glance::mentions_uploads;
-use ringfort_wire::manifest::{EndedUpload, OpenUpload, UploadEnd};
+use ringfort_types::manifest::{EndedUpload, OpenUpload, UploadEnd};
 use ringfort_wire::message::{
     CompareListReply, ListRequest, ReadReply, SPARSE_LISTING, UploadSummary,
 };

@@ -4,7 +4,7 @@ use super::clock::{NOW_MS, rig};
 use super::*;
 use ringfort_ring::register::lock::{Lock, Mode, Retention};
 use ringfort_ring::register::versions::{Version, Versions};
-use ringfort_wire::locks::set_lock;
+use ringfort_types::locks::set_lock;
 
 const END_MS: u64 = NOW_MS + 10_000;
 

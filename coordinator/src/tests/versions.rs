@@ -4,7 +4,7 @@ use super::clock::rig;
 use super::*;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::versions::{Version, Versions};
-use ringfort_wire::versions::Predecessor;
+use ringfort_types::versions::Predecessor;
 
 impl Rig {
     /// Puts a version in front of what the key holds.

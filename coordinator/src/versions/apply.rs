@@ -8,9 +8,9 @@ use crate::{
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::acceptor::Claim;
-use ringfort_wire::form::Form;
-use ringfort_wire::id::RowKey;
-use ringfort_wire::manifest::{BodyPlace, KeyState, ObjectHead};
+use ringfort_types::form::Form;
+use ringfort_types::id::RowKey;
+use ringfort_types::manifest::{BodyPlace, KeyState, ObjectHead};
 use ringfort_wire::message::AcceptRequest;
 use ringfort_wire::transport::Lane;
 use std::collections::BTreeMap;

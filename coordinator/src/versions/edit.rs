@@ -9,10 +9,10 @@ use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::lock::Held;
 use ringfort_ring::register::versions::Versions;
-use ringfort_wire::id::RowKey;
-use ringfort_wire::locks::lock;
-use ringfort_wire::manifest::{KeyState, ObjectHead};
-use ringfort_wire::versions::Predecessor;
+use ringfort_types::id::RowKey;
+use ringfort_types::locks::lock;
+use ringfort_types::manifest::{KeyState, ObjectHead};
+use ringfort_types::versions::Predecessor;
 
 /// What has to be read before an edit can go on.
 #[derive(Debug)]

@@ -1,7 +1,7 @@
 //! The answer that an operation returns for an S3 request.
 
 use super::lasting::Lasting;
-use crate::coordinator::BodyStream;
+use ringfort_coordinator::BodyStream;
 use bytes::Bytes;
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderValue};

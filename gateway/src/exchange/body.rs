@@ -1,14 +1,14 @@
 //! A request's body: read with a timeout, verified off the async threads, stored with backpressure.
 
-use super::Failure;
+use ringfort_catalog::failure::Failure;
 use super::form::FormFile;
 use crate::config::GatewayConfig;
-use crate::coordinator::{BodyStream, BodyWriter};
+use ringfort_coordinator::{BodyStream, BodyWriter};
 use crate::rate_limits::Pace;
-use crate::s3::checksum::ChecksumAlgorithm;
-use crate::s3::checksum_headers::RequestChecksums;
-use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::payload::{BodyDigests, BodyExpectation, BodyVerifier, PayloadReader};
+use ringfort_s3::checksum::ChecksumAlgorithm;
+use ringfort_s3::checksum_headers::RequestChecksums;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::payload::{BodyDigests, BodyExpectation, BodyVerifier, PayloadReader};
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt as _;
 use http_body_util::BodyExt as _;

@@ -1,8 +1,8 @@
 //! The body of an HTML form: first its fields, then its file, which is read like any other body.
 
 use super::body::Incoming;
-use crate::s3::error::S3Error;
-use crate::s3::form::{FileReader, Form, FormReader};
+use ringfort_s3::error::S3Error;
+use ringfort_s3::form::{FileReader, Form, FormReader};
 use bytes::Bytes;
 use std::collections::VecDeque;
 

@@ -4,8 +4,8 @@
 //! <https://docs.aws.amazon.com/AmazonS3/latest/API/API_CompleteMultipartUpload.html>). The XML declaration is sent first,
 //! because nothing may precede it.
 
-use crate::s3::error::ErrorCode;
-use crate::s3::xml::write::DECLARATION;
+use ringfort_s3::error::ErrorCode;
+use ringfort_s3::xml::write::DECLARATION;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;

@@ -4,7 +4,6 @@
 
 mod answer;
 mod body;
-mod failure;
 mod form;
 mod lasting;
 mod throttle;
@@ -12,7 +11,6 @@ mod work;
 
 pub(crate) use answer::{Answer, AnswerBody, empty, xml};
 pub(crate) use body::{Copied, Incoming, Progress, Stored, pump};
-pub(crate) use failure::{Failure, refusal};
 pub(crate) use lasting::Lasting;
 pub(crate) use throttle::throttle;
 pub(crate) use work::{JUDGED_WITHIN, MOMENT, Made, Waiting, Work, WorkRegistry, caught};

@@ -1,7 +1,7 @@
 //! Slows an answer's body down to the rate limits of its request.
 
 use super::{Answer, AnswerBody};
-use crate::coordinator::BodyStream;
+use ringfort_coordinator::BodyStream;
 use crate::rate_limits::Pace;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
@@ -54,11 +54,11 @@ fn split(mut bytes: Bytes) -> impl Iterator<Item = Bytes> {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
-    use crate::authorization::identity::tests::{bucket, key};
-    use crate::catalog::Role;
+    use ringfort_catalog::testing::{bucket, key};
+    use ringfort_catalog::Role;
     use crate::exchange::empty;
     use crate::rate_limits::RateLimits;
-    use crate::s3::operation::Operation;
+    use ringfort_s3::operation::Operation;
     use http::StatusCode;
     use tokio::time::Instant;
 

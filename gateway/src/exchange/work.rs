@@ -1,13 +1,14 @@
 //! Work that may take minutes: it runs as its own task, which an SDK's retry of the same call joins.
 
-use super::{Answer, AnswerBody, Failure};
+use ringfort_catalog::failure::{Failure};
+use super::{Answer, AnswerBody};
 use crate::metrics;
-use crate::s3::error::{ErrorCode, S3Error};
+use ringfort_s3::error::{ErrorCode, S3Error};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use http::HeaderMap;
 use parking_lot::Mutex;
-use ringfort_wire::id::InvocationDigest;
+use ringfort_types::id::InvocationDigest;
 use std::collections::HashMap;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;

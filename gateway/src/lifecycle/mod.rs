@@ -2,24 +2,22 @@
 //!
 //! - `survey` finds what the rules will remove, without changing anything. Previews use it too;
 //! - [`expire`](crate::ops::Expiry) checks each finding again and removes it;
-//! - [the catalog](crate::catalog::Job) records who has the job and its progress, so that another gateway can resume it.
+//! - [the catalog](ringfort_catalog::Job) records who has the job and its progress, so that another gateway can resume it.
 
-mod survey;
 
-pub(crate) use survey::{Found, Place, Survey, What};
-
-use crate::catalog::{Bucket, CatalogError, Claimant, Job, Removed};
-use crate::coordinator::{ReadError, WriteError};
-use crate::exchange::Failure;
+use ringfort_objects::lifecycle::{Found, Place, Survey, What};
+use ringfort_catalog::{Bucket, CatalogError, Claimant, Job, Removed};
+use ringfort_coordinator::{ReadError, WriteError};
+use ringfort_catalog::failure::Failure;
 use crate::metrics;
 use crate::ops::Expiry;
-use crate::s3::error::ErrorCode;
-use crate::s3::lifecycle::{Day, Lifecycle};
-use crate::s3::names::BucketName;
+use ringfort_s3::error::ErrorCode;
+use ringfort_s3::lifecycle::{Day, Lifecycle};
+use ringfort_s3::names::BucketName;
 use crate::state::Gateway;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
-use ringfort_wire::id::ObjectKey;
+use ringfort_types::id::ObjectKey;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -335,12 +333,12 @@ async fn remove(
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
-    use crate::catalog::Sharing;
-    use crate::coordinator::BucketRef;
-    use crate::s3::ownership::ObjectOwnership;
-    use crate::s3::versioning::Versioning;
+    use ringfort_catalog::Sharing;
+    use ringfort_coordinator::BucketRef;
+    use ringfort_s3::ownership::ObjectOwnership;
+    use ringfort_s3::versioning::Versioning;
     use ringfort_ring::id::Generation;
-    use ringfort_wire::id::BucketId;
+    use ringfort_types::id::BucketId;
 
     #[test]
     fn a_bucket_that_is_between_two_states_does_not_keep_the_others() {

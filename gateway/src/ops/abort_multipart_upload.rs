@@ -4,11 +4,12 @@ use super::Call;
 use super::end_upload::clear_parts;
 use super::invocation::Invocation;
 use super::uploads::{self, find_open, no_such_upload};
-use crate::catalog::Bucket;
-use crate::coordinator::{Change, Proposed, Seen};
-use crate::exchange::{Answer, Failure, empty};
+use ringfort_catalog::Bucket;
+use ringfort_coordinator::{Change, Proposed, Seen};
+use ringfort_catalog::failure::{Failure};
+use crate::exchange::{Answer, empty};
 use http::StatusCode;
-use ringfort_wire::manifest::{EndedUpload, KeyState, UploadEnd};
+use ringfort_types::manifest::{EndedUpload, KeyState, UploadEnd};
 use std::collections::HashSet;
 
 /// Ends the upload. A concurrent Complete competes in the same round.

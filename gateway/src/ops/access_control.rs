@@ -7,18 +7,19 @@
 use super::Call;
 use super::invocation::Invocation;
 use super::relabel::relabel;
-use crate::catalog::{AccessKey, Bucket};
-use crate::exchange::{Answer, Failure, empty, xml};
-use crate::s3::access_list::{Asked, CANNED, Canned, no_access_list, of_new_object};
-use crate::s3::condition::WriteCondition;
-use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::names::VersionId;
-use crate::s3::operation::Operation;
-use crate::s3::xml::access_control::{read_access_control, write_access_control};
+use ringfort_catalog::{AccessKey, Bucket};
+use ringfort_catalog::failure::{Failure};
+use crate::exchange::{Answer, empty, xml};
+use ringfort_s3::access_list::{Asked, CANNED, Canned, no_access_list, of_new_object};
+use ringfort_s3::condition::WriteCondition;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::names::VersionId;
+use ringfort_s3::operation::Operation;
+use ringfort_s3::xml::access_control::{read_access_control, write_access_control};
 use bytes::Bytes;
 use http::StatusCode;
-use ringfort_wire::access_list::{AccessList, set_access_list};
-use ringfort_wire::manifest::{Extensions, ObjectHead};
+use ringfort_types::access_list::{AccessList, set_access_list};
+use ringfort_types::manifest::{Extensions, ObjectHead};
 
 /// Shows who may use the bucket.
 pub(super) fn get_bucket_acl(bucket: &Bucket) -> Answer {
@@ -249,7 +250,7 @@ mod tests {
 
     #[test]
     fn no_list_names_another_owner() {
-        let full = Asked::Canned(crate::s3::access_list::Canned::Private);
+        let full = Asked::Canned(ringfort_s3::access_list::Canned::Private);
         let check = |named| {
             let checked = check_owners_alone(Operation::PutBucketAcl, named, &full, "me");
             checked.map_err(|error| error.code)

@@ -4,12 +4,12 @@
 //! through [`Call::retry_with`], and operations need not care.
 
 use super::{ATTEMPTS_MAX, Call, answers_from_catalog};
-use crate::catalog::Bucket;
-use crate::exchange::Failure;
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::Failure;
 use crate::rate_limits::Pace;
-use crate::s3::error::ErrorCode;
-use crate::s3::operation::Operation;
-use crate::s3::unsupported::check_expected_owner;
+use ringfort_s3::error::ErrorCode;
+use ringfort_s3::operation::Operation;
+use ringfort_s3::unsupported::check_expected_owner;
 use futures_util::FutureExt as _;
 use std::sync::Arc;
 

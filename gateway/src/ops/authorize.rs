@@ -1,28 +1,28 @@
-//! Finds a request's bucket and authorizes the request: collects the inputs for [`crate::authorization`].
+//! Finds a request's bucket and authorizes the request: collects the inputs for [`ringfort_access::authorization`].
 //!
 //! Rare branches are boxed, to keep their state out of the future of every request.
 
 use super::Call;
 use super::versions::find_version;
-use crate::authorization::identity::{self, Own};
-use crate::authorization::{
+use ringfort_access::authorization::identity::{self, Own};
+use ringfort_access::authorization::{
     AccessList, Asked, Decision, Facts, Permission, add_condition, add_parameters,
     add_request_tags, decide, needed, request_to,
 };
-use crate::catalog::{AccessKey, Bucket, Role};
-use crate::exchange::Failure;
-use crate::s3::condition::WriteCondition;
-use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::names::{BucketName, VersionId};
-use crate::s3::operation::Operation;
-use crate::s3::parameters::Parameters;
-use crate::s3::sigv4::PayloadMode;
-use crate::s3::unsupported::check_expected_owner;
+use ringfort_catalog::{AccessKey, Bucket, Role};
+use ringfort_catalog::failure::Failure;
+use ringfort_s3::condition::WriteCondition;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::names::{BucketName, VersionId};
+use ringfort_s3::operation::Operation;
+use ringfort_s3::parameters::Parameters;
+use ringfort_s3::sigv4::PayloadMode;
+use ringfort_s3::unsupported::check_expected_owner;
 use futures_util::FutureExt as _;
 use ringfort_policy::{Context, Verdict};
-use ringfort_wire::id::ObjectKey;
-use ringfort_wire::labels::tags;
-use ringfort_wire::manifest::ObjectHead;
+use ringfort_types::id::ObjectKey;
+use ringfort_types::labels::tags;
+use ringfort_types::manifest::ObjectHead;
 use std::sync::{Arc, LazyLock};
 
 /// The account that S3 shows for anonymous requests.
@@ -233,7 +233,7 @@ impl Call {
         &self,
         bucket: &Bucket,
         target: &Target<'_>,
-        list: &ringfort_wire::access_list::AccessList,
+        list: &ringfort_types::access_list::AccessList,
         context: &Context,
     ) -> Result<(), S3Error> {
         let access_list = AccessList {

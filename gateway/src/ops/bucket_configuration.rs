@@ -1,10 +1,11 @@
 //! GetBucketLocation, and the settings that are fixed for every bucket.
 
 use super::Call;
-use crate::catalog::Bucket;
-use crate::exchange::{Answer, Failure, empty, xml};
-use crate::s3::configuration::{Configuration, Owner};
-use crate::s3::xml::write_bucket::location;
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::{Failure};
+use crate::exchange::{Answer, empty, xml};
+use ringfort_s3::configuration::{Configuration, Owner};
+use ringfort_s3::xml::write_bucket::location;
 use bytes::Bytes;
 use http::StatusCode;
 

@@ -1,13 +1,14 @@
 //! GetBucketCors, PutBucketCors (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketCors.html>) and DeleteBucketCors.
 
 use super::Call;
-use crate::catalog::Bucket;
-use crate::exchange::{Answer, Failure, empty, xml};
-use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::xml::cors::{read_cors, write_cors};
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::{Failure};
+use crate::exchange::{Answer, empty, xml};
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::xml::cors::{read_cors, write_cors};
 use bytes::Bytes;
 use http::StatusCode;
-use ringfort_wire::form::Form;
+use ringfort_types::form::Form;
 
 /// Shows the rules as they were set.
 pub(super) fn get_bucket_cors(bucket: &Bucket) -> Result<Answer, Failure> {

@@ -2,14 +2,15 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketLifecycleConfiguration.html>) and DeleteBucketLifecycle.
 
 use super::{Call, put_header};
-use crate::catalog::Bucket;
-use crate::exchange::{Answer, Failure, empty, xml};
-use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::lifecycle::Smallest;
-use crate::s3::xml::lifecycle::{read_lifecycle, write_lifecycle};
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::{Failure};
+use crate::exchange::{Answer, empty, xml};
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::lifecycle::Smallest;
+use ringfort_s3::xml::lifecycle::{read_lifecycle, write_lifecycle};
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
-use ringfort_wire::form::Form;
+use ringfort_types::form::Form;
 use std::collections::BTreeSet;
 
 /// Shows the rules as they were set.

@@ -3,10 +3,11 @@
 
 use super::Call;
 use super::note_change::lock_in_words;
-use crate::catalog::{Bucket, Catalog};
-use crate::exchange::{Answer, Failure, empty, xml};
-use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::xml::object_lock::{read_configuration, write_configuration};
+use ringfort_catalog::{Bucket, Catalog};
+use ringfort_catalog::failure::{Failure};
+use crate::exchange::{Answer, empty, xml};
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::xml::object_lock::{read_configuration, write_configuration};
 use bytes::Bytes;
 use http::StatusCode;
 

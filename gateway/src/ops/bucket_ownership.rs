@@ -5,16 +5,17 @@
 use super::Call;
 use super::access_control::refuse_public;
 use super::authorize::Target;
-use crate::catalog::{Bucket, Sharing};
-use crate::exchange::{Answer, Failure, empty, xml};
-use crate::s3::access_list::no_access_list;
-use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::operation::Operation;
-use crate::s3::ownership::{OBJECT_OWNERSHIP, ObjectOwnership};
-use crate::s3::xml::ownership::{read_ownership, write_ownership};
+use ringfort_catalog::{Bucket, Sharing};
+use ringfort_catalog::failure::{Failure};
+use crate::exchange::{Answer, empty, xml};
+use ringfort_s3::access_list::no_access_list;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::operation::Operation;
+use ringfort_s3::ownership::{OBJECT_OWNERSHIP, ObjectOwnership};
+use ringfort_s3::xml::ownership::{read_ownership, write_ownership};
 use bytes::Bytes;
 use http::StatusCode;
-use ringfort_wire::form::Form;
+use ringfort_types::form::Form;
 
 /// Shows who owns the bucket's objects.
 pub(super) fn get_bucket_ownership_controls(bucket: &Bucket) -> Result<Answer, Failure> {

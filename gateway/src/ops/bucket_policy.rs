@@ -4,18 +4,19 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutPublicAccessBlock.html>).
 
 use super::Call;
-use crate::catalog::{Bucket, BucketPolicy, IdentityError};
-use crate::exchange::{Answer, AnswerBody, Failure, empty, xml};
-use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::xml::public_access_block::{
+use ringfort_catalog::{Bucket, BucketPolicy, IdentityError};
+use ringfort_catalog::failure::{Failure};
+use crate::exchange::{Answer, AnswerBody, empty, xml};
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::xml::public_access_block::{
     blocked, read_public_access_block, write_public_access_block,
 };
-use crate::s3::xml::write_bucket::policy_status;
+use ringfort_s3::xml::write_bucket::policy_status;
 use bytes::Bytes;
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderValue};
 use ringfort_policy::Policy;
-use ringfort_wire::form::Form;
+use ringfort_types::form::Form;
 
 /// Shows the policy as it was set.
 pub(super) fn get_bucket_policy(bucket: &Bucket) -> Result<Answer, Failure> {

@@ -2,14 +2,15 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketTagging.html>) and DeleteBucketTagging.
 
 use super::Call;
-use crate::catalog::Bucket;
-use crate::exchange::{Answer, Failure, empty, xml};
-use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::tags::Tagged;
-use crate::s3::xml::tagging::{read_tagging, write_tagging};
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::{Failure};
+use crate::exchange::{Answer, empty, xml};
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::tags::Tagged;
+use ringfort_s3::xml::tagging::{read_tagging, write_tagging};
 use bytes::Bytes;
 use http::StatusCode;
-use ringfort_wire::labels::Tags;
+use ringfort_types::labels::Tags;
 
 /// Shows the tags. Unlike for an object, having none is an error.
 pub(super) async fn get_bucket_tagging(call: &Call, bucket: &Bucket) -> Result<Answer, Failure> {

@@ -2,11 +2,12 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketVersioning.html>).
 
 use super::Call;
-use crate::catalog::Bucket;
-use crate::exchange::{Answer, Failure, empty, xml};
-use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::xml::read_versioning::read_versioning;
-use crate::s3::xml::write_bucket::versioning;
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::{Failure};
+use crate::exchange::{Answer, empty, xml};
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::xml::read_versioning::read_versioning;
+use ringfort_s3::xml::write_bucket::versioning;
 use bytes::Bytes;
 use http::StatusCode;
 

@@ -2,13 +2,14 @@
 //! DeleteBucketWebsite.
 
 use super::Call;
-use crate::catalog::Bucket;
-use crate::exchange::{Answer, Failure, empty, xml};
-use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::xml::website::{read_website, write_website};
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::{Failure};
+use crate::exchange::{Answer, empty, xml};
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::xml::website::{read_website, write_website};
 use bytes::Bytes;
 use http::StatusCode;
-use ringfort_wire::form::Form;
+use ringfort_types::form::Form;
 
 /// Shows the settings as they were made.
 pub(super) fn get_bucket_website(bucket: &Bucket) -> Result<Answer, Failure> {

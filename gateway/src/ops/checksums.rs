@@ -1,9 +1,9 @@
 //! Converts checksums between their stored, computed and response forms.
 
-use crate::s3::checksum::{ChecksumAlgorithm, ChecksumType, ChecksumValue};
-use crate::s3::xml::write::Checksums;
+use ringfort_s3::checksum::{ChecksumAlgorithm, ChecksumType, ChecksumValue};
+use ringfort_s3::xml::write::Checksums;
 use http::HeaderMap;
-use ringfort_wire::manifest::{ChecksumKind, OpenUpload, StoredChecksum};
+use ringfort_types::manifest::{ChecksumKind, OpenUpload, StoredChecksum};
 
 pub(super) const fn to_kind(algorithm: ChecksumAlgorithm) -> ChecksumKind {
     match algorithm {

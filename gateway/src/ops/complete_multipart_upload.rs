@@ -13,22 +13,23 @@ use super::store_object::{Placed, WriteReceipt, check_condition};
 use super::uploads::{self, find_ended, find_open, no_such_upload};
 use super::versions::{delete_gone, made, newest_ms, put_in_front, put_made_version};
 use super::{Call, checksums};
-use crate::catalog::Bucket;
-use crate::coordinator::{Change, InlineBody, Proposed, Seen, WriteError};
-use crate::exchange::{Answer, Failure, xml};
-use crate::quota::{Growth, growth_of};
-use crate::s3::checksum::ChecksumAlgorithm;
-use crate::s3::condition::WriteCondition;
-use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::host::address;
-use crate::s3::xml::read_complete::{CompletePart, read_complete};
-use crate::s3::xml::write_multipart::complete_multipart_upload as write_completed;
+use ringfort_catalog::Bucket;
+use ringfort_coordinator::{Change, InlineBody, Proposed, Seen, WriteError};
+use ringfort_catalog::failure::{Failure};
+use crate::exchange::{Answer, xml};
+use ringfort_objects::quota::{Growth, growth_of};
+use ringfort_s3::checksum::ChecksumAlgorithm;
+use ringfort_s3::condition::WriteCondition;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::host::address;
+use ringfort_s3::xml::read_complete::{CompletePart, read_complete};
+use ringfort_s3::xml::write_multipart::complete_multipart_upload as write_completed;
 use bytes::Bytes;
 use http::HeaderMap;
 use ringfort_ring::ballot::Ballot;
-use ringfort_wire::id::UploadId;
-use ringfort_wire::labels;
-use ringfort_wire::manifest::{
+use ringfort_types::id::UploadId;
+use ringfort_types::labels;
+use ringfort_types::manifest::{
     BodyOwner, BodyPlace, EndedUpload, KeyState, ObjectHead, OpenUpload, UploadEnd,
 };
 use std::future::ready;

@@ -2,12 +2,12 @@
 
 use super::OBJECT_BYTES_MAX;
 use super::checksums::{to_algorithm, to_kind, to_type, to_value};
-use crate::coordinator::ListedPart;
-use crate::s3::checksum::{ChecksumAlgorithm, ChecksumType, PartChecksum, combine};
-use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::etag::ETag;
-use crate::s3::xml::read_complete::CompletePart;
-use ringfort_wire::manifest::{BodyList, OpenUpload, PartHead, PartSummary, StoredChecksum};
+use ringfort_coordinator::ListedPart;
+use ringfort_s3::checksum::{ChecksumAlgorithm, ChecksumType, PartChecksum, combine};
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::etag::ETag;
+use ringfort_s3::xml::read_complete::CompletePart;
+use ringfort_types::manifest::{BodyList, OpenUpload, PartHead, PartSummary, StoredChecksum};
 use std::collections::BTreeMap;
 
 /// The minimum size of every part but the last
@@ -202,9 +202,9 @@ fn common_algorithm(used: &[(u16, PartHead)]) -> Option<ChecksumAlgorithm> {
 mod tests {
     use super::super::checksums::to_stored;
     use super::*;
-    use crate::s3::checksum::Hasher;
-    use ringfort_wire::id::{ChunkId, UploadId};
-    use ringfort_wire::manifest::{ChecksumKind, ChunkRef};
+    use ringfort_s3::checksum::Hasher;
+    use ringfort_types::id::{ChunkId, UploadId};
+    use ringfort_types::manifest::{ChecksumKind, ChunkRef};
 
     const MIB: u64 = 1024 * 1024;
 

@@ -2,11 +2,11 @@
 
 use super::checksums;
 use super::complete_parts::Assembled;
-use crate::s3::checksum::{ChecksumAlgorithm, ChecksumType};
-use crate::s3::checksum_headers::multipart_checksum_type;
-use crate::s3::error::{ErrorCode, S3Error};
+use ringfort_s3::checksum::{ChecksumAlgorithm, ChecksumType};
+use ringfort_s3::checksum_headers::multipart_checksum_type;
+use ringfort_s3::error::{ErrorCode, S3Error};
 use http::HeaderMap;
-use ringfort_wire::manifest::OpenUpload;
+use ringfort_types::manifest::OpenUpload;
 
 /// Refuses a checksum type other than the one the upload began with.
 pub(super) fn check_mode(headers: &HeaderMap, upload: &OpenUpload) -> Result<(), S3Error> {
@@ -83,8 +83,8 @@ pub(super) fn check_promises(headers: &HeaderMap, made: &Assembled) -> Result<()
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
-    use ringfort_wire::id::UploadId;
-    use ringfort_wire::manifest::{ChecksumKind, StoredChecksum};
+    use ringfort_types::id::UploadId;
+    use ringfort_types::manifest::{ChecksumKind, StoredChecksum};
 
     #[test]
     fn what_the_client_promises_of_the_object_must_hold() {

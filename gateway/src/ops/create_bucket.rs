@@ -3,17 +3,18 @@
 use super::bucket_lock::require_locks;
 use super::head_bucket::BUCKET_ARN;
 use super::{Call, put_header};
-use crate::authorization::identity::{self, Own};
-use crate::catalog::{AccessKey, Created, Role};
-use crate::exchange::{Answer, Failure, empty};
-use crate::s3::access_list::{Asked, Canned};
-use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::ownership::ObjectOwnership;
-use crate::s3::parameters::Parameters;
-use crate::s3::unsupported::check_namespace;
-use crate::s3::xml::read_create_bucket::check_location;
+use ringfort_access::authorization::identity::{self, Own};
+use ringfort_catalog::{AccessKey, Created, Role};
+use ringfort_catalog::failure::{Failure};
+use crate::exchange::{Answer, empty};
+use ringfort_s3::access_list::{Asked, Canned};
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::ownership::ObjectOwnership;
+use ringfort_s3::parameters::Parameters;
+use ringfort_s3::unsupported::check_namespace;
+use ringfort_s3::xml::read_create_bucket::check_location;
 use http::StatusCode;
-use ringfort_wire::locks::BucketLock;
+use ringfort_types::locks::BucketLock;
 
 /// In this region S3 answers a second creation by the same owner with 200, elsewhere with 409.
 const LENIENT_REGION: &str = "us-east-1";
@@ -124,8 +125,8 @@ pub(super) async fn create_bucket(call: &Call) -> Result<Answer, Failure> {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
-    use crate::s3::object_lock::BUCKET_LOCK;
-    use crate::s3::route::route;
+    use ringfort_s3::object_lock::BUCKET_LOCK;
+    use ringfort_s3::route::route;
     use http::{HeaderMap, Method};
 
     #[test]

@@ -4,16 +4,17 @@ use super::invocation::Invocation;
 use super::upload_access::record_initiation;
 use super::uploads;
 use super::{Call, checksums, put_header};
-use crate::catalog::Bucket;
-use crate::coordinator::{Change, Proposed, Seen};
+use ringfort_catalog::Bucket;
+use ringfort_coordinator::{Change, Proposed, Seen};
 use crate::exchange::Answer;
-use crate::exchange::{Failure, xml};
-use crate::s3::checksum_headers::multipart_checksum;
-use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::headers::ObjectHeaders;
-use crate::s3::xml::write_multipart::create_multipart_upload as write_created;
-use ringfort_wire::id::UploadId;
-use ringfort_wire::manifest::{KeyState, OpenUpload};
+use ringfort_catalog::failure::{Failure};
+use crate::exchange::{xml};
+use ringfort_s3::checksum_headers::multipart_checksum;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::headers::ObjectHeaders;
+use ringfort_s3::xml::write_multipart::create_multipart_upload as write_created;
+use ringfort_types::id::UploadId;
+use ringfort_types::manifest::{KeyState, OpenUpload};
 
 /// Opens an upload: a row of its key.
 pub(super) async fn create_multipart_upload(
@@ -34,7 +35,7 @@ pub(super) async fn create_multipart_upload(
         checksum: checksum.map(|(algorithm, kind)| {
             (
                 checksums::to_kind(algorithm),
-                kind == crate::s3::checksum::ChecksumType::Composite,
+                kind == ringfort_s3::checksum::ChecksumType::Composite,
             )
         }),
         extensions: call.labels(bucket)?,

@@ -1,10 +1,11 @@
 //! DeleteBucket (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_DeleteBucket.html>).
 
 use super::Call;
-use crate::catalog::{Bucket, CatalogError};
-use crate::exchange::{Answer, Failure, empty};
-use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::versioning::Versioning;
+use ringfort_catalog::{Bucket, CatalogError};
+use ringfort_catalog::failure::{Failure};
+use crate::exchange::{Answer, empty};
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::versioning::Versioning;
 use http::StatusCode;
 
 /// Removes the bucket if it holds no object. Safe under concurrent writes.

@@ -4,17 +4,17 @@
 use super::Call;
 use super::note_change::retention_in_words;
 use super::store_object::check_condition;
-use crate::catalog::Bucket;
-use crate::coordinator::{Edited, Missing, VersionEdit};
-use crate::exchange::Failure;
-use crate::quota::Growth;
-use crate::s3::condition::WriteCondition;
-use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::names::VersionId;
-use crate::s3::object_lock::refuse_held;
-use ringfort_wire::id::{InvocationDigest, ObjectKey, RowKey};
-use ringfort_wire::locks::lock;
-use ringfort_wire::manifest::ObjectHead;
+use ringfort_catalog::Bucket;
+use ringfort_coordinator::{Edited, Missing, VersionEdit};
+use ringfort_catalog::failure::Failure;
+use ringfort_objects::quota::Growth;
+use ringfort_s3::condition::WriteCondition;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::names::VersionId;
+use ringfort_s3::object_lock::refuse_held;
+use ringfort_types::id::{InvocationDigest, ObjectKey, RowKey};
+use ringfort_types::locks::lock;
+use ringfort_types::manifest::ObjectHead;
 use std::cmp::Reverse;
 
 /// The answer that is stored for retries if a delete marker was removed.

@@ -8,10 +8,11 @@ use super::{
     get_object_attributes, get_part, head_bucket, list_multipart_uploads, list_object_versions,
     list_objects, list_parts, object_lock, object_tagging, resource_tags, upload_part_copy,
 };
-use crate::catalog::Bucket;
-use crate::exchange::{Answer, Failure};
-use crate::s3::error::ErrorCode;
-use crate::s3::operation::Operation;
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::{Failure};
+use crate::exchange::{Answer};
+use ringfort_s3::error::ErrorCode;
+use ringfort_s3::operation::Operation;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, ready};

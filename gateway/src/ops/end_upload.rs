@@ -1,14 +1,14 @@
 //! Cleans up after an ended upload.
 
 use super::Call;
-use crate::catalog::Bucket;
-use crate::coordinator::{
+use ringfort_catalog::Bucket;
+use ringfort_coordinator::{
     BucketRef, Change, Coordinator, InlineBody, ListedPart, ReadError, Seen, UploadRef,
 };
-use crate::exchange::Failure;
+use ringfort_catalog::failure::Failure;
 use futures_util::stream::{self, StreamExt as _};
-use ringfort_wire::id::{ChunkId, ObjectKey, RowKey, UploadId};
-use ringfort_wire::manifest::{ChunkRef, PartState};
+use ringfort_types::id::{ChunkId, ObjectKey, RowKey, UploadId};
+use ringfort_types::manifest::{ChunkRef, PartState};
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -126,7 +126,7 @@ fn unused(parts: Vec<ListedPart>, used: &HashSet<ChunkId>) -> Vec<ChunkRef> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ringfort_wire::manifest::PartHead;
+    use ringfort_types::manifest::PartHead;
 
     #[test]
     fn replaced_parts_go_and_what_the_object_uses_stays() {

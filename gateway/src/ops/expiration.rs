@@ -1,13 +1,13 @@
 //! The headers that say when lifecycle rules remove an object or an upload.
 
 use super::{Call, put_header};
-use crate::catalog::Bucket;
-use crate::s3::lifecycle::{Day, Fate, Subject};
-use crate::s3::time::http_date;
+use ringfort_catalog::Bucket;
+use ringfort_s3::lifecycle::{Day, Fate, Subject};
+use ringfort_s3::time::http_date;
 use http::HeaderMap;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
-use ringfort_wire::labels;
-use ringfort_wire::manifest::Extensions;
+use ringfort_types::labels;
+use ringfort_types::manifest::Extensions;
 
 impl Call {
     fn day(&self) -> Day {
@@ -72,7 +72,7 @@ fn id_of(fate: Fate<'_>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::s3::lifecycle::{Filter, Rule};
+    use ringfort_s3::lifecycle::{Filter, Rule};
 
     #[test]
     fn an_expiration_is_told_as_s3_does() {

@@ -11,15 +11,15 @@ mod versions;
 use super::end_upload::clear_parts_of;
 use super::uploads;
 use super::versions::{delete_gone_of, put_in_front};
-use crate::audit::{Changed, object_name};
-use crate::catalog::{Bucket, Removed};
-use crate::coordinator::{Change, Coordinator, InlineBody, Proposed, Seen};
-use crate::exchange::Failure;
-use crate::s3::lifecycle::{Day, Fate, Lifecycle, Subject};
+use ringfort_catalog::audit::{Changed, object_name};
+use ringfort_catalog::{Bucket, Removed};
+use ringfort_coordinator::{Change, Coordinator, InlineBody, Proposed, Seen};
+use ringfort_catalog::failure::Failure;
+use ringfort_s3::lifecycle::{Day, Fate, Lifecycle, Subject};
 use ringfort_ring::register::lock::Lock;
-use ringfort_wire::id::{ObjectKey, RowKey};
-use ringfort_wire::labels;
-use ringfort_wire::manifest::{EndedUpload, KeyState, ObjectHead, UploadEnd};
+use ringfort_types::id::{ObjectKey, RowKey};
+use ringfort_types::labels;
+use ringfort_types::manifest::{EndedUpload, KeyState, ObjectHead, UploadEnd};
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -181,7 +181,7 @@ fn size_of(state: Option<&KeyState>) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::s3::lifecycle::{Filter, OlderExpiration, Rule};
+    use ringfort_s3::lifecycle::{Filter, OlderExpiration, Rule};
 
     #[test]
     fn nothing_is_proposed_before_the_time_or_over_a_lock() {

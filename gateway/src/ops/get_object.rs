@@ -6,20 +6,21 @@
 use super::expiration::put_expiration;
 use super::object_answer::{modified, write_checksums, write_not_modified, write_object};
 use super::{Call, checksums, put_header};
-use crate::catalog::Bucket;
-use crate::coordinator::BodyStream;
-use crate::exchange::{Answer, AnswerBody, Failure, empty};
-use crate::s3::condition::{ReadCondition, ReadVerdict, evaluate_read, failed, range_counts};
-use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::etag::ETag;
-use crate::s3::headers::ResponseOverrides;
-use crate::s3::operation::Operation;
-use crate::s3::paging::part_number;
-use crate::s3::range::{Extent, resolve_range};
+use ringfort_catalog::Bucket;
+use ringfort_coordinator::BodyStream;
+use ringfort_catalog::failure::{Failure};
+use crate::exchange::{Answer, AnswerBody, empty};
+use ringfort_s3::condition::{ReadCondition, ReadVerdict, evaluate_read, failed, range_counts};
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::etag::ETag;
+use ringfort_s3::headers::ResponseOverrides;
+use ringfort_s3::operation::Operation;
+use ringfort_s3::paging::part_number;
+use ringfort_s3::range::{Extent, resolve_range};
 use futures_util::{StreamExt as _, stream};
 use http::header::{CONTENT_LENGTH, HeaderValue, RANGE};
 use http::{HeaderMap, StatusCode};
-use ringfort_wire::manifest::{ObjectHead, PartSummary, StoredChecksum};
+use ringfort_types::manifest::{ObjectHead, PartSummary, StoredChecksum};
 use std::ops::Range;
 
 const CHECKSUM_TYPE: &str = "x-amz-checksum-type";
@@ -242,8 +243,8 @@ pub(super) async fn await_first_bytes(mut body: BodyStream) -> Result<BodyStream
 mod tests {
     use super::*;
     use ringfort_ring::ballot::Ballot;
-    use ringfort_wire::id::UploadId;
-    use ringfort_wire::manifest::{BodyOwner, BodyPlace, ChecksumKind};
+    use ringfort_types::id::UploadId;
+    use ringfort_types::manifest::{BodyOwner, BodyPlace, ChecksumKind};
 
     fn head(size: u64) -> ObjectHead {
         ObjectHead {

@@ -1,17 +1,18 @@
 //! GetObjectAttributes (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_GetObjectAttributes.html>).
 
 use super::{Call, checksums, put_header};
-use crate::catalog::Bucket;
-use crate::exchange::{Answer, Failure, xml};
-use crate::s3::error::S3Error;
-use crate::s3::paging::PAGE_MAX;
-use crate::s3::time::http_date;
-use crate::s3::xml::write_object::{
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::{Failure};
+use crate::exchange::{Answer, xml};
+use ringfort_s3::error::S3Error;
+use ringfort_s3::paging::PAGE_MAX;
+use ringfort_s3::time::http_date;
+use ringfort_s3::xml::write_object::{
     AttributesPart, AttributesParts, ObjectAttributes, WantedAttributes, object_attributes,
 };
 use http::HeaderMap;
-use ringfort_wire::labels;
-use ringfort_wire::manifest::{ObjectHead, PartSummary};
+use ringfort_types::labels;
+use ringfort_types::manifest::{ObjectHead, PartSummary};
 
 /// Shows the requested attributes of the object, without its body.
 pub(super) async fn get_object_attributes(call: &Call, bucket: &Bucket) -> Result<Answer, Failure> {

@@ -6,20 +6,21 @@ use super::object_answer::write_checksums;
 use super::upload_part::require_number;
 use super::uploads::{find_open, no_such_upload};
 use super::{ATTEMPTS_MAX, Call, put_header};
-use crate::catalog::Bucket;
-use crate::exchange::{Answer, AnswerBody, Failure};
-use crate::s3::error::ErrorCode;
-use crate::s3::etag::ETag;
-use crate::s3::headers::DEFAULT_CONTENT_TYPE;
-use crate::s3::range::{Extent, resolve_range};
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::{Failure};
+use crate::exchange::{Answer, AnswerBody};
+use ringfort_s3::error::ErrorCode;
+use ringfort_s3::etag::ETag;
+use ringfort_s3::headers::DEFAULT_CONTENT_TYPE;
+use ringfort_s3::range::{Extent, resolve_range};
 use bytes::Bytes;
 use http::StatusCode;
 use http::header::{
     ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, HeaderValue, RANGE,
 };
 use ringfort_ring::ballot::Ballot;
-use ringfort_wire::id::{RowKey, UploadId};
-use ringfort_wire::manifest::{
+use ringfort_types::id::{RowKey, UploadId};
+use ringfort_types::manifest::{
     BodyList, BodyOwner, BodyPlace, KeyState, ObjectHead, PartHead, PartState, StoredChecksum,
 };
 use std::ops::Range;

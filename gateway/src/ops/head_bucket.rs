@@ -1,7 +1,7 @@
 //! HeadBucket (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_HeadBucket.html>).
 
 use super::put_header;
-use crate::catalog::Bucket;
+use ringfort_catalog::Bucket;
 use crate::exchange::{Answer, empty};
 use http::StatusCode;
 

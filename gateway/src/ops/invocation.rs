@@ -5,10 +5,10 @@
 //! there is no digest, and a retry is a new request.
 
 use super::Call;
-use crate::catalog::Bucket;
-use crate::s3::condition::WriteCondition;
-use ringfort_wire::id::{InvocationDigest, ObjectKey};
-use ringfort_wire::manifest::Extensions;
+use ringfort_catalog::Bucket;
+use ringfort_s3::condition::WriteCondition;
+use ringfort_types::id::{InvocationDigest, ObjectKey};
+use ringfort_types::manifest::Extensions;
 
 const HEADER: &str = "amz-sdk-invocation-id";
 const ID_BYTES_MAX: usize = 256;

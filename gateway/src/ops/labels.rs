@@ -3,16 +3,16 @@
 //! Promises: nothing is labelled until every process in the cluster can read labels; unlabelled objects keep their format.
 
 use super::Call;
-use crate::catalog::Bucket;
-use crate::exchange::Failure;
-use crate::s3::checksum_headers::newer_algorithm;
-use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::storage_class::{STANDARD, STORAGE_CLASS};
-use crate::s3::tags::TAGGING;
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::Failure;
+use ringfort_s3::checksum_headers::newer_algorithm;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::storage_class::{STANDARD, STORAGE_CLASS};
+use ringfort_s3::tags::TAGGING;
 use ringfort_ring::level::Level;
-use ringfort_wire::form::Form;
-use ringfort_wire::labels::{self, Tags};
-use ringfort_wire::manifest::Extensions;
+use ringfort_types::form::Form;
+use ringfort_types::labels::{self, Tags};
+use ringfort_types::manifest::Extensions;
 
 impl Call {
     /// The labels of an object that is put, copied or uploaded in parts.

@@ -10,13 +10,13 @@
 
 use super::invocation::Invocation;
 use super::{Call, act_on, client_error};
-use crate::catalog::Bucket;
+use ringfort_catalog::Bucket;
 use crate::exchange::{
     Answer, AnswerBody, JUDGED_WITHIN, Lasting, MOMENT, Made, Waiting, caught, xml,
 };
-use crate::s3::error::S3Error;
-use crate::s3::operation::Operation;
-use crate::s3::versioning::Versioning;
+use ringfort_s3::error::S3Error;
+use ringfort_s3::operation::Operation;
+use ringfort_s3::versioning::Versioning;
 use bytes::Bytes;
 use http::HeaderValue;
 use std::sync::Arc;
@@ -104,8 +104,9 @@ fn answer_meanwhile(
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
-    use crate::exchange::{Failure, Work, WorkRegistry};
-    use crate::s3::error::ErrorCode;
+    use ringfort_catalog::failure::{Failure};
+    use crate::exchange::{Work, WorkRegistry};
+    use ringfort_s3::error::ErrorCode;
 
     #[test]
     fn only_an_answer_with_a_new_version_id_is_held_back_longer() {

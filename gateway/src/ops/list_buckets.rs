@@ -1,14 +1,15 @@
 //! ListBuckets (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListBuckets.html>).
 
 use super::{Call, owner};
-use crate::authorization::identity::{self, Own};
-use crate::catalog::{AccessKey, Bucket, BucketNames};
-use crate::exchange::{Answer, Failure, xml};
-use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::names::BucketName;
-use crate::s3::paging::{BUCKETS_PAGE_MAX, max_buckets};
-use crate::s3::token;
-use crate::s3::xml::write_bucket::{ListBuckets, ListedBucket, list_buckets as write_buckets};
+use ringfort_access::authorization::identity::{self, Own};
+use ringfort_catalog::{AccessKey, Bucket, BucketNames};
+use ringfort_catalog::failure::{Failure};
+use crate::exchange::{Answer, xml};
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::names::BucketName;
+use ringfort_s3::paging::{BUCKETS_PAGE_MAX, max_buckets};
+use ringfort_s3::token;
+use ringfort_s3::xml::write_bucket::{ListBuckets, ListedBucket, list_buckets as write_buckets};
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 
 /// Any of these makes the answer paginated, and adds the region of every bucket.

@@ -5,15 +5,16 @@
 
 use super::list_position::after_marker;
 use super::{Call, checksums, owner};
-use crate::catalog::Bucket;
-use crate::coordinator::{ListQuery, Listed, ReadError};
-use crate::exchange::{Answer, Failure, xml};
-use crate::s3::error::S3Error;
-use crate::s3::paging::{encodes_url, max_uploads};
-use crate::s3::xml::write_multipart::{
+use ringfort_catalog::Bucket;
+use ringfort_coordinator::{ListQuery, Listed, ReadError};
+use ringfort_catalog::failure::{Failure};
+use crate::exchange::{Answer, xml};
+use ringfort_s3::error::S3Error;
+use ringfort_s3::paging::{encodes_url, max_uploads};
+use ringfort_s3::xml::write_multipart::{
     ListMultipartUploads, ListedUpload, list_multipart_uploads as write_uploads,
 };
-use ringfort_wire::id::{ObjectKey, UploadId};
+use ringfort_types::id::{ObjectKey, UploadId};
 use ringfort_wire::message::{After, ListWhat, UploadSummary};
 
 /// Shows the open uploads of the bucket.

@@ -3,16 +3,17 @@
 use super::list_objects::listed;
 use super::list_position::after_marker;
 use super::{Call, owner};
-use crate::catalog::Bucket;
-use crate::coordinator::{AfterVersion, ListQuery, Listed, ListedVersion, VersionQuery};
-use crate::exchange::{Answer, Failure, xml};
-use crate::s3::error::S3Error;
-use crate::s3::names::VersionId;
-use crate::s3::paging::encodes_url;
-use crate::s3::versioning::{Versioning, id_text, stored_id};
-use crate::s3::xml::write_versions::{Shown, ShownVersion, VersionsPage, list_versions};
-use ringfort_wire::id::{ObjectKey, RowKey};
-use ringfort_wire::manifest::KeyState;
+use ringfort_catalog::Bucket;
+use ringfort_coordinator::{AfterVersion, ListQuery, Listed, ListedVersion, VersionQuery};
+use ringfort_catalog::failure::{Failure};
+use crate::exchange::{Answer, xml};
+use ringfort_s3::error::S3Error;
+use ringfort_s3::names::VersionId;
+use ringfort_s3::paging::encodes_url;
+use ringfort_s3::versioning::{Versioning, id_text, stored_id};
+use ringfort_s3::xml::write_versions::{Shown, ShownVersion, VersionsPage, list_versions};
+use ringfort_types::id::{ObjectKey, RowKey};
+use ringfort_types::manifest::KeyState;
 use ringfort_wire::message::{After, ListWhat};
 
 /// Every version of every key.
@@ -186,7 +187,7 @@ fn after_versions_of(after: After) -> AfterVersion {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
-    use crate::s3::error::ErrorCode;
+    use ringfort_s3::error::ErrorCode;
     use ringfort_ring::ballot::Ballot;
 
     #[test]

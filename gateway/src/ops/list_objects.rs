@@ -2,12 +2,13 @@
 
 use super::list_position::{after_key, after_marker, from_payload, to_payload};
 use super::{Call, checksums, owner};
-use crate::catalog::Bucket;
-use crate::coordinator::{ListQuery, Listed};
-use crate::exchange::{Answer, Failure, xml};
-use crate::s3::paging::{encodes_url, fetches_owner};
-use crate::s3::token;
-use crate::s3::xml::write_list::{
+use ringfort_catalog::Bucket;
+use ringfort_coordinator::{ListQuery, Listed};
+use ringfort_catalog::failure::{Failure};
+use crate::exchange::{Answer, xml};
+use ringfort_s3::paging::{encodes_url, fetches_owner};
+use ringfort_s3::token;
+use ringfort_s3::xml::write_list::{
     ListPage, ListV2, ListedObject, list_objects as write_v1, list_objects_v2 as write_v2,
 };
 use ringfort_wire::message::{After, ListWhat, ObjectSummary};

@@ -1,13 +1,14 @@
 //! ListParts (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListParts.html>).
 
 use super::{Call, checksums, owner};
-use crate::catalog::Bucket;
-use crate::coordinator::UploadRef;
-use crate::exchange::{Answer, Failure, xml};
-use crate::s3::etag::ETag;
-use crate::s3::paging::{encodes_url, max_parts, part_number_marker};
-use crate::s3::xml::write_multipart::{ListParts, ListedPart, list_parts as write_parts};
-use ringfort_wire::labels;
+use ringfort_catalog::Bucket;
+use ringfort_coordinator::UploadRef;
+use ringfort_catalog::failure::{Failure};
+use crate::exchange::{Answer, xml};
+use ringfort_s3::etag::ETag;
+use ringfort_s3::paging::{encodes_url, max_parts, part_number_marker};
+use ringfort_s3::xml::write_multipart::{ListParts, ListedPart, list_parts as write_parts};
+use ringfort_types::labels;
 
 /// Shows the parts of an open upload.
 pub(super) async fn list_parts(call: &Call, bucket: &Bucket) -> Result<Answer, Failure> {

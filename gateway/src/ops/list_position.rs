@@ -1,6 +1,6 @@
 //! Where a page of a listing begins: the one place that interprets markers and tokens.
 
-use crate::s3::error::S3Error;
+use ringfort_s3::error::S3Error;
 use ringfort_wire::message::After;
 
 /// After this marker. A marker that is a folded prefix, or lies under one, stands for all keys under it: S3 skips them.

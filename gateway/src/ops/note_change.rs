@@ -1,16 +1,16 @@
 //! Records in the audit log the changes that S3 requests make to permissions and locks, and the entries of DeleteObjects.
 
 use super::Call;
-use crate::audit::{Changed, object_name, shortened};
-use crate::catalog::Bucket;
-use crate::s3::error::S3Error;
-use crate::s3::names::VersionId;
-use crate::s3::object_lock::mode_name;
-use crate::s3::time::iso8601;
-use crate::s3::xml::read_delete::DeleteEntry;
+use ringfort_catalog::audit::{Changed, object_name, shortened};
+use ringfort_catalog::Bucket;
+use ringfort_s3::error::S3Error;
+use ringfort_s3::names::VersionId;
+use ringfort_s3::object_lock::mode_name;
+use ringfort_s3::time::iso8601;
+use ringfort_s3::xml::read_delete::DeleteEntry;
 use ringfort_ring::register::lock::Retention;
-use ringfort_wire::id::ObjectKey;
-use ringfort_wire::locks::{BucketLock, Period};
+use ringfort_types::id::ObjectKey;
+use ringfort_types::locks::{BucketLock, Period};
 
 impl Call {
     /// Notes that the request has changed a bucket.

@@ -1,19 +1,19 @@
 //! The headers that describe an object in answers to GET and HEAD.
 
 use super::{Call, checksums, put_header};
-use crate::catalog::Bucket;
-use crate::exchange::Failure;
-use crate::s3::etag::ETag;
-use crate::s3::headers::{ResponseOverrides, write_stored};
-use crate::s3::object_lock;
-use crate::s3::operation::Operation;
-use crate::s3::storage_class::STORAGE_CLASS;
-use crate::s3::time::http_date;
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::Failure;
+use ringfort_s3::etag::ETag;
+use ringfort_s3::headers::{ResponseOverrides, write_stored};
+use ringfort_s3::object_lock;
+use ringfort_s3::operation::Operation;
+use ringfort_s3::storage_class::STORAGE_CLASS;
+use ringfort_s3::time::http_date;
 use http::header::{ACCEPT_RANGES, CACHE_CONTROL, ETAG, EXPIRES, HeaderValue, LAST_MODIFIED};
 use http::{HeaderMap, HeaderName};
-use ringfort_wire::labels;
-use ringfort_wire::locks::lock;
-use ringfort_wire::manifest::{ObjectHead, StoredChecksum};
+use ringfort_types::labels;
+use ringfort_types::locks::lock;
+use ringfort_types::manifest::{ObjectHead, StoredChecksum};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 const CHECKSUM_MODE: HeaderName = HeaderName::from_static("x-amz-checksum-mode");

@@ -6,21 +6,22 @@ use super::Call;
 use super::invocation::Invocation;
 use super::note_change::retention_in_words;
 use super::relabel::relabel;
-use crate::catalog::Bucket;
-use crate::exchange::{Answer, Failure, empty, xml};
-use crate::s3::condition::WriteCondition;
-use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::names::VersionId;
-use crate::s3::object_lock::{
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::{Failure};
+use crate::exchange::{Answer, empty, xml};
+use ringfort_s3::condition::WriteCondition;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::names::VersionId;
+use ringfort_s3::object_lock::{
     BYPASS, begin, check_future, hold_name, refuse_held, refuse_unlocked_bucket,
 };
-use crate::s3::operation::Operation;
-use crate::s3::xml::object_lock::{write_legal_hold, write_retention};
+use ringfort_s3::operation::Operation;
+use ringfort_s3::xml::object_lock::{write_legal_hold, write_retention};
 use bytes::Bytes;
 use http::StatusCode;
 use ringfort_ring::register::lock::Lock;
-use ringfort_wire::locks::{lock, set_lock};
-use ringfort_wire::manifest::{Extensions, ObjectHead};
+use ringfort_types::locks::{lock, set_lock};
+use ringfort_types::manifest::{Extensions, ObjectHead};
 
 /// Shows until when a version is retained.
 pub(super) async fn get_object_retention(call: &Call, bucket: &Bucket) -> Result<Answer, Failure> {

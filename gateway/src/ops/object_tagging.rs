@@ -5,14 +5,15 @@ use super::Call;
 use super::invocation::Invocation;
 use super::relabel::relabel;
 use super::versions::put_version_id;
-use crate::catalog::Bucket;
-use crate::exchange::{Answer, Failure, empty, xml};
-use crate::s3::names::VersionId;
-use crate::s3::versioning::Versioning;
-use crate::s3::xml::tagging::write_tagging;
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::{Failure};
+use crate::exchange::{Answer, empty, xml};
+use ringfort_s3::names::VersionId;
+use ringfort_s3::versioning::Versioning;
+use ringfort_s3::xml::tagging::write_tagging;
 use http::StatusCode;
-use ringfort_wire::labels::{self, Tags};
-use ringfort_wire::manifest::ObjectHead;
+use ringfort_types::labels::{self, Tags};
+use ringfort_types::manifest::ObjectHead;
 
 /// Shows the tags of an object, even if it has none.
 pub(super) async fn get_object_tagging(call: &Call, bucket: &Bucket) -> Result<Answer, Failure> {

@@ -5,16 +5,16 @@
 use super::store_object::check_condition;
 use super::versions::refuse_missing;
 use super::{Call, no_such_key};
-use crate::catalog::Bucket;
-use crate::coordinator::Edited;
-use crate::exchange::Failure;
-use crate::s3::condition::WriteCondition;
-use crate::s3::error::S3Error;
-use crate::s3::names::VersionId;
-use crate::s3::object_lock::refuse_held;
+use ringfort_catalog::Bucket;
+use ringfort_coordinator::Edited;
+use ringfort_catalog::failure::Failure;
+use ringfort_s3::condition::WriteCondition;
+use ringfort_s3::error::S3Error;
+use ringfort_s3::names::VersionId;
+use ringfort_s3::object_lock::refuse_held;
 use ringfort_ring::register::versions::Version;
-use ringfort_wire::id::{InvocationDigest, ObjectKey};
-use ringfort_wire::manifest::{KeyState, ObjectHead};
+use ringfort_types::id::{InvocationDigest, ObjectKey};
+use ringfort_types::manifest::{KeyState, ObjectHead};
 
 /// The result of changing an object: whether there is anything to write, or why the change is refused.
 pub(super) type Changed = Result<bool, S3Error>;

@@ -2,14 +2,15 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_control_TagResource.html>), on the tags that GetBucketTagging shows.
 
 use super::Call;
-use crate::catalog::Bucket;
-use crate::exchange::{Answer, Failure, empty, xml};
-use crate::s3::control::ACCOUNT_ID;
-use crate::s3::tags::{Tagged, to_set};
-use crate::s3::unsupported::check_named_owner;
-use crate::s3::xml::tagging::write_resource_tags;
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::{Failure};
+use crate::exchange::{Answer, empty, xml};
+use ringfort_s3::control::ACCOUNT_ID;
+use ringfort_s3::tags::{Tagged, to_set};
+use ringfort_s3::unsupported::check_named_owner;
+use ringfort_s3::xml::tagging::write_resource_tags;
 use http::StatusCode;
-use ringfort_wire::labels::Tags;
+use ringfort_types::labels::Tags;
 
 /// Shows the tags, even if there are none.
 pub(super) async fn list_tags(call: &Call, bucket: &Bucket) -> Result<Answer, Failure> {

@@ -1,9 +1,9 @@
 //! Refuses bodies that exceed a quota before they are read. Passing here decides nothing: the register's round does.
 
 use super::Call;
-use crate::catalog::Bucket;
-use crate::exchange::Failure;
-use crate::quota::Growth;
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::Failure;
+use ringfort_objects::quota::Growth;
 
 impl Call {
     /// Refuses a write that exceeds a quota. `most` is the most it can add to the bucket's usage. Only near the limit does

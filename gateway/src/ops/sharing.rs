@@ -6,14 +6,14 @@
 use super::Call;
 use super::authorize::Target;
 use super::versions::{Found, find_version};
-use crate::authorization::granted;
-use crate::catalog::Bucket;
-use crate::exchange::Failure;
-use crate::s3::access_list::allows::is_by_object;
-use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::operation::Operation;
+use ringfort_access::authorization::granted;
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::Failure;
+use ringfort_s3::access_list::allows::is_by_object;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::operation::Operation;
 use ringfort_policy::Context;
-use ringfort_wire::access_list::AccessList;
+use ringfort_types::access_list::AccessList;
 use std::borrow::Cow;
 
 impl Call {

@@ -1,18 +1,18 @@
 //! Reads are judged by the object that they answer.
 
 use super::*;
-use crate::authorization::identity::tests::bucket;
-use crate::catalog::BucketPolicy;
-use crate::catalog::testing::OneNode;
+use ringfort_catalog::testing::bucket;
+use ringfort_catalog::BucketPolicy;
+use ringfort_catalog::testing::OneNode;
 use crate::config::GatewayConfig;
-use crate::coordinator::{Change, Coordinator, InlineBody, Proposed};
-use crate::s3::meaning::Meaning;
-use crate::s3::sigv4::admit_anonymous;
+use ringfort_coordinator::{Change, Coordinator, InlineBody, Proposed};
+use ringfort_s3::meaning::Meaning;
+use ringfort_s3::sigv4::admit_anonymous;
 use crate::state::Gateway;
 use ringfort_policy::Policy;
-use ringfort_wire::id::{ObjectKey, RowKey};
-use ringfort_wire::labels::set_tags;
-use ringfort_wire::manifest::{BodyOwner, BodyPlace, KeyState, ObjectHead};
+use ringfort_types::id::{ObjectKey, RowKey};
+use ringfort_types::labels::set_tags;
+use ringfort_types::manifest::{BodyOwner, BodyPlace, KeyState, ObjectHead};
 use std::sync::Arc;
 
 const POLICY: &str = r#"{"Statement": {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject*",

@@ -4,24 +4,24 @@ use super::invocation::Invocation;
 use super::object_lock::retained;
 use super::versions::{delete_gone, made, newest_ms, put_in_front};
 use super::{Call, uploads};
-use crate::catalog::Bucket;
-use crate::coordinator::{
+use ringfort_catalog::Bucket;
+use ringfort_coordinator::{
     Body, BodyWriter, Change, InlineBody, OperationContext, PlacedBody, Proposed, Seen, StoredBody,
     WriteError,
 };
-use crate::exchange::Failure;
-use crate::quota::{Growth, growth_of};
-use crate::s3::condition::{WriteCondition, WriteVerdict, evaluate_write, failed};
-use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::etag::ETag;
-use crate::s3::headers::ObjectHeaders;
-use crate::s3::names::VersionId;
+use ringfort_catalog::failure::Failure;
+use ringfort_objects::quota::{Growth, growth_of};
+use ringfort_s3::condition::{WriteCondition, WriteVerdict, evaluate_write, failed};
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::etag::ETag;
+use ringfort_s3::headers::ObjectHeaders;
+use ringfort_s3::names::VersionId;
 use bytes::Bytes;
 use http::HeaderMap;
 use ringfort_ring::ballot::Ballot;
-use ringfort_wire::id::{ObjectKey, RowKey};
-use ringfort_wire::labels::storage_class;
-use ringfort_wire::manifest::{
+use ringfort_types::id::{ObjectKey, RowKey};
+use ringfort_types::labels::storage_class;
+use ringfort_types::manifest::{
     BodyList, BodyOwner, BodyPlace, ChunkOwner, Extensions, KeyState, ObjectHead, StoredChecksum,
 };
 use serde::{Deserialize, Serialize};

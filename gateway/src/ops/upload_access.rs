@@ -7,21 +7,21 @@
 use super::Call;
 use super::authorize::Target;
 use super::uploads::{find_ended, find_open};
-use crate::authorization::identity::principal_of;
-use crate::authorization::{AccessList, Decision, NEW_OBJECT_KEYS, add_parameters};
-use crate::catalog::{AccessKey, Bucket};
-use crate::exchange::Failure;
-use crate::s3::access_list::{Asked, Canned};
-use crate::s3::error::ErrorCode;
-use crate::s3::headers::REDIRECT;
-use crate::s3::operation::Operation;
-use crate::s3::parameters::Parameters;
-use crate::s3::storage_class::{self, STANDARD};
+use ringfort_access::authorization::identity::principal_of;
+use ringfort_access::authorization::{AccessList, Decision, NEW_OBJECT_KEYS, add_parameters};
+use ringfort_catalog::{AccessKey, Bucket};
+use ringfort_catalog::failure::Failure;
+use ringfort_s3::access_list::{Asked, Canned};
+use ringfort_s3::error::ErrorCode;
+use ringfort_s3::headers::REDIRECT;
+use ringfort_s3::operation::Operation;
+use ringfort_s3::parameters::Parameters;
+use ringfort_s3::storage_class::{self, STANDARD};
 use ringfort_policy::Context;
-use ringfort_wire::access_list::Grant;
-use ringfort_wire::labels;
-use ringfort_wire::locks::lock;
-use ringfort_wire::manifest::{KeyState, OpenUpload};
+use ringfort_types::access_list::Grant;
+use ringfort_types::labels;
+use ringfort_types::locks::lock;
+use ringfort_types::manifest::{KeyState, OpenUpload};
 use serde::{Deserialize, Serialize};
 
 /// The tag of an [`Initiation`] in an upload's extensions. It is below 256, so older releases keep it without reading it.

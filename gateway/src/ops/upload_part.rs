@@ -5,19 +5,20 @@
 use super::put_object::check_size;
 use super::uploads::no_such_upload;
 use super::{ATTEMPTS_MAX, Call, checksums, put_header};
-use crate::catalog::Bucket;
-use crate::coordinator::{Body, Change, InlineBody, Proposed, Seen, StoredBody, WriteError};
-use crate::exchange::{Answer, Failure, Incoming, empty, pump};
-use crate::quota::{Growth, Room};
-use crate::s3::checksum::ChecksumAlgorithm;
-use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::etag::ETag;
-use crate::s3::paging::part_number;
-use crate::s3::payload::{BodyDigests, PayloadReader};
+use ringfort_catalog::Bucket;
+use ringfort_coordinator::{Body, Change, InlineBody, Proposed, Seen, StoredBody, WriteError};
+use ringfort_catalog::failure::{Failure};
+use crate::exchange::{Answer, Incoming, empty, pump};
+use ringfort_objects::quota::{Growth, Room};
+use ringfort_s3::checksum::ChecksumAlgorithm;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::etag::ETag;
+use ringfort_s3::paging::part_number;
+use ringfort_s3::payload::{BodyDigests, PayloadReader};
 use http::StatusCode;
-use ringfort_wire::id::{RowKey, UploadId};
-use ringfort_wire::labels::storage_class;
-use ringfort_wire::manifest::{
+use ringfort_types::id::{RowKey, UploadId};
+use ringfort_types::labels::storage_class;
+use ringfort_types::manifest::{
     BodyOwner, ChunkOwner, OpenUpload, PartHead, PartState, StoredChecksum,
 };
 use std::sync::Arc;

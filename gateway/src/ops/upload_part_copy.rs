@@ -3,13 +3,14 @@
 use super::copy_source::{Source, put_source_version};
 use super::upload_part::{algorithm_of, check_room, chunk_owner, require_number, store_part};
 use super::{Call, checksums};
-use crate::catalog::Bucket;
-use crate::exchange::{Answer, Copied, Failure, pump, xml};
-use crate::s3::error::ErrorCode;
-use crate::s3::etag::ETag;
-use crate::s3::range::CopyRange;
-use crate::s3::xml::write_object::copy_part;
-use ringfort_wire::labels::storage_class;
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::{Failure};
+use crate::exchange::{Answer, Copied, pump, xml};
+use ringfort_s3::error::ErrorCode;
+use ringfort_s3::etag::ETag;
+use ringfort_s3::range::CopyRange;
+use ringfort_s3::xml::write_object::copy_part;
+use ringfort_types::labels::storage_class;
 use std::sync::Arc;
 
 /// Stores a range of another object as one part.

@@ -1,12 +1,12 @@
 //! The multipart uploads of a key, as its register lists them.
 
 use super::Call;
-use crate::catalog::Bucket;
-use crate::coordinator::InlineBody;
-use crate::exchange::Failure;
-use crate::s3::error::{ErrorCode, S3Error};
-use ringfort_wire::id::UploadId;
-use ringfort_wire::manifest::{EndedUpload, KeyState, OpenUpload};
+use ringfort_catalog::Bucket;
+use ringfort_coordinator::InlineBody;
+use ringfort_catalog::failure::Failure;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_types::id::UploadId;
+use ringfort_types::manifest::{EndedUpload, KeyState, OpenUpload};
 
 /// How much a key's open uploads may add to its value: every write of the key rewrites them, on each replica. Enough for about
 /// 300 without metadata, or three of the largest.
@@ -80,7 +80,7 @@ impl Call {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
-    use ringfort_wire::manifest::UploadEnd;
+    use ringfort_types::manifest::UploadEnd;
 
     fn ended(n: u8, ended_ms: u64) -> EndedUpload {
         EndedUpload {
@@ -114,7 +114,7 @@ mod tests {
         assert!(!has_room(&vec![open(0); 500]));
         assert!(has_room(&vec![open(2 << 10); 15]));
         assert!(!has_room(&vec![open(2 << 10); 16]));
-        let largest = open(crate::s3::headers::SECTION_BYTES_MAX);
+        let largest = open(ringfort_s3::headers::SECTION_BYTES_MAX);
         assert!(has_room(&vec![largest; 3]));
     }
 

@@ -4,20 +4,20 @@
 //! states, bodies and chunks.
 
 use super::{ATTEMPTS_MAX, Call, no_such_key, put_header};
-use crate::catalog::Bucket;
-use crate::coordinator::{Change, Coordinator, InlineBody, RegisterState as _, Seen, behind_rows};
-use crate::exchange::Failure;
-use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::names::VersionId;
-use crate::s3::operation::Operation;
-use crate::s3::time::http_date;
-use crate::s3::versioning::{Versioning, id_text};
+use ringfort_catalog::Bucket;
+use ringfort_coordinator::{Change, Coordinator, InlineBody, RegisterState as _, Seen, behind_rows};
+use ringfort_catalog::failure::Failure;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::names::VersionId;
+use ringfort_s3::operation::Operation;
+use ringfort_s3::time::http_date;
+use ringfort_s3::versioning::{Versioning, id_text};
 use bytes::Bytes;
 use http::header::{ALLOW, HeaderMap, HeaderName, LAST_MODIFIED};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::versions::Version;
-use ringfort_wire::id::{ObjectKey, RowKey};
-use ringfort_wire::manifest::{KeyState, ObjectHead};
+use ringfort_types::id::{ObjectKey, RowKey};
+use ringfort_types::manifest::{KeyState, ObjectHead};
 use std::sync::Arc;
 
 const VERSION_ID: &str = "x-amz-version-id";

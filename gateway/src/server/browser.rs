@@ -1,12 +1,13 @@
 //! Requests that web pages make through a browser: preflights are answered, and each answer says whether the page may read it.
 
-use crate::catalog::CatalogError;
-use crate::exchange::{Answer, empty, refusal};
-use crate::s3::cors::{Asked, put_vary};
-use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::host::website_bucket;
-use crate::s3::names::BucketName;
-use crate::s3::route::bucket_of;
+use ringfort_catalog::CatalogError;
+use ringfort_catalog::failure::{refusal};
+use crate::exchange::{Answer, empty};
+use ringfort_s3::cors::{Asked, put_vary};
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::host::website_bucket;
+use ringfort_s3::names::BucketName;
+use ringfort_s3::route::bucket_of;
 use crate::state::Gateway;
 use http::header::HOST;
 use http::request::Parts;

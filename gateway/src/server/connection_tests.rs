@@ -4,10 +4,10 @@
 
 use super::*;
 use crate::config::GatewayConfig;
-use crate::coordinator::{Coordinator, CoordinatorOptions};
+use ringfort_coordinator::{Coordinator, CoordinatorOptions};
 use ringfort_wire::environment::Environment;
 use ringfort_wire::error::CallError;
-use ringfort_wire::id::Payload;
+use ringfort_types::id::Payload;
 use ringfort_wire::message::{Request, Response};
 use ringfort_wire::transport::{BoxFuture, Lane, Transport};
 use tokio::io::DuplexStream;

@@ -5,19 +5,19 @@ use super::audit::Audit;
 use super::guard::ConnectionState;
 use crate::exchange::{Answer, AnswerBody, Incoming};
 use crate::ops;
-use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::form::{
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::form::{
     BEHIND_BYTES_MAX, Form, Policy, Success, boundary, encoded_key, write_posted,
 };
-use crate::s3::host::object_address;
-use crate::s3::operation::Operation;
-use crate::s3::payload::body_length;
-use crate::s3::query::Query;
-use crate::s3::route::{Routed, bucket_of};
-use crate::s3::sigv4::{self, AuthRequest, FileSize, FormAuth, Verified};
-use crate::s3::unsupported::refuse_unsupported_headers;
+use ringfort_s3::host::object_address;
+use ringfort_s3::operation::Operation;
+use ringfort_s3::payload::body_length;
+use ringfort_s3::query::Query;
+use ringfort_s3::route::{Routed, bucket_of};
+use ringfort_s3::sigv4::{self, AuthRequest, FileSize, FormAuth, Verified};
+use ringfort_s3::unsupported::refuse_unsupported_headers;
 use crate::state::Gateway;
-use crate::sts;
+use ringfort_access::sts;
 use http::header::{CONTENT_TYPE, ETAG, HeaderValue, LOCATION};
 use http::request::Parts;
 use http::{HeaderMap, StatusCode};
@@ -54,7 +54,7 @@ pub(super) async fn post_object(
         None => (sigv4::admit_anonymous_form(), FileSize::ANY, None),
         Some(auth) => {
             let (id, token) = (auth.access_key_id(), auth.session_token());
-            let access_key = sts::signer(gateway, id, token).await?;
+            let access_key = sts::signer(gateway.identities(), id, token).await?;
             let verified = gateway.verifier.verify_form(&auth, &access_key.secret);
             audit.note_key(&access_key.id, verified.is_ok());
             let verified = verified?;

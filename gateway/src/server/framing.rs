@@ -5,8 +5,8 @@
 //! or not at all; body bytes are counted and forwarded as they arrive. Pure: no IO, no time.
 //! RFC 9112; the tests name rows of `docs/HOSTILE-REQUESTS.md`.
 
-use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::query::TARGET_BYTES_MAX;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::query::TARGET_BYTES_MAX;
 use bytes::{Buf as _, Bytes, BytesMut};
 use http::header::ALLOW;
 use memchr::memmem::Finder;

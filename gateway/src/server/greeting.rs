@@ -5,9 +5,9 @@
 
 use super::connection::{self, Client, LINGER_MAX};
 use crate::metrics;
-use crate::origin::Peer;
-use crate::s3::error::{ErrorCode, S3Error};
-use crate::slots::Slot;
+use ringfort_s3::origin::Peer;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_tls::slots::Slot;
 use crate::state::Gateway;
 use ringfort_tls::{Acceptor, Greeted, refuse_http};
 use std::net::SocketAddr;

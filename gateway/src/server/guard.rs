@@ -7,8 +7,8 @@
 
 use super::framing::{Broken, Framing};
 use crate::config::GatewayConfig;
-use crate::s3::error::{ErrorCode, S3Error};
-use crate::slots::{Busy, Slot};
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_tls::slots::{Busy, Slot};
 use bytes::{Buf as _, BytesMut};
 use parking_lot::Mutex;
 use std::io;

@@ -20,7 +20,7 @@ mod request;
 mod website;
 
 use crate::lifecycle::apply_rules;
-use crate::slots::Slots;
+use ringfort_tls::slots::Slots;
 use crate::state::Gateway;
 use ringfort_tls::Acceptor;
 use ringfort_wire::transport::BoxFuture;

@@ -14,7 +14,7 @@ use std::task::{Context, Poll, ready};
 #[derive(Debug, thiserror::Error)]
 pub(super) enum BrokenOff {
     #[error("cannot read the object: {0}")]
-    Read(#[from] crate::coordinator::ReadError),
+    Read(#[from] ringfort_coordinator::ReadError),
     #[error("the object's data does not match its size")]
     Length,
     #[error("the request failed after its status was sent")]
@@ -151,7 +151,7 @@ impl Drop for Outgoing {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
-    use crate::coordinator::{BodyStream, ReadError};
+    use ringfort_coordinator::{BodyStream, ReadError};
     use crate::server::guard::ConnectionState;
     use futures_util::stream;
     use http_body_util::BodyExt as _;

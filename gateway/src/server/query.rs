@@ -1,15 +1,15 @@
-//! Recognises requests to AWS's query APIs, reads the form, checks the signature, and calls [`crate::iam`] or [`crate::sts`].
+//! Recognises requests to AWS's query APIs, reads the form, checks the signature, and calls [`ringfort_access::iam`] or [`ringfort_access::sts`].
 
 use super::audit::Audit;
 use super::guard::ConnectionState;
 use super::request::prove;
-use crate::exchange::{Answer, Incoming};
-use crate::iam;
-use crate::query_api::{self, FORM_BYTES_MAX, Form, QueryCall, QueryError, Reply};
-use crate::s3::route::bucket_of;
-use crate::s3::sigv4::{self, Service};
+use crate::exchange::{AnswerBody, Answer, Incoming};
+use ringfort_access::iam;
+use ringfort_access::query_api::{self, FORM_BYTES_MAX, Form, QueryCall, QueryError, Reply};
+use ringfort_s3::route::bucket_of;
+use ringfort_s3::sigv4::{self, Service};
 use crate::state::Gateway;
-use crate::sts;
+use ringfort_access::sts;
 use http::Method;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::request::Parts;
@@ -54,13 +54,14 @@ pub(super) async fn answer(
         Service::Sts => "STS",
         _ => "IAM",
     };
-    match run(gateway, connection, service, parts, incoming, audit).await {
+    let response = match run(gateway, connection, service, parts, incoming, audit).await {
         Ok((action, reply)) => query_api::answer(service, action, &reply, &audit.request_id),
         Err(error) => {
             audit.code = error.code;
             query_api::refusal(service, &error, &audit.request_id)
         }
-    }
+    };
+    response.map(|document| AnswerBody::Full(document.into()))
 }
 
 async fn run(
@@ -93,7 +94,7 @@ async fn run(
     let action = action.ok_or_else(|| QueryError::no_such_action(&form))?;
     audit.operation = action;
     let call = QueryCall {
-        gateway: Arc::clone(gateway),
+        service: Arc::clone(gateway.identities()),
         form,
         key,
         headers: parts.headers,

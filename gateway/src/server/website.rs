@@ -3,19 +3,20 @@
 //! Guarantee: a visitor sees what an anonymous GetObject of the same key would return, and no more.
 
 use super::audit::Audit;
-use crate::exchange::{Answer, AnswerBody, empty, refusal};
+use ringfort_catalog::failure::{refusal};
+use crate::exchange::{Answer, AnswerBody, empty};
 use crate::ops;
-use crate::origin::Origin;
-use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::headers::REDIRECT;
-use crate::s3::host::website_bucket;
-use crate::s3::names::{BucketName, decode_text, object_key};
-use crate::s3::operation::Operation;
-use crate::s3::query::Query;
-use crate::s3::route::Routed;
-use crate::s3::sigv4::admit_anonymous;
-use crate::s3::website::{Next, Redirect, Visit, Website};
-use crate::s3::xml::escape;
+use ringfort_s3::origin::Origin;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::headers::REDIRECT;
+use ringfort_s3::host::website_bucket;
+use ringfort_s3::names::{BucketName, decode_text, object_key};
+use ringfort_s3::operation::Operation;
+use ringfort_s3::query::Query;
+use ringfort_s3::route::Routed;
+use ringfort_s3::sigv4::admit_anonymous;
+use ringfort_s3::website::{Next, Redirect, Visit, Website};
+use ringfort_s3::xml::escape;
 use crate::state::Gateway;
 use http::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, HOST, HeaderValue, LOCATION};
 use http::request::Parts;

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "test code")]
 
 use super::*;
-use crate::engine::EngineOptions;
+use ringfort_engine::EngineOptions;
 use ringfort_ring::id::ClusterId;
 use std::collections::BTreeMap;
 use std::sync::Arc;

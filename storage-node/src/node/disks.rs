@@ -4,9 +4,9 @@
 //! all of them, because it is about to announce its disks. Caller-driven disks are opened one at a time, on the caller's thread.
 
 use super::{NodeConfig, NodeStartError, OpenDisk};
-use crate::disk::os::NEW_DISK;
-use crate::disk::watchdog::{Call, Condition, Watchdog};
-use crate::engine::{Engine, EngineError, RecoveryReport};
+use ringfort_engine::disk::os::NEW_DISK;
+use ringfort_engine::disk::watchdog::{Call, Condition, Watchdog};
+use ringfort_engine::{Engine, EngineError, RecoveryReport};
 use crate::folders::{Held, forget_new_disk, look_into};
 use crate::replica::DiskReplica;
 use crate::replica::start::Start;

@@ -4,7 +4,7 @@
 
 use super::Node;
 use super::disks::Slot;
-use crate::disk::watchdog::TICK;
+use ringfort_engine::disk::watchdog::TICK;
 use futures_util::future::join_all;
 use std::sync::Arc;
 use std::time::Duration;

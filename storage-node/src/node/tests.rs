@@ -3,15 +3,15 @@
 mod hung_disks;
 
 use super::*;
-use crate::disk::DiskFile;
-use crate::disk::simulated::SimulatedDisk;
+use ringfort_engine::disk::DiskFile;
+use ringfort_engine::disk::simulated::SimulatedDisk;
 use crate::repair::{GarbagePace, JoinPace, ScrubPace, SweepPace};
 use crate::replica::tests::layout;
 use parking_lot::Condvar;
 use ringfort_coordinator::CoordinatorOptions;
 use ringfort_ring::id::{Epoch, PartitionId};
 use ringfort_ring::layout::{DiskEntry, Member, Members, Row};
-use ringfort_wire::id::Payload;
+use ringfort_types::id::Payload;
 use ringfort_wire::local::LocalTransport;
 use ringfort_wire::message::{Request, Response, SurveyRecoveryRequest};
 use ringfort_wire::transport::{Peer, Service as _};

@@ -6,7 +6,7 @@
 mod homes;
 
 use super::join::Joiner;
-use crate::engine::EngineError;
+use ringfort_engine::EngineError;
 use crate::replica::DiskReplica;
 use homes::Homes;
 use ringfort_ring::id::PartitionId;

@@ -10,8 +10,8 @@ mod alone;
 mod board;
 mod mend;
 
-use crate::engine::scrub::{BadPlace, Rotten, ScrubCursor};
-use crate::engine::{Engine, EngineError};
+use ringfort_engine::scrub::{BadPlace, Rotten, ScrubCursor};
+use ringfort_engine::{Engine, EngineError};
 use crate::replica::DiskReplica;
 use board::{Going, Kept, Next, UnderWay};
 use mend::{Mending, describe_unmended};

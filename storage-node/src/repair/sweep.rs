@@ -21,7 +21,7 @@ use ringfort_ring::merkle::Leaves;
 use ringfort_ring::quorum::Replica;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::error::{CallError, NodeErrorCode};
-use ringfort_wire::id::Payload;
+use ringfort_types::id::Payload;
 use ringfort_wire::message::{
     Call, ChangeCountsReply, ChangeCountsRequest, DigestsRequest, LeafSet, PartitionDigest,
 };

@@ -2,7 +2,7 @@
 //! Real nodes of one disk each in one process, for the tests of repair.
 
 use super::{GarbagePace, JoinPace, ScrubPace, SweepPace};
-use crate::engine::EngineOptions;
+use ringfort_engine::EngineOptions;
 use crate::node::{Node, NodeConfig};
 use crate::replica::DiskReplica;
 use ringfort_coordinator::{Coordinator, CoordinatorOptions};

@@ -1,11 +1,11 @@
 //! Storing and fetching chunks on one disk.
 
 use super::{DiskReplica, check_epoch, node_error};
-use crate::engine::{Caching, EngineError, Mutation};
+use ringfort_engine::{Caching, EngineError, Mutation};
 use ringfort_wire::blocking::digest;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
-use ringfort_wire::id::{BucketId, Payload};
-use ringfort_wire::manifest::ChunkRef;
+use ringfort_types::id::{BucketId, Payload};
+use ringfort_types::manifest::ChunkRef;
 use ringfort_wire::message::{
     FetchChunkReply, FetchChunkRequest, StoreChunkReply, StoreChunkRequest,
 };

@@ -3,7 +3,7 @@
 //! Only durable state is shown, and only by a voting replica: one that has lost state must not be used for comparison.
 
 use super::{DiskReplica, node_error};
-use crate::engine::compare::LeafMasks;
+use ringfort_engine::compare::LeafMasks;
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::merkle::Leaves;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
@@ -149,7 +149,7 @@ impl DiskReplica {
         for (at, (id, _)) in named.into_iter().enumerate() {
             // A chunk whose owner is unreadable counts as missing here, and is left to the scrub.
             if let Ok(Some(facts)) = self.inner.engine.chunk_facts(id).await {
-                let chunk = ringfort_wire::manifest::ChunkRef {
+                let chunk = ringfort_types::manifest::ChunkRef {
                     id,
                     len: facts.len_bytes,
                     blake3: facts.blake3,

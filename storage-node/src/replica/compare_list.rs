@@ -3,7 +3,7 @@
 
 use super::DiskReplica;
 use super::list::{BYTES_MAX, ENTRIES_MAX, Seen, Walk, sources, walking};
-use crate::engine::EngineError;
+use ringfort_engine::EngineError;
 use ringfort_ring::id::Shard;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{

@@ -2,9 +2,9 @@
 //!
 //! Kept only in memory: a chunk forgotten in a crash is garbage that names its owner, which is how it is found.
 
-use crate::engine::{Engine, Mutation};
+use ringfort_engine::{Engine, Mutation};
 use parking_lot::Mutex;
-use ringfort_wire::id::ChunkId;
+use ringfort_types::id::ChunkId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;

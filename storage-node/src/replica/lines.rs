@@ -3,7 +3,7 @@
 
 use parking_lot::Mutex;
 use ringfort_ring::ballot::Ballot;
-use ringfort_wire::id::RowKey;
+use ringfort_types::id::RowKey;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use tokio::sync::Notify;
@@ -59,7 +59,7 @@ impl Drop for Place<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ringfort_wire::id::{BucketId, ObjectKey};
+    use ringfort_types::id::{BucketId, ObjectKey};
 
     #[test]
     fn an_empty_line_leaves_nothing_behind() {

@@ -2,7 +2,7 @@
 //! skipped, and the work is bounded by the rows examined rather than the rows found.
 
 use super::{DiskReplica, node_error};
-use crate::engine::{Engine, EngineError, ListedRow, is_bare};
+use ringfort_engine::{Engine, EngineError, ListedRow, is_bare};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Generation, Shard};
@@ -10,8 +10,8 @@ use ringfort_ring::placement;
 use ringfort_ring::register::acceptor::{self, Reason, Refusal, Slot};
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::glance::{mentions_uploads, object_summary};
-use ringfort_wire::id::{BucketId, ObjectKey};
-use ringfort_wire::manifest::{DecodeError, KeyState};
+use ringfort_types::id::{BucketId, ObjectKey};
+use ringfort_types::manifest::{DecodeError, KeyState};
 use ringfort_wire::message::{
     After, ListEntry, ListReply, ListRequest, ListWhat, ObjectSummary, RaiseRequest,
     SPARSE_LISTING, ShardClaim, UploadSummary, common_prefix,

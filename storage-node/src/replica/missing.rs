@@ -3,13 +3,13 @@
 
 use super::DiskReplica;
 use super::chunks::verify;
-use crate::engine::Mutation;
+use ringfort_engine::Mutation;
 use parking_lot::Mutex;
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::layout::Layout;
 use ringfort_ring::merkle::chunk_term;
-use ringfort_wire::id::{ChunkId, Payload, RowKey};
-use ringfort_wire::manifest::{
+use ringfort_types::id::{ChunkId, Payload, RowKey};
+use ringfort_types::manifest::{
     BodyList, BodyOwner, BodyPlace, ChunkOwner, ChunkRef, KeyState, PartState,
 };
 use ringfort_wire::message::{FetchChunkReply, FetchChunkRequest, LeafSet, ScanChunksRequest};
@@ -540,10 +540,10 @@ mod tests {
     fn a_list_is_read_in_its_time_and_only_so_many_wait() {
         let missing = MissingChunks::default();
         let owner = |n: usize| ChunkOwner {
-            bucket: ringfort_wire::id::BucketId([1; 16]),
+            bucket: ringfort_types::id::BucketId([1; 16]),
             partition: PartitionId(0),
-            key: ringfort_wire::id::ObjectKey::parse(format!("k{n}")).expect("a legal key"),
-            owner: BodyOwner::Upload(ringfort_wire::id::UploadId([2; 16])),
+            key: ringfort_types::id::ObjectKey::parse(format!("k{n}")).expect("a legal key"),
+            owner: BodyOwner::Upload(ringfort_types::id::UploadId([2; 16])),
         };
         missing.note_list(Vec::new(), owner(0), AGAIN);
         for n in 1..=LISTS_MAX {

@@ -23,7 +23,7 @@ pub(crate) mod start;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use crate::engine::{Engine, EngineError, Held, Mutation, RecoveryReport};
+use ringfort_engine::{Engine, EngineError, Held, Mutation, RecoveryReport};
 use generations::Generations;
 use horizon::{HorizonKeeper, cover_bad_slot};
 use lines::Lines;
@@ -37,7 +37,7 @@ use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::acceptor::{Guard, Reason, Refusal};
 use ringfort_wire::environment::Environment;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
-use ringfort_wire::id::{BucketId, ChunkId};
+use ringfort_types::id::{BucketId, ChunkId};
 use ringfort_wire::message::{DiskClaim, DiskStatus, SyncStatusReply};
 use slots::Slots;
 use start::{Start, StartStanding};

@@ -3,11 +3,11 @@
 //! Forgetting a promise can only raise it: a dropped entry leaves its ballot in a high-water mark that applies to every register
 //! without an entry. So memory is bounded, and a forgotten promise costs a refusal at worst.
 
-use crate::engine::EngineError;
+use ringfort_engine::EngineError;
 use parking_lot::{Mutex, MutexGuard};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::acceptor::Slot;
-use ringfort_wire::id::RowKey;
+use ringfort_types::id::RowKey;
 use std::cell::OnceCell;
 use std::collections::HashMap;
 use std::collections::hash_map::DefaultHasher;
@@ -205,7 +205,7 @@ mod tests {
     use super::*;
     use ringfort_ring::hlc::Timestamp;
     use ringfort_ring::id::Incarnation;
-    use ringfort_wire::id::{BucketId, ObjectKey};
+    use ringfort_types::id::{BucketId, ObjectKey};
 
     fn key(n: u64) -> RowKey {
         RowKey::object(BucketId::SYSTEM, ObjectKey::parse(format!("k{n}")).unwrap())

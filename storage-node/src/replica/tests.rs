@@ -13,9 +13,9 @@ mod looks;
 mod register;
 
 use super::*;
-use crate::disk::Disk;
-use crate::disk::simulated::SimulatedDisk;
-use crate::engine::{EngineOptions, FoundRow, RowNow};
+use ringfort_engine::disk::Disk;
+use ringfort_engine::disk::simulated::SimulatedDisk;
+use ringfort_engine::{EngineOptions, FoundRow, RowNow};
 use futures_util::poll;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
@@ -23,8 +23,8 @@ use ringfort_ring::id::{ClusterId, Epoch, Incarnation, NodeId, Shard};
 use ringfort_ring::layout::{DiskEntry, Member, Members as RowMembers, NodeEntry, Row};
 use ringfort_ring::register::acceptor::Claim;
 use ringfort_wire::environment::{OsEntropy, WallClock};
-use ringfort_wire::id::{ObjectKey, Payload, RowKey};
-use ringfort_wire::manifest::{BodyOwner, BodyPlace, KeyState, ObjectHead};
+use ringfort_types::id::{ObjectKey, Payload, RowKey};
+use ringfort_types::manifest::{BodyOwner, BodyPlace, KeyState, ObjectHead};
 use ringfort_wire::message::*;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -215,7 +215,7 @@ fn state(version: Ballot, len: usize) -> bytes::Bytes {
     KeyState {
         head: Some(Box::new(ObjectHead {
             version,
-            owner: BodyOwner::Upload(ringfort_wire::id::UploadId([0; 16])),
+            owner: BodyOwner::Upload(ringfort_types::id::UploadId([0; 16])),
             modified_ms: 0,
             size: u64::try_from(len).unwrap(),
             etag: String::new(),

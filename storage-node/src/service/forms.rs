@@ -3,7 +3,7 @@
 use ringfort_ring::layout::Layout;
 use ringfort_ring::level::Level;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
-use ringfort_wire::form::level_of;
+use ringfort_types::form::level_of;
 
 /// Accepts a state only if its format may be stored now.
 pub(super) fn admit(layout: Option<&Layout>, state: &[u8]) -> Result<(), NodeError> {
@@ -25,8 +25,8 @@ mod tests {
     use super::*;
     use crate::replica::tests::layout;
     use ringfort_ring::id::DiskId;
-    use ringfort_wire::form::Form;
-    use ringfort_wire::manifest::KeyState;
+    use ringfort_types::form::Form;
+    use ringfort_types::manifest::KeyState;
 
     #[test]
     fn a_form_waits_for_its_feature_level() {

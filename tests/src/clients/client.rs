@@ -7,7 +7,7 @@ use bytes::Bytes;
 use http::{Method, StatusCode};
 use ringfort_bench::connection::{Call, Connection, Failure};
 use ringfort_bench::encode;
-use ringfort_gateway::s3::error::ErrorCode;
+use ringfort_s3::error::ErrorCode;
 use std::time::Duration;
 
 /// What to ask, in plain text: nothing is encoded yet.

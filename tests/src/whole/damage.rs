@@ -6,8 +6,8 @@
 use super::cluster::Cluster;
 use super::rest::look;
 use crate::random::Random;
-use ringfort_storage_node::disk::Disk as _;
-use ringfort_storage_node::disk::simulated::SimulatedDisk;
+use ringfort_engine::disk::Disk as _;
+use ringfort_engine::disk::simulated::SimulatedDisk;
 use std::fmt;
 
 /// Whose disk is damaged.

@@ -1,15 +1,15 @@
 //! Disks: the engine's own simulated one with its operations in the trace, and the driver that gives an engine its turns.
 //!
-//! Faults, each of which an engine must survive as `storage-node/src/disk/simulated.rs` states: power loss between and
+//! Faults, each of which an engine must survive as `storage-node/engine/src/disk/simulated.rs` states: power loss between and
 //! within operations, slow, hung and failing syncs, no room, rot.
 
 use super::network::Life;
 use super::trace::Trace;
 use crate::random::Random;
 use parking_lot::Mutex;
-use ringfort_storage_node::disk::simulated::SimulatedDisk;
-use ringfort_storage_node::disk::{Disk, DiskFile};
-use ringfort_storage_node::engine::Engine;
+use ringfort_engine::disk::simulated::SimulatedDisk;
+use ringfort_engine::disk::{Disk, DiskFile};
+use ringfort_engine::Engine;
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

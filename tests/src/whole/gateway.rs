@@ -10,7 +10,7 @@ use ringfort_control::follow::{FollowPace, follow_layout};
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_gateway::Gateway;
 use ringfort_gateway::config::GatewayConfig;
-use ringfort_gateway::coordinator::Coordinator;
+use ringfort_coordinator::Coordinator;
 use ringfort_ring::id::NodeId;
 use ringfort_wire::transport::Transport;
 use std::io;

@@ -10,7 +10,7 @@ use crate::random::{Random, mix};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, KeyUsagePurpose};
 use ringfort_ring::id::{ClusterId, NodeId};
 use ringfort_wire::authority::{Authority, TOKEN_HALF};
-use ringfort_wire::id::Payload;
+use ringfort_types::id::Payload;
 use ringfort_wire::message::{JoinReply, JoinRequest, Role};
 use ringfort_wire::transport::{Lane, call};
 use std::time::Duration;

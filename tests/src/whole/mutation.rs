@@ -4,7 +4,7 @@
 
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::NodeId;
-use ringfort_wire::id::Payload;
+use ringfort_types::id::Payload;
 use ringfort_wire::message::{
     AcceptReply, CompareListReply, ListEntry, ListReply, PrepareReply, Request, Response,
 };

@@ -8,7 +8,7 @@ use super::settings::REPLICAS;
 use ringfort_ring::change::LayoutChange;
 use ringfort_ring::id::NodeId;
 use ringfort_ring::layout::{DiskStanding, Layout};
-use ringfort_wire::id::Payload;
+use ringfort_types::id::Payload;
 use ringfort_wire::message::{ChangeLayoutReply, ChangeLayoutRequest};
 use ringfort_wire::transport::{Lane, call};
 use std::sync::Arc;

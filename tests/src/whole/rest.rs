@@ -6,7 +6,7 @@ use super::network::short;
 use super::operator::look_after;
 use ringfort_ring::id::{DiskId, NodeId, PartitionId};
 use ringfort_ring::layout::{Layout, Members};
-use ringfort_wire::id::Payload;
+use ringfort_types::id::Payload;
 use ringfort_wire::message::{
     DigestsRequest, PartitionDigest, Request, Response, StartScrubRequest,
 };

@@ -12,7 +12,7 @@ use ringfort_control::conductor::ConductorSettings;
 use ringfort_coordinator::CoordinatorOptions;
 use ringfort_ring::level::Level;
 use ringfort_ring::liveness::LivenessSettings;
-use ringfort_storage_node::engine::EngineOptions;
+use ringfort_engine::EngineOptions;
 use ringfort_storage_node::repair::{GarbagePace, JoinPace, ScrubPace, SweepPace};
 use std::time::Duration;
 

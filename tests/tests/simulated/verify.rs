@@ -6,13 +6,13 @@ use bytes::Bytes;
 use http::Method;
 use ringfort_admin::verify::{VerifyReport, VerifyRequest};
 use ringfort_gateway::Gateway;
-use ringfort_gateway::s3::names::BucketName;
-use ringfort_gateway::verify::{VerifyError, verify_page};
+use ringfort_s3::names::BucketName;
+use ringfort_objects::verify::{VerifyError, verify_page};
 use ringfort_tests::clients::client::{Client, Request, create_bucket};
 use ringfort_tests::whole::calm::on_cluster;
 use ringfort_tests::whole::cluster::Cluster;
-use ringfort_wire::id::{ObjectKey, RowKey};
-use ringfort_wire::manifest::KeyState;
+use ringfort_types::id::{ObjectKey, RowKey};
+use ringfort_types::manifest::KeyState;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -7,7 +7,7 @@ use super::calls::{Calls, Next};
 use crate::error::{CallError, NodeError, NodeErrorCode};
 use crate::frame::{Frame, FrameError, FrameType, Header, Label, Sums};
 use crate::hello::{CurrentEra, Hello, PROTOCOLS, REPORTS_TIMEOUTS, UNENCRYPTED, Welcome};
-use crate::id::Payload;
+use ringfort_types::id::Payload;
 use crate::identity::Name;
 use crate::link::{
     FrameReader, LinkError, Liveness, Outbox, Outgoing, Progress, write_frames, write_one,

@@ -1,7 +1,7 @@
 //! Storing, fetching and deleting chunks.
 
-use crate::id::ChunkId;
-use crate::manifest::{ChunkOwner, ChunkRef};
+use ringfort_types::id::ChunkId;
+use ringfort_types::manifest::{ChunkOwner, ChunkRef};
 use ringfort_ring::id::{Epoch, PartitionId};
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::acceptor::Refusal;

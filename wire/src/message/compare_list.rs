@@ -1,7 +1,7 @@
 //! Comparing a listing: one replica has shown its rows, and others say whether they hold the same.
 
 use super::{After, ListEntry, ListRequest};
-use crate::id::ObjectKey;
+use ringfort_types::id::ObjectKey;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::Shard;
 use ringfort_ring::register::acceptor::Refusal;

@@ -3,7 +3,7 @@
 //! Every message names the epoch of its partition's row: what is learnt in one epoch is not acted on in another.
 
 use super::register::PrepareRequest;
-use crate::id::RowKey;
+use ringfort_types::id::RowKey;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Epoch, PartitionId};

@@ -2,8 +2,8 @@
 
 use super::summary::{self, ObjectSummary, UploadSummary};
 use super::versions::VersionsSummary;
-use crate::id::{BucketId, ObjectKey};
-use crate::manifest::BodyOwner;
+use ringfort_types::id::{BucketId, ObjectKey};
+use ringfort_types::manifest::BodyOwner;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{Epoch, Generation, PartitionId, Shard};
 use ringfort_ring::quorum::Replica;

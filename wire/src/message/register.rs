@@ -1,6 +1,6 @@
 //! Requests to one register of one replica.
 
-use crate::id::{BucketId, RowKey};
+use ringfort_types::id::{BucketId, RowKey};
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{Epoch, Generation, PartitionId};

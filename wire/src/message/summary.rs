@@ -2,11 +2,11 @@
 //!
 //! The first release sends both without a storage class, each with one `Option`: whether there is an object, and whether an
 //! upload has a checksum. Values with a storage class use additional discriminants of that `Option`. No process receives one that
-//! it cannot read, because nothing has a storage class until every process supports that ([`crate::form::Form::STORAGE_CLASS`]).
+//! it cannot read, because nothing has a storage class until every process supports that ([`ringfort_types::form::Form::STORAGE_CLASS`]).
 
-use crate::id::UploadId;
-use crate::labels;
-use crate::manifest::{ChecksumKind, ObjectHead, OpenUpload};
+use ringfort_types::id::UploadId;
+use ringfort_types::labels;
+use ringfort_types::manifest::{ChecksumKind, ObjectHead, OpenUpload};
 use serde::{Deserialize, Serialize};
 
 /// What a listing says of an object.
@@ -188,7 +188,7 @@ impl From<SentUpload> for UploadSummary {
 mod tests {
     use super::super::{ListEntry, decode, encode};
     use super::*;
-    use crate::id::ObjectKey;
+    use ringfort_types::id::ObjectKey;
     use ringfort_ring::ballot::Ballot;
 
     fn entry(

@@ -3,7 +3,7 @@
 //! Answered only by a replica that votes, in exactly the epoch named: an answer from another epoch would leave out what
 //! was admitted in between.
 
-use crate::id::{BucketId, RowKey};
+use ringfort_types::id::{BucketId, RowKey};
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;

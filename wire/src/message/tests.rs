@@ -7,8 +7,8 @@ mod sizes;
 
 use super::*;
 use crate::error::NodeErrorCode;
-use crate::id::{BucketId, ChunkId, ObjectKey, OperationId, RowKey, UploadId};
-use crate::manifest::{BodyOwner, ChecksumKind, ChunkOwner, ChunkRef};
+use ringfort_types::id::{BucketId, ChunkId, ObjectKey, OperationId, RowKey, UploadId};
+use ringfort_types::manifest::{BodyOwner, ChecksumKind, ChunkOwner, ChunkRef};
 use crate::release::Release;
 use bytes::Bytes;
 use proptest::prelude::*;

@@ -1,6 +1,6 @@
 //! How much buckets hold, as each disk counts it.
 
-use crate::id::BucketId;
+use ringfort_types::id::BucketId;
 use ringfort_ring::id::{DiskId, PartitionId};
 use serde::{Deserialize, Serialize};
 

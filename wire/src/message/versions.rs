@@ -1,10 +1,10 @@
 //! What a listing says of a key's versions.
 //!
 //! Without overrides, it is encoded as plain [`Versions`]. With them, it uses a third discriminant of the first field's `Option`.
-//! No process receives one that it cannot read, because overrides need [a feature level](crate::form::Form::OVERRIDES).
+//! No process receives one that it cannot read, because overrides need [a feature level](ringfort_types::form::Form::OVERRIDES).
 
 use super::summary::{self, ObjectSummary};
-use crate::manifest::{BodyOwner, KeyState};
+use ringfort_types::manifest::{BodyOwner, KeyState};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::overrides::Overrides;
 use ringfort_ring::register::versions::{Version, Versions};

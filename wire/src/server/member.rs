@@ -6,7 +6,7 @@ use super::{Shared, Stream, error_frame, expect, finish, stopped, unavailable};
 use crate::error::{NodeError, NodeErrorCode};
 use crate::frame::{Frame, FrameType, Header, Label, OF_CHUNKS, OF_REGISTERS};
 use crate::hello::Accepted;
-use crate::id::Payload;
+use ringfort_types::id::Payload;
 use crate::identity::Name;
 use crate::link::{FrameReader, LinkError, Outgoing, write_frames};
 use crate::message::{Request, Response, may_ask_in_any_era};

@@ -3,7 +3,7 @@
 use super::{Shared, Stream, error_frame, expect, finish, refuse, unavailable};
 use crate::error::{NodeError, NodeErrorCode};
 use crate::frame::{Frame, FrameType, Label};
-use crate::id::Payload;
+use ringfort_types::id::Payload;
 use crate::link::{FrameReader, LinkError, write_one};
 use crate::message::Request;
 use crate::transport::Peer;

@@ -4,18 +4,18 @@
 //! versions which made them expire still exist. New versions make nothing expire later, so writers do not disturb it.
 
 use super::{Expiry, is_due, is_removable};
-use crate::catalog::Removed;
-use crate::coordinator::{Edited, Missing, REMOVALS_MAX, VersionEdit, WriteError};
-use crate::exchange::Failure;
+use ringfort_catalog::Removed;
+use ringfort_coordinator::{Edited, Missing, REMOVALS_MAX, VersionEdit, WriteError};
+use ringfort_catalog::failure::Failure;
 use crate::ops::ATTEMPTS_MAX;
-use crate::s3::lifecycle::{Behind, Fate, Subject};
-use crate::s3::names::VersionId;
+use ringfort_s3::lifecycle::{Behind, Fate, Subject};
+use ringfort_s3::names::VersionId;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::versions::Version;
-use ringfort_wire::id::ObjectKey;
-use ringfort_wire::labels::{self, Tags};
-use ringfort_wire::locks::lock;
-use ringfort_wire::manifest::KeyState;
+use ringfort_types::id::ObjectKey;
+use ringfort_types::labels::{self, Tags};
+use ringfort_types::locks::lock;
+use ringfort_types::manifest::KeyState;
 use std::collections::VecDeque;
 
 /// Versions asked for at once.

@@ -5,8 +5,8 @@ mod sessions;
 mod variations;
 
 use super::*;
-use crate::catalog::testing::OneNode;
-use crate::catalog::{AccessKey, NewKey, Role};
+use ringfort_catalog::testing::OneNode;
+use ringfort_catalog::{AccessKey, NewKey, Role};
 use crate::config::GatewayConfig;
 use http::HeaderMap;
 use serde_json::{Value, json};
@@ -126,8 +126,7 @@ impl Account {
         let token = reply
             .contains("<SessionToken>")
             .then(|| element(reply, "SessionToken"));
-        Box::pin(sts::signer(
-            &self.gateway,
+        Box::pin(sts::signer(self.gateway.identities(),
             element(reply, "AccessKeyId"),
             token,
         ))

@@ -4,7 +4,7 @@
 //! without an entry here, or fails until its parameters have values.
 
 use super::*;
-use crate::authorization::identity::tests::with_policies;
+use ringfort_catalog::testing::with_policies;
 use ringfort_policy::account_id;
 use std::collections::BTreeSet;
 

@@ -3,16 +3,16 @@
 //! Threads are real, so a seed fixes the fault and the load but not the order of events. The test ticks the watchdog itself.
 
 use super::*;
-use crate::disk::simulated::Random;
-use crate::engine::Mutation;
+use ringfort_engine::disk::simulated::Random;
+use ringfort_engine::Mutation;
 use futures_util::FutureExt as _;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Generation, Shard};
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::acceptor::Claim;
-use ringfort_wire::id::{BucketId, ChunkId, ObjectKey, RowKey};
-use ringfort_wire::manifest::KeyState;
+use ringfort_types::id::{BucketId, ChunkId, ObjectKey, RowKey};
+use ringfort_types::manifest::KeyState;
 use ringfort_wire::message::*;
 use tokio::runtime::Runtime;
 

@@ -6,8 +6,8 @@ use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::DiskId;
 use ringfort_ring::quorum::QuorumRule;
 use ringfort_ring::register::bound;
-use ringfort_wire::id::{ChunkId, RowKey, UploadId};
-use ringfort_wire::manifest::{BodyOwner, BodyPlace, ChunkOwner, KeyState, PartState};
+use ringfort_types::id::{ChunkId, RowKey, UploadId};
+use ringfort_types::manifest::{BodyOwner, BodyPlace, ChunkOwner, KeyState, PartState};
 
 /// How a pass classifies a row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -119,11 +119,11 @@ pub(super) fn is_spared(owned: &Owned, chunk: ChunkId) -> bool {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
-    use crate::engine::is_bare;
+    use ringfort_engine::is_bare;
     use ringfort_ring::id::{Epoch, PartitionId};
     use ringfort_ring::quorum::Replica;
-    use ringfort_wire::id::{BucketId, ObjectKey, OperationId};
-    use ringfort_wire::manifest::{BodyList, ChunkRef, EndedUpload, ObjectHead, UploadEnd};
+    use ringfort_types::id::{BucketId, ObjectKey, OperationId};
+    use ringfort_types::manifest::{BodyList, ChunkRef, EndedUpload, ObjectHead, UploadEnd};
     use std::collections::HashSet;
 
     fn member(n: u128) -> Replica {
@@ -225,7 +225,7 @@ mod tests {
             |state: &PartState| kind_of(&part, at(1), &state.encode(), NOW_MS, Timestamp::MAX);
         let mut state = PartState::default();
         assert_eq!(part_kind(&state), Kind::Tombstone { is_old: true });
-        state.replace(ringfort_wire::manifest::PartHead {
+        state.replace(ringfort_types::manifest::PartHead {
             modified_ms: 0,
             size: 0,
             md5: [0; 16],

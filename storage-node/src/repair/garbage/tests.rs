@@ -19,12 +19,12 @@ use ringfort_coordinator::{
 use ringfort_ring::id::{Epoch, Era, Generation, NodeId, PartitionId};
 use ringfort_ring::layout::{Layout, Member, Members, Row};
 use ringfort_ring::level::Level;
-use ringfort_wire::catalog::first_generation;
+use ringfort_types::catalog::first_generation;
 use ringfort_wire::environment::{Environment, OsEntropy, WallClock};
 use ringfort_wire::error::CallError;
-use ringfort_wire::id::{BucketId, ObjectKey, Payload, RowKey, UploadId};
+use ringfort_types::id::{BucketId, ObjectKey, Payload, RowKey, UploadId};
 use ringfort_wire::local::LocalTransport;
-use ringfort_wire::manifest::{
+use ringfort_types::manifest::{
     BodyList, BodyOwner, BodyPlace, KeyState, ObjectHead, OpenUpload, PartHead, PartState,
 };
 use ringfort_wire::message::{PingRequest, Request, Response};

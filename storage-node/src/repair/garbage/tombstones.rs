@@ -8,7 +8,7 @@ use ringfort_ring::id::{Epoch, NodeId, PartitionId};
 use ringfort_ring::layout::Layout;
 use ringfort_ring::quorum::{QuorumRule, Replica};
 use ringfort_ring::register::collect::{self, Holding, Verdict};
-use ringfort_wire::id::RowKey;
+use ringfort_types::id::RowKey;
 use ringfort_wire::message::{
     DropRowsReply, DropRowsRequest, PingRequest, RaiseFloorReply, RaiseFloorRequest,
     SurveyTombstonesReply, SurveyTombstonesRequest, TOMBSTONES_MAX,

@@ -11,7 +11,7 @@ use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Epoch, Generation, NodeId, PartitionId};
 use ringfort_ring::layout::Layout;
 use ringfort_ring::quorum::Replica;
-use ringfort_wire::id::BucketId;
+use ringfort_types::id::BucketId;
 use ringfort_wire::message::{SyncFactsReply, SyncFactsRequest};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -20,7 +20,7 @@ use ringfort_ring::id::{DiskId, NodeId, PartitionId};
 use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding};
 use ringfort_ring::quorum::{Replica, majority};
 use ringfort_wire::error::CallError;
-use ringfort_wire::id::Payload;
+use ringfort_types::id::Payload;
 use ringfort_wire::message::{Call, LeafSet};
 use ringfort_wire::transport::{Lane, Transport, call};
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,12 +3,12 @@
 
 use super::judge::{Judged, judge};
 use super::{Batch, Joiner, PIECE};
-use crate::engine::compare::row_order_key;
+use ringfort_engine::compare::row_order_key;
 use futures_util::stream::{self, StreamExt};
 use ringfort_coordinator::BucketRef;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{DiskId, PartitionId};
-use ringfort_wire::id::{Payload, RowKey};
+use ringfort_types::id::{Payload, RowKey};
 use ringfort_wire::message::{FetchRowsRequest, FetchedRow, ScanRowsRequest};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -10,7 +10,7 @@ mod seats;
 mod stays;
 
 use super::*;
-use crate::engine::{Caching, Mutation};
+use ringfort_engine::{Caching, Mutation};
 use crate::repair::Leaver;
 use crate::repair::testing::{Cluster, node_id};
 use bytes::Bytes;
@@ -24,9 +24,9 @@ use ringfort_ring::id::{Epoch, Era, Generation};
 use ringfort_ring::layout::{Member, Members, Row};
 use ringfort_ring::register::acceptor::Claim;
 use ringfort_wire::environment::Environment;
-use ringfort_wire::id::{BucketId, ObjectKey, RowKey};
+use ringfort_types::id::{BucketId, ObjectKey, RowKey};
 use ringfort_wire::local::LocalTransport;
-use ringfort_wire::manifest::{BodyList, BodyOwner, BodyPlace, KeyState, ObjectHead};
+use ringfort_types::manifest::{BodyList, BodyOwner, BodyPlace, KeyState, ObjectHead};
 use ringfort_wire::message::{
     AcceptReply, AcceptRequest, PrepareReply, PrepareRequest, ReadRequest, StoreChunkReply,
     StoreChunkRequest, SyncFactsRequest,
@@ -407,17 +407,17 @@ fn bytes_of(state: &KeyState) -> Bytes {
 /// Stores a chunk of nines on the first disk alone, in the first epoch.
 async fn store_on_the_first(
     cluster: &Cluster,
-) -> (ringfort_wire::manifest::ChunkRef, StoreChunkRequest) {
+) -> (ringfort_types::manifest::ChunkRef, StoreChunkRequest) {
     let data = Bytes::from(vec![9; 5_000]);
-    let chunk = ringfort_wire::manifest::ChunkRef {
-        id: ringfort_wire::id::ChunkId([8; 16]),
+    let chunk = ringfort_types::manifest::ChunkRef {
+        id: ringfort_types::id::ChunkId([8; 16]),
         len: 5_000,
         blake3: *blake3::hash(&data).as_bytes(),
     };
     let disk = cluster.disk(0);
     let partition = disk.partition_of_chunk(chunk.id).unwrap();
     let operation = cluster.coordinator.operation(None);
-    let owner = ringfort_wire::manifest::ChunkOwner {
+    let owner = ringfort_types::manifest::ChunkOwner {
         bucket: BUCKET.id,
         partition,
         key: ObjectKey::parse("k").unwrap(),

@@ -2,7 +2,7 @@
 //! A node whose disk holds something that no other has.
 
 use super::ScrubPace;
-use crate::engine::{Caching, EngineOptions, Mutation};
+use ringfort_engine::{Caching, EngineOptions, Mutation};
 use crate::node::{Node, NodeConfig};
 use crate::repair::join::tests::rot_nines;
 use crate::repair::testing::rot_head_of_sevens;
@@ -16,9 +16,9 @@ use ringfort_ring::id::{ClusterId, Epoch, NodeId, PartitionId};
 use ringfort_ring::quorum::Replica;
 use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::environment::Environment;
-use ringfort_wire::id::{BucketId, ChunkId, ObjectKey, OperationId};
+use ringfort_types::id::{BucketId, ChunkId, ObjectKey, OperationId};
 use ringfort_wire::local::LocalTransport;
-use ringfort_wire::manifest::{BodyOwner, ChunkOwner, ChunkRef};
+use ringfort_types::manifest::{BodyOwner, ChunkOwner, ChunkRef};
 use ringfort_wire::message::{ScrubPass, StoreChunkReply, StoreChunkRequest};
 use std::path::Path;
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 //! Ordered passes come before scheduled ones; a scheduled pass yields to another disk's order and resumes later. State that must
 //! survive a restart ([`Kept`]) is stored on the disk itself.
 
-use crate::engine::scrub::{Rotten, ScrubCursor};
+use ringfort_engine::scrub::{Rotten, ScrubCursor};
 use ringfort_ring::id::DiskId;
 use ringfort_wire::message::{DiskScrub, ScrubCounts, ScrubPass};
 use serde::{Deserialize, Serialize};

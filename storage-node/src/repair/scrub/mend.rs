@@ -8,8 +8,8 @@
 //! lost. A body or chunk that no other replica has stays as it is, counted as unrepaired. Its register's state and ballot still
 //! count, and one unreadable key is better than a partition that loses a vote.
 
-use crate::engine::EngineError;
-use crate::engine::scrub::{Rotten, RottenRecord};
+use ringfort_engine::EngineError;
+use ringfort_engine::scrub::{Rotten, RottenRecord};
 use crate::replica::DiskReplica;
 use futures_util::stream::{self, StreamExt};
 use ringfort_coordinator::Coordinator;

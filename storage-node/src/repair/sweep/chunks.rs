@@ -6,8 +6,8 @@ use crate::replica::DiskReplica;
 use ringfort_coordinator::Owned;
 use ringfort_ring::id::{NodeId, PartitionId};
 use ringfort_wire::error::CallError;
-use ringfort_wire::id::ChunkId;
-use ringfort_wire::manifest::{ChunkOwner, ChunkRef};
+use ringfort_types::id::ChunkId;
+use ringfort_types::manifest::{ChunkOwner, ChunkRef};
 use ringfort_wire::message::{NoteChunksRequest, ScanChunksRequest};
 use std::collections::HashMap;
 

@@ -2,7 +2,7 @@
 //! Sweeps of one disk against a real neighbour: what they find, and what they ask for.
 
 use super::*;
-use crate::engine::{Mutation, testing::chunk, testing::row};
+use ringfort_engine::{Mutation, testing::chunk, testing::row};
 use crate::repair::SweepBoard;
 use crate::repair::testing::Cluster;
 use parking_lot::Mutex;

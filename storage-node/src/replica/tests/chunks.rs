@@ -1,11 +1,11 @@
 //! Which chunks a replica keeps, misses and names.
 
 use super::*;
-use crate::engine::Caching;
+use ringfort_engine::Caching;
 
-fn chunk_of(id: u8, data: &Payload) -> ringfort_wire::manifest::ChunkRef {
-    ringfort_wire::manifest::ChunkRef {
-        id: ringfort_wire::id::ChunkId([id; 16]),
+fn chunk_of(id: u8, data: &Payload) -> ringfort_types::manifest::ChunkRef {
+    ringfort_types::manifest::ChunkRef {
+        id: ringfort_types::id::ChunkId([id; 16]),
         len: u32::try_from(data.len()).unwrap(),
         blake3: *blake3::hash(data).as_bytes(),
     }
@@ -15,17 +15,17 @@ fn chunk_of(id: u8, data: &Payload) -> ringfort_wire::manifest::ChunkRef {
 async fn the_chunks_that_a_stored_list_names_are_missed_too() {
     let rig = Rig::new().await;
     let named = [8, 9].map(|id| chunk_of(id, &Payload::from_static(b"body")));
-    let list = ringfort_wire::manifest::BodyList {
+    let list = ringfort_types::manifest::BodyList {
         chunks: named.to_vec(),
         parts: Vec::new(),
     }
     .encode();
     let stored = chunk_of(7, &list);
-    let owner = ringfort_wire::manifest::ChunkOwner {
+    let owner = ringfort_types::manifest::ChunkOwner {
         bucket: BucketId([3; 16]),
         partition: PARTITION,
         key: ObjectKey::parse("k").unwrap(),
-        owner: BodyOwner::Upload(ringfort_wire::id::UploadId([0; 16])),
+        owner: BodyOwner::Upload(ringfort_types::id::UploadId([0; 16])),
     };
     let store = |chunk, data| {
         rig.replica.store_chunk(
@@ -80,11 +80,11 @@ async fn a_slow_disk_names_its_chunks_in_small_pieces() {
             partition: PARTITION,
             epoch: Epoch(1),
             chunk: chunk_of(id, &data),
-            owner: ringfort_wire::manifest::ChunkOwner {
+            owner: ringfort_types::manifest::ChunkOwner {
                 bucket: BucketId([3; 16]),
                 partition: PARTITION,
                 key: ObjectKey::parse("k").unwrap(),
-                owner: BodyOwner::Upload(ringfort_wire::id::UploadId([0; 16])),
+                owner: BodyOwner::Upload(ringfort_types::id::UploadId([0; 16])),
             },
         };
         rig.replica
@@ -122,8 +122,8 @@ async fn a_slow_disk_names_its_chunks_in_small_pieces() {
 async fn a_chunk_is_kept_only_if_it_is_what_it_is_named() {
     let rig = Rig::new().await;
     let data = Payload::from_static(b"chunk of bytes");
-    let chunk = ringfort_wire::manifest::ChunkRef {
-        id: ringfort_wire::id::ChunkId([9; 16]),
+    let chunk = ringfort_types::manifest::ChunkRef {
+        id: ringfort_types::id::ChunkId([9; 16]),
         len: 14,
         blake3: *blake3::hash(&data).as_bytes(),
     };
@@ -132,11 +132,11 @@ async fn a_chunk_is_kept_only_if_it_is_what_it_is_named() {
         partition: PARTITION,
         epoch: Epoch(1),
         chunk,
-        owner: ringfort_wire::manifest::ChunkOwner {
+        owner: ringfort_types::manifest::ChunkOwner {
             bucket: BucketId([3; 16]),
             partition: PARTITION,
             key: ObjectKey::parse("k").unwrap(),
-            owner: BodyOwner::Upload(ringfort_wire::id::UploadId([0; 16])),
+            owner: BodyOwner::Upload(ringfort_types::id::UploadId([0; 16])),
         },
     };
     let other = Payload::from_static(b"chunk of bytez");

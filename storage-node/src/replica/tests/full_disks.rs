@@ -63,7 +63,7 @@ async fn a_full_disk_leaves_what_it_misses_until_there_is_room() {
     .await;
     let transport = ringfort_wire::local::LocalTransport::new();
     let layout = layout(rig.replica.id());
-    let chunk = ringfort_wire::id::ChunkId([9; 16]);
+    let chunk = ringfort_types::id::ChunkId([9; 16]);
     rig.replica.note_rotten_chunk(chunk);
     let room_for = |bytes| rig.disk.set_capacity(Some(rig.disk.used_bytes() + bytes));
     room_for(31 << 20);

@@ -1,15 +1,15 @@
 //! What one disk shows of a listing, and where its pages end.
 
 use super::*;
-use ringfort_wire::id::UploadId;
-use ringfort_wire::manifest::{EndedUpload, OpenUpload, UploadEnd};
+use ringfort_types::id::UploadId;
+use ringfort_types::manifest::{EndedUpload, OpenUpload, UploadEnd};
 use ringfort_wire::message::SPARSE_LISTING;
 
 /// However many versions a key has, a listing of objects does not look at them.
 #[tokio::test]
 async fn older_versions_are_passed_over_unless_they_are_asked_for() {
     let rig = Rig::new().await;
-    let key = |text: &str| ringfort_wire::id::ObjectKey::parse(text).unwrap();
+    let key = |text: &str| ringfort_types::id::ObjectKey::parse(text).unwrap();
     let at = |n| ballot(n);
     let rows = (1..=400).map(|n| key("a").row_of(at(n)).as_str().to_owned());
     let rows: Vec<String> = rows.chain(["a".into(), "a!".into(), "b".into()]).collect();
@@ -142,7 +142,7 @@ async fn store(rig: &Rig, name: &str, ms: u64, change: fn(&mut KeyState)) {
     let head = value.head.as_mut().unwrap();
     head.etag = "e".repeat(32);
     head.metadata.push(("name".into(), "value".into()));
-    ringfort_wire::labels::set_storage_class(&mut head.extensions, "GLACIER");
+    ringfort_types::labels::set_storage_class(&mut head.extensions, "GLACIER");
     change(&mut value);
     let request = AcceptRequest {
         to: rig.to(),

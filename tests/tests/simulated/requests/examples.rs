@@ -1,9 +1,9 @@
 //! A valid request for every operation. The match is exhaustive, so a new operation does not compile without one.
 
 use super::client::{Client, Request, element, request};
-use ringfort_gateway::s3::configuration::{Configuration, Owner};
-use ringfort_gateway::s3::operation::Operation::{self, *};
-use ringfort_gateway::s3::query::Query;
+use ringfort_s3::configuration::{Configuration, Owner};
+use ringfort_s3::operation::Operation::{self, *};
+use ringfort_s3::query::Query;
 
 /// The entity tag of the body `x`, which every object and part here has.
 pub(super) const ETAG: &str = "9dd4e461268c8034f5c8564e155c67a6";

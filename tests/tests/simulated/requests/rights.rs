@@ -2,8 +2,8 @@
 
 use super::client::{as_root, elements, statement};
 use super::examples::{create_source, example, prepare};
-use ringfort_gateway::catalog::Role;
-use ringfort_gateway::s3::operation::Operation::*;
+use ringfort_catalog::Role;
+use ringfort_s3::operation::Operation::*;
 use serde_json::json;
 
 #[test]

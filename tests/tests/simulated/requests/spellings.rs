@@ -3,8 +3,8 @@
 use super::client::{Client, Request, as_root, elements, request, statement};
 use super::examples::{create_source, operations, prepare};
 use super::values::{Input, Place, inputs};
-use ringfort_gateway::catalog::Role;
-use ringfort_gateway::s3::operation::Operation::{self, *};
+use ringfort_catalog::Role;
+use ringfort_s3::operation::Operation::{self, *};
 use ringfort_tests::clients::client::Answer;
 use serde_json::{Map, Value, json};
 

@@ -2,8 +2,8 @@
 
 use super::client::{Client, Request, as_root, element, elements, request, statement};
 use super::examples::{create_source, example};
-use ringfort_gateway::catalog::Role;
-use ringfort_gateway::s3::operation::Operation::{self, *};
+use ringfort_catalog::Role;
+use ringfort_s3::operation::Operation::{self, *};
 use serde_json::json;
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! The values that a request gives to condition keys, and the operations that act on each. Any other operation must ignore it.
 
 use super::examples::ETAG;
-use ringfort_gateway::s3::operation::Operation::{self, *};
+use ringfort_s3::operation::Operation::{self, *};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Place {

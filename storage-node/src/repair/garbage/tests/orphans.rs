@@ -1,9 +1,9 @@
 //! Chunks and parts that nothing names any more.
 
 use super::*;
-use crate::engine::Mutation;
+use ringfort_engine::Mutation;
 use crate::repair::testing::rot_head_of_sevens;
-use ringfort_wire::id::ChunkId;
+use ringfort_types::id::ChunkId;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_write_left_behind_goes_when_it_is_old_and_can_never_happen() {

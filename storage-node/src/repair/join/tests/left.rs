@@ -11,7 +11,7 @@ async fn all_have(cluster: &Cluster, count: usize) {
     }
 }
 
-async fn chunks_of(cluster: &Cluster, index: u16) -> Vec<ringfort_wire::id::ChunkId> {
+async fn chunks_of(cluster: &Cluster, index: u16) -> Vec<ringfort_types::id::ChunkId> {
     let chunks = cluster.disk(index).engine().scan_chunks(None, 1_000);
     chunks
         .unwrap()

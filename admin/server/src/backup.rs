@@ -1,0 +1,354 @@
+//! Backs up and restores metadata. Every value is read from a quorum, as a client would read it.
+
+use super::origin::AdminPeer;
+use super::problem::{Body, ProblemAnswer};
+use super::{Context, quotas, rate_limits};
+use ringfort_catalog::{
+    Bucket, Catalog, CatalogError, Created, IdentityError, KeyTerms, Kind, KnownIds, NewKey,
+    RateLimit, Saved, SavedBucket,
+};
+use ringfort_s3::names::BucketName;
+use ringfort_s3::versioning::Versioning;
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use futures_util::FutureExt as _;
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use ringfort_admin::backup::{
+    ObjectPage, PageRequest, RegisterPage, RestoreRequest, Restored, SavedLayout, SavedObject,
+    SavedRegister,
+};
+use ringfort_coordinator::{
+    AfterVersion, BucketRef, Coordinator, ListQuery, ListedVersion, ReadError, VersionQuery,
+};
+use ringfort_ring::ballot::Ballot;
+use ringfort_types::id::{ObjectKey, RowKey};
+use ringfort_types::manifest::KeyState;
+use ringfort_wire::message::{After, ListWhat};
+
+/// Values per page.
+const PAGE: usize = 200;
+const READS_AT_ONCE: usize = 16;
+/// How often a page starts over because its bucket's settings have changed.
+const ATTEMPTS_MAX: usize = 16;
+
+pub(super) async fn layout(
+    State(context): State<Context>,
+) -> Result<Json<SavedLayout>, ProblemAnswer> {
+    let coordinator = &context.coordinator;
+    let layout = coordinator.layout().ok_or_else(|| {
+        ProblemAnswer::new(
+            StatusCode::CONFLICT,
+            "NoLayout",
+            "the cluster has no layout yet",
+        )
+    })?;
+    let bytes = postcard::to_allocvec(&*layout).map_err(|error| {
+        ProblemAnswer::new(
+            StatusCode::INTERNAL_SERVER_ERROR,
+            "Failed",
+            error.to_string(),
+        )
+    })?;
+    Ok(Json(SavedLayout {
+        cluster_id: layout.cluster.to_string(),
+        release: env!("CARGO_PKG_VERSION").to_owned(),
+        at_ms: coordinator.environment().now_ms(),
+        era: layout.era.0,
+        version: layout.version,
+        layout: hex::encode(bytes),
+    }))
+}
+
+pub(super) async fn registers(
+    State(context): State<Context>,
+    Body(page): Body<PageRequest>,
+) -> Result<Json<RegisterPage>, ProblemAnswer> {
+    let catalog = &context.catalog;
+    let (found, next) = catalog.save_registers(page.after.as_deref(), PAGE).await?;
+    let registers = found
+        .into_iter()
+        .map(|(name, ballot, record)| SavedRegister {
+            name,
+            ballot: in_text(ballot),
+            record: hex::encode(record),
+        })
+        .collect();
+    tracing::info!("system records, including the secrets of access keys, were read for a backup");
+    Ok(Json(RegisterPage { registers, next }))
+}
+
+pub(super) async fn objects(
+    State(context): State<Context>,
+    Path(name): Path<String>,
+    Body(page): Body<PageRequest>,
+) -> Result<Json<ObjectPage>, ProblemAnswer> {
+    let name = BucketName::parse(&name).map_err(|_| CatalogError::NoSuchBucket)?;
+    for _ in 0..ATTEMPTS_MAX {
+        let bucket = context.catalog.bucket_fresh(&name).await?;
+        let bucket = bucket.ok_or(CatalogError::NoSuchBucket)?;
+        match object_page(&context.coordinator, &bucket, page.after.clone()).await {
+            Err(ReadError::BucketChanged) => {}
+            read => return Ok(Json(read.map_err(CatalogError::Read)?)),
+        }
+    }
+    Err(CatalogError::Busy.into())
+}
+
+async fn object_page(
+    coordinator: &Coordinator,
+    bucket: &Bucket,
+    after: Option<String>,
+) -> Result<ObjectPage, ReadError> {
+    let (keys, next) = match bucket.versioning {
+        Versioning::Unversioned => keys(coordinator, bucket.reference, after).await?,
+        _ => rows(coordinator, bucket.reference, after).await?,
+    };
+    let read: Vec<Option<SavedObject>> = stream::iter(keys)
+        .map(|name| save_object(coordinator, bucket.reference, name).boxed())
+        .buffered(READS_AT_ONCE)
+        .try_collect()
+        .await?;
+    Ok(ObjectPage {
+        objects: read.into_iter().flatten().collect(),
+        next,
+    })
+}
+
+/// The name of a key, or of a version's row.
+struct Listed {
+    name: String,
+    is_latest: bool,
+}
+
+/// Reads a listed key or version, unless it has been deleted since. A version is saved under its key while it is the newest, and
+/// under the name of its row otherwise, so an overwrite after the listing does not drop it from the backup.
+async fn save_object(
+    coordinator: &Coordinator,
+    bucket: BucketRef,
+    Listed { name, is_latest }: Listed,
+) -> Result<Option<SavedObject>, ReadError> {
+    let Some(listed) = ObjectKey::parse_row(&name) else {
+        return Ok(None);
+    };
+    let id = listed.split().1;
+    let key = listed.without_version();
+    let places = [
+        id.map(|_| (key.clone(), id)),
+        id.map(|_| (listed, id)),
+        // An overwritten null version has no row, so its successor is saved for the key instead.
+        is_latest.then_some((key, None)),
+    ];
+    let mut key_state = KeyState::default();
+    for (holder, id) in places.into_iter().flatten() {
+        let row = RowKey::object(bucket.id, holder);
+        let found = coordinator.read::<KeyState>(bucket, &row, false).await?;
+        let state = match row.key.split().1 {
+            Some(id) => key_state.resolve_row(id, found.state).unwrap_or_default(),
+            None => {
+                key_state = found.state.unwrap_or_default();
+                key_state.clone()
+            }
+        };
+        let held = state.versions().newest;
+        if held.is_some_and(|held| id.is_none_or(|id| id == held.id)) {
+            return Ok(Some(SavedObject {
+                key: row.key.into(),
+                ballot: in_text(found.ballot),
+                state: hex::encode(state.encode()),
+            }));
+        }
+    }
+    Ok(None)
+}
+
+/// Recreates a bucket with its settings, but empty. Returns the reason if that fails.
+async fn restore_bucket(
+    catalog: &Catalog,
+    peer: AdminPeer,
+    saved: SavedBucket,
+    restored: &mut Restored,
+) -> Option<String> {
+    match catalog.restore_bucket(&saved).await {
+        Ok(Created::New(_)) => {
+            restored.buckets_made += 1;
+            peer.changed(&saved.owner, "RestoreBucket", saved.name.as_str(), "");
+        }
+        Ok(Created::AlreadyYours(_)) => restored.buckets_there += 1,
+        Ok(Created::Exists) => {
+            return Some("another account already has a bucket of this name".to_owned());
+        }
+        Err(error) => return Some(error.to_string()),
+    }
+    None
+}
+
+/// Writes what was created to the audit log. Returns the reason if the creation failed.
+fn note_made(
+    peer: AdminPeer,
+    made: Result<bool, IdentityError>,
+    account: &str,
+    action: &str,
+    what: &str,
+) -> Option<String> {
+    match made {
+        Ok(true) => peer.changed(account, action, what, ""),
+        Ok(false) => {}
+        Err(error) => return Some(error.to_string()),
+    }
+    None
+}
+
+/// Recreates an access key with its terms and its rate limit. Returns the reason if that fails.
+async fn restore_key(
+    catalog: &Catalog,
+    peer: AdminPeer,
+    (key, terms, limit): (NewKey, KeyTerms, RateLimit),
+    restored: &mut Restored,
+) -> Option<String> {
+    if !limit.is_none()
+        && let Some(why) = rate_limits::why_none(catalog)
+    {
+        return Some(why.to_owned());
+    }
+    let id = key.id.clone().unwrap_or_default();
+    let was_there = matches!(catalog.stored_key(&id).await, Ok(Some(_)));
+    let made = match catalog.create_limited_key(key, terms, limit).await {
+        Ok(made) => made,
+        Err(error) => return Some(error.to_string()),
+    };
+    if was_there {
+        restored.keys_there += 1;
+        return None;
+    }
+    restored.keys_made += 1;
+    peer.changed(&made.owner, "CreateAccessKey", &id, made.role.name());
+    None
+}
+
+/// The keys that have an object, and where the next page begins.
+async fn keys(
+    coordinator: &Coordinator,
+    bucket: BucketRef,
+    after: Option<String>,
+) -> Result<(Vec<Listed>, Option<String>), ReadError> {
+    let query = ListQuery {
+        prefix: String::new(),
+        after: after.map_or(After::Start, After::Key),
+        delimiter: None,
+        limit: PAGE,
+        what: ListWhat::Objects,
+    };
+    let listed = coordinator.list(bucket, &query).await?;
+    let names = listed.entries.iter().map(|entry| entry.name().to_owned());
+    let keys: Vec<_> = names
+        .map(|name| Listed {
+            name,
+            is_latest: true,
+        })
+        .collect();
+    let next = keys
+        .last()
+        .filter(|_| listed.is_truncated)
+        .map(|last| last.name.clone());
+    Ok((keys, next))
+}
+
+/// The same for a bucket with versions: the name of each version's row.
+async fn rows(
+    coordinator: &Coordinator,
+    bucket: BucketRef,
+    after: Option<String>,
+) -> Result<(Vec<Listed>, Option<String>), ReadError> {
+    let begins = after.and_then(|row| ObjectKey::parse_row(&row));
+    let after = match begins
+        .as_ref()
+        .map(|row| (row.without_version(), row.split().1))
+    {
+        None => AfterVersion::Key(After::Start),
+        Some((key, Some(id))) => AfterVersion::Version(key, id),
+        Some((key, None)) => AfterVersion::Key(After::Prefix(format!("{key}\0"))),
+    };
+    let query = VersionQuery {
+        prefix: String::new(),
+        after,
+        delimiter: None,
+        limit: PAGE,
+    };
+    let page = coordinator.list_versions(bucket, &query).await?;
+    let name = |key: String, id| Some(String::from(ObjectKey::parse(key)?.row_of(id)));
+    let rows = page.entries.into_iter().filter_map(|entry| match entry {
+        ListedVersion::Version {
+            key,
+            version,
+            is_latest,
+            ..
+        } => name(key, version.id).map(|name| Listed { name, is_latest }),
+        ListedVersion::Prefix(_) => None,
+    });
+    Ok((
+        rows.collect(),
+        page.next.and_then(|(key, id)| name(key, id?)),
+    ))
+}
+
+pub(super) async fn restore(
+    State(context): State<Context>,
+    peer: AdminPeer,
+    Body(wanted): Body<RestoreRequest>,
+) -> Result<Json<Restored>, ProblemAnswer> {
+    let catalog = &context.catalog;
+    let (mut restored, mut known) = (Restored::default(), KnownIds::default());
+    for register in wanted.registers {
+        let record = hex::decode(&register.record).unwrap_or_default();
+        let problem = match Saved::read(&register.name, &record) {
+            Err(why) => Some(why),
+            Ok(Saved::Bucket(bucket)) => {
+                restore_bucket(catalog, peer, *bucket, &mut restored).await
+            }
+            Ok(Saved::Identity(kind, identity)) => {
+                let made = catalog.restore_identity(kind, &identity, &mut known).await;
+                let action = match kind {
+                    Kind::User => "CreateUser",
+                    Kind::Group => "CreateGroup",
+                    Kind::Role => "CreateRole",
+                };
+                let what = format!("{}/{}", kind.name(), identity.name);
+                note_made(peer, made, &identity.account, action, &what)
+            }
+            Ok(Saved::Policy(policy)) => {
+                let made = catalog.restore_policy(&policy).await;
+                let what = format!("policy/{}", policy.name);
+                note_made(peer, made, &policy.account, "CreatePolicy", &what)
+            }
+            Ok(Saved::Account(account, quota)) => match quotas::why_none(catalog) {
+                None => match catalog.set_account_quota(&account, quota).await {
+                    Ok(()) => {
+                        let value = quotas::in_words(quota.objects, "objects", quota.bytes);
+                        peer.changed(&account, "SetAccountQuota", &account, &value);
+                        None
+                    }
+                    Err(error) => Some(error.to_string()),
+                },
+                Some(why) => Some(why.to_owned()),
+            },
+            Ok(Saved::Key(key, terms, limit)) => {
+                restore_key(catalog, peer, (*key, terms, limit), &mut restored).await
+            }
+        };
+        if let Some(why) = problem {
+            restored.problems.push(format!("{}: {why}", register.name));
+        }
+    }
+    tracing::info!(
+        buckets = restored.buckets_made,
+        keys = restored.keys_made,
+        problems = restored.problems.len(),
+        "restored buckets and access keys from a backup"
+    );
+    Ok(Json(restored))
+}
+
+fn in_text(ballot: Ballot) -> String {
+    format!("{:016x}-{}", ballot.time.0, ballot.incarnation)
+}

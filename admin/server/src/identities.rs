@@ -1,0 +1,240 @@
+//! Users, groups and managed policies of accounts.
+
+use super::Context;
+use super::origin::AdminPeer;
+use super::problem::{Body, ProblemAnswer};
+use ringfort_catalog::{Catalog, Identity, IdentityError, Kind, Link, ManagedPolicy, NewIdentity};
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use ringfort_admin::identity::{
+    Holder, IdentityChange, IdentityChanged, IdentityInfo, IdentityList, InlinePolicy, PolicyInfo,
+};
+use ringfort_policy::account_id;
+use std::collections::HashMap;
+
+impl From<IdentityError> for ProblemAnswer {
+    fn from(error: IdentityError) -> Self {
+        let (status, code) = match &error {
+            IdentityError::NoSuchEntity(_) => (StatusCode::NOT_FOUND, "NoSuchEntity"),
+            IdentityError::AlreadyExists(_) => (StatusCode::CONFLICT, "EntityAlreadyExists"),
+            IdentityError::DeleteConflict(_) => (StatusCode::CONFLICT, "DeleteConflict"),
+            IdentityError::LimitExceeded(_) => (StatusCode::CONFLICT, "LimitExceeded"),
+            IdentityError::MalformedPolicy(_) => (StatusCode::BAD_REQUEST, "MalformedPolicy"),
+            IdentityError::Invalid(_) => (StatusCode::BAD_REQUEST, "Invalid"),
+            IdentityError::Catalog(error) => return error.clone().into(),
+        };
+        Self::new(status, code, error.to_string())
+    }
+}
+
+pub(super) async fn list(
+    State(context): State<Context>,
+    Path(account): Path<String>,
+) -> Result<Json<IdentityList>, ProblemAnswer> {
+    let catalog = &context.catalog;
+    let users = catalog.identities(&account, Kind::User).await?;
+    let groups = catalog.identities(&account, Kind::Group).await?;
+    let policies = catalog.managed_policies(&account).await?;
+    let groups_by_id: HashMap<String, String> = groups
+        .iter()
+        .map(|group| (group.id.clone(), group.name.clone()))
+        .collect();
+    let to_info = |kind| {
+        let groups = &groups_by_id;
+        move |identity| to_info(kind, identity, groups)
+    };
+    Ok(Json(IdentityList {
+        account_id: account_id(&account),
+        account,
+        users: users.into_iter().map(to_info(Kind::User)).collect(),
+        groups: groups.into_iter().map(to_info(Kind::Group)).collect(),
+        policies: policies.into_iter().map(policy_info).collect(),
+    }))
+}
+
+/// `groups`: the names of all groups, by id.
+fn to_info(kind: Kind, identity: Identity, groups: &HashMap<String, String>) -> IdentityInfo {
+    let its_groups = identity.groups.iter();
+    let attached = identity.attached.iter();
+    let inline = identity.inline.iter();
+    IdentityInfo {
+        arn: identity.arn(kind),
+        groups: its_groups
+            .filter_map(|link| groups.get(&link.id).cloned())
+            .collect(),
+        attached: attached.map(|link| link.name.clone()).collect(),
+        inline: inline
+            .map(|(name, document)| InlinePolicy {
+                name: name.clone(),
+                document: document.clone(),
+            })
+            .collect(),
+        name: identity.name,
+        id: identity.id,
+        created_ms: identity.created_ms,
+        access_keys: identity.keys,
+    }
+}
+
+fn policy_info(policy: ManagedPolicy) -> PolicyInfo {
+    PolicyInfo {
+        arn: policy.arn(),
+        document: policy.document().to_owned(),
+        name: policy.name,
+        description: policy.description,
+        created_ms: policy.created_ms,
+        updated_ms: policy.updated_ms,
+    }
+}
+
+pub(super) async fn change(
+    State(context): State<Context>,
+    peer: AdminPeer,
+    Path(account): Path<String>,
+    Body(change): Body<IdentityChange>,
+) -> Result<Json<IdentityChanged>, ProblemAnswer> {
+    let catalog = &context.catalog;
+    if !catalog.has_account(&account).await? {
+        return Err(ProblemAnswer::new(
+            StatusCode::NOT_FOUND,
+            "NoSuchAccount",
+            format!(
+                "there is no account {account:?}: an account is created with its first access key (`ringfort key create --owner`) or its first role (`ringfort role create --account`)"
+            ),
+        ));
+    }
+    let (action, done) = make(catalog, &account, &change).await?;
+    let (what, value) = in_audit_log(&change);
+    peer.changed(&account, action, &what, value);
+    Ok(Json(IdentityChanged { account, done }))
+}
+
+/// Applies the change. Returns AWS's name for it, and a description of what was done.
+async fn make(
+    catalog: &Catalog,
+    account: &str,
+    change: &IdentityChange,
+) -> Result<(&'static str, String), IdentityError> {
+    let new = |name: &str| NewIdentity {
+        name: name.to_owned(),
+        ..NewIdentity::default()
+    };
+    Ok(match change {
+        IdentityChange::CreateUser { name } => {
+            let made = catalog.create_identity(account, Kind::User, new(name));
+            made.await?;
+            ("CreateUser", format!("created user {name}"))
+        }
+        IdentityChange::DeleteUser { name } => {
+            catalog.purge_identity(account, Kind::User, name).await?;
+            (
+                "DeleteUser",
+                format!("deleted user {name} and its access keys"),
+            )
+        }
+        IdentityChange::CreateGroup { name } => {
+            let made = catalog.create_identity(account, Kind::Group, new(name));
+            made.await?;
+            ("CreateGroup", format!("created group {name}"))
+        }
+        IdentityChange::DeleteGroup { name } => {
+            catalog.purge_identity(account, Kind::Group, name).await?;
+            ("DeleteGroup", format!("deleted group {name}"))
+        }
+        IdentityChange::AddToGroup { user, group } => {
+            catalog.set_membership(account, user, group, true).await?;
+            ("AddUserToGroup", format!("added {user} to group {group}"))
+        }
+        IdentityChange::RemoveFromGroup { user, group } => {
+            catalog.set_membership(account, user, group, false).await?;
+            let done = format!("removed {user} from group {group}");
+            ("RemoveUserFromGroup", done)
+        }
+        IdentityChange::SetPolicy { name, document } => {
+            match catalog
+                .create_policy(account, new(name), "", document)
+                .await
+            {
+                Ok(_) => ("CreatePolicy", format!("created policy {name}")),
+                Err(IdentityError::AlreadyExists(_)) => {
+                    let added = catalog.add_policy_version(account, name, document, true, true);
+                    added.await?;
+                    ("CreatePolicyVersion", format!("changed policy {name}"))
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        IdentityChange::DeletePolicy { name } => {
+            catalog.delete_policy(account, name).await?;
+            ("DeletePolicy", format!("deleted policy {name}"))
+        }
+        IdentityChange::Attach { policy, to } => {
+            let (kind, name) = holder(to);
+            let link = link_to(catalog, account, policy).await?;
+            catalog.attach((account, kind, name), &link).await?;
+            let done = format!("attached policy {policy} to {} {name}", kind.name());
+            let action = match kind {
+                Kind::Group => "AttachGroupPolicy",
+                _ => "AttachUserPolicy",
+            };
+            (action, done)
+        }
+        IdentityChange::Detach { policy, from } => {
+            let (kind, name) = holder(from);
+            let link = link_to(catalog, account, policy).await?;
+            catalog.detach((account, kind, name), &link).await?;
+            let done = format!("detached policy {policy} from {} {name}", kind.name());
+            let action = match kind {
+                Kind::Group => "DetachGroupPolicy",
+                _ => "DetachUserPolicy",
+            };
+            (action, done)
+        }
+    })
+}
+
+/// The target of a change, as the audit log names it, and its new value.
+fn in_audit_log(change: &IdentityChange) -> (String, &str) {
+    let what = match change {
+        IdentityChange::CreateUser { name } | IdentityChange::DeleteUser { name } => {
+            format!("user/{name}")
+        }
+        IdentityChange::CreateGroup { name } | IdentityChange::DeleteGroup { name } => {
+            format!("group/{name}")
+        }
+        IdentityChange::AddToGroup { user, group }
+        | IdentityChange::RemoveFromGroup { user, group } => format!("user/{user} group/{group}"),
+        IdentityChange::SetPolicy { name, document } => {
+            return (format!("policy/{name}"), document);
+        }
+        IdentityChange::DeletePolicy { name } => format!("policy/{name}"),
+        IdentityChange::Attach { policy, to: whose }
+        | IdentityChange::Detach {
+            policy,
+            from: whose,
+        } => {
+            let (kind, name) = holder(whose);
+            format!("{}/{name} policy/{policy}", kind.name())
+        }
+    };
+    (what, "")
+}
+
+fn holder(holder: &Holder) -> (Kind, &str) {
+    match holder {
+        Holder::User(name) => (Kind::User, name),
+        Holder::Group(name) => (Kind::Group, name),
+    }
+}
+
+/// The account's policy with this name, or else AWS's.
+async fn link_to(catalog: &Catalog, account: &str, name: &str) -> Result<Link, IdentityError> {
+    match catalog.link_to_policy(account, name, false).await {
+        Err(IdentityError::NoSuchEntity(why)) => {
+            let of_aws = catalog.link_to_policy(account, name, true).await;
+            of_aws.map_err(|_| IdentityError::NoSuchEntity(why))
+        }
+        found => found,
+    }
+}

@@ -1,0 +1,259 @@
+//! Shows the layout, previews changes and applies them.
+
+use super::Context;
+use super::problem::{Body, ProblemAnswer};
+use ringfort_coordinator::Coordinator;
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use ringfort_admin::change::{ChangeRequest, short_id};
+use ringfort_admin::layout::{Changed, LayoutPlan, LayoutState, NODE_BYTES_PER_S};
+use ringfort_ring::change::{LayoutChange, apply};
+use ringfort_ring::id::{DiskId, NodeId};
+use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding};
+use ringfort_ring::plan::preview;
+use ringfort_wire::blocking::spawn_blocking;
+use ringfort_wire::error::CallError;
+use ringfort_wire::message::NodeStatusReply;
+use ringfort_wire::transport::BoxFuture;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a process waits to see a change that it has requested.
+const SEEN_WITHIN: Duration = Duration::from_secs(5);
+
+/// Submits a change to whoever decides the layout. Returns the version that contains it, or why it failed.
+pub type ChangeLayout = Arc<dyn Fn(LayoutChange) -> BoxFuture<Result<u64, String>> + Send + Sync>;
+
+/// Submits changes to the control set, from any process.
+#[must_use]
+pub fn by_the_control_set(coordinator: Arc<Coordinator>) -> ChangeLayout {
+    Arc::new(move |change| {
+        let coordinator = Arc::clone(&coordinator);
+        Box::pin(async move {
+            let change = postcard::to_allocvec(&change).map_err(|error| error.to_string())?;
+            let version = coordinator.change_layout(change.into()).await?;
+            // Wait so that the next request sees the change. If the new layout does not arrive in time, the change still stands.
+            coordinator.await_layout(version, SEEN_WITHIN).await;
+            Ok(version)
+        })
+    })
+}
+
+pub(super) async fn show(
+    State(context): State<Context>,
+) -> Result<Json<LayoutState>, ProblemAnswer> {
+    let layout = current(&context)?;
+    off_thread(move || LayoutState::new(&layout)).await
+}
+
+pub(super) async fn plan(
+    State(context): State<Context>,
+    Body(wanted): Body<ChangeRequest>,
+) -> Result<Json<LayoutPlan>, ProblemAnswer> {
+    let layout = current(&context)?;
+    let next = if wanted.changes.is_empty() {
+        Layout::clone(&layout)
+    } else {
+        let change = wanted.resolve(&layout).map_err(invalid)?;
+        apply(&layout, &change).map_err(|why| refused(why.to_string()))?
+    };
+    let statuses = context.coordinator.node_statuses().await;
+    let replica_bytes = replica_bytes(&layout, &statuses);
+    let rate = wanted.node_bytes_per_s.unwrap_or(NODE_BYTES_PER_S);
+    let present = present_put_out(&layout, &next, &statuses);
+    off_thread(move || {
+        let preview = preview(&layout, &next, |_| replica_bytes);
+        let mut plan = LayoutPlan::new(&layout, &preview, replica_bytes, rate);
+        let warnings = present.iter().map(|name| {
+            format!(
+                "{name} still works: if you give it up, its partitions lack a replica until they are rebuilt, and a node \
+                 comes back in by itself. To avoid that, empty it with `--drain {name}`"
+            )
+        });
+        plan.warnings.splice(0..0, warnings);
+        plan
+    })
+    .await
+}
+
+pub(super) async fn change(
+    State(context): State<Context>,
+    Body(wanted): Body<ChangeRequest>,
+) -> Result<Json<Changed>, ProblemAnswer> {
+    let layout = current(&context)?;
+    let change = wanted.resolve(&layout).map_err(invalid)?;
+    // Leave validation to the deciding node: the layout known here may be slightly stale and lack the previous change.
+    let change_layout = context.change_layout.ok_or_else(|| {
+        refused(
+            "this process cannot change the layout: ask the admin API of a storage node".to_owned(),
+        )
+    })?;
+    let changed = change_layout(change).await;
+    let version = changed.map_err(|why| refused(in_names(&layout, why)))?;
+    tracing::info!(version, change = ?wanted.changes, "changed the layout");
+    Ok(Json(Changed { version }))
+}
+
+fn current(context: &Context) -> Result<Arc<Layout>, ProblemAnswer> {
+    context.coordinator.layout().ok_or_else(|| {
+        ProblemAnswer::new(
+            StatusCode::CONFLICT,
+            "NoLayout",
+            "the cluster has no layout yet: not all nodes have joined",
+        )
+    })
+}
+
+fn invalid(why: String) -> ProblemAnswer {
+    ProblemAnswer::new(StatusCode::BAD_REQUEST, "Invalid", why)
+}
+
+fn refused(why: String) -> ProblemAnswer {
+    ProblemAnswer::new(StatusCode::CONFLICT, "Refused", why)
+}
+
+/// Runs `think` off the threads that serve requests: a large layout takes a second to compute.
+async fn off_thread<T: Send + 'static>(
+    think: impl FnOnce() -> T + Send + 'static,
+) -> Result<Json<T>, ProblemAnswer> {
+    match spawn_blocking(think).await {
+        Ok(answer) => Ok(Json(answer)),
+        Err(error) => Err(ProblemAnswer::new(
+            StatusCode::INTERNAL_SERVER_ERROR,
+            "Failed",
+            format!("cannot compute the layout: {error}"),
+        )),
+    }
+}
+
+/// Replaces node ids in a refusal with names, which the deciding node may no longer know.
+fn in_names(layout: &Layout, why: String) -> String {
+    layout.nodes.iter().fold(why, |why, node| {
+        why.replace(&node.id.to_string(), &node.name)
+    })
+}
+
+/// The nodes (by name) and disks (by short id) that a change marks as out although they still work.
+fn present_put_out(
+    before: &Layout,
+    after: &Layout,
+    statuses: &[(NodeId, Result<NodeStatusReply, CallError>)],
+) -> Vec<String> {
+    let replies = statuses.iter().filter_map(|(_, reply)| reply.as_ref().ok());
+    let disks = replies.clone().flat_map(|reply| &reply.disks);
+    let serving: BTreeSet<DiskId> = disks
+        .filter(|disk| disk.writes_closed.is_none())
+        .map(|disk| disk.id)
+        .collect();
+    let there: BTreeSet<NodeId> = replies.map(|reply| reply.node).collect();
+    let nodes = after.nodes.iter().filter(|node| {
+        let was = before.node(node.id).map(|(_, was)| was.standing);
+        let is_put_out = node.standing == NodeStanding::Out && was != Some(NodeStanding::Out);
+        is_put_out && there.contains(&node.id) && before.is_holder(node.id)
+    });
+    let disks = after.disks.iter().filter(|disk| {
+        let was = before.disk(disk.id).map(|(_, was)| was.standing);
+        let is_put_out = disk.standing == DiskStanding::Out && was != Some(DiskStanding::Out);
+        is_put_out && serving.contains(&disk.id)
+    });
+    nodes
+        .map(|node| node.name.clone())
+        .chain(disks.map(|disk| short_id(disk.id)))
+        .collect()
+}
+
+/// The average size of a replica, based on the disks that answered.
+fn replica_bytes(
+    layout: &Layout,
+    statuses: &[(NodeId, Result<NodeStatusReply, CallError>)],
+) -> u64 {
+    let mut partitions = BTreeMap::new();
+    for member in layout.rows.iter().flat_map(|row| row.holders()) {
+        if let Some(disk) = layout.disks.get(usize::from(member.disk)) {
+            *partitions.entry(disk.id).or_insert(0_u64) += 1;
+        }
+    }
+    let answered = statuses.iter().filter_map(|(_, reply)| reply.as_ref().ok());
+    let (mut bytes, mut replicas) = (0_u64, 0_u64);
+    for disk in answered.flat_map(|reply| &reply.disks) {
+        if let Some(count) = partitions.get(&disk.id) {
+            bytes = bytes.saturating_add(disk.live_bytes);
+            replicas += count;
+        }
+    }
+    bytes.checked_div(replicas).unwrap_or(0)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+    use ringfort_ring::assign::first_layout;
+    use ringfort_ring::id::ClusterId;
+    use ringfort_ring::topology::{DiskSpec, NodeSpec, Topology};
+    use ringfort_wire::message::DiskStatus;
+
+    #[test]
+    fn a_replica_holds_what_the_disks_that_answer_hold_on_average() {
+        let node = |number: u128| NodeSpec {
+            id: NodeId::from_u128(number),
+            name: format!("n{number}"),
+            address: "127.0.0.1:1".to_owned(),
+            zone: String::new(),
+            disks: vec![DiskSpec {
+                id: DiskId::from_u128(number),
+                capacity_bytes: 1,
+            }],
+        };
+        let topology = Topology {
+            cluster: ClusterId::from_u128(1),
+            replicas: 3,
+            nodes: (1..=3).map(node).collect(),
+            control: vec![NodeId::from_u128(1)],
+        };
+        let layout = first_layout(&topology, 10).unwrap();
+        let disk = |number: u128, live_bytes| DiskStatus {
+            id: DiskId::from_u128(number),
+            writes_closed: None,
+            rows: 0,
+            chunks: 0,
+            live_bytes,
+            garbage_bytes: 0,
+            free_bytes: 0,
+            total_bytes: 0,
+            missing_chunks: 0,
+            recovery: Vec::new(),
+        };
+        let reply = |number: u128, disks| {
+            let node = NodeId::from_u128(number);
+            let reply = NodeStatusReply {
+                node,
+                release: String::new(),
+                uptime_s: 1,
+                layout_version: 1,
+                disks,
+            };
+            (node, Ok(reply))
+        };
+        // The second is silent; the third shows a disk that the layout does not name.
+        let statuses = [
+            reply(1, vec![disk(1, 1_000)]),
+            (NodeId::from_u128(2), Err(CallError::TimedOut)),
+            reply(3, vec![disk(3, 3_000), disk(9, 77_000)]),
+        ];
+        assert_eq!(replica_bytes(&layout, &statuses), 200);
+        assert_eq!(replica_bytes(&layout, &[]), 0);
+
+        let mut next = layout.clone();
+        next.nodes[0].standing = NodeStanding::Out;
+        next.nodes[1].standing = NodeStanding::Out;
+        next.disks[2].standing = DiskStanding::Out;
+        let serves = present_put_out(&layout, &next, &statuses);
+        assert_eq!(serves, ["n1", "00000000"], "the second does not answer");
+        assert!(present_put_out(&next, &next, &statuses).is_empty());
+        let why = format!("no node has the id {}", NodeId::from_u128(2));
+        assert_eq!(in_names(&layout, why), "no node has the id n2");
+    }
+}

@@ -1,0 +1,126 @@
+//! A bucket's lifecycle rules, and what they will remove. Nothing is changed here.
+
+use super::Context;
+use super::problem::{Body, ProblemAnswer};
+use ringfort_catalog::{Bucket, CatalogError};
+use ringfort_objects::lifecycle::{Found, Place, Survey, What};
+use ringfort_s3::lifecycle::{Day, Expiration, Rule};
+use ringfort_s3::names::BucketName;
+use axum::Json;
+use axum::extract::{Path, State};
+use ringfort_admin::lifecycle::{
+    LifecycleRule, LifecycleRules, PreviewGroup, PreviewPage, PreviewRequest,
+};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// A page ends after this long, well before its client times out.
+const PAGE_TAKES: Duration = Duration::from_secs(2);
+
+pub(super) async fn rules(
+    State(context): State<Context>,
+    Path(name): Path<String>,
+) -> Result<Json<LifecycleRules>, ProblemAnswer> {
+    let bucket = find(&context, &name).await?;
+    let rules = bucket.lifecycle.iter().flat_map(|it| &it.rules);
+    Ok(Json(LifecycleRules {
+        rules: rules.map(to_info).collect(),
+    }))
+}
+
+pub(super) async fn preview(
+    State(context): State<Context>,
+    Path(name): Path<String>,
+    Body(request): Body<PreviewRequest>,
+) -> Result<Json<PreviewPage>, ProblemAnswer> {
+    let bucket = find(&context, &name).await?;
+    let Some(lifecycle) = &bucket.lifecycle else {
+        return Ok(Json(PreviewPage::default()));
+    };
+    let survey = Survey {
+        coordinator: &context.coordinator,
+        bucket: &bucket,
+        lifecycle,
+        day: Day::lasting(context.lifecycle_day),
+        until_ms: u64::MAX,
+    };
+    let given = request.place.and_then(|place| hex::decode(place).ok());
+    let mut place = given.map_or(Place::START, |place| Place::decode(&place));
+    let now_ms = survey.coordinator.environment().now_ms();
+    let mut groups = Groups::default();
+    let began = Instant::now();
+    loop {
+        let page = survey.page(place).await.map_err(CatalogError::Read)?;
+        page.found
+            .into_iter()
+            .for_each(|found| groups.add(found, now_ms));
+        match page.next {
+            Some(next) if began.elapsed() < PAGE_TAKES => place = next,
+            next => {
+                return Ok(Json(PreviewPage {
+                    groups: groups.finish(),
+                    next: next.map(|place| hex::encode(place.encode())),
+                }));
+            }
+        }
+    }
+}
+
+async fn find(context: &Context, name: &str) -> Result<Arc<Bucket>, ProblemAnswer> {
+    let name = BucketName::parse(name).map_err(|_| CatalogError::NoSuchBucket)?;
+    let bucket = context.catalog.bucket_fresh(&name).await?;
+    Ok(bucket.ok_or(CatalogError::NoSuchBucket)?)
+}
+
+/// The count and bytes of what is removed, grouped by time and rule.
+#[derive(Default)]
+struct Groups(BTreeMap<(Option<u64>, String, What), (u64, u64)>);
+
+impl Groups {
+    fn add(&mut self, found: Found, now_ms: u64) {
+        let at_ms = Some(found.at_ms).filter(|at_ms| *at_ms > now_ms);
+        let group = (at_ms, found.rule, found.what);
+        let (count, bytes) = self.0.entry(group).or_default();
+        *count += 1;
+        *bytes = bytes.saturating_add(found.bytes);
+    }
+
+    fn finish(self) -> Vec<PreviewGroup> {
+        let groups = self.0.into_iter();
+        groups
+            .map(|((at_ms, rule, what), (count, bytes))| PreviewGroup {
+                at_ms,
+                rule,
+                what: what.name().to_owned(),
+                count,
+                bytes,
+            })
+            .collect()
+    }
+}
+
+fn to_info(rule: &Rule) -> LifecycleRule {
+    let filter = &rule.filter;
+    LifecycleRule {
+        id: rule.id.clone(),
+        is_enabled: rule.is_enabled,
+        prefix: filter.prefix.clone().unwrap_or_default(),
+        tags: filter.tags.clone(),
+        size_above: filter.size_above,
+        size_below: filter.size_below,
+        expire_days: match rule.expiration {
+            Some(Expiration::Days(days)) => Some(days),
+            _ => None,
+        },
+        expire_from_ms: match rule.expiration {
+            Some(Expiration::From(time_ms)) => Some(time_ms),
+            _ => None,
+        },
+        removes_lone_markers: rule.expiration == Some(Expiration::LoneMarker(true)),
+        older_days: rule.older.map(|older| older.days),
+        older_kept: rule.older.and_then(|older| older.newer),
+        abort_days: rule.abort_days,
+    }
+}

@@ -1,0 +1,18 @@
+//! Who may do what. Every request is decided here, and so is each object that it names: a copy's source, an entry of
+//! DeleteObjects. Pure: [`crate::ops`] collects what a decision needs.
+//!
+//! A request needs permissions ([`needed`]). [`decide`] grants or denies each one, based on the rights of the access key or its
+//! user ([`identity`]) and on what the bucket's owner allows others.
+
+mod context;
+mod decision;
+mod granted;
+pub mod identity;
+mod permission;
+mod request_keys;
+
+pub use context::{Facts, request_to};
+pub use decision::{AccessList, Asked, Decision, decide};
+pub use granted::granted;
+pub use permission::{Permission, needed};
+pub use request_keys::{NEW_OBJECT_KEYS, add_condition, add_parameters, add_request_tags};

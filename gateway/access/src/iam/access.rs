@@ -1,0 +1,212 @@
+//! Who may do what with users, groups and policies.
+
+use super::tags;
+use crate::authorization::identity::{Own, ask};
+use ringfort_catalog::{AccessKey, Identity, Kind, NewIdentity, Role, iam_arn};
+use crate::query_api::{Form, QueryCall, QueryError};
+use ringfort_policy::{Context, Request};
+
+/// The access key that signed the request.
+///
+/// # Errors
+/// `MissingAuthenticationToken` if there is none.
+pub(super) fn signer(call: &QueryCall) -> Result<&AccessKey, QueryError> {
+    let missing = || {
+        QueryError::new(
+            403,
+            "MissingAuthenticationToken",
+            "Request is missing a signature",
+        )
+    };
+    call.key.as_deref().ok_or_else(missing)
+}
+
+/// The ARN of something in the requester's account, such as `user/alice`.
+pub(super) fn arn(key: &AccessKey, resource: &str) -> String {
+    iam_arn(&key.owner, resource)
+}
+
+/// Refuses the form's action unless the requester is allowed to perform it.
+///
+/// # Errors
+/// `AccessDenied`.
+pub(super) fn require(
+    call: &QueryCall,
+    resource: &str,
+    tags: &[(String, String)],
+) -> Result<(), QueryError> {
+    let action = format!("iam:{}", call.form.get("Action").unwrap_or(""));
+    require_action(call, &action, resource, tags)
+}
+
+/// The same for a new resource, and for the tags that the form gives it, because policies depend on tags. `tagging`: the action
+/// that sets them.
+///
+/// # Errors
+/// `AccessDenied`.
+pub(super) fn require_new(
+    call: &QueryCall,
+    resource: &str,
+    tagging: &str,
+) -> Result<(), QueryError> {
+    require(call, resource, &[])?;
+    match call.form.list("Tags", Some("Key")).is_empty() {
+        true => Ok(()),
+        false => require_action(call, tagging, resource, &[]),
+    }
+}
+
+fn require_action(
+    call: &QueryCall,
+    action: &str,
+    resource: &str,
+    tags: &[(String, String)],
+) -> Result<(), QueryError> {
+    let key = signer(call)?;
+    let mut context = call.context(Some(key), &key.owner, tags);
+    add_tags_of(&call.form, tags, &mut context);
+    // Elsewhere the policy is the resource. Who may attach a policy must not be able to rewrite it.
+    let is_attachment = action.starts_with("iam:Attach") || action.starts_with("iam:Detach");
+    if is_attachment && let Some(policy) = call.form.get("PolicyArn") {
+        context.add("iam:PolicyARN", policy);
+    }
+    let own = ask(
+        key,
+        &Request {
+            caller: None,
+            action,
+            resource,
+            context: &context,
+        },
+    );
+    let is_allowed = match own {
+        Own::Allowed(_) => true,
+        Own::ByRole => key.role == Role::Admin && key.buckets.is_none(),
+        Own::Denied(_) | Own::Silent | Own::Outside(_) => false,
+    };
+    if is_allowed && key.is_limited() && !is_read(action) {
+        return Err(QueryError::denied(format!(
+            "{action} needs an access key that does not expire and has no policy of its own, or a role that was assumed with one"
+        )));
+    }
+    if is_allowed {
+        return Ok(());
+    }
+    Err(QueryError::denied(format!(
+        "User: {} is not authorized to perform: {action} on resource: {resource}",
+        key.arn()
+    )))
+}
+
+fn is_read(action: &str) -> bool {
+    action.starts_with("iam:Get") || action.starts_with("iam:List")
+}
+
+/// Adds the tags that a form sets, and the keys of those that it sets or removes. `there`: the existing tags. Tag keys ignore
+/// case, but a condition on `aws:TagKeys` does not, so a key's existing spelling is added too.
+fn add_tags_of(form: &Form, there: &[(String, String)], context: &mut Context) {
+    let new = form.list("Tags", Some("Key"));
+    for (name, value) in new.iter().zip(form.list("Tags", Some("Value"))) {
+        context.add(&format!("aws:RequestTag/{name}"), value);
+    }
+    for name in new.into_iter().chain(form.list("TagKeys", None)) {
+        context.add("aws:TagKeys", name);
+        let is_same = |(known, _): &&(String, String)| known.eq_ignore_ascii_case(name);
+        if let Some((known, _)) = there.iter().find(is_same)
+            && known != name
+        {
+            context.add("aws:TagKeys", known.as_str());
+        }
+    }
+}
+
+/// The parameter that names an identity of this kind.
+pub(super) const fn name_of(kind: Kind) -> &'static str {
+    match kind {
+        Kind::User => "UserName",
+        Kind::Group => "GroupName",
+        Kind::Role => "RoleName",
+    }
+}
+
+/// The user or role that the form describes, if the requester may create it, and the requester's key.
+///
+/// # Errors
+/// `AccessDenied`, or `ValidationError`.
+pub(super) fn new_principal(
+    call: &QueryCall,
+    kind: Kind,
+) -> Result<(&AccessKey, NewIdentity), QueryError> {
+    let (key, form) = (signer(call)?, &call.form);
+    let name = form.require(name_of(kind))?;
+    let path = form.get("Path");
+    let resource = format!("{}{}{name}", kind.name(), path.unwrap_or("/"));
+    let tagging = match kind {
+        Kind::Role => "iam:TagRole",
+        Kind::User | Kind::Group => "iam:TagUser",
+    };
+    require_new(call, &arn(key, &resource), tagging)?;
+    if form.get("PermissionsBoundary").is_some() {
+        return Err(QueryError::invalid(
+            "Ringfort has no permissions boundaries",
+        ));
+    }
+    let new = NewIdentity {
+        name: name.to_owned(),
+        path: path.map(str::to_owned),
+        tags: tags::of_form(form)?,
+    };
+    Ok((key, new))
+}
+
+/// The user or group that the form names, if the requester may perform the action on it.
+///
+/// # Errors
+/// `AccessDenied`, whether it exists or not; `NoSuchEntity`; or if its register could not be read.
+pub(super) async fn subject(call: &QueryCall, kind: Kind) -> Result<Identity, QueryError> {
+    named(call, kind, call.form.require(name_of(kind))?).await
+}
+
+/// The same, by name.
+///
+/// # Errors
+/// As [`subject`].
+pub(super) async fn named(
+    call: &QueryCall,
+    kind: Kind,
+    name: &str,
+) -> Result<Identity, QueryError> {
+    let key = signer(call)?;
+    let catalog = call.service.catalog();
+    let found = catalog.identity(&key.owner, kind, name).await;
+    match &found {
+        Ok(identity) => require(call, &identity.arn(kind), &identity.tags)?,
+        Err(_) => require(call, &arn(key, &format!("{}/{name}", kind.name())), &[])?,
+    }
+    Ok(found?)
+}
+
+/// The user that the form names, or else the requester.
+///
+/// # Errors
+/// As [`subject`]; `ValidationError` if the form names no user and the requester is not one.
+pub(super) async fn user_or_self(call: &QueryCall) -> Result<Identity, QueryError> {
+    if call.form.get("UserName").is_some() {
+        return subject(call, Kind::User).await;
+    }
+    let key = signer(call)?;
+    match &key.terms.user {
+        Some(_) => named(call, Kind::User, key.user_name()).await,
+        None => {
+            require(call, &arn(key, "user/"), &[])?;
+            Err(QueryError::invalid(
+                "Must specify userName when calling with non-User credentials",
+            ))
+        }
+    }
+}
+
+/// How the catalog names a user or a group.
+pub(super) fn whose(identity: &Identity, kind: Kind) -> (&str, Kind, &str) {
+    (&identity.account, kind, &identity.name)
+}

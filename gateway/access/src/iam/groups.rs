@@ -1,0 +1,97 @@
+//! Groups, and who is in them.
+
+use super::Answered;
+use super::access::{arn, require, signer, subject};
+use super::paging::page;
+use super::{rename, write};
+use ringfort_catalog::{Kind, NewIdentity};
+use crate::query_api::{QueryCall, Reply};
+
+const KIND: Kind = Kind::Group;
+
+pub(super) async fn create(call: &QueryCall) -> Answered {
+    let (key, form) = (signer(call)?, &call.form);
+    let name = form.require("GroupName")?;
+    let path = form.get("Path");
+    let resource = format!("group{}{name}", path.unwrap_or("/"));
+    require(call, &arn(key, &resource), &[])?;
+    let new = NewIdentity {
+        name: name.to_owned(),
+        path: path.map(str::to_owned),
+        tags: Vec::new(),
+    };
+    let catalog = call.service.catalog();
+    let group = catalog.create_identity(&key.owner, KIND, new).await?;
+    let mut reply = Reply::default();
+    reply.within("Group", |reply| write::identity(reply, KIND, &group));
+    Ok(reply)
+}
+
+/// The group and its users.
+pub(super) async fn get(call: &QueryCall) -> Answered {
+    let group = subject(call, KIND).await?;
+    let users = call.service.catalog().members(&group).await?;
+    let mut reply = Reply::default();
+    reply.within("Group", |reply| write::identity(reply, KIND, &group));
+    page(&call.form, users, |user| &user.name)?.write(&mut reply, "Users", |reply, user| {
+        write::identity(reply, Kind::User, &user);
+    });
+    Ok(reply)
+}
+
+pub(super) async fn list(call: &QueryCall) -> Answered {
+    let key = signer(call)?;
+    require(call, &arn(key, "group/"), &[])?;
+    let prefix = call.form.get("PathPrefix").unwrap_or("/");
+    let mut groups = call.service.catalog().identities(&key.owner, KIND).await?;
+    groups.retain(|group| group.path.starts_with(prefix));
+    let mut reply = Reply::default();
+    page(&call.form, groups, |group| &group.name)?.write(&mut reply, "Groups", |reply, group| {
+        write::identity(reply, KIND, &group);
+    });
+    Ok(reply)
+}
+
+pub(super) async fn list_of_user(call: &QueryCall) -> Answered {
+    let user = subject(call, Kind::User).await?;
+    let catalog = call.service.catalog();
+    let mut groups = Vec::new();
+    for link in &user.groups {
+        groups.extend(catalog.identity_by(&user.account, KIND, link).await?);
+    }
+    let mut reply = Reply::default();
+    page(&call.form, groups, |group| &group.name)?.write(&mut reply, "Groups", |reply, group| {
+        write::identity(reply, KIND, &group);
+    });
+    Ok(reply)
+}
+
+pub(super) async fn update(call: &QueryCall) -> Answered {
+    rename::update(call, KIND, "NewGroupName").await
+}
+
+pub(super) async fn delete(call: &QueryCall) -> Answered {
+    let group = subject(call, KIND).await?;
+    let catalog = call.service.catalog();
+    let deleted = catalog.delete_identity(&group.account, KIND, &group.name);
+    deleted.await?;
+    Ok(Reply::default())
+}
+
+pub(super) async fn add_user(call: &QueryCall) -> Answered {
+    set_membership(call, true).await
+}
+
+pub(super) async fn remove_user(call: &QueryCall) -> Answered {
+    set_membership(call, false).await
+}
+
+/// As on AWS, the permission for the group is what counts.
+async fn set_membership(call: &QueryCall, is_member: bool) -> Answered {
+    let group = subject(call, KIND).await?;
+    let user = call.form.require("UserName")?;
+    let catalog = call.service.catalog();
+    let changed = catalog.set_membership(&group.account, user, &group.name, is_member);
+    changed.await?;
+    Ok(Reply::default())
+}

@@ -1,0 +1,316 @@
+//! Inline policies, managed policies and their attachments.
+
+use super::Answered;
+use super::access::{arn, require, require_new, signer, subject, whose};
+use super::paging::page;
+use super::{tags, write};
+use ringfort_catalog::{Identity, Kind, Link, ManagedPolicy, NewIdentity, aws_policies};
+use crate::query_api::{QueryCall, QueryError, Reply};
+
+/// The managed policy that the form names by its ARN, without checking the requester's permissions.
+async fn named(call: &QueryCall) -> Result<ManagedPolicy, QueryError> {
+    let (key, arn) = (signer(call)?, call.form.require("PolicyArn")?);
+    let missing = || {
+        let message = format!("Policy {arn} does not exist or is not attachable.");
+        QueryError::new(404, "NoSuchEntity", message)
+    };
+    let found = call
+        .service
+        .catalog()
+        .policy_by_arn(&key.owner, arn)
+        .await?;
+    // Policies see the ARN in the form, so it must still be the stored one.
+    Some(found).filter(|it| it.arn() == arn).ok_or_else(missing)
+}
+
+/// The same, if the requester may perform the action on it.
+pub(super) async fn policy(call: &QueryCall) -> Result<ManagedPolicy, QueryError> {
+    let found = named(call).await;
+    let tags = found.as_ref().map_or(&[][..], |policy| &policy.tags);
+    require(call, call.form.require("PolicyArn")?, tags)?;
+    found
+}
+
+/// The same, for a change: AWS's policies cannot be changed.
+pub(super) async fn own_policy(call: &QueryCall) -> Result<ManagedPolicy, QueryError> {
+    let policy = policy(call).await?;
+    match policy.account.is_empty() {
+        true => Err(QueryError::denied("AWS managed policies cannot be changed")),
+        false => Ok(policy),
+    }
+}
+
+fn link_to(policy: &ManagedPolicy) -> Link {
+    Link {
+        name: policy.name.clone(),
+        id: policy.id.clone(),
+    }
+}
+
+fn count(attached: &[Link], policy: &ManagedPolicy) -> usize {
+    let link = link_to(policy);
+    attached.iter().filter(|it| **it == link).count()
+}
+
+pub(super) async fn create(call: &QueryCall) -> Answered {
+    let (key, form) = (signer(call)?, &call.form);
+    let name = form.require("PolicyName")?;
+    let path = form.get("Path");
+    let resource = format!("policy{}{name}", path.unwrap_or("/"));
+    require_new(call, &arn(key, &resource), "iam:TagPolicy")?;
+    let new = NewIdentity {
+        name: name.to_owned(),
+        path: path.map(str::to_owned),
+        tags: tags::of_form(form)?,
+    };
+    let (catalog, document) = (call.service.catalog(), form.require("PolicyDocument")?);
+    let description = form.get("Description").unwrap_or("");
+    let made = catalog.create_policy(&key.owner, new, description, document);
+    let policy = made.await?;
+    let mut reply = Reply::default();
+    reply.within("Policy", |reply| {
+        write::policy(reply, &policy, 0);
+        write::tags(reply, &policy.tags);
+    });
+    Ok(reply)
+}
+
+pub(super) async fn get(call: &QueryCall) -> Answered {
+    let policy = policy(call).await?;
+    let attached = call.service.catalog().attachments(&signer(call)?.owner);
+    let attached = attached.await?;
+    let mut reply = Reply::default();
+    reply.within("Policy", |reply| {
+        write::policy(reply, &policy, count(&attached, &policy));
+        write::tags(reply, &policy.tags);
+    });
+    Ok(reply)
+}
+
+pub(super) async fn list(call: &QueryCall) -> Answered {
+    let (key, form) = (signer(call)?, &call.form);
+    require(call, &arn(key, "policy/"), &[])?;
+    let catalog = call.service.catalog();
+    let scope = form.get("Scope").unwrap_or("All");
+    if !["All", "AWS", "Local"].contains(&scope) {
+        return Err(QueryError::invalid("Scope must be All, AWS or Local"));
+    }
+    let mut policies = Vec::new();
+    if scope != "AWS" {
+        policies = catalog.managed_policies(&key.owner).await?;
+    }
+    if scope != "Local" {
+        policies.extend(aws_policies());
+    }
+    let attached = catalog.attachments(&key.owner).await?;
+    let prefix = form.get("PathPrefix").unwrap_or("/");
+    let only_attached = form.get("OnlyAttached") == Some("true");
+    policies.retain(|policy| {
+        policy.path.starts_with(prefix) && (!only_attached || count(&attached, policy) > 0)
+    });
+    // Page by ARN: one of AWS's policies may have the same name.
+    let with_arns = policies.into_iter().map(|policy| (policy.arn(), policy));
+    let mut reply = Reply::default();
+    page(form, with_arns.collect(), |(arn, _)| arn)?.write(
+        &mut reply,
+        "Policies",
+        |reply, (_, policy)| write::policy(reply, &policy, count(&attached, &policy)),
+    );
+    Ok(reply)
+}
+
+pub(super) async fn delete(call: &QueryCall) -> Answered {
+    let policy = own_policy(call).await?;
+    if policy.versions.len() > 1 {
+        let why = "This policy has more than one version. Before you delete a policy, you must delete the policy's versions.";
+        return Err(QueryError::new(409, "DeleteConflict", why));
+    }
+    let catalog = call.service.catalog();
+    catalog.delete_policy(&policy.account, &policy.name).await?;
+    Ok(Reply::default())
+}
+
+/// The valid values of `EntityFilter`.
+const ENTITIES: [&str; 5] = [
+    "User",
+    "Role",
+    "Group",
+    "LocalManagedPolicy",
+    "AWSManagedPolicy",
+];
+
+/// The users, groups and roles that a policy is attached to.
+pub(super) async fn list_entities(call: &QueryCall) -> Answered {
+    let policy = policy(call).await?;
+    let (key, link) = (signer(call)?, link_to(&policy));
+    let filter = call.form.get("EntityFilter");
+    if filter.is_some_and(|filter| !ENTITIES.contains(&filter)) {
+        let why = format!("EntityFilter must be one of {}", ENTITIES.join(", "));
+        return Err(QueryError::invalid(why));
+    }
+    // There are no permissions boundaries.
+    let is_of_boundaries = call.form.get("PolicyUsageFilter") == Some("PermissionsBoundary");
+    let prefix = call.form.get("PathPrefix").unwrap_or("/");
+    let mut reply = Reply::default();
+    for (kind, list, name, id) in [
+        (Kind::Group, "PolicyGroups", "GroupName", "GroupId"),
+        (Kind::User, "PolicyUsers", "UserName", "UserId"),
+        (Kind::Role, "PolicyRoles", "RoleName", "RoleId"),
+    ] {
+        let mut holders = call.service.catalog().identities(&key.owner, kind).await?;
+        let is_kind = filter.is_none_or(|filter| filter.eq_ignore_ascii_case(kind.name()));
+        let is_wanted = is_kind && !is_of_boundaries;
+        holders.retain(|holder| {
+            is_wanted && holder.attached.contains(&link) && holder.path.starts_with(prefix)
+        });
+        reply.list(list, holders, |reply, holder: Identity| {
+            reply.text(name, &holder.name).text(id, &holder.id);
+        });
+    }
+    reply.text("IsTruncated", "false");
+    Ok(reply)
+}
+
+pub(super) async fn attach_to_user(call: &QueryCall) -> Answered {
+    attach(call, Kind::User).await
+}
+
+pub(super) async fn attach_to_group(call: &QueryCall) -> Answered {
+    attach(call, Kind::Group).await
+}
+
+pub(super) async fn attach(call: &QueryCall, kind: Kind) -> Answered {
+    let holder = subject(call, kind).await?;
+    let link = link_to(&named(call).await?);
+    let catalog = call.service.catalog();
+    catalog.attach(whose(&holder, kind), &link).await?;
+    Ok(Reply::default())
+}
+
+pub(super) async fn detach_from_user(call: &QueryCall) -> Answered {
+    detach(call, Kind::User).await
+}
+
+pub(super) async fn detach_from_group(call: &QueryCall) -> Answered {
+    detach(call, Kind::Group).await
+}
+
+pub(super) async fn detach(call: &QueryCall, kind: Kind) -> Answered {
+    let holder = subject(call, kind).await?;
+    let link = link_to(&named(call).await?);
+    let catalog = call.service.catalog();
+    catalog.detach(whose(&holder, kind), &link).await?;
+    Ok(Reply::default())
+}
+
+pub(super) async fn list_attached_to_user(call: &QueryCall) -> Answered {
+    list_attached(call, Kind::User).await
+}
+
+pub(super) async fn list_attached_to_group(call: &QueryCall) -> Answered {
+    list_attached(call, Kind::Group).await
+}
+
+pub(super) async fn list_attached(call: &QueryCall, kind: Kind) -> Answered {
+    let holder = subject(call, kind).await?;
+    let of_aws = aws_policies();
+    let mut attached = Vec::new();
+    for link in &holder.attached {
+        match of_aws.iter().find(|policy| link_to(policy) == *link) {
+            Some(policy) => attached.push((policy.arn(), link.name.clone())),
+            None => {
+                let policy = call.service.catalog().policy_by(&holder.account, link);
+                let policy = policy.await?;
+                attached.extend(policy.map(|policy| (policy.arn(), policy.name)));
+            }
+        }
+    }
+    let mut reply = Reply::default();
+    page(&call.form, attached, |(arn, _)| arn)?.write(
+        &mut reply,
+        "AttachedPolicies",
+        |reply, (arn, name)| {
+            reply.text("PolicyName", &name).text("PolicyArn", &arn);
+        },
+    );
+    Ok(reply)
+}
+
+pub(super) async fn put_of_user(call: &QueryCall) -> Answered {
+    put_inline(call, Kind::User).await
+}
+
+pub(super) async fn put_of_group(call: &QueryCall) -> Answered {
+    put_inline(call, Kind::Group).await
+}
+
+pub(super) async fn put_inline(call: &QueryCall, kind: Kind) -> Answered {
+    let holder = subject(call, kind).await?;
+    let name = call.form.require("PolicyName")?;
+    let document = call.form.require("PolicyDocument")?;
+    let catalog = call.service.catalog();
+    let put = catalog.put_inline(whose(&holder, kind), name, document);
+    put.await?;
+    Ok(Reply::default())
+}
+
+pub(super) async fn get_of_user(call: &QueryCall) -> Answered {
+    get_inline(call, Kind::User, "UserName").await
+}
+
+pub(super) async fn get_of_group(call: &QueryCall) -> Answered {
+    get_inline(call, Kind::Group, "GroupName").await
+}
+
+pub(super) async fn get_inline(call: &QueryCall, kind: Kind, element: &str) -> Answered {
+    let holder = subject(call, kind).await?;
+    let name = call.form.require("PolicyName")?;
+    let mut inline = holder.inline.iter();
+    let (_, document) = inline.find(|(known, _)| known == name).ok_or_else(|| {
+        let message = format!(
+            "The {} policy with name {name} cannot be found.",
+            kind.name()
+        );
+        QueryError::new(404, "NoSuchEntity", message)
+    })?;
+    let mut reply = Reply::default();
+    reply.text(element, &holder.name).text("PolicyName", name);
+    reply.text("PolicyDocument", &write::encoded(document));
+    Ok(reply)
+}
+
+pub(super) async fn list_of_user(call: &QueryCall) -> Answered {
+    list_inline(call, Kind::User).await
+}
+
+pub(super) async fn list_of_group(call: &QueryCall) -> Answered {
+    list_inline(call, Kind::Group).await
+}
+
+pub(super) async fn list_inline(call: &QueryCall, kind: Kind) -> Answered {
+    let holder = subject(call, kind).await?;
+    let names = holder.inline.into_iter().map(|(name, _)| name);
+    let mut reply = Reply::default();
+    page(&call.form, names.collect(), String::as_str)?.write(
+        &mut reply,
+        "PolicyNames",
+        |reply, name| reply.inside(&name),
+    );
+    Ok(reply)
+}
+
+pub(super) async fn delete_of_user(call: &QueryCall) -> Answered {
+    delete_inline(call, Kind::User).await
+}
+
+pub(super) async fn delete_of_group(call: &QueryCall) -> Answered {
+    delete_inline(call, Kind::Group).await
+}
+
+pub(super) async fn delete_inline(call: &QueryCall, kind: Kind) -> Answered {
+    let holder = subject(call, kind).await?;
+    let name = call.form.require("PolicyName")?;
+    let catalog = call.service.catalog();
+    catalog.delete_inline(whose(&holder, kind), name).await?;
+    Ok(Reply::default())
+}

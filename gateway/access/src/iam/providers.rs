@@ -1,0 +1,46 @@
+//! Shows the OpenID Connect providers. They are settings of the gateway, so every account sees the same ones and none can change them.
+
+use super::Answered;
+use super::access::{arn, require, signer};
+use ringfort_catalog::AccessKey;
+use crate::oidc::Issuer;
+use crate::query_api::{QueryCall, QueryError, Reply};
+
+fn arn_of(key: &AccessKey, issuer: &Issuer) -> String {
+    arn(key, &format!("oidc-provider/{}", issuer.name()))
+}
+
+pub(super) async fn list(call: &QueryCall) -> Answered {
+    let key = signer(call)?;
+    require(call, "*", &[])?;
+    let mut reply = Reply::default();
+    reply.list(
+        "OpenIDConnectProviderList",
+        &call.service.oidc_issuers,
+        |reply, issuer| {
+            reply.text("Arn", &arn_of(key, issuer));
+        },
+    );
+    Ok(reply)
+}
+
+pub(super) async fn get(call: &QueryCall) -> Answered {
+    let (key, config) = (signer(call)?, &call.service);
+    let wanted = call.form.require("OpenIDConnectProviderArn")?;
+    require(call, wanted, &[])?;
+    let Some(issuer) = config
+        .oidc_issuers
+        .iter()
+        .find(|issuer| arn_of(key, issuer) == wanted)
+    else {
+        let message = format!("There is no OpenID Connect provider {wanted}");
+        return Err(QueryError::new(404, "NoSuchEntity", message));
+    };
+    let mut reply = Reply::default();
+    reply.text("Url", issuer.name());
+    reply.list("ClientIDList", &config.oidc_audiences, |reply, id| {
+        reply.inside(id)
+    });
+    reply.list("ThumbprintList", [(); 0], |_, ()| {});
+    Ok(reply)
+}

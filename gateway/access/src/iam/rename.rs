@@ -1,0 +1,27 @@
+//! UpdateUser and UpdateGroup: change the name or the path.
+
+use super::Answered;
+use super::access::{arn, require, signer, subject, whose};
+use ringfort_catalog::Kind;
+use crate::query_api::{QueryCall, Reply};
+
+/// Policies match on names and paths, so the requester needs the permission for both the old ARN and the new one. `new_name`: the
+/// parameter that holds the new name.
+pub(super) async fn update(call: &QueryCall, kind: Kind, new_name: &str) -> Answered {
+    let catalog = call.service.catalog();
+    let before = match subject(call, kind).await {
+        // An earlier attempt may have renamed it and stopped before every gateway knew.
+        Err(error) if error.code == "NoSuchEntity" => {
+            catalog.settle_keys().await?;
+            return Err(error);
+        }
+        found => found?,
+    };
+    let name = call.form.get(new_name).unwrap_or(&before.name);
+    let path = call.form.get("NewPath");
+    let after = format!("{}{}{name}", kind.name(), path.unwrap_or(&before.path));
+    require(call, &arn(signer(call)?, &after), &before.tags)?;
+    let renamed = catalog.rename_identity(whose(&before, kind), name, path);
+    renamed.await?;
+    Ok(Reply::default())
+}

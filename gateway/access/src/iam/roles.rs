@@ -1,0 +1,121 @@
+//! Roles. As with users, policies decide what their sessions may do.
+
+use super::Answered;
+use super::access::{arn, new_principal, require, signer, subject};
+use super::paging::page;
+use super::write;
+use ringfort_catalog::{Identity, Kind, RoleTerms};
+use crate::query_api::{Form, QueryCall, QueryError, Reply};
+
+const KIND: Kind = Kind::Role;
+const SESSION_S: u32 = 3_600;
+
+pub(super) async fn create(call: &QueryCall) -> Answered {
+    let ((key, new), form) = (new_principal(call, KIND)?, &call.form);
+    let terms = RoleTerms {
+        trust: form.require("AssumeRolePolicyDocument")?.to_owned(),
+        session_max_s: session_max(form)?.unwrap_or(SESSION_S),
+        description: form.get("Description").unwrap_or_default().to_owned(),
+    };
+    let catalog = call.service.catalog();
+    let created = catalog.create_role(&key.owner, new, terms, Vec::new());
+    shown(&created.await?)
+}
+
+pub(super) async fn get(call: &QueryCall) -> Answered {
+    shown(&subject(call, KIND).await?)
+}
+
+fn shown(role: &Identity) -> Answered {
+    let terms = role.role_terms()?;
+    let mut reply = Reply::default();
+    reply.within("Role", |reply| {
+        write_role(reply, role, &terms);
+        write::tags(reply, &role.tags);
+    });
+    Ok(reply)
+}
+
+fn write_role(reply: &mut Reply, role: &Identity, terms: &RoleTerms) {
+    write::identity(reply, KIND, role);
+    reply.text("AssumeRolePolicyDocument", &write::encoded(&terms.trust));
+    if !terms.description.is_empty() {
+        reply.text("Description", &terms.description);
+    }
+    reply.text("MaxSessionDuration", &terms.session_max_s.to_string());
+}
+
+pub(super) async fn list(call: &QueryCall) -> Answered {
+    let key = signer(call)?;
+    require(call, &arn(key, "role/"), &[])?;
+    let prefix = call.form.get("PathPrefix").unwrap_or("/");
+    let mut roles = Vec::new();
+    for role in call.service.catalog().identities(&key.owner, KIND).await? {
+        if role.path.starts_with(prefix) {
+            let terms = role.role_terms()?;
+            roles.push((role, terms));
+        }
+    }
+    let mut reply = Reply::default();
+    page(&call.form, roles, |(role, _)| &role.name)?.write(
+        &mut reply,
+        "Roles",
+        |reply, (role, terms)| write_role(reply, &role, &terms),
+    );
+    Ok(reply)
+}
+
+pub(super) async fn update(call: &QueryCall) -> Answered {
+    let role = subject(call, KIND).await?;
+    let (session_max_s, description) = (session_max(&call.form)?, call.form.get("Description"));
+    call.service
+        .catalog()
+        .change_role(&role, session_max_s, description)
+        .await?;
+    Ok(Reply::default())
+}
+
+pub(super) async fn update_description(call: &QueryCall) -> Answered {
+    let role = subject(call, KIND).await?;
+    // An empty description removes the old one.
+    let Some(description) = call.form.get("Description") else {
+        return Err(QueryError::invalid("The parameter Description is missing"));
+    };
+    shown(
+        &call
+            .service
+            .catalog()
+            .change_role(&role, None, Some(description))
+            .await?,
+    )
+}
+
+pub(super) async fn update_trust(call: &QueryCall) -> Answered {
+    let role = subject(call, KIND).await?;
+    let trust = call.form.require("PolicyDocument")?;
+    call.service.catalog().set_trust(&role, trust).await?;
+    Ok(Reply::default())
+}
+
+pub(super) async fn delete(call: &QueryCall) -> Answered {
+    let role = subject(call, KIND).await?;
+    let catalog = call.service.catalog();
+    let deleted = catalog.delete_identity(&role.account, KIND, &role.name);
+    deleted.await?;
+    Ok(Reply::default())
+}
+
+/// Ringfort has no instances, so it has no instance profiles. Tools that delete a role list them first.
+pub(super) async fn no_instance_profiles(call: &QueryCall) -> Answered {
+    subject(call, KIND).await?;
+    let mut reply = Reply::default();
+    reply.list("InstanceProfiles", [(); 0], |_, ()| {});
+    reply.text("IsTruncated", "false");
+    Ok(reply)
+}
+
+fn session_max(form: &Form) -> Result<Option<u32>, QueryError> {
+    let asked = form.number("MaxSessionDuration")?;
+    // A value that overflows the type is too long for a session anyway.
+    Ok(asked.map(|seconds| u32::try_from(seconds).unwrap_or(u32::MAX)))
+}

@@ -1,0 +1,78 @@
+//! Tags of users, roles and managed policies.
+
+use super::Answered;
+use super::access::{subject, whose};
+use super::paging::page;
+use super::policies::own_policy;
+use ringfort_catalog::Kind;
+use crate::query_api::{Form, QueryCall, QueryError, Reply};
+
+/// The tags in a form.
+///
+/// # Errors
+/// `ValidationError` if one has no value.
+pub(super) fn of_form(form: &Form) -> Result<Vec<(String, String)>, QueryError> {
+    let (keys, values) = (
+        form.list("Tags", Some("Key")),
+        form.list("Tags", Some("Value")),
+    );
+    if keys.len() != values.len() {
+        return Err(QueryError::invalid("Every tag needs a key and a value"));
+    }
+    let pairs = keys.into_iter().zip(values);
+    let owned = pairs.map(|(key, value)| (key.to_owned(), value.to_owned()));
+    Ok(owned.collect())
+}
+
+fn write_page(call: &QueryCall, tags: Vec<(String, String)>) -> Answered {
+    let mut reply = Reply::default();
+    page(&call.form, tags, |(key, _)| key)?.write(&mut reply, "Tags", |reply, (key, value)| {
+        reply.text("Key", &key).text("Value", &value);
+    });
+    Ok(reply)
+}
+
+pub(super) async fn list_of_user(call: &QueryCall) -> Answered {
+    write_page(call, subject(call, Kind::User).await?.tags)
+}
+
+pub(super) async fn list_of_role(call: &QueryCall) -> Answered {
+    write_page(call, subject(call, Kind::Role).await?.tags)
+}
+
+pub(super) async fn list_of_policy(call: &QueryCall) -> Answered {
+    write_page(call, own_policy(call).await?.tags)
+}
+
+/// Tags a user or a role.
+pub(super) async fn tag(call: &QueryCall, kind: Kind) -> Answered {
+    let holder = subject(call, kind).await?;
+    let (catalog, new) = (call.service.catalog(), of_form(&call.form)?);
+    catalog.set_tags(whose(&holder, kind), &new, &[]).await?;
+    Ok(Reply::default())
+}
+
+pub(super) async fn untag(call: &QueryCall, kind: Kind) -> Answered {
+    let holder = subject(call, kind).await?;
+    let gone = call.form.list("TagKeys", None);
+    let catalog = call.service.catalog();
+    catalog.set_tags(whose(&holder, kind), &[], &gone).await?;
+    Ok(Reply::default())
+}
+
+pub(super) async fn tag_policy(call: &QueryCall) -> Answered {
+    let policy = own_policy(call).await?;
+    let (catalog, new) = (call.service.catalog(), of_form(&call.form)?);
+    let set = catalog.set_policy_tags(&policy.account, &policy.name, &new, &[]);
+    set.await?;
+    Ok(Reply::default())
+}
+
+pub(super) async fn untag_policy(call: &QueryCall) -> Answered {
+    let policy = own_policy(call).await?;
+    let gone = call.form.list("TagKeys", None);
+    let catalog = call.service.catalog();
+    let set = catalog.set_policy_tags(&policy.account, &policy.name, &[], &gone);
+    set.await?;
+    Ok(Reply::default())
+}

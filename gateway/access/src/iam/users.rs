@@ -1,0 +1,128 @@
+//! Users.
+
+use super::Answered;
+use super::access::{arn, new_principal, require, signer, subject, user_or_self};
+use super::paging::page;
+use super::{own_keys, rename, write};
+use ringfort_catalog::{Kind, QUOTAS};
+use crate::query_api::{QueryCall, QueryError, Reply};
+
+const KIND: Kind = Kind::User;
+
+pub(super) async fn create(call: &QueryCall) -> Answered {
+    let (key, new) = new_principal(call, KIND)?;
+    let catalog = call.service.catalog();
+    let user = catalog.create_identity(&key.owner, KIND, new).await?;
+    let mut reply = Reply::default();
+    reply.within("User", |reply| {
+        write::identity(reply, KIND, &user);
+        write::tags(reply, &user.tags);
+    });
+    Ok(reply)
+}
+
+/// Without a name, describes the requester.
+pub(super) async fn get(call: &QueryCall) -> Answered {
+    let key = signer(call)?;
+    let mut reply = Reply::default();
+    // A key without a user is described as a user itself.
+    if own_keys::are_meant(call) {
+        require(call, &key.arn(), &[])?;
+        reply.within("User", |reply| {
+            reply.text("Path", "/");
+            reply.text("UserName", key.user_name());
+            reply.text("UserId", &key.id).text("Arn", &key.arn());
+            reply.time("CreateDate", key.created_ms);
+        });
+        return Ok(reply);
+    }
+    let user = user_or_self(call).await?;
+    reply.within("User", |reply| {
+        write::identity(reply, KIND, &user);
+        write::tags(reply, &user.tags);
+    });
+    Ok(reply)
+}
+
+pub(super) async fn list(call: &QueryCall) -> Answered {
+    let key = signer(call)?;
+    require(call, &arn(key, "user/"), &[])?;
+    let prefix = call.form.get("PathPrefix").unwrap_or("/");
+    let mut users = call.service.catalog().identities(&key.owner, KIND).await?;
+    users.retain(|user| user.path.starts_with(prefix));
+    let mut reply = Reply::default();
+    page(&call.form, users, |user| &user.name)?.write(&mut reply, "Users", |reply, user| {
+        write::identity(reply, KIND, &user);
+    });
+    Ok(reply)
+}
+
+pub(super) async fn update(call: &QueryCall) -> Answered {
+    rename::update(call, KIND, "NewUserName").await
+}
+
+pub(super) async fn delete(call: &QueryCall) -> Answered {
+    let user = subject(call, KIND).await?;
+    let catalog = call.service.catalog();
+    let deleted = catalog.delete_identity(&user.account, KIND, &user.name);
+    deleted.await?;
+    Ok(Reply::default())
+}
+
+/// An empty list of something that users cannot have here. Tools that delete a user ask for it first.
+pub(super) async fn none_of(call: &QueryCall, name: &'static str) -> Answered {
+    user_or_self(call).await?;
+    let mut reply = Reply::default();
+    reply.list(name, [(); 0], |_, ()| {});
+    reply.text("IsTruncated", "false");
+    Ok(reply)
+}
+
+/// Ringfort has no virtual MFA devices. Terraform lists them before it deletes a user.
+pub(super) async fn no_virtual_mfa_devices(call: &QueryCall) -> Answered {
+    require(call, "*", &[])?;
+    let mut reply = Reply::default();
+    reply.list("VirtualMFADevices", [(); 0], |_, ()| {});
+    reply.text("IsTruncated", "false");
+    Ok(reply)
+}
+
+/// Nobody signs in with a password.
+pub(super) async fn no_login_profile(call: &QueryCall) -> Answered {
+    let user = subject(call, KIND).await?;
+    let message = format!("Login Profile for User {} cannot be found.", user.name);
+    Err(QueryError::new(404, "NoSuchEntity", message))
+}
+
+pub(super) async fn account_summary(call: &QueryCall) -> Answered {
+    let key = signer(call)?;
+    require(call, "*", &[])?;
+    let (catalog, account) = (call.service.catalog(), &key.owner);
+    let counts = [
+        (
+            "Users",
+            catalog.identities(account, Kind::User).await?.len(),
+        ),
+        (
+            "Groups",
+            catalog.identities(account, Kind::Group).await?.len(),
+        ),
+        (
+            "Roles",
+            catalog.identities(account, Kind::Role).await?.len(),
+        ),
+        ("Providers", call.service.oidc_issuers.len()),
+        ("MFADevices", 0),
+        ("AccountMFAEnabled", 0),
+        ("Policies", catalog.managed_policies(account).await?.len()),
+    ];
+    let mut reply = Reply::default();
+    reply.within("SummaryMap", |reply| {
+        for (name, count) in counts.iter().chain(QUOTAS) {
+            reply.within("entry", |reply| {
+                reply.text("key", name).text("value", &count.to_string());
+            });
+        }
+    });
+    Ok(reply)
+}

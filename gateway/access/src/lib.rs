@@ -1,0 +1,10 @@
+//! Who sent a request and what they may do: authorization, the IAM and STS APIs, and OpenID Connect.
+
+pub mod authorization;
+pub mod iam;
+pub mod sts;
+pub mod oidc;
+pub mod query_api;
+mod service;
+
+pub use service::IdentityService;

@@ -1,0 +1,260 @@
+//! OpenID Connect providers: who has the token that one of them signed
+//! (<https://openid.net/specs/openid-connect-core-1_0.html#IDTokenValidation>).
+//!
+//! Only providers that the operator has configured are ever asked, and a token says no more than which of them to take. Their keys
+//! are kept ([`keys`]) and fetched within bounds ([`fetch`]); what a token says is judged in [`jwt`].
+
+mod fetch;
+mod issuer;
+mod jwt;
+mod keys;
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+pub mod testing;
+
+pub use issuer::Issuer;
+use jwt::{Hint, ProviderKey};
+use keys::{Found, Keys};
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
+
+/// How many requests may wait for a provider. A small share of the gateway's requests: they are still unauthenticated.
+const WAITING_MAX: usize = 64;
+
+/// A user whom a provider vouches for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Identity {
+    /// The provider's URL without the scheme.
+    pub provider: String,
+    /// Those of the token's audiences that the gateway accepts; at least one.
+    pub(crate) audiences: Vec<String>,
+    /// The other claims by name; a list has an entry for each value.
+    pub claims: Vec<(String, String)>,
+}
+
+/// Why a token is rejected.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    #[error("Token expired")]
+    Expired,
+    #[error(
+        "Couldn't retrieve the verification keys of the identity provider; see the gateway's log"
+    )]
+    Unreachable,
+    #[error("{0}")]
+    Invalid(&'static str),
+}
+
+/// The configured providers.
+pub struct Providers {
+    providers: Vec<Provider>,
+    audiences: Vec<String>,
+}
+
+struct Provider {
+    issuer: Issuer,
+    keys: Mutex<Keys>,
+    /// Held while the provider is queried: other callers wait for the result.
+    asking: tokio::sync::Mutex<()>,
+    waiting: Semaphore,
+}
+
+impl Providers {
+    pub fn new(issuers: &[Issuer], audiences: &[String]) -> Self {
+        Self {
+            providers: issuers.iter().map(Provider::new).collect(),
+            audiences: audiences.to_vec(),
+        }
+    }
+
+    /// Verifies a token and returns its identity.
+    ///
+    /// # Errors
+    /// See [`Refusal`].
+    pub(crate) async fn identify(&self, token: &str, now_ms: u64) -> Result<Identity, Refusal> {
+        // Clients send a token file as it is.
+        let token = token.trim_start_matches('\u{feff}').trim();
+        let hint = Hint::read(token)?;
+        let mut providers = self.providers.iter();
+        let provider = providers.find(|provider| provider.issuer.is(&hint.issuer));
+        let provider = provider.ok_or(Refusal::Invalid(
+            "No OpenIDConnect provider is configured for the issuer of the token",
+        ))?;
+        let key = provider.key(hint.key_id.as_deref()).await?;
+        let key = key.ok_or(Refusal::Invalid(
+            "The identity provider has no key with the token's kid",
+        ))?;
+        let claims = jwt::verify(token, &key)?;
+        jwt::judge(&claims, &provider.issuer, &self.audiences, now_ms / 1_000)?;
+        let (named, claims): (Vec<_>, Vec<_>) = jwt::texts(&claims)
+            .into_iter()
+            .partition(|(name, _)| name == "aud");
+        let mut audiences = self.audiences.clone();
+        audiences.retain(|audience| named.iter().any(|(_, value)| value == audience));
+        Ok(Identity {
+            provider: provider.issuer.name().to_owned(),
+            audiences,
+            claims,
+        })
+    }
+}
+
+impl Provider {
+    fn new(issuer: &Issuer) -> Self {
+        Self {
+            issuer: issuer.clone(),
+            keys: Mutex::default(),
+            asking: tokio::sync::Mutex::default(),
+            waiting: Semaphore::new(WAITING_MAX),
+        }
+    }
+
+    /// The key of this id; `None`: the provider has none.
+    async fn key(&self, id: Option<&str>) -> Result<Option<ProviderKey>, Refusal> {
+        let came = Instant::now();
+        let found = self.keys.lock().find(id, came);
+        let (_waiting, _asking) = match found {
+            Found::Fresh(key) => return Ok(Some(key)),
+            // It counts while somebody else asks whether it still does.
+            Found::Old(key) => match self.asking.try_lock() {
+                Ok(asking) => (None, asking),
+                Err(_) => return Ok(Some(key)),
+            },
+            Found::Nothing => {
+                let waiting = self.waiting.try_acquire();
+                let waiting = waiting.map_err(|_| Refusal::Unreachable)?;
+                (Some(waiting), self.asking.lock().await)
+            }
+        };
+        // Whoever asked before may have learned it.
+        let known = match self.keys.lock().find(id, Instant::now()) {
+            Found::Fresh(key) => return Ok(Some(key)),
+            Found::Old(key) => Some(key),
+            Found::Nothing => None,
+        };
+        // One question answers all who had come before it, also if the provider does not.
+        let (is_answered, began) = (self.keys.lock().is_answered_since(came), Instant::now());
+        if is_answered || !self.keys.lock().may_ask(began) {
+            return self.without_asking(known);
+        }
+        let answer = fetch::keys(&self.issuer).await;
+        self.keys.lock().note_answer(began);
+        match answer {
+            Ok(found) => {
+                let mut keys = self.keys.lock();
+                keys.learn(found, Instant::now());
+                Ok(keys.find(id, Instant::now()).key())
+            }
+            Err(error) => {
+                tracing::warn!(issuer = %self.issuer, %error, "cannot fetch the keys of an identity provider");
+                self.without_asking(known)
+            }
+        }
+    }
+
+    fn without_asking(&self, known: Option<ProviderKey>) -> Result<Option<ProviderKey>, Refusal> {
+        match known.is_some() || self.keys.lock().are_known() {
+            true => Ok(known),
+            false => Err(Refusal::Unreachable),
+        }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt as _;
+    use futures_util::future::join_all;
+    use tokio::net::TcpListener;
+
+    async fn provider() -> (TcpListener, Provider) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let provider = Provider::new(&url.parse().unwrap());
+        (listener, provider)
+    }
+
+    /// Ends each connection without a word, and counts them until the logins are over.
+    async fn hang_up_on<T>(listener: &TcpListener, logins: impl Future<Output = T>) -> (usize, T) {
+        let mut asked = 0;
+        let mut logins = std::pin::pin!(logins);
+        loop {
+            tokio::select! {
+                biased;
+                answers = &mut logins => return (asked, answers),
+                accepted = listener.accept() => {
+                    drop(accepted);
+                    asked += 1;
+                }
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn keys_that_the_provider_withdraws_stop_working() {
+        use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+        let (listener, provider) = provider().await;
+        provider
+            .keys
+            .lock()
+            .learn(vec![ProviderKey::for_test("a")], Instant::now());
+        let url = provider.issuer.to_string();
+        let document = serde_json::json!({"issuer": url, "jwks_uri": url, "keys": []});
+        let serve = async {
+            for _ in 0..2 {
+                let mut lines = BufReader::new(listener.accept().await.unwrap().0).lines();
+                while !lines.next_line().await.unwrap().unwrap().is_empty() {}
+                let answer = format!("HTTP/1.0 200 OK\r\n\r\n{document}");
+                lines.get_mut().write_all(answer.as_bytes()).await.unwrap();
+            }
+        };
+        let (unknown, ()) = tokio::join!(provider.key(Some("b")), serve);
+        assert!(matches!(unknown, Ok(None)));
+        assert!(
+            provider
+                .keys
+                .lock()
+                .find(Some("a"), Instant::now())
+                .key()
+                .is_none()
+        );
+    }
+
+    #[tokio::test]
+    async fn one_question_answers_all_who_wait() {
+        let (listener, provider) = provider().await;
+        let ids: Vec<String> = (0..WAITING_MAX + 10).map(|n| n.to_string()).collect();
+        let logins = join_all(ids.iter().map(|id| provider.key(Some(id))));
+        let (asked, answers) = hang_up_on(&listener, logins).await;
+        // The second one is for those who came while the first was asked.
+        assert_eq!(asked, 2);
+        assert!(answers.iter().all(Result::is_err));
+    }
+
+    #[tokio::test]
+    async fn few_wait_for_a_provider_and_the_rest_are_told_at_once() {
+        let (_listener, provider) = provider().await;
+        let _asking = provider.asking.lock().await;
+        let mut waiting: Vec<_> = (0..WAITING_MAX)
+            .map(|_| Box::pin(provider.key(Some("made-up"))))
+            .collect();
+        for login in &mut waiting {
+            assert!(login.now_or_never().is_none());
+        }
+        let refused = provider.key(Some("made-up")).now_or_never();
+        assert!(matches!(refused, Some(Err(Refusal::Unreachable))));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_known_key_does_not_wait_for_what_others_ask() {
+        let (_listener, provider) = provider().await;
+        let learned = vec![ProviderKey::for_test("a")];
+        provider.keys.lock().learn(learned, Instant::now());
+        tokio::time::advance(keys::FRESH_FOR).await;
+        let _asking = provider.asking.lock().await;
+        let known = provider.key(Some("a")).now_or_never();
+        assert!(matches!(known, Some(Ok(Some(_)))));
+    }
+}

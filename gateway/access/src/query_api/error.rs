@@ -1,0 +1,96 @@
+//! Errors as query APIs have them (<https://docs.aws.amazon.com/IAM/latest/APIReference/CommonErrors.html>).
+
+use super::form::Form;
+use ringfort_catalog::CatalogError;
+use ringfort_catalog::failure::{Failure, refusal};
+use ringfort_s3::error::{ErrorCode, S3Error};
+use std::borrow::Cow;
+
+/// Why an action was not done.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct QueryError {
+    pub status: u16,
+    pub code: &'static str,
+    /// For people.
+    pub message: Cow<'static, str>,
+}
+
+impl QueryError {
+    pub fn new(
+        status: u16,
+        code: &'static str,
+        message: impl Into<Cow<'static, str>>,
+    ) -> Self {
+        Self {
+            status,
+            code,
+            message: message.into(),
+        }
+    }
+
+    /// A parameter is not what it must be.
+    pub fn invalid(message: impl Into<Cow<'static, str>>) -> Self {
+        Self::new(400, "ValidationError", message)
+    }
+
+    /// The requester may not do this.
+    pub(crate) fn denied(message: impl Into<Cow<'static, str>>) -> Self {
+        Self::new(403, "AccessDenied", message)
+    }
+
+    /// The service does not have the action that a form names.
+    pub fn no_such_action(form: &Form) -> Self {
+        let action: String = form.get("Action").unwrap_or("").chars().take(64).collect();
+        let message = format!("Ringfort has no action {action:?} here");
+        Self::new(400, "InvalidAction", message)
+    }
+}
+
+/// What goes wrong before an action begins has S3's codes; SDKs know others here.
+impl From<S3Error> for QueryError {
+    fn from(error: S3Error) -> Self {
+        let status = error.status();
+        match error.code {
+            ErrorCode::InvalidAccessKeyId | ErrorCode::InvalidToken => Self::new(
+                403,
+                "InvalidClientTokenId",
+                "The security token included in the request is invalid.",
+            ),
+            ErrorCode::SignatureDoesNotMatch => {
+                Self::new(403, "SignatureDoesNotMatch", error.message)
+            }
+            ErrorCode::RequestTimeTooSkewed => {
+                let message = "Signature expired: the request's time is too far from the server's.";
+                Self::new(403, "SignatureDoesNotMatch", message)
+            }
+            ErrorCode::AuthorizationHeaderMalformed | ErrorCode::InvalidArgument => {
+                Self::new(400, "IncompleteSignature", error.message)
+            }
+            ErrorCode::SlowDown => Self::new(503, "ServiceUnavailable", error.message),
+            ErrorCode::InternalError => Self::new(500, "ServiceFailure", error.message),
+            code => Self::new(status, code.as_str(), error.message),
+        }
+    }
+}
+
+impl From<CatalogError> for QueryError {
+    fn from(error: CatalogError) -> Self {
+        match error {
+            CatalogError::Invalid(message) => Self::invalid(message),
+            // Somebody else has deleted it meanwhile.
+            gone @ CatalogError::NoSuchKey => Self::new(404, "NoSuchEntity", gone.to_string()),
+            other => refusal(&Failure::from(other)).into(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_key_is_no_such_entity() {
+        let error = QueryError::from(CatalogError::NoSuchKey);
+        assert_eq!((error.status, error.code), (404, "NoSuchEntity"));
+    }
+}

@@ -1,0 +1,43 @@
+//! The state that authentication, IAM and STS share.
+
+use crate::oidc::{Issuer, Providers};
+use quick_cache::sync::Cache;
+use ringfort_catalog::{AccessKey, Catalog, Turn};
+use std::sync::Arc;
+
+/// How many sessions a gateway caches.
+const SESSIONS_CACHED: usize = 10_000;
+
+/// Resolves credentials, and backs the IAM and STS APIs.
+pub struct IdentityService {
+    catalog: Catalog,
+    /// Sessions of temporary credentials, by the hash of their token. An entry is valid for as long as a cached access key.
+    pub(crate) sessions: Cache<[u8; 32], (Turn, Arc<AccessKey>)>,
+    pub(crate) oidc_providers: Providers,
+    pub(crate) oidc_issuers: Vec<Issuer>,
+    pub(crate) oidc_audiences: Vec<String>,
+}
+
+impl IdentityService {
+    /// A service that accepts web identity tokens from these issuers, for these audiences.
+    #[must_use]
+    pub fn new(catalog: Catalog, issuers: &[Issuer], audiences: &[String]) -> Arc<Self> {
+        Arc::new(Self {
+            catalog,
+            sessions: Cache::new(SESSIONS_CACHED),
+            oidc_providers: Providers::new(issuers, audiences),
+            oidc_issuers: issuers.to_vec(),
+            oidc_audiences: audiences.to_vec(),
+        })
+    }
+
+    /// Where keys, users and roles are stored.
+    #[must_use]
+    pub fn catalog(&self) -> &Catalog {
+        &self.catalog
+    }
+
+    pub(crate) fn now_ms(&self) -> u64 {
+        self.catalog.coordinator().environment().now_ms()
+    }
+}

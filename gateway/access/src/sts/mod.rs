@@ -1,0 +1,68 @@
+//! STS: temporary credentials (<https://docs.aws.amazon.com/STS/latest/APIReference/>).
+//!
+//! A session token carries everything that a gateway needs to know about a session, sealed with a cluster key: nothing is stored,
+//! and every gateway accepts it at once ([`token`]). What can change (the role or the access key behind it) is looked up and
+//! cached like access keys ([`requester`]). A role's trust policy says who may assume it ([`assume`]), including people and
+//! programs that an OpenID Connect provider knows ([`web_identity`], [`crate::oidc`]).
+
+mod assume;
+mod requester;
+mod session_policies;
+mod token;
+mod web_identity;
+
+pub use requester::signer;
+
+use ringfort_catalog::AccessKey;
+use crate::query_api::{Action, QueryCall, QueryError, Reply};
+use futures_util::FutureExt as _;
+use ringfort_policy::account_id;
+
+/// Every action. Handlers and policies see only the parameters that are listed here.
+#[rustfmt::skip]
+pub const ACTIONS: &[Action] = &[
+    ("AssumeRole", &["RoleArn", "RoleSessionName", "DurationSeconds", "Policy", "PolicyArns", "ExternalId",
+        "ProvidedContexts", "SerialNumber", "SourceIdentity", "Tags", "TokenCode"],
+        |call| async { assume::assume_role(call, signed(call)?).await }.boxed()),
+    ("AssumeRoleWithWebIdentity", &["RoleArn", "RoleSessionName", "DurationSeconds", "Policy", "PolicyArns",
+        "WebIdentityToken", "ProviderId"],
+        |call| web_identity::assume_role(call).boxed()),
+    ("GetCallerIdentity", &[], |call| async { signed(call).map(get_caller_identity) }.boxed()),
+    ("GetSessionToken", &["DurationSeconds", "SerialNumber", "TokenCode"],
+        |call| async { assume::get_session_token(call, signed(call)?).await }.boxed()),
+];
+
+/// Runs an action.
+///
+/// # Errors
+/// The error to send to the client.
+pub async fn run(action: &str, call: &QueryCall) -> Result<Reply, QueryError> {
+    let (run, call) = call.select(ACTIONS, action)?;
+    run(&call).await
+}
+
+fn signed(call: &QueryCall) -> Result<&AccessKey, QueryError> {
+    let why = "Request is missing Authentication Token";
+    let missing = || QueryError::new(403, "MissingAuthenticationToken", why);
+    call.key.as_deref().ok_or_else(missing)
+}
+
+/// Identifies the caller. Needs no permission.
+fn get_caller_identity(key: &AccessKey) -> Reply {
+    let account = account_id(&key.owner);
+    let session = key.session.as_ref();
+    let arn = match session.and_then(|session| session.role.as_ref()) {
+        Some(role) => session_arn(&account, &role.name, &role.session),
+        None => key.arn(),
+    };
+    let id = key.principal.as_ref().map_or(&key.id, |who| &who.id);
+    let mut reply = Reply::default();
+    reply.text("Arn", &arn).text("UserId", id);
+    reply.text("Account", &account);
+    reply
+}
+
+/// The ARN of a role's session. `account` is the account's number.
+fn session_arn(account: &str, role: &str, session: &str) -> String {
+    format!("arn:aws:sts::{account}:assumed-role/{role}/{session}")
+}

@@ -1,0 +1,306 @@
+//! Resolves a request's credentials to an access key or a session.
+
+use super::token::{self, Claims, Opened, RoleSource, Source};
+use ringfort_catalog::{
+    AccessKey, Catalog, KeyTerms, Link, Principal, RateLimit, Role, Session, SessionRole,
+    SessionSeed,
+};
+use ringfort_catalog::failure::refusal;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use crate::IdentityService;
+use std::sync::Arc;
+
+/// How far the clock of the gateway that created a key may be ahead of one that issued a token. Deleting a key takes longer.
+const CLOCK_SKEW_MS: u64 = 1_000;
+
+/// The access key that a request names, or its session if it carries a token.
+///
+/// # Errors
+/// `InvalidAccessKeyId`, `InvalidToken` and `ExpiredToken`; or if the catalog could not be read.
+pub async fn signer(
+    service: &IdentityService,
+    key_id: &str,
+    token: Option<&str>,
+) -> Result<Arc<AccessKey>, S3Error> {
+    let catalog = service.catalog();
+    let Some(token) = token else {
+        return access_key(catalog, key_id, key_id).await;
+    };
+    let now_ms = service.now_ms();
+    let sessions = &service.sessions;
+    let hash = *blake3::hash(token.as_bytes()).as_bytes();
+    if let Some((turn, key)) = sessions.get(&hash)
+        && catalog.still_holds(turn)
+    {
+        check(&key, key_id, now_ms)?;
+        return Ok(key);
+    }
+    let sealed_by = Box::pin(catalog.session_key()).await;
+    let sealed_by = sealed_by.map_err(|error| refusal(&error.into()))?;
+    let opened = token::open(&sealed_by, token).ok_or(ErrorCode::InvalidToken)?;
+    let turn = catalog.turn();
+    let key = Arc::new(Box::pin(session(catalog, &sealed_by, opened, key_id, now_ms)).await?);
+    sessions.insert(hash, (turn, Arc::clone(&key)));
+    Ok(key)
+}
+
+/// A token is valid for the access key id that was issued with it, until it expires.
+fn check(key: &AccessKey, key_id: &str, now_ms: u64) -> Result<(), S3Error> {
+    let expires_ms = key.session.as_ref().map_or(0, |session| session.expires_ms);
+    check_claims(&key.id, expires_ms, key_id, now_ms)?;
+    // The underlying access key may expire sooner.
+    match key.terms.hold_at(now_ms) {
+        true => Ok(()),
+        false => Err(no_such_key(key_id)),
+    }
+}
+
+fn check_claims(id: &str, expires_ms: u64, key_id: &str, now_ms: u64) -> Result<(), S3Error> {
+    match id == key_id {
+        false => Err(ErrorCode::InvalidToken.into()),
+        true if now_ms >= expires_ms => Err(ErrorCode::ExpiredToken.into()),
+        true => Ok(()),
+    }
+}
+
+async fn session(
+    catalog: &Catalog,
+    sealed_by: &[u8],
+    opened: Opened,
+    key_id: &str,
+    now_ms: u64,
+) -> Result<AccessKey, S3Error> {
+    let claims = &opened.claims;
+    check_claims(&claims.access_key_id, claims.expires_ms, key_id, now_ms)?;
+    let trailer = &claims.trailer;
+    let (mut parent, role, secret, starter, inline) = match &claims.source {
+        Source::Key(id) => {
+            let starter = access_key(catalog, id, key_id).await?;
+            let secret = opened.secret(sealed_by, starter.secret.as_bytes());
+            (
+                of_key(&starter),
+                None,
+                secret,
+                Some(starter),
+                &trailer.inline_policy,
+            )
+        }
+        Source::Role(source) => {
+            let starter = match &source.key {
+                Some(id) => Some(access_key(catalog, id, key_id).await?),
+                None => None,
+            };
+            let (parent, role, seed) =
+                of_role(catalog, source.clone(), starter.as_deref(), claims).await?;
+            (
+                parent,
+                Some(role),
+                opened.secret(sealed_by, &seed),
+                starter,
+                &source.limit,
+            )
+        }
+    };
+    if starter
+        .as_ref()
+        .is_some_and(|key| !has_started(key, claims, sealed_by))
+    {
+        // The id exists, but these credentials belong to its earlier secret.
+        return Err(ErrorCode::SignatureDoesNotMatch.into());
+    }
+    let limit = catalog.session_limit(&parent.owner, inline.as_deref(), &trailer.managed_policies);
+    if let Some(limit) = limit.await.map_err(|error| refusal(&error.into()))? {
+        let principal = parent
+            .principal
+            .as_mut()
+            .expect("every session has a principal");
+        Arc::make_mut(principal).limits.push(limit);
+    }
+    Ok(AccessKey {
+        id: claims.access_key_id.clone(),
+        secret,
+        created_ms: claims.issued_ms,
+        session: Some(Arc::new(Session {
+            issued_ms: claims.issued_ms,
+            expires_ms: claims.expires_ms,
+            key: starter.as_ref().map(|key| key.id.clone()),
+            key_fingerprint: starter.map(|key| token::fingerprint(sealed_by, &key)),
+            role,
+        })),
+        ..parent
+    })
+}
+
+/// Whether this key started the session, rather than a deleted one with the same id.
+fn has_started(key: &AccessKey, claims: &Claims, sealed_by: &[u8]) -> bool {
+    match claims.trailer.key_fingerprint {
+        Some(fingerprint) => fingerprint == token::fingerprint(sealed_by, key),
+        None => key.created_ms <= claims.issued_ms.saturating_add(CLOCK_SKEW_MS),
+    }
+}
+
+/// A key with the same rights and the same identity in policies as `parent`, whether that has a name or only an id.
+fn of_key(parent: &AccessKey) -> AccessKey {
+    let itself = || Principal {
+        kind: "User",
+        arn: parent.arn(),
+        id: parent.id.clone(),
+        tags: Vec::new(),
+        policies: Vec::new(),
+        limits: Vec::new(),
+    };
+    let principal = parent.principal.clone();
+    AccessKey {
+        name: parent.user_name().to_owned(),
+        principal: Some(principal.unwrap_or_else(|| Arc::new(itself()))),
+        ..parent.clone()
+    }
+}
+
+/// A key with the rights of the role's policies, and the seed for its secret key.
+async fn of_role(
+    catalog: &Catalog,
+    source: RoleSource,
+    starter: Option<&AccessKey>,
+    claims: &Claims,
+) -> Result<(AccessKey, SessionRole, SessionSeed), S3Error> {
+    let link = Link {
+        name: source.name,
+        id: source.id,
+    };
+    let session = source.session;
+    let found = catalog.principal_of_session(&source.account, &link, &session);
+    let principal = found.await.map_err(|error| refusal(&error.into()))?;
+    let (principal, seed) = principal.ok_or_else(|| no_such_key(&claims.access_key_id))?;
+    // The session shares the rate limit of the access key that started it, and ends with that key.
+    let (rate_limit, expires_ms) = match starter {
+        Some(starter) => (starter.rate_limit, starter.terms.expires_ms),
+        None => (RateLimit::default(), None),
+    };
+    let key = AccessKey {
+        id: String::new(),
+        secret: String::new(),
+        name: link.name.clone(),
+        owner: source.account,
+        role: Role::ByPolicy,
+        buckets: None,
+        created_ms: 0,
+        rate_limit,
+        terms: KeyTerms {
+            expires_ms,
+            ..KeyTerms::default()
+        },
+        principal: Some(Arc::new(principal)),
+        session: None,
+    };
+    let role = SessionRole {
+        name: link.name,
+        id: link.id,
+        claims: claims.trailer.provider_claims.clone(),
+        session,
+        provider: source.provider,
+        is_limited: source.is_limited,
+    };
+    Ok((key, role, seed))
+}
+
+/// Looks up an access key. `shown`: the id in the request, for the error.
+async fn access_key(
+    catalog: &Catalog,
+    key_id: &str,
+    shown: &str,
+) -> Result<Arc<AccessKey>, S3Error> {
+    let found = catalog.access_key(key_id).await;
+    let key = found.map_err(|error| refusal(&error.into()))?;
+    key.ok_or_else(|| no_such_key(shown))
+}
+
+fn no_such_key(key_id: &str) -> S3Error {
+    let shown: String = key_id.chars().take(128).collect();
+    S3Error::new(ErrorCode::InvalidAccessKeyId).with_extra("AWSAccessKeyId", shown)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::authorization::identity::caller;
+
+    #[test]
+    fn a_token_is_good_for_its_key_until_it_expires() {
+        let check = |key_id, now_ms| {
+            let checked = check_claims("ASIA1", 1_000, key_id, now_ms);
+            checked.map_err(|error| error.code)
+        };
+        assert_eq!(check("ASIA1", 999), Ok(()));
+        assert_eq!(check("ASIA1", 1_000), Err(ErrorCode::ExpiredToken));
+        assert_eq!(check("ASIA2", 999), Err(ErrorCode::InvalidToken));
+    }
+
+    fn access_key(id: &str, name: &str) -> AccessKey {
+        AccessKey {
+            id: id.to_owned(),
+            secret: String::new(),
+            name: name.to_owned(),
+            owner: "a".to_owned(),
+            role: Role::Admin,
+            buckets: None,
+            created_ms: 0,
+            rate_limit: RateLimit::default(),
+            terms: KeyTerms::default(),
+            principal: None,
+            session: None,
+        }
+    }
+
+    #[test]
+    fn a_token_without_a_fingerprint_does_not_pass_to_a_later_key() {
+        let claims = Claims {
+            access_key_id: "ASIA1".to_owned(),
+            issued_ms: 0,
+            expires_ms: 9_000,
+            source: Source::Key("RF1".to_owned()),
+            trailer: token::Trailer::default(),
+        };
+        let mut key = access_key("RF1", "");
+        assert!(has_started(&key, &claims, b"key"));
+        key.created_ms = CLOCK_SKEW_MS + 1;
+        assert!(!has_started(&key, &claims, b"key"));
+    }
+
+    #[test]
+    fn policies_take_a_session_for_the_access_key_behind_it() {
+        for name in ["", "worker"] {
+            let parent = access_key("RF1", name);
+            let session = AccessKey {
+                id: "ASIA1".to_owned(),
+                ..of_key(&parent)
+            };
+            assert_eq!(caller(&session), caller(&parent));
+            assert_eq!(session.arn(), parent.arn());
+            let id = session.principal.as_ref().map(|principal| &principal.id);
+            assert_eq!(id, Some(&parent.id));
+        }
+    }
+
+    #[test]
+    fn a_session_ends_with_the_access_key_behind_it() {
+        let key = AccessKey {
+            terms: KeyTerms {
+                expires_ms: Some(500),
+                ..KeyTerms::default()
+            },
+            session: Some(Arc::new(Session {
+                issued_ms: 0,
+                expires_ms: 1_000,
+                key: None,
+                key_fingerprint: None,
+                role: None,
+            })),
+            ..access_key("ASIA1", "")
+        };
+        let check = |now_ms| check(&key, "ASIA1", now_ms).map_err(|error| error.code);
+        assert_eq!(check(499), Ok(()));
+        assert_eq!(check(500), Err(ErrorCode::InvalidAccessKeyId));
+        assert_eq!(check(1_000), Err(ErrorCode::ExpiredToken));
+    }
+}

@@ -1,0 +1,80 @@
+//! AssumeRoleWithWebIdentity (<https://docs.aws.amazon.com/STS/latest/APIReference/API_AssumeRoleWithWebIdentity.html>): a caller
+//! with a token from an OpenID Connect provider needs no access key.
+
+use super::assume::{Requester, Wanted};
+use ringfort_catalog::Kind;
+use crate::oidc::{Identity, Refusal};
+use crate::query_api::{QueryCall, QueryError, Reply};
+use ringfort_policy::{Caller, Grant, Request, Verdict, Who};
+
+impl From<Refusal> for QueryError {
+    fn from(refusal: Refusal) -> Self {
+        let code = match &refusal {
+            Refusal::Expired => "ExpiredTokenException",
+            Refusal::Unreachable => "IDPCommunicationError",
+            Refusal::Invalid(_) => "InvalidIdentityToken",
+        };
+        Self::new(400, code, refusal.to_string())
+    }
+}
+
+/// Issues credentials for a role to a caller that a provider vouches for, if the role trusts that caller.
+pub(super) async fn assume_role(call: &QueryCall) -> Result<Reply, QueryError> {
+    let wanted = Wanted::read(&call.form)?;
+    if call.form.get("ProviderId").is_some() {
+        return Err(QueryError::invalid(
+            "ProviderId is for OAuth 2.0 access tokens; Ringfort takes OpenID Connect tokens, which need none",
+        ));
+    }
+    let token = call.form.require("WebIdentityToken")?;
+    let providers = &call.service.oidc_providers;
+    let Identity {
+        provider,
+        audiences,
+        claims,
+    } = &providers.identify(token, call.now_ms()).await?;
+    let denied = || QueryError::denied("Not authorized to perform sts:AssumeRoleWithWebIdentity");
+    let role = wanted.role(call).await?.ok_or_else(denied)?;
+    let (trust, mut admitted) = (role.trust()?, None);
+    // Conditions see one audience at a time. One must be allowed, and none denied.
+    for audience in audiences {
+        let mut claims = claims.clone();
+        claims.push(("aud".to_owned(), audience.clone()));
+        // Even if the request is signed, the signer is not the one asking for the role.
+        let mut context = call.context(None, &role.account, &role.tags);
+        context.add("sts:RoleSessionName", wanted.session);
+        context.add_claims(provider, &claims);
+        let verdict = trust.judge(&Request {
+            caller: Some(Caller {
+                account: "",
+                who: Who::Federated(provider),
+                id: None,
+            }),
+            action: "sts:AssumeRoleWithWebIdentity",
+            resource: &role.arn(Kind::Role),
+            context: &context,
+        });
+        match verdict {
+            Verdict::Denied(_) => return Err(denied()),
+            Verdict::Allowed(_, Grant::User) => admitted = admitted.or(Some(claims)),
+            // Trusting everyone does not include a provider's users: the policy must name the provider.
+            Verdict::Allowed(..) | Verdict::Silent => {}
+        }
+    }
+    let claims = &admitted.ok_or_else(denied)?;
+    let most_s = u64::from(role.role_terms()?.session_max_s);
+    let claim = |name| {
+        let found = claims.iter().find(|(known, _)| known == name);
+        found.map(|(_, value)| value.as_str())
+    };
+    let requester = Requester::Person {
+        provider,
+        claims,
+        subject: claim("sub").unwrap_or_default(),
+    };
+    let mut reply = wanted.issue(call, &role, most_s, requester).await?;
+    reply.optional("SubjectFromWebIdentityToken", claim("sub"));
+    reply.optional("Audience", claim("aud"));
+    reply.text("Provider", provider);
+    Ok(reply)
+}

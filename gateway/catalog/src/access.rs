@@ -1,0 +1,147 @@
+//! A bucket's policy and its public access block, in its record. Each change raises the generation: once it is done, the old
+//! settings admit nobody.
+
+use super::Catalog;
+use super::bucket_register::{raising, register_name};
+use super::buckets::Bucket;
+use super::error::CatalogError;
+use super::identities::{Identity, bindings};
+use super::record::{BINDINGS_TAG, BucketRecord, RecordError};
+use ringfort_s3::public_access_block::PublicAccessBlock;
+use ringfort_policy::Policy;
+use ringfort_types::form::Form;
+
+/// The policy of a bucket.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BucketPolicy {
+    /// The document as it was submitted.
+    pub text: String,
+    /// The parsed document.
+    pub rules: Policy,
+}
+
+impl BucketRecord {
+    /// The policy; `None`: there is none.
+    ///
+    /// # Errors
+    /// If it cannot be decoded.
+    pub(super) fn policy(&self) -> Result<Option<BucketPolicy>, RecordError> {
+        let malformed = |why: String| RecordError::Malformed(format!("its policy: {why}"));
+        let Some(bytes) = self.extension(Form::BUCKET_POLICY) else {
+            return Ok(None);
+        };
+        let text = String::from_utf8(bytes.to_vec()).map_err(|why| malformed(why.to_string()))?;
+        let mut rules =
+            Policy::parse(&text, &self.name).map_err(|why| malformed(why.to_string()))?;
+        rules.bind(bindings::read(&self.extensions, &text)?);
+        Ok(Some(BucketPolicy { text, rules }))
+    }
+
+    /// The record with this policy and its bindings; `None`: without one.
+    pub(super) fn with_policy(mut self, policy: Option<&BucketPolicy>) -> Self {
+        match policy {
+            Some(policy) => {
+                bindings::write(&mut self.extensions, &policy.text, policy.rules.bindings())
+            }
+            None => self.extensions.retain(|(tag, _)| *tag != BINDINGS_TAG),
+        }
+        self.with_extension(
+            Form::BUCKET_POLICY,
+            policy.map(|policy| policy.text.as_bytes().to_vec()),
+        )
+    }
+
+    /// The public access block; `None`: there is none.
+    ///
+    /// # Errors
+    /// If it holds a value that no release writes.
+    pub(super) fn access_block(&self) -> Result<Option<PublicAccessBlock>, RecordError> {
+        let block = self.extension(Form::PUBLIC_ACCESS_BLOCK).map(|bytes| {
+            let [bits] = bytes[..] else { return None };
+            PublicAccessBlock::from_bits(bits)
+        });
+        let unknown = || RecordError::Malformed("its public access block is unknown".to_owned());
+        block.map(|block| block.ok_or_else(unknown)).transpose()
+    }
+
+    fn extension(&self, form: Form) -> Option<&[u8]> {
+        let mut extensions = self.extensions.iter();
+        let noted = extensions.find(|(tag, _)| *tag == form.tag());
+        noted.map(|(_, bytes)| bytes.as_slice())
+    }
+
+    fn with_extension(mut self, form: Form, bytes: Option<Vec<u8>>) -> Self {
+        self.extensions.retain(|(tag, _)| *tag != form.tag());
+        self.extensions
+            .extend(bytes.map(|bytes| (form.tag(), bytes)));
+        self
+    }
+}
+
+impl Catalog {
+    /// Whether policies may be stored, that is, whether every process in the cluster can read them.
+    #[must_use]
+    pub fn may_have_policies(&self) -> bool {
+        let layout = self.coordinator.layout();
+        layout.is_some_and(|layout| Form::BUCKET_POLICY.may_be_written(&layout))
+    }
+
+    /// Replaces a bucket's policy with one that has already been validated; `None` removes it.
+    ///
+    /// # Errors
+    /// `NoSuchBucket`; or if the register or the rows' nodes could not be reached, in which case the next lookup of the bucket
+    /// finishes the change.
+    pub async fn set_policy(
+        &self,
+        bucket: &Bucket,
+        policy: Option<&BucketPolicy>,
+    ) -> Result<(), CatalogError> {
+        if let Some(policy) = policy {
+            self.check_policy_level(&policy.rules)?;
+        }
+        self.change_rules(bucket, |record| {
+            let is_same = record
+                .policy()
+                .is_ok_and(|stored| stored.as_ref() == policy);
+            Ok((!is_same).then(|| raising(record).with_policy(policy)))
+        })
+        .await
+    }
+
+    /// Binds a user in the bucket's policy, if that names the user without its id.
+    pub(super) async fn bind_in_bucket(
+        &self,
+        bucket: &Bucket,
+        user: &Identity,
+    ) -> Result<(), CatalogError> {
+        self.change_rules(bucket, |record| {
+            let policy = record.policy().map_err(|source| CatalogError::Record {
+                register: register_name(&bucket.name),
+                source,
+            })?;
+            Ok(policy.and_then(|mut policy| {
+                policy.rules.bind(bindings::with_user(&policy.rules, user)?);
+                Some(raising(record).with_policy(Some(&policy)))
+            }))
+        })
+        .await
+    }
+
+    /// Replaces the public access block of a bucket; `None`: removes it.
+    ///
+    /// # Errors
+    /// As [`Catalog::set_policy`].
+    pub async fn set_access_block(
+        &self,
+        bucket: &Bucket,
+        block: Option<PublicAccessBlock>,
+    ) -> Result<(), CatalogError> {
+        let bytes = block.map(|block| vec![block.bits()]);
+        let form = Form::PUBLIC_ACCESS_BLOCK;
+        self.change_rules(bucket, |record| {
+            let is_same = record.extension(form) == bytes.as_deref();
+            Ok((!is_same).then(|| raising(record).with_extension(form, bytes.clone())))
+        })
+        .await
+    }
+}

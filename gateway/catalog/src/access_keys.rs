@@ -1,0 +1,377 @@
+//! Creates, lists, changes and revokes access keys.
+
+use super::Catalog;
+use super::error::CatalogError;
+use super::identities::{KeyTerms, Principal, iam_arn};
+use super::key_rules::check_id;
+use super::rate_limit::RateLimit;
+use super::record::KeyRecord;
+use super::registers::{Found, Swap};
+use super::role::Role;
+use super::session::Session;
+use futures_util::FutureExt as _;
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use std::fmt;
+use std::sync::Arc;
+
+const PREFIX: &str = "key/";
+pub(super) const ATTEMPTS_MAX: usize = 16;
+pub(super) const READS_AT_ONCE: usize = 16;
+pub(super) const NAMES_A_PAGE: usize = 1000;
+/// An access key.
+#[derive(Clone, PartialEq, Eq)]
+pub struct AccessKey {
+    /// Its public half.
+    pub id: String,
+    /// Its secret half.
+    pub secret: String,
+    /// A display name.
+    pub name: String,
+    /// The account that it acts for, shown as Owner/ID.
+    pub owner: String,
+    /// What it may do.
+    pub role: Role,
+    /// The buckets that it is valid for; `None`: all of its account's.
+    pub buckets: Option<Vec<String>>,
+    /// When it was created, in milliseconds since 1970.
+    pub created_ms: u64,
+    /// Its limits per second.
+    pub rate_limit: RateLimit,
+    /// The terms on which it is valid.
+    pub terms: KeyTerms,
+    /// Its user as policies see it; `None`: only the role and the buckets decide.
+    pub principal: Option<Arc<Principal>>,
+    /// The session, if these are temporary credentials.
+    pub session: Option<Arc<Session>>,
+}
+
+impl AccessKey {
+    /// Its user name in policies: its name, or its id if it has none.
+    #[must_use]
+    pub fn user_name(&self) -> &str {
+        match self.name.as_str() {
+            "" => &self.id,
+            name => name,
+        }
+    }
+
+    /// The id of the access key whose rate limit applies: this one, or the one that obtained these temporary credentials.
+    #[must_use]
+    pub fn limited_key(&self) -> Option<&str> {
+        match &self.session {
+            None => Some(&self.id),
+            Some(session) => session.key.as_deref(),
+        }
+    }
+
+    /// Whether these are temporary credentials with the rights of an access key, rather than of a role.
+    #[must_use]
+    pub fn is_of_session_token(&self) -> bool {
+        let session = self.session.as_ref();
+        session.is_some_and(|session| session.role.is_none())
+    }
+
+    /// The ARN by which policies know its user.
+    #[must_use]
+    pub fn arn(&self) -> String {
+        match &self.principal {
+            Some(principal) => principal.arn.clone(),
+            None => iam_arn(&self.owner, &format!("user/{}", self.user_name())),
+        }
+    }
+}
+
+impl fmt::Debug for AccessKey {
+    /// Without the secret: it must not reach a log.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AccessKey")
+            .field("id", &self.id)
+            .field("owner", &self.owner)
+            .field("role", &self.role)
+            .finish_non_exhaustive()
+    }
+}
+
+/// The key to create.
+#[derive(Clone)]
+pub struct NewKey {
+    /// `None`: generate one.
+    pub id: Option<String>,
+    /// `None`: generate one.
+    pub secret: Option<String>,
+    /// A display name.
+    pub name: String,
+    /// What it may do.
+    pub role: Role,
+    /// The buckets that it is valid for; `None`: all of its account's.
+    pub buckets: Option<Vec<String>>,
+    /// The account that it acts for; `None`: that of the first key, `root`.
+    pub owner: Option<String>,
+}
+
+impl NewKey {
+    /// A key with a generated id and secret, valid for all buckets of the first account.
+    #[must_use]
+    pub const fn drawn(role: Role) -> Self {
+        Self {
+            id: None,
+            secret: None,
+            name: String::new(),
+            role,
+            buckets: None,
+            owner: None,
+        }
+    }
+}
+
+/// The account of the first key, and of every key that names no other.
+pub(crate) const ROOT_ACCOUNT: &str = "root";
+
+impl Catalog {
+    /// Creates an access key. Repeating the call with the same id and secret returns the same key, so a retry is safe.
+    ///
+    /// # Errors
+    /// `KeyExists` if the id has another secret, role or list; `Invalid`; or if registers could not be changed.
+    pub async fn create_key(&self, spec: NewKey) -> Result<AccessKey, CatalogError> {
+        self.create_key_with(spec, KeyTerms::default()).await
+    }
+
+    /// Creates an access key with these terms.
+    ///
+    /// # Errors
+    /// As [`Catalog::create_key`].
+    pub async fn create_key_with(
+        &self,
+        spec: NewKey,
+        terms: KeyTerms,
+    ) -> Result<AccessKey, CatalogError> {
+        self.create_limited_key(spec, terms, RateLimit::default())
+            .await
+    }
+
+    /// The same with a rate limit, in the same write. An existing key keeps its own limit.
+    pub async fn create_limited_key(
+        &self,
+        spec: NewKey,
+        mut terms: KeyTerms,
+        limit: RateLimit,
+    ) -> Result<AccessKey, CatalogError> {
+        if !terms.are_plain() && !self.may_have_identities() {
+            let why = "a key of a user, and one that expires or has a policy, need feature level 1: ringfort layout apply --level 1";
+            return Err(CatalogError::Invalid(why.to_owned()));
+        }
+        self.check_document_levels(terms.policy.as_deref())?;
+        // A key from a backup brings its own record of the owners.
+        if let (Some(names), None) = (&spec.buckets, &terms.bucket_owners) {
+            terms.bucket_owners = Some(self.bucket_owners(names, u64::MAX).await?);
+        }
+        let mut record = self.new_key(spec, &terms)?;
+        limit.write(&mut record.extensions);
+        self.check_account_id(&record.owner).await?;
+        let register = register_name(&record.id)?;
+        for _ in 0..ATTEMPTS_MAX {
+            let found: Found<KeyRecord> = self.registers.read(&register).await?;
+            if let Some(known) = &found.record {
+                return match is_same_key(known, &record) {
+                    true => to_key(known.clone()),
+                    false => Err(CatalogError::KeyExists),
+                };
+            }
+            if self
+                .registers
+                .swap(&register, &found, Some(&record))
+                .await?
+                == Swap::Done
+            {
+                self.forget_keys().await?;
+                return to_key(record);
+            }
+        }
+        Err(CatalogError::Busy)
+    }
+
+    /// All access keys, in the byte order of their ids.
+    ///
+    /// # Errors
+    /// If a register could not be read.
+    pub async fn list_keys(&self) -> Result<Vec<AccessKey>, CatalogError> {
+        let mut keys = Vec::new();
+        let mut after: Option<String> = None;
+        loop {
+            let (names, is_truncated) = self
+                .registers
+                .names(PREFIX, after.as_deref(), NAMES_A_PAGE)
+                .await?;
+            after = names.last().cloned();
+            let page: Vec<Found<KeyRecord>> = stream::iter(names)
+                .map(|register| async move { self.registers.read(&register).await }.boxed())
+                .buffered(READS_AT_ONCE)
+                .try_collect()
+                .await?;
+            for record in page.into_iter().filter_map(|found| found.record) {
+                keys.push(to_key(record)?);
+            }
+            if !is_truncated || after.is_none() {
+                return Ok(keys);
+            }
+        }
+    }
+
+    /// Revokes a key. Returns once no gateway accepts it any more.
+    ///
+    /// # Errors
+    /// `NoSuchKey`; or if registers could not be changed, in which case the key may still work until the call is repeated.
+    pub async fn delete_key(&self, id: &str) -> Result<(), CatalogError> {
+        let register = register_name(id)?;
+        for _ in 0..ATTEMPTS_MAX {
+            let found: Found<KeyRecord> = self.registers.read(&register).await?;
+            let was_there = found.record.is_some();
+            if was_there && self.registers.swap(&register, &found, None).await? == Swap::Changed {
+                continue;
+            }
+            // Even if the key is already gone: an earlier attempt may have stopped before this step.
+            self.settle_keys().await?;
+            return match was_there {
+                true => Ok(()),
+                false => Err(CatalogError::NoSuchKey),
+            };
+        }
+        Err(CatalogError::Busy)
+    }
+
+    /// Removes a key that nobody can use any more.
+    pub(super) async fn forget_key(&self, id: &str) -> Result<(), CatalogError> {
+        let register = register_name(id)?;
+        for _ in 0..ATTEMPTS_MAX {
+            let found: Found<KeyRecord> = self.registers.read(&register).await?;
+            if found.record.is_none()
+                || self.registers.swap(&register, &found, None).await? == Swap::Done
+            {
+                return Ok(());
+            }
+        }
+        Err(CatalogError::Busy)
+    }
+
+    /// A key as it is stored, usable or not. Its policies are not looked up.
+    ///
+    /// # Errors
+    /// If the register could not be read.
+    pub async fn stored_key(&self, id: &str) -> Result<Option<AccessKey>, CatalogError> {
+        let found: Found<KeyRecord> = self.registers.read(&register_name(id)?).await?;
+        found.record.map(to_key).transpose()
+    }
+
+    /// Enables or disables a key. When this returns, every gateway enforces the change.
+    ///
+    /// # Errors
+    /// `NoSuchKey`; or if registers could not be changed, in which case the call should be repeated.
+    pub async fn set_key_active(&self, id: &str, is_active: bool) -> Result<(), CatalogError> {
+        if !self.may_have_identities() {
+            let why = "switching keys off needs feature level 1: ringfort layout apply --level 1";
+            return Err(CatalogError::Invalid(why.to_owned()));
+        }
+        self.change_key(id, |_, terms| terms.is_inactive = !is_active)
+            .await?;
+        self.settle_keys().await
+    }
+
+    /// Changes a key's record and its terms. A caller that changes the key's rights must then call `settle_keys`.
+    pub(super) async fn change_key(
+        &self,
+        id: &str,
+        change: impl Fn(&mut KeyRecord, &mut KeyTerms) + Send + Sync,
+    ) -> Result<(), CatalogError> {
+        let register = register_name(id)?;
+        for _ in 0..ATTEMPTS_MAX {
+            let found: Found<KeyRecord> = self.registers.read(&register).await?;
+            let mut record = found.record.clone().ok_or(CatalogError::NoSuchKey)?;
+            let mut terms = terms_of(&record)?;
+            change(&mut record, &mut terms);
+            record.set_terms(&terms);
+            let swapped = self.registers.swap(&register, &found, Some(&record));
+            if swapped.await? == Swap::Done {
+                return Ok(());
+            }
+        }
+        Err(CatalogError::Busy)
+    }
+}
+
+pub(super) fn register_name(id: &str) -> Result<String, CatalogError> {
+    check_id(id)?;
+    Ok(format!("{PREFIX}{id}"))
+}
+
+/// A key still counts as the same if it has since been disabled, or its user has been renamed.
+fn is_same_key(known: &KeyRecord, asked: &KeyRecord) -> bool {
+    let terms = |record: &KeyRecord| {
+        let terms = record.terms().ok()?;
+        Some((
+            terms.user.map(|user| user.id),
+            terms.expires_ms,
+            terms.policy,
+        ))
+    };
+    known.secret == asked.secret
+        && known.role == asked.role
+        && known.buckets == asked.buckets
+        && terms(known) == terms(asked)
+}
+
+fn terms_of(record: &KeyRecord) -> Result<KeyTerms, CatalogError> {
+    record.terms().map_err(|source| CatalogError::Record {
+        register: format!("{PREFIX}{}", record.id),
+        source,
+    })
+}
+
+pub(super) fn to_key(record: KeyRecord) -> Result<AccessKey, CatalogError> {
+    let rate_limit = record.rate_limit().map_err(|source| CatalogError::Record {
+        register: format!("{PREFIX}{}", record.id),
+        source,
+    })?;
+    Ok(AccessKey {
+        rate_limit,
+        terms: terms_of(&record)?,
+        principal: None,
+        session: None,
+        id: record.id,
+        secret: record.secret,
+        name: record.name,
+        owner: record.owner,
+        role: record.role,
+        buckets: record.buckets,
+        created_ms: record.created_ms,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn odd_ids_name_no_register() {
+        for id in ["", "ab", "a/b", "a b", "../x", &"a".repeat(129), "k\n1"] {
+            assert!(register_name(id).is_err(), "{id:?}");
+        }
+    }
+
+    #[test]
+    fn a_secret_is_not_shown() {
+        let key = AccessKey {
+            id: "AKID".to_owned(),
+            secret: "TOPSECRET".to_owned(),
+            name: String::new(),
+            owner: String::new(),
+            role: Role::Admin,
+            buckets: None,
+            created_ms: 0,
+            rate_limit: RateLimit::default(),
+            terms: KeyTerms::default(),
+            principal: None,
+            session: None,
+        };
+        assert!(!format!("{key:?}").contains("TOPSECRET"));
+    }
+}

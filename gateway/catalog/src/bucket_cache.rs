@@ -1,0 +1,132 @@
+//! Looks up buckets, from the cache or from their registers.
+//!
+//! An entry stays while its register is read, so a request that needs a fresh bucket delays no other.
+
+use super::Catalog;
+use super::buckets::{Bucket, to_bucket};
+use super::error::CatalogError;
+use ringfort_s3::names::BucketName;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+type Lookup = Result<Option<Arc<Bucket>>, CatalogError>;
+
+/// Lets the requests for one bucket share reads of its register.
+#[derive(Default)]
+pub(super) struct SingleFlight {
+    reads_begun: AtomicU64,
+    /// The last read's number and result. Locked during a read.
+    last: tokio::sync::Mutex<Option<(u64, Lookup)>>,
+}
+
+impl Catalog {
+    /// The bucket with this name, from the cache if possible. Safe only for callers that go on to send the bucket's generation to
+    /// storage nodes.
+    ///
+    /// # Errors
+    /// If the register could not be read, or is between two states.
+    pub async fn bucket(&self, name: &BucketName) -> Lookup {
+        match self.live.get(name) {
+            Some(bucket) => Ok(Some(bucket)),
+            None => self.bucket_fresh(name).await,
+        }
+    }
+
+    /// The bucket with this name, read fresh from its register.
+    ///
+    /// # Errors
+    /// As [`Catalog::bucket`].
+    pub async fn bucket_fresh(&self, name: &BucketName) -> Lookup {
+        // Boxed: otherwise every request's future would be as large as this one, which few of them need.
+        let Some(record) = Box::pin(self.settled_bucket(name)).await?.record else {
+            self.live.remove(name);
+            return Ok(None);
+        };
+        let bucket = Arc::new(to_bucket(name, &record)?);
+        self.live.insert(name.clone(), Arc::clone(&bucket));
+        Ok(Some(bucket))
+    }
+
+    /// The bucket with this name, at a bounded cost however many ask: one read of a name runs at a time. As with unknown keys, only
+    /// a few unknown names are read at once.
+    ///
+    /// # Errors
+    /// As [`Catalog::bucket`]; `Busy` if too many are being looked up.
+    pub async fn bucket_for_anyone(&self, name: &BucketName, is_fresh: bool) -> Lookup {
+        match self.live.get(name) {
+            Some(bucket) if !is_fresh => Ok(Some(bucket)),
+            cached => Box::pin(self.share_read(name, cached.is_some())).await,
+        }
+    }
+
+    /// Whether the bucket has changed or gone since it was looked up. Also refreshes the cache.
+    ///
+    /// # Errors
+    /// As [`Catalog::bucket`].
+    pub async fn has_changed(&self, bucket: &Bucket) -> Result<bool, CatalogError> {
+        let current = Box::pin(self.share_read(&bucket.name, true)).await?;
+        Ok(current.is_none_or(|current| current.reference != bucket.reference))
+    }
+
+    /// Takes the result of a read that begins after this call. An earlier one could miss an acknowledged change.
+    async fn share_read(&self, name: &BucketName, is_known: bool) -> Lookup {
+        let Ok(flight) = self
+            .bucket_reads
+            .get_or_insert_with(name, || Ok::<_, Infallible>(Arc::default()));
+        let earliest = flight.reads_begun.load(Ordering::SeqCst);
+        let mut last = flight.last.lock().await;
+        if let Some((number, found)) = &*last
+            && *number >= earliest
+        {
+            return found.clone();
+        }
+        let number = flight.reads_begun.fetch_add(1, Ordering::SeqCst);
+        let read = async {
+            let _turn = if is_known {
+                None
+            } else {
+                Some(self.strangers.turn().await?)
+            };
+            self.bucket_fresh(name).await
+        };
+        let found = read.await;
+        *last = Some((number, found.clone()));
+        found
+    }
+
+    /// Drops the bucket from the cache, after a node has reported that it changed.
+    pub fn forget_bucket(&self, name: &BucketName) {
+        self.live.remove(name);
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::super::Sharing;
+    use super::super::testing::OneNode;
+    use super::*;
+    use ringfort_s3::ownership::ObjectOwnership;
+    use futures_util::future::{join, join_all};
+
+    #[tokio::test(start_paused = true)]
+    async fn a_crowd_shares_reads_and_keeps_the_cached_bucket_meanwhile() {
+        let (node, name) = (OneNode::default(), BucketName::parse("site").unwrap());
+        let sharing = Sharing::new(ObjectOwnership::default(), "root");
+        node.catalog()
+            .create_bucket(&name, "root", &Default::default(), None, &sharing)
+            .await
+            .unwrap();
+        let catalog = node.catalog();
+        for is_cached in [false, true] {
+            let before = node.count("Read");
+            let crowd = join_all((0..300).map(|_| catalog.bucket_for_anyone(&name, true)));
+            let (found, meanwhile) = join(crowd, async { catalog.remembered_bucket(&name) }).await;
+            assert!(found.iter().all(|found| matches!(found, Ok(Some(_)))));
+            assert_eq!(meanwhile.is_some(), is_cached);
+            // The first read began before the others asked, so they need another.
+            assert!((2..10).contains(&(node.count("Read") - before)));
+        }
+    }
+}

@@ -1,0 +1,279 @@
+//! The state transitions of a bucket's register. Whoever finds an unfinished transition completes it.
+//!
+//! Start from Live at generation g. A removal writes Deleting at g + 1 and raises that generation: from then on, no node accepts
+//! a request that was checked under g. Only then can the emptiness check be trusted. The register then becomes a tombstone, or
+//! Raising at g + 2, which becomes Live once g + 2 is raised.
+
+use super::Catalog;
+use super::buckets::ATTEMPTS_MAX;
+use super::error::CatalogError;
+use super::record::{BucketPhase, BucketRecord};
+use super::registers::{Found, Swap};
+use ringfort_coordinator::{BucketRef, ReadError, WriteError};
+use ringfort_s3::names::BucketName;
+use ringfort_ring::id::{Era, Generation};
+use ringfort_types::catalog::{GENERATIONS_OF_AN_ERA, first_generation};
+
+/// The result of trying to advance a register by one step.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Progress {
+    /// The step was taken, by this caller or another.
+    Taken,
+    /// The bucket is being removed, and it is not yet known whether it holds an object. Call again to continue.
+    Looking,
+}
+
+/// How many names are requested per page.
+const NAMES_A_PAGE: usize = 1000;
+
+/// The prefix of the names of bucket registers.
+pub(super) const PREFIX: &str = ringfort_types::catalog::BUCKET_PREFIX;
+
+/// The register of a bucket.
+pub(super) fn register_name(name: &BucketName) -> String {
+    format!("{PREFIX}{}", name.as_str())
+}
+
+/// The bucket of a register.
+pub(super) fn bucket_name(register: &str) -> Option<BucketName> {
+    BucketName::parse(register.strip_prefix(PREFIX)?).ok()
+}
+
+pub(super) fn reference(record: &BucketRecord) -> BucketRef {
+    BucketRef {
+        id: record.id,
+        generation: record.generation,
+        shard_count: record.shard_count,
+        partition: None,
+    }
+}
+
+/// The record that begins a removal.
+pub(super) fn deleting(record: &BucketRecord) -> BucketRecord {
+    BucketRecord {
+        phase: BucketPhase::Deleting,
+        generation: next(record.generation),
+        ..record.clone()
+    }
+}
+
+/// The record that begins raising the next generation: to cancel a removal, or to change how requests are checked.
+pub(super) fn raising(record: &BucketRecord) -> BucketRecord {
+    BucketRecord {
+        phase: BucketPhase::Raising,
+        generation: next(record.generation),
+        ..record.clone()
+    }
+}
+
+fn live(record: &BucketRecord) -> BucketRecord {
+    BucketRecord {
+        phase: BucketPhase::Live,
+        ..record.clone()
+    }
+}
+
+fn next(generation: Generation) -> Generation {
+    Generation(generation.0.saturating_add(1))
+}
+
+/// The record with a generation of this era, higher than any that a node may hold for the bucket.
+fn overtaking(record: &BucketRecord, era: Era) -> BucketRecord {
+    let past = record.generation.0.saturating_add(GENERATIONS_OF_AN_ERA);
+    let phase = match record.phase {
+        BucketPhase::Live | BucketPhase::Raising => BucketPhase::Raising,
+        BucketPhase::Deleting => BucketPhase::Deleting,
+    };
+    BucketRecord {
+        phase,
+        generation: Generation(past).max(first_generation(era)),
+        ..record.clone()
+    }
+}
+
+/// Whether the error only means that a concurrent change won.
+pub(super) fn is_changed(error: &CatalogError) -> bool {
+    matches!(
+        error,
+        CatalogError::Read(ReadError::BucketChanged)
+            | CatalogError::Write(WriteError::BucketChanged)
+    )
+}
+
+impl Catalog {
+    /// The bucket's register once it is Live or empty. Completes any unfinished transition first.
+    pub(super) async fn settled_bucket(
+        &self,
+        name: &BucketName,
+    ) -> Result<Found<BucketRecord>, CatalogError> {
+        let register = register_name(name);
+        for _ in 0..ATTEMPTS_MAX {
+            let found: Found<BucketRecord> = self.registers.read(&register).await?;
+            match &found.record {
+                None => return Ok(found),
+                Some(record) if record.phase == BucketPhase::Live => return Ok(found),
+                // The caller that is removing it continues the scan; others do not wait for that.
+                Some(record) => match self.advance_bucket(&register, &found, record).await? {
+                    Progress::Taken => {}
+                    Progress::Looking => return Err(CatalogError::Busy),
+                },
+            }
+        }
+        Err(CatalogError::Busy)
+    }
+
+    /// Raises every bucket's generation above any that nodes may hold. A register may have been rolled back when a majority of
+    /// its replicas was abandoned, and nodes that hold a higher generation would refuse its requests forever. Returns the number
+    /// of buckets. Safe to repeat.
+    ///
+    /// # Errors
+    /// If a register or a node could not be reached. The buckets before it are done.
+    pub async fn overtake_generations(&self) -> Result<usize, CatalogError> {
+        let mut count = 0;
+        let mut after: Option<String> = None;
+        loop {
+            let (names, is_truncated) = self
+                .registers
+                .names(PREFIX, after.as_deref(), NAMES_A_PAGE)
+                .await?;
+            after = names.last().cloned();
+            for register in names {
+                count += usize::from(self.overtake(&register).await?);
+            }
+            if !is_truncated || after.is_none() {
+                return Ok(count);
+            }
+        }
+    }
+
+    /// The era that the cluster is in.
+    pub(super) fn era(&self) -> Era {
+        let layout = self.coordinator.layout();
+        layout.map(|layout| layout.era).unwrap_or_default()
+    }
+
+    async fn overtake(&self, register: &str) -> Result<bool, CatalogError> {
+        let Some(name) = bucket_name(register) else {
+            return Ok(false);
+        };
+        for _ in 0..ATTEMPTS_MAX {
+            let found: Found<BucketRecord> = self.registers.read(register).await?;
+            let Some(record) = &found.record else {
+                return Ok(false);
+            };
+            let next = overtaking(record, self.era());
+            if self.registers.swap(register, &found, Some(&next)).await? == Swap::Done {
+                self.forget_bucket(&name);
+                return self.settled_bucket(&name).await.map(|_| true);
+            }
+        }
+        Err(CatalogError::Busy)
+    }
+
+    /// Advances a register that is between two states by one step. Losing the race to another caller is not an error.
+    pub(super) async fn advance_bucket(
+        &self,
+        register: &str,
+        found: &Found<BucketRecord>,
+        record: &BucketRecord,
+    ) -> Result<Progress, CatalogError> {
+        match self.step(register, found, record).await {
+            Err(error) if is_changed(&error) => Ok(Progress::Taken),
+            done => done,
+        }
+    }
+
+    async fn step(
+        &self,
+        register: &str,
+        found: &Found<BucketRecord>,
+        record: &BucketRecord,
+    ) -> Result<Progress, CatalogError> {
+        let next = match record.phase {
+            BucketPhase::Live => return Ok(Progress::Taken),
+            BucketPhase::Raising => {
+                self.coordinator
+                    .raise(reference(record), record.generation)
+                    .await?;
+                Some(live(record))
+            }
+            BucketPhase::Deleting => {
+                self.coordinator
+                    .raise(reference(record), record.generation)
+                    .await?;
+                match self.look_for_objects(record).await? {
+                    None => return Ok(Progress::Looking),
+                    Some(holds) => holds.then(|| raising(record)),
+                }
+            }
+        };
+        self.registers.swap(register, found, next.as_ref()).await?;
+        Ok(Progress::Taken)
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+    use ringfort_types::id::BucketId;
+
+    fn record() -> BucketRecord {
+        BucketRecord {
+            id: BucketId([1; 16]),
+            name: "bucket".to_owned(),
+            owner: "a".to_owned(),
+            created_ms: 1,
+            region: "r".to_owned(),
+            shard_count: 16,
+            generation: Generation(4),
+            phase: BucketPhase::Live,
+            extensions: vec![(1, vec![2])],
+        }
+    }
+
+    #[test]
+    fn a_removal_taken_back_is_two_generations_on_and_otherwise_the_same() {
+        let begun = deleting(&record());
+        assert_eq!(
+            (begun.generation, begun.phase),
+            (Generation(5), BucketPhase::Deleting)
+        );
+        let back = raising(&begun);
+        assert_eq!(
+            (back.generation, back.phase),
+            (Generation(6), BucketPhase::Raising)
+        );
+        let expected = BucketRecord {
+            generation: Generation(6),
+            ..record()
+        };
+        assert_eq!(live(&back), expected);
+    }
+
+    #[test]
+    fn what_overtakes_is_raised_before_it_is_live_and_a_removal_goes_on() {
+        let next = overtaking(&record(), Era(1));
+        assert_eq!(next.phase, BucketPhase::Raising);
+        assert!(next.generation.0 > record().generation.0 + 1_000);
+        assert!(overtaking(&record(), Era(9)).generation >= first_generation(Era(9)));
+        assert_eq!(
+            overtaking(&deleting(&record()), Era(1)).phase,
+            BucketPhase::Deleting
+        );
+    }
+
+    #[test]
+    fn a_node_finds_the_id_in_a_record() {
+        let bytes = crate::record::encode(&record());
+        let id = ringfort_types::catalog::bucket_id(&bytes);
+        assert_eq!(id, Some(record().id));
+    }
+
+    #[test]
+    fn a_register_names_its_bucket() {
+        let name = BucketName::parse("a-bucket").unwrap();
+        assert_eq!(bucket_name(&register_name(&name)), Some(name));
+        assert_eq!(bucket_name("key/AK"), None);
+    }
+}

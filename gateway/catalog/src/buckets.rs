@@ -1,0 +1,333 @@
+//! Creates, removes and lists buckets.
+
+use super::Catalog;
+use super::access::BucketPolicy;
+use super::bucket_register::{self, Progress};
+use super::error::CatalogError;
+use super::quota::Quota;
+use super::rate_limit::RateLimit;
+use super::record::{BucketPhase, BucketRecord};
+use super::registers::{Found, Swap};
+use super::sharing::Sharing;
+use ringfort_coordinator::BucketRef;
+use ringfort_s3::cors::Cors;
+use ringfort_s3::lifecycle::Lifecycle;
+use ringfort_s3::names::BucketName;
+use ringfort_s3::public_access_block::PublicAccessBlock;
+use ringfort_s3::versioning::Versioning;
+use ringfort_s3::website::Website;
+use futures_util::FutureExt as _;
+use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
+use ringfort_types::catalog::first_generation;
+use ringfort_types::id::BucketId;
+use ringfort_types::labels::{self, Tags};
+use ringfort_types::locks::BucketLock;
+use std::sync::Arc;
+
+/// K of a new bucket (DESIGN 3).
+const SHARD_COUNT: u16 = 16;
+
+/// How often a change starts over after concurrent changes to the same bucket.
+pub(super) const ATTEMPTS_MAX: usize = 16;
+
+/// How many registers a listing of buckets reads at once.
+const READS_AT_ONCE: usize = 16;
+
+/// How many names are requested per page.
+const NAMES_A_PAGE: usize = 1000;
+
+/// Names of buckets, in byte order.
+pub type BucketNames<'a> = BoxStream<'a, Result<BucketName, CatalogError>>;
+
+/// A bucket that is Live, as it was when it was looked up.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Bucket {
+    /// Its name.
+    pub name: BucketName,
+    /// How requests for its rows refer to it.
+    pub reference: BucketRef,
+    /// The account that created it.
+    pub owner: String,
+    /// The region that it was created in.
+    pub region: String,
+    /// When it was created, in milliseconds since 1970.
+    pub created_ms: u64,
+    /// Whether its objects have versions.
+    pub versioning: Versioning,
+    /// Its lifecycle rules, if any.
+    pub lifecycle: Option<Arc<Lifecycle>>,
+    /// Its CORS rules, if any.
+    pub cors: Option<Arc<Cors>>,
+    /// Its website configuration, if any.
+    pub website: Option<Arc<Website>>,
+    /// Its object lock, if it has one.
+    pub lock: Option<BucketLock>,
+    /// How much it may hold.
+    pub quota: Quota,
+    /// Its limits per second.
+    pub rate_limit: RateLimit,
+    /// Its policy, if it has one.
+    pub policy: Option<Arc<BucketPolicy>>,
+    /// Its public access block, if it has one.
+    pub access_block: Option<PublicAccessBlock>,
+    /// Who else may use it.
+    pub sharing: Sharing,
+}
+
+/// The outcome of creating a bucket.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Created {
+    /// It is new.
+    New(Arc<Bucket>),
+    /// The same account already owns it; nothing was changed.
+    AlreadyYours(Arc<Bucket>),
+    /// Another account owns it.
+    Exists,
+}
+
+impl Catalog {
+    /// Creates a bucket with these tags, object lock and sharing. It gets a new id even if the name was used before.
+    ///
+    /// # Errors
+    /// If the register could not be read or changed.
+    pub async fn create_bucket(
+        &self,
+        name: &BucketName,
+        owner: &str,
+        tags: &Tags,
+        lock: Option<&BucketLock>,
+        sharing: &Sharing,
+    ) -> Result<Created, CatalogError> {
+        self.insert_bucket(name, owner, |record| {
+            let mut record = record.with_sharing(sharing);
+            if let Some(lock) = lock {
+                record = record.with_lock(lock);
+            }
+            labels::set_tags(&mut record.extensions, tags);
+            record
+        })
+        .await
+    }
+
+    /// Creates a bucket with the settings that `configure` gives it, in one write.
+    pub(super) async fn insert_bucket(
+        &self,
+        name: &BucketName,
+        owner: &str,
+        configure: impl Fn(BucketRecord) -> BucketRecord,
+    ) -> Result<Created, CatalogError> {
+        let register = bucket_register::register_name(name);
+        for _ in 0..ATTEMPTS_MAX {
+            let found = self.settled_bucket(name).await?;
+            if let Some(record) = &found.record {
+                return Ok(match record.owner == owner {
+                    true => Created::AlreadyYours(Arc::new(to_bucket(name, record)?)),
+                    false => Created::Exists,
+                });
+            }
+            let record = configure(self.new_bucket(name, owner));
+            if self
+                .registers
+                .swap(&register, &found, Some(&record))
+                .await?
+                == Swap::Done
+            {
+                let bucket = Arc::new(to_bucket(name, &record)?);
+                self.live.insert(name.clone(), Arc::clone(&bucket));
+                return Ok(Created::New(bucket));
+            }
+        }
+        Err(CatalogError::Busy)
+    }
+
+    /// Removes a bucket that holds no object. Open uploads do not prevent that.
+    ///
+    /// # Errors
+    /// `BucketNotEmpty`, `NoSuchBucket`; or if the registers or rows could not be read or changed, in which case the next lookup
+    /// of the bucket finishes the removal.
+    pub async fn delete_bucket(&self, bucket: &Bucket) -> Result<(), CatalogError> {
+        let name = &bucket.name;
+        let register = bucket_register::register_name(name);
+        self.live.remove(name);
+        for _ in 0..ATTEMPTS_MAX {
+            let found = self.settled_bucket(name).await?;
+            let record = match &found.record {
+                Some(record) if record.id == bucket.reference.id => record,
+                // The bucket that the request was checked against is gone, or another one has taken its name.
+                _ => return Err(CatalogError::NoSuchBucket),
+            };
+            match self.holds_objects(record).await {
+                Ok(true) => return Err(CatalogError::BucketNotEmpty),
+                Ok(false) => {}
+                Err(error) if bucket_register::is_changed(&error) => continue,
+                Err(error) => return Err(error),
+            }
+            let deleting = bucket_register::deleting(record);
+            if self
+                .registers
+                .swap(&register, &found, Some(&deleting))
+                .await?
+                == Swap::Done
+            {
+                return self.finish_delete(name, &deleting).await;
+            }
+        }
+        Err(CatalogError::Busy)
+    }
+
+    /// Finishes a removal that this gateway began, unless another caller already has.
+    async fn finish_delete(
+        &self,
+        name: &BucketName,
+        deleting: &BucketRecord,
+    ) -> Result<(), CatalogError> {
+        let register = bucket_register::register_name(name);
+        let mut attempts = 0;
+        while attempts < ATTEMPTS_MAX {
+            let found: Found<BucketRecord> = self.registers.read(&register).await?;
+            match &found.record {
+                Some(record) if record.id != deleting.id => return Ok(()),
+                None => return Ok(()),
+                Some(record)
+                    if record.generation > deleting.generation
+                        && record.phase == BucketPhase::Live =>
+                {
+                    return Err(CatalogError::BucketNotEmpty);
+                }
+                Some(record) => {
+                    let progress = self.advance_bucket(&register, &found, record).await?;
+                    attempts += usize::from(progress == Progress::Taken);
+                }
+            }
+        }
+        Err(CatalogError::Busy)
+    }
+
+    /// All buckets, in the byte order of their names.
+    ///
+    /// # Errors
+    /// If a register could not be read.
+    pub async fn list_buckets(&self) -> Result<Vec<Arc<Bucket>>, CatalogError> {
+        let names = self.bucket_names("", None);
+        self.buckets_named(names).try_collect().await
+    }
+
+    /// Those of the named buckets that exist, in the same order. They are read as the stream is polled, a few ahead.
+    pub fn buckets_named<'a>(
+        &'a self,
+        names: BucketNames<'a>,
+    ) -> BoxStream<'a, Result<Arc<Bucket>, CatalogError>> {
+        names
+            .map(move |name| async move { self.bucket_fresh(&name?).await }.boxed())
+            .buffered(READS_AT_ONCE)
+            .filter_map(|found| std::future::ready(found.transpose()))
+            .boxed()
+    }
+
+    /// The names that begin with `prefix` and come after `after`, including those of buckets that are being removed. They are
+    /// listed as the stream is polled, a page at a time.
+    pub fn bucket_names(&self, prefix: &str, after: Option<&str>) -> BucketNames<'_> {
+        let register = |text| format!("{}{text}", bucket_register::PREFIX);
+        let first = (register(prefix), after.map(register));
+        let pages = stream::try_unfold(Some(first), move |next| async move {
+            let Some((prefix, after)) = next else {
+                return Ok::<_, CatalogError>(None);
+            };
+            let page = self
+                .registers
+                .names(&prefix, after.as_deref(), NAMES_A_PAGE);
+            let (registers, is_truncated) = page.await?;
+            let last = registers.last().filter(|_| is_truncated);
+            let next = last.map(|last| (prefix, Some(last.clone())));
+            let names = registers
+                .iter()
+                .filter_map(|it| bucket_register::bucket_name(it));
+            let names: Vec<_> = names.map(Ok).collect();
+            Ok(Some((stream::iter(names), next)))
+        });
+        pages.try_flatten().boxed()
+    }
+
+    fn new_bucket(&self, name: &BucketName, owner: &str) -> BucketRecord {
+        let environment = self.coordinator.environment();
+        BucketRecord {
+            id: BucketId(environment.random_id()),
+            name: name.as_str().to_owned(),
+            owner: owner.to_owned(),
+            created_ms: environment.now_ms(),
+            region: self.region.to_string(),
+            shard_count: SHARD_COUNT,
+            // The id is new: no node holds another generation of it, so none needs raising.
+            generation: first_generation(self.era()),
+            phase: BucketPhase::Live,
+            extensions: Vec::new(),
+        }
+    }
+}
+
+pub(super) fn to_bucket(name: &BucketName, record: &BucketRecord) -> Result<Bucket, CatalogError> {
+    let corrupt = |source| CatalogError::Record {
+        register: bucket_register::register_name(name),
+        source,
+    };
+    Ok(Bucket {
+        name: name.clone(),
+        reference: bucket_register::reference(record),
+        owner: record.owner.clone(),
+        region: record.region.clone(),
+        created_ms: record.created_ms,
+        versioning: record.versioning().map_err(corrupt)?,
+        lifecycle: record.lifecycle().map_err(corrupt)?.map(Arc::new),
+        cors: record.cors().map_err(corrupt)?.map(Arc::new),
+        website: record.website().map_err(corrupt)?.map(Arc::new),
+        lock: record.lock().map_err(corrupt)?,
+        quota: record.quota().map_err(corrupt)?,
+        rate_limit: record.rate_limit().map_err(corrupt)?,
+        policy: record.policy().map_err(corrupt)?.map(Arc::new),
+        access_block: record.access_block().map_err(corrupt)?,
+        sharing: record.sharing().map_err(corrupt)?,
+    })
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::super::testing::OneNode;
+    use super::*;
+    use ringfort_s3::ownership::ObjectOwnership;
+
+    /// Buckets `b0000`, `b0001` and so on.
+    async fn with_buckets(count: usize) -> OneNode {
+        let node = OneNode::default();
+        let (catalog, tags) = (node.catalog(), Tags::default());
+        let sharing = Sharing::new(ObjectOwnership::default(), "root");
+        for number in 0..count {
+            let name = BucketName::parse(&format!("b{number:04}")).unwrap();
+            let created = catalog.create_bucket(&name, "root", &tags, None, &sharing);
+            assert!(matches!(created.await, Ok(Created::New(_))));
+        }
+        node
+    }
+
+    #[tokio::test]
+    async fn a_page_of_buckets_reads_little_more_than_its_own() {
+        let node = with_buckets(2 * NAMES_A_PAGE + 100).await;
+        let catalog = node.catalog();
+        let page = async |prefix, after, len| {
+            let before = (node.count("List"), node.count("Read"));
+            let buckets = catalog.buckets_named(catalog.bucket_names(prefix, after));
+            let names = buckets.map_ok(|it| it.name.as_str().to_owned());
+            let names: Vec<_> = names.take(len).try_collect().await.unwrap();
+            let reads = node.count("Read") - before.1;
+            assert!(reads <= names.len() + READS_AT_ONCE, "{reads}");
+            (names.join(" "), node.count("List") - before.0)
+        };
+        assert_eq!(page("", None, 2).await, ("b0000 b0001".into(), 1));
+        assert_eq!(page("", Some("b2098"), 2).await, ("b2099".into(), 1));
+        assert_eq!(page("b15", None, 2).await, ("b1500 b1501".into(), 1));
+        assert_eq!(page("b15", Some("a"), 1).await, ("b1500".into(), 1));
+        assert_eq!(page("b15", Some("b1598"), 2).await, ("b1599".into(), 1));
+        let (all, lists) = page("", None, usize::MAX).await;
+        assert_eq!((all.split(' ').count(), lists), (2 * NAMES_A_PAGE + 100, 3));
+    }
+}

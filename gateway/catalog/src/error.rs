@@ -1,0 +1,50 @@
+//! The catalog's errors.
+
+use super::record::RecordError;
+use ringfort_coordinator::{ReadError, WriteError};
+
+/// Why a catalog operation failed or was refused.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CatalogError {
+    /// A register of the system bucket could not be read.
+    #[error("cannot read the catalog: {0}")]
+    Read(#[from] ReadError),
+    /// A write to a register of the system bucket failed; it may still have been applied.
+    #[error("cannot change the catalog: {0}")]
+    Write(#[from] WriteError),
+    /// This release cannot decode a register's contents.
+    #[error("cannot read the catalog's record {register:?}: {source}")]
+    Record {
+        /// Which register.
+        register: String,
+        /// Why.
+        source: RecordError,
+    },
+    /// Concurrent changes kept winning. This request changed nothing.
+    #[error("nothing was changed: concurrent changes kept winning; try again")]
+    Busy,
+    /// The bucket does not exist.
+    #[error("no such bucket")]
+    NoSuchBucket,
+    /// The bucket holds objects.
+    #[error("the bucket is not empty")]
+    BucketNotEmpty,
+    /// The bucket's versioning or object lock does not allow it.
+    #[error("{0}")]
+    InvalidState(&'static str),
+    /// The bucket's access control list grants access to others, so it cannot be disabled.
+    #[error("the bucket's access control list grants access to others")]
+    ListIsShared,
+    /// Access control lists are disabled for the bucket.
+    #[error("access control lists are disabled for the bucket")]
+    ListsDoNotCount,
+    /// The access key does not exist.
+    #[error("no such access key")]
+    NoSuchKey,
+    /// An access key with this id exists, but with a different secret or different rights.
+    #[error("an access key with this id already exists, with another secret or other rights")]
+    KeyExists,
+    /// The request is invalid.
+    #[error("{0}")]
+    Invalid(String),
+}

@@ -1,0 +1,42 @@
+//! Keeps policies out of a cluster in which some process may be unable to read them.
+
+use crate::{Catalog, CatalogError};
+use ringfort_policy::Policy;
+use ringfort_ring::level::Level;
+
+/// From this level on, every gateway reads the extended policy syntax and the policies in a session token's second part.
+const EXTENDED_POLICIES: Level = Level(3);
+
+impl Catalog {
+    /// Refuses `what` unless every gateway supports extended policies.
+    pub fn require_extended_policies(&self, what: &str) -> Result<(), CatalogError> {
+        let layout = self.coordinator.layout();
+        if layout.is_some_and(|layout| layout.level >= EXTENDED_POLICIES) {
+            return Ok(());
+        }
+        Err(CatalogError::Invalid(format!(
+            "{what} needs feature level {EXTENDED_POLICIES}: ringfort layout apply --level {EXTENDED_POLICIES}"
+        )))
+    }
+
+    /// Refuses a policy that needs a higher feature level.
+    pub(crate) fn check_policy_level(&self, policy: &Policy) -> Result<(), CatalogError> {
+        match &policy.diagnostics.extended_syntax {
+            Some(what) => self.require_extended_policies(&what.to_string()),
+            None => Ok(()),
+        }
+    }
+
+    /// The same for the documents of identity policies.
+    pub fn check_document_levels<'a>(
+        &self,
+        documents: impl IntoIterator<Item = &'a str>,
+    ) -> Result<(), CatalogError> {
+        for document in documents {
+            let policy = Policy::parse_of_identity(document)
+                .map_err(|why| CatalogError::Invalid(why.to_string()))?;
+            self.check_policy_level(&policy)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,42 @@
+//! Accounts' users, groups, roles and managed policies: one register each, at `identity/<account>/<kind>/<name in lower case>`.
+//!
+//! A user's record names its groups, its policies and its keys; nothing points the other way. Every link includes the target's
+//! id, so a user, group or policy that is recreated under an old name inherits nothing. The resulting rights are read and cached
+//! with each access key ([`principal`]), so every change ends like the deletion of a key: it is answered once no gateway uses the
+//! old rights.
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod binding_tests;
+pub(super) mod bindings;
+mod change;
+mod delete;
+mod error;
+mod homonyms;
+mod level;
+mod managed;
+mod policies;
+mod principal;
+mod record;
+mod rename;
+mod restore;
+mod role;
+mod rules;
+mod store;
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests;
+mod user_keys;
+
+pub use error::IdentityError;
+pub use managed::aws_policies;
+pub use principal::{NamedPolicy, Principal};
+pub use record::iam_arn;
+pub use record::{Identity, KeyTerms, Kind, Link, ManagedPolicy, PolicyVersion};
+pub use restore::KnownIds;
+pub use role::RoleTerms;
+pub use role::{SessionSeed, read_role_arn};
+pub use rules::NewIdentity;
+pub use rules::{KEYS_MAX, QUOTAS};
+
+pub(super) use store::Entity;

@@ -1,0 +1,206 @@
+//! The policies that apply to the user of an access key: read and cached with the key.
+
+use super::error::IdentityError;
+use super::managed;
+use super::record::{Identity, Kind, Link, ManagedPolicy};
+use crate::access_keys::READS_AT_ONCE;
+use crate::record::RecordError;
+use crate::{AccessKey, Catalog, CatalogError, Role};
+use futures_util::FutureExt as _;
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use ringfort_policy::Policy;
+use std::sync::Arc;
+
+/// A policy, and its name in explanations.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NamedPolicy {
+    /// Such as `the policy "read" of group team`.
+    pub name: String,
+    /// The parsed policy.
+    pub rules: Arc<Policy>,
+}
+
+/// A requester whose rights are decided by policies.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Principal {
+    /// The value of the condition key `aws:PrincipalType`, such as `User`.
+    pub kind: &'static str,
+    /// Its ARN.
+    pub arn: String,
+    /// Its unique id, the value of `aws:userid`.
+    pub id: String,
+    /// The values of `aws:PrincipalTag/…`.
+    pub tags: Vec<(String, String)>,
+    /// Any one of these can allow a request. They apply if the key's role is [`Role::ByPolicy`].
+    pub policies: Vec<NamedPolicy>,
+    /// Each of these must allow it as well.
+    pub limits: Vec<NamedPolicy>,
+}
+
+impl Catalog {
+    /// The key with its policies loaded. `None`: its user no longer exists.
+    pub(crate) async fn with_principal(
+        &self,
+        mut key: AccessKey,
+    ) -> Result<Option<AccessKey>, CatalogError> {
+        let mut limits = Vec::new();
+        if let Some(document) = &key.terms.policy {
+            limits.push(self.named("the access key's own policy".to_owned(), document)?);
+        }
+        if key.terms.user.is_none() && limits.is_empty() {
+            return Ok(Some(key));
+        }
+        let principal = match &key.terms.user {
+            None => Principal {
+                kind: "User",
+                arn: key.arn(),
+                id: key.id.clone(),
+                tags: Vec::new(),
+                policies: Vec::new(),
+                limits,
+            },
+            Some(link) => {
+                let Some(user) = self.identity_by(&key.owner, Kind::User, link).await? else {
+                    return Ok(None);
+                };
+                key.role = Role::ByPolicy;
+                key.name.clone_from(&user.name);
+                Principal {
+                    kind: "User",
+                    arn: user.arn(Kind::User),
+                    id: user.id.clone(),
+                    policies: self.policies_of_user(&user).boxed().await?,
+                    tags: user.tags,
+                    limits,
+                }
+            }
+        };
+        key.principal = Some(Arc::new(principal));
+        Ok(Some(key))
+    }
+
+    /// A user's policies, and those of its groups.
+    async fn policies_of_user(&self, user: &Identity) -> Result<Vec<NamedPolicy>, CatalogError> {
+        let groups: Vec<Option<Identity>> = stream::iter(user.groups.clone())
+            .map(|link| {
+                async move { self.identity_by(&user.account, Kind::Group, &link).await }.boxed()
+            })
+            .buffered(READS_AT_ONCE)
+            .try_collect()
+            .await?;
+        let mut policies = self.policies_of(Kind::User, user).await?;
+        for group in groups.into_iter().flatten() {
+            policies.extend(self.policies_of(Kind::Group, &group).await?);
+        }
+        Ok(policies)
+    }
+
+    /// The inline and managed policies that a user or a group has directly. Deleted managed policies are skipped.
+    pub(super) async fn policies_of(
+        &self,
+        kind: Kind,
+        identity: &Identity,
+    ) -> Result<Vec<NamedPolicy>, CatalogError> {
+        let whose = format!("{} {}", kind.name(), identity.name);
+        let mut policies = Vec::new();
+        for (name, document) in &identity.inline {
+            policies.push(self.named(format!("the policy {name:?} of {whose}"), document)?);
+        }
+        let documents: Vec<(Link, Option<String>)> = stream::iter(identity.attached.clone())
+            .map(|link| {
+                async move {
+                    let document = self.document_of(&identity.account, &link).await?;
+                    Ok::<_, CatalogError>((link, document))
+                }
+                .boxed()
+            })
+            .buffered(READS_AT_ONCE)
+            .try_collect()
+            .await?;
+        for (link, document) in documents {
+            let Some(document) = document else { continue };
+            let name = format!("the managed policy {:?} of {whose}", link.name);
+            policies.push(self.named(name, &document)?);
+        }
+        Ok(policies)
+    }
+
+    /// A session's policies as one limit, which allows what any of them allows; `None`: the session has none. Once one of the managed
+    /// policies is deleted, the limit allows nothing: that policy may have held a denial.
+    pub async fn session_limit(
+        &self,
+        account: &str,
+        inline: Option<&str>,
+        managed: &[Link],
+    ) -> Result<Option<NamedPolicy>, CatalogError> {
+        let name = "the session's own policy".to_owned();
+        if managed.is_empty() {
+            return inline
+                .map(|document| self.named(name, document))
+                .transpose();
+        }
+        let mut documents = Vec::from_iter(inline.map(str::to_owned));
+        for link in managed {
+            let Some(document) = self.document_of(account, link).await? else {
+                documents.clear();
+                break;
+            };
+            documents.push(document);
+        }
+        let mut rules = Policy::default();
+        for document in &documents {
+            rules
+                .statements
+                .extend_from_slice(&self.named(name.clone(), document)?.rules.statements);
+        }
+        Ok(Some(NamedPolicy {
+            name,
+            rules: Arc::new(rules),
+        }))
+    }
+
+    /// The document that a link points to; `None`: the policy is gone.
+    pub async fn document_of(
+        &self,
+        account: &str,
+        link: &Link,
+    ) -> Result<Option<String>, CatalogError> {
+        if link.is_of_aws() {
+            return Ok(managed::document_of(link).map(str::to_owned));
+        }
+        let policy = self.policy_by(account, link).await?;
+        Ok(policy.map(|policy| policy.document().to_owned()))
+    }
+
+    /// The account's policy that a link points to; `None`: it is gone.
+    ///
+    /// # Errors
+    /// If the register could not be read.
+    pub async fn policy_by(
+        &self,
+        account: &str,
+        link: &Link,
+    ) -> Result<Option<ManagedPolicy>, CatalogError> {
+        match self.managed_policy(account, &link.name).await {
+            Ok(policy) => Ok(Some(policy).filter(|policy| policy.id == link.id)),
+            Err(IdentityError::Catalog(error)) => Err(error),
+            Err(_) => Ok(None),
+        }
+    }
+
+    /// Parses a policy for evaluation. Many identities share a document, so it is cached once.
+    pub fn named(&self, name: String, document: &str) -> Result<NamedPolicy, CatalogError> {
+        if let Some(rules) = self.documents.get(document) {
+            return Ok(NamedPolicy { name, rules });
+        }
+        // It was validated when it was set, so a failure here means that a newer release set it.
+        let rules = Policy::parse_of_identity(document).map_err(|why| CatalogError::Record {
+            register: name.clone(),
+            source: RecordError::Malformed(why.to_string()),
+        })?;
+        let rules = Arc::new(rules);
+        self.documents
+            .insert(document.to_owned(), Arc::clone(&rules));
+        Ok(NamedPolicy { name, rules })
+    }
+}

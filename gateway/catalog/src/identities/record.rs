@@ -1,0 +1,267 @@
+//! The stored form of users, groups and managed policies, and of the access key fields added after the first release.
+
+use crate::record::{
+    BUCKET_OWNERS_TAG, KeyRecord, Record, RecordError, read_extension, records, write_extension,
+};
+use ringfort_policy::account_id;
+use ringfort_types::form::Form;
+use ringfort_types::manifest::Extensions;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The kinds of identity that can have policies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// Has access keys, and is in groups.
+    User,
+    /// Holds the policies that its users share.
+    Group,
+    /// Is assumed by others, temporarily.
+    Role,
+}
+
+impl Kind {
+    /// Its name in registers, ARNs and messages.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::User => "user",
+            Self::Group => "group",
+            Self::Role => "role",
+        }
+    }
+}
+
+/// A reference by name and by an id that is never reused.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Link {
+    /// Its name.
+    pub name: String,
+    /// Its id.
+    pub id: String,
+}
+
+/// A user, a group or a role.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Identity {
+    /// The account that it belongs to.
+    pub account: String,
+    /// Its name.
+    pub name: String,
+    /// Its place in the account's hierarchy, such as `/` or `/team/`.
+    pub path: String,
+    /// Its id.
+    pub id: String,
+    /// Milliseconds since 1970.
+    pub created_ms: u64,
+    /// How many renames have been started. Distinguishes the copies made by different attempts.
+    pub(crate) renames: u32,
+    /// Its inline policies as name and document, sorted by name.
+    pub inline: Vec<(String, String)>,
+    /// Its attached managed policies, sorted by name.
+    pub attached: Vec<Link>,
+    /// The groups that a user is in, sorted by name.
+    pub groups: Vec<Link>,
+    /// The ids of a user's access keys, in order of creation. A listed key may not exist.
+    pub keys: Vec<String>,
+    /// Keys and values.
+    pub tags: Vec<(String, String)>,
+    pub(crate) extensions: Extensions,
+}
+
+impl Identity {
+    /// Its ARN.
+    #[must_use]
+    pub fn arn(&self, kind: Kind) -> String {
+        arn(&self.account, kind.name(), &self.path, &self.name)
+    }
+}
+
+/// A policy that several users and groups may have.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ManagedPolicy {
+    /// The account that it belongs to; empty for AWS's policies, which all accounts share.
+    pub account: String,
+    /// Its name.
+    pub name: String,
+    /// As [`Identity::path`].
+    pub path: String,
+    /// Its id.
+    pub id: String,
+    /// A free-form description.
+    pub description: String,
+    /// Milliseconds since 1970.
+    pub created_ms: u64,
+    /// When its document was last changed, milliseconds since 1970.
+    pub updated_ms: u64,
+    /// In ascending order of number; never empty.
+    pub versions: Vec<PolicyVersion>,
+    /// The number of the default version.
+    pub default: u32,
+    /// Keys and values.
+    pub tags: Vec<(String, String)>,
+    pub(crate) extensions: Extensions,
+}
+
+/// A version of a managed policy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PolicyVersion {
+    /// Its number, from 1.
+    pub number: u32,
+    /// The document as it was set.
+    pub document: String,
+    /// Milliseconds since 1970.
+    pub created_ms: u64,
+}
+
+impl ManagedPolicy {
+    /// Its ARN.
+    #[must_use]
+    pub fn arn(&self) -> String {
+        arn(&self.account, "policy", &self.path, &self.name)
+    }
+
+    /// A version by its number.
+    #[must_use]
+    pub fn version(&self, number: u32) -> Option<&PolicyVersion> {
+        let mut versions = self.versions.iter();
+        versions.find(|version| version.number == number)
+    }
+
+    /// The document of the default version.
+    #[must_use]
+    pub fn document(&self) -> &str {
+        let version = self.version(self.default);
+        version.map_or("", |version| &version.document)
+    }
+}
+
+fn arn(account: &str, kind: &str, path: &str, name: &str) -> String {
+    iam_arn(account, &format!("{kind}{path}{name}"))
+}
+
+/// The ARN of something in an account, such as `user/alice`.
+pub fn iam_arn(account: &str, resource: &str) -> String {
+    let account = match account {
+        // AWS's policies belong to every account.
+        "" => "aws".to_owned(),
+        account => account_id(account),
+    };
+    format!("arn:aws:iam::{account}:{resource}")
+}
+
+/// The terms on which an access key is valid.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyTerms {
+    /// The user that owns the key, whose policies decide what it may do. `None`: its role and its buckets decide.
+    pub user: Option<Link>,
+    /// Whether it is disabled.
+    pub is_inactive: bool,
+    /// When it expires, in milliseconds since 1970; `None`: never.
+    pub expires_ms: Option<u64>,
+    /// A policy that must allow whatever the key does. It allows nothing by itself.
+    pub policy: Option<String>,
+    /// Who owned each bucket on the key's list when the key was created; `None`: not recorded. Stored in an extension of its own.
+    #[serde(skip)]
+    pub bucket_owners: Option<BTreeMap<String, String>>,
+}
+
+impl KeyTerms {
+    /// Whether a key with these terms can be used at this time.
+    #[must_use]
+    pub fn hold_at(&self, now_ms: u64) -> bool {
+        !self.is_inactive && self.expires_ms.is_none_or(|expires_ms| now_ms < expires_ms)
+    }
+
+    /// Whether these are the default terms, which every key had in the first release.
+    #[must_use]
+    pub fn are_plain(&self) -> bool {
+        self.user.is_none()
+            && !self.is_inactive
+            && self.expires_ms.is_none()
+            && self.policy.is_none()
+    }
+
+    pub(crate) fn to_extensions(&self) -> Extensions {
+        let mut extensions = Extensions::new();
+        self.write_to(&mut extensions);
+        extensions
+    }
+
+    fn write_to(&self, extensions: &mut Extensions) {
+        write_extension(extensions, BUCKET_OWNERS_TAG, self.bucket_owners.as_ref());
+        write_extension(
+            extensions,
+            Form::KEY_TERMS.tag(),
+            (!self.are_plain()).then_some(self),
+        );
+    }
+}
+
+impl KeyRecord {
+    /// The terms of the key.
+    ///
+    /// # Errors
+    /// If they cannot be decoded.
+    pub(crate) fn terms(&self) -> Result<KeyTerms, RecordError> {
+        let terms: Option<KeyTerms> =
+            read_extension(&self.extensions, Form::KEY_TERMS.tag(), "its terms")?;
+        Ok(KeyTerms {
+            bucket_owners: read_extension(&self.extensions, BUCKET_OWNERS_TAG, "its buckets")?,
+            ..terms.unwrap_or_default()
+        })
+    }
+
+    /// Replaces the key's terms.
+    pub(crate) fn set_terms(&mut self, terms: &KeyTerms) {
+        terms.write_to(&mut self.extensions);
+    }
+}
+
+records!(Identity, ManagedPolicy);
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+    use crate::Role;
+    use crate::record::{decode, encode};
+
+    #[test]
+    fn terms_read_back_and_keep_releases_out_that_would_pass_them_over() {
+        let mut record = KeyRecord {
+            id: "id".to_owned(),
+            secret: "s".to_owned(),
+            name: "n".to_owned(),
+            owner: "a".to_owned(),
+            role: Role::ReadOnly,
+            buckets: None,
+            created_ms: 1,
+            extensions: KeyTerms::default().to_extensions(),
+        };
+        // The same version that the first release wrote.
+        assert_eq!(encode(&record)[0], 1);
+        assert!(record.terms().unwrap().are_plain());
+        let terms = KeyTerms {
+            expires_ms: Some(9),
+            policy: Some("{}".to_owned()),
+            ..KeyTerms::default()
+        };
+        record.extensions = terms.to_extensions();
+        let bytes = encode(&record);
+        assert_eq!(bytes[0], 2);
+        assert_eq!(decode::<KeyRecord>(&bytes).unwrap().terms().unwrap(), terms);
+        record.extensions = vec![(Form::KEY_TERMS.tag(), vec![7])];
+        assert!(record.terms().is_err());
+    }
+
+    #[test]
+    fn a_key_ends_at_its_time_and_while_it_is_off() {
+        let mut terms = KeyTerms::default();
+        assert!(terms.hold_at(u64::MAX));
+        terms.expires_ms = Some(10);
+        assert!(terms.hold_at(9) && !terms.hold_at(10));
+        terms.is_inactive = true;
+        assert!(!terms.hold_at(9));
+    }
+}

@@ -1,0 +1,69 @@
+//! Restores users, groups and managed policies from a backup. Existing ones stay as they are.
+
+use super::error::IdentityError;
+use super::record::{Identity, Kind, ManagedPolicy};
+use super::store::{POLICY, register, taken};
+use crate::{Catalog, CatalogError};
+use std::collections::{HashMap, HashSet};
+
+/// The ids of existing users and groups, by account and kind. Read once for a whole restore.
+#[derive(Default)]
+pub struct KnownIds(HashMap<(String, &'static str), HashSet<String>>);
+
+impl Catalog {
+    /// Restores a user, a group or a role from a backup, unless it exists under any name. Returns whether it was missing.
+    ///
+    /// # Errors
+    /// `AlreadyExists` if another one has its name; or if the register could not be changed.
+    pub async fn restore_identity(
+        &self,
+        kind: Kind,
+        identity: &Identity,
+        known: &mut KnownIds,
+    ) -> Result<bool, IdentityError> {
+        let (account, name) = (&identity.account, identity.name.as_str());
+        let place = (account.clone(), kind.name());
+        if !known.0.contains_key(&place) {
+            let ids = self.ids_of(account, kind).await?;
+            known.0.insert(place.clone(), ids);
+        }
+        let ids = known.0.entry(place).or_default();
+        if ids.contains(&identity.id) {
+            return Ok(false);
+        }
+        self.check_document_levels(identity.inline.iter().map(|(_, text)| text.as_str()))?;
+        if kind == Kind::Role {
+            self.check_policy_level(&identity.trust()?)?;
+        }
+        let register = register(account, kind.name(), name);
+        self.insert(&register, identity, || taken(kind.name(), name))
+            .await?;
+        ids.insert(identity.id.clone());
+        Ok(true)
+    }
+
+    async fn ids_of(&self, account: &str, kind: Kind) -> Result<HashSet<String>, CatalogError> {
+        let all = self.identities(account, kind).await?;
+        Ok(all.into_iter().map(|identity| identity.id).collect())
+    }
+
+    /// Restores a managed policy from a backup, unless it exists. Returns whether it was missing.
+    ///
+    /// # Errors
+    /// As [`Catalog::restore_identity`].
+    pub async fn restore_policy(&self, policy: &ManagedPolicy) -> Result<bool, IdentityError> {
+        let (account, name) = (&policy.account, policy.name.as_str());
+        self.check_document_levels(policy.versions.iter().map(|it| it.document.as_str()))?;
+        let register = register(account, POLICY, name);
+        match self.insert(&register, policy, || taken(POLICY, name)).await {
+            Err(IdentityError::AlreadyExists(why)) => {
+                let there = self.managed_policy(account, name).await;
+                match there.is_ok_and(|there| there.id == policy.id) {
+                    true => Ok(false),
+                    false => Err(IdentityError::AlreadyExists(why)),
+                }
+            }
+            made => made.map(|()| true),
+        }
+    }
+}

@@ -1,0 +1,410 @@
+//! Roles: who may assume them, for how long, and what their sessions may do.
+
+use super::bindings;
+use super::change::POLICY_NAME_BYTES_MAX;
+use super::error::IdentityError;
+use super::principal::Principal;
+use super::record::{Identity, Kind, Link};
+use super::rules::{NewIdentity, check_document, check_inline, check_name};
+use crate::access_keys::ROOT_ACCOUNT;
+use crate::key_rules::{check_owner, draw_id};
+use crate::record::RecordError;
+use crate::{Catalog, CatalogError};
+use ringfort_policy::{Policy, PrincipalName, account_id};
+use ringfort_types::form::Form;
+use serde::{Deserialize, Serialize};
+use std::ops::RangeInclusive;
+
+/// The range that a role's session limit must be in, as in IAM.
+const SESSION_S: RangeInclusive<u32> = 3_600..=43_200;
+const DESCRIPTION_BYTES_MAX: usize = 1_000;
+
+/// Random bytes generated for each role, from which its sessions' secret keys are derived. Knowing the old secrets reveals
+/// nothing about those of a recreated role.
+pub type SessionSeed = [u8; 32];
+
+/// The settings that only roles have.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RoleTerms {
+    /// Who may assume it, as a policy.
+    pub trust: String,
+    /// How long a session may last, in seconds.
+    pub session_max_s: u32,
+    /// A free-form description.
+    pub description: String,
+}
+
+impl RoleTerms {
+    fn check(&self) -> Result<(), IdentityError> {
+        let invalid = |why: String| Err(IdentityError::Invalid(why));
+        if !SESSION_S.contains(&self.session_max_s) {
+            let (least, most) = (SESSION_S.start(), SESSION_S.end());
+            return invalid(format!(
+                "The maximum session duration of a role must be {least} to {most} seconds"
+            ));
+        }
+        if self.description.len() > DESCRIPTION_BYTES_MAX {
+            return invalid(format!(
+                "A description can have at most {DESCRIPTION_BYTES_MAX} bytes"
+            ));
+        }
+        parse_trust(&self.trust).map(drop)
+    }
+}
+
+fn parse_trust(document: &str) -> Result<Policy, IdentityError> {
+    Policy::parse_trust(document).map_err(|wrong| IdentityError::MalformedPolicy(wrong.to_string()))
+}
+
+/// The part of a record that only roles have.
+#[derive(Serialize, Deserialize)]
+struct Stored {
+    terms: RoleTerms,
+    seed: SessionSeed,
+}
+
+impl Identity {
+    /// The role's settings.
+    ///
+    /// # Errors
+    /// If they cannot be decoded, or this is not a role.
+    pub fn role_terms(&self) -> Result<RoleTerms, CatalogError> {
+        Ok(self.stored()?.terms)
+    }
+
+    /// The seed for the secret keys of the role's sessions.
+    ///
+    /// # Errors
+    /// As [`Identity::role_terms`].
+    pub fn session_seed(&self) -> Result<SessionSeed, CatalogError> {
+        Ok(self.stored()?.seed)
+    }
+
+    fn stored(&self) -> Result<Stored, CatalogError> {
+        let tag = Form::ROLE_TERMS.tag();
+        let noted = self.extensions.iter().find(|(known, _)| *known == tag);
+        let read = noted.and_then(|(_, bytes)| postcard::from_bytes(bytes).ok());
+        read.ok_or_else(|| self.malformed("its terms"))
+    }
+
+    /// Replaces the role's part of the record. Extensions written by later releases are kept.
+    fn store(&mut self, stored: &Stored) {
+        let tag = Form::ROLE_TERMS.tag();
+        let bytes = postcard::to_allocvec(stored)
+            .expect("serialising plain data to a vector does not fail");
+        self.extensions.retain(|(known, _)| *known != tag);
+        self.extensions.push((tag, bytes));
+    }
+
+    /// Who may assume the role.
+    ///
+    /// # Errors
+    /// As [`Identity::role_terms`].
+    pub fn trust(&self) -> Result<Policy, CatalogError> {
+        let document = self.role_terms()?.trust;
+        let mut trust =
+            Policy::parse_trust(&document).map_err(|_| self.malformed("its trust policy"))?;
+        trust.bind(
+            bindings::read(&self.extensions, &document)
+                .map_err(|_| self.malformed("its principals"))?,
+        );
+        Ok(trust)
+    }
+
+    fn malformed(&self, what: &str) -> CatalogError {
+        CatalogError::Record {
+            register: format!("the role {}", self.name),
+            source: RecordError::Malformed(what.to_owned()),
+        }
+    }
+}
+
+/// The account (a name or its number) and the role name in an ARN; `None` if it is not a role's ARN.
+pub fn read_role_arn(arn: &str) -> Option<(&str, &str)> {
+    let fields: Vec<&str> = arn.splitn(6, ':').collect();
+    let ["arn", _, "iam", "", account, resource] = fields[..] else {
+        return None;
+    };
+    let name = resource.strip_prefix("role/")?.rsplit('/').next()?;
+    (!account.is_empty() && !name.is_empty()).then_some((account, name))
+}
+
+impl Catalog {
+    /// Creates a role with these named inline policies. It can be assumed at once, so it has all of them from the start.
+    ///
+    /// # Errors
+    /// `AlreadyExists`, `Invalid`, `MalformedPolicy`, `LimitExceeded`; or if the register could not be changed.
+    pub async fn create_role(
+        &self,
+        account: &str,
+        new: NewIdentity,
+        terms: RoleTerms,
+        policies: Vec<(String, String)>,
+    ) -> Result<Identity, IdentityError> {
+        terms.check()?;
+        check_owner(account)?;
+        let mut role = self.new_identity(account, Kind::Role, new)?;
+        role.inline = policies;
+        role.inline.sort();
+        check_policies(&role)?;
+        self.check_document_levels(role.inline.iter().map(|(_, text)| text.as_str()))?;
+        // The role can trust itself, although it is not stored yet.
+        let mut itself = Policy::default();
+        let arn = PrincipalName::Role(role.account.clone(), role.name.clone()).arn();
+        itself.bind([(arn, role.id.clone())].into());
+        let trust = self
+            .admit_policy(parse_trust(&terms.trust)?, Some(&itself))
+            .await?;
+        bindings::write(&mut role.extensions, &terms.trust, trust.bindings());
+        let mut seed = SessionSeed::default();
+        self.coordinator.environment().fill(&mut seed);
+        role.store(&Stored { terms, seed });
+        self.check_account_id(account).await?;
+        self.insert_identity(Kind::Role, &role).await?;
+        Ok(role)
+    }
+
+    /// Changes who may assume a role. Existing sessions continue.
+    ///
+    /// # Errors
+    /// `NoSuchEntity`, `MalformedPolicy`; or if a register could not be read or changed.
+    pub async fn set_trust(&self, role: &Identity, document: &str) -> Result<(), IdentityError> {
+        let trust = self
+            .admit_policy(parse_trust(document)?, Some(&role.trust()?))
+            .await?;
+        let change = |role: &mut Identity| {
+            let mut stored = role.stored()?;
+            document.clone_into(&mut stored.terms.trust);
+            role.store(&stored);
+            bindings::write(&mut role.extensions, document, trust.bindings());
+            Ok(())
+        };
+        self.change_identity((&role.account, Kind::Role, &role.name), change)
+            .await
+            .map(drop)
+    }
+
+    /// Changes a role's maximum session duration and its description, where they are given, and returns the role.
+    ///
+    /// # Errors
+    /// `NoSuchEntity`, `Invalid`; or if the register could not be changed.
+    pub async fn change_role(
+        &self,
+        role: &Identity,
+        session_max_s: Option<u32>,
+        description: Option<&str>,
+    ) -> Result<Identity, IdentityError> {
+        let change = |role: &mut Identity| {
+            let mut stored = role.stored()?;
+            let terms = &mut stored.terms;
+            terms.session_max_s = session_max_s.unwrap_or(terms.session_max_s);
+            if let Some(description) = description {
+                description.clone_into(&mut terms.description);
+            }
+            terms.check()?;
+            role.store(&stored);
+            Ok(())
+        };
+        self.change_identity((&role.account, Kind::Role, &role.name), change)
+            .await
+    }
+
+    /// The role with this ARN; `None`: there is none. `asker`: the requester's account, if it has one.
+    ///
+    /// # Errors
+    /// If a register could not be read.
+    pub async fn role_by_arn(
+        &self,
+        arn: &str,
+        asker: Option<&str>,
+    ) -> Result<Option<Identity>, CatalogError> {
+        let Some((named, name)) = read_role_arn(arn) else {
+            return Ok(None);
+        };
+        let number = account_id(named);
+        let is_meant = |account: &&str| account_id(account) == number;
+        let mut likely = asker.into_iter().chain([ROOT_ACCOUNT]);
+        let account = match likely.find(is_meant) {
+            Some(account) => Some(account.to_owned()),
+            None if named != number => Some(named.to_owned()),
+            None => {
+                let mut accounts = self.accounts_with_identities().await?.into_iter();
+                accounts.find(|account| is_meant(&account.as_str()))
+            }
+        };
+        let Some(account) = account else {
+            return Ok(None);
+        };
+        match self.identity(&account, Kind::Role, name).await {
+            Ok(role) => Ok(Some(role)),
+            Err(IdentityError::Catalog(error)) => Err(error),
+            Err(_) => Ok(None),
+        }
+    }
+
+    /// The principal of a role's session, and the seed for its secret key; `None`: the role is gone.
+    ///
+    /// # Errors
+    /// If a register could not be read.
+    pub async fn principal_of_session(
+        &self,
+        account: &str,
+        role: &Link,
+        session: &str,
+    ) -> Result<Option<(Principal, SessionSeed)>, CatalogError> {
+        // Roles cannot be renamed, so a deleted one costs a single read rather than a full listing.
+        let role = match self.identity(account, Kind::Role, &role.name).await {
+            Ok(found) if found.id == role.id => found,
+            Err(IdentityError::Catalog(error)) => return Err(error),
+            Ok(_) | Err(_) => return Ok(None),
+        };
+        let seed = role.session_seed()?;
+        let principal = Principal {
+            kind: "AssumedRole",
+            arn: role.arn(Kind::Role),
+            id: format!("{}:{session}", role.id),
+            policies: self.policies_of(Kind::Role, &role).await?,
+            limits: Vec::new(),
+            tags: role.tags,
+        };
+        Ok(Some((principal, seed)))
+    }
+
+    /// Generates an access key id for a session, in AWS's format.
+    pub fn draw_session_id(&self) -> String {
+        let mut random = [0; 16];
+        self.coordinator.environment().fill(&mut random);
+        format!("ASIA{}", draw_id(&random))
+    }
+}
+
+/// Checks the policies of a new role. They must be sorted by name.
+fn check_policies(role: &Identity) -> Result<(), IdentityError> {
+    for (name, document) in &role.inline {
+        check_name("policy", name, POLICY_NAME_BYTES_MAX)?;
+        check_document(document)?;
+    }
+    let mut pairs = role.inline.windows(2);
+    if let Some(pair) = pairs.find(|pair| pair[0].0 == pair[1].0) {
+        let why = format!("Two policies are named {}", pair[0].0);
+        return Err(IdentityError::Invalid(why));
+    }
+    check_inline(role)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+    use ringfort_types::manifest::Extensions;
+
+    const TRUST: &str = r#"{"Statement": {"Effect": "Allow", "Principal": {"AWS": "a"}, "Action": "sts:AssumeRole"}}"#;
+
+    fn terms() -> RoleTerms {
+        RoleTerms {
+            trust: TRUST.to_owned(),
+            session_max_s: 3_600,
+            description: String::new(),
+        }
+    }
+
+    fn role(inline: &[(&str, &str)]) -> Identity {
+        let mut role = Identity {
+            account: "a".to_owned(),
+            name: "r".to_owned(),
+            path: "/".to_owned(),
+            id: "AROA1".to_owned(),
+            created_ms: 1,
+            renames: 0,
+            inline: inline
+                .iter()
+                .map(|(name, document)| ((*name).to_owned(), (*document).to_owned()))
+                .collect(),
+            attached: Vec::new(),
+            groups: Vec::new(),
+            keys: Vec::new(),
+            tags: Vec::new(),
+            extensions: Extensions::new(),
+        };
+        role.store(&Stored {
+            terms: terms(),
+            seed: [7; 32],
+        });
+        role
+    }
+
+    #[test]
+    fn the_terms_of_a_role_read_back() {
+        let mut role = role(&[]);
+        assert_eq!(role.role_terms().unwrap(), terms());
+        assert_eq!(role.session_seed().unwrap(), [7; 32]);
+        assert_eq!(role.trust().unwrap().statements.len(), 1);
+        role.extensions.clear();
+        assert!(role.role_terms().is_err());
+    }
+
+    #[test]
+    fn a_change_of_the_terms_keeps_what_a_later_release_has_noted() {
+        let mut role = role(&[]);
+        let later = (u16::MAX, vec![1, 2, 3]);
+        role.extensions.insert(0, later.clone());
+        let mut stored = role.stored().unwrap();
+        stored.terms.session_max_s = 7_200;
+        role.store(&stored);
+        assert_eq!(role.extensions.len(), 2);
+        assert!(role.extensions.contains(&later));
+        assert_eq!(role.role_terms().unwrap().session_max_s, 7_200);
+    }
+
+    #[test]
+    fn a_role_is_made_with_policies_that_are_right() {
+        let allow = r#"{"Statement": {"Effect": "Allow", "Action": "s3:*", "Resource": "*"}}"#;
+        let check = |inline: &[(&str, &str)]| check_policies(&role(inline));
+        check(&[("a", allow), ("b", allow)]).unwrap();
+        let malformed = check(&[("a", allow), ("b", "{")]).unwrap_err();
+        assert!(matches!(malformed, IdentityError::MalformedPolicy(_)));
+        for wrong in [&[("a b", allow)][..], &[("a", allow), ("a", allow)]] {
+            let refused = check(wrong).unwrap_err();
+            assert!(matches!(refused, IdentityError::Invalid(_)), "{refused:?}");
+        }
+        let long = format!("{allow}{}", " ".repeat(15_000));
+        let refused = check(&[("a", long.as_str()), ("b", long.as_str())]).unwrap_err();
+        assert!(matches!(refused, IdentityError::LimitExceeded(_)));
+    }
+
+    #[test]
+    fn a_role_has_a_trust_policy_and_a_limit_for_sessions() {
+        terms().check().unwrap();
+        let with = |change: fn(&mut RoleTerms)| {
+            let mut terms = terms();
+            change(&mut terms);
+            terms.check().unwrap_err()
+        };
+        for wrong in [
+            with(|it| it.session_max_s = 3_599),
+            with(|it| it.session_max_s = 43_201),
+            with(|it| it.description = "a".repeat(1_001)),
+        ] {
+            assert!(matches!(wrong, IdentityError::Invalid(_)), "{wrong:?}");
+        }
+        let malformed = with(|it| it.trust = it.trust.replace("sts:AssumeRole", "s3:GetObject"));
+        assert!(matches!(malformed, IdentityError::MalformedPolicy(_)));
+    }
+
+    #[test]
+    fn an_arn_names_an_account_and_a_role() {
+        let read = read_role_arn;
+        assert_eq!(read("arn:aws:iam::a:role/r"), Some(("a", "r")));
+        assert_eq!(read("arn:aws:iam::1:role/team/x/r"), Some(("1", "r")));
+        for wrong in [
+            "",
+            "r",
+            "arn:aws:iam::a:role/",
+            "arn:aws:iam::a:user/r",
+            "arn:aws:iam:::role/r",
+            "arn:aws:sts::a:assumed-role/r/s",
+        ] {
+            assert_eq!(read(wrong), None, "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! Limits on the form and number of names, paths, tags and documents. They are IAM's or wider.
+
+use super::error::IdentityError;
+use super::record::{Identity, Kind};
+use ringfort_policy::{POLICY_BYTES_MAX, Policy};
+
+/// A user or a group to create.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NewIdentity {
+    /// Its name.
+    pub name: String,
+    /// `None`: `/`.
+    pub path: Option<String>,
+    /// Keys and values.
+    pub tags: Vec<(String, String)>,
+}
+
+/// Access keys per user.
+pub const KEYS_MAX: usize = 100;
+/// Groups per user, and managed policies per user or group.
+pub(super) const LINKS_MAX: usize = 100;
+/// Versions per managed policy.
+pub(super) const VERSIONS_MAX: usize = 5;
+/// Managed policies per account.
+pub(super) const POLICIES_MAX: usize = 1_500;
+const TAGS_MAX: usize = 50;
+const PATH_BYTES_MAX: usize = 512;
+
+/// The limits, by their names in GetAccountSummary.
+pub const QUOTAS: &[(&str, usize)] = &[
+    ("AccessKeysPerUserQuota", KEYS_MAX),
+    ("AssumeRolePolicySizeQuota", POLICY_BYTES_MAX),
+    ("AttachedPoliciesPerGroupQuota", LINKS_MAX),
+    ("AttachedPoliciesPerRoleQuota", LINKS_MAX),
+    ("AttachedPoliciesPerUserQuota", LINKS_MAX),
+    ("PolicySizeQuota", POLICY_BYTES_MAX),
+    ("GroupPolicySizeQuota", POLICY_BYTES_MAX),
+    ("RolePolicySizeQuota", POLICY_BYTES_MAX),
+    ("UserPolicySizeQuota", POLICY_BYTES_MAX),
+    ("GroupsQuota", count_max(Kind::Group)),
+    ("RolesQuota", count_max(Kind::Role)),
+    ("UsersQuota", count_max(Kind::User)),
+    ("GroupsPerUserQuota", LINKS_MAX),
+    ("PoliciesQuota", POLICIES_MAX),
+    ("VersionsPerPolicyQuota", VERSIONS_MAX),
+];
+
+/// Checks the name of a user, a group or a policy.
+pub(super) fn check_name(what: &str, name: &str, bytes_max: usize) -> Result<(), IdentityError> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_+=,.@-".contains(&byte);
+    if (1..=bytes_max).contains(&name.len()) && name.bytes().all(is_allowed) {
+        return Ok(());
+    }
+    Err(IdentityError::Invalid(format!(
+        "The name of a {what} must have 1 to {bytes_max} letters, digits or characters of _+=,.@-"
+    )))
+}
+
+pub(super) const fn name_bytes_max(kind: Kind) -> usize {
+    match kind {
+        Kind::User | Kind::Role => 64,
+        Kind::Group => 128,
+    }
+}
+
+/// How many identities of this kind an account can have.
+pub(super) const fn count_max(kind: Kind) -> usize {
+    match kind {
+        Kind::User => 5_000,
+        Kind::Group => 300,
+        Kind::Role => 1_000,
+    }
+}
+
+pub(super) fn check_path(path: &str) -> Result<(), IdentityError> {
+    let is_whole = path.starts_with('/') && path.ends_with('/');
+    if is_whole && path.len() <= PATH_BYTES_MAX && path.bytes().all(|byte| byte.is_ascii_graphic())
+    {
+        return Ok(());
+    }
+    let why = "A path must begin and end with a slash, and have no spaces";
+    Err(IdentityError::Invalid(why.to_owned()))
+}
+
+/// Conditions ignore the case of a tag's key, so `team` and `TEAM` are one tag: as two, they would give one condition key two
+/// values.
+pub(super) fn is_same_tag(key: &str, other: &str) -> bool {
+    key.eq_ignore_ascii_case(other)
+}
+
+pub(super) fn check_tags(tags: &[(String, String)]) -> Result<(), IdentityError> {
+    if tags.len() > TAGS_MAX {
+        let why = format!("There can be at most {TAGS_MAX} tags");
+        return Err(IdentityError::LimitExceeded(why));
+    }
+    let is_good = |(key, value): &(String, String)| {
+        !key.is_empty() && key.chars().count() <= 128 && value.chars().count() <= 256
+    };
+    let comes_again = |(index, (key, _)): (usize, &(String, String))| {
+        let mut before = tags[..index].iter();
+        before.any(|(other, _)| is_same_tag(key, other))
+    };
+    if tags.iter().all(is_good) && !tags.iter().enumerate().any(comes_again) {
+        return Ok(());
+    }
+    let why = "A tag key must have 1 to 128 characters and be unique, ignoring case; a value can have at most 256";
+    Err(IdentityError::Invalid(why.to_owned()))
+}
+
+/// Validates a document. The error says where it is wrong.
+pub(super) fn check_document(document: &str) -> Result<(), IdentityError> {
+    if document.len() > POLICY_BYTES_MAX {
+        let why = format!("A policy can have at most {POLICY_BYTES_MAX} bytes");
+        return Err(IdentityError::LimitExceeded(why));
+    }
+    let read = Policy::parse_of_identity(document);
+    read.map(drop)
+        .map_err(|wrong| IdentityError::MalformedPolicy(wrong.to_string()))
+}
+
+/// All inline policies of a user or a group must fit into its record.
+pub(super) fn check_inline(identity: &Identity) -> Result<(), IdentityError> {
+    let documents = identity.inline.iter();
+    let bytes: usize = documents.map(|(name, text)| name.len() + text.len()).sum();
+    if bytes <= POLICY_BYTES_MAX + 1024 {
+        return Ok(());
+    }
+    let why = format!(
+        "The inline policies of {} would exceed {POLICY_BYTES_MAX} bytes in total: use managed policies",
+        identity.name
+    );
+    Err(IdentityError::LimitExceeded(why))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_and_paths_are_those_of_iam() {
+        assert!(check_name("user", "a.b+c=d,e@f-g_H1", 64).is_ok());
+        for wrong in ["", "a b", "a/b", "ä", "a:b", &"a".repeat(65)] {
+            assert!(check_name("user", wrong, 64).is_err(), "{wrong:?}");
+        }
+        assert!(check_path("/").is_ok() && check_path("/a/b/").is_ok());
+        for wrong in ["", "a/", "/a", "/a b/", "/\u{7f}/"] {
+            assert!(check_path(wrong).is_err(), "{wrong:?}");
+        }
+    }
+
+    #[test]
+    fn a_tag_has_a_key_of_its_own() {
+        let tag = |key: &str| (key.to_owned(), String::new());
+        assert!(check_tags(&[tag("a"), tag("b")]).is_ok());
+        assert!(check_tags(&[tag("a"), tag("a")]).is_err());
+        assert!(check_tags(&[tag("a"), tag("A")]).is_err());
+        assert!(check_tags(&[tag("")]).is_err());
+        let many: Vec<_> = (0..=TAGS_MAX).map(|n| tag(&n.to_string())).collect();
+        assert!(check_tags(&many).is_err() && check_tags(&many[1..]).is_ok());
+    }
+}

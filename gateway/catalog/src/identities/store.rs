@@ -1,0 +1,362 @@
+//! Stores users, groups and policies in registers: read, list, create, change by compare-and-set, and remove.
+
+use super::error::IdentityError;
+use super::record::{Identity, Kind, Link, ManagedPolicy};
+use super::rules::{POLICIES_MAX, count_max};
+use crate::access_keys::{ATTEMPTS_MAX, NAMES_A_PAGE, READS_AT_ONCE};
+use crate::record::{self, Record};
+use crate::registers::{Found, Swap};
+use crate::{Catalog, CatalogError};
+use futures_util::FutureExt as _;
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use ringfort_types::form::Form;
+
+const PREFIX: &str = "identity/";
+pub(super) const POLICY: &str = "policy";
+
+fn folder(account: &str, kind: &str) -> String {
+    // An account may have any name, so escape slashes, which would end it.
+    let account = account.replace('%', "%25").replace('/', "%2F");
+    format!("{PREFIX}{account}/{kind}/")
+}
+
+/// The account that a folder belongs to: the inverse of [`folder`].
+fn account_of(folder: &str) -> Option<String> {
+    let account = folder.strip_prefix(PREFIX)?.split('/').next()?;
+    Some(account.replace("%2F", "/").replace("%25", "%"))
+}
+
+/// Names that differ only in case share a register.
+pub(super) fn register(account: &str, kind: &str, name: &str) -> String {
+    format!("{}{}", folder(account, kind), name.to_ascii_lowercase())
+}
+
+pub(super) fn missing(kind: &str, name: &str) -> IdentityError {
+    IdentityError::NoSuchEntity(format!("There is no {kind} named {name}"))
+}
+
+pub(super) fn taken(kind: &str, name: &str) -> IdentityError {
+    IdentityError::AlreadyExists(format!("There is already a {kind} named {name}"))
+}
+
+/// A record from a backup that can be restored.
+pub(crate) enum Entity {
+    Identity(Kind, Identity),
+    Policy(ManagedPolicy),
+}
+
+impl Entity {
+    /// Decodes a register; `None`: it holds none of these.
+    pub(crate) fn read(
+        name: &str,
+        value: &[u8],
+    ) -> Option<Result<Self, record::RecordError>> {
+        let kind = name.strip_prefix(PREFIX)?.split('/').nth(1)?;
+        let identity = |kind| record::decode(value).map(|it| Self::Identity(kind, it));
+        match kind {
+            POLICY => Some(record::decode(value).map(Self::Policy)),
+            _ if kind == Kind::User.name() => Some(identity(Kind::User)),
+            _ if kind == Kind::Group.name() => Some(identity(Kind::Group)),
+            _ if kind == Kind::Role.name() => Some(identity(Kind::Role)),
+            _ => None,
+        }
+    }
+}
+
+impl Catalog {
+    /// Whether users, groups, managed policies and key terms may be stored: every process in the cluster supports them.
+    #[must_use]
+    pub fn may_have_identities(&self) -> bool {
+        let layout = self.coordinator.layout();
+        layout.is_some_and(|layout| Form::KEY_TERMS.may_be_written(&layout))
+    }
+
+    pub(super) fn require_identities(&self) -> Result<(), IdentityError> {
+        let why = "users, groups, managed policies and users' keys need feature level 1: ringfort layout apply --level 1";
+        match self.may_have_identities() {
+            true => Ok(()),
+            false => Err(IdentityError::Invalid(why.to_owned())),
+        }
+    }
+
+    /// A user, a group or a role. Names ignore case.
+    ///
+    /// # Errors
+    /// `NoSuchEntity`; or if the register could not be read.
+    pub async fn identity(
+        &self,
+        account: &str,
+        kind: Kind,
+        name: &str,
+    ) -> Result<Identity, IdentityError> {
+        let register = register(account, kind.name(), name);
+        let found: Found<Identity> = self.registers.read(&register).await?;
+        found.record.ok_or_else(|| missing(kind.name(), name))
+    }
+
+    /// The user or group that a link points to, even if it has been renamed; `None`: it is gone.
+    ///
+    /// # Errors
+    /// If a register could not be read.
+    pub async fn identity_by(
+        &self,
+        account: &str,
+        kind: Kind,
+        link: &Link,
+    ) -> Result<Option<Identity>, CatalogError> {
+        match self.identity(account, kind, &link.name).await {
+            Ok(identity) if identity.id == link.id => return Ok(Some(identity)),
+            Err(IdentityError::Catalog(error)) => return Err(error),
+            Ok(_) | Err(_) => {}
+        }
+        let all = self.identities(account, kind).await?;
+        Ok(all.into_iter().find(|identity| identity.id == link.id))
+    }
+
+    /// The accounts that have users, groups, roles or managed policies. Reads none of their records.
+    ///
+    /// # Errors
+    /// If the registers could not be listed.
+    pub(crate) async fn accounts_with_identities(
+        &self,
+    ) -> Result<Vec<String>, CatalogError> {
+        let folders = self.registers.folders(PREFIX).await?;
+        Ok(folders.iter().filter_map(|it| account_of(it)).collect())
+    }
+
+    /// All users or groups of an account, by name.
+    ///
+    /// # Errors
+    /// If a register could not be read.
+    pub async fn identities(
+        &self,
+        account: &str,
+        kind: Kind,
+    ) -> Result<Vec<Identity>, CatalogError> {
+        self.all(&folder(account, kind.name())).await
+    }
+
+    /// A managed policy of the account.
+    ///
+    /// # Errors
+    /// `NoSuchEntity`; or if the register could not be read.
+    pub async fn managed_policy(
+        &self,
+        account: &str,
+        name: &str,
+    ) -> Result<ManagedPolicy, IdentityError> {
+        let register = register(account, POLICY, name);
+        let found: Found<ManagedPolicy> = self.registers.read(&register).await?;
+        found.record.ok_or_else(|| missing(POLICY, name))
+    }
+
+    /// All managed policies of an account, by name.
+    ///
+    /// # Errors
+    /// If a register could not be read.
+    pub async fn managed_policies(
+        &self,
+        account: &str,
+    ) -> Result<Vec<ManagedPolicy>, CatalogError> {
+        self.all(&folder(account, POLICY)).await
+    }
+
+    async fn all<T: Record>(&self, folder: &str) -> Result<Vec<T>, CatalogError> {
+        let mut all = Vec::new();
+        let mut after: Option<String> = None;
+        loop {
+            let (names, is_truncated) = self
+                .registers
+                .names(folder, after.as_deref(), NAMES_A_PAGE)
+                .await?;
+            after = names.last().cloned();
+            let page: Vec<Found<T>> = stream::iter(names)
+                .map(|register| async move { self.registers.read(&register).await }.boxed())
+                .buffered(READS_AT_ONCE)
+                .try_collect()
+                .await?;
+            all.extend(page.into_iter().filter_map(|found| found.record));
+            if !is_truncated || after.is_none() {
+                return Ok(all);
+            }
+        }
+    }
+
+    /// Adds a user or a group, if its account has room for one more.
+    pub(super) async fn insert_identity(
+        &self,
+        kind: Kind,
+        identity: &Identity,
+    ) -> Result<(), IdentityError> {
+        self.check_room(&identity.account, kind.name(), count_max(kind))
+            .await?;
+        let (kind, name) = (kind.name(), identity.name.as_str());
+        let register = register(&identity.account, kind, name);
+        self.insert(&register, identity, || taken(kind, name)).await
+    }
+
+    /// Adds a managed policy, if its account has room for one more.
+    pub(super) async fn insert_policy(&self, policy: &ManagedPolicy) -> Result<(), IdentityError> {
+        self.check_room(&policy.account, POLICY, POLICIES_MAX)
+            .await?;
+        let name = policy.name.as_str();
+        let register = register(&policy.account, POLICY, name);
+        self.insert(&register, policy, || taken(POLICY, name)).await
+    }
+
+    /// Fails if the account already has the maximum number of this kind.
+    async fn check_room(
+        &self,
+        account: &str,
+        kind: &str,
+        count_max: usize,
+    ) -> Result<(), IdentityError> {
+        let folder = folder(account, kind);
+        let (names, _) = self.registers.names(&folder, None, count_max).await?;
+        if names.len() < count_max {
+            return Ok(());
+        }
+        let what = match kind {
+            POLICY => "managed policies".to_owned(),
+            kind => format!("{kind}s"),
+        };
+        let why = format!("An account can have at most {count_max} {what}");
+        Err(IdentityError::LimitExceeded(why))
+    }
+
+    /// Writes a rename's copy to the register of the new name, replacing the copy of any earlier attempt.
+    pub(super) async fn insert_copy(
+        &self,
+        kind: Kind,
+        copy: &Identity,
+    ) -> Result<(), IdentityError> {
+        let (kind, name) = (kind.name(), copy.name.as_str());
+        let register = register(&copy.account, kind, name);
+        for _ in 0..ATTEMPTS_MAX {
+            let found: Found<Identity> = self.registers.read(&register).await?;
+            match &found.record {
+                Some(other) if other.id != copy.id => return Err(taken(kind, name)),
+                // A later attempt has taken over.
+                Some(other) if other.renames >= copy.renames => break,
+                Some(_) | None => {}
+            }
+            if self.registers.swap(&register, &found, Some(copy)).await? == Swap::Done {
+                return Ok(());
+            }
+        }
+        Err(CatalogError::Busy.into())
+    }
+
+    pub(super) async fn insert<T: Record>(
+        &self,
+        register: &str,
+        record: &T,
+        taken: impl Fn() -> IdentityError,
+    ) -> Result<(), IdentityError> {
+        self.require_identities()?;
+        for _ in 0..ATTEMPTS_MAX {
+            let found: Found<T> = self.registers.read(register).await?;
+            if found.record.is_some() {
+                return Err(taken());
+            }
+            if self.registers.swap(register, &found, Some(record)).await? == Swap::Done {
+                return Ok(());
+            }
+        }
+        Err(CatalogError::Busy.into())
+    }
+
+    /// Changes a user or a group and returns the result. `change` may run several times, each time on the current record.
+    pub(super) async fn change_identity(
+        &self,
+        (account, kind, name): (&str, Kind, &str),
+        change: impl Fn(&mut Identity) -> Result<(), IdentityError> + Send + Sync,
+    ) -> Result<Identity, IdentityError> {
+        let missing = || missing(kind.name(), name);
+        let register = register(account, kind.name(), name);
+        let change = |identity: &mut Identity| change(identity).map(|()| Fate::Stays);
+        self.update(&register, missing, change).await
+    }
+
+    pub(super) async fn change_policy(
+        &self,
+        account: &str,
+        name: &str,
+        change: impl Fn(&mut ManagedPolicy) -> Result<(), IdentityError> + Send + Sync,
+    ) -> Result<ManagedPolicy, IdentityError> {
+        let missing = || missing(POLICY, name);
+        let register = register(account, POLICY, name);
+        let change = |policy: &mut ManagedPolicy| change(policy).map(|()| Fate::Stays);
+        self.update(&register, missing, change).await
+    }
+
+    /// Removes a user or a group, unless `check` rejects its current record. Returns the removed record.
+    pub(super) async fn remove_identity(
+        &self,
+        (account, kind, name): (&str, Kind, &str),
+        check: impl Fn(&Identity) -> Result<(), IdentityError> + Send + Sync,
+    ) -> Result<Identity, IdentityError> {
+        let missing = || missing(kind.name(), name);
+        let register = register(account, kind.name(), name);
+        let change = |identity: &mut Identity| check(identity).map(|()| Fate::Goes);
+        self.update(&register, missing, change).await
+    }
+
+    pub(super) async fn remove_policy(
+        &self,
+        account: &str,
+        name: &str,
+        check: impl Fn(&ManagedPolicy) -> Result<(), IdentityError> + Send + Sync,
+    ) -> Result<ManagedPolicy, IdentityError> {
+        let missing = || missing(POLICY, name);
+        let register = register(account, POLICY, name);
+        let change = |policy: &mut ManagedPolicy| check(policy).map(|()| Fate::Goes);
+        self.update(&register, missing, change).await
+    }
+
+    async fn update<T: Record>(
+        &self,
+        register: &str,
+        missing: impl Fn() -> IdentityError + Send + Sync,
+        change: impl Fn(&mut T) -> Result<Fate, IdentityError> + Send + Sync,
+    ) -> Result<T, IdentityError> {
+        for _ in 0..ATTEMPTS_MAX {
+            let found: Found<T> = self.registers.read(register).await?;
+            let Some(mut record) = found.record.clone() else {
+                return Err(missing());
+            };
+            let fate = change(&mut record)?;
+            let next = match fate {
+                Fate::Stays if found.record.as_ref() == Some(&record) => return Ok(record),
+                Fate::Stays => Some(&record),
+                Fate::Goes => None,
+            };
+            if self.registers.swap(register, &found, next).await? == Swap::Done {
+                return Ok(record);
+            }
+        }
+        Err(CatalogError::Busy.into())
+    }
+}
+
+/// Whether an update keeps or removes a record.
+enum Fate {
+    Stays,
+    Goes,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn accounts_and_names_do_not_run_into_each_other() {
+        assert_eq!(register("a", "user", "Bob"), "identity/a/user/bob");
+        assert_eq!(register("a/user", "b%", "c"), "identity/a%2Fuser/b%/c");
+        assert_ne!(folder("a%2F", "user"), folder("a/", "user"));
+        for account in ["a", "a/b", "a%2Fb", "%", "%25/"] {
+            let found = account_of(&folder(account, "user"));
+            assert_eq!(found.as_deref(), Some(account));
+        }
+    }
+}

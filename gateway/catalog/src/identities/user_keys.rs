@@ -1,0 +1,107 @@
+//! Creates and revokes the access keys of users.
+
+use super::change::Done;
+use super::error::IdentityError;
+use super::record::{Identity, KeyTerms, Kind, Link};
+use super::rules::KEYS_MAX;
+use crate::{AccessKey, Catalog, CatalogError, NewKey, Role};
+
+impl Catalog {
+    /// Creates an access key for a user.
+    ///
+    /// # Errors
+    /// `NoSuchEntity`, `LimitExceeded`; or if a register could not be changed, which may leave a key that nobody knows.
+    pub async fn create_user_key(
+        &self,
+        account: &str,
+        user: &str,
+        mut new: NewKey,
+        terms: KeyTerms,
+    ) -> Done<AccessKey> {
+        self.require_identities()?;
+        let id = new.id.get_or_insert_with(|| self.new_id("RF1")).clone();
+        let change = |user: &mut Identity| {
+            if !user.keys.contains(&id) {
+                user.keys.push(id.clone());
+            }
+            match user.keys.len() > KEYS_MAX {
+                true => Err(IdentityError::LimitExceeded(format!(
+                    "A user can have at most {KEYS_MAX} access keys"
+                ))),
+                false => Ok(()),
+            }
+        };
+        // List the key in the user's record first: a user without keys can be deleted at any time.
+        let user = self
+            .change_identity((account, Kind::User, user), change)
+            .await?;
+        let terms = KeyTerms {
+            user: Some(Link {
+                name: user.name.clone(),
+                id: user.id,
+            }),
+            ..terms
+        };
+        let new = NewKey {
+            name: user.name,
+            role: Role::ByPolicy,
+            buckets: None,
+            owner: Some(account.to_owned()),
+            ..new
+        };
+        Ok(self.create_key_with(new, terms).await?)
+    }
+
+    /// The key with this id, if it belongs to this user.
+    ///
+    /// # Errors
+    /// If its register could not be read.
+    pub async fn key_of(
+        &self,
+        user: &Identity,
+        id: &str,
+    ) -> Result<Option<AccessKey>, CatalogError> {
+        let is_theirs = |key: &AccessKey| {
+            let link = key.terms.user.as_ref();
+            link.is_some_and(|link| link.id == user.id)
+        };
+        Ok(self.stored_key(id).await?.filter(is_theirs))
+    }
+
+    /// Revokes an access key, and takes it off its user's list.
+    ///
+    /// # Errors
+    /// `NoSuchKey`; or if a register could not be changed, in which case the call should be repeated.
+    pub async fn delete_any_key(&self, id: &str) -> Done<()> {
+        let key = self.stored_key(id).await?;
+        let user = match key.as_ref().map(|key| (&key.owner, &key.terms.user)) {
+            Some((account, Some(link))) => self.identity_by(account, Kind::User, link).await?,
+            _ => None,
+        };
+        match user {
+            Some(user) => self.delete_user_key(&user, id).await,
+            None => Ok(self.delete_key(id).await?),
+        }
+    }
+
+    /// The same for a key on this user's list, whether or not the key exists.
+    ///
+    /// # Errors
+    /// If a register could not be changed, in which case the call should be repeated.
+    pub async fn delete_user_key(&self, user: &Identity, id: &str) -> Done<()> {
+        match self.key_of(user, id).await? {
+            Some(_) => self.delete_key(id).await?,
+            // An earlier attempt may have stopped before this step.
+            None => self.settle_keys().await?,
+        }
+        let change = |user: &mut Identity| {
+            user.keys.retain(|known| known != id);
+            Ok(())
+        };
+        let whose = (user.account.as_str(), Kind::User, user.name.as_str());
+        match self.change_identity(whose, change).await {
+            Ok(_) | Err(IdentityError::NoSuchEntity(_)) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+}

@@ -1,0 +1,237 @@
+//! The cache of access keys (DESIGN 4.14).
+//!
+//! Entries are valid while the epoch register, which every change of a key updates, is unchanged, and for at most a second
+//! after its last successful check began. Elapsed time is the greater of the steady clock's and the wall clock's: a suspended
+//! machine must not wake up with old rights. Missing keys are not cached.
+
+use super::access_keys::AccessKey;
+use parking_lot::Mutex;
+use ringfort_ring::ballot::Ballot;
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long a successful check of the epoch stays valid.
+pub(super) const HOLDS_FOR: Duration = Duration::from_secs(1);
+
+/// The cache is cleared when it reaches this many keys.
+const KEYS_MAX: usize = 50_000;
+
+/// A point in time on both clocks.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Moment {
+    pub(super) steady: Instant,
+    pub(super) wall_ms: u64,
+}
+
+impl Moment {
+    fn elapsed_since(self, earlier: Self) -> Duration {
+        let steady = self.steady.saturating_duration_since(earlier.steady);
+        let wall = Duration::from_millis(self.wall_ms.saturating_sub(earlier.wall_ms));
+        steady.max(wall)
+    }
+}
+
+/// Which state of the cache a key was read under.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Turn(u64);
+
+#[derive(Default)]
+pub(super) struct KeyCache {
+    inner: Mutex<Inner>,
+}
+
+#[derive(Default)]
+struct Inner {
+    keys: HashMap<String, Arc<AccessKey>>,
+    /// Ids of keys that existed, kept even after the cache is cleared. They prove nothing, but are not throttled as strangers.
+    met: HashSet<String>,
+    /// When the last successful check began, and the epoch that it saw.
+    looked: Option<(Moment, Option<Ballot>)>,
+    turn: u64,
+}
+
+impl KeyCache {
+    /// The key, if it is cached and the last successful check is still valid.
+    pub(super) fn get(&self, id: &str, now: Moment) -> Option<Arc<AccessKey>> {
+        let inner = self.inner.lock();
+        let (looked, _) = inner.looked?;
+        if now.elapsed_since(looked) >= HOLDS_FOR {
+            return None;
+        }
+        inner.keys.get(id).cloned()
+    }
+
+    /// Whether other data that changes with the epoch, read after `turn` was taken, is still valid.
+    pub(super) fn holds(&self, turn: Turn, now: Moment) -> bool {
+        let inner = self.inner.lock();
+        let is_looked_after = |(looked, _)| now.elapsed_since(looked) < HOLDS_FOR;
+        Turn(inner.turn) == turn && inner.looked.is_some_and(is_looked_after)
+    }
+
+    /// Records that a successful check, started at `began`, saw the epoch register in this state.
+    pub(super) fn looked(&self, began: Moment, epoch: Option<Ballot>) {
+        let mut inner = self.inner.lock();
+        if inner.looked.is_none_or(|(_, seen)| seen != epoch) {
+            inner.start_over();
+        }
+        inner.looked = Some((began, epoch));
+    }
+
+    /// Take this before reading a key that will be cached.
+    pub(super) fn turn(&self) -> Turn {
+        Turn(self.inner.lock().turn)
+    }
+
+    /// Caches a key that was read after `turn` was taken, unless the epoch has been seen to change since: the key may have been
+    /// read before that change.
+    pub(super) fn keep(&self, turn: Turn, key: &Arc<AccessKey>) {
+        let mut inner = self.inner.lock();
+        if inner.met.len() >= KEYS_MAX && !inner.met.contains(&key.id) {
+            inner.met.clear();
+        }
+        inner.met.insert(key.id.clone());
+        if Turn(inner.turn) != turn {
+            return;
+        }
+        if inner.keys.len() >= KEYS_MAX {
+            inner.keys.clear();
+        }
+        inner.keys.insert(key.id.clone(), Arc::clone(key));
+    }
+
+    /// Whether a key with this id existed when it was last looked up.
+    pub(super) fn has_met(&self, id: &str) -> bool {
+        self.inner.lock().met.contains(id)
+    }
+
+    /// Records that the key with this id no longer exists.
+    pub(super) fn forget(&self, id: &str) {
+        self.inner.lock().met.remove(id);
+    }
+
+    /// Drops all cached keys, after this gateway has changed a key itself.
+    pub(super) fn start_over(&self) {
+        self.inner.lock().start_over();
+    }
+}
+
+impl Inner {
+    fn start_over(&mut self) {
+        self.keys.clear();
+        self.turn += 1;
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+    use crate::Role;
+    use ringfort_ring::hlc::Timestamp;
+    use ringfort_ring::id::Incarnation;
+
+    fn key() -> Arc<AccessKey> {
+        Arc::new(AccessKey {
+            id: "AK".to_owned(),
+            secret: "s".to_owned(),
+            name: String::new(),
+            owner: "a".to_owned(),
+            role: Role::Admin,
+            buckets: None,
+            created_ms: 0,
+            rate_limit: Default::default(),
+            terms: Default::default(),
+            principal: None,
+            session: None,
+        })
+    }
+
+    fn epoch(n: u64) -> Option<Ballot> {
+        Some(Ballot {
+            time: Timestamp(n),
+            incarnation: Incarnation([0; 16]),
+        })
+    }
+
+    fn moment(start: Instant, steady_ms: u64, wall_ms: u64) -> Moment {
+        Moment {
+            steady: start + Duration::from_millis(steady_ms),
+            wall_ms,
+        }
+    }
+
+    fn filled(start: Instant) -> KeyCache {
+        let cache = KeyCache::default();
+        cache.looked(moment(start, 0, 0), epoch(1));
+        cache.keep(cache.turn(), &key());
+        cache
+    }
+
+    #[test]
+    fn a_key_holds_for_a_second_after_the_last_look_began() {
+        let start = Instant::now();
+        let cache = filled(start);
+        assert!(cache.get("AK", moment(start, 999, 999)).is_some());
+        assert!(cache.get("AK", moment(start, 1000, 0)).is_none());
+        cache.looked(moment(start, 900, 900), epoch(1));
+        assert!(cache.get("AK", moment(start, 1500, 1500)).is_some());
+    }
+
+    #[test]
+    fn a_suspension_that_only_the_wall_clock_counts_ends_it() {
+        let start = Instant::now();
+        let cache = filled(start);
+        assert!(cache.get("AK", moment(start, 10, 60_000)).is_none());
+    }
+
+    #[test]
+    fn a_changed_epoch_forgets_all_keys() {
+        let start = Instant::now();
+        let cache = filled(start);
+        cache.looked(moment(start, 10, 10), epoch(2));
+        assert!(cache.get("AK", moment(start, 20, 20)).is_none());
+    }
+
+    #[test]
+    fn a_key_read_before_the_epoch_was_seen_to_change_is_not_kept() {
+        let start = Instant::now();
+        let cache = filled(start);
+        let turn = cache.turn();
+        cache.looked(moment(start, 10, 10), epoch(2));
+        cache.keep(turn, &key());
+        assert!(cache.get("AK", moment(start, 20, 20)).is_none());
+        cache.keep(cache.turn(), &key());
+        assert!(cache.get("AK", moment(start, 20, 20)).is_some());
+    }
+
+    /// Otherwise strangers could delay everybody after each change of a key.
+    #[test]
+    fn a_key_that_must_be_read_again_is_no_strangers() {
+        let cache = filled(Instant::now());
+        cache.start_over();
+        assert!(cache.has_met("AK") && !cache.has_met("MADE-UP"));
+        cache.forget("AK");
+        assert!(!cache.has_met("AK"));
+    }
+
+    #[test]
+    fn what_else_was_read_holds_as_long_as_a_key() {
+        let start = Instant::now();
+        let cache = filled(start);
+        let turn = cache.turn();
+        assert!(cache.holds(turn, moment(start, 999, 999)));
+        assert!(!cache.holds(turn, moment(start, 1000, 0)));
+        cache.looked(moment(start, 10, 10), epoch(2));
+        assert!(!cache.holds(turn, moment(start, 20, 20)));
+        assert!(!KeyCache::default().holds(Turn(0), moment(start, 0, 0)));
+    }
+
+    #[test]
+    fn nothing_holds_before_the_first_look() {
+        let cache = KeyCache::default();
+        cache.keep(cache.turn(), &key());
+        assert!(cache.get("AK", moment(Instant::now(), 0, 0)).is_none());
+    }
+}

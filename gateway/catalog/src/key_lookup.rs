@@ -1,0 +1,132 @@
+//! Finds the access key of a request, and keeps every gateway's cache of keys current.
+
+use super::Catalog;
+use super::access_keys::{ATTEMPTS_MAX, AccessKey, register_name, to_key};
+use super::error::CatalogError;
+use super::key_cache::{HOLDS_FOR, Moment};
+use super::record::{EpochRecord, KeyRecord};
+use super::registers::{Found, Swap};
+use futures_util::FutureExt as _;
+use ringfort_wire::link::Pulse;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+const EPOCH: &str = "epoch/access-keys";
+
+/// How often a gateway checks the keys' epoch.
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+
+/// How long a revocation waits beyond [`HOLDS_FOR`], to allow for clock drift.
+const REVOKE_MARGIN: Duration = Duration::from_millis(100);
+
+impl Catalog {
+    /// The access key with this id, if it can be used now.
+    ///
+    /// # Errors
+    /// If a register could not be read; `Busy` if too many unknown keys are being looked up.
+    pub async fn access_key(&self, id: &str) -> Result<Option<Arc<AccessKey>>, CatalogError> {
+        let key = self.known_key(id).await?;
+        let now_ms = self.coordinator.environment().now_ms();
+        Ok(key.filter(|key| key.terms.hold_at(now_ms)))
+    }
+
+    /// The access key with this id. Uses the cache only while the last check of the keys' epoch is valid.
+    ///
+    /// # Errors
+    /// If the register could not be read; `Busy` if too many unknown keys are being looked up.
+    async fn known_key(&self, id: &str) -> Result<Option<Arc<AccessKey>>, CatalogError> {
+        match self.keys.get(id, self.moment()) {
+            Some(key) => Ok(Some(key)),
+            // Boxed: otherwise every request's future would be as large as this one, which few of them need.
+            None => Box::pin(self.read_key(id)).await,
+        }
+    }
+
+    /// The same after a cache miss.
+    async fn read_key(&self, id: &str) -> Result<Option<Arc<AccessKey>>, CatalogError> {
+        let Ok(register) = register_name(id) else {
+            return Ok(None);
+        };
+        let _leave = match self.keys.has_met(id) {
+            true => None,
+            false => Some(self.strangers.turn().await?),
+        };
+        // An earlier request may have cached the same key meanwhile.
+        if let Some(key) = self.keys.get(id, self.moment()) {
+            return Ok(Some(key));
+        }
+        let turn = self.keys.turn();
+        let found: Found<KeyRecord> = self.registers.read(&register).await?;
+        let key = match found.record {
+            // Like the key itself, its policies are read after the turn was taken.
+            Some(record) => self.with_principal(to_key(record)?).boxed().await?,
+            None => None,
+        };
+        let key = key.map(Arc::new);
+        match &key {
+            Some(key) => self.keys.keep(turn, key),
+            None => self.keys.forget(id),
+        }
+        Ok(key)
+    }
+
+    /// Checks the keys' epoch every half second, until shutdown.
+    pub async fn watch_keys(&self, mut shutdown: watch::Receiver<bool>) {
+        let pulse = Pulse::new(self.coordinator.environment().now_ms());
+        while !*shutdown.borrow() {
+            let next = pulse.wait(LOOK_EVERY);
+            // A failed check proves nothing; cached keys expire on their own.
+            if let Err(error) = self.look_at_keys().await {
+                tracing::debug!(%error, "cannot read the epoch of the access keys");
+            }
+            tokio::select! {
+                _ = shutdown.wait_for(|is_over| *is_over) => return,
+                () = next => {}
+            }
+        }
+    }
+
+    async fn look_at_keys(&self) -> Result<(), CatalogError> {
+        let began = self.moment();
+        let found: Found<EpochRecord> = self.registers.read(EPOCH).await?;
+        self.keys.looked(began, found.version());
+        Ok(())
+    }
+
+    /// Makes every gateway reload its keys within [`HOLDS_FOR`].
+    pub(super) async fn forget_keys(&self) -> Result<(), CatalogError> {
+        self.keys.start_over();
+        self.raise_epoch().await
+    }
+
+    async fn raise_epoch(&self) -> Result<(), CatalogError> {
+        for _ in 0..ATTEMPTS_MAX {
+            let found: Found<EpochRecord> = self.registers.read(EPOCH).await?;
+            let mut record = found.record.clone().unwrap_or(EpochRecord {
+                epoch: 0,
+                extensions: Vec::new(),
+            });
+            record.epoch = record.epoch.wrapping_add(1);
+            if self.registers.swap(EPOCH, &found, Some(&record)).await? == Swap::Done {
+                return Ok(());
+            }
+        }
+        Err(CatalogError::Busy)
+    }
+
+    pub(super) fn moment(&self) -> Moment {
+        Moment {
+            steady: Instant::now(),
+            wall_ms: self.coordinator.environment().now_ms(),
+        }
+    }
+
+    /// Makes every gateway reload its keys and all that decides their rights. Returns once no gateway uses the old ones.
+    pub async fn settle_keys(&self) -> Result<(), CatalogError> {
+        self.forget_keys().await?;
+        tokio::time::sleep(HOLDS_FOR + REVOKE_MARGIN).await;
+        Ok(())
+    }
+}

@@ -1,0 +1,133 @@
+//! Buckets, access keys, users and their policies, as registers of the system bucket (DESIGN 4.14).
+//!
+//! Changes are visible at once through any gateway. Each is one compare-and-set of a whole value. Only Live buckets are cached,
+//! and an entry of any age is safe: every request for a bucket's rows names the generation that it was checked against. Cached
+//! access keys are valid for at most a second after the last successful check of their epoch.
+
+mod access;
+mod access_keys;
+mod accounts;
+mod bucket_cache;
+mod bucket_grants;
+mod bucket_register;
+mod bucket_tags;
+mod buckets;
+mod emptiness;
+mod error;
+pub mod audit;
+pub mod failure;
+mod identities;
+mod join_tokens;
+mod key_cache;
+mod key_lookup;
+mod key_rules;
+mod lifecycle;
+mod lifecycle_jobs;
+mod object_lock;
+mod quota;
+mod rate_limit;
+mod record;
+mod registers;
+mod role;
+mod saved;
+mod session;
+mod sharing;
+mod strangers;
+#[allow(clippy::unwrap_used, reason = "test code")]
+pub mod testing;
+mod token_key;
+mod versioning;
+mod web;
+
+pub use access::BucketPolicy;
+pub use access_keys::{AccessKey, NewKey};
+pub use buckets::{Bucket, BucketNames, Created};
+pub use error::CatalogError;
+pub use identities::{
+    Identity, IdentityError, KeyTerms, Kind, KnownIds, Link, ManagedPolicy, NamedPolicy,
+    NewIdentity, PolicyVersion, Principal, RoleTerms, aws_policies,
+};
+pub use identities::{KEYS_MAX, QUOTAS, SessionSeed, iam_arn, read_role_arn};
+pub use lifecycle_jobs::{Claimant, Job, Removed};
+pub use quota::Quota;
+pub use rate_limit::RateLimit;
+pub use role::Role;
+pub use saved::{Saved, SavedBucket};
+pub use session::{Session, SessionRole};
+pub use sharing::Sharing;
+
+use ringfort_coordinator::Coordinator;
+use ringfort_s3::names::BucketName;
+use key_cache::KeyCache;
+pub use key_cache::Turn;
+use quick_cache::sync::Cache;
+use registers::Registers;
+use ringfort_policy::Policy;
+use ringfort_ring::id::Generation;
+use ringfort_types::id::BucketId;
+use ringfort_wire::message::After;
+use std::sync::Arc;
+use strangers::Strangers;
+
+/// How many buckets a gateway caches.
+const BUCKETS_CACHED: usize = 10_000;
+
+/// How many existing accounts a gateway remembers.
+const ACCOUNTS_CACHED: usize = 10_000;
+
+/// How many parsed policies of users and groups a gateway caches. Each is shared by many keys.
+const DOCUMENTS_CACHED: usize = 1_000;
+
+/// For how many bucket removals a gateway remembers its scan position. A forgotten scan starts over.
+const REMOVALS_REMEMBERED: usize = 1_000;
+
+/// Buckets and access keys. Cheap to clone.
+#[derive(Clone)]
+pub struct Catalog {
+    registers: Registers,
+    coordinator: Arc<Coordinator>,
+    live: Arc<Cache<BucketName, Arc<Bucket>>>,
+    bucket_reads: Arc<Cache<BucketName, Arc<bucket_cache::SingleFlight>>>,
+    /// How far each bucket that is being removed has been scanned, by the generation of the removal.
+    looked_up_to: Arc<Cache<(BucketId, Generation), After>>,
+    keys: Arc<KeyCache>,
+    accounts: Arc<Cache<String, ()>>,
+    documents: Arc<Cache<String, Arc<Policy>>>,
+    strangers: Arc<Strangers>,
+    region: Arc<str>,
+    token_key: Arc<std::sync::OnceLock<Arc<[u8]>>>,
+    session_key: Arc<std::sync::OnceLock<Arc<[u8]>>>,
+}
+
+impl Catalog {
+    /// A catalog over this coordinator. New buckets are in `region`.
+    #[must_use]
+    pub fn new(coordinator: Arc<Coordinator>, region: &str) -> Self {
+        Self {
+            registers: Registers::new(Arc::clone(&coordinator)),
+            coordinator,
+            live: Arc::new(Cache::new(BUCKETS_CACHED)),
+            bucket_reads: Arc::new(Cache::new(BUCKETS_CACHED)),
+            looked_up_to: Arc::new(Cache::new(REMOVALS_REMEMBERED)),
+            keys: Arc::default(),
+            accounts: Arc::new(Cache::new(ACCOUNTS_CACHED)),
+            documents: Arc::new(Cache::new(DOCUMENTS_CACHED)),
+            strangers: Arc::default(),
+            region: Arc::from(region),
+            token_key: Arc::default(),
+            session_key: Arc::default(),
+        }
+    }
+
+    /// The region of new buckets.
+    #[must_use]
+    pub fn region(&self) -> &str {
+        &self.region
+    }
+
+    /// The coordinator that it reads and writes through.
+    #[must_use]
+    pub fn coordinator(&self) -> &Arc<Coordinator> {
+        &self.coordinator
+    }
+}

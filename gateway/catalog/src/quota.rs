@@ -1,0 +1,178 @@
+//! Quotas: a bucket's is stored in its record, an account's in a separate register.
+//!
+//! Changing a bucket's quota raises the generation, so every later write is checked against it. Gateways look up an account's
+//! quota every few seconds.
+
+use super::Catalog;
+use super::bucket_register::raising;
+use super::buckets::{ATTEMPTS_MAX, Bucket};
+use super::error::CatalogError;
+use super::key_rules::check_owner;
+use super::record::{BucketRecord, Record, RecordError};
+use super::registers::{Found, Swap};
+use ringfort_types::form::Form;
+use ringfort_types::manifest::Extensions;
+use serde::{Deserialize, Serialize};
+
+const FORM: Form = Form::QUOTA;
+const PREFIX: &str = "account/";
+const NAMES_A_PAGE: usize = 1000;
+
+/// How much a bucket, or all buckets of an account, may hold.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Quota {
+    /// Objects; `None`: unlimited.
+    pub objects: Option<u64>,
+    /// Bytes; `None`: unlimited.
+    pub bytes: Option<u64>,
+}
+
+impl Quota {
+    /// Whether it limits nothing.
+    #[must_use]
+    pub fn is_none(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// An account's data other than its keys and buckets, at `account/<name>`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct AccountRecord {
+    name: String,
+    pub(super) quota: Quota,
+    extensions: Extensions,
+}
+
+impl Record for AccountRecord {
+    fn extensions(&self) -> &Extensions {
+        &self.extensions
+    }
+}
+
+impl BucketRecord {
+    /// The quota.
+    ///
+    /// # Errors
+    /// If it cannot be decoded.
+    pub(super) fn quota(&self) -> Result<Quota, RecordError> {
+        let noted = self.extensions.iter().find(|(tag, _)| *tag == FORM.tag());
+        let quota = noted.map(|(_, bytes)| postcard::from_bytes(bytes));
+        let quota = quota.transpose();
+        quota
+            .map(Option::unwrap_or_default)
+            .map_err(|error| RecordError::Malformed(format!("its quota: {error}")))
+    }
+
+    fn with_quota(mut self, quota: Quota) -> Self {
+        self.extensions.retain(|(tag, _)| *tag != FORM.tag());
+        if !quota.is_none() {
+            let bytes = postcard::to_allocvec(&quota)
+                .expect("serialising plain data to a vector does not fail");
+            self.extensions.push((FORM.tag(), bytes));
+        }
+        self
+    }
+}
+
+impl Catalog {
+    /// Whether quotas may be set, that is, whether every process in the cluster enforces them.
+    #[must_use]
+    pub fn may_have_quotas(&self) -> bool {
+        let layout = self.coordinator.layout();
+        layout.is_some_and(|layout| FORM.may_be_written(&layout))
+    }
+
+    /// Replaces a bucket's quota.
+    ///
+    /// # Errors
+    /// `NoSuchBucket`; or if the register or the rows' nodes could not be reached, in which case the next lookup of the bucket
+    /// finishes the change.
+    pub async fn set_bucket_quota(
+        &self,
+        bucket: &Bucket,
+        quota: Quota,
+    ) -> Result<(), CatalogError> {
+        self.change_rules(bucket, |record| {
+            let is_same = record.quota().is_ok_and(|there| there == quota);
+            Ok((!is_same).then(|| raising(record).with_quota(quota)))
+        })
+        .await
+    }
+
+    /// An account's quota, read fresh from its register.
+    ///
+    /// # Errors
+    /// If the register could not be read.
+    pub async fn account_quota(&self, account: &str) -> Result<Quota, CatalogError> {
+        let found: Found<AccountRecord> = self.registers.read(&register_of(account)).await?;
+        Ok(found.record.map(|record| record.quota).unwrap_or_default())
+    }
+
+    /// Replaces an account's quota.
+    ///
+    /// # Errors
+    /// `Invalid` if no account can have that name; or if the register could not be read or changed.
+    pub async fn set_account_quota(&self, account: &str, quota: Quota) -> Result<(), CatalogError> {
+        check_owner(account)?;
+        let register = register_of(account);
+        for _ in 0..ATTEMPTS_MAX {
+            let found: Found<AccountRecord> = self.registers.read(&register).await?;
+            let there = found.record.as_ref().map(|record| record.quota);
+            if there.unwrap_or_default() == quota {
+                return Ok(());
+            }
+            let next = (!quota.is_none()).then(|| AccountRecord {
+                name: account.to_owned(),
+                quota,
+                extensions: Vec::new(),
+            });
+            if self
+                .registers
+                .swap(&register, &found, next.as_ref())
+                .await?
+                == Swap::Done
+            {
+                return Ok(());
+            }
+        }
+        Err(CatalogError::Busy)
+    }
+
+    /// The accounts that have a quota, by name.
+    ///
+    /// # Errors
+    /// If a register could not be read.
+    pub async fn account_quotas(&self) -> Result<Vec<(String, Quota)>, CatalogError> {
+        let mut quotas = Vec::new();
+        let mut after: Option<String> = None;
+        loop {
+            let (names, is_truncated) = self
+                .registers
+                .names(PREFIX, after.as_deref(), NAMES_A_PAGE)
+                .await?;
+            after = names.last().cloned();
+            for register in names {
+                let found: Found<AccountRecord> = self.registers.read(&register).await?;
+                quotas.extend(found.record.map(|record| (record.name, record.quota)));
+            }
+            if !is_truncated || after.is_none() {
+                return Ok(quotas);
+            }
+        }
+    }
+}
+
+/// Decodes the account and quota from a register in a backup.
+pub(super) fn read_saved(value: &[u8]) -> Result<(String, Quota), RecordError> {
+    let record: AccountRecord = super::record::decode(value)?;
+    Ok((record.name, record.quota))
+}
+
+/// Whether a register is an account's.
+pub(super) fn is_of_account(register: &str) -> bool {
+    register.starts_with(PREFIX)
+}
+
+fn register_of(account: &str) -> String {
+    format!("{PREFIX}{account}")
+}

@@ -1,0 +1,177 @@
+//! The rate limits of buckets and access keys, each stored in its own record.
+//!
+//! Changing a bucket's limit raises its generation, so every gateway learns of it with the next request. Changing a key's limit
+//! raises the keys' epoch, which gateways notice within a second.
+
+use super::Catalog;
+use super::access_keys::{ATTEMPTS_MAX, register_name};
+use super::bucket_register::raising;
+use super::buckets::Bucket;
+use super::error::CatalogError;
+use super::record::{BucketRecord, KeyRecord, RecordError};
+use super::registers::{Found, Swap};
+use ringfort_types::form::Form;
+use ringfort_types::manifest::Extensions;
+use serde::{Deserialize, Serialize};
+
+const FORM: Form = Form::RATE_LIMIT;
+
+/// Limits per second, for each gateway.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RateLimit {
+    /// Requests; `None`: unlimited.
+    pub requests: Option<u64>,
+    /// Body bytes; `None`: unlimited.
+    pub bytes: Option<u64>,
+}
+
+impl RateLimit {
+    /// The lowest byte limit. Below it, even a single transfer would pause so long that clients assume a failure.
+    pub const BYTES_MIN: u64 = 16 * 1024;
+
+    /// Whether it limits nothing.
+    #[must_use]
+    pub fn is_none(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Refuses a limit that is too low to be usable.
+    fn check(&self) -> Result<(), CatalogError> {
+        let invalid = |why: String| Err(CatalogError::Invalid(why));
+        if self.requests == Some(0) {
+            return invalid("the limit must be at least 1 request per second".to_owned());
+        }
+        if self.bytes.is_some_and(|bytes| bytes < Self::BYTES_MIN) {
+            return invalid(format!(
+                "the limit must be at least {} bytes per second: clients abandon slower transfers",
+                Self::BYTES_MIN
+            ));
+        }
+        Ok(())
+    }
+
+    fn read(extensions: &Extensions) -> Result<Self, RecordError> {
+        let noted = extensions.iter().find(|(tag, _)| *tag == FORM.tag());
+        let limit = noted.map(|(_, bytes)| postcard::from_bytes(bytes));
+        let limit = limit.transpose().map(Option::unwrap_or_default);
+        limit.map_err(|error| RecordError::Malformed(format!("its rate limit: {error}")))
+    }
+
+    pub(super) fn write(self, extensions: &mut Extensions) {
+        extensions.retain(|(tag, _)| *tag != FORM.tag());
+        if !self.is_none() {
+            let bytes = postcard::to_allocvec(&self)
+                .expect("serialising plain data to a vector does not fail");
+            extensions.push((FORM.tag(), bytes));
+        }
+    }
+}
+
+impl BucketRecord {
+    /// The rate limit.
+    ///
+    /// # Errors
+    /// If it cannot be decoded.
+    pub(super) fn rate_limit(&self) -> Result<RateLimit, RecordError> {
+        RateLimit::read(&self.extensions)
+    }
+}
+
+impl KeyRecord {
+    /// The rate limit.
+    ///
+    /// # Errors
+    /// If it cannot be decoded.
+    pub(super) fn rate_limit(&self) -> Result<RateLimit, RecordError> {
+        RateLimit::read(&self.extensions)
+    }
+}
+
+impl Catalog {
+    /// Whether rate limits may be set, that is, whether every process in the cluster enforces them.
+    #[must_use]
+    pub fn may_have_rate_limits(&self) -> bool {
+        let layout = self.coordinator.layout();
+        layout.is_some_and(|layout| FORM.may_be_written(&layout))
+    }
+
+    /// Replaces a bucket's rate limit.
+    ///
+    /// # Errors
+    /// `Invalid`, `NoSuchBucket`; or if the register or the rows' nodes could not be reached, in which case the next lookup of
+    /// the bucket finishes the change.
+    pub async fn set_bucket_rate_limit(
+        &self,
+        bucket: &Bucket,
+        limit: RateLimit,
+    ) -> Result<(), CatalogError> {
+        limit.check()?;
+        self.change_rules(bucket, |record| {
+            let is_same = record.rate_limit().is_ok_and(|there| there == limit);
+            Ok((!is_same).then(|| {
+                let mut next = raising(record);
+                limit.write(&mut next.extensions);
+                next
+            }))
+        })
+        .await
+    }
+
+    /// Replaces an access key's rate limit. Returns the key's account.
+    ///
+    /// # Errors
+    /// `Invalid`, `NoSuchKey`; or if registers could not be changed, in which case some gateways may keep the old limit until the
+    /// call is repeated.
+    pub async fn set_key_rate_limit(
+        &self,
+        id: &str,
+        limit: RateLimit,
+    ) -> Result<String, CatalogError> {
+        limit.check()?;
+        let register = register_name(id)?;
+        for _ in 0..ATTEMPTS_MAX {
+            let found: Found<KeyRecord> = self.registers.read(&register).await?;
+            let mut record = found.record.clone().ok_or(CatalogError::NoSuchKey)?;
+            limit.write(&mut record.extensions);
+            let swapped = self.registers.swap(&register, &found, Some(&record));
+            if swapped.await? == Swap::Done {
+                self.forget_keys().await?;
+                return Ok(record.owner);
+            }
+        }
+        Err(CatalogError::Busy)
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_limit_reads_back_and_leaves_other_extensions_alone() {
+        let mut extensions = vec![(4, vec![1])];
+        assert_eq!(RateLimit::read(&extensions), Ok(RateLimit::default()));
+        let limit = RateLimit {
+            requests: Some(100),
+            bytes: Some(50 << 20),
+        };
+        limit.write(&mut extensions);
+        limit.write(&mut extensions);
+        assert_eq!(RateLimit::read(&extensions), Ok(limit));
+        // These bytes are stored.
+        let stored = vec![1, 100, 1, 0x80, 0x80, 0x80, 0x19];
+        assert_eq!(extensions, [(4, vec![1]), (0x0147, stored)]);
+        RateLimit::default().write(&mut extensions);
+        assert_eq!(extensions, [(4, vec![1])]);
+        assert!(RateLimit::read(&vec![(0x0147, vec![7])]).is_err());
+    }
+
+    #[test]
+    fn a_limit_lets_something_through() {
+        let check = |requests, bytes| RateLimit { requests, bytes }.check().is_ok();
+        let least = RateLimit::BYTES_MIN;
+        assert!(check(None, None) && check(Some(1), Some(least)));
+        assert!(!check(Some(0), None) && !check(None, Some(least - 1)));
+    }
+}

@@ -1,0 +1,179 @@
+//! The system bucket's registers as stored in a backup, and what another cluster can restore from them.
+
+use super::buckets::to_bucket;
+use super::identities::{Entity, Identity, KeyTerms, Kind, ManagedPolicy};
+use super::quota::{self, Quota};
+use super::record::{self, BucketRecord, KeyRecord};
+use super::{BucketPolicy, Catalog, CatalogError, Created, NewKey, RateLimit};
+use ringfort_s3::names::BucketName;
+use futures_util::FutureExt as _;
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::level::Level;
+use ringfort_types::form::version_of;
+use ringfort_types::manifest::Extensions;
+use std::sync::Arc;
+
+const READS_AT_ONCE: usize = 16;
+
+/// A register from a backup that can be restored.
+pub enum Saved {
+    /// A bucket, empty and with a new id.
+    Bucket(Box<SavedBucket>),
+    /// The quota of an account.
+    Account(String, Quota),
+    /// An access key, unchanged, with its terms and its rate limit.
+    Key(Box<NewKey>, KeyTerms, RateLimit),
+    /// A user, a group or a role.
+    Identity(Kind, Box<Identity>),
+    /// A managed policy.
+    Policy(Box<ManagedPolicy>),
+}
+
+/// A bucket without its contents.
+pub struct SavedBucket {
+    /// Its name.
+    pub name: BucketName,
+    /// The account that created it.
+    pub owner: String,
+    /// All its settings, as they were stored. They are known to decode.
+    settings: Extensions,
+    /// The policy among them, whose syntax may need a feature level of its own.
+    policy: Option<Arc<BucketPolicy>>,
+}
+
+impl Saved {
+    /// Reads a register by its name and value.
+    ///
+    /// # Errors
+    /// A message that says why it cannot be restored.
+    pub fn read(name: &str, value: &[u8]) -> Result<Self, String> {
+        if let Some(bucket) = super::bucket_register::bucket_name(name) {
+            let record: BucketRecord = record::decode(value).map_err(|why| why.to_string())?;
+            let decoded = to_bucket(&bucket, &record).map_err(|why| why.to_string())?;
+            return Ok(Self::Bucket(Box::new(SavedBucket {
+                name: bucket,
+                owner: record.owner,
+                settings: record.extensions,
+                policy: decoded.policy,
+            })));
+        }
+        if quota::is_of_account(name) {
+            let (account, quota) = quota::read_saved(value).map_err(|why| why.to_string())?;
+            return Ok(Self::Account(account, quota));
+        }
+        if name.starts_with("key/") {
+            let record: KeyRecord = record::decode(value).map_err(|why| why.to_string())?;
+            let rate_limit = record.rate_limit().map_err(|why| why.to_string())?;
+            let terms = record.terms().map_err(|why| why.to_string())?;
+            let key = NewKey {
+                id: Some(record.id),
+                secret: Some(record.secret),
+                name: record.name,
+                role: record.role,
+                buckets: record.buckets,
+                owner: Some(record.owner),
+            };
+            return Ok(Self::Key(Box::new(key), terms, rate_limit));
+        }
+        if let Some(entity) = Entity::read(name, value) {
+            return match entity.map_err(|why| why.to_string())? {
+                Entity::Identity(kind, identity) => Ok(Self::Identity(kind, Box::new(identity))),
+                Entity::Policy(policy) => Ok(Self::Policy(Box::new(policy))),
+            };
+        }
+        Err("it is neither a bucket nor an access key".to_owned())
+    }
+}
+
+/// A register's name, the ballot that wrote it, and its value.
+type SavedRegister = (String, Ballot, Vec<u8>);
+
+impl Catalog {
+    /// Recreates a bucket, empty, unless it exists. This is one write, so it never exists without its settings.
+    ///
+    /// # Errors
+    /// `Invalid` if the cluster cannot store its settings yet; or if the register could not be read or changed.
+    pub async fn restore_bucket(&self, saved: &SavedBucket) -> Result<Created, CatalogError> {
+        let level = Level(version_of([&saved.settings]) - 1);
+        if self
+            .coordinator
+            .layout()
+            .is_some_and(|layout| layout.level < level)
+        {
+            return Err(CatalogError::Invalid(format!(
+                "its settings need feature level {level}: ringfort layout apply --level {level}"
+            )));
+        }
+        if let Some(policy) = &saved.policy {
+            self.check_policy_level(&policy.rules)?;
+        }
+        let configure = |record| BucketRecord {
+            extensions: saved.settings.clone(),
+            ..record
+        };
+        self.insert_bucket(&saved.name, &saved.owner, configure)
+            .await
+    }
+
+    /// The system bucket's registers after `after`, in name order, and where to continue. They contain secrets.
+    ///
+    /// # Errors
+    /// If one could not be read.
+    pub async fn save_registers(
+        &self,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<(Vec<SavedRegister>, Option<String>), CatalogError> {
+        let (names, is_truncated) = self.registers.names("", after, limit).await?;
+        let next = names.last().cloned().filter(|_| is_truncated);
+        let read: Vec<Option<SavedRegister>> = stream::iter(names)
+            .map(|name| {
+                async move {
+                    let Some((ballot, stored)) = self.registers.read_raw(&name).await? else {
+                        return Ok(None);
+                    };
+                    let bytes = if name.starts_with("key/") {
+                        self.with_bucket_owners(&stored).await?
+                    } else {
+                        stored.to_vec()
+                    };
+                    Ok::<_, CatalogError>(Some((name, ballot, bytes)))
+                }
+                .boxed()
+            })
+            .buffered(READS_AT_ONCE)
+            .try_collect()
+            .await?;
+        Ok((read.into_iter().flatten().collect(), next))
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::super::testing::OneNode;
+    use super::*;
+    use ringfort_types::form::Form;
+
+    #[tokio::test]
+    async fn a_bucket_is_restored_with_its_settings_in_one_write() {
+        let policy = r#"{"Version": "2012-10-17", "Statement": {"Effect": "Deny", "Principal": "*", "Action": "s3:*", "Resource": "arn:aws:s3:::kept/*"}}"#;
+        let saved = SavedBucket {
+            name: BucketName::parse("kept").unwrap(),
+            owner: "root".to_owned(),
+            policy: None,
+            settings: vec![
+                (Form::BUCKET_POLICY.tag(), policy.into()),
+                (Form::PUBLIC_ACCESS_BLOCK.tag(), vec![1]),
+            ],
+        };
+        let node = OneNode::default();
+        node.catalog().restore_bucket(&saved).await.unwrap();
+        let Ok(Created::AlreadyYours(bucket)) = node.catalog().restore_bucket(&saved).await else {
+            panic!("the bucket exists by now");
+        };
+        assert!(bucket.policy.is_some() && bucket.access_block.is_some());
+        assert_eq!(node.count("Accept"), 1);
+    }
+}

@@ -1,0 +1,68 @@
+//! The keys that seal tokens for clients: shared by all gateways, and created by the first that needs them.
+
+use super::Catalog;
+use super::error::CatalogError;
+use super::key_cache::Turn;
+use super::record::SecretRecord;
+use super::registers::{Found, Swap};
+use std::sync::{Arc, OnceLock};
+
+const LISTINGS: &str = "secret/list-tokens";
+const SESSIONS: &str = "secret/session-tokens";
+const KEY_BYTES: usize = 32;
+const ATTEMPTS_MAX: usize = 8;
+
+impl Catalog {
+    /// The key that seals the continuation tokens of listings. Once created, it never changes.
+    ///
+    /// # Errors
+    /// If the register could not be read or written.
+    pub async fn token_key(&self) -> Result<Arc<[u8]>, CatalogError> {
+        self.secret(LISTINGS, &self.token_key).await
+    }
+
+    /// The key that seals the tokens of temporary credentials. Once created, it never changes.
+    ///
+    /// # Errors
+    /// As [`Catalog::token_key`].
+    pub async fn session_key(&self) -> Result<Arc<[u8]>, CatalogError> {
+        self.secret(SESSIONS, &self.session_key).await
+    }
+
+    /// Take this before reading something that will be cached for as long as access keys are.
+    pub fn turn(&self) -> Turn {
+        self.keys.turn()
+    }
+
+    /// Whether data read after `turn` was taken is still valid.
+    pub fn still_holds(&self, turn: Turn) -> bool {
+        self.keys.holds(turn, self.moment())
+    }
+
+    async fn secret(
+        &self,
+        register: &str,
+        known: &OnceLock<Arc<[u8]>>,
+    ) -> Result<Arc<[u8]>, CatalogError> {
+        if let Some(key) = known.get() {
+            return Ok(Arc::clone(key));
+        }
+        for _ in 0..ATTEMPTS_MAX {
+            let found: Found<SecretRecord> = self.registers.read(register).await?;
+            if let Some(record) = found.record {
+                let key: Arc<[u8]> = record.secret.into();
+                return Ok(Arc::clone(known.get_or_init(|| key)));
+            }
+            let mut secret = vec![0; KEY_BYTES];
+            self.coordinator.environment().fill(&mut secret);
+            let record = SecretRecord {
+                secret,
+                extensions: Vec::new(),
+            };
+            // Read again either way: the register holds the key, whoever wrote it.
+            let (Swap::Done | Swap::Changed) =
+                self.registers.swap(register, &found, Some(&record)).await?;
+        }
+        Err(CatalogError::Busy)
+    }
+}

@@ -1,0 +1,435 @@
+//! Scans a bucket page by page and reports what the rules will remove, and when.
+
+use ringfort_catalog::Bucket;
+use ringfort_coordinator::{
+    AfterVersion, Coordinator, ListQuery, Listed, ListedVersion, ReadError, VersionQuery,
+};
+use ringfort_s3::lifecycle::{Behind, Day, Fate, Lifecycle, Rule, Subject};
+use ringfort_s3::versioning::Versioning;
+use futures_util::FutureExt as _;
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use ringfort_ring::ballot::Ballot;
+use ringfort_types::id::{ObjectKey, RowKey};
+use ringfort_types::labels::{self, Tags};
+use ringfort_types::manifest::KeyState;
+use ringfort_wire::message::{After, ListWhat};
+use serde::{Deserialize, Serialize};
+
+const PAGE: usize = 1_000;
+const READS_AT_ONCE: usize = 8;
+
+/// What a rule removes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum What {
+    Object,
+    OlderVersion,
+    DeleteMarker,
+    Upload,
+}
+
+impl What {
+    /// The name in the admin API.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Object => "object",
+            Self::OlderVersion => "older-version",
+            Self::DeleteMarker => "delete-marker",
+            Self::Upload => "upload",
+        }
+    }
+}
+
+/// Something that a rule will remove.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Found {
+    pub key: ObjectKey,
+    pub what: What,
+    pub bytes: u64,
+    pub at_ms: u64,
+    pub rule: String,
+}
+
+/// A survey's position. Objects come first, then uploads; each kind is scanned by the prefixes that the rules name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Place {
+    is_at_uploads: bool,
+    prefix: usize,
+    after: After,
+    /// If within the versions of a key: resume after this one.
+    within: Option<(String, Ballot, Behind)>,
+}
+
+impl Place {
+    pub const START: Self = Self::at(false, 0);
+
+    const fn at(is_at_uploads: bool, prefix: usize) -> Self {
+        Self {
+            is_at_uploads,
+            prefix,
+            after: After::Start,
+            within: None,
+        }
+    }
+
+    /// Skips the rest of the current key if all its versions have been evaluated by now.
+    pub fn past(mut self, found: &[Found]) -> Self {
+        let within = self.within.as_ref().map(|(key, ..)| key.as_str());
+        let is_judged = |it: &Found| {
+            Some(it.key.as_str()) == within
+                && matches!(it.what, What::OlderVersion | What::DeleteMarker)
+        };
+        if let Some(found) = found.iter().find(|it| is_judged(it)) {
+            // The prefix of the key's version rows.
+            self.after = After::Prefix(format!("{}\0", found.key));
+            self.within = None;
+        }
+        self
+    }
+
+    /// Continues after a run of removed versions that ends at this version of this key.
+    fn after_removed(&self, key: String, id: Ballot) -> Self {
+        let mut next = self.clone();
+        match &mut next.within {
+            Some((within, after, _)) if *within == key => *after = id,
+            // The page passed this key without listing it, so it has no versions.
+            _ => (next.after, next.within) = (After::Prefix(format!("{key}\0")), None),
+        }
+        next
+    }
+
+    /// Encodes the position for the caller that resumes.
+    pub fn encode(&self) -> Vec<u8> {
+        postcard::to_allocvec(self).expect("serialising plain data to a vector does not fail")
+    }
+
+    /// Decodes what [`Place::encode`] wrote. Falls back to the start, which only costs time.
+    pub fn decode(bytes: &[u8]) -> Self {
+        postcard::from_bytes(bytes).unwrap_or(Self::START)
+    }
+}
+
+/// A page of a survey.
+pub struct Page {
+    pub found: Vec<Found>,
+    /// `None`: this was the last.
+    pub next: Option<Place>,
+}
+
+/// A survey of one bucket.
+pub struct Survey<'a> {
+    pub coordinator: &'a Coordinator,
+    pub bucket: &'a Bucket,
+    pub lifecycle: &'a Lifecycle,
+    pub day: Day,
+    /// Report only what is removed by this time.
+    pub until_ms: u64,
+}
+
+/// A candidate for removal, as a listing shows it.
+struct Candidate {
+    key: ObjectKey,
+    /// Set for an older version.
+    id: Option<Ballot>,
+    made_ms: u64,
+    size: Option<u64>,
+    behind: Option<Behind>,
+}
+
+impl Survey<'_> {
+    /// The next page.
+    pub async fn page(&self, place: Place) -> Result<Page, ReadError> {
+        let has_effect = |rule: &Rule| match place.is_at_uploads {
+            true => rule.abort_days.is_some(),
+            false => rule.expiration.is_some() || rule.older.is_some(),
+        };
+        let prefixes = self.lifecycle.prefixes(has_effect);
+        let Some(prefix) = prefixes.get(place.prefix) else {
+            return Ok(Page {
+                found: Vec::new(),
+                next: (!place.is_at_uploads).then_some(Place::at(true, 0)),
+            });
+        };
+        let behind_prefix = Place::at(place.is_at_uploads, place.prefix + 1);
+        let (found, next) = match (place.is_at_uploads, self.bucket.versioning) {
+            (true, _) => self.uploads(prefix, &place).await?,
+            (false, Versioning::Unversioned) => self.objects(prefix, &place).await?,
+            (false, _) => self.versions(prefix, &place).await?,
+        };
+        Ok(Page {
+            found,
+            next: Some(next.unwrap_or(behind_prefix)),
+        })
+    }
+
+    async fn list(
+        &self,
+        prefix: &str,
+        place: &Place,
+        what: ListWhat,
+    ) -> Result<(Vec<Listed>, Option<Place>), ReadError> {
+        let query = ListQuery {
+            prefix: prefix.to_owned(),
+            after: place.after.clone(),
+            delimiter: None,
+            limit: PAGE,
+            what,
+        };
+        let page = self
+            .coordinator
+            .list_in_pieces(self.bucket.reference, &query)
+            .await?;
+        let last = page.entries.last();
+        let last = last.map(|last| After::Key(last.name().to_owned()));
+        let next = page.next.or(last.filter(|_| page.is_truncated));
+        let next = next.map(|after| Place {
+            after,
+            ..place.clone()
+        });
+        Ok((page.entries, next))
+    }
+
+    async fn uploads(
+        &self,
+        prefix: &str,
+        place: &Place,
+    ) -> Result<(Vec<Found>, Option<Place>), ReadError> {
+        let (entries, next) = self.list(prefix, place, ListWhat::Uploads).await?;
+        let mut found = Vec::new();
+        for entry in entries {
+            let Listed::Uploads { key, uploads } = entry else {
+                continue;
+            };
+            let Some(parsed) = ObjectKey::parse(key.as_str()) else {
+                continue;
+            };
+            for upload in uploads {
+                let fate = self
+                    .lifecycle
+                    .upload_expires(self.day, &key, upload.initiated_ms);
+                found.extend(self.tell(&parsed, What::Upload, 0, fate));
+            }
+        }
+        Ok((found, next))
+    }
+
+    async fn objects(
+        &self,
+        prefix: &str,
+        place: &Place,
+    ) -> Result<(Vec<Found>, Option<Place>), ReadError> {
+        let (entries, next) = self.list(prefix, place, ListWhat::Objects).await?;
+        let candidates = entries.into_iter().filter_map(|entry| match entry {
+            Listed::Object { key, summary } => Some(Candidate {
+                key: ObjectKey::parse(key.as_str())?,
+                id: None,
+                made_ms: summary.modified_ms,
+                size: Some(summary.size),
+                behind: None,
+            }),
+            _ => None,
+        });
+        Ok((self.judge_all(candidates.collect()).await?, next))
+    }
+
+    async fn versions(
+        &self,
+        prefix: &str,
+        place: &Place,
+    ) -> Result<(Vec<Found>, Option<Place>), ReadError> {
+        let within = place.within.as_ref();
+        let within = within
+            .and_then(|(key, id, behind)| Some((ObjectKey::parse(key.as_str())?, *id, *behind)));
+        let query = VersionQuery {
+            prefix: prefix.to_owned(),
+            after: match &within {
+                Some((key, id, _)) => AfterVersion::Version(key.clone(), *id),
+                None => AfterVersion::Key(place.after.clone()),
+            },
+            delimiter: None,
+            limit: PAGE,
+        };
+        let reference = self.bucket.reference;
+        let page = self.coordinator.list_versions(reference, &query).await?;
+        let mut candidates: Vec<Candidate> = Vec::new();
+        let mut behind = within.map(|(_, _, behind)| behind);
+        let mut last = None;
+        let mut entries = page.entries.into_iter().peekable();
+        while let Some(entry) = entries.next() {
+            let ListedVersion::Version {
+                key,
+                version,
+                is_latest,
+                object,
+            } = entry
+            else {
+                continue;
+            };
+            let Some(key) = ObjectKey::parse(key) else {
+                continue;
+            };
+            let at = behind.filter(|_| !is_latest);
+            let since_ms = match entries.peek() {
+                // No older version follows, so the exact time is not worth a read.
+                Some(ListedVersion::Version {
+                    is_latest: true, ..
+                }) => version.made_ms,
+                _ => {
+                    self.coordinator
+                        .noncurrent_since_ms(reference, &key, version)
+                        .await?
+                }
+            };
+            let next = match at {
+                Some(at) => at.next(since_ms, true),
+                None => Behind::newest(since_ms),
+            };
+            behind = Some(next);
+            last = Some(version.id);
+            candidates.push(Candidate {
+                key,
+                id: (!is_latest).then_some(version.id),
+                made_ms: version.made_ms,
+                size: object.map(|(summary, _)| summary.size),
+                behind: at,
+            });
+        }
+        let next = page.next.and_then(|(key, id)| Some((key, id?)));
+        let Some((last_id, behind)) = last.zip(behind) else {
+            return Ok((
+                Vec::new(),
+                next.map(|(key, id)| place.after_removed(key, id)),
+            ));
+        };
+        self.drop_covered_markers(&mut candidates, last_id).await?;
+        let next = next.map(|(key, id)| Place {
+            within: Some((key, id, behind)),
+            ..place.clone()
+        });
+        Ok((self.judge_all(candidates).await?, next))
+    }
+
+    /// A delete marker with older versions below it stays. `last_id` is the version of the last candidate.
+    async fn drop_covered_markers(
+        &self,
+        candidates: &mut Vec<Candidate>,
+        last_id: Ballot,
+    ) -> Result<(), ReadError> {
+        let is_newest_marker = |it: &Candidate| it.id.is_none() && it.size.is_none();
+        let mut covered: Vec<bool> = candidates
+            .windows(2)
+            .map(|two| is_newest_marker(&two[0]) && two[1].id.is_some())
+            .collect();
+        // The page does not show what follows the last candidate.
+        if let Some(last) = candidates.last().filter(|last| is_newest_marker(last)) {
+            let below = self
+                .coordinator
+                .version_before(self.bucket.reference, &last.key, last_id);
+            covered.push(below.await?.is_some());
+        }
+        let mut covered = covered.into_iter();
+        candidates.retain(|_| !covered.next().unwrap_or(false));
+        Ok(())
+    }
+
+    async fn judge_all(&self, candidates: Vec<Candidate>) -> Result<Vec<Found>, ReadError> {
+        let found: Vec<Option<Found>> = stream::iter(candidates)
+            .map(|candidate| async move { self.judge(&candidate).await }.boxed())
+            .buffered(READS_AT_ONCE)
+            .try_collect()
+            .await?;
+        Ok(found.into_iter().flatten().collect())
+    }
+
+    /// Reads the tags only if they affect the result.
+    async fn judge(&self, candidate: &Candidate) -> Result<Option<Found>, ReadError> {
+        let perhaps = self.found(candidate, None);
+        let is_marker = candidate.size.is_none();
+        if perhaps.is_none() || is_marker || !self.lifecycle.asks_for_tags(candidate.key.as_str()) {
+            return Ok(perhaps);
+        }
+        let (reference, key) = (self.bucket.reference, &candidate.key);
+        let state = match candidate.id {
+            Some(id) => self.coordinator.read_version(reference, key, id).await?,
+            None => {
+                let row = RowKey::object(reference.id, key.clone());
+                self.coordinator
+                    .read::<KeyState>(reference, &row, false)
+                    .await?
+                    .state
+            }
+        };
+        let head = state.and_then(|state| state.head);
+        Ok(head.and_then(|head| self.found(candidate, Some(&labels::tags(&head.extensions)))))
+    }
+
+    fn found(&self, candidate: &Candidate, tags: Option<&Tags>) -> Option<Found> {
+        let (key, made_ms) = (candidate.key.as_str(), candidate.made_ms);
+        let subject = match candidate.size {
+            Some(size) => Subject { key, size, tags },
+            None => Subject::marker(key),
+        };
+        let (what, fate) = match (candidate.behind, candidate.size) {
+            (Some(behind), _) => (
+                What::OlderVersion,
+                self.lifecycle.older_expires(self.day, subject, behind),
+            ),
+            (None, Some(_)) => (
+                What::Object,
+                self.lifecycle.object_expires(self.day, subject, made_ms),
+            ),
+            (None, None) => (
+                What::DeleteMarker,
+                self.lifecycle.lone_marker_expires(self.day, key, made_ms),
+            ),
+        };
+        self.tell(&candidate.key, what, candidate.size.unwrap_or(0), fate)
+    }
+
+    fn tell(
+        &self,
+        key: &ObjectKey,
+        what: What,
+        bytes: u64,
+        fate: Option<Fate<'_>>,
+    ) -> Option<Found> {
+        let fate = fate.filter(|fate| fate.at_ms <= self.until_ms)?;
+        Some(Found {
+            key: key.clone(),
+            what,
+            bytes,
+            at_ms: fate.at_ms,
+            rule: fate.rule.id.clone(),
+        })
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_survey_goes_on_behind_a_key_whose_versions_were_judged() {
+        let found = |key: &str, what| Found {
+            key: ObjectKey::parse(key).unwrap(),
+            what,
+            bytes: 0,
+            at_ms: 0,
+            rule: String::new(),
+        };
+        let within = Place {
+            within: Some(("k".to_owned(), Ballot::ZERO, Behind::newest(0))),
+            ..Place::START
+        };
+        let behind = Place {
+            after: After::Prefix("k\0".to_owned()),
+            ..Place::START
+        };
+        let judged = [found("j", What::Object), found("k", What::OlderVersion)];
+        assert_eq!(within.clone().past(&judged), behind);
+        // The versions of this key have not been evaluated yet.
+        let others = [found("j", What::OlderVersion), found("k", What::Object)];
+        assert_eq!(within.clone().past(&others), within);
+        assert_eq!(Place::START.past(&judged), Place::START);
+    }
+}

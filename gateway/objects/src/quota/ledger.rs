@@ -1,0 +1,194 @@
+//! A gateway's view of how much a bucket or an account holds: the storage nodes' last count, plus what the gateway has written
+//! since that count began.
+
+use ringfort_catalog::Quota;
+use ringfort_wire::message::Usage;
+use std::ops::{AddAssign, Neg};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How much a write changes the usage.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Growth {
+    pub objects: i64,
+    pub bytes: i64,
+}
+
+impl Growth {
+    /// The growth from a body of `size` bytes.
+    pub fn of_bytes(size: u64) -> Self {
+        Self {
+            objects: 0,
+            bytes: i64::try_from(size).unwrap_or(i64::MAX),
+        }
+    }
+
+    /// The growth from a new object.
+    pub fn of_object(size: u64) -> Self {
+        Self {
+            objects: 1,
+            ..Self::of_bytes(size)
+        }
+    }
+}
+
+impl AddAssign for Growth {
+    fn add_assign(&mut self, more: Self) {
+        self.objects = self.objects.saturating_add(more.objects);
+        self.bytes = self.bytes.saturating_add(more.bytes);
+    }
+}
+
+impl Neg for Growth {
+    type Output = Self;
+
+    fn neg(self) -> Self {
+        Self {
+            objects: -self.objects,
+            bytes: -self.bytes,
+        }
+    }
+}
+
+/// The ledger of one bucket or account.
+#[derive(Debug, Default)]
+pub(super) struct Ledger {
+    /// The last count; `None`: no count has succeeded yet.
+    counted: Option<Usage>,
+    /// What was written since that count began. The count may include some of it, so this errs on the high side.
+    since: Growth,
+    /// The part of `since` that was written after the count in progress began.
+    during: Growth,
+    /// What writes in progress will add.
+    open: Growth,
+    began: Option<Instant>,
+}
+
+impl Ledger {
+    /// Records that a count has begun.
+    pub(super) fn begin(&mut self, now: Instant) {
+        self.began = Some(now);
+        self.during = Growth::default();
+    }
+
+    /// Records the result of the count; `None`: it failed.
+    pub(super) fn end(&mut self, counted: Option<Usage>) {
+        if counted.is_some() {
+            self.counted = counted;
+            self.since = self.during;
+        }
+    }
+
+    pub(super) fn is_counted(&self) -> bool {
+        self.counted.is_some()
+    }
+
+    /// Whether the last count began at least `age` ago.
+    pub(super) fn is_older_than(&self, age: Duration, now: Instant) -> bool {
+        self.began
+            .is_none_or(|began| now.saturating_duration_since(began) >= age)
+    }
+
+    /// Whether a write fits into a quota. A write that increases nothing always fits, and so does every write while the usage is
+    /// unknown.
+    pub(super) fn fits(&self, quota: Quota, growth: Growth) -> bool {
+        let Some(counted) = self.counted else {
+            return true;
+        };
+        let fits = |limit: Option<u64>, counted: u64, more: [i64; 2], growth: i64| {
+            let sum = i128::from(counted) + more.map(i128::from).iter().sum::<i128>();
+            let is_within = |limit| sum + i128::from(growth) <= i128::from(limit);
+            growth <= 0 || limit.is_none_or(is_within)
+        };
+        let (since, open) = (self.since, self.open);
+        let objects = [since.objects, open.objects];
+        fits(quota.objects, counted.objects, objects, growth.objects)
+            && fits(
+                quota.bytes,
+                counted.bytes,
+                [since.bytes, open.bytes],
+                growth.bytes,
+            )
+    }
+
+    /// Reserves room for a write, if it fits.
+    pub(super) fn take(&mut self, quota: Quota, growth: Growth) -> bool {
+        let fits = self.fits(quota, growth);
+        if fits {
+            self.open += growth;
+        }
+        fits
+    }
+
+    /// Releases the room that a write reserved.
+    pub(super) fn give_back(&mut self, growth: Growth) {
+        self.open += -growth;
+    }
+
+    /// Records a write or a deletion.
+    pub(super) fn note(&mut self, growth: Growth) {
+        self.since += growth;
+        self.during += growth;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const QUOTA: Quota = Quota {
+        objects: Some(3),
+        bytes: Some(100),
+    };
+
+    fn counted(objects: u64, bytes: u64) -> Ledger {
+        let mut ledger = Ledger::default();
+        ledger.begin(Instant::now());
+        ledger.end(Some(Usage { objects, bytes }));
+        ledger
+    }
+
+    #[test]
+    fn a_write_has_to_fit_in_both_and_one_that_makes_nothing_larger_always_does() {
+        let ledger = counted(2, 90);
+        assert!(ledger.fits(QUOTA, Growth::of_object(10)));
+        assert!(!ledger.fits(QUOTA, Growth::of_object(11)));
+        let full = counted(5, 200);
+        assert!(!full.fits(QUOTA, Growth::of_object(0)));
+        assert!(full.fits(QUOTA, Growth::of_bytes(0)));
+        assert!(full.fits(QUOTA, -Growth::of_object(5)));
+        assert!(full.fits(Quota::default(), Growth::of_object(u64::MAX)));
+        assert!(Ledger::default().fits(QUOTA, Growth::of_object(1_000)));
+    }
+
+    #[test]
+    fn writes_under_way_at_once_do_not_share_room() {
+        let mut ledger = counted(0, 0);
+        let growth = Growth::of_object(60);
+        assert!(ledger.take(QUOTA, growth));
+        assert!(!ledger.take(QUOTA, growth));
+        ledger.give_back(growth);
+        assert!(ledger.take(QUOTA, growth));
+    }
+
+    #[test]
+    fn what_was_written_while_a_count_was_under_way_counts_until_the_next() {
+        let mut ledger = counted(0, 0);
+        ledger.note(Growth::of_object(50));
+        ledger.begin(Instant::now());
+        ledger.note(Growth::of_object(30));
+        assert!(!ledger.fits(QUOTA, Growth::of_object(21)));
+        ledger.end(Some(Usage {
+            objects: 1,
+            bytes: 50,
+        }));
+        assert!(ledger.fits(QUOTA, Growth::of_object(20)));
+        assert!(!ledger.fits(QUOTA, Growth::of_object(21)));
+        ledger.begin(Instant::now());
+        // Nobody could tell: what was known before stands.
+        ledger.end(None);
+        assert!(!ledger.fits(QUOTA, Growth::of_object(21)));
+        ledger.note(-Growth::of_object(30));
+        assert!(ledger.fits(QUOTA, Growth::of_object(50)));
+    }
+}

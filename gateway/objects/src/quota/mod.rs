@@ -1,0 +1,439 @@
+//! Enforces the quotas of buckets and of the accounts that own them.
+//!
+//! The storage nodes count the usage. While there are writes, a gateway asks them every few seconds and adds its own writes
+//! (`ledger`). Before it refuses a write, it asks once more, so that it sees room freed through another gateway. A write reserves
+//! its room in the round that decides it, based on the value that it replaces.
+
+mod ledger;
+
+pub use ledger::Growth;
+
+use ringfort_catalog::{Bucket, Catalog, CatalogError, Quota};
+use ringfort_coordinator::{BucketRef, Proposed, WriteError};
+use crate::metrics;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::versioning::Versioning;
+use ledger::Ledger;
+use parking_lot::Mutex;
+use ringfort_types::id::BucketId;
+use ringfort_types::manifest::KeyState;
+use ringfort_wire::message::Usage;
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, timeout};
+
+/// How long a count or an account's quota stays fresh.
+const GOOD_FOR: Duration = Duration::from_secs(5);
+/// How fresh a count must be before a write is refused.
+const GOOD_FOR_REFUSALS: Duration = Duration::from_secs(1);
+/// How long a write waits for a lookup or a count: a quota that cannot be looked up must not block writes.
+const PATIENCE: Duration = Duration::from_secs(2);
+/// How many buckets and accounts are remembered.
+const REMEMBERED: usize = 10_000;
+
+/// Who has a quota.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+enum Holder {
+    Bucket(BucketId),
+    Account(String),
+}
+
+/// What is known about a holder.
+#[derive(Debug, Default)]
+struct Held {
+    ledger: Mutex<Ledger>,
+    /// Locked during a count.
+    counting: tokio::sync::Mutex<()>,
+    /// An account's buckets that this gateway has written to, and when. The cached list may not have them yet.
+    written_to: Mutex<HashMap<BucketId, (BucketRef, Instant)>>,
+}
+
+/// An account's quota as of its last lookup.
+#[derive(Clone, Copy, Debug)]
+struct Known {
+    quota: Quota,
+    at: Instant,
+}
+
+/// All buckets.
+#[derive(Clone)]
+struct Listed {
+    began: Instant,
+    ended: Instant,
+    buckets: Arc<Vec<Arc<Bucket>>>,
+}
+
+/// The quotas that a gateway enforces.
+pub struct Quotas {
+    catalog: Catalog,
+    held: Mutex<HashMap<Holder, Arc<Held>>>,
+    accounts: Mutex<HashMap<String, Known>>,
+    listed: tokio::sync::Mutex<Option<Listed>>,
+}
+
+/// One quota that a write must respect.
+#[derive(Clone)]
+struct Limit {
+    quota: Quota,
+    holder: Holder,
+    held: Arc<Held>,
+    bucket: BucketRef,
+}
+
+/// The room that one write reserves. Unless it is [kept](Room::keep_if), it is released on drop.
+pub struct Room {
+    limits: Vec<Limit>,
+    taken: Mutex<Growth>,
+}
+
+impl Quotas {
+    pub fn new(catalog: Catalog) -> Arc<Self> {
+        Arc::new(Self {
+            catalog,
+            held: Mutex::default(),
+            accounts: Mutex::default(),
+            listed: tokio::sync::Mutex::default(),
+        })
+    }
+
+    /// The room for a write in a bucket.
+    pub async fn room(self: &Arc<Self>, bucket: &Bucket) -> Room {
+        let mut limits = Vec::new();
+        if self.catalog.may_have_quotas() {
+            let account = self.of_account(&bucket.owner).await;
+            let of_bucket = Holder::Bucket(bucket.reference.id);
+            let of_account = Holder::Account(bucket.owner.clone());
+            for (quota, holder) in [(bucket.quota, of_bucket), (account, of_account)] {
+                if !quota.is_none() {
+                    let held = self.held(&holder);
+                    if matches!(holder, Holder::Account(_)) {
+                        let written = (bucket.reference, Instant::now());
+                        held.written_to.lock().insert(bucket.reference.id, written);
+                    }
+                    limits.push(Limit {
+                        quota,
+                        holder,
+                        held,
+                        bucket: bucket.reference,
+                    });
+                }
+            }
+        }
+        for limit in &limits {
+            // Boxed: most writes have no quota, and need no room for this future.
+            Box::pin(self.refresh(limit)).await;
+        }
+        Room {
+            limits,
+            taken: Mutex::default(),
+        }
+    }
+
+    /// Like [`Quotas::room`], but first refreshes whatever may be stale. Used before refusing a write.
+    pub async fn room_now(self: &Arc<Self>, bucket: &Bucket) -> Room {
+        // If the lookup gets no answer, the known quota stands.
+        drop(timeout(PATIENCE, self.look_up(&bucket.owner)).await);
+        let room = self.room(bucket).await;
+        for limit in &room.limits {
+            let counting = self.count(limit, GOOD_FOR_REFUSALS);
+            drop(timeout(PATIENCE, counting).await);
+        }
+        room
+    }
+
+    /// Notes a change for which no [`Room`] was taken: a deletion.
+    pub fn note(&self, bucket: &Bucket, change: Growth) {
+        let held = self.held.lock();
+        if held.is_empty() {
+            return;
+        }
+        let of_bucket = held.get(&Holder::Bucket(bucket.reference.id));
+        let of_account = held.get(&Holder::Account(bucket.owner.clone()));
+        for held in of_bucket.into_iter().chain(of_account) {
+            held.ledger.lock().note(change);
+        }
+    }
+
+    fn held(&self, holder: &Holder) -> Arc<Held> {
+        let mut all = self.held.lock();
+        if all.len() >= REMEMBERED && !all.contains_key(holder) {
+            // Evict only those with no writes in progress; the others would lose their reservations.
+            all.retain(|_, held| Arc::strong_count(held) > 1);
+        }
+        Arc::clone(all.entry(holder.clone()).or_default())
+    }
+
+    /// An account's quota, as of a few seconds ago. If it cannot be looked up, writes are not blocked: the last known quota
+    /// applies.
+    async fn of_account(self: &Arc<Self>, account: &str) -> Quota {
+        let known = self.accounts.lock().get(account).copied();
+        match known {
+            Some(known) if known.at.elapsed() < GOOD_FOR => known.quota,
+            Some(known) => {
+                // Mark it fresh, so that the next writes do not start lookups too.
+                self.know(account, known.quota);
+                let (quotas, account) = (Arc::clone(self), account.to_owned());
+                tokio::spawn(async move { quotas.look_up(&account).await });
+                known.quota
+            }
+            None => {
+                let looked_up = timeout(PATIENCE, self.look_up(account)).await;
+                let quota = looked_up.unwrap_or_default();
+                // Cache it even if nobody answered, so that the next writes do not wait too.
+                self.know(account, quota);
+                quota
+            }
+        }
+    }
+
+    async fn look_up(&self, account: &str) -> Quota {
+        match self.catalog.account_quota(account).await {
+            Ok(quota) => {
+                self.know(account, quota);
+                quota
+            }
+            Err(error) => {
+                tracing::warn!(account, %error, "cannot look up the quota of an account; trying again");
+                Quota::default()
+            }
+        }
+    }
+
+    fn know(&self, account: &str, quota: Quota) {
+        let mut accounts = self.accounts.lock();
+        if accounts.len() >= REMEMBERED {
+            accounts.clear();
+        }
+        let at = Instant::now();
+        accounts.insert(account.to_owned(), Known { quota, at });
+    }
+
+    /// The total usage of an account's buckets. All accounts share one cached list of buckets. `None`: it is not known yet.
+    async fn of_buckets(&self, account: &str, held: &Held) -> Result<Option<Usage>, CatalogError> {
+        let mut listed = self.listed.lock().await;
+        let Listed { began, buckets, .. } = match &*listed {
+            Some(known) if known.ended.elapsed() < GOOD_FOR => known.clone(),
+            _ => {
+                let began = Instant::now();
+                let buckets = Arc::new(self.catalog.list_buckets().await?);
+                listed
+                    .insert(Listed {
+                        began,
+                        ended: Instant::now(),
+                        buckets,
+                    })
+                    .clone()
+            }
+        };
+        drop(listed);
+        let owned = buckets.iter().filter(|bucket| bucket.owner == account);
+        let mut references: Vec<BucketRef> = owned.map(|bucket| bucket.reference).collect();
+        references.extend(held.written_since(began));
+        references.sort_by_key(|bucket| bucket.id);
+        references.dedup_by_key(|bucket| bucket.id);
+        Ok(usage_of(&self.catalog, &references).await)
+    }
+
+    /// Has the nodes count if that is due. Waits for the result only if there is no recent count.
+    async fn refresh(self: &Arc<Self>, limit: &Limit) {
+        let (is_known, is_due) = {
+            let (ledger, now) = (limit.held.ledger.lock(), Instant::now());
+            let is_known = ledger.is_counted() && !ledger.is_older_than(2 * GOOD_FOR, now);
+            // Writes that arrive during the first count wait for it too.
+            let is_first = !ledger.is_counted() && !ledger.is_older_than(PATIENCE, now);
+            (is_known, is_first || ledger.is_older_than(GOOD_FOR, now))
+        };
+        if !is_due {
+            return;
+        }
+        let (quotas, limit) = (Arc::clone(self), limit.clone());
+        let counting = tokio::spawn(async move { quotas.count(&limit, GOOD_FOR).await });
+        if !is_known {
+            // After the timeout, the count continues in the background.
+            drop(timeout(PATIENCE, counting).await);
+        }
+    }
+
+    /// Counts again, unless a count began within `good_for`, possibly while this one waited for its turn.
+    async fn count(&self, limit: &Limit, good_for: Duration) {
+        let asked = Instant::now();
+        let _turn = limit.held.counting.lock().await;
+        {
+            let (mut ledger, now) = (limit.held.ledger.lock(), Instant::now());
+            // A count that began while this one waited is good enough.
+            let good_for = good_for.max(now.saturating_duration_since(asked));
+            if !ledger.is_older_than(good_for, now) {
+                return;
+            }
+            ledger.begin(now);
+        }
+        let counted = match &limit.holder {
+            Holder::Bucket(_) => {
+                let usage = self.catalog.coordinator().usage(&[limit.bucket]).await;
+                usage.into_iter().next().flatten()
+            }
+            Holder::Account(account) => match self.of_buckets(account, &limit.held).await {
+                Ok(usage) => usage,
+                Err(error) => {
+                    tracing::warn!(account, %error, "cannot look up the buckets of an account with a quota; trying again");
+                    None
+                }
+            },
+        };
+        limit.held.ledger.lock().end(counted);
+    }
+}
+
+impl Held {
+    /// The buckets that a listing begun at this time may have missed. Forgets the others.
+    fn written_since(&self, listed_at: Instant) -> Vec<BucketRef> {
+        let mut written_to = self.written_to.lock();
+        written_to.retain(|_, (_, at)| *at >= listed_at);
+        written_to.values().map(|(bucket, _)| *bucket).collect()
+    }
+}
+
+/// The total usage of these buckets; `None`: it is not known yet.
+async fn usage_of(catalog: &Catalog, buckets: &[BucketRef]) -> Option<Usage> {
+    let mut sum = Usage::default();
+    for usage in catalog.coordinator().usage(buckets).await {
+        sum += usage?;
+    }
+    Some(sum)
+}
+
+impl Room {
+    /// Whether a write fits, as far as is known.
+    pub fn has(&self, growth: Growth) -> bool {
+        self.limits.iter().all(|limit| limit.fits(growth))
+    }
+
+    /// The same, but returns the error for a write that does not fit.
+    ///
+    /// # Errors
+    /// `QuotaExceeded`.
+    pub fn check(&self, growth: Growth) -> Result<(), S3Error> {
+        let exceeded = self.limits.iter().find(|limit| !limit.fits(growth));
+        exceeded.map_or(Ok(()), |limit| Err(limit.refuse()))
+    }
+
+    /// Reserves the room for a write, replacing its earlier reservation.
+    ///
+    /// # Errors
+    /// `QuotaExceeded`.
+    pub fn take(&self, growth: Growth) -> Result<(), S3Error> {
+        self.give_back();
+        for (at, limit) in self.limits.iter().enumerate() {
+            if !limit.held.ledger.lock().take(limit.quota, growth) {
+                for taken in &self.limits[..at] {
+                    taken.held.ledger.lock().give_back(growth);
+                }
+                return Err(limit.refuse());
+            }
+        }
+        *self.taken.lock() = growth;
+        Ok(())
+    }
+
+    /// Keeps the room of a write that has happened, or may have.
+    pub fn keep_if<S, R>(&self, done: &Result<Proposed<S, R>, WriteError>) {
+        let is_written = matches!(
+            done,
+            Ok(Proposed::Written { .. } | Proposed::AlreadyDone { .. })
+                | Err(WriteError::OutcomeUnknown(_))
+        );
+        if !is_written {
+            return;
+        }
+        let taken = *self.taken.lock();
+        self.give_back();
+        for limit in &self.limits {
+            limit.held.ledger.lock().note(taken);
+        }
+    }
+
+    fn give_back(&self) {
+        let taken = std::mem::take(&mut *self.taken.lock());
+        for limit in &self.limits {
+            limit.held.ledger.lock().give_back(taken);
+        }
+    }
+}
+
+impl Drop for Room {
+    fn drop(&mut self) {
+        self.give_back();
+    }
+}
+
+impl Limit {
+    fn fits(&self, growth: Growth) -> bool {
+        self.held.ledger.lock().fits(self.quota, growth)
+    }
+
+    fn refuse(&self) -> S3Error {
+        let whose = match self.holder {
+            Holder::Bucket(_) => "bucket",
+            Holder::Account(_) => "account",
+        };
+        metrics::quota_exceeded(whose);
+        S3Error::with_message(
+            ErrorCode::QuotaExceeded,
+            format!("The write exceeds the quota of the {whose}. Nothing was written."),
+        )
+    }
+}
+
+/// How much an object of `size` bytes changes its bucket's usage, given what its key holds now.
+pub fn growth_of(versioning: Versioning, there: Option<&KeyState>, size: u64) -> Growth {
+    let mut growth = Growth::of_object(size);
+    growth += replaced(versioning, there);
+    growth
+}
+
+/// The usage that is freed when a new object or a delete marker replaces what a key holds.
+pub fn replaced(versioning: Versioning, there: Option<&KeyState>) -> Growth {
+    let goes = |state: &&KeyState| match versioning {
+        Versioning::Unversioned => true,
+        Versioning::Enabled => false,
+        Versioning::Suspended => state.versions().newest.is_some_and(|newest| newest.is_null),
+    };
+    let head = there.filter(goes).and_then(|state| state.head.as_ref());
+    head.map_or_else(Growth::default, |head| -Growth::of_object(head.size))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+    use ringfort_catalog::Sharing;
+    use ringfort_catalog::testing::OneNode;
+    use ringfort_s3::names::BucketName;
+    use ringfort_s3::ownership::ObjectOwnership;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_bucket_counts_for_its_account_before_it_is_listed() {
+        let catalog = OneNode::default().catalog();
+        let quota = Quota {
+            objects: Some(2),
+            bytes: None,
+        };
+        catalog.set_account_quota("root", quota).await.unwrap();
+        let quotas = Quotas::new(catalog.clone());
+        let sharing = Sharing::new(ObjectOwnership::default(), "root");
+        for (name, has_room) in [("first", true), ("second", false)] {
+            let name = BucketName::parse(name).unwrap();
+            catalog
+                .create_bucket(&name, "root", &Default::default(), None, &sharing)
+                .await
+                .unwrap();
+            let bucket = catalog.bucket(&name).await.unwrap().unwrap();
+            tokio::time::advance(GOOD_FOR_REFUSALS).await;
+            assert_eq!(
+                quotas.room_now(&bucket).await.has(Growth::of_object(0)),
+                has_room
+            );
+        }
+    }
+}

@@ -1,0 +1,254 @@
+//! Checks that every version can be read. It goes from objects to chunks, because a scrub reads only what the disks hold, and
+//! cannot miss a chunk that is gone from all of them.
+//!
+//! Every version that exists throughout is checked. The caller holds the position, so a page can go to any process, and may end
+//! in the middle of a large object. Left out: open uploads, and whether a chunk has all its replicas, which sweeps check.
+
+mod version;
+
+use ringfort_catalog::{Catalog, CatalogError};
+use ringfort_coordinator::{AfterVersion, ListedVersion, ReadError, VersionQuery};
+use ringfort_s3::names::{BucketName, VersionId};
+use futures_util::TryStreamExt as _;
+use futures_util::future::join_all;
+use ringfort_admin::verify::{
+    UncheckedBucket, UnreadableVersion, VerifyPage, VerifyReport, VerifyRequest,
+};
+use ringfort_ring::ballot::Ballot;
+use ringfort_types::id::ObjectKey;
+use ringfort_wire::message::After;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+use tokio::time::Instant;
+use version::{Checker, Outcome, Target};
+
+/// Versions up to this size are checked several at a time.
+const SMALL_BYTES: u64 = 1 << 20;
+const SMALL_AT_ONCE: usize = 32;
+
+/// Why a page could not be checked.
+#[derive(Debug, thiserror::Error)]
+pub enum VerifyError {
+    /// The cursor is not one that a page has returned.
+    #[error("the cursor is not valid: send the `next` of the previous page, or none")]
+    Cursor,
+    /// The named bucket does not exist, or the buckets cannot be listed.
+    #[error(transparent)]
+    Catalog(#[from] CatalogError),
+}
+
+/// How far the check has got.
+#[derive(Serialize, Deserialize)]
+struct Cursor {
+    bucket: String,
+    /// The listing continues after this version.
+    after: Option<(ObjectKey, Ballot)>,
+    /// A version whose remaining chunks come first.
+    unfinished: Option<Target>,
+}
+
+impl Cursor {
+    fn start_of(bucket: &str) -> Self {
+        Self {
+            bucket: bucket.to_owned(),
+            after: None,
+            unfinished: None,
+        }
+    }
+
+    fn encode(&self) -> String {
+        let bytes = postcard::to_extend(self, Vec::new());
+        hex::encode(bytes.expect("serialising plain data to a vector does not fail"))
+    }
+
+    fn decode(text: &str) -> Option<Self> {
+        postcard::from_bytes(&hex::decode(text).ok()?).ok()
+    }
+}
+
+/// Checks versions of one bucket for about as long as `budget`, and at least one step.
+///
+/// # Errors
+/// See [`VerifyError`]. Whatever cannot be read within a bucket is part of the page instead.
+pub async fn verify_page(
+    catalog: &Catalog,
+    request: &VerifyRequest,
+    budget: Duration,
+) -> Result<VerifyPage, VerifyError> {
+    let cursor = match (&request.cursor, &request.bucket) {
+        (Some(text), _) => Some(Cursor::decode(text).ok_or(VerifyError::Cursor)?),
+        (None, Some(bucket)) => Some(Cursor::start_of(bucket)),
+        (None, None) => next_bucket(catalog, None).await?,
+    };
+    let Some(cursor) = cursor else {
+        return Ok(VerifyPage::default());
+    };
+    let mut scan = Scan {
+        cursor,
+        report: VerifyReport::default(),
+    };
+    let has_more = match scan.run(catalog, request.is_quick, budget).await {
+        Ok(has_more) => has_more,
+        Err(CatalogError::Read(ReadError::BucketChanged)) => true,
+        // It was deleted after the check had found it.
+        Err(CatalogError::NoSuchBucket) if request.cursor.is_some() || request.bucket.is_none() => {
+            false
+        }
+        Err(error @ CatalogError::NoSuchBucket) => return Err(error.into()),
+        Err(error) => {
+            scan.report.unchecked.push(UncheckedBucket {
+                bucket: scan.cursor.bucket.clone(),
+                reason: error.to_string(),
+            });
+            false
+        }
+    };
+    let next = if has_more {
+        Some(scan.cursor)
+    } else if request.bucket.is_none() {
+        next_bucket(catalog, Some(&scan.cursor.bucket)).await?
+    } else {
+        None
+    };
+    Ok(VerifyPage {
+        report: scan.report,
+        next: next.as_ref().map(Cursor::encode),
+    })
+}
+
+async fn next_bucket(
+    catalog: &Catalog,
+    after: Option<&str>,
+) -> Result<Option<Cursor>, CatalogError> {
+    let name = catalog.bucket_names("", after).try_next().await?;
+    Ok(name.map(|name| Cursor::start_of(name.as_str())))
+}
+
+/// A page in progress. The report covers exactly what lies before the cursor, also after an error.
+struct Scan {
+    cursor: Cursor,
+    report: VerifyReport,
+}
+
+impl Scan {
+    /// Returns whether the bucket has more to check.
+    async fn run(
+        &mut self,
+        catalog: &Catalog,
+        is_quick: bool,
+        budget: Duration,
+    ) -> Result<bool, CatalogError> {
+        let name =
+            BucketName::parse(&self.cursor.bucket).map_err(|_| CatalogError::NoSuchBucket)?;
+        let bucket = catalog.bucket_fresh(&name).await?;
+        let checker = Checker {
+            coordinator: catalog.coordinator(),
+            bucket: bucket.ok_or(CatalogError::NoSuchBucket)?.reference,
+            is_quick,
+            budget,
+        };
+        let has_more = match self.cursor.unfinished.clone() {
+            Some(target) => self.check(&checker, &[target]).await.map(|()| true),
+            None => self.list_and_check(&checker).await,
+        };
+        has_more.map_err(CatalogError::Read)
+    }
+
+    async fn list_and_check(&mut self, checker: &Checker<'_>) -> Result<bool, ReadError> {
+        let query = VersionQuery {
+            prefix: String::new(),
+            after: match self.cursor.after.clone() {
+                Some((key, id)) => AfterVersion::Version(key, id),
+                None => AfterVersion::Key(After::Start),
+            },
+            delimiter: None,
+            limit: checker.coordinator.scan_page(),
+        };
+        let page = checker
+            .coordinator
+            .list_versions(checker.bucket, &query)
+            .await?;
+        let began = Instant::now();
+        for batch in batches(page.entries)? {
+            self.check(checker, &batch).await?;
+            if self.cursor.unfinished.is_some() || began.elapsed() >= checker.budget {
+                return Ok(true);
+            }
+        }
+        let Some((key, id)) = page.next else {
+            return Ok(false);
+        };
+        self.cursor.after = Some((parse_key(&key)?, id.unwrap_or(Ballot::ZERO)));
+        Ok(true)
+    }
+
+    /// Checks the versions at once, and moves the cursor up to the first one that is unfinished.
+    async fn check(&mut self, checker: &Checker<'_>, batch: &[Target]) -> Result<(), ReadError> {
+        let checks: Vec<_> = batch.iter().map(|target| checker.check(target)).collect();
+        let outcomes = join_all(checks).await;
+        for (target, outcome) in batch.iter().zip(outcomes) {
+            let mut unfinished = None;
+            match outcome {
+                Ok(Outcome::Gone) => {}
+                Ok(Outcome::Read { bytes, next_chunk }) => {
+                    self.report.bytes_read += bytes;
+                    self.report.versions += u64::from(next_chunk.is_none());
+                    unfinished = next_chunk.map(|first_chunk| Target {
+                        first_chunk,
+                        ..target.clone()
+                    });
+                }
+                Err(ReadError::BucketChanged) => return Err(ReadError::BucketChanged),
+                Err(error) => {
+                    self.report.versions += 1;
+                    self.report.unreadable.push(UnreadableVersion {
+                        bucket: self.cursor.bucket.clone(),
+                        key: target.key.as_str().to_owned(),
+                        version_id: VersionId::of(target.version).as_str().to_owned(),
+                        reason: error.to_string(),
+                    });
+                }
+            }
+            self.cursor.after = Some((target.key.clone(), target.version.id));
+            self.cursor.unfinished = unfinished;
+            if self.cursor.unfinished.is_some() {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The listed objects in their order: each large one alone, small ones together.
+fn batches(entries: Vec<ListedVersion>) -> Result<Vec<Vec<Target>>, ReadError> {
+    let (mut batches, mut was_small) = (Vec::<Vec<Target>>::new(), false);
+    for entry in entries {
+        let ListedVersion::Version {
+            key,
+            version,
+            object: Some((summary, _)),
+            ..
+        } = entry
+        else {
+            continue;
+        };
+        let target = Target {
+            key: parse_key(&key)?,
+            version,
+            first_chunk: 0,
+        };
+        let is_small = summary.size <= SMALL_BYTES;
+        match batches.last_mut() {
+            Some(batch) if is_small && was_small && batch.len() < SMALL_AT_ONCE => {
+                batch.push(target)
+            }
+            _ => batches.push(vec![target]),
+        }
+        was_small = is_small;
+    }
+    Ok(batches)
+}
+
+fn parse_key(key: &str) -> Result<ObjectKey, ReadError> {
+    ObjectKey::parse(key).ok_or_else(|| ReadError::Corrupt(format!("{key:?} is not a valid key")))
+}

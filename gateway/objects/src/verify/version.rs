@@ -1,0 +1,152 @@
+//! Reads one version back. A failure counts only if the version is still there afterwards, because a deletion takes its chunks
+//! with it.
+
+use ringfort_coordinator::{BucketRef, Coordinator, ReadError};
+use futures_util::future::try_join_all;
+use ringfort_ring::register::versions::Version;
+use ringfort_types::id::{ObjectKey, RowKey};
+use ringfort_types::manifest::{BodyPlace, ChunkRef, KeyState};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+use tokio::time::Instant;
+
+const CHUNKS_AT_ONCE: usize = 4;
+
+/// A version to check.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Target {
+    pub(super) key: ObjectKey,
+    pub(super) version: Version,
+    /// Earlier pages have read the chunks before this one.
+    pub(super) first_chunk: usize,
+}
+
+pub(super) enum Outcome {
+    /// It was deleted or overwritten after it was listed.
+    Gone,
+    /// So many bytes were read. `next_chunk` is set if more is left.
+    Read {
+        bytes: u64,
+        next_chunk: Option<usize>,
+    },
+}
+
+/// Where a version is stored.
+#[derive(PartialEq)]
+struct Stored {
+    row: RowKey,
+    body: BodyPlace,
+    size: u64,
+}
+
+pub(super) struct Checker<'a> {
+    pub(super) coordinator: &'a Coordinator,
+    pub(super) bucket: BucketRef,
+    /// Whether to read only the last byte of each chunk.
+    pub(super) is_quick: bool,
+    /// For how long to start new reads.
+    pub(super) budget: Duration,
+}
+
+/// The version has moved between its key and its row, so the next page starts it over.
+const MOVED: Outcome = Outcome::Read {
+    bytes: 0,
+    next_chunk: Some(0),
+};
+
+impl Checker<'_> {
+    pub(super) async fn check(&self, target: &Target) -> Result<Outcome, ReadError> {
+        let Some(stored) = self.locate(target).await? else {
+            return Ok(Outcome::Gone);
+        };
+        let read = match stored.body {
+            BodyPlace::Inline => self.read_inline(target, &stored).await,
+            BodyPlace::Chunks(_) | BodyPlace::Listed(_) => self.read_chunks(target, &stored).await,
+        };
+        let Err(error) = read else {
+            return read;
+        };
+        match self.locate(target).await? {
+            None => Ok(Outcome::Gone),
+            Some(now) if now == stored => Err(error),
+            Some(_) => Ok(MOVED),
+        }
+    }
+
+    async fn locate(&self, target: &Target) -> Result<Option<Stored>, ReadError> {
+        let id = target.version.id;
+        let mut row = RowKey::object(self.bucket.id, target.key.clone());
+        let mut state = self.read_state(&row, false).await?;
+        if state.counts_row(id) {
+            row.key = target.key.row_of(id);
+            let older = self.read_state(&row, false).await?;
+            state = state.resolve_row(id, Some(older)).unwrap_or_default();
+        }
+        let is_there = holds(&state, target);
+        Ok(state.head.filter(|_| is_there).map(|head| Stored {
+            row,
+            size: head.size,
+            body: head.body,
+        }))
+    }
+
+    async fn read_state(&self, row: &RowKey, wants_body: bool) -> Result<KeyState, ReadError> {
+        let read = self
+            .coordinator
+            .read::<KeyState>(self.bucket, row, wants_body);
+        Ok(read.await?.state.unwrap_or_default())
+    }
+
+    async fn read_inline(&self, target: &Target, stored: &Stored) -> Result<Outcome, ReadError> {
+        // An inline body is in the same record as its state, so it cannot be missing.
+        if !self.is_quick && !holds(&self.read_state(&stored.row, true).await?, target) {
+            return Ok(MOVED);
+        }
+        Ok(Outcome::Read {
+            bytes: if self.is_quick { 0 } else { stored.size },
+            next_chunk: None,
+        })
+    }
+
+    async fn read_chunks(&self, target: &Target, stored: &Stored) -> Result<Outcome, ReadError> {
+        let chunks = self.coordinator.body_list(&stored.body).await?.chunks;
+        let total: u64 = chunks.iter().map(|chunk| u64::from(chunk.len)).sum();
+        if total != stored.size {
+            let why = format!("its chunks hold {total} of {} bytes", stored.size);
+            return Err(ReadError::Corrupt(why));
+        }
+        let (began, mut next, mut bytes) = (Instant::now(), target.first_chunk, 0);
+        for batch in chunks
+            .get(next..)
+            .unwrap_or_default()
+            .chunks(CHUNKS_AT_ONCE)
+        {
+            let reads: Vec<_> = batch.iter().map(|chunk| self.read_chunk(*chunk)).collect();
+            bytes += try_join_all(reads).await?.into_iter().sum::<u64>();
+            next += batch.len();
+            if began.elapsed() >= self.budget {
+                break;
+            }
+        }
+        Ok(Outcome::Read {
+            bytes,
+            next_chunk: (next < chunks.len()).then_some(next),
+        })
+    }
+
+    /// Returns how many bytes were read.
+    async fn read_chunk(&self, chunk: ChunkRef) -> Result<u64, ReadError> {
+        let from = if self.is_quick {
+            chunk.len.saturating_sub(1)
+        } else {
+            0
+        };
+        self.coordinator.read_chunk(chunk, from..chunk.len).await?;
+        Ok(u64::from(chunk.len - from))
+    }
+}
+
+fn holds(state: &KeyState, target: &Target) -> bool {
+    let newest = state.versions().newest;
+    newest.is_some_and(|newest| newest.id == target.version.id)
+}

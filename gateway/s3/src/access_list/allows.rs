@@ -1,0 +1,185 @@
+//! What access control lists allow by themselves
+//! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/acl-overview.html#permissions>). Policies and the rights of access
+//! keys are evaluated elsewhere.
+
+use ringfort_types::access_list::{AccessList, Grantee, Permission};
+
+/// The requester.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Asker<'a> {
+    /// A requester with an access key of this account.
+    Account(&'a str),
+    /// An anonymous requester.
+    Anybody,
+}
+
+/// The policy actions that each permission in a bucket's ACL stands for.
+const BY_BUCKET: [(Permission, &[&str]); 4] = [
+    (
+        Permission::Read,
+        &[
+            "ListBucket",
+            "ListBucketVersions",
+            "ListBucketMultipartUploads",
+        ],
+    ),
+    (
+        Permission::Write,
+        &[
+            "PutObject",
+            // For the ACL that the object is created with.
+            "PutObjectAcl",
+            "DeleteObject",
+        ],
+    ),
+    (Permission::ReadAcp, &["GetBucketAcl"]),
+    (Permission::WriteAcp, &["PutBucketAcl"]),
+];
+
+/// The same for an object's ACL.
+const BY_OBJECT: [(Permission, &[&str]); 3] = [
+    (
+        Permission::Read,
+        &[
+            "GetObject",
+            "GetObjectVersion",
+            "GetObjectAttributes",
+            "GetObjectVersionAttributes",
+        ],
+    ),
+    (
+        Permission::ReadAcp,
+        &["GetObjectAcl", "GetObjectVersionAcl"],
+    ),
+    (
+        Permission::WriteAcp,
+        &["PutObjectAcl", "PutObjectVersionAcl"],
+    ),
+];
+
+/// Whether an object's ACL can grant this policy action.
+#[must_use]
+pub fn is_by_object(name: &str) -> bool {
+    BY_OBJECT.iter().any(|(_, names)| names.contains(&name))
+}
+
+/// The policy actions that a bucket's ACL grants.
+#[must_use]
+pub fn granted_by_bucket(list: &AccessList, asker: Asker<'_>) -> Vec<&'static str> {
+    granted(&BY_BUCKET, list, asker)
+}
+
+/// The policy actions that an object's ACL grants.
+#[must_use]
+pub fn granted_by_object(list: &AccessList, asker: Asker<'_>) -> Vec<&'static str> {
+    granted(&BY_OBJECT, list, asker)
+}
+
+fn granted(
+    table: &[(Permission, &[&'static str])],
+    list: &AccessList,
+    asker: Asker<'_>,
+) -> Vec<&'static str> {
+    let rows = table.iter();
+    rows.filter(|(permission, _)| allows(list, asker, *permission))
+        .flat_map(|(_, names)| names.iter().copied())
+        .collect()
+}
+
+/// Whether an ACL grants the requester a permission.
+fn allows(list: &AccessList, asker: Asker<'_>, permission: Permission) -> bool {
+    // An owner can always read and change the ACL.
+    let is_of_list = matches!(permission, Permission::ReadAcp | Permission::WriteAcp);
+    if is_of_list && asker == Asker::Account(&list.owner) {
+        return true;
+    }
+    list.grants().iter().any(|grant| {
+        let is_enough = [permission, Permission::FullControl].contains(&grant.permission);
+        let is_meant = match (&grant.grantee, asker) {
+            (Grantee::AllUsers, _) | (Grantee::AuthenticatedUsers, Asker::Account(_)) => true,
+            (Grantee::Account(account), Asker::Account(asker)) => account == asker,
+            _ => false,
+        };
+        is_enough && is_meant
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringfort_types::access_list::Grant;
+
+    fn list(grantee: Grantee, permission: Permission) -> AccessList {
+        let grant = Grant {
+            grantee,
+            permission,
+        };
+        AccessList::new("owner", vec![grant])
+    }
+
+    const ALL: [Permission; 4] = [
+        Permission::Read,
+        Permission::Write,
+        Permission::ReadAcp,
+        Permission::WriteAcp,
+    ];
+
+    #[test]
+    fn a_grant_gives_its_permission_to_its_grantee_and_nothing_else() {
+        let account = Grantee::Account("a".to_owned());
+        for (grantee, account_a, account_b, anybody) in [
+            (account, true, false, false),
+            (Grantee::AuthenticatedUsers, true, true, false),
+            (Grantee::AllUsers, true, true, true),
+            (Grantee::LogDelivery, false, false, false),
+        ] {
+            let askers = [
+                (Asker::Account("a"), account_a),
+                (Asker::Account("b"), account_b),
+                (Asker::Anybody, anybody),
+            ];
+            for (granted, asked) in ALL.iter().flat_map(|one| ALL.map(|other| (*one, other))) {
+                let list = list(grantee.clone(), granted);
+                for (asker, is_meant) in askers {
+                    let is_allowed = allows(&list, asker, asked);
+                    assert_eq!(
+                        is_allowed,
+                        is_meant && granted == asked,
+                        "{list:?} {asker:?}"
+                    );
+                }
+            }
+            let all = list(grantee.clone(), Permission::FullControl);
+            for (asker, is_meant) in askers {
+                assert!(
+                    ALL.iter()
+                        .all(|asked| allows(&all, asker, *asked) == is_meant)
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn an_owner_who_was_granted_nothing_can_still_change_that() {
+        let list = AccessList::new("owner", Vec::new());
+        let may = ALL.map(|asked| allows(&list, Asker::Account("owner"), asked));
+        assert_eq!(may, [false, false, true, true]);
+        assert!(!allows(&list, Asker::Anybody, Permission::WriteAcp));
+    }
+
+    #[test]
+    fn a_permission_has_the_names_of_policies() {
+        let full = list(Grantee::AllUsers, Permission::FullControl);
+        let by_bucket = granted_by_bucket(&full, Asker::Anybody);
+        assert!(by_bucket.contains(&"ListBucket") && by_bucket.contains(&"PutObject"));
+        // Versions are their bucket owner's to remove, and so is the bucket.
+        for other in ["DeleteObjectVersion", "DeleteBucket", "GetObject"] {
+            assert!(!by_bucket.contains(&other), "{other}");
+        }
+        let read = list(Grantee::AllUsers, Permission::Read);
+        let by_object = granted_by_object(&read, Asker::Anybody);
+        assert!(by_object.contains(&"GetObject") && !by_object.contains(&"GetObjectAcl"));
+        assert!(by_object.iter().all(|name| is_by_object(name)));
+        assert!(!is_by_object("GetObjectTagging"));
+    }
+}

@@ -1,0 +1,302 @@
+//! Access control lists: what a request asks for, and the resulting list
+//! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/acl-overview.html>).
+
+pub mod allows;
+mod grantee;
+
+pub use grantee::{grantee, group_uri};
+
+use super::error::{ErrorCode, S3Error};
+use super::operation::{Operation, not_implemented};
+use super::ownership::ObjectOwnership;
+use grantee::grantees;
+use http::HeaderMap;
+use ringfort_types::access_list::{AccessList, Grant, Grantee, Permission};
+use std::fmt;
+
+/// The header that names a canned list.
+pub const CANNED: &str = "x-amz-acl";
+const GRANT: &str = "x-amz-grant-";
+const GRANT_HEADERS: [(&str, Permission); 5] = [
+    ("x-amz-grant-read", Permission::Read),
+    ("x-amz-grant-write", Permission::Write),
+    ("x-amz-grant-read-acp", Permission::ReadAcp),
+    ("x-amz-grant-write-acp", Permission::WriteAcp),
+    ("x-amz-grant-full-control", Permission::FullControl),
+];
+/// S3's limit on the grants in one ACL.
+const GRANTS_MAX: usize = 100;
+
+/// The list that a request asks for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Asked {
+    /// A canned ACL.
+    Canned(Canned),
+    /// These grants and no others.
+    Grants(Vec<Grant>),
+}
+
+/// S3's canned lists (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/acl-overview.html#canned-acl>).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Canned {
+    /// Only the owner has access.
+    Private,
+    /// Everybody may read.
+    PublicRead,
+    /// Everybody may read and write.
+    PublicReadWrite,
+    /// Anyone with an access key may read.
+    AuthenticatedRead,
+    /// For images of Amazon's virtual machines.
+    AwsExecRead,
+    /// The bucket's owner may read.
+    BucketOwnerRead,
+    /// The bucket's owner has full control too.
+    BucketOwnerFullControl,
+    /// Access logs may be written into the bucket.
+    LogDeliveryWrite,
+}
+
+impl Canned {
+    const ALL: [Self; 8] = [
+        Self::Private,
+        Self::PublicRead,
+        Self::PublicReadWrite,
+        Self::AuthenticatedRead,
+        Self::AwsExecRead,
+        Self::BucketOwnerRead,
+        Self::BucketOwnerFullControl,
+        Self::LogDeliveryWrite,
+    ];
+
+    /// S3's name.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Private => "private",
+            Self::PublicRead => "public-read",
+            Self::PublicReadWrite => "public-read-write",
+            Self::AuthenticatedRead => "authenticated-read",
+            Self::AwsExecRead => "aws-exec-read",
+            Self::BucketOwnerRead => "bucket-owner-read",
+            Self::BucketOwnerFullControl => "bucket-owner-full-control",
+            Self::LogDeliveryWrite => "log-delivery-write",
+        }
+    }
+
+    /// The canned ACL with this name.
+    ///
+    /// # Errors
+    /// `InvalidArgument`.
+    pub fn parse(name: &str) -> Result<Self, S3Error> {
+        let found = Self::ALL.into_iter().find(|known| known.name() == name);
+        found.ok_or_else(|| S3Error::invalid_argument("Invalid canned ACL", CANNED, name))
+    }
+
+    /// What it grants besides full control for the owner.
+    fn grants(self, bucket_owner: &str) -> Result<Vec<(Grantee, Permission)>, S3Error> {
+        let owner = || Grantee::Account(bucket_owner.to_owned());
+        Ok(match self {
+            Self::Private => Vec::new(),
+            Self::PublicRead => vec![(Grantee::AllUsers, Permission::Read)],
+            Self::PublicReadWrite => vec![
+                (Grantee::AllUsers, Permission::Read),
+                (Grantee::AllUsers, Permission::Write),
+            ],
+            Self::AuthenticatedRead => vec![(Grantee::AuthenticatedUsers, Permission::Read)],
+            Self::AwsExecRead => return Err(not_implemented(CANNED)),
+            Self::BucketOwnerRead => vec![(owner(), Permission::Read)],
+            Self::BucketOwnerFullControl => vec![(owner(), Permission::FullControl)],
+            Self::LogDeliveryWrite => vec![
+                (Grantee::LogDelivery, Permission::Write),
+                (Grantee::LogDelivery, Permission::ReadAcp),
+            ],
+        })
+    }
+}
+
+impl Asked {
+    /// What the headers ask for; `None`: nothing.
+    ///
+    /// # Errors
+    /// `InvalidArgument`, `UnresolvableGrantByEmailAddress`; `InvalidRequest` for both kinds at once.
+    pub fn from_headers(headers: &HeaderMap) -> Result<Option<Self>, S3Error> {
+        let mut grants = Vec::new();
+        let mut names_grants = false;
+        for (name, value) in headers {
+            if !name.as_str().starts_with(GRANT) {
+                continue;
+            }
+            let known = GRANT_HEADERS
+                .into_iter()
+                .find(|(known, _)| *known == name.as_str());
+            let (_, permission) = known.ok_or_else(|| not_implemented(name.as_str()))?;
+            names_grants = true;
+            let value = value.to_str().unwrap_or("\u{fffd}");
+            for grantee in grantees(name.as_str(), value)? {
+                grants.push(Grant {
+                    grantee,
+                    permission,
+                });
+            }
+        }
+        match headers.get(CANNED) {
+            Some(_) if names_grants => Err(S3Error::with_message(
+                ErrorCode::InvalidRequest,
+                "Specifying both Canned ACLs and Header Grants is not allowed",
+            )),
+            Some(name) => {
+                let canned = Canned::parse(name.to_str().unwrap_or("\u{fffd}"))?;
+                Ok(Some(Self::Canned(canned)))
+            }
+            None => Ok(names_grants.then_some(Self::Grants(grants))),
+        }
+    }
+
+    /// Whether this is the ACL that applies when the bucket owner owns everything.
+    #[must_use]
+    pub fn is_owners_alone(&self, owner: &str) -> bool {
+        match self {
+            Self::Canned(canned) => {
+                matches!(canned, Canned::Private | Canned::BucketOwnerFullControl)
+            }
+            Self::Grants(grants) => {
+                !grants.is_empty() && grants.iter().all(|grant| *grant == Grant::full(owner))
+            }
+        }
+    }
+
+    /// The resulting ACL for a resource that belongs to `owner`, in a bucket that belongs to `bucket_owner`.
+    ///
+    /// # Errors
+    /// `MalformedACLError` for more grants than a list can have; `NotImplemented`.
+    pub fn list(&self, owner: &str, bucket_owner: &str) -> Result<AccessList, S3Error> {
+        let grants = match self {
+            Self::Canned(canned) => {
+                let others = canned.grants(bucket_owner)?.into_iter();
+                let others = others.filter(|(to, _)| *to != Grantee::Account(owner.to_owned()));
+                let others = others.map(|(grantee, permission)| Grant {
+                    grantee,
+                    permission,
+                });
+                others.chain([Grant::full(owner)]).collect()
+            }
+            Self::Grants(grants) if grants.len() > GRANTS_MAX => {
+                return Err(S3Error::with_message(
+                    ErrorCode::MalformedACLError,
+                    format!("An access control list has at most {GRANTS_MAX} grants."),
+                ));
+            }
+            Self::Grants(grants) => grants.clone(),
+        };
+        Ok(AccessList::new(owner, grants))
+    }
+
+    /// Whether it grants anything to the public.
+    #[must_use]
+    pub fn is_public(&self) -> bool {
+        match self {
+            Self::Canned(canned) => matches!(
+                canned,
+                Canned::PublicRead | Canned::PublicReadWrite | Canned::AuthenticatedRead
+            ),
+            Self::Grants(grants) => grants.iter().any(|grant| grant.grantee.is_public()),
+        }
+    }
+
+    /// The accounts that it names.
+    pub fn accounts(&self) -> impl Iterator<Item = &str> {
+        let grants = match self {
+            Self::Canned(_) => &[][..],
+            Self::Grants(grants) => grants,
+        };
+        grants.iter().filter_map(|grant| match &grant.grantee {
+            Grantee::Account(account) => Some(account.as_str()),
+            _ => None,
+        })
+    }
+}
+
+/// The ACL in one line: a canned ACL's name, or grants such as `read:id=NAME`.
+impl fmt::Display for Asked {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let grants = match self {
+            Self::Canned(canned) => return f.write_str(canned.name()),
+            Self::Grants(grants) => grants,
+        };
+        let mut separator = "";
+        for (header, grantees) in grant_headers(grants) {
+            for (kind, name) in grantees {
+                write!(
+                    f,
+                    "{separator}{}:{kind}={name}",
+                    header.trim_start_matches(GRANT)
+                )?;
+                separator = " ";
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The headers that ask for these grants, each with its grantees: `id` or `uri`, and the name.
+pub fn grant_headers(
+    grants: &[Grant],
+) -> impl Iterator<Item = (&'static str, Vec<(&'static str, &str)>)> {
+    GRANT_HEADERS.into_iter().map(move |(header, permission)| {
+        let granted = grants.iter().filter(|grant| grant.permission == permission);
+        let grantees = granted.map(|grant| match &grant.grantee {
+            Grantee::Account(account) => ("id", account.as_str()),
+            group => ("uri", group_uri(group).unwrap_or_default()),
+        });
+        (header, grantees.collect())
+    })
+}
+
+/// The ACL of an object that `writer` puts into a bucket with ACLs enabled.
+///
+/// # Errors
+/// As [`Asked::list`].
+pub fn of_new_object(
+    ownership: Option<ObjectOwnership>,
+    asked: Option<&Asked>,
+    writer: &str,
+    bucket_owner: &str,
+) -> Result<AccessList, S3Error> {
+    let gives_all = asked == Some(&Asked::Canned(Canned::BucketOwnerFullControl));
+    match asked {
+        _ if gives_all && ownership == Some(ObjectOwnership::BucketOwnerPreferred) => {
+            Ok(AccessList::private(bucket_owner))
+        }
+        None => Ok(AccessList::private(writer)),
+        Some(asked) => asked.list(writer, bucket_owner),
+    }
+}
+
+/// Whether an operation takes ACL headers for the object or bucket that it creates or changes.
+#[must_use]
+pub const fn takes_list(operation: Operation) -> bool {
+    matches!(
+        operation,
+        Operation::CreateBucket
+            | Operation::PutBucketAcl
+            | Operation::PutObjectAcl
+            | Operation::PutObject
+            | Operation::CopyObject
+            | Operation::CreateMultipartUpload
+    )
+}
+
+/// S3's error if the bucket owner owns everything. Applications that always send an ACL retry without one on these codes
+/// (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/about-object-ownership.html>).
+#[must_use]
+pub fn no_access_list(operation: Operation) -> S3Error {
+    match operation {
+        Operation::CreateBucket => ErrorCode::InvalidBucketAclWithObjectOwnership.into(),
+        _ => ErrorCode::AccessControlListNotSupported.into(),
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests;

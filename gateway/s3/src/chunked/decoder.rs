@@ -1,0 +1,246 @@
+//! The state machine: header line, data and CRLF for each chunk, then the trailer.
+
+use super::header_line::{ChunkHeader, LINE_BYTES_MAX, malformed};
+use super::trailer::{TrailerSection, Trailers};
+use crate::checksum::ChecksumAlgorithm;
+use crate::error::{ErrorCode, S3Error};
+use crate::sha256::Sha256;
+use crate::sigv4::ChunkSigner;
+use bytes::{Buf, Bytes};
+
+/// How the chunks are framed.
+#[derive(Clone, Debug)]
+pub enum ChunkFraming {
+    /// Signed chunks, and nothing after the last.
+    Signed(ChunkSigner),
+    /// Signed chunks and a signed trailer with this checksum.
+    SignedWithTrailer(ChunkSigner, Option<ChecksumAlgorithm>),
+    /// Plain chunks and a trailer with this checksum.
+    UnsignedWithTrailer(Option<ChecksumAlgorithm>),
+}
+
+/// Decodes one body.
+pub struct ChunkedDecoder {
+    signer: Option<ChunkSigner>,
+    trailer: Option<TrailerSection>,
+    state: State,
+    decoded_length: u64,
+    decoded: u64,
+    chunks_seen: u64,
+    /// The number and size of a chunk below the minimum size, which must be the last one with data.
+    short_chunk: Option<(u64, u64)>,
+    hasher: Sha256,
+}
+
+enum State {
+    Line(Vec<u8>),
+    Data {
+        remaining: u64,
+        signature: Option<[u8; 32]>,
+    },
+    DataCr {
+        signature: Option<[u8; 32]>,
+    },
+    DataLf {
+        signature: Option<[u8; 32]>,
+    },
+    LastCr,
+    LastLf,
+    Trailer,
+    Done {
+        trailers: Trailers,
+        /// Optional bytes that may still follow: all of them or none.
+        rest: &'static [u8],
+    },
+    Refused(S3Error),
+}
+
+const EMPTY_LINE: &[u8] = b"\r\n";
+
+/// Chunks below this would cost a signature for little data; S3 allows one, the last.
+const SIGNED_CHUNK_BYTES_MIN: u64 = 8192;
+
+impl ChunkedDecoder {
+    /// A decoder for a body that holds `decoded_length` bytes of data.
+    #[must_use]
+    pub fn new(framing: ChunkFraming, decoded_length: u64) -> Self {
+        let (signer, trailer) = match framing {
+            ChunkFraming::Signed(signer) => (Some(signer), None),
+            ChunkFraming::SignedWithTrailer(signer, announced) => {
+                (Some(signer), Some(TrailerSection::new(announced, true)))
+            }
+            ChunkFraming::UnsignedWithTrailer(announced) => {
+                (None, Some(TrailerSection::new(announced, false)))
+            }
+        };
+        Self {
+            signer,
+            trailer,
+            state: State::Line(Vec::new()),
+            decoded_length,
+            decoded: 0,
+            chunks_seen: 0,
+            short_chunk: None,
+            hasher: Sha256::default(),
+        }
+    }
+
+    /// Consumes raw bytes and appends the data in them to `data`, without copying it.
+    ///
+    /// # Errors
+    /// S3's error for a body that is not as announced; every later call returns it again.
+    pub fn push(&mut self, mut input: Bytes, data: &mut Vec<Bytes>) -> Result<(), S3Error> {
+        if let State::Refused(error) = &self.state {
+            return Err(error.clone());
+        }
+        while !input.is_empty() {
+            if let Err(error) = self.step(&mut input, data) {
+                self.state = State::Refused(error.clone());
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends the body.
+    ///
+    /// # Errors
+    /// `IncompleteBody` if the body is truncated, or an earlier error.
+    pub fn finish(self) -> Result<Trailers, S3Error> {
+        match self.state {
+            // The optional empty line must be complete or absent.
+            State::Done { trailers, rest } if rest.is_empty() || rest == EMPTY_LINE => Ok(trailers),
+            State::Refused(error) => Err(error),
+            _ => Err(malformed()),
+        }
+    }
+
+    fn step(&mut self, input: &mut Bytes, data: &mut Vec<Bytes>) -> Result<(), S3Error> {
+        if let State::Data {
+            remaining,
+            signature,
+        } = &mut self.state
+        {
+            let take = usize::try_from(*remaining).map_or(input.len(), |r| r.min(input.len()));
+            let piece = input.split_to(take);
+            // Lossless: a piece's length fits in 64 bits.
+            *remaining -= u64::try_from(take).unwrap_or(u64::MAX).min(*remaining);
+            if *remaining == 0 {
+                self.state = State::DataCr {
+                    signature: *signature,
+                };
+            }
+            if self.signer.is_some() {
+                self.hasher.update(&piece);
+            }
+            data.push(piece);
+            return Ok(());
+        }
+        let byte = input.get_u8();
+        match &mut self.state {
+            State::Line(line) if byte == b'\n' => {
+                let line = std::mem::take(line);
+                let line = line.strip_suffix(b"\r").ok_or_else(malformed)?;
+                let header = ChunkHeader::parse(line, self.signer.is_some())?;
+                self.begin_chunk(&header)?;
+            }
+            // One more for the CR.
+            State::Line(line) if line.len() > LINE_BYTES_MAX => return Err(malformed()),
+            State::Line(line) => line.push(byte),
+            State::DataCr { signature } if byte == b'\r' => {
+                self.state = State::DataLf {
+                    signature: *signature,
+                }
+            }
+            State::DataLf { signature } if byte == b'\n' => {
+                let signature = *signature;
+                self.check_chunk(signature)?;
+                self.state = State::Line(Vec::new());
+            }
+            State::LastCr if byte == b'\r' => self.state = State::LastLf,
+            State::LastLf if byte == b'\n' => {
+                self.state = State::Done {
+                    trailers: Trailers::default(),
+                    rest: &[],
+                }
+            }
+            State::Trailer => self.push_trailer(byte)?,
+            State::Done { rest, .. } if rest.first() == Some(&byte) => *rest = &rest[1..],
+            // Bytes after the end are as wrong as bytes out of place.
+            _ => return Err(malformed()),
+        }
+        Ok(())
+    }
+
+    fn begin_chunk(&mut self, header: &ChunkHeader) -> Result<(), S3Error> {
+        let signature = header.signature;
+        if header.size == 0 {
+            if self.decoded != self.decoded_length {
+                return Err(wrong_length());
+            }
+            // The last chunk is signed too, over no data.
+            self.check_chunk(signature)?;
+            self.state = if self.trailer.is_some() {
+                State::Trailer
+            } else {
+                State::LastCr
+            };
+            return Ok(());
+        }
+        if let Some((chunk, size)) = self.short_chunk {
+            return Err(S3Error::new(ErrorCode::InvalidChunkSizeError)
+                .with_extra("Chunk", chunk.to_string())
+                .with_extra("BadChunkSize", size.to_string()));
+        }
+        self.decoded = self
+            .decoded
+            .checked_add(header.size)
+            .filter(|decoded| *decoded <= self.decoded_length)
+            .ok_or_else(wrong_length)?;
+        self.chunks_seen += 1;
+        if self.signer.is_some() && header.size < SIGNED_CHUNK_BYTES_MIN {
+            self.short_chunk = Some((self.chunks_seen, header.size));
+        }
+        self.state = State::Data {
+            remaining: header.size,
+            signature,
+        };
+        Ok(())
+    }
+
+    fn check_chunk(&mut self, signature: Option<[u8; 32]>) -> Result<(), S3Error> {
+        let Some(signer) = &mut self.signer else {
+            return Ok(());
+        };
+        let signature = signature.ok_or_else(malformed)?;
+        signer.check_chunk(std::mem::take(&mut self.hasher).finalize(), &signature)
+    }
+
+    fn push_trailer(&mut self, byte: u8) -> Result<(), S3Error> {
+        let section = self.trailer.as_mut().ok_or_else(malformed)?;
+        let Some(complete) = section.push(byte)? else {
+            return Ok(());
+        };
+        if let (Some(signer), Some(signature)) = (&mut self.signer, &complete.signature) {
+            signer.check_trailer(&complete.canonical, signature)?;
+        }
+        self.state = State::Done {
+            trailers: complete.trailers,
+            // minio-go ends an unsigned trailer with an extra empty line, and S3 accepts it.
+            rest: if self.signer.is_some() {
+                &[]
+            } else {
+                EMPTY_LINE
+            },
+        };
+        Ok(())
+    }
+}
+
+/// The announced length counts the data, not the body on the wire.
+fn wrong_length() -> S3Error {
+    S3Error::with_message(
+        ErrorCode::IncompleteBody,
+        "You did not provide the number of bytes specified by the x-amz-decoded-content-length HTTP header",
+    )
+}

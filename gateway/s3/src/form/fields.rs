@@ -1,0 +1,371 @@
+//! What the fields of a form ask for. Each is treated as the equivalent header, so that a form upload works like any other.
+
+use super::{malformed, missing};
+use crate::error::{ErrorCode, S3Error};
+use crate::headers::{METADATA_PREFIX, STORED};
+use crate::names::object_key;
+use crate::tags::{TAGGING, Tagged};
+use crate::xml::escape;
+use crate::xml::tagging::read_tagging;
+use crate::xml::write::DECLARATION;
+use http::header::{HeaderName, HeaderValue};
+use http::{HeaderMap, Uri};
+use percent_encoding::{NON_ALPHANUMERIC, percent_encode, utf8_percent_encode};
+use ringfort_types::id::ObjectKey;
+
+/// Replaced by the file's name in every field.
+const FILE_NAME: &str = "${filename}";
+/// The most bytes that substituting the file name may add, across all fields.
+const WRITTEN_BYTES_MAX: usize = 64 * 1024;
+/// Fields about the signature.
+const OF_SIGNATURE: [&str; 6] = [
+    "policy",
+    "signature",
+    "x-amz-algorithm",
+    "x-amz-credential",
+    "x-amz-date",
+    "x-amz-signature",
+];
+/// Fields with the URL that a browser is sent to, by precedence.
+const REDIRECTS: [&str; 2] = ["success_action_redirect", "redirect"];
+/// Headers of the request that only restrict what happens, or identify the requester. No policy covers the others.
+const KEPT: [&str; 8] = [
+    "host",
+    "if-match",
+    "if-none-match",
+    "origin",
+    "referer",
+    "user-agent",
+    "x-amz-expected-bucket-owner",
+    "x-forwarded-proto",
+];
+
+/// The fields that precede the file, with unique lower-case names.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Form {
+    fields: Vec<(String, String)>,
+}
+
+/// The answer that a browser gets for a stored file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Success {
+    /// A redirect to this URL.
+    Redirect(String),
+    /// 200 or 204.
+    Empty(u16),
+    /// 201 and a document.
+    Document,
+}
+
+impl Form {
+    pub(super) fn new(sent: Vec<(String, String)>, file_name: &str) -> Result<Self, S3Error> {
+        // Some browsers send the whole path.
+        let file_name = file_name.rsplit(['/', '\\']).next().unwrap_or_default();
+        let encoded_name = encoded_key(file_name);
+        let mut fields: Vec<(String, String)> = Vec::with_capacity(sent.len());
+        let mut bytes = 0;
+        for (name, value) in sent {
+            let name = name.to_ascii_lowercase();
+            let file_name = if REDIRECTS.contains(&name.as_str()) {
+                encoded_name.as_str()
+            } else {
+                file_name
+            };
+            let is_signed = OF_SIGNATURE.contains(&name.as_str());
+            let count = value.matches(FILE_NAME).count();
+            bytes += count * file_name.len();
+            if bytes > WRITTEN_BYTES_MAX {
+                return Err(ErrorCode::MaxPostPreDataLengthExceededError.into());
+            }
+            let value = match count > 0 && !is_signed {
+                true => value.replace(FILE_NAME, file_name),
+                false => value,
+            };
+            match fields.iter_mut().find(|(known, _)| *known == name) {
+                None => fields.push((name, value)),
+                Some((_, joined)) if may_repeat(&name) => joined.extend([",", &value]),
+                Some(_) => {
+                    return Err(S3Error::invalid_argument(
+                        "A field of the form was given more than once",
+                        name,
+                        value,
+                    ));
+                }
+            }
+        }
+        Ok(Self { fields })
+    }
+
+    /// The value of a field, by its name in lower case.
+    #[must_use]
+    pub fn get(&self, name: &str) -> Option<&str> {
+        let found = self.fields.iter().find(|(known, _)| known == name);
+        found.map(|(_, value)| value.as_str())
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
+        let fields = self.fields.iter();
+        fields.map(|(name, value)| (name.as_str(), value.as_str()))
+    }
+
+    /// Where the file goes.
+    ///
+    /// # Errors
+    /// `InvalidArgument` without a key; as [`object_key`].
+    pub fn key(&self) -> Result<ObjectKey, S3Error> {
+        let key = self.get("key").filter(|key| !key.is_empty());
+        object_key(key.ok_or_else(|| missing("key"))?.to_owned())
+    }
+
+    /// The headers of an equivalent PutObject. `request` holds the headers that the form was sent with.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for a field that cannot be a header, or means nothing here; also the errors for invalid tags.
+    pub fn headers(&self, request: &HeaderMap) -> Result<HeaderMap, S3Error> {
+        let mut headers = HeaderMap::new();
+        for name in KEPT {
+            for value in request.get_all(name) {
+                headers.append(name, value.clone());
+            }
+        }
+        for (name, value) in self.iter() {
+            let refused = |why: &'static str| S3Error::invalid_argument(why, name, value);
+            let header = match name {
+                _ if OF_SIGNATURE.contains(&name) => continue,
+                "x-amz-acl" | "x-amz-tagging"
+                    if self
+                        .get(&name["x-amz-".len()..])
+                        .is_some_and(|twin| twin != value) =>
+                {
+                    return Err(refused(
+                        "Another field of the form sets this to a different value",
+                    ));
+                }
+                "acl" => "x-amz-acl",
+                "tagging" => {
+                    let tags = HeaderValue::from_str(&tagging(value)?).map_err(|_| malformed())?;
+                    headers.insert(TAGGING, tags);
+                    continue;
+                }
+                "x-amz-content-sha256" | "x-amz-copy-source" | "x-amz-decoded-content-length" => {
+                    return Err(refused("This field is not allowed in a form"));
+                }
+                "content-md5" => name,
+                _ if STORED.contains(&name) || name.starts_with("x-amz-") => name,
+                _ => continue,
+            };
+            let cannot = || refused("This field cannot be used as a header");
+            let field = HeaderName::from_bytes(header.as_bytes()).map_err(|_| cannot())?;
+            let value = HeaderValue::from_bytes(value.as_bytes()).map_err(|_| cannot())?;
+            if !value.is_empty() || header.starts_with(METADATA_PREFIX) {
+                headers.insert(field, value);
+            }
+        }
+        Ok(headers)
+    }
+
+    /// The answer that the browser should get. An invalid address counts as absent, as on S3.
+    #[must_use]
+    pub fn success(&self, bucket: &str, key: &str, etag: &str) -> Success {
+        let address = REDIRECTS.iter().find_map(|name| self.get(name));
+        if let Some(address) = address.and_then(|address| redirect(address, bucket, key, etag)) {
+            return Success::Redirect(address);
+        }
+        match self.get("success_action_status").map(str::trim) {
+            Some("200") => Success::Empty(200),
+            Some("201") => Success::Document,
+            _ => Success::Empty(204),
+        }
+    }
+}
+
+/// Whether repeats of a field are joined by commas, as on S3. A field that controls the upload has one value.
+fn may_repeat(name: &str) -> bool {
+    const SINGLE: [&str; 7] = [
+        "acl",
+        "awsaccesskeyid",
+        "bucket",
+        "content-md5",
+        "key",
+        "success_action_status",
+        "tagging",
+    ];
+    if name.starts_with("x-amz-") {
+        return name.starts_with(METADATA_PREFIX);
+    }
+    !SINGLE.contains(&name) && !OF_SIGNATURE.contains(&name) && !REDIRECTS.contains(&name)
+}
+
+/// Converts a tagging document to the value of the tagging header.
+fn tagging(document: &str) -> Result<String, S3Error> {
+    let tags = read_tagging(document.as_bytes(), Tagged::Object)?;
+    let encoded = |text: &str| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
+    let pairs = tags
+        .iter()
+        .map(|(key, value)| format!("{}={}", encoded(key), encoded(value)));
+    Ok(pairs.collect::<Vec<_>>().join("&"))
+}
+
+/// The redirect URL, with the stored object's bucket, key and ETag added to its query.
+fn redirect(address: &str, bucket: &str, key: &str, etag: &str) -> Option<String> {
+    let (address, fragment) = address.split_at(address.find('#').unwrap_or(address.len()));
+    let uri: Uri = address.parse().ok()?;
+    if !matches!(uri.scheme_str(), Some("http" | "https")) || uri.host().is_none_or(str::is_empty) {
+        return None;
+    }
+    let sign = if uri.query().is_some() { '&' } else { '?' };
+    let key = encoded_key(key);
+    Some(format!(
+        "{address}{sign}bucket={bucket}&key={key}&etag=%22{etag}%22{fragment}"
+    ))
+}
+
+/// A key, percent-encoded for a URL.
+#[must_use]
+pub fn encoded_key(key: &str) -> String {
+    const KEPT: &percent_encoding::AsciiSet = &NON_ALPHANUMERIC
+        .remove(b'-')
+        .remove(b'.')
+        .remove(b'_')
+        .remove(b'~')
+        .remove(b'/');
+    percent_encode(key.as_bytes(), KEPT).to_string()
+}
+
+/// The document that says where a file is. S3 writes it without a namespace.
+#[must_use]
+pub fn write_posted(location: &str, bucket: &str, key: &str, etag: &str) -> String {
+    let etag = format!("\"{etag}\"");
+    let mut xml = format!("{DECLARATION}<PostResponse>");
+    for (name, text) in [
+        ("Location", location),
+        ("Bucket", bucket),
+        ("Key", key),
+        ("ETag", &etag),
+    ] {
+        xml.extend(["<", name, ">"]);
+        escape::push_text(&mut xml, text);
+        xml.extend(["</", name, ">"]);
+    }
+    xml.push_str("</PostResponse>");
+    xml
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+pub(super) mod tests {
+    use super::*;
+
+    pub(in crate::form) fn form(fields: &[(&str, &str)]) -> Form {
+        let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
+        Form::new(fields.iter().map(owned).collect(), "f.txt").unwrap()
+    }
+
+    #[test]
+    fn a_field_is_the_header_of_its_meaning() {
+        let tags =
+            "<Tagging><TagSet><Tag><Key>a b</Key><Value>c+d</Value></Tag></TagSet></Tagging>";
+        let form = form(&[
+            ("Key", "k"),
+            ("ACL", "private"),
+            ("Content-Type", "text/plain"),
+            ("x-amz-meta-name", "${filename}"),
+            ("x-amz-storage-class", ""),
+            ("tagging", tags),
+            ("x-amz-signature", "s"),
+            ("submit", "go"),
+        ]);
+        let mut request = HeaderMap::new();
+        request.insert("host", "h".parse().unwrap());
+        request.insert("content-type", "multipart/form-data".parse().unwrap());
+        request.insert("x-amz-meta-unsigned", "x".parse().unwrap());
+        let headers = form.headers(&request).unwrap();
+        let mut shown: Vec<String> = headers
+            .iter()
+            .map(|(name, value)| format!("{name}={}", value.to_str().unwrap()))
+            .collect();
+        shown.sort();
+        let owed = [
+            "content-type=text/plain",
+            "host=h",
+            "x-amz-acl=private",
+            "x-amz-meta-name=f.txt",
+            "x-amz-tagging=a%20b=c%2Bd",
+        ];
+        assert_eq!(shown, owed);
+    }
+
+    #[test]
+    fn row_163_a_field_never_makes_a_header_line() {
+        for (name, value) in [
+            ("content-type", "a\r\nset-cookie: b"),
+            ("x-amz-meta-a", "a\nb"),
+            ("x-amz-meta-a b", "c"),
+            ("x-amz-copy-source", "b/k"),
+        ] {
+            let refused = form(&[(name, value)]).headers(&HeaderMap::new());
+            assert_eq!(refused.unwrap_err().code, ErrorCode::InvalidArgument);
+        }
+        let key = |key: &str| form(&[("key", key)]).key().map_err(|error| error.code);
+        assert_eq!(key("../${filename}").unwrap().as_str(), "../f.txt");
+        assert_eq!(key("a\0b"), Err(ErrorCode::InvalidURI));
+        assert_eq!(key(""), Err(ErrorCode::InvalidArgument));
+    }
+
+    #[test]
+    fn a_browser_is_sent_on_only_to_an_address() {
+        let told = |fields: &[(&str, &str)]| form(fields).success("bkt", "a b", "e");
+        let to = |address: &str| told(&[("success_action_redirect", address)]);
+        for (address, owed) in [
+            (
+                "https://a.test/x",
+                "https://a.test/x?bucket=bkt&key=a%20b&etag=%22e%22",
+            ),
+            (
+                "http://a.test?y=1#z",
+                "http://a.test?y=1&bucket=bkt&key=a%20b&etag=%22e%22#z",
+            ),
+        ] {
+            assert_eq!(to(address), Success::Redirect(owed.to_owned()));
+        }
+        for none in [
+            "",
+            "/x",
+            "javascript:alert(1)",
+            "https://a.test/\r\nx: y",
+            "ftp://a.test",
+        ] {
+            assert_eq!(to(none), Success::Empty(204), "{none}");
+        }
+        assert_eq!(
+            told(&[("success_action_status", "200")]),
+            Success::Empty(200)
+        );
+        assert_eq!(told(&[("success_action_status", "201")]), Success::Document);
+        assert_eq!(
+            told(&[("success_action_status", "404")]),
+            Success::Empty(204)
+        );
+    }
+
+    #[test]
+    fn a_file_name_stays_text_in_a_redirect() {
+        let fields = vec![(
+            "redirect".to_owned(),
+            "http://a.test/?f=${filename}".to_owned(),
+        )];
+        let form = Form::new(fields, "my photo&#.jpg").unwrap();
+        let location = "http://a.test/?f=my%20photo%26%23.jpg&bucket=b&key=k&etag=%22e%22";
+        assert_eq!(
+            form.success("b", "k", "e"),
+            Success::Redirect(location.to_owned())
+        );
+    }
+
+    #[test]
+    fn the_name_of_a_file_cannot_make_a_form_large() {
+        let fields = vec![("a".to_owned(), FILE_NAME.repeat(900))];
+        let refused = Form::new(fields, &"x".repeat(9_000)).unwrap_err();
+        assert_eq!(refused.code, ErrorCode::MaxPostPreDataLengthExceededError);
+    }
+}

@@ -1,0 +1,26 @@
+//! Fuzzing of the parsers that read what clients send. Targets for private parsers are beside those, and also named `fuzz_*`.
+#![allow(clippy::unwrap_used, reason = "test code")]
+
+mod bodies;
+mod documents;
+mod heads;
+mod policies;
+
+use crate::error::S3Error;
+use crate::xml::escape::is_xml_char;
+use quick_xml::Reader;
+use quick_xml::events::Event;
+
+/// 2013-05-24, when the test client signs its requests.
+const NOW_MS: u64 = 1_369_353_600_000;
+
+/// Checks that an error blames the client, and that its document is well-formed whatever it quotes.
+fn checked<T>(result: Result<T, S3Error>) -> Result<T, S3Error> {
+    result.inspect_err(|error| {
+        assert!(matches!(error.status(), 400..=499 | 501), "{error}");
+        let document = error.to_xml("/", "request", "host");
+        assert!(document.chars().all(is_xml_char), "{document:?}");
+        let mut reader = Reader::from_str(&document);
+        while !matches!(reader.read_event().unwrap(), Event::Eof) {}
+    })
+}

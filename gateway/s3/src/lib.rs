@@ -1,0 +1,46 @@
+//! S3's protocol as pure functions: no IO, no clock, no cluster.
+
+pub mod access_list;
+pub mod checksum;
+pub mod checksum_headers;
+pub mod chunked;
+pub mod condition;
+pub mod configuration;
+pub mod control;
+pub mod copy_source;
+pub mod cors;
+pub mod error;
+pub mod error_code;
+pub mod etag;
+pub mod form;
+#[cfg(test)]
+mod fuzz;
+pub mod headers;
+pub mod host;
+pub mod lifecycle;
+pub mod meaning;
+pub mod names;
+pub mod object_lock;
+pub mod operation;
+pub mod origin;
+pub mod ownership;
+pub mod paging;
+pub mod parameters;
+pub mod payload;
+pub mod public_access_block;
+pub mod query;
+pub mod query_headers;
+pub mod range;
+pub mod route;
+mod sha256;
+pub mod sigv4;
+pub mod silent_headers;
+pub mod storage_class;
+mod sub_resource;
+pub mod tags;
+pub mod time;
+pub mod token;
+pub mod unsupported;
+pub mod versioning;
+pub mod website;
+pub mod xml;

@@ -1,0 +1,137 @@
+//! A bucket's lifecycle rules: which objects they are for, and when these expire
+//! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/intro-lifecycle-rules.html>).
+//!
+//! Pure: the caller says what it has found, how long a day lasts, and what time it is.
+
+mod judge;
+
+pub use judge::{Behind, Day, Fate, Subject};
+
+use ringfort_types::labels::Tags;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// All rules of a bucket, as set by PutBucketLifecycleConfiguration. Stored in the bucket's record, so adding a field requires a
+/// new stored form.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lifecycle {
+    /// In the order of the document.
+    pub rules: Vec<Rule>,
+    /// Which objects are too small for transitions: only echoed, because there are no transitions.
+    pub smallest: Smallest,
+}
+
+/// Values of `x-amz-transition-default-minimum-object-size`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Smallest {
+    /// 128 KiB for every storage class.
+    #[default]
+    AllStorageClasses128K,
+    /// Each storage class has its own.
+    VariesByStorageClass,
+}
+
+/// One rule.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rule {
+    /// Unique in its bucket.
+    pub id: String,
+    /// A disabled rule has no effect.
+    pub is_enabled: bool,
+    /// Which objects it is for.
+    pub filter: Filter,
+    /// When the newest version of a key expires.
+    pub expiration: Option<Expiration>,
+    /// When older versions are removed.
+    pub older: Option<OlderExpiration>,
+    /// An upload is aborted this many days after its creation.
+    pub abort_days: Option<u32>,
+}
+
+/// Which objects a rule applies to: those that meet all of these conditions.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Filter {
+    /// Where the conditions appear in the document.
+    pub place: FilterPlace,
+    /// The key's prefix.
+    pub prefix: Option<String>,
+    /// Tags that the object has, among others.
+    pub tags: Tags,
+    /// The object is larger than this, in bytes.
+    pub size_above: Option<u64>,
+    /// The object is smaller than this, in bytes.
+    pub size_below: Option<u64>,
+}
+
+/// Where a rule's conditions appear in the document. Clients expect to read back what they set.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FilterPlace {
+    /// In `Filter`: one condition or none.
+    #[default]
+    Filter,
+    /// In `Filter` and `And`.
+    And,
+    /// A prefix in the rule itself, as in the first version of the API.
+    Rule,
+}
+
+/// When the newest version expires. In a bucket with versions, a delete marker takes its place.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Expiration {
+    /// This many days after it was created.
+    Days(u32),
+    /// From this time on, in milliseconds since 1970.
+    From(u64),
+    /// Objects never expire. If `true`, a delete marker expires as soon as it is its key's only version.
+    LoneMarker(bool),
+}
+
+/// A noncurrent version is removed once both conditions hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OlderExpiration {
+    /// It was replaced at least this many days ago.
+    pub days: u32,
+    /// At least this many noncurrent versions of the key are newer.
+    pub newer: Option<u32>,
+}
+
+impl Lifecycle {
+    /// A rule that was given a generated id (one in `made`) keeps its id from `before`, if the same rule is at the same position
+    /// there. So setting the same document again changes nothing.
+    pub fn keep_ids(&mut self, before: &Self, made: &BTreeSet<String>) {
+        let given = self.rules.iter().map(|rule| &rule.id);
+        let given: BTreeSet<String> = given.filter(|id| !made.contains(*id)).cloned().collect();
+        for (rule, before) in self.rules.iter_mut().zip(&before.rules) {
+            let is_free = made.contains(&rule.id) && !given.contains(&before.id);
+            let kept = Rule {
+                id: before.id.clone(),
+                ..rule.clone()
+            };
+            if is_free && kept == *before {
+                *rule = kept;
+            }
+        }
+    }
+}
+
+impl Smallest {
+    /// The header that carries it, in requests and responses.
+    pub const HEADER: &str = "x-amz-transition-default-minimum-object-size";
+
+    /// As S3 writes it.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::AllStorageClasses128K => "all_storage_classes_128K",
+            Self::VariesByStorageClass => "varies_by_storage_class",
+        }
+    }
+
+    /// The value with this name.
+    #[must_use]
+    pub fn from_name(name: &str) -> Option<Self> {
+        [Self::AllStorageClasses128K, Self::VariesByStorageClass]
+            .into_iter()
+            .find(|value| value.name() == name)
+    }
+}

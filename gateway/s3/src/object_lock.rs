@@ -1,0 +1,247 @@
+//! Object lock in request and response headers
+//! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/object-lock.html>).
+
+use super::error::{ErrorCode, S3Error};
+use super::time::{iso8601, parse_iso8601, years_after};
+use http::{HeaderMap, HeaderName, HeaderValue};
+use ringfort_ring::register::lock::{Held, Lock, Mode, Retention};
+use ringfort_types::locks::{DefaultRetention, Period};
+
+/// Creates a bucket with object lock.
+pub const BUCKET_LOCK: &str = "x-amz-bucket-object-lock-enabled";
+/// Ends governance early.
+pub const BYPASS: &str = "x-amz-bypass-governance-retention";
+pub const MODE: HeaderName = HeaderName::from_static("x-amz-object-lock-mode");
+pub const UNTIL: HeaderName = HeaderName::from_static("x-amz-object-lock-retain-until-date");
+pub const LEGAL_HOLD: HeaderName = HeaderName::from_static("x-amz-object-lock-legal-hold");
+
+const DAY_MS: u64 = 86_400_000;
+
+/// The mode with this name.
+#[must_use]
+pub fn parse_mode(name: &str) -> Option<Mode> {
+    match name {
+        "GOVERNANCE" => Some(Mode::Governance),
+        "COMPLIANCE" => Some(Mode::Compliance),
+        _ => None,
+    }
+}
+
+/// The mode's name.
+#[must_use]
+pub const fn mode_name(mode: Mode) -> &'static str {
+    match mode {
+        Mode::Governance => "GOVERNANCE",
+        Mode::Compliance => "COMPLIANCE",
+    }
+}
+
+/// Whether a legal hold of this status is on.
+#[must_use]
+pub fn parse_hold(status: &str) -> Option<bool> {
+    match status {
+        "ON" => Some(true),
+        "OFF" => Some(false),
+        _ => None,
+    }
+}
+
+/// The status of a legal hold.
+#[must_use]
+pub const fn hold_name(is_on: bool) -> &'static str {
+    if is_on { "ON" } else { "OFF" }
+}
+
+/// Reads a switch: `true` or `false`, in any case. Without the header it is off.
+///
+/// # Errors
+/// `InvalidArgument`.
+pub fn is_on(headers: &HeaderMap, name: &'static str) -> Result<bool, S3Error> {
+    let Some(value) = headers.get(name) else {
+        return Ok(false);
+    };
+    match value.as_bytes().to_ascii_lowercase().as_slice() {
+        b"true" => Ok(true),
+        b"false" => Ok(false),
+        other => Err(S3Error::invalid_argument(
+            format!("Invalid value for {name}"),
+            name,
+            String::from_utf8_lossy(other),
+        )),
+    }
+}
+
+/// The lock that a request gives the new object.
+///
+/// # Errors
+/// `InvalidArgument`.
+pub fn from_headers(headers: &HeaderMap, now_ms: u64) -> Result<Lock, S3Error> {
+    let text = |name: &HeaderName| {
+        let value = headers.get(name)?;
+        Some(value.to_str().unwrap_or("\u{fffd}"))
+    };
+    let refused = |why: &'static str, name: &HeaderName| {
+        S3Error::invalid_argument(why, name.as_str(), text(name).unwrap_or(""))
+    };
+    let retention = match (text(&MODE), text(&UNTIL)) {
+        (None, None) => None,
+        (Some(mode), Some(until)) => {
+            let mode =
+                parse_mode(mode).ok_or_else(|| refused("Unknown wormMode directive.", &MODE))?;
+            let until_ms = parse_iso8601(until).ok_or_else(|| {
+                refused(
+                    "The retain until date must be provided in ISO 8601 format",
+                    &UNTIL,
+                )
+            })?;
+            check_future(until_ms, now_ms)?;
+            Some(Retention { mode, until_ms })
+        }
+        (mode, _) => {
+            let missing = if mode.is_none() { &MODE } else { &UNTIL };
+            return Err(refused(
+                "x-amz-object-lock-retain-until-date and x-amz-object-lock-mode must both be supplied",
+                missing,
+            ));
+        }
+    };
+    let legal_hold =
+        match text(&LEGAL_HOLD) {
+            None => None,
+            Some(status) => Some(parse_hold(status).ok_or_else(|| {
+                refused("Legal Hold must be either of 'ON' or 'OFF'", &LEGAL_HOLD)
+            })?),
+        };
+    Ok(Lock {
+        retention,
+        legal_hold,
+    })
+}
+
+/// Refuses a retention that has already expired.
+///
+/// # Errors
+/// `InvalidArgument`.
+pub fn check_future(until_ms: u64, now_ms: u64) -> Result<(), S3Error> {
+    match until_ms > now_ms {
+        true => Ok(()),
+        false => Err(S3Error::with_message(
+            ErrorCode::InvalidArgument,
+            "The retain until date must be in the future!",
+        )),
+    }
+}
+
+/// What GET and HEAD report about an object's lock.
+pub fn write_headers(lock: &Lock, headers: &mut HeaderMap) {
+    if let Some(retention) = &lock.retention {
+        headers.insert(MODE, HeaderValue::from_static(mode_name(retention.mode)));
+        // A date has no characters that a header cannot have.
+        if let Ok(until) = HeaderValue::from_str(&iso8601(retention.until_ms)) {
+            headers.insert(UNTIL, until);
+        }
+    }
+    if let Some(is_on) = lock.legal_hold {
+        headers.insert(LEGAL_HOLD, HeaderValue::from_static(hold_name(is_on)));
+    }
+}
+
+/// The default retention for a version created at `made_ms` without one of its own.
+#[must_use]
+pub fn begin(default: &DefaultRetention, made_ms: u64) -> Retention {
+    let until_ms = match default.period {
+        Period::Days(days) => made_ms.saturating_add(u64::from(days).saturating_mul(DAY_MS)),
+        Period::Years(years) => years_after(made_ms, u64::from(years)),
+    };
+    Retention {
+        mode: default.mode,
+        until_ms,
+    }
+}
+
+/// `AccessDenied`. S3 does not say what holds the version.
+#[must_use]
+pub fn refuse_held(_: Held) -> S3Error {
+    S3Error::with_message(
+        ErrorCode::AccessDenied,
+        "Access Denied because object protected by object lock.",
+    )
+}
+
+/// S3's error for locks in a bucket without object lock.
+#[must_use]
+pub fn refuse_unlocked_bucket() -> S3Error {
+    S3Error::with_message(
+        ErrorCode::InvalidRequest,
+        "Bucket is missing Object Lock Configuration",
+    )
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+
+    const NOW_MS: u64 = 1_800_000_000_000;
+
+    fn read(lines: &[(&HeaderName, &str)]) -> Result<Lock, S3Error> {
+        let mut headers = HeaderMap::new();
+        for (name, value) in lines {
+            headers.insert((*name).clone(), value.parse().unwrap());
+        }
+        from_headers(&headers, NOW_MS)
+    }
+
+    #[test]
+    fn a_lock_comes_back_as_it_was_asked_for() {
+        let asked = [
+            (&MODE, "COMPLIANCE"),
+            (&UNTIL, "2030-01-01T00:00:00.250Z"),
+            (&LEGAL_HOLD, "OFF"),
+        ];
+        let lock = read(&asked).unwrap();
+        let retention = lock.retention.unwrap();
+        assert_eq!(retention.mode, Mode::Compliance);
+        assert_eq!(retention.until_ms, 1_893_456_000_250);
+        let mut told = HeaderMap::new();
+        write_headers(&lock, &mut told);
+        for (name, value) in asked {
+            assert_eq!(told[name], value);
+        }
+        assert_eq!(read(&[]).unwrap(), Lock::default());
+        let mut told = HeaderMap::new();
+        write_headers(&Lock::default(), &mut told);
+        assert!(told.is_empty());
+    }
+
+    #[test]
+    fn half_a_lock_and_one_of_the_past_are_refused() {
+        let until = (&UNTIL, "2030-01-01T00:00:00Z");
+        for asked in [
+            &[(&MODE, "COMPLIANCE")][..],
+            &[until],
+            &[(&MODE, "governance"), until],
+            &[(&MODE, "GOVERNANCE"), (&UNTIL, "tomorrow")],
+            &[(&MODE, "GOVERNANCE"), (&UNTIL, "2020-01-01T00:00:00Z")],
+            &[(&LEGAL_HOLD, "on")],
+        ] {
+            let refused = read(asked).unwrap_err();
+            assert_eq!(refused.code, ErrorCode::InvalidArgument, "{asked:?}");
+        }
+    }
+
+    #[test]
+    fn a_default_retention_begins_with_the_version() {
+        let begun = |period| {
+            let default = DefaultRetention {
+                mode: Mode::Governance,
+                period,
+            };
+            iso8601(begin(&default, 1_709_208_000_000).until_ms)
+        };
+        // Made on the 29th of February: a year later there is none, and a day less would be too short.
+        assert_eq!(begun(Period::Days(2)), "2024-03-02T12:00:00.000Z");
+        assert_eq!(begun(Period::Years(1)), "2025-03-01T12:00:00.000Z");
+        assert_eq!(begun(Period::Years(4)), "2028-02-29T12:00:00.000Z");
+    }
+}

@@ -1,0 +1,256 @@
+//! Where a request comes from: the client's address, and whether it came by TLS. The audit log and policies go by this.
+//!
+//! Headers count only if a trusted proxy sent them, for anybody can write them. Each proxy adds the address that it was
+//! called from at the end, so the list is read from there: the client is the first address that is no trusted proxy's.
+
+use crate::error::{ErrorCode, S3Error};
+use http::HeaderMap;
+use std::fmt;
+use std::net::{IpAddr, SocketAddr};
+use std::str::FromStr;
+
+/// The other end of a connection.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Peer {
+    /// `None`: the connection is none of a listener's.
+    pub address: Option<SocketAddr>,
+    /// `1.2` or `1.3`; `None` without TLS.
+    pub tls_version: Option<&'static str>,
+}
+
+/// Where a request comes from.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Origin {
+    /// The client's address; `None` if a trusted proxy does not tell it.
+    pub address: Option<IpAddr>,
+    /// Whether the client speaks TLS, with this server or with a trusted proxy.
+    pub is_secure: bool,
+    /// The client's version of TLS. Proxies do not report it.
+    pub tls_version: Option<&'static str>,
+}
+
+/// What headers say of the client, if anything.
+struct Forwarded {
+    /// Without an address where they name somebody else than by one.
+    client: Option<Option<IpAddr>>,
+    is_secure: Option<bool>,
+}
+
+impl Origin {
+    /// Where a request with these headers comes from.
+    ///
+    /// # Errors
+    /// `X-Forwarded-For` and `Forwarded` name different clients. A proxy that writes one of them passes on what a client
+    /// has written into the other, and nobody can tell which is which.
+    pub fn of(
+        peer: Peer,
+        headers: &HeaderMap,
+        trusted: &[Network],
+    ) -> Result<Self, S3Error> {
+        let own = Self::without_headers(peer);
+        let is_trusted =
+            |address: &IpAddr| trusted.iter().any(|network| network.contains(*address));
+        let Some(proxy) = own.address.filter(is_trusted) else {
+            return Ok(own);
+        };
+        let told = [
+            told_by_x_forwarded(proxy, headers, is_trusted),
+            told_by_forwarded(proxy, headers, is_trusted),
+        ];
+        let mut clients = told.iter().filter_map(|told| told.client);
+        let address = clients.next().unwrap_or(own.address);
+        if clients.next().is_some_and(|other| other != address) {
+            return Err(S3Error::with_message(
+                ErrorCode::InvalidRequest,
+                "X-Forwarded-For and Forwarded name different clients. The proxy must remove the one that it does not write.",
+            ));
+        }
+        let schemes = told.iter().filter_map(|told| told.is_secure);
+        let is_secure = schemes.reduce(|a, b| a && b).unwrap_or(own.is_secure);
+        let is_direct = told
+            .iter()
+            .all(|told| told.client.is_none() && told.is_secure.is_none());
+        let tls_version = own.tls_version.filter(|_| is_direct);
+        Ok(Self {
+            address,
+            is_secure,
+            tls_version,
+        })
+    }
+
+    /// The other end of the connection itself.
+    pub fn without_headers(peer: Peer) -> Self {
+        Self {
+            address: peer.address.map(|address| address.ip().to_canonical()),
+            is_secure: peer.tls_version.is_some(),
+            tls_version: peer.tls_version,
+        }
+    }
+}
+
+/// `X-Forwarded-For: client, proxy` and `X-Forwarded-Proto: https`. Proxies rarely add to a list of schemes, so it cannot be
+/// matched with the addresses: it has to say `https` throughout.
+fn told_by_x_forwarded(
+    proxy: IpAddr,
+    headers: &HeaderMap,
+    is_trusted: impl Fn(&IpAddr) -> bool,
+) -> Forwarded {
+    let hops: Vec<Option<IpAddr>> = values(headers, "x-forwarded-for")
+        .map(read_address)
+        .collect();
+    let schemes = values(headers, "x-forwarded-proto");
+    let schemes = schemes.map(|scheme| scheme.eq_ignore_ascii_case("https"));
+    Forwarded {
+        client: client_among(proxy, &hops, is_trusted).map(|place| hops[place]),
+        is_secure: schemes.reduce(|a, b| a && b),
+    }
+}
+
+/// `Forwarded: for=client;proto=https, for="[2001:db8::1]:4711"` (RFC 7239).
+fn told_by_forwarded(
+    proxy: IpAddr,
+    headers: &HeaderMap,
+    is_trusted: impl Fn(&IpAddr) -> bool,
+) -> Forwarded {
+    let mut hops = Vec::new();
+    let mut schemes = Vec::new();
+    let mut names_client = false;
+    for hop in values(headers, "forwarded") {
+        let parameter = |wanted: &str| {
+            let mut pairs = split(hop.as_bytes(), b';').filter_map(|pair| pair.split_once('='));
+            let found = pairs.find(|(name, _)| name.trim().eq_ignore_ascii_case(wanted));
+            found.map(|(_, value)| value.trim().trim_matches('"'))
+        };
+        names_client |= parameter("for").is_some();
+        hops.push(parameter("for").and_then(read_address));
+        schemes.push(parameter("proto").map(|scheme| scheme.eq_ignore_ascii_case("https")));
+    }
+    let place = client_among(proxy, &hops, is_trusted);
+    // `for` is optional: a proxy may name the client in the other header alone.
+    let defers = !names_client && values(headers, "x-forwarded-for").next().is_some();
+    Forwarded {
+        client: place.filter(|_| !defers).map(|place| hops[place]),
+        is_secure: place.and_then(|place| schemes[place]),
+    }
+}
+
+/// Which of the addresses is the client's: the last one that no trusted proxy has, or the first of all.
+fn client_among(
+    proxy: IpAddr,
+    hops: &[Option<IpAddr>],
+    is_trusted: impl Fn(&IpAddr) -> bool,
+) -> Option<usize> {
+    let mut caller = Some(proxy);
+    let mut place = None;
+    for (at, hop) in hops.iter().enumerate().rev() {
+        if !caller.as_ref().is_some_and(&is_trusted) {
+            break;
+        }
+        (caller, place) = (*hop, Some(at));
+    }
+    place
+}
+
+/// The elements of a header's list, which may be spread over several lines.
+fn values<'a>(headers: &'a HeaderMap, name: &'static str) -> impl Iterator<Item = &'a str> {
+    headers
+        .get_all(name)
+        .iter()
+        .flat_map(|line| split(line.as_bytes(), b','))
+        .map(str::trim)
+        .filter(|value| !value.is_empty())
+}
+
+/// Splits where the separator is not between quotation marks. Reads from the end, because a proxy appends to what the client
+/// wrote: no quotation mark or invalid byte of the client's can then change the proxy's part.
+fn split(line: &[u8], separator: u8) -> impl Iterator<Item = &str> {
+    let (mut parts, mut end, mut is_quoted) = (Vec::new(), line.len(), false);
+    for (at, byte) in line.iter().enumerate().rev() {
+        if *byte == b'"' {
+            is_quoted = !is_quoted || line[..at].ends_with(b"\\");
+        } else if *byte == separator && !is_quoted {
+            parts.push(&line[at + 1..end]);
+            end = at;
+        }
+    }
+    parts.push(&line[..end]);
+    // A part that is not text names nobody, but keeps its place.
+    parts
+        .into_iter()
+        .rev()
+        .map(|part| std::str::from_utf8(part).unwrap_or("?"))
+}
+
+/// An address as proxies write it: with or without a port, IPv6 with or without brackets.
+fn read_address(text: &str) -> Option<IpAddr> {
+    let bare = text
+        .strip_prefix('[')
+        .and_then(|text| text.strip_suffix(']'));
+    let address = bare.unwrap_or(text).parse::<IpAddr>();
+    let address = address.or_else(|_| text.parse().map(|address: SocketAddr| address.ip()));
+    address.ok().map(|address| address.to_canonical())
+}
+
+/// Addresses that begin alike: `10.0.0.0/8`, `2001:db8::/32`, or a single address.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Network {
+    address: IpAddr,
+    bits: u8,
+}
+
+impl Network {
+    /// Whether the address is one of them.
+    #[must_use]
+    pub fn contains(&self, address: IpAddr) -> bool {
+        let same = |a: u128, b: u128, length: u8| {
+            let differ = u32::from(length - self.bits);
+            (a ^ b).checked_shr(differ).unwrap_or(0) == 0
+        };
+        match (self.address, address.to_canonical()) {
+            (IpAddr::V4(a), IpAddr::V4(b)) => same(a.to_bits().into(), b.to_bits().into(), 32),
+            (IpAddr::V6(a), IpAddr::V6(b)) => same(a.to_bits(), b.to_bits(), 128),
+            _ => false,
+        }
+    }
+}
+
+impl FromStr for Network {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let wrong = || {
+            format!(
+                "`{text}` is not an address or network: give 10.1.2.3, 10.0.0.0/8 or 2001:db8::/32"
+            )
+        };
+        let (address, bits) = match text.split_once('/') {
+            Some((address, bits)) => (address, Some(bits)),
+            None => (text, None),
+        };
+        let address: IpAddr = address.parse().map_err(|_| wrong())?;
+        let longest = if address.is_ipv4() { 32 } else { 128 };
+        let bits = match bits.map(str::parse) {
+            None => longest,
+            Some(Ok(bits)) if bits <= longest => bits,
+            Some(_) => return Err(wrong()),
+        };
+        Ok(Self { address, bits })
+    }
+}
+
+impl fmt::Display for Network {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.address, self.bits)
+    }
+}
+
+impl fmt::Debug for Network {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+#[path = "origin_tests.rs"]
+mod tests;

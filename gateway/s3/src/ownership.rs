@@ -1,0 +1,88 @@
+//! Who owns a bucket's objects, and therefore whether access control lists apply
+//! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/about-object-ownership.html>).
+
+use super::error::S3Error;
+use http::HeaderMap;
+
+/// The header that sets it in CreateBucket.
+pub const OBJECT_OWNERSHIP: &str = "x-amz-object-ownership";
+
+/// What a bucket's ownership controls say.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ObjectOwnership {
+    /// The bucket's owner owns everything, and ACLs are disabled.
+    #[default]
+    BucketOwnerEnforced,
+    /// The writer owns an object, unless the request gives the bucket owner full control with a canned ACL.
+    BucketOwnerPreferred,
+    /// The writer owns an object.
+    ObjectWriter,
+}
+
+impl ObjectOwnership {
+    /// All of them.
+    pub const ALL: [Self; 3] = [
+        Self::BucketOwnerEnforced,
+        Self::BucketOwnerPreferred,
+        Self::ObjectWriter,
+    ];
+
+    /// S3's name.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::BucketOwnerEnforced => "BucketOwnerEnforced",
+            Self::BucketOwnerPreferred => "BucketOwnerPreferred",
+            Self::ObjectWriter => "ObjectWriter",
+        }
+    }
+
+    /// The value with this name.
+    #[must_use]
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|known| known.name() == name)
+    }
+
+    /// What a request chooses for a new bucket.
+    ///
+    /// # Errors
+    /// `InvalidArgument`.
+    pub fn from_headers(headers: &HeaderMap) -> Result<Option<Self>, S3Error> {
+        let Some(value) = headers.get(OBJECT_OWNERSHIP) else {
+            return Ok(None);
+        };
+        let name = value.to_str().unwrap_or("\u{fffd}");
+        let refused = || {
+            S3Error::invalid_argument(
+                "Invalid x-amz-object-ownership header",
+                OBJECT_OWNERSHIP,
+                name,
+            )
+        };
+        Self::from_name(name).map(Some).ok_or_else(refused)
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+    use crate::error::ErrorCode;
+
+    #[test]
+    fn a_bucket_is_made_with_one_of_three() {
+        let chosen = |name: &str| {
+            let mut headers = HeaderMap::new();
+            headers.insert(OBJECT_OWNERSHIP, name.parse().unwrap());
+            ObjectOwnership::from_headers(&headers).map_err(|error| error.code)
+        };
+        assert_eq!(
+            ObjectOwnership::from_headers(&HeaderMap::new()).unwrap(),
+            None
+        );
+        for known in ObjectOwnership::ALL {
+            assert_eq!(chosen(known.name()), Ok(Some(known)));
+        }
+        assert_eq!(chosen("objectwriter"), Err(ErrorCode::InvalidArgument));
+    }
+}

@@ -1,0 +1,196 @@
+//! The parts of a request that permissions and policies depend on, parsed once. Authorization, the operation and the audit log all
+//! read the result.
+//!
+//! Promises: a field is set only if the operation acts on it, so a stray header or parameter influences no decision; a header
+//! that has one value is refused if it comes with two.
+
+use super::access_list::{Asked, CANNED, takes_list};
+use super::condition::WriteCondition;
+use super::control::tag_keys;
+use super::copy_source::CopySource;
+use super::error::S3Error;
+use super::headers::{MetadataDirective, REDIRECT, redirect_location};
+use super::object_lock::{self, BUCKET_LOCK, BYPASS, is_on};
+use super::operation::Operation;
+use super::ownership::{OBJECT_OWNERSHIP, ObjectOwnership};
+use super::paging::Listing;
+use super::route::Routed;
+use super::storage_class::{self, STANDARD, STORAGE_CLASS};
+use super::tags::{self, TAGGING, Tagged};
+use super::xml::object_lock::{read_legal_hold, read_retention};
+use super::xml::read_create_bucket::read_create_bucket;
+use super::xml::tagging::{read_resource_tags, read_tagging};
+use http::HeaderMap;
+use ringfort_ring::register::lock::Lock;
+use ringfort_types::labels::Tags;
+
+/// Headers that are not lists. Their parsers read the first line.
+const SINGLE_VALUED: [&str; 11] = [
+    BUCKET_LOCK,
+    BYPASS,
+    CANNED,
+    OBJECT_OWNERSHIP,
+    REDIRECT,
+    STORAGE_CLASS,
+    TAGGING,
+    "x-amz-object-lock-legal-hold",
+    "x-amz-object-lock-mode",
+    "x-amz-object-lock-retain-until-date",
+    "x-amz-tagging-directive",
+];
+
+/// What a request asks for, besides its operation, bucket, key and version.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Parameters {
+    /// The ACL in the headers.
+    pub acl: Option<Asked>,
+    /// The storage class that it names, which may be `STANDARD`.
+    pub storage_class: Option<&'static str>,
+    /// The tags that it gives an object.
+    pub tags: Tags,
+    /// The retention and the legal hold that it gives an object.
+    pub lock: Lock,
+    /// The new object's website redirect.
+    pub redirect: Option<String>,
+    /// The condition of a write.
+    pub condition: WriteCondition,
+    /// Whether it may end a governance retention early.
+    pub bypasses_governance: bool,
+    /// The object that a copy reads.
+    pub copy_source: Option<CopySource>,
+    /// The metadata directive that a copy names.
+    pub metadata_directive: Option<MetadataDirective>,
+    /// Whether the new object gets the tags of the copy's source.
+    pub copies_tags: bool,
+    /// What a listing selects.
+    pub listing: Listing,
+    /// The object ownership of a new bucket.
+    pub ownership: Option<ObjectOwnership>,
+    /// Whether a new bucket has object lock.
+    pub locks_bucket: bool,
+    /// The region of a new bucket.
+    pub location: Option<String>,
+    /// The tags that CreateBucket or TagResource gives a bucket.
+    pub bucket_tags: Tags,
+    /// The keys of the tags that UntagResource removes.
+    pub removed_tags: Vec<String>,
+}
+
+impl Parameters {
+    /// Reads the headers and the query.
+    ///
+    /// # Errors
+    /// S3's error for the first invalid value.
+    pub fn parse(routed: &Routed, headers: &HeaderMap, now_ms: u64) -> Result<Self, S3Error> {
+        refuse_contradictions(headers)?;
+        let (operation, query) = (routed.operation, &routed.query);
+        let mut parsed = Self::default();
+        match operation {
+            Operation::CreateBucket => {
+                parsed.ownership = ObjectOwnership::from_headers(headers)?;
+                parsed.locks_bucket = is_on(headers, BUCKET_LOCK)?;
+            }
+            Operation::CopyObject => {
+                parsed.copy_source = CopySource::from_headers(headers)?;
+                parsed.metadata_directive = MetadataDirective::named(headers)?;
+                parsed.copies_tags = tags::are_copied(headers)?;
+            }
+            Operation::UploadPartCopy => parsed.copy_source = CopySource::from_headers(headers)?,
+            Operation::ListObjects | Operation::ListObjectsV2 | Operation::ListObjectVersions => {
+                parsed.listing = Listing::of_objects(query)?;
+            }
+            Operation::ListMultipartUploads => parsed.listing = Listing::of_uploads(query),
+            Operation::DeleteObject | Operation::DeleteObjects | Operation::PutObjectRetention => {
+                parsed.bypasses_governance = is_on(headers, BYPASS)?;
+            }
+            Operation::UntagResource => parsed.removed_tags = tag_keys(query)?,
+            _ => {}
+        }
+        if takes_list(operation) {
+            parsed.acl = Asked::from_headers(headers)?;
+        }
+        if operation.describes_object() {
+            parsed.read_new_object(headers, now_ms)?;
+        }
+        if is_conditional_write(operation) {
+            parsed.condition = WriteCondition::parse(headers)?;
+        }
+        Ok(parsed)
+    }
+
+    fn read_new_object(&mut self, headers: &HeaderMap, now_ms: u64) -> Result<(), S3Error> {
+        if headers.contains_key(STORAGE_CLASS) {
+            self.storage_class = Some(storage_class::from_headers(headers)?.unwrap_or(STANDARD));
+        }
+        if !self.copies_tags {
+            self.tags = tags::from_headers(headers)?;
+        }
+        self.lock = object_lock::from_headers(headers, now_ms)?;
+        self.redirect = redirect_location(headers);
+        Ok(())
+    }
+
+    /// Whether some are in the operation's document, which must then be read before the request is authorized.
+    #[must_use]
+    pub const fn are_in_document(operation: Operation) -> bool {
+        matches!(
+            operation,
+            Operation::CreateBucket
+                | Operation::PutObjectTagging
+                | Operation::PutObjectRetention
+                | Operation::PutObjectLegalHold
+                | Operation::TagResource
+        )
+    }
+
+    /// Adds those in the document.
+    ///
+    /// # Errors
+    /// S3's error for an invalid document.
+    pub fn read_document(&mut self, operation: Operation, document: &[u8]) -> Result<(), S3Error> {
+        match operation {
+            Operation::CreateBucket => {
+                let bucket = read_create_bucket(document)?;
+                (self.location, self.bucket_tags) = (bucket.location, bucket.tags);
+            }
+            Operation::PutObjectTagging => self.tags = read_tagging(document, Tagged::Object)?,
+            Operation::PutObjectRetention => self.lock.retention = read_retention(document)?,
+            Operation::PutObjectLegalHold => {
+                self.lock.legal_hold = Some(read_legal_hold(document)?)
+            }
+            Operation::TagResource => self.bucket_tags = read_resource_tags(document)?,
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+const fn is_conditional_write(operation: Operation) -> bool {
+    matches!(
+        operation,
+        Operation::PutObject
+            | Operation::CopyObject
+            | Operation::CompleteMultipartUpload
+            | Operation::DeleteObject
+            | Operation::PutObjectTagging
+            | Operation::DeleteObjectTagging
+    )
+}
+
+fn refuse_contradictions(headers: &HeaderMap) -> Result<(), S3Error> {
+    if headers.len() == headers.keys_len() {
+        return Ok(());
+    }
+    for name in SINGLE_VALUED {
+        let mut lines = headers.get_all(name).iter();
+        let first = lines.next();
+        if let Some(other) = lines.find(|line| Some(*line) != first) {
+            return Err(S3Error::invalid_argument(
+                "The header was given more than once, with different values.",
+                name,
+                String::from_utf8_lossy(other.as_bytes()),
+            ));
+        }
+    }
+    Ok(())
+}

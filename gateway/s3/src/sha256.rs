@@ -1,0 +1,81 @@
+//! SHA-256 and its HMAC, for the hot path of every request and body.
+//!
+//! They come from aws-lc, whose code is twice as fast as `sha2` on processors without SHA instructions.
+
+use aws_lc_rs::{digest, hmac};
+
+/// An incremental hash.
+#[derive(Clone)]
+pub struct Sha256(digest::Context);
+
+impl Default for Sha256 {
+    fn default() -> Self {
+        Self(digest::Context::new(&digest::SHA256))
+    }
+}
+
+impl std::fmt::Debug for Sha256 {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Sha256")
+    }
+}
+
+impl Sha256 {
+    pub fn digest(bytes: &[u8]) -> [u8; 32] {
+        array(digest::digest(&digest::SHA256, bytes).as_ref())
+    }
+
+    pub fn update(&mut self, bytes: &[u8]) {
+        self.0.update(bytes);
+    }
+
+    pub fn finalize(self) -> [u8; 32] {
+        array(self.0.finish().as_ref())
+    }
+}
+
+/// A key for HMAC-SHA256. Setting it up costs a third of signing a short text.
+pub struct Hmac(hmac::Key);
+
+impl Hmac {
+    pub fn new(key: &[u8]) -> Self {
+        Self(hmac::Key::new(hmac::HMAC_SHA256, key))
+    }
+
+    pub fn sign(&self, bytes: &[u8]) -> [u8; 32] {
+        array(hmac::sign(&self.0, bytes).as_ref())
+    }
+}
+
+/// Reads a hash or a signature from 64 hex digits of either case. The digits are random, so it avoids branching on them.
+pub(crate) fn from_hex(digits: &[u8]) -> Option<[u8; 32]> {
+    let digits: &[u8; 64] = digits.try_into().ok()?;
+    let valid = digits.iter().filter(|digit| digit.is_ascii_hexdigit());
+    // Only letters have bit 6 set, and their low bits count from 1.
+    let value = |at: usize| (digits[at] & 0xf) + 9 * (digits[at] >> 6);
+    (valid.count() == digits.len())
+        .then(|| std::array::from_fn(|at| value(2 * at) << 4 | value(2 * at + 1)))
+}
+
+fn array(hash: &[u8]) -> [u8; 32] {
+    hash.try_into().expect("SHA-256 has 32 bytes")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_64_hex_digits_are_a_hash() {
+        for byte in 0..=u8::MAX {
+            for at in [0, 1, 63] {
+                let mut digits = [b'7'; 64];
+                digits[at] = byte;
+                assert_eq!(from_hex(&digits).map(Vec::from), hex::decode(digits).ok());
+            }
+        }
+        for length in [0, 62, 63, 65, 66] {
+            assert_eq!(from_hex(&vec![b'7'; length]), None);
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! The chain of chunk signatures: each is made over the one before it, the first over the request's own.
+//!
+//! <https://docs.aws.amazon.com/AmazonS3/latest/API/sigv4-streaming.html> and `sigv4-streaming-trailers.html`.
+
+use crate::error::{ErrorCode, S3Error};
+use crate::sha256::{Hmac, Sha256, from_hex};
+use std::fmt;
+use subtle::ConstantTimeEq;
+
+/// Checks the signatures of one body's chunks, in order.
+#[derive(Clone)]
+pub struct ChunkSigner {
+    signing_key: [u8; 32],
+    scope: String,
+    time_basic: String,
+    previous_signature: String,
+}
+
+impl fmt::Debug for ChunkSigner {
+    /// Without the key.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ChunkSigner")
+            .field("scope", &self.scope)
+            .field("time_basic", &self.time_basic)
+            .finish_non_exhaustive()
+    }
+}
+
+impl ChunkSigner {
+    pub(super) fn new(
+        signing_key: [u8; 32],
+        scope: String,
+        time_basic: String,
+        seed_signature: &[u8; 32],
+    ) -> Self {
+        Self {
+            signing_key,
+            scope,
+            time_basic,
+            previous_signature: hex::encode(seed_signature),
+        }
+    }
+
+    /// Checks a chunk by the SHA-256 of its data.
+    ///
+    /// # Errors
+    /// `SignatureDoesNotMatch`.
+    pub fn check_chunk(
+        &mut self,
+        data_sha256: [u8; 32],
+        signature: &[u8; 32],
+    ) -> Result<(), S3Error> {
+        let string_to_sign = format!(
+            "AWS4-HMAC-SHA256-PAYLOAD\n{}\n{}\n{}\n{}\n{}",
+            self.time_basic,
+            self.scope,
+            self.previous_signature,
+            hex::encode(Sha256::digest(b"")),
+            hex::encode(data_sha256),
+        );
+        self.check(&string_to_sign, signature)
+    }
+
+    /// Checks the trailer, spelt `name:value\n` for each line of it.
+    ///
+    /// # Errors
+    /// `SignatureDoesNotMatch`.
+    pub fn check_trailer(
+        &mut self,
+        canonical_trailer: &[u8],
+        signature: &[u8; 32],
+    ) -> Result<(), S3Error> {
+        let string_to_sign = format!(
+            "AWS4-HMAC-SHA256-TRAILER\n{}\n{}\n{}\n{}",
+            self.time_basic,
+            self.scope,
+            self.previous_signature,
+            hex::encode(Sha256::digest(canonical_trailer)),
+        );
+        self.check(&string_to_sign, signature)
+    }
+
+    fn check(&mut self, string_to_sign: &str, signature: &[u8; 32]) -> Result<(), S3Error> {
+        if !is_signature(&Hmac::new(&self.signing_key), string_to_sign, signature) {
+            return Err(S3Error::new(ErrorCode::SignatureDoesNotMatch));
+        }
+        self.previous_signature = hex::encode(signature);
+        Ok(())
+    }
+}
+
+/// Whether `signature` is the key's signature of the text; compared in constant time.
+pub(super) fn is_signature(key: &Hmac, text: &str, signature: &[u8; 32]) -> bool {
+    key.sign(text.as_bytes()).ct_eq(signature).into()
+}
+
+/// A signature's 64 hex digits; `None` for anything else.
+pub(super) fn decode_signature(hex_digits: &[u8]) -> Option<[u8; 32]> {
+    from_hex(hex_digits)
+}

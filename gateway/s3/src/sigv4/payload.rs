@@ -1,0 +1,115 @@
+//! What a request says about its body in `x-amz-content-sha256`, and what is proven about it.
+
+use super::chunk_signer::ChunkSigner;
+use super::form::FileSize;
+use crate::error::{ErrorCode, S3Error};
+use crate::sha256::from_hex;
+
+/// What the client claims; the text is signed as it was sent.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct PayloadClaim {
+    pub(super) text: String,
+    pub(super) kind: PayloadKind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum PayloadKind {
+    Hash([u8; 32]),
+    Unsigned,
+    StreamingSigned,
+    StreamingSignedTrailer,
+    StreamingUnsignedTrailer,
+}
+
+/// How the body of a verified request is encoded, and how it must be verified.
+#[derive(Clone)]
+pub enum PayloadMode {
+    /// Plain bytes with this SHA-256.
+    Hash([u8; 32]),
+    /// Plain bytes that the signature does not cover.
+    Unsigned,
+    /// The file of a form, whose length is known only at its end.
+    File(FileSize),
+    /// `aws-chunked`, each chunk signed.
+    StreamingSigned(ChunkSigner),
+    /// `aws-chunked`, each chunk and the trailer signed.
+    StreamingSignedTrailer(ChunkSigner),
+    /// `aws-chunked`, nothing signed, with a trailer.
+    StreamingUnsignedTrailer,
+}
+
+impl PayloadMode {
+    /// The value of `x-amz-content-sha256` that stands for it; `None` for a form, which has none.
+    #[must_use]
+    pub fn content_sha256(&self) -> Option<String> {
+        let keyword = match self {
+            Self::Hash(hash) => return Some(hex::encode(hash)),
+            Self::File(_) => return None,
+            Self::Unsigned => "UNSIGNED-PAYLOAD",
+            Self::StreamingSigned(_) => "STREAMING-AWS4-HMAC-SHA256-PAYLOAD",
+            Self::StreamingSignedTrailer(_) => "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER",
+            Self::StreamingUnsignedTrailer => "STREAMING-UNSIGNED-PAYLOAD-TRAILER",
+        };
+        Some(keyword.to_owned())
+    }
+
+    /// Whether the body is `aws-chunked`.
+    #[must_use]
+    pub const fn is_streaming(&self) -> bool {
+        !matches!(self, Self::Hash(_) | Self::Unsigned | Self::File(_))
+    }
+}
+
+impl PayloadKind {
+    pub(super) const fn is_streaming(self) -> bool {
+        !matches!(self, Self::Hash(_) | Self::Unsigned)
+    }
+}
+
+impl PayloadClaim {
+    /// `UNSIGNED-PAYLOAD`, which is also the default for a presigned URL.
+    pub(super) fn unsigned() -> Self {
+        Self {
+            text: "UNSIGNED-PAYLOAD".to_owned(),
+            kind: PayloadKind::Unsigned,
+        }
+    }
+
+    /// A body of this hash, whatever a header says.
+    pub(super) fn hash(hash: [u8; 32]) -> Self {
+        Self {
+            text: hex::encode(hash),
+            kind: PayloadKind::Hash(hash),
+        }
+    }
+
+    /// Reads the header's or the parameter's value.
+    ///
+    /// # Errors
+    /// `NotImplemented` for Signature Version 4A's keywords, `InvalidArgument` for anything but a keyword or hash.
+    pub(super) fn parse(value: &[u8]) -> Result<Self, S3Error> {
+        let text = String::from_utf8_lossy(value);
+        let kind = match &*text {
+            "UNSIGNED-PAYLOAD" => PayloadKind::Unsigned,
+            "STREAMING-AWS4-HMAC-SHA256-PAYLOAD" => PayloadKind::StreamingSigned,
+            "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER" => PayloadKind::StreamingSignedTrailer,
+            "STREAMING-UNSIGNED-PAYLOAD-TRAILER" => PayloadKind::StreamingUnsignedTrailer,
+            ecdsa if ecdsa.starts_with("STREAMING-AWS4-ECDSA-P256-SHA256-PAYLOAD") => {
+                return Err(S3Error::new(ErrorCode::NotImplemented));
+            }
+            other => PayloadKind::Hash(from_hex(value).ok_or_else(|| {
+                S3Error::invalid_argument(
+                    "x-amz-content-sha256 must be UNSIGNED-PAYLOAD, STREAMING-UNSIGNED-PAYLOAD-TRAILER, \
+                     STREAMING-AWS4-HMAC-SHA256-PAYLOAD, STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER or a valid sha256 \
+                     value.",
+                    "x-amz-content-sha256",
+                    other.chars().take(128).collect::<String>(),
+                )
+            })?),
+        };
+        Ok(Self {
+            text: text.into_owned(),
+            kind,
+        })
+    }
+}

@@ -1,0 +1,47 @@
+//! The keys that requests are signed with: one for each secret, day, region and service.
+
+use super::parse::Claim;
+use crate::sha256::Hmac;
+use aws_sigv4::sign::v4::generate_signing_key;
+use quick_cache::sync::Cache;
+use std::sync::Arc;
+
+/// About 1.5 MiB of keys.
+const SIGNING_KEYS_MAX: usize = 1024;
+
+pub(super) struct SigningKey {
+    pub(super) bytes: [u8; 32],
+    /// The same, ready to sign.
+    pub(super) hmac: Hmac,
+}
+
+/// Recently used keys, indexed by a hash of the four values that each is derived from.
+pub(super) struct SigningKeys(Cache<[u8; 32], Arc<SigningKey>>);
+
+impl SigningKeys {
+    pub(super) fn new() -> Self {
+        Self(Cache::new(SIGNING_KEYS_MAX))
+    }
+
+    /// The key that the claim must be signed with.
+    pub(super) fn of(&self, secret: &str, claim: &Claim) -> Arc<SigningKey> {
+        let (region, service) = (&claim.credential.region, claim.credential.service.name());
+        let mut hasher = blake3::Hasher::new();
+        for field in [claim.time.day(), region.as_str(), service, secret] {
+            // The length prefix keeps different lists of fields from producing the same bytes.
+            hasher.update(&u64::try_from(field.len()).unwrap_or(u64::MAX).to_le_bytes());
+            hasher.update(field.as_bytes());
+        }
+        let id: [u8; 32] = hasher.finalize().into();
+        if let Some(key) = self.0.get(&id) {
+            return key;
+        }
+        let derived = generate_signing_key(secret, claim.time.to_system_time(), region, service);
+        let mut bytes = [0; 32];
+        bytes.copy_from_slice(derived.as_ref());
+        let hmac = Hmac::new(&bytes);
+        let key = Arc::new(SigningKey { bytes, hmac });
+        self.0.insert(id, Arc::clone(&key));
+        key
+    }
+}

@@ -1,0 +1,178 @@
+//! Reads and writes the document of access control lists
+//! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketAcl.html>).
+
+use super::OTHER_BYTES_MAX;
+use super::read::{Step, set_once, walk};
+use super::write::{Document, Owner};
+use crate::access_list::{Asked, grantee, group_uri};
+use crate::error::{ErrorCode, S3Error};
+use ringfort_types::access_list::{AccessList, Grant, Grantee, Permission};
+
+const ROOT: &str = "AccessControlPolicy";
+const PERMISSIONS: [(Permission, &str); 5] = [
+    (Permission::Read, "READ"),
+    (Permission::Write, "WRITE"),
+    (Permission::ReadAcp, "READ_ACP"),
+    (Permission::WriteAcp, "WRITE_ACP"),
+    (Permission::FullControl, "FULL_CONTROL"),
+];
+
+/// Reads the body of PutBucketAcl or PutObjectAcl: the owner and the grants.
+///
+/// # Errors
+/// `MalformedACLError`; `InvalidArgument`, `UnresolvableGrantByEmailAddress` for an invalid grantee.
+pub fn read_access_control(document: &[u8]) -> Result<(String, Asked), S3Error> {
+    let malformed = || S3Error::new(ErrorCode::MalformedACLError);
+    let (mut owner, mut list) = (None, None);
+    let (mut named, mut permission) = (None, None);
+    let mut grants = Vec::new();
+    let mut nobody = None;
+    let walked = walk(document, OTHER_BYTES_MAX, ROOT, |step| match step {
+        Step::Close(["Owner", "ID"], id) => set_once(&mut owner, id.trim().to_owned()),
+        Step::Close(
+            [
+                "AccessControlList",
+                "Grant",
+                "Grantee",
+                kind @ ("ID" | "URI" | "EmailAddress"),
+            ],
+            value,
+        ) => set_once(&mut named, grantee(kind, value.trim())),
+        Step::Close(["AccessControlList", "Grant", "Permission"], name) => {
+            let found = PERMISSIONS.iter().find(|(_, known)| *known == name.trim());
+            let (found, _) = found.ok_or_else(malformed)?;
+            set_once(&mut permission, *found)
+        }
+        Step::Close(["AccessControlList", "Grant"], _) => {
+            match named.take().ok_or_else(malformed)? {
+                Ok(grantee) => grants.push(Grant {
+                    grantee,
+                    permission: permission.take().ok_or_else(malformed)?,
+                }),
+                Err(error) => nobody = Some(error),
+            }
+            Ok(())
+        }
+        Step::Close(["AccessControlList"], _) => set_once(&mut list, ()),
+        Step::Open(_) | Step::Close(..) => Ok(()),
+    });
+    let owner = owner.filter(|id: &String| !id.is_empty());
+    let Some((owner, ())) = owner.zip(list).filter(|_| walked.is_ok()) else {
+        return Err(malformed());
+    };
+    match nobody {
+        Some(error) => Err(error),
+        None => Ok((owner, Asked::Grants(grants))),
+    }
+}
+
+/// Writes the answer of GetBucketAcl or GetObjectAcl.
+#[must_use]
+pub fn write_access_control(list: &AccessList) -> String {
+    let shown = |account: &str| Owner {
+        id: account.to_owned(),
+        display_name: account.to_owned(),
+    };
+    let mut document = Document::new(ROOT);
+    document.owner("Owner", &shown(&list.owner));
+    document.open("AccessControlList");
+    for grant in list.grants() {
+        document.open("Grant");
+        match (&grant.grantee, group_uri(&grant.grantee)) {
+            (Grantee::Account(account), _) => {
+                document.open("Grantee xmlns:xsi=\"http://www.w3.org/2001/XMLSchema-instance\" xsi:type=\"CanonicalUser\"");
+                document.text("ID", account);
+                document.text("DisplayName", account);
+            }
+            (_, uri) => {
+                document.open("Grantee xmlns:xsi=\"http://www.w3.org/2001/XMLSchema-instance\" xsi:type=\"Group\"");
+                document.text("URI", uri.unwrap_or_default());
+            }
+        }
+        document.close("Grantee");
+        let name = PERMISSIONS
+            .iter()
+            .find(|(known, _)| *known == grant.permission);
+        document.optional("Permission", name.map(|(_, name)| *name));
+        document.close("Grant");
+    }
+    document.close("AccessControlList");
+    document.finish()
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::super::write::tests::leaves;
+    use super::*;
+    use crate::access_list::Canned;
+
+    #[test]
+    fn a_list_is_read_as_it_was_written() {
+        let canned = Asked::Canned(Canned::LogDeliveryWrite).list("a & b", "c");
+        for list in [
+            canned.unwrap(),
+            AccessList::private("a"),
+            AccessList::new("a", Vec::new()),
+        ] {
+            let (owner, asked) =
+                read_access_control(write_access_control(&list).as_bytes()).unwrap();
+            assert_eq!(owner, list.owner);
+            assert_eq!(asked.list(&list.owner, "c").unwrap(), list);
+        }
+    }
+
+    #[test]
+    fn a_private_list_grants_the_owner_and_nobody_else() {
+        assert_eq!(
+            leaves(&write_access_control(&AccessList::private("me & <you>"))),
+            [
+                "Owner/ID=me & <you>",
+                "Owner/DisplayName=me & <you>",
+                "AccessControlList/Grant/Grantee/ID=me & <you>",
+                "AccessControlList/Grant/Grantee/DisplayName=me & <you>",
+                "AccessControlList/Grant/Permission=FULL_CONTROL",
+            ]
+        );
+    }
+
+    #[test]
+    fn what_is_no_list_is_refused_by_its_own_code() {
+        let read = |inner: &str| {
+            let document = format!("<AccessControlPolicy>{inner}</AccessControlPolicy>");
+            let read = read_access_control(document.as_bytes());
+            read.map_err(|error| error.code)
+        };
+        let owner = "<Owner><ID>me</ID></Owner>";
+        let grant = |inner: &str| {
+            read(&format!(
+                "{owner}<AccessControlList><Grant>{inner}</Grant></AccessControlList>"
+            ))
+        };
+        let (me, all) = (
+            "<Grantee><ID>me</ID></Grantee>",
+            "<Permission>FULL_CONTROL</Permission>",
+        );
+        let granted = Asked::Grants(vec![Grant::full("me")]);
+        assert_eq!(grant(&format!("{me}{all}")), Ok(("me".to_owned(), granted)));
+        for odd in [
+            me.to_owned(),
+            all.to_owned(),
+            format!("{me}<Permission>ALL</Permission>"),
+            format!("{me}{all}{all}"),
+            format!("<Grantee/>{all}"),
+        ] {
+            assert_eq!(grant(&odd), Err(ErrorCode::MalformedACLError), "{odd}");
+        }
+        for odd in [
+            "",
+            owner,
+            "<AccessControlList/>",
+            "<Owner><ID/></Owner><AccessControlList/>",
+        ] {
+            assert_eq!(read(odd), Err(ErrorCode::MalformedACLError), "{odd}");
+        }
+        let nobody = format!("<Grantee><URI>everybody</URI></Grantee>{all}");
+        assert_eq!(grant(&nobody), Err(ErrorCode::InvalidArgument));
+    }
+}

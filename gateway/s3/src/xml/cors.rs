@@ -1,0 +1,181 @@
+//! Reads and writes the document of CORS rules
+//! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketCors.html>).
+
+use super::OTHER_BYTES_MAX;
+use super::read::{Step, malformed, set_once, walk};
+use super::write::Document;
+use crate::cors::{Cors, CorsRule};
+use crate::error::{ErrorCode, S3Error};
+
+const ROOT: &str = "CORSConfiguration";
+const RULES_MAX: usize = 100;
+const ID_CHARS_MAX: usize = 255;
+const METHODS: [&str; 5] = ["GET", "PUT", "POST", "DELETE", "HEAD"];
+
+/// Reads the body of a request that sets rules.
+///
+/// # Errors
+/// `MissingRequestBodyError`, `MalformedXML`; `InvalidRequest` for rules that S3 does not have.
+pub fn read_cors(body: &[u8]) -> Result<Cors, S3Error> {
+    if body.is_empty() {
+        return Err(ErrorCode::MissingRequestBodyError.into());
+    }
+    let (mut rules, mut rule) = (Vec::new(), CorsRule::default());
+    walk(body, OTHER_BYTES_MAX, ROOT, |step| match step {
+        Step::Open(_) => Ok(()),
+        Step::Close(["CORSRule"], _) => {
+            let rule = std::mem::take(&mut rule);
+            if rule.origins.is_empty() || rule.methods.is_empty() {
+                return Err(malformed());
+            }
+            rules.push(rule);
+            Ok(())
+        }
+        Step::Close(["CORSRule", name], text) => take(&mut rule, name, text.trim()),
+        Step::Close(..) => Err(malformed()),
+    })?;
+    match rules.len() {
+        0 => Err(malformed()),
+        1..=RULES_MAX => Ok(Cors { rules }),
+        _ => Err(invalid(format!(
+            "The number of CORS rules should not exceed allowed limit of {RULES_MAX} rules."
+        ))),
+    }
+}
+
+fn take(rule: &mut CorsRule, name: &str, text: &str) -> Result<(), S3Error> {
+    let has_stars = text.bytes().filter(|byte| *byte == b'*').count() > 1;
+    match name {
+        "ID" if text.chars().count() <= ID_CHARS_MAX => set_once(&mut rule.id, text.to_owned()),
+        "MaxAgeSeconds" => set_once(&mut rule.max_age_s, text.parse().map_err(|_| malformed())?),
+        "AllowedMethod" if METHODS.contains(&text) => {
+            rule.methods.push(text.to_owned());
+            Ok(())
+        }
+        "AllowedMethod" => Err(invalid(format!(
+            "Found unsupported HTTP method in CORS config. Unsupported method is {text}"
+        ))),
+        "AllowedOrigin" | "AllowedHeader" if has_stars => Err(invalid(format!(
+            "{name} \"{text}\" can not have more than one wildcard."
+        ))),
+        "AllowedOrigin" if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic()) => {
+            rule.origins.push(text.to_owned());
+            Ok(())
+        }
+        "AllowedHeader" if is_name(text) => {
+            rule.headers.push(text.to_owned());
+            Ok(())
+        }
+        "ExposeHeader" if text.contains('*') => Err(invalid(format!(
+            "ExposeHeader \"{text}\" contains wildcard. We currently do not support wildcard for ExposeHeader."
+        ))),
+        "ExposeHeader" if is_name(text) => {
+            rule.exposed.push(text.to_owned());
+            Ok(())
+        }
+        _ => Err(malformed()),
+    }
+}
+
+/// The characters allowed in a header name (RFC 9110, 5.6.2), which include `*`.
+fn is_name(text: &str) -> bool {
+    let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
+    !text.is_empty() && text.bytes().all(is_token)
+}
+
+fn invalid(message: String) -> S3Error {
+    S3Error::with_message(ErrorCode::InvalidRequest, message)
+}
+
+/// Writes the rules as they were set.
+#[must_use]
+pub fn write_cors(cors: &Cors) -> String {
+    let mut document = Document::new(ROOT);
+    for rule in &cors.rules {
+        document.open("CORSRule");
+        document.optional("ID", rule.id.as_deref());
+        for (name, values) in [
+            ("AllowedMethod", &rule.methods),
+            ("AllowedOrigin", &rule.origins),
+            ("AllowedHeader", &rule.headers),
+            ("ExposeHeader", &rule.exposed),
+        ] {
+            values.iter().for_each(|value| document.text(name, value));
+        }
+        if let Some(seconds) = rule.max_age_s {
+            document.value("MaxAgeSeconds", seconds);
+        }
+        document.close("CORSRule");
+    }
+    document.finish()
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+
+    const LEAST: &str =
+        "<AllowedMethod>GET</AllowedMethod><AllowedOrigin>https://*.a.test</AllowedOrigin>";
+
+    fn read(inner: &str) -> Result<Cors, ErrorCode> {
+        let document = format!("<CORSConfiguration xmlns='u'>{inner}</CORSConfiguration>");
+        read_cors(document.as_bytes()).map_err(|error| error.code)
+    }
+
+    fn rule(more: &str) -> Result<Cors, ErrorCode> {
+        read(&format!("<CORSRule>{LEAST}{more}</CORSRule>"))
+    }
+
+    #[test]
+    fn what_is_written_is_read() {
+        let all = rule(
+            "<ID>a</ID><AllowedMethod>PUT</AllowedMethod><AllowedHeader>*</AllowedHeader>\
+             <ExposeHeader>ETag</ExposeHeader><MaxAgeSeconds>5</MaxAgeSeconds>",
+        );
+        let all = all.unwrap();
+        assert_eq!(all.rules[0].methods, ["GET", "PUT"]);
+        assert_eq!(read_cors(write_cors(&all).as_bytes()).unwrap(), all);
+    }
+
+    #[test]
+    fn what_is_no_rule_is_refused() {
+        for odd in [
+            "<CORSRule/>",
+            "<CORSRule><AllowedMethod>GET</AllowedMethod></CORSRule>",
+            "<CORSRule><AllowedOrigin>*</AllowedOrigin></CORSRule>",
+            "",
+            "<Rule/>",
+        ] {
+            assert_eq!(read(odd), Err(ErrorCode::MalformedXML), "{odd}");
+        }
+        for odd in [
+            "<MaxAgeSeconds>-1</MaxAgeSeconds>",
+            "<MaxAgeSeconds>1</MaxAgeSeconds><MaxAgeSeconds>2</MaxAgeSeconds>",
+            "<ExposeHeader/>",
+            "<Colour/>",
+            "<AllowedOrigin>a b</AllowedOrigin>",
+        ] {
+            assert_eq!(rule(odd), Err(ErrorCode::MalformedXML), "{odd}");
+        }
+        for odd in [
+            "<AllowedMethod>PATCH</AllowedMethod>",
+            "<AllowedOrigin>*a*</AllowedOrigin>",
+            "<AllowedHeader>x-*-*</AllowedHeader>",
+            "<ExposeHeader>x-*</ExposeHeader>",
+        ] {
+            assert_eq!(rule(odd), Err(ErrorCode::InvalidRequest), "{odd}");
+        }
+        let one = format!("<CORSRule>{LEAST}</CORSRule>");
+        assert!(read(&one.repeat(100)).is_ok());
+        assert_eq!(read(&one.repeat(101)), Err(ErrorCode::InvalidRequest));
+    }
+
+    #[test]
+    fn row_151_a_header_name_never_makes_a_header_line() {
+        for name in ["ExposeHeader", "AllowedHeader", "AllowedOrigin"] {
+            let odd = format!("<{name}>x&#13;&#10;set-cookie: a=b</{name}>");
+            assert_eq!(rule(&odd), Err(ErrorCode::MalformedXML), "{name}");
+        }
+    }
+}

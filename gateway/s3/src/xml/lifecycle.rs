@@ -1,0 +1,150 @@
+//! Reads and writes the document of lifecycle rules
+//! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketLifecycleConfiguration.html>).
+
+use super::lifecycle_rule::Draft;
+use super::read::{Step, malformed, walk};
+use super::write::Document;
+use crate::error::{ErrorCode, S3Error};
+use crate::lifecycle::{Expiration, Filter, FilterPlace, Lifecycle, Rule, Smallest};
+use std::collections::BTreeSet;
+
+const ROOT: &str = "LifecycleConfiguration";
+/// 1,000 rules with long prefixes and tags.
+pub const LIFECYCLE_BYTES_MAX: usize = 1024 * 1024;
+const RULES_MAX: usize = 1_000;
+
+/// Reads the body of a request that sets rules. A rule without an id gets one from `new_id`.
+///
+/// # Errors
+/// S3's error for a malformed document or invalid rules; `NotImplemented` for transitions.
+pub fn read_lifecycle(
+    body: &[u8],
+    smallest: Smallest,
+    mut new_id: impl FnMut() -> String,
+) -> Result<Lifecycle, S3Error> {
+    if body.is_empty() {
+        return Err(ErrorCode::MissingRequestBodyError.into());
+    }
+    let (mut rules, mut draft) = (Vec::new(), Draft::default());
+    walk(body, LIFECYCLE_BYTES_MAX, ROOT, |step| match step {
+        Step::Open(_) => Ok(()),
+        Step::Close(["Rule"], _) => {
+            rules.push(std::mem::take(&mut draft));
+            Ok(())
+        }
+        Step::Close(["Rule", path @ ..], text) => draft.take(path, text),
+        Step::Close(..) => Err(malformed()),
+    })?;
+    if rules.is_empty() || rules.len() > RULES_MAX {
+        return Err(malformed());
+    }
+    check_version(&rules)?;
+    let has_transitions = rules.iter().any(Draft::has_transition);
+    let rules = rules.into_iter().map(|draft| draft.finish(&mut new_id));
+    let rules: Vec<Rule> = rules.collect::<Result<_, _>>()?;
+    let mut ids = BTreeSet::new();
+    if let Some(twice) = rules.iter().find(|rule| !ids.insert(rule.id.as_str())) {
+        return Err(S3Error::invalid_argument(
+            "Rule ID must be unique. Found same ID for more than one rule",
+            "ID",
+            &twice.id,
+        ));
+    }
+    if has_transitions {
+        return Err(S3Error::with_message(
+            ErrorCode::NotImplemented,
+            "Transitions between storage classes are not supported.",
+        ));
+    }
+    Ok(Lifecycle { rules, smallest })
+}
+
+/// Prefixes in the rules themselves belong to the first version of the API, and cannot be mixed with filters.
+fn check_version(rules: &[Draft]) -> Result<(), S3Error> {
+    if !rules.iter().any(Draft::has_filter) || !rules.iter().any(Draft::has_prefix) {
+        return Ok(());
+    }
+    let message = match rules.first().is_some_and(Draft::has_filter) {
+        true => {
+            "Base level prefix cannot be used in Lifecycle V2, prefixes are only supported in the Filter."
+        }
+        false => "Filter element can only be used in Lifecycle V2.",
+    };
+    Err(S3Error::with_message(ErrorCode::InvalidRequest, message))
+}
+
+/// Writes the rules as they were set.
+#[must_use]
+pub fn write_lifecycle(lifecycle: &Lifecycle) -> String {
+    let mut document = Document::new(ROOT);
+    for rule in &lifecycle.rules {
+        document.open("Rule");
+        document.text("ID", &rule.id);
+        write_filter(&mut document, &rule.filter);
+        let status = if rule.is_enabled {
+            "Enabled"
+        } else {
+            "Disabled"
+        };
+        document.text("Status", status);
+        write_actions(&mut document, rule);
+        document.close("Rule");
+    }
+    document.finish()
+}
+
+fn write_filter(document: &mut Document, filter: &Filter) {
+    let around: &[&str] = match filter.place {
+        FilterPlace::Rule => &[],
+        FilterPlace::Filter => &["Filter"],
+        FilterPlace::And => &["Filter", "And"],
+    };
+    around.iter().for_each(|name| document.open(name));
+    if let Some(prefix) = &filter.prefix {
+        document.exact("Prefix", prefix);
+    }
+    for (key, value) in &filter.tags {
+        document.open("Tag");
+        document.text("Key", key);
+        document.text("Value", value);
+        document.close("Tag");
+    }
+    if let Some(size) = filter.size_above {
+        document.value("ObjectSizeGreaterThan", size);
+    }
+    if let Some(size) = filter.size_below {
+        document.value("ObjectSizeLessThan", size);
+    }
+    around.iter().rev().for_each(|name| document.close(name));
+}
+
+fn write_actions(document: &mut Document, rule: &Rule) {
+    if let Some(expiration) = rule.expiration {
+        document.open("Expiration");
+        match expiration {
+            Expiration::Days(days) => document.value("Days", days),
+            Expiration::From(time_ms) => document.time("Date", time_ms),
+            Expiration::LoneMarker(is_removed) => {
+                document.value("ExpiredObjectDeleteMarker", is_removed);
+            }
+        }
+        document.close("Expiration");
+    }
+    if let Some(older) = rule.older {
+        document.open("NoncurrentVersionExpiration");
+        document.value("NoncurrentDays", older.days);
+        if let Some(newer) = older.newer {
+            document.value("NewerNoncurrentVersions", newer);
+        }
+        document.close("NoncurrentVersionExpiration");
+    }
+    if let Some(days) = rule.abort_days {
+        document.open("AbortIncompleteMultipartUpload");
+        document.value("DaysAfterInitiation", days);
+        document.close("AbortIncompleteMultipartUpload");
+    }
+}
+
+#[cfg(test)]
+#[path = "lifecycle_tests.rs"]
+mod tests;

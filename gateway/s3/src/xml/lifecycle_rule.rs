@@ -1,0 +1,357 @@
+//! Parses one lifecycle rule: what S3 accepts as a rule, and its errors for anything else.
+
+use super::read::{malformed, set_once};
+use super::tagging::TagList;
+use crate::error::{ErrorCode, S3Error};
+use crate::lifecycle::{Expiration, Filter, FilterPlace, OlderExpiration, Rule};
+use crate::storage_class;
+use crate::tags::{Tagged, to_set};
+use crate::time::parse_iso8601;
+use ringfort_types::labels::Tags;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// In UTF-16 code units, as S3 counts.
+const ID_MAX: usize = 255;
+const PREFIX_BYTES_MAX: usize = 1_024;
+const DAY_MS: u64 = 86_400_000;
+const SIZE_MAX: u64 = 1_099_511_627_776_000;
+
+/// Elements that contain other elements, but no text.
+const CONTAINERS: [&str; 4] = [
+    "Expiration",
+    "NoncurrentVersionExpiration",
+    "AbortIncompleteMultipartUpload",
+    "Filter",
+];
+const TEXTS: [&str; 9] = [
+    "ID",
+    "Status",
+    "Prefix",
+    "Expiration/Days",
+    "Expiration/Date",
+    "Expiration/ExpiredObjectDeleteMarker",
+    "NoncurrentVersionExpiration/NoncurrentDays",
+    "NoncurrentVersionExpiration/NewerNoncurrentVersions",
+    "AbortIncompleteMultipartUpload/DaysAfterInitiation",
+];
+const TRANSITION: [&str; 5] = [
+    "Days",
+    "Date",
+    "StorageClass",
+    "NoncurrentDays",
+    "NewerNoncurrentVersions",
+];
+
+/// What the document says of a rule.
+#[derive(Default)]
+pub(super) struct Draft {
+    /// Text by its path below the rule.
+    texts: BTreeMap<&'static str, String>,
+    /// The conditions in `Filter`, and those in its `And`.
+    plain: Conditions,
+    joined: Conditions,
+    has_and: bool,
+    transition: BTreeMap<&'static str, String>,
+    has_transition: bool,
+}
+
+#[derive(Default)]
+struct Conditions {
+    prefix: Option<String>,
+    list: TagList,
+    size_above: Option<u64>,
+    size_below: Option<u64>,
+}
+
+impl Conditions {
+    fn take(&mut self, path: &[&str], text: String) -> Result<(), S3Error> {
+        match path {
+            ["Prefix"] => set_once(&mut self.prefix, text),
+            ["ObjectSizeGreaterThan"] => set_once(&mut self.size_above, number(&text)?),
+            ["ObjectSizeLessThan"] => set_once(&mut self.size_below, number(&text)?),
+            _ => self.list.close(path, text),
+        }
+    }
+
+    fn count(&self) -> usize {
+        let others = [
+            self.prefix.is_some(),
+            self.size_above.is_some(),
+            self.size_below.is_some(),
+        ];
+        self.list.tags.len() + others.iter().filter(|is_there| **is_there).count()
+    }
+}
+
+impl Draft {
+    /// Handles the end of an element inside the rule.
+    pub(super) fn take(&mut self, path: &[&str], text: String) -> Result<(), S3Error> {
+        match path {
+            ["Filter", "And"] if !self.has_and => {
+                self.has_and = true;
+                Ok(())
+            }
+            ["Filter", "And", path @ ..] => self.joined.take(path, text),
+            ["Filter", path @ ..] if !path.is_empty() => self.plain.take(path, text),
+            ["Transition" | "NoncurrentVersionTransition"] => self.end_transition(),
+            ["Transition" | "NoncurrentVersionTransition", name] => {
+                let known = TRANSITION.into_iter().find(|known| known == name);
+                match self.transition.insert(known.ok_or_else(malformed)?, text) {
+                    None => Ok(()),
+                    Some(_) => Err(malformed()),
+                }
+            }
+            _ => {
+                let path = path.join("/");
+                let container = CONTAINERS.into_iter().find(|name| *name == path);
+                let is_bare = container.is_some() && text.trim().is_empty();
+                let known = TEXTS.into_iter().find(|name| *name == path);
+                let name = known.or(container.filter(|_| is_bare));
+                let name = name.ok_or_else(malformed)?;
+                match self.texts.insert(name, text) {
+                    None => Ok(()),
+                    Some(_) => Err(malformed()),
+                }
+            }
+        }
+    }
+
+    /// Checks a transition as S3 does, although none is supported.
+    fn end_transition(&mut self) -> Result<(), S3Error> {
+        let transition = std::mem::take(&mut self.transition);
+        let text = |name: &str| transition.get(name).map(String::as_str);
+        let class = text("StorageClass").ok_or_else(malformed)?;
+        storage_class::parse(class.trim()).map_err(|_| malformed())?;
+        let days = text("Days").or(text("NoncurrentDays"));
+        match (days, text("Date")) {
+            (Some(days), None) => number(days).map(drop)?,
+            (None, Some(date)) => midnight(date).map(drop)?,
+            _ => return Err(malformed()),
+        }
+        self.has_transition = true;
+        Ok(())
+    }
+
+    pub(super) fn has_filter(&self) -> bool {
+        self.texts.contains_key("Filter")
+    }
+
+    pub(super) fn has_prefix(&self) -> bool {
+        self.texts.contains_key("Prefix")
+    }
+
+    pub(super) fn has_transition(&self) -> bool {
+        self.has_transition
+    }
+
+    /// The rule; one without an id gets a new one.
+    pub(super) fn finish(mut self, new_id: &mut impl FnMut() -> String) -> Result<Rule, S3Error> {
+        let id = match self.texts.remove("ID") {
+            Some(id) if !id.is_empty() => id,
+            _ => new_id(),
+        };
+        if id.encode_utf16().count() > ID_MAX {
+            let message = "ID length should not exceed allowed limit of 255";
+            return Err(S3Error::invalid_argument(message, "ID", id));
+        }
+        let is_enabled = match self.text("Status") {
+            Some("Enabled") => true,
+            Some("Disabled") => false,
+            _ => return Err(malformed()),
+        };
+        let expiration = self.expiration()?;
+        let older = self.older()?;
+        let abort_days = match self.texts.contains_key("AbortIncompleteMultipartUpload") {
+            false => None,
+            true => Some(self.days(
+                "AbortIncompleteMultipartUpload/DaysAfterInitiation",
+                "AbortIncompleteMultipartUpload",
+            )?),
+        };
+        if expiration.is_none() && older.is_none() && abort_days.is_none() && !self.has_transition {
+            return Err(invalid(
+                "At least one action needs to be specified in a rule",
+            ));
+        }
+        let filter = self.filter()?;
+        if abort_days.is_some() {
+            check_bare(&filter, "AbortIncompleteMultipartUpload")?;
+        }
+        if matches!(expiration, Some(Expiration::LoneMarker(_))) {
+            check_bare(&filter, "ExpiredObjectDeleteMarker")?;
+        }
+        if filter.place == FilterPlace::Rule && older.is_some_and(|older| older.newer.is_some()) {
+            return Err(invalid(
+                "NewerNoncurrentVersions element can only be used in Lifecycle V2.",
+            ));
+        }
+        Ok(Rule {
+            id,
+            is_enabled,
+            filter,
+            expiration,
+            older,
+            abort_days,
+        })
+    }
+
+    fn text(&self, path: &str) -> Option<&str> {
+        self.texts.get(path).map(|text| text.trim())
+    }
+
+    fn days(&self, path: &str, action: &str) -> Result<u32, S3Error> {
+        positive(self.text(path).ok_or_else(malformed)?, path, action)
+    }
+
+    fn expiration(&self) -> Result<Option<Expiration>, S3Error> {
+        if !self.texts.contains_key("Expiration") {
+            return Ok(None);
+        }
+        let date = self.text("Expiration/Date");
+        let marker = self.text("Expiration/ExpiredObjectDeleteMarker");
+        Ok(Some(match (self.text("Expiration/Days"), date, marker) {
+            (Some(_), None, None) => Expiration::Days(self.days("Expiration/Days", "Expiration")?),
+            (None, Some(date), None) => Expiration::From(midnight(date)?),
+            (None, None, Some("true")) => Expiration::LoneMarker(true),
+            (None, None, Some("false")) => Expiration::LoneMarker(false),
+            _ => return Err(malformed()),
+        }))
+    }
+
+    fn older(&self) -> Result<Option<OlderExpiration>, S3Error> {
+        const ACTION: &str = "NoncurrentVersionExpiration";
+        const NEWER: &str = "NoncurrentVersionExpiration/NewerNoncurrentVersions";
+        if !self.texts.contains_key(ACTION) {
+            return Ok(None);
+        }
+        let newer = self.text(NEWER);
+        let newer = newer.map(|newer| positive(newer, NEWER, ACTION));
+        Ok(Some(OlderExpiration {
+            days: self.days("NoncurrentVersionExpiration/NoncurrentDays", ACTION)?,
+            newer: newer.transpose()?,
+        }))
+    }
+
+    fn filter(&mut self) -> Result<Filter, S3Error> {
+        let prefix = self.texts.remove("Prefix");
+        let (plain, joined) = (&self.plain, &self.joined);
+        let place = match (self.has_filter(), self.has_and, &prefix) {
+            (false, false, Some(_)) => FilterPlace::Rule,
+            (true, false, None) if plain.count() <= 1 => FilterPlace::Filter,
+            (true, true, None) if plain.count() == 0 && joined.count() > 1 => FilterPlace::And,
+            _ => return Err(malformed()),
+        };
+        let conditions = match place {
+            FilterPlace::And => std::mem::take(&mut self.joined),
+            FilterPlace::Filter | FilterPlace::Rule => std::mem::take(&mut self.plain),
+        };
+        let filter = Filter {
+            place,
+            prefix: prefix.or(conditions.prefix),
+            tags: check_tags(conditions.list.tags)?,
+            size_above: conditions.size_above,
+            size_below: conditions.size_below,
+        };
+        check_filter(&filter)?;
+        Ok(filter)
+    }
+}
+
+fn check_filter(filter: &Filter) -> Result<(), S3Error> {
+    if filter
+        .prefix
+        .as_ref()
+        .is_some_and(|prefix| prefix.len() > PREFIX_BYTES_MAX)
+    {
+        return Err(invalid("The maximum size of a prefix is 1024."));
+    }
+    if filter.size_above.is_some_and(|size| size > SIZE_MAX) {
+        return Err(invalid(
+            "'ObjectSizeGreaterThan' should be between 0 and 1099511627776000.",
+        ));
+    }
+    if filter
+        .size_below
+        .is_some_and(|size| !(1..=SIZE_MAX).contains(&size))
+    {
+        return Err(invalid(
+            "'ObjectSizeLessThan' should be between 1 and 1099511627776000.",
+        ));
+    }
+    match filter.size_above.zip(filter.size_below) {
+        Some((above, below)) if above >= below => Err(invalid(
+            "'ObjectSizeLessThan' has to be a value greater than 'ObjectSizeGreaterThan'.",
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Checks tags as for an object, but without a limit on their number.
+fn check_tags(tags: Tags) -> Result<Tags, S3Error> {
+    let mut keys = BTreeSet::new();
+    for tag in &tags {
+        to_set(Tagged::Object, vec![tag.clone()]).map_err(|error| S3Error {
+            code: ErrorCode::InvalidRequest,
+            ..error
+        })?;
+        if !keys.insert(tag.0.as_str()) {
+            return Err(invalid("Duplicate Tag Keys are not allowed."));
+        }
+    }
+    Ok(tags)
+}
+
+/// Neither uploads nor delete markers have tags or a size.
+fn check_bare(filter: &Filter, action: &str) -> Result<(), S3Error> {
+    let what = match (
+        filter.tags.is_empty(),
+        filter.size_above.or(filter.size_below),
+    ) {
+        (false, _) => "Tags",
+        (true, Some(_)) => "Object Size",
+        (true, None) => return Ok(()),
+    };
+    Err(invalid(format!(
+        "{action} cannot be specified with {what}."
+    )))
+}
+
+fn invalid(message: impl Into<std::borrow::Cow<'static, str>>) -> S3Error {
+    S3Error::with_message(ErrorCode::InvalidRequest, message)
+}
+
+fn number(text: &str) -> Result<u64, S3Error> {
+    text.trim().parse().map_err(|_| malformed())
+}
+
+/// A number of days or versions. The last name in `path` is its element.
+fn positive(text: &str, path: &str, action: &str) -> Result<u32, S3Error> {
+    let number: i32 = text.parse().map_err(|_| malformed())?;
+    let name = path.rsplit('/').next().unwrap_or(path);
+    match u32::try_from(number) {
+        Ok(number) if number > 0 => Ok(number),
+        _ => Err(S3Error::invalid_argument(
+            format!("'{name}' for {action} action must be a positive integer"),
+            name,
+            text,
+        )),
+    }
+}
+
+/// A date, which has to be a midnight.
+fn midnight(text: &str) -> Result<u64, S3Error> {
+    let text = text.trim();
+    let whole = match text.len() {
+        10 => format!("{text}T00:00:00Z"),
+        _ => text.to_owned(),
+    };
+    let time_ms = parse_iso8601(&whole).ok_or_else(malformed)?;
+    match time_ms % DAY_MS {
+        0 => Ok(time_ms),
+        _ => Err(S3Error::invalid_argument(
+            "'Date' must be at midnight GMT",
+            "Date",
+            text,
+        )),
+    }
+}

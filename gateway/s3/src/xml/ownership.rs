@@ -1,0 +1,74 @@
+//! Reads and writes the document of ownership controls
+//! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketOwnershipControls.html>).
+
+use super::OTHER_BYTES_MAX;
+use super::read::{Step, malformed, set_once, walk};
+use super::write::Document;
+use crate::error::{ErrorCode, S3Error};
+use crate::ownership::ObjectOwnership;
+
+const ROOT: &str = "OwnershipControls";
+
+/// Reads the body of PutBucketOwnershipControls, which has one rule.
+///
+/// # Errors
+/// `MissingRequestBodyError`, `MalformedXML`.
+pub fn read_ownership(document: &[u8]) -> Result<ObjectOwnership, S3Error> {
+    if document.is_empty() {
+        return Err(ErrorCode::MissingRequestBodyError.into());
+    }
+    let (mut rule, mut ownership) = (None, None);
+    walk(document, OTHER_BYTES_MAX, ROOT, |step| match step {
+        Step::Open(_) => Ok(()),
+        Step::Close(["Rule", "ObjectOwnership"], text) => set_once(&mut ownership, text),
+        Step::Close(["Rule"], _) => set_once(&mut rule, ()),
+        Step::Close(..) => Err(malformed()),
+    })?;
+    let ownership = ownership.and_then(|name| ObjectOwnership::from_name(name.trim()));
+    ownership.ok_or_else(malformed)
+}
+
+/// Writes the answer of GetBucketOwnershipControls.
+#[must_use]
+pub fn write_ownership(ownership: ObjectOwnership) -> String {
+    let mut document = Document::new(ROOT);
+    document.open("Rule");
+    document.text("ObjectOwnership", ownership.name());
+    document.close("Rule");
+    document.finish()
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_written_is_read() {
+        for ownership in ObjectOwnership::ALL {
+            let written = write_ownership(ownership);
+            assert_eq!(read_ownership(written.as_bytes()).unwrap(), ownership);
+        }
+    }
+
+    #[test]
+    fn there_is_one_rule_with_one_of_three_names() {
+        let rule = |name: &str| format!("<Rule><ObjectOwnership>{name}</ObjectOwnership></Rule>");
+        let writer = rule("ObjectWriter");
+        for odd in [
+            String::new(),
+            "<Rule/>".to_owned(),
+            rule("Writer"),
+            rule("ObjectWriter</ObjectOwnership><ObjectOwnership>ObjectWriter"),
+            format!("{writer}{writer}"),
+            format!("{writer}<Rule/>"),
+            format!("{writer}<Colour/>"),
+        ] {
+            let document = format!("<OwnershipControls>{odd}</OwnershipControls>");
+            let refused = read_ownership(document.as_bytes()).unwrap_err();
+            assert_eq!(refused.code, ErrorCode::MalformedXML, "{odd}");
+        }
+        let refused = read_ownership(b"").unwrap_err();
+        assert_eq!(refused.code, ErrorCode::MissingRequestBodyError);
+    }
+}

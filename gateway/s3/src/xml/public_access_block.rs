@@ -1,0 +1,126 @@
+//! The documents of PutPublicAccessBlock (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutPublicAccessBlock.html>) and
+//! GetPublicAccessBlock.
+
+use super::OTHER_BYTES_MAX;
+use super::read::{Step, malformed, set_once, walk};
+use super::write::Document;
+use crate::error::{ErrorCode, S3Error};
+use crate::public_access_block::PublicAccessBlock;
+
+const NAMES: [&str; 4] = [
+    "BlockPublicAcls",
+    "IgnorePublicAcls",
+    "BlockPublicPolicy",
+    "RestrictPublicBuckets",
+];
+
+/// What a public access block blocks, in one line.
+#[must_use]
+pub fn blocked(block: PublicAccessBlock) -> String {
+    let all = NAMES.into_iter().zip(block.all());
+    let on: Vec<&str> = all
+        .filter_map(|(name, is_on)| is_on.then_some(name))
+        .collect();
+    match on.is_empty() {
+        true => "none".to_owned(),
+        false => on.join(", "),
+    }
+}
+
+/// Reads the body of PutPublicAccessBlock. What it does not name is off.
+///
+/// # Errors
+/// `MissingRequestBodyError`, `MalformedXML`.
+pub fn read_public_access_block(document: &[u8]) -> Result<PublicAccessBlock, S3Error> {
+    if document.is_empty() {
+        return Err(ErrorCode::MissingRequestBodyError.into());
+    }
+    let mut found = [const { None }; 4];
+    walk(
+        document,
+        OTHER_BYTES_MAX,
+        "PublicAccessBlockConfiguration",
+        |step| match step {
+            Step::Open(_) => Ok(()),
+            Step::Close([name], text) => {
+                let index = NAMES.iter().position(|known| known == name);
+                let slot = index.and_then(|index| found.get_mut(index));
+                set_once(slot.ok_or_else(malformed)?, text)
+            }
+            Step::Close(..) => Err(malformed()),
+        },
+    )?;
+    let is_on = |text: Option<String>| match text.as_deref().map(str::trim) {
+        None => Ok(false),
+        Some(text) => text.to_ascii_lowercase().parse().map_err(|_| malformed()),
+    };
+    let [block_acls, ignore_acls, block_policy, restrict] = found.map(is_on);
+    Ok(PublicAccessBlock {
+        block_acls: block_acls?,
+        ignore_acls: ignore_acls?,
+        block_policy: block_policy?,
+        restrict: restrict?,
+    })
+}
+
+/// Writes the answer of GetPublicAccessBlock.
+#[must_use]
+pub fn write_public_access_block(block: PublicAccessBlock) -> String {
+    let mut document = Document::new("PublicAccessBlockConfiguration");
+    for (name, is_on) in NAMES.into_iter().zip(block.all()) {
+        document.value(name, is_on);
+    }
+    document.finish()
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::super::write::tests::leaves;
+    use super::*;
+
+    fn read(inner: &str) -> Result<PublicAccessBlock, ErrorCode> {
+        let document =
+            format!("<PublicAccessBlockConfiguration>{inner}</PublicAccessBlockConfiguration>");
+        read_public_access_block(document.as_bytes()).map_err(|error| error.code)
+    }
+
+    #[test]
+    fn what_is_set_reads_back_and_the_rest_is_off() {
+        let block = read(
+            "<BlockPublicPolicy>TRUE</BlockPublicPolicy><BlockPublicAcls> true </BlockPublicAcls>\
+             <IgnorePublicAcls>false</IgnorePublicAcls>",
+        )
+        .unwrap();
+        let expected = PublicAccessBlock {
+            block_acls: true,
+            block_policy: true,
+            ..PublicAccessBlock::default()
+        };
+        assert_eq!(block, expected);
+        assert_eq!(
+            leaves(&write_public_access_block(block)),
+            [
+                "BlockPublicAcls=true",
+                "IgnorePublicAcls=false",
+                "BlockPublicPolicy=true",
+                "RestrictPublicBuckets=false"
+            ]
+        );
+        assert_eq!(read(""), Ok(PublicAccessBlock::default()));
+    }
+
+    #[test]
+    fn what_is_no_setting_is_refused() {
+        for inner in [
+            "<BlockPublicAcls>yes</BlockPublicAcls>",
+            "<BlockPublicAcls/>",
+            "<Block>true</Block>",
+            "<BlockPublicAcls>true</BlockPublicAcls><BlockPublicAcls>true</BlockPublicAcls>",
+        ] {
+            assert_eq!(read(inner), Err(ErrorCode::MalformedXML), "{inner}");
+        }
+        let empty = read_public_access_block(b"").unwrap_err();
+        assert_eq!(empty.code, ErrorCode::MissingRequestBodyError);
+    }
+}

@@ -1,0 +1,37 @@
+//! The body of a request that changes a bucket or object setting, compared with the current value.
+
+use super::OTHER_BYTES_MAX;
+use super::read::{Step, malformed, walk};
+use crate::error::{ErrorCode, S3Error};
+
+/// Whether the document is equivalent to one with this root and the content `inner`. The order of elements is ignored, and so is
+/// the case of values, because SDKs capitalise booleans differently.
+///
+/// # Errors
+/// `MissingRequestBodyError`, `MalformedXML`.
+pub fn is_same_setting(document: &[u8], root: &str, inner: &str) -> Result<bool, S3Error> {
+    if document.is_empty() {
+        return Err(ErrorCode::MissingRequestBodyError.into());
+    }
+    let holds = format!("<{root}>{inner}</{root}>");
+    Ok(elements(document, root)? == elements(holds.as_bytes(), root)?)
+}
+
+/// Every element's path and text, sorted.
+fn elements(document: &[u8], root: &str) -> Result<Vec<(String, String)>, S3Error> {
+    let mut seen = Vec::new();
+    walk(document, OTHER_BYTES_MAX, root, |step| {
+        if let Step::Close(path, text) = step {
+            if seen.len() == ELEMENTS_MAX {
+                return Err(malformed());
+            }
+            seen.push((path.join("/"), text.trim().to_ascii_lowercase()));
+        }
+        Ok(())
+    })?;
+    seen.sort_unstable();
+    Ok(seen)
+}
+
+/// More than any of the settings that are compared here.
+const ELEMENTS_MAX: usize = 1_000;

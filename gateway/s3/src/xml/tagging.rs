@@ -1,0 +1,146 @@
+//! Reads and writes the document of tags
+//! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutObjectTagging.html>).
+
+use super::OTHER_BYTES_MAX;
+use super::read::{Step, malformed, set_once, walk};
+use super::write::Document;
+use crate::error::{ErrorCode, S3Error};
+use crate::tags::{Tagged, to_set};
+use ringfort_types::labels::Tags;
+
+const ROOT: &str = "Tagging";
+
+/// Reads the body of a request that sets tags.
+///
+/// # Errors
+/// `MissingRequestBodyError`, `MalformedXML`; as [`to_set`].
+pub fn read_tagging(document: &[u8], tagged: Tagged) -> Result<Tags, S3Error> {
+    read_tags(document, ROOT, "TagSet", tagged)
+}
+
+/// Reads the body of S3 Control's TagResource.
+///
+/// # Errors
+/// As [`read_tagging`].
+pub fn read_resource_tags(document: &[u8]) -> Result<Tags, S3Error> {
+    read_tags(document, "TagResourceRequest", "Tags", Tagged::Bucket)
+}
+
+fn read_tags(
+    document: &[u8],
+    root: &'static str,
+    element: &str,
+    tagged: Tagged,
+) -> Result<Tags, S3Error> {
+    if document.is_empty() {
+        return Err(ErrorCode::MissingRequestBodyError.into());
+    }
+    let mut list = TagList::default();
+    let mut set = None;
+    walk(document, OTHER_BYTES_MAX, root, |step| match step {
+        Step::Open(_) => Ok(()),
+        Step::Close([name], _) if *name == element => set_once(&mut set, ()),
+        Step::Close([name, inside @ ..], text) if *name == element => list.close(inside, text),
+        Step::Close(..) => Err(malformed()),
+    })?;
+    set.ok_or_else(malformed)?;
+    to_set(tagged, list.tags)
+}
+
+/// A list of tags as it is read.
+#[derive(Default)]
+pub(super) struct TagList {
+    pub(super) tags: Tags,
+    key: Option<String>,
+    value: Option<String>,
+}
+
+impl TagList {
+    /// Handles the end of an element inside the list.
+    pub(super) fn close(&mut self, path: &[&str], text: String) -> Result<(), S3Error> {
+        match path {
+            ["Tag", "Key"] => set_once(&mut self.key, text),
+            ["Tag", "Value"] => set_once(&mut self.value, text),
+            ["Tag"] => {
+                let tag = self.key.take().zip(self.value.take());
+                self.tags.push(tag.ok_or_else(malformed)?);
+                Ok(())
+            }
+            _ => Err(malformed()),
+        }
+    }
+}
+
+/// Writes the answer of a request that reads them.
+#[must_use]
+pub fn write_tagging(tags: &Tags) -> String {
+    write_tags(ROOT, "TagSet", tags)
+}
+
+/// Writes the answer of S3 Control's ListTagsForResource.
+#[must_use]
+pub fn write_resource_tags(tags: &Tags) -> String {
+    write_tags("ListTagsForResourceResult", "Tags", tags)
+}
+
+fn write_tags(root: &'static str, element: &str, tags: &Tags) -> String {
+    let mut document = Document::new(root);
+    document.open(element);
+    for (key, value) in tags {
+        document.open("Tag");
+        document.text("Key", key);
+        document.text("Value", value);
+        document.close("Tag");
+    }
+    document.close(element);
+    document.finish()
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+
+    fn read(inner: &str) -> Result<Tags, ErrorCode> {
+        let document = format!("<Tagging xmlns='u'>{inner}</Tagging>");
+        read_tagging(document.as_bytes(), Tagged::Object).map_err(|error| error.code)
+    }
+
+    #[test]
+    fn what_is_written_is_read() {
+        let tags = vec![
+            ("a b".to_owned(), String::new()),
+            ("c".to_owned(), " d ".to_owned()),
+        ];
+        for tags in [tags, Vec::new()] {
+            let written = write_tagging(&tags);
+            assert_eq!(
+                read_tagging(written.as_bytes(), Tagged::Bucket).unwrap(),
+                tags
+            );
+        }
+    }
+
+    #[test]
+    fn a_tag_has_a_key_and_a_value_and_nothing_else() {
+        let tag = "<Tag><Value>v</Value><Key>k</Key></Tag>";
+        let set = |inner: &str| read(&format!("<TagSet>{inner}</TagSet>"));
+        assert_eq!(set(tag), Ok(vec![("k".to_owned(), "v".to_owned())]));
+        for odd in [
+            "<Tag><Key>k</Key></Tag>",
+            "<Tag><Value>v</Value></Tag>",
+            "<Tag><Key>k</Key><Key>k</Key><Value>v</Value></Tag>",
+            "<Tag><Key>k</Key><Value>v</Value><Colour/></Tag>",
+        ] {
+            assert_eq!(set(odd), Err(ErrorCode::MalformedXML), "{odd}");
+        }
+        assert_eq!(read(""), Err(ErrorCode::MalformedXML));
+        assert_eq!(read("<TagSet/><TagSet/>"), Err(ErrorCode::MalformedXML));
+        assert_eq!(
+            set("<Tag><Key></Key><Value>v</Value></Tag>"),
+            Err(ErrorCode::InvalidTag)
+        );
+        let empty = read_tagging(b"", Tagged::Object).unwrap_err();
+        assert_eq!(empty.code, ErrorCode::MissingRequestBodyError);
+    }
+}

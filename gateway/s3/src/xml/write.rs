@@ -1,0 +1,280 @@
+//! The XML writer for every answer: one root, S3's namespace, text always escaped.
+
+use super::escape;
+use crate::storage_class::STANDARD;
+use crate::time;
+use std::fmt::{Display, Write as _};
+
+/// What every document starts with.
+pub const DECLARATION: &str = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n";
+/// S3's namespace.
+pub const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
+
+/// The owner of a bucket, object or upload.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Owner {
+    /// The canonical id.
+    pub id: String,
+    /// A human-readable name.
+    pub display_name: String,
+}
+
+/// A document being written.
+///
+/// What a listing calls for each entry is inlined: names of a known length are copied without a call.
+pub(crate) struct Document {
+    xml: String,
+    root: &'static str,
+}
+
+impl Document {
+    pub(crate) fn new(root: &'static str) -> Self {
+        let mut xml = String::with_capacity(512);
+        xml.push_str(DECLARATION);
+        xml.push('<');
+        xml.push_str(root);
+        xml.push_str(" xmlns=\"");
+        xml.push_str(NAMESPACE);
+        xml.push_str("\">");
+        Self { xml, root }
+    }
+
+    pub(crate) fn finish(mut self) -> String {
+        let root = self.root;
+        self.close(root);
+        self.xml
+    }
+
+    /// Makes room for a page of objects, so that the document is not copied while it grows.
+    pub(super) fn reserve(&mut self, bytes: usize) {
+        self.xml.reserve(bytes);
+    }
+
+    #[inline(always)]
+    pub(super) fn open(&mut self, name: &str) {
+        self.xml.push('<');
+        self.xml.push_str(name);
+        self.xml.push('>');
+    }
+
+    #[inline(always)]
+    pub(super) fn close(&mut self, name: &str) {
+        self.xml.push_str("</");
+        self.xml.push_str(name);
+        self.xml.push('>');
+    }
+
+    /// Our own markup, written verbatim.
+    pub(crate) fn literal(&mut self, xml: &'static str) {
+        self.xml.push_str(xml);
+    }
+
+    /// An element holding text.
+    pub(super) fn text(&mut self, name: &str, text: &str) {
+        self.open(name);
+        escape::push_text(&mut self.xml, text);
+        self.close(name);
+    }
+
+    /// An element holding a word of our own, which needs no escaping.
+    #[inline(always)]
+    pub(super) fn word(&mut self, name: &str, word: &'static str) {
+        self.open(name);
+        self.xml.push_str(word);
+        self.close(name);
+    }
+
+    /// The document's root holding text and nothing else.
+    pub(super) fn root_text(&mut self, text: &str) {
+        escape::push_text(&mut self.xml, text);
+    }
+
+    /// An element holding a number or a boolean.
+    pub(super) fn value(&mut self, name: &str, value: impl Display) {
+        self.text(name, &value.to_string());
+    }
+
+    /// The size of an object.
+    pub(super) fn size(&mut self, bytes: u64) {
+        self.open("Size");
+        // Writing to a string cannot fail.
+        let _ = write!(self.xml, "{bytes}");
+        self.close("Size");
+    }
+
+    /// An element that is omitted if there is no value.
+    pub(super) fn optional(&mut self, name: &str, text: Option<&str>) {
+        if let Some(text) = text {
+            self.text(name, text);
+        }
+    }
+
+    /// A storage class; `None`: `STANDARD`.
+    pub(super) fn storage_class(&mut self, class: Option<&str>) {
+        match class {
+            Some(class) => self.text("StorageClass", class),
+            None => self.word("StorageClass", STANDARD),
+        }
+    }
+
+    #[inline(always)]
+    pub(super) fn time(&mut self, name: &str, time_ms: u64) {
+        self.open(name);
+        // S3's documents give whole seconds, the same instant that the Last-Modified header gives.
+        time::push_iso8601(&mut self.xml, time_ms - time_ms % 1_000);
+        self.close(name);
+    }
+
+    /// An ETag, given without its quotes and written with them.
+    pub(super) fn etag(&mut self, etag: &str) {
+        self.open("ETag");
+        self.xml.push_str("&quot;");
+        escape::push_text(&mut self.xml, etag);
+        self.xml.push_str("&quot;");
+        self.close("ETag");
+    }
+
+    pub(super) fn owner(&mut self, name: &str, owner: &Owner) {
+        self.open(name);
+        self.text("ID", &owner.id);
+        self.text("DisplayName", &owner.display_name);
+        self.close(name);
+    }
+
+    /// A name that `encoding-type=url` covers.
+    #[inline(always)]
+    pub(super) fn name(&mut self, element: &str, name: &str, encodes_url: bool) {
+        if encodes_url {
+            self.open(element);
+            push_url_encoded(&mut self.xml, name);
+            self.close(element);
+        } else {
+            self.exact(element, name);
+        }
+    }
+
+    /// A name that the client learns from the document.
+    #[inline(always)]
+    pub(super) fn exact(&mut self, element: &str, name: &str) {
+        self.open(element);
+        escape::push_name(&mut self.xml, name);
+        self.close(element);
+    }
+
+    /// Checksums as `ChecksumCRC32` and the like, then their type.
+    pub(super) fn checksums(&mut self, checksums: &Checksums) {
+        for (name, value) in &checksums.values {
+            self.text(name, value);
+        }
+        self.optional("ChecksumType", checksums.kind);
+    }
+}
+
+/// Checksums as an answer shows them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Checksums {
+    /// Element name (`ChecksumCRC32`, …) and base64 text.
+    pub values: Vec<(&'static str, String)>,
+    /// `FULL_OBJECT` or `COMPOSITE`.
+    pub kind: Option<&'static str>,
+}
+
+/// Appends a name under `encoding-type=url`: every byte but letters, digits, `-`, `_`, `.`, `*` and `/` as `%XX`.
+///
+/// A space is `%20`, never `+`: decoders that read `+` as a space and those that do not both get it right.
+fn push_url_encoded(xml: &mut String, name: &str) {
+    const HEX: &[u8; 16] = b"0123456789ABCDEF";
+    let is_plain =
+        |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.' | b'*' | b'/');
+    if name.bytes().all(is_plain) {
+        xml.push_str(name);
+        return;
+    }
+    for byte in name.bytes() {
+        if is_plain(byte) {
+            xml.push(char::from(byte));
+        } else {
+            xml.push('%');
+            xml.push(char::from(HEX[usize::from(byte >> 4)]));
+            xml.push(char::from(HEX[usize::from(byte & 15)]));
+        }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+pub(crate) mod tests {
+    use super::*;
+    use quick_xml::Reader;
+    use quick_xml::events::Event;
+
+    /// Every leaf of a well-formed document as `path=text`, the root left out.
+    pub(crate) fn leaves(xml: &str) -> Vec<String> {
+        let root = xml.strip_prefix(DECLARATION).unwrap()[1..]
+            .split([' ', '>'])
+            .next()
+            .unwrap();
+        let mut seen = Vec::new();
+        let mut last_open = 0;
+        crate::xml::read::walk(xml.as_bytes(), usize::MAX, root, |step| {
+            match step {
+                crate::xml::read::Step::Open(path) => last_open = path.len(),
+                crate::xml::read::Step::Close(path, text) if path.len() == last_open => {
+                    seen.push(format!("{}={text}", path.join("/")));
+                }
+                crate::xml::read::Step::Close(path, _) => last_open = path.len() + 1,
+            }
+            Ok(())
+        })
+        .unwrap();
+        seen
+    }
+
+    fn encode_url(name: &str) -> String {
+        let mut encoded = String::new();
+        push_url_encoded(&mut encoded, name);
+        encoded
+    }
+
+    #[test]
+    fn names_are_encoded_for_every_decoder() {
+        assert_eq!(
+            encode_url("a/b+c d%\u{e9}\u{1}*~&"),
+            "a/b%2Bc%20d%25%C3%A9%01*%7E%26"
+        );
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn any_text_is_text(text in "\\PC*|.*") {
+            let mut document = Document::new("Root");
+            document.text("A", &text);
+            let xml = document.finish();
+            let mut reader = Reader::from_str(&xml);
+            let mut elements = 0;
+            loop {
+                match reader.read_event().unwrap() {
+                    Event::Start(_) => elements += 1,
+                    Event::Eof => break,
+                    _ => {}
+                }
+            }
+            proptest::prop_assert_eq!(elements, 2);
+            let clean: String = text.chars().map(|c| if escape::is_xml_char(c) { c } else { '\u{fffd}' }).collect();
+            proptest::prop_assert_eq!(leaves(&xml), vec![format!("A={clean}")]);
+        }
+
+        #[test]
+        fn any_name_is_that_name(name in "[^\0]{0,40}") {
+            let mut document = Document::new("Root");
+            document.exact("A", &name);
+            proptest::prop_assert_eq!(leaves(&document.finish()), vec![format!("A={name}")]);
+        }
+
+        #[test]
+        fn what_is_encoded_decodes(text in "\\PC*") {
+            let decoded = crate::names::decode_text(&encode_url(&text)).unwrap();
+            proptest::prop_assert_eq!(decoded, text);
+        }
+    }
+}

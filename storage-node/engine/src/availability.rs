@@ -1,0 +1,81 @@
+//! Whether a disk responds. Unlike a disk that is closed for writes, an unavailable one has lost nothing and needs no restart.
+
+use super::Engine;
+use super::anchor::ANCHOR_NAME;
+use super::store::Store;
+use super::types::EngineError;
+use crate::disk::os::PROBE_FILE;
+use crate::disk::{is_transient, sync_failed};
+use std::io::{self, IoSlice};
+
+impl Engine {
+    /// Why the disk does not respond: it hangs, or its files cannot be reached.
+    #[must_use]
+    pub fn unavailable(&self) -> Option<String> {
+        self.inner.store.watchdog.condition().reason()
+    }
+
+    /// Awaits `work`, but drops it when the disk is unavailable, and returns the reason instead.
+    pub async fn while_available<T>(
+        &self,
+        work: impl Future<Output = T>,
+    ) -> Result<T, String> {
+        tokio::select! {
+            biased;
+            done = work => Ok(done),
+            why = self.inner.store.watchdog.when_unavailable() => Err(why),
+        }
+    }
+
+    /// Advances the disk's watchdog by one tick.
+    pub fn tick(&self) {
+        let (store, disk) = (&self.inner.store, self.disk_id());
+        let changed = store.watchdog.tick(self.inner.queue.is_stalled());
+        match changed.map(|condition| condition.reason()) {
+            Some(Some(why)) => tracing::error!(%disk, why, "a disk is out of service"),
+            Some(None) => tracing::info!(%disk, "a disk responds again"),
+            None => {}
+        }
+    }
+
+    /// Refreshes the free space, and checks that the disk's files are there. If `writes` is set, also writes a block, which shows
+    /// whether an idle disk hangs.
+    pub async fn probe(&self, writes: bool) -> Result<(), EngineError> {
+        self.on_a_thread(move |inner| {
+            let store = &inner.store;
+            store.ask_free_bytes();
+            // These faults are the caller's to inject, at calls that it expects.
+            if store.options.is_driven_by_caller {
+                return Ok(());
+            }
+            let is_of_process =
+                |error: &io::Error| is_transient(error) && error.raw_os_error().is_some();
+            let error = store.disk.open(ANCHOR_NAME).err();
+            let is_there = error.is_none();
+            let error = error.filter(|error| !is_of_process(error));
+            store.watchdog.set_missing(error.map(|it| it.to_string()));
+            if writes && is_there {
+                store.write_probe()?;
+            }
+            Ok(())
+        })
+        .await
+    }
+}
+
+impl Store {
+    /// A failure has the same effect as that of any other write.
+    fn write_probe(&self) -> Result<(), EngineError> {
+        self.gate.check()?;
+        let file = match self.disk.open(PROBE_FILE) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                self.disk.create(PROBE_FILE, 0)
+            }
+            opened => opened,
+        };
+        let file = file.map_err(super::recovery::io_failure("open the probe"))?;
+        file.write_all_at(0, &[IoSlice::new(&[1; 512])])
+            .and_then(|()| file.sync().map_err(sync_failed))
+            .map_err(|error| self.refuse("write the probe", &error))
+    }
+}

@@ -1,0 +1,290 @@
+//! Checkpoints move the changes since the last one from memory to the index file, in the background.
+//!
+//! Freezing the table is quick, and reads then consult both tables and the file. Nothing waits for the slow part unless the
+//! writer gets four tables ahead.
+
+use super::index::digest::Digest;
+use super::index::facts::{CheckpointFacts, FactEntry, SegmentEntry};
+use super::index::table::Table;
+use super::index::{Changes, IndexError, TRIES};
+use super::segment::location::Position;
+use super::segment::record_format::FactKey;
+use super::store::Store;
+use super::types::EngineError;
+use parking_lot::{Condvar, Mutex};
+use ringfort_ring::id::PartitionId;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::time::Duration;
+use tokio::sync::oneshot;
+
+/// The retry interval on a full disk.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// How many tables' worth of changes the writer may get ahead.
+const OVERRUN: usize = 4;
+
+/// The snapshot of changes that a checkpoint writes.
+pub(super) struct Frozen {
+    table: Arc<Table>,
+    facts: Vec<(FactKey, FactEntry)>,
+    digests: Vec<(PartitionId, Digest)>,
+    segments: Vec<(u64, Option<SegmentEntry>)>,
+    checkpoint: CheckpointFacts,
+}
+
+type Waiter = oneshot::Sender<Result<(), EngineError>>;
+
+#[derive(Debug, Default)]
+struct Orders {
+    is_due: bool,
+    is_stopping: bool,
+    is_stuck: bool,
+    waiters: Vec<Waiter>,
+}
+
+/// Accepts checkpoint requests and runs them one at a time.
+#[derive(Debug)]
+pub struct Checkpointer {
+    store: Arc<Store>,
+    orders: Mutex<Orders>,
+    wake: Condvar,
+    finished: Condvar,
+    running: Mutex<()>,
+    bytes_since: AtomicU64,
+    /// Consecutive checkpoints that failed for a reason other than a full disk.
+    failed: AtomicU32,
+    /// The log position that the index file covers.
+    reached: Mutex<Position>,
+}
+
+impl Checkpointer {
+    pub fn new(store: Arc<Store>) -> Self {
+        let reached = store.state.read().applied;
+        Self {
+            reached: Mutex::new(reached),
+            store,
+            orders: Mutex::default(),
+            wake: Condvar::new(),
+            finished: Condvar::new(),
+            running: Mutex::new(()),
+            bytes_since: AtomicU64::new(0),
+            failed: AtomicU32::new(0),
+        }
+    }
+
+    /// Requests a checkpoint if enough changes have accumulated.
+    pub(crate) fn note_appended(&self, bytes: u64) {
+        let since = self.bytes_since.fetch_add(bytes, Ordering::Relaxed) + bytes;
+        if since >= self.store.options.checkpoint_bytes || self.holds_tables(1) {
+            self.orders.lock().is_due = true;
+            self.wake.notify_one();
+        }
+    }
+
+    /// Whether a checkpoint was requested but has not started. For caller-driven engines.
+    pub fn is_due(&self) -> bool {
+        self.orders.lock().is_due
+    }
+
+    pub fn order(&self, waiter: Waiter) {
+        self.orders.lock().waiters.push(waiter);
+        self.wake.notify_one();
+    }
+
+    pub fn stop(&self) {
+        self.orders.lock().is_stopping = true;
+        self.wake.notify_all();
+        self.finished.notify_all();
+    }
+
+    /// Whether so many changes await a checkpoint that memory is at risk.
+    pub(crate) fn is_overrun(&self) -> bool {
+        self.holds_tables(OVERRUN)
+    }
+
+    /// Whether the changes in memory are enough for this many checkpoints.
+    pub(crate) fn holds_tables(&self, count: usize) -> bool {
+        let options = &self.store.options;
+        let state = self.store.state.read();
+        state.active.len() >= options.checkpoint_rows.saturating_mul(count)
+            || state.active.bytes() >= options.checkpoint_table_bytes.saturating_mul(count)
+    }
+
+    /// Blocks the writer until a checkpoint has freed memory. Returns at once if checkpoints are stuck.
+    pub(crate) fn wait_or_give_up(&self) {
+        if self.store.options.is_driven_by_caller {
+            // The driver sees any error in the next operation that fails.
+            drop(self.run_one());
+            return;
+        }
+        let mut orders = self.orders.lock();
+        while self.is_overrun() && !orders.is_stuck && !orders.is_stopping {
+            orders.is_due = true;
+            self.wake.notify_one();
+            self.finished.wait_for(&mut orders, RETRY_AFTER);
+        }
+    }
+
+    /// Every record before it is in the index file.
+    pub fn reached(&self) -> Position {
+        *self.reached.lock()
+    }
+
+    /// The checkpoint thread.
+    pub fn run(&self) {
+        loop {
+            let waiters = {
+                let mut orders = self.orders.lock();
+                while !orders.is_due && orders.waiters.is_empty() && !orders.is_stopping {
+                    self.wake.wait(&mut orders);
+                }
+                if orders.is_stopping {
+                    return;
+                }
+                if orders.is_stuck && orders.waiters.is_empty() {
+                    self.wake.wait_for(&mut orders, RETRY_AFTER);
+                }
+                orders.is_due = false;
+                std::mem::take(&mut orders.waiters)
+            };
+            let result = self.run_one();
+            let mut orders = self.orders.lock();
+            orders.is_stuck = result.is_err();
+            // A full disk may gain space and a failing one may recover. A suspect index or a closed gate lasts until restart.
+            orders.is_due |= matches!(result, Err(EngineError::Full | EngineError::Io { .. }));
+            drop(orders);
+            self.finished.notify_all();
+            for waiter in waiters {
+                drop(waiter.send(result.clone()));
+            }
+        }
+    }
+
+    /// Runs one checkpoint on this thread.
+    pub(crate) fn run_one(&self) -> Result<(), EngineError> {
+        self.run_one_with(false)
+    }
+
+    pub(crate) fn run_one_with(&self, is_rebuilding: bool) -> Result<(), EngineError> {
+        let _running = self.running.lock();
+        let store = &self.store;
+        store.gate.check()?;
+        self.orders.lock().is_due = false;
+        let frozen = self.freeze(is_rebuilding);
+        // On a full disk, keep the remaining space for checkpoints that allow segments to be removed.
+        let has_room = store.ask_free_bytes() >= store.options.reserve_bytes;
+        let mut changes = Changes {
+            table: &frozen.table,
+            facts: frozen.facts,
+            digests: frozen.digests,
+            segments: frozen.segments,
+            checkpoint: frozen.checkpoint,
+            with_lists: has_room,
+        };
+        let mut written = store.index.write(&changes);
+        if has_room && written == Err(IndexError::Full) {
+            changes.with_lists = false;
+            written = store.index.write(&changes);
+        }
+        match written {
+            Ok(()) => {
+                let mut state = store.state.write();
+                state.frozen = None;
+                state.checkpoints += 1;
+                drop(state);
+                *self.reached.lock() = frozen.checkpoint.position;
+            }
+            Err(IndexError::Transient(why)) => {
+                // The file's last state is intact and memory holds the rest, but memory cannot grow forever.
+                if self.failed.fetch_add(1, Ordering::Relaxed) + 1 >= TRIES {
+                    let why = format!("the index cannot be written: {why}");
+                    return Err(store.gate.close_until_restart(&why));
+                }
+                return Err(store.doubt(IndexError::Transient(why)));
+            }
+            Err(error) => return Err(store.doubt(error)),
+        }
+        self.failed.store(0, Ordering::Relaxed);
+        store.counters.checkpoints.fetch_add(1, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Freezes the table together with everything that must be consistent with it.
+    pub(super) fn freeze(&self, is_rebuilding: bool) -> Frozen {
+        let _applying = self.store.apply_gate.lock();
+        let mut state = self.store.state.write();
+        if let Some(frozen) = state.frozen.take() {
+            // The older table never reached the file. Merge the newer one into it, so that it matches the current position and
+            // counts.
+            let newer = std::mem::take(&mut state.active);
+            let mut whole = Arc::try_unwrap(frozen).unwrap_or_else(|shared| Table::clone(&shared));
+            whole.absorb(newer);
+            state.active = whole;
+        }
+        self.bytes_since.store(0, Ordering::Relaxed);
+        let changed = state.segments.take_changed();
+        state.active.segments.extend(changed);
+        let table = Arc::new(std::mem::take(&mut state.active));
+        state.frozen = Some(Arc::clone(&table));
+        let facts = table
+            .facts
+            .iter()
+            .filter_map(|key| state.facts.get(key).map(|fact| (*key, *fact)))
+            .collect();
+        let digests = table
+            .digests
+            .iter()
+            .map(|partition| (*partition, state.digests.of(*partition)))
+            .collect();
+        let entry = |number: u64| match state.segments.get(&number) {
+            Some(segment) => Some(SegmentEntry {
+                end: segment.end,
+                live_bytes: segment.live_bytes,
+                removal_bytes: segment.removal_bytes,
+                first_sequence: segment.file.first_sequence,
+            }),
+            // Rows may still refer to a segment whose file is missing, so it stays listed as empty.
+            None => self
+                .store
+                .gone
+                .contains(&number)
+                .then(SegmentEntry::default),
+        };
+        let changed = table.segments.iter();
+        let segments = changed.map(|number| (*number, entry(*number))).collect();
+        Frozen {
+            table,
+            facts,
+            digests,
+            segments,
+            checkpoint: CheckpointFacts {
+                disk_id: self.store.disk_id,
+                position: state.applied,
+                next_sequence: state.next_sequence,
+                counts: state.counts,
+                is_rebuilding,
+            },
+        }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use crate::disk::simulated::SimulatedDisk;
+    use crate::testing::{create, write_rows};
+    use futures_util::FutureExt;
+
+    /// A disk of 16 TB has 60,000.
+    #[test]
+    fn a_checkpoint_writes_the_segments_that_have_changed() {
+        let engine = create(&SimulatedDisk::new(1));
+        write_rows(&engine, 0..2_000);
+        engine.checkpoint().now_or_never().unwrap().unwrap();
+        let segments = engine.stats().segments;
+        assert!(segments > 20, "{segments}");
+        write_rows(&engine, 2_000..2_001);
+        let frozen = engine.inner.checkpointer.freeze(false);
+        assert!((1..=2).contains(&frozen.segments.len()));
+    }
+}

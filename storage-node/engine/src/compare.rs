@@ -1,0 +1,257 @@
+//! What replicas compare: the sums of a partition, and the rows and chunks of given leaves.
+//!
+//! Sums are read from memory. The rows of a few leaves are found through the index's lists (`leaves.rs`). For many leaves, or if
+//! the lists are not built yet, the whole index is scanned in key order, a bounded piece at a time.
+
+use super::index::digest::{Digest, leaf, term};
+use super::index::lists::Kind;
+use super::index::rows::{RowTable, index_key, row_key};
+use super::leaves::are_few;
+use super::{Engine, EngineError, index};
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::id::PartitionId;
+use ringfort_ring::merkle::{Leaves, chunk_term};
+use ringfort_types::id::{ChunkId, RowKey};
+use std::collections::HashMap;
+use std::ops::Bound;
+
+/// Leaves of partitions: bit n of a partition's mask stands for leaf n.
+pub type LeafMasks = HashMap<PartitionId, u32>;
+
+/// A row in a leaf.
+pub type LeafRow = (RowKey, PartitionId, Ballot);
+
+/// One piece of a scan.
+#[derive(Debug)]
+pub struct Scanned<T, K> {
+    /// The entries found, in order.
+    pub found: Vec<T>,
+    /// Everything up to this key was examined. `None` if the scan is complete.
+    pub examined: Option<K>,
+}
+
+impl<T, K> Scanned<T, K> {
+    const fn nothing() -> Self {
+        Self {
+            found: Vec::new(),
+            examined: None,
+        }
+    }
+}
+
+impl Engine {
+    /// The sums of a partition.
+    pub fn digest(&self, partition: PartitionId) -> Digest {
+        self.inner.store.state.read().digests.of(partition)
+    }
+
+    /// How often the sums of each stripe of partitions have changed since the disk was opened.
+    pub fn digest_changes(&self) -> Vec<u64> {
+        self.inner.store.state.read().digests.changes().to_vec()
+    }
+
+    /// Recomputes all sums, in pages of `page` entries, and returns the partitions whose stored sums differ. Any such partition
+    /// means that the index is wrong. Nothing may be written meanwhile.
+    ///
+    /// # Errors
+    /// `Corrupt` if the index does not read back.
+    pub fn wrong_digests(&self, page: usize) -> Result<Vec<PartitionId>, EngineError> {
+        let store = &self.inner.store;
+        let kept = store.state.read().digests.clone();
+        let mut anew: HashMap<PartitionId, Digest> = HashMap::new();
+        for table in [RowTable::Objects, RowTable::Parts] {
+            let mut from = Bound::Unbounded;
+            loop {
+                let rows = store.rows(table, from, Bound::Unbounded, page)?;
+                for (bytes, row) in &rows {
+                    let digest = anew.entry(row.partition).or_default();
+                    digest.rows.add(term(table, bytes, row.ballot));
+                }
+                match rows.into_iter().next_back() {
+                    Some((last, _)) => from = Bound::Excluded(last),
+                    None => break,
+                }
+            }
+        }
+        let mut after = None;
+        loop {
+            let chunks = store.chunks(after, page)?;
+            for (id, chunk) in &chunks {
+                let digest = anew.entry(chunk.partition).or_default();
+                digest.chunks.add(chunk_term(id.0));
+            }
+            match chunks.last() {
+                Some((last, _)) => after = Some(*last),
+                None => break,
+            }
+        }
+        let mut partitions: Vec<_> = kept.partitions().chain(anew.keys().copied()).collect();
+        partitions.sort_unstable();
+        partitions.dedup();
+        let is_wrong = |partition: &PartitionId| {
+            kept.of(*partition) != anew.get(partition).cloned().unwrap_or_default()
+        };
+        partitions.retain(is_wrong);
+        Ok(partitions)
+    }
+
+    /// Rows in the given leaves with their durable ballots, in the order of [`row_order_key`], starting after `after`. Examines
+    /// at most `examine` rows; if it can skip the other leaves, it returns about `limit`.
+    ///
+    /// # Errors
+    /// `Corrupt` if the index does not read back.
+    pub fn scan_row_leaves(
+        &self,
+        wanted: &LeafMasks,
+        after: Option<&RowKey>,
+        (examine, limit): (usize, usize),
+    ) -> Result<Scanned<LeafRow, RowKey>, EngineError> {
+        let store = &self.inner.store;
+        let after = after.map(index_key);
+        let wanted = &self.occupied(wanted, |digest| &digest.rows);
+        if wanted.is_empty() {
+            return Ok(Scanned::nothing());
+        }
+        if let Some(sought) = self.seek_rows(wanted, after.as_ref(), (examine, limit))? {
+            return Ok(sought);
+        }
+        let mut found = Vec::new();
+        let mut left = examine.max(1);
+        for table in [RowTable::Objects, RowTable::Parts] {
+            let from = match &after {
+                Some((begun, _)) if *begun > table => continue,
+                Some((begun, key)) if *begun == table => Bound::Excluded(key.clone()),
+                _ => Bound::Unbounded,
+            };
+            let rows = store.rows(table, from, Bound::Unbounded, left)?;
+            let mut last = None;
+            let count = rows.len();
+            for (bytes, row) in rows {
+                let is_wanted = wanted
+                    .get(&row.partition)
+                    .is_some_and(|mask| mask & (1 << leaf(table, &bytes)) != 0);
+                if is_wanted || count == left {
+                    let Some(key) = row_key(table, &bytes) else {
+                        return Err(store.doubt(index::doubt("a row's key is not valid")));
+                    };
+                    last = Some(key.clone());
+                    if is_wanted {
+                        found.push((key, row.partition, row.ballot));
+                    }
+                }
+            }
+            if count == left {
+                return Ok(Scanned {
+                    found,
+                    examined: last,
+                });
+            }
+            left -= count;
+        }
+        Ok(Scanned {
+            found,
+            examined: None,
+        })
+    }
+
+    /// The fast path of [`Engine::scan_row_leaves`] for a few leaves. `None` if it does not apply.
+    fn seek_rows(
+        &self,
+        wanted: &LeafMasks,
+        after: Option<&(RowTable, Vec<u8>)>,
+        (examine, limit): (usize, usize),
+    ) -> Result<Option<Scanned<LeafRow, RowKey>>, EngineError> {
+        let store = &self.inner.store;
+        if !self.are_few(wanted) {
+            return Ok(None);
+        }
+        let named = |table, key: &[u8]| {
+            row_key(table, key).ok_or_else(|| store.doubt(index::doubt("a row's key is not valid")))
+        };
+        let mut found = Vec::new();
+        for table in [RowTable::Objects, RowTable::Parts] {
+            let from = match after {
+                Some((begun, _)) if *begun > table => continue,
+                Some((begun, key)) if *begun == table => Bound::Excluded(key.clone()),
+                _ => Bound::Unbounded,
+            };
+            let limits = (examine.max(1), limit.max(1));
+            let Some(piece) = store.in_leaves(table.into(), wanted, &from, limits)? else {
+                return Ok(None);
+            };
+            for (key, (partition, ballot)) in piece.entries {
+                found.push((named(table, &key)?, partition, ballot));
+            }
+            if let Some(end) = piece.end {
+                let examined = Some(named(table, &end)?);
+                return Ok(Some(Scanned { found, examined }));
+            }
+        }
+        let examined = None;
+        Ok(Some(Scanned { found, examined }))
+    }
+
+    /// Drops empty leaves. A new member asks for whole partitions, most of which may hold no rows: a bucket uses only 16.
+    fn occupied(&self, wanted: &LeafMasks, tree: fn(&Digest) -> &Leaves) -> LeafMasks {
+        self.inner.store.state.read().digests.occupied(wanted, tree)
+    }
+
+    fn are_few(&self, wanted: &LeafMasks) -> bool {
+        let partitions = self.inner.store.state.read().digests.partitions().len();
+        are_few(wanted, partitions)
+    }
+
+    /// Chunks in the given leaves, in id order, starting after `after`. Examines at most `examine` chunks; if it can skip the
+    /// other leaves, it returns about `limit`.
+    ///
+    /// # Errors
+    /// `Corrupt` if the index does not read back.
+    pub fn scan_chunk_leaves(
+        &self,
+        wanted: &LeafMasks,
+        after: Option<ChunkId>,
+        (examine, limit): (usize, usize),
+    ) -> Result<Scanned<(ChunkId, PartitionId), ChunkId>, EngineError> {
+        let examine = examine.max(1);
+        let wanted = &self.occupied(wanted, |digest| &digest.chunks);
+        if wanted.is_empty() {
+            return Ok(Scanned::nothing());
+        }
+        if self.are_few(wanted) {
+            let store = &self.inner.store;
+            let from = after.map_or(Bound::Unbounded, |id| Bound::Excluded(id.0.to_vec()));
+            let limits = (examine, limit.max(1));
+            if let Some(piece) = store.in_leaves(Kind::Chunk, wanted, &from, limits)? {
+                let id = |key: &[u8]| {
+                    let id = key.try_into().map(ChunkId);
+                    id.map_err(|_| store.doubt(index::doubt("a chunk's key is not valid")))
+                };
+                let entries = piece.entries.into_iter();
+                let found = entries.map(|(key, (partition, _))| Ok((id(&key)?, partition)));
+                return Ok(Scanned {
+                    found: found.collect::<Result<_, EngineError>>()?,
+                    examined: piece.end.map(|end| id(&end)).transpose()?,
+                });
+            }
+        }
+        let chunks = self.scan_chunks(after, examine)?;
+        let examined = chunks
+            .last()
+            .map(|(id, _)| *id)
+            .filter(|_| chunks.len() == examine);
+        let found = chunks
+            .into_iter()
+            .filter(|(id, partition)| {
+                let bit = 1 << chunk_term(id.0).leaf;
+                wanted.get(partition).is_some_and(|mask| mask & bit != 0)
+            })
+            .collect();
+        Ok(Scanned { found, examined })
+    }
+}
+
+/// The sort key of [`Engine::scan_row_leaves`]: objects before parts, each by the bytes of its index key.
+pub fn row_order_key(row: &RowKey) -> (bool, Vec<u8>) {
+    let (table, key) = index_key(row);
+    (table == RowTable::Parts, key)
+}

@@ -1,0 +1,177 @@
+//! What the engine needs from a disk: one flat folder of files, and a way to make writes durable.
+//!
+//! [`os::OsDisk`] is a real folder; [`simulated::SimulatedDisk`] is an in-memory one that loses unsynced data. Nothing else in
+//! the engine touches a file.
+
+use std::fmt::Debug;
+use std::io::{self, IoSlice};
+use std::sync::Arc;
+
+mod direct;
+pub(crate) mod few_open;
+pub mod os;
+pub mod simulated;
+pub mod watchdog;
+pub(crate) mod watched;
+
+/// One data folder, held by one process at a time. Names are flat: no separators.
+pub trait Disk: Send + Sync + Debug {
+    /// Creates a file of `len_bytes` zeros, preallocated if the file system supports it.
+    ///
+    /// # Errors
+    /// `AlreadyExists`, `StorageFull`, or any other system error.
+    fn create(&self, name: &str, len_bytes: u64) -> io::Result<Arc<dyn DiskFile>>;
+
+    /// Opens a file for reading and writing.
+    ///
+    /// # Errors
+    /// `NotFound`, or any other system error.
+    fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>>;
+
+    /// The names of all files. Omits other entries, such as the file system's own folders.
+    ///
+    /// # Errors
+    /// Any system error.
+    fn list(&self) -> io::Result<Vec<String>>;
+
+    /// Removes a file. Open handles can still read it.
+    ///
+    /// # Errors
+    /// `NotFound`, or any other system error.
+    fn remove(&self, name: &str) -> io::Result<()>;
+
+    /// Renames a file, atomically replacing any file named `to`.
+    ///
+    /// # Errors
+    /// `NotFound`, or any other system error.
+    fn rename(&self, from: &str, to: &str) -> io::Result<()>;
+
+    /// Makes creations and removals durable.
+    ///
+    /// # Errors
+    /// Any system error. The folder cannot be trusted afterwards.
+    fn sync_directory(&self) -> io::Result<()>;
+
+    /// Bytes that may still be written.
+    ///
+    /// # Errors
+    /// Any system error.
+    fn free_bytes(&self) -> io::Result<u64>;
+
+    /// Total capacity in bytes.
+    ///
+    /// # Errors
+    /// Any system error.
+    fn total_bytes(&self) -> io::Result<u64>;
+}
+
+/// One open file.
+pub trait DiskFile: Send + Sync + Debug {
+    /// Fills the buffer from `offset`.
+    ///
+    /// # Errors
+    /// `UnexpectedEof` if the file is too short, or any other system error.
+    fn read_exact_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()>;
+
+    /// Fills the buffer from `offset` if that is possible without waiting for the disk, and returns whether it did. Errors are
+    /// left to [`Self::read_exact_at`].
+    fn read_cached_at(&self, _offset: u64, _into: &mut [u8]) -> bool {
+        false
+    }
+
+    /// Writes all parts in order, starting at `offset`. The file grows as needed.
+    ///
+    /// # Errors
+    /// `StorageFull`, `QuotaExceeded` or any other system error. Some bytes may still have been written.
+    fn write_all_at(&self, offset: u64, parts: &[IoSlice<'_>]) -> io::Result<()>;
+
+    /// Like [`Self::write_all_at`], for bytes that are unlikely to be read soon and may bypass the page cache.
+    ///
+    /// # Errors
+    /// As [`Self::write_all_at`].
+    fn write_uncached_at(&self, offset: u64, parts: &[IoSlice<'_>]) -> io::Result<()> {
+        self.write_all_at(offset, parts)
+    }
+
+    /// Returns when every byte written before is on stable storage.
+    ///
+    /// # Errors
+    /// Any system error. Nothing written since the last successful sync can then be trusted.
+    fn sync(&self) -> io::Result<()>;
+
+    /// The file's length.
+    ///
+    /// # Errors
+    /// Any system error.
+    fn len(&self) -> io::Result<u64>;
+
+    /// Whether the file is empty.
+    ///
+    /// # Errors
+    /// Any system error.
+    fn is_empty(&self) -> io::Result<bool> {
+        Ok(self.len()? == 0)
+    }
+
+    /// Truncates the file, or extends it with zeros.
+    ///
+    /// # Errors
+    /// Any system error.
+    fn set_len(&self, len_bytes: u64) -> io::Result<()>;
+
+    /// Keeps this handle readable from now on, even after the file is unlinked.
+    ///
+    /// # Errors
+    /// Any system error. The file must then not be unlinked.
+    fn stay_open(&self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Whether an error is transient and says nothing about the disk: out of memory, too many open files, an interrupted call. The
+/// call may be retried. Never true for a sync ([`sync_failed`]).
+#[must_use]
+pub fn is_transient(error: &io::Error) -> bool {
+    use rustix::io::Errno;
+    matches!(
+        error.kind(),
+        io::ErrorKind::OutOfMemory | io::ErrorKind::Interrupted | io::ErrorKind::WouldBlock
+    ) || matches!(
+        Errno::from_io_error(error),
+        Some(Errno::MFILE | Errno::NFILE)
+    )
+}
+
+/// Makes a sync error permanent for [`is_transient`]: the system may have dropped what it could not write and report nothing next
+/// time, so a sync is never retried. An out-of-space error is left as it is, so a caller that continues after one must rewrite
+/// the same place before anything depends on it.
+#[must_use]
+pub fn sync_failed(error: io::Error) -> io::Error {
+    match is_full(&error) {
+        true => error,
+        false => io::Error::other(format!("a sync failed: {error}")),
+    }
+}
+
+/// Whether an error means that the disk is out of space (ENOSPC, EDQUOT).
+#[must_use]
+pub fn is_full(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Trying again would say that all is well, and the bytes may be on no disk.
+    #[test]
+    fn a_failed_sync_never_counts_as_passing() {
+        let no_memory = || io::Error::from(io::ErrorKind::OutOfMemory);
+        assert!(is_transient(&no_memory()));
+        assert!(!is_transient(&sync_failed(no_memory())));
+        assert!(is_full(&sync_failed(io::ErrorKind::StorageFull.into())));
+    }
+}

@@ -1,0 +1,256 @@
+//! Notices that a disk hangs, and keeps async tasks from waiting for it for ever.
+//!
+//! Ages are counted in ticks, not read from a clock, so a process that was suspended does not blame its disks. Nothing is
+//! cancelled: when the calls return, the disk serves again.
+
+use parking_lot::Mutex;
+use ringfort_wire::blocking::{spawn_blocking, wait_in_place};
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::watch;
+
+/// The time between two ticks.
+pub const TICK: Duration = Duration::from_secs(1);
+/// How many times longer than others a [`Call::Bulk`] may take.
+const BULK_FACTOR: u64 = 10;
+/// How often a thread that waits in place checks whether to give up.
+const CHECK_EVERY: Duration = Duration::from_millis(100);
+
+thread_local! {
+    static IS_IN_TASK: Cell<bool> = const { Cell::new(false) };
+}
+
+/// The kinds of calls to a disk.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Call {
+    /// Reads a file.
+    Read,
+    /// Writes, syncs, or uses the folder.
+    Other,
+    /// Syncs scattered pages, which can take a healthy spinning disk a minute.
+    Bulk,
+}
+
+/// What the last tick found.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Condition {
+    Responsive,
+    /// Reads may still work, as on a frozen file system.
+    WritesHang,
+    ReadsHang,
+    /// Its files cannot be reached, for this reason.
+    Missing(String),
+}
+
+impl Condition {
+    /// Why the disk is unavailable, for an operator.
+    pub fn reason(&self) -> Option<String> {
+        match self {
+            Self::Responsive => None,
+            Self::WritesHang => Some("the disk hangs: a write does not return".to_owned()),
+            Self::ReadsHang => Some("the disk hangs: a read does not return".to_owned()),
+            Self::Missing(why) => Some(format!("the disk is missing or unreadable: {why}")),
+        }
+    }
+}
+
+/// The watchdog of one disk.
+#[derive(Debug)]
+pub struct Watchdog {
+    limit_ticks: u64,
+    state: Mutex<State>,
+    condition: watch::Sender<Condition>,
+    offloaded: AtomicUsize,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    now: u64,
+    /// How many calls are unfinished, by the tick at which they are overdue.
+    calls: BTreeMap<(u64, Call), usize>,
+    /// For how many ticks the write queue has not moved.
+    stalled_ticks: u64,
+    missing: Option<String>,
+}
+
+/// Runs a function when dropped, so also after a panic.
+struct OnDrop<F: FnMut()>(F);
+
+impl<F: FnMut()> Drop for OnDrop<F> {
+    fn drop(&mut self) {
+        (self.0)();
+    }
+}
+
+impl Watchdog {
+    pub fn new(hung_after: Duration) -> Arc<Self> {
+        Arc::new(Self {
+            limit_ticks: (hung_after.as_secs() / TICK.as_secs()).max(1),
+            state: Mutex::default(),
+            condition: watch::Sender::new(Condition::Responsive),
+            offloaded: AtomicUsize::new(0),
+        })
+    }
+
+    /// Makes a call to the disk on this thread.
+    pub fn watch<T>(&self, kind: Call, call: impl FnOnce() -> T) -> T {
+        let allowed = match kind {
+            Call::Read | Call::Other => self.limit_ticks,
+            Call::Bulk => self.limit_ticks.saturating_mul(BULK_FACTOR),
+        };
+        let mut state = self.state.lock();
+        let key = (state.now.saturating_add(allowed), kind);
+        *state.calls.entry(key).or_default() += 1;
+        drop(state);
+        let _finished = OnDrop(|| {
+            if let Some(count) = self.state.lock().calls.get_mut(&key) {
+                *count -= 1;
+            }
+        });
+        call()
+    }
+
+    /// Advances time, and returns the condition if it has changed.
+    pub fn tick(&self, is_queue_stalled: bool) -> Option<Condition> {
+        let mut state = self.state.lock();
+        state.now += 1;
+        state.calls.retain(|_, count| *count > 0);
+        state.stalled_ticks = if is_queue_stalled {
+            state.stalled_ticks + 1
+        } else {
+            0
+        };
+        let overdue = state.calls.keys().filter(|(due, _)| *due < state.now);
+        let next = match overdue.map(|(_, kind)| *kind).min() {
+            Some(Call::Read) => Condition::ReadsHang,
+            Some(Call::Other | Call::Bulk) => Condition::WritesHang,
+            None if state.stalled_ticks > self.limit_ticks => Condition::WritesHang,
+            None => state
+                .missing
+                .clone()
+                .map_or(Condition::Responsive, Condition::Missing),
+        };
+        let replace = |current: &mut Condition| std::mem::replace(current, next.clone()) != next;
+        self.condition.send_if_modified(replace).then_some(next)
+    }
+
+    /// Records whether the disk's files can be reached. Takes effect at the next tick.
+    pub(crate) fn set_missing(&self, why: Option<String>) {
+        self.state.lock().missing = why;
+    }
+
+    pub fn condition(&self) -> Condition {
+        self.condition.borrow().clone()
+    }
+
+    /// Resolves, with the reason, when the disk is unavailable.
+    pub(crate) async fn when_unavailable(&self) -> String {
+        let mut conditions = self.condition.subscribe();
+        let found = conditions.wait_for(|it| *it != Condition::Responsive).await;
+        found.ok().and_then(|it| it.reason()).unwrap_or_default()
+    }
+
+    /// How many calls of async tasks are in progress on other threads.
+    pub(crate) fn offloaded(&self) -> usize {
+        self.offloaded.load(Ordering::Relaxed)
+    }
+
+    /// Runs work that waits for the disk. Within [`in_task`] another thread runs it, so that this one can give up.
+    ///
+    /// # Errors
+    /// If this thread has given up ([`is_abandoned`]). The work may still complete.
+    pub(crate) fn offload<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> io::Result<T> {
+        if !is_in_task() {
+            return Ok(wait_in_place(work));
+        }
+        let abandoned = || io::Error::new(io::ErrorKind::TimedOut, "the disk hangs");
+        if self.condition() == Condition::ReadsHang {
+            return Err(abandoned());
+        }
+        let (watchdog, (sender, result)) = (Arc::clone(self), mpsc::sync_channel(1));
+        self.offloaded.fetch_add(1, Ordering::Relaxed);
+        spawn_blocking(move || {
+            let _finished = OnDrop(|| {
+                watchdog.offloaded.fetch_sub(1, Ordering::Relaxed);
+            });
+            // The receiver may have given up.
+            drop(sender.send(watchdog.watch(Call::Read, work)));
+        });
+        wait_in_place(|| {
+            loop {
+                match result.recv_timeout(CHECK_EVERY) {
+                    Ok(done) => return Ok(done),
+                    Err(RecvTimeoutError::Timeout) if self.condition() != Condition::ReadsHang => {}
+                    Err(_) => return Err(abandoned()),
+                }
+            }
+        })
+    }
+}
+
+/// Runs work for an async task that must not wait for a hung disk for ever.
+pub(crate) fn in_task<T>(work: impl FnOnce() -> T) -> T {
+    let before = IS_IN_TASK.replace(true);
+    let _restore = OnDrop(|| IS_IN_TASK.set(before));
+    work()
+}
+
+/// Whether this thread is within [`in_task`], on a runtime that has other threads.
+pub(super) fn is_in_task() -> bool {
+    IS_IN_TASK.get()
+        && Handle::try_current().is_ok_and(|it| it.runtime_flavor() == RuntimeFlavor::MultiThread)
+}
+
+/// Whether an error only means that [`Watchdog::offload`] gave up. It says nothing about the data.
+pub(crate) fn is_abandoned(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::TimedOut && error.raw_os_error().is_none()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn first_change(watchdog: &Watchdog, is_stalled: bool) -> Option<(u32, Condition)> {
+        (1..1_000).find_map(|ticks| Some((ticks, watchdog.tick(is_stalled)?)))
+    }
+
+    #[test]
+    fn a_disk_hangs_from_the_limit_until_the_call_returns() {
+        let watchdog = Watchdog::new(30 * TICK);
+        for (kind, expected) in [
+            (Call::Read, (31, Condition::ReadsHang)),
+            (Call::Other, (31, Condition::WritesHang)),
+            (Call::Bulk, (301, Condition::WritesHang)),
+        ] {
+            assert_eq!(
+                watchdog.watch(kind, || first_change(&watchdog, false)),
+                Some(expected)
+            );
+            assert_eq!(watchdog.tick(false), Some(Condition::Responsive));
+        }
+        assert_eq!(
+            first_change(&watchdog, true),
+            Some((31, Condition::WritesHang))
+        );
+    }
+
+    #[test]
+    fn a_disk_that_is_always_busy_does_not_hang() {
+        let watchdog = Watchdog::new(2 * TICK);
+        for tick in 0..100 {
+            assert_eq!(
+                watchdog.watch(Call::Read, || watchdog.tick(tick % 2 == 0)),
+                None
+            );
+        }
+    }
+}

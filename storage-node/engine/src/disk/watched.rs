@@ -1,0 +1,121 @@
+//! A disk whose every call is known to its [`Watchdog`].
+
+use super::watchdog::{Call, Watchdog, is_in_task};
+use super::{Disk, DiskFile};
+use std::io::{self, IoSlice};
+use std::sync::Arc;
+
+#[derive(Debug)]
+pub struct WatchedDisk {
+    pub disk: Arc<dyn Disk>,
+    pub watchdog: Arc<Watchdog>,
+    /// The files whose syncs are [`Call::Bulk`].
+    pub(crate) bulk_files: &'static [&'static str],
+}
+
+#[derive(Debug)]
+struct WatchedFile {
+    file: Arc<dyn DiskFile>,
+    watchdog: Arc<Watchdog>,
+    sync: Call,
+}
+
+impl WatchedDisk {
+    fn watch<T>(&self, call: impl FnOnce() -> T) -> T {
+        self.watchdog.watch(Call::Other, call)
+    }
+
+    fn file(&self, name: &str, file: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
+        let is_bulk = self.bulk_files.contains(&name);
+        Arc::new(WatchedFile {
+            file,
+            watchdog: Arc::clone(&self.watchdog),
+            sync: if is_bulk { Call::Bulk } else { Call::Other },
+        })
+    }
+}
+
+impl Disk for WatchedDisk {
+    fn create(&self, name: &str, len_bytes: u64) -> io::Result<Arc<dyn DiskFile>> {
+        Ok(self.file(name, self.watch(|| self.disk.create(name, len_bytes))?))
+    }
+
+    fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
+        Ok(self.file(name, self.watch(|| self.disk.open(name))?))
+    }
+
+    fn list(&self) -> io::Result<Vec<String>> {
+        self.watch(|| self.disk.list())
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        self.watch(|| self.disk.remove(name))
+    }
+
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        self.watch(|| self.disk.rename(from, to))
+    }
+
+    fn sync_directory(&self) -> io::Result<()> {
+        self.watch(|| self.disk.sync_directory())
+    }
+
+    fn free_bytes(&self) -> io::Result<u64> {
+        self.watch(|| self.disk.free_bytes())
+    }
+
+    fn total_bytes(&self) -> io::Result<u64> {
+        self.watch(|| self.disk.total_bytes())
+    }
+}
+
+impl WatchedFile {
+    fn watch<T>(&self, call: impl FnOnce() -> T) -> T {
+        self.watchdog.watch(Call::Other, call)
+    }
+}
+
+impl DiskFile for WatchedFile {
+    fn read_exact_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
+        if !is_in_task() {
+            let read = || self.file.read_exact_at(offset, into);
+            return self.watchdog.watch(Call::Read, read);
+        }
+        let (file, mut bytes) = (Arc::clone(&self.file), vec![0; into.len()]);
+        let read = move || file.read_exact_at(offset, &mut bytes).map(|()| bytes);
+        into.copy_from_slice(&self.watchdog.offload(read)??);
+        Ok(())
+    }
+
+    fn read_cached_at(&self, offset: u64, into: &mut [u8]) -> bool {
+        self.file.read_cached_at(offset, into)
+    }
+
+    fn write_all_at(&self, offset: u64, parts: &[IoSlice<'_>]) -> io::Result<()> {
+        self.watch(|| self.file.write_all_at(offset, parts))
+    }
+
+    fn write_uncached_at(&self, offset: u64, parts: &[IoSlice<'_>]) -> io::Result<()> {
+        self.watch(|| self.file.write_uncached_at(offset, parts))
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.watchdog.watch(self.sync, || self.file.sync())
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        if !is_in_task() {
+            return self.watchdog.watch(Call::Read, || self.file.len());
+        }
+        let file = Arc::clone(&self.file);
+        self.watchdog.offload(move || file.len())?
+    }
+
+    fn set_len(&self, len_bytes: u64) -> io::Result<()> {
+        self.watch(|| self.file.set_len(len_bytes))
+    }
+
+    fn stay_open(&self) -> io::Result<()> {
+        self.watch(|| self.file.stay_open())
+    }
+}

@@ -1,0 +1,85 @@
+//! Chunks in the index.
+//!
+//! ```text
+//! key := chunk id 16
+//! value := partition 4, epoch 8, sequence 8, location 24, [BLAKE3 32, owner] ‖ crc32c over key and value
+//! ```
+
+use super::{IndexError, doubt, get_location, open_value, put_location, seal_value};
+use crate::segment::location::Location;
+use crate::segment::record_format::{Fields, put_owner};
+use ringfort_ring::id::{Epoch, PartitionId};
+use ringfort_types::id::ChunkId;
+use ringfort_types::manifest::ChunkOwner;
+
+/// A chunk as the index holds it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ChunkEntry {
+    pub partition: PartitionId,
+    pub epoch: Epoch,
+    pub(crate) sequence: u64,
+    pub(crate) location: Location,
+    /// The BLAKE3 and the owner, as in the record. With them, garbage collection reads no segment, and can judge a chunk whose
+    /// record is damaged. The first release does not write them, and ignores them.
+    pub described: Option<([u8; 32], ChunkOwner)>,
+}
+
+impl ChunkEntry {
+    pub(super) fn encode(&self, id: ChunkId) -> Vec<u8> {
+        let mut to = Vec::with_capacity(192);
+        to.extend_from_slice(&self.partition.0.to_le_bytes());
+        to.extend_from_slice(&self.epoch.0.to_le_bytes());
+        to.extend_from_slice(&self.sequence.to_le_bytes());
+        put_location(&mut to, &self.location);
+        if let Some((blake3, owner)) = &self.described {
+            to.extend_from_slice(blake3);
+            put_owner(&mut to, owner);
+        }
+        seal_value(&id.0, to)
+    }
+
+    pub(super) fn decode(id: &[u8], sealed: &[u8]) -> Result<Self, IndexError> {
+        let mut from = Fields(open_value(id, sealed)?);
+        let mut read = || {
+            Some(Self {
+                partition: PartitionId(from.u32()?),
+                epoch: Epoch(from.u64()?),
+                sequence: from.u64()?,
+                location: get_location(&mut from)?,
+                described: match from.0 {
+                    [] => None,
+                    _ => Some((from.array()?, from.owner()?)),
+                },
+            })
+        };
+        read().ok_or_else(|| doubt("a chunk is too short"))
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+    use ringfort_types::id::{BucketId, ObjectKey, UploadId};
+    use ringfort_types::manifest::BodyOwner;
+
+    #[test]
+    fn an_entry_extends_the_form_of_the_first_release() {
+        let id = ChunkId([1; 16]);
+        let first = ChunkEntry::decode(&id.0, &seal_value(&id.0, vec![2; 44])).unwrap();
+        assert_eq!(first.described, None);
+        let owner = ChunkOwner {
+            bucket: BucketId([3; 16]),
+            partition: PartitionId(4),
+            key: ObjectKey::parse("key").unwrap(),
+            owner: BodyOwner::Upload(UploadId([5; 16])),
+        };
+        let entry = ChunkEntry {
+            described: Some(([6; 32], owner)),
+            ..first
+        };
+        let encoded = entry.encode(id);
+        assert!(encoded.starts_with(&[2; 44]));
+        assert_eq!(ChunkEntry::decode(&id.0, &encoded).unwrap(), entry);
+    }
+}

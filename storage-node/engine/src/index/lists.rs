@@ -1,0 +1,501 @@
+//! Lists kept alongside the tables of rows and chunks: the contents of each leaf of a partition's trees, the object rows that may
+//! hold garbage, and those that mention uploads. They let comparisons, garbage collection and listings of uploads find what they
+//! need without a full scan.
+//!
+//! They are derived from the tables and change in the same commit. They record the checkpoint that they were written with. If a
+//! checkpoint is written without them, as the first release does, they are stale: they are then ignored, removed and rebuilt
+//! piece by piece.
+//!
+//! ```text
+//! leaves: key := partition 4 (big-endian), leaf 1, kind 1 (0 object, 1 part, 2 chunk) ‖ key in that table
+//!         value := ballot 24, for rows only ‖ crc32c over key and value
+//!         the empty key := version 1, reached 1 (kind; 3: all), length 2 ‖ the checkpoint's value ‖ last key ‖ crc32c
+//! bare, uploads: as `objects`
+//! ```
+
+use super::chunks::ChunkEntry;
+use super::digest::leaf;
+use super::rows::{RowEntry, RowTable, glance};
+use super::tables::{BARE, CHECKPOINT, CHUNKS, LEAVES, META, UPLOADS, of_rows};
+use super::{IndexError, doubt, open_value, seal_value};
+use crate::segment::record_format::Fields;
+use redb::{ReadableTable, ReadableTableMetadata, WriteTransaction};
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::id::PartitionId;
+use ringfort_ring::merkle::chunk_term;
+use ringfort_wire::glance::{mentions_uploads, overrides_rows};
+use ringfort_types::id::ChunkId;
+use std::ops::Bound;
+
+/// Increment this when the set of listed rows changes.
+const VERSION: u8 = 3;
+/// The key under which the lists store their progress.
+pub(super) const PROGRESS: &[u8] = b"";
+
+type Table<'t> = redb::Table<'t, &'static [u8], &'static [u8]>;
+
+/// What is listed.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Kind {
+    Object = 0,
+    Part = 1,
+    Chunk = 2,
+}
+
+impl Kind {
+    const ALL: [Self; 3] = [Self::Object, Self::Part, Self::Chunk];
+}
+
+impl From<RowTable> for Kind {
+    fn from(table: RowTable) -> Self {
+        match table {
+            RowTable::Objects => Self::Object,
+            RowTable::Parts => Self::Part,
+        }
+    }
+}
+
+/// One leaf of a partition's tree.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Leaf {
+    pub partition: PartitionId,
+    pub leaf: u8,
+    pub kind: Kind,
+}
+
+impl Leaf {
+    const PREFIX_LEN: usize = 6;
+
+    /// The leaf that a partition's key belongs to.
+    pub fn of(kind: Kind, key: &[u8], partition: PartitionId) -> Self {
+        let leaf = match kind {
+            Kind::Object => leaf(RowTable::Objects, key),
+            Kind::Part => leaf(RowTable::Parts, key),
+            Kind::Chunk => key.try_into().map_or(0, |id| chunk_term(id).leaf),
+        };
+        Self {
+            partition,
+            leaf: u8::try_from(leaf).unwrap_or(u8::MAX),
+            kind,
+        }
+    }
+
+    fn of_entry(key: &[u8]) -> Option<Self> {
+        let mut from = Fields(key);
+        let partition = PartitionId(u32::from_be_bytes(from.array()?));
+        let [leaf, kind] = from.array()?;
+        let kind = *Kind::ALL.get(usize::from(kind))?;
+        Some(Self {
+            partition,
+            leaf,
+            kind,
+        })
+    }
+
+    /// The key of an entry.
+    pub(super) fn key(&self, key: &[u8]) -> Vec<u8> {
+        let partition = self.partition.0.to_be_bytes();
+        [&partition[..], &[self.leaf, self.kind as u8], key].concat()
+    }
+
+    /// The exclusive upper bound of this leaf's keys.
+    pub(super) fn end(&self) -> Vec<u8> {
+        let partition = self.partition.0.to_be_bytes();
+        [&partition[..], &[self.leaf, self.kind as u8 + 1]].concat()
+    }
+}
+
+/// Decodes a leaf entry into the key in its table and the ballot (zero for chunks).
+pub(super) fn decode(key: &[u8], sealed: &[u8]) -> Result<(Vec<u8>, Ballot), IndexError> {
+    let value = open_value(key, sealed)?;
+    let ballot = match value.is_empty() {
+        true => Some(Ballot::ZERO),
+        false => Fields(value).array().map(Ballot::from_bytes),
+    };
+    let own = key.get(Leaf::PREFIX_LEN..);
+    own.map(<[u8]>::to_vec)
+        .zip(ballot)
+        .ok_or_else(|| doubt("an entry of a leaf is too short"))
+}
+
+/// An entry, together with its leaf.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Listed {
+    pub leaf: Leaf,
+    /// The key in its own table.
+    pub key: Vec<u8>,
+    /// Zero for a chunk.
+    pub ballot: Ballot,
+}
+
+impl Listed {
+    pub(super) fn decode(key: &[u8], sealed: &[u8]) -> Result<Self, IndexError> {
+        let leaf = Leaf::of_entry(key).ok_or_else(|| doubt("an entry belongs to no leaf"))?;
+        let (key, ballot) = decode(key, sealed)?;
+        match Leaf::of(leaf.kind, &key, leaf.partition) == leaf {
+            true => Ok(Self { leaf, key, ballot }),
+            false => Err(doubt("an entry is in the wrong leaf")),
+        }
+    }
+}
+
+/// Whether an object's row belongs in the list `bare`, which garbage collection walks.
+pub(crate) fn may_hold_garbage(state: &[u8]) -> bool {
+    is_bare(state) || overrides_rows(state)
+}
+
+/// Whether an object's row holds no object. Checks only the start of its encoded `KeyState`: the version, then
+/// that option.
+pub fn is_bare(state: &[u8]) -> bool {
+    matches!(state, [_, 0, ..])
+}
+
+/// How far the lists have been built.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Progress {
+    /// The checkpoint that they were written with. Empty if there is none yet.
+    checkpoint: Vec<u8>,
+    /// The table being listed and its last listed key. `None` once everything is listed.
+    reached: Option<(Kind, Vec<u8>)>,
+}
+
+impl Progress {
+    fn nothing() -> Self {
+        Self {
+            checkpoint: Vec::new(),
+            reached: Some((Kind::Object, Vec::new())),
+        }
+    }
+
+    /// Whether the lists are complete for an index at this checkpoint.
+    pub(super) fn is_whole(sealed: Option<&[u8]>, checkpoint: Option<&[u8]>) -> bool {
+        match (sealed.and_then(Self::decode), checkpoint) {
+            (Some(it), Some(checkpoint)) => it.reached.is_none() && it.checkpoint == checkpoint,
+            // Nothing was ever written.
+            (_, None) => true,
+            (None, Some(_)) => false,
+        }
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let (kind, last) = match &self.reached {
+            Some((kind, last)) => (*kind as u8, &last[..]),
+            None => (3, &[][..]),
+        };
+        let len = u16::try_from(self.checkpoint.len()).unwrap_or(u16::MAX);
+        let mut to = vec![VERSION, kind];
+        to.extend_from_slice(&len.to_le_bytes());
+        to.extend_from_slice(&self.checkpoint);
+        to.extend_from_slice(last);
+        seal_value(PROGRESS, to)
+    }
+
+    /// `None` if this release does not understand the format. The lists are then rebuilt.
+    fn decode(sealed: &[u8]) -> Option<Self> {
+        let mut from = Fields(open_value(PROGRESS, sealed).ok()?);
+        let [version, kind] = from.array()?;
+        let len = usize::from(u16::from_le_bytes(from.array()?));
+        let (checkpoint, last) = from.0.split_at_checked(len)?;
+        let reached = match kind {
+            3 => None,
+            _ => Some((*Kind::ALL.get(usize::from(kind))?, last.to_vec())),
+        };
+        (version == VERSION).then(|| Self {
+            checkpoint: checkpoint.to_vec(),
+            reached,
+        })
+    }
+}
+
+/// The lists, during a write transaction.
+pub(super) struct Lists<'t> {
+    leaves: Table<'t>,
+    /// Entries to be added to `leaves`. Rows come in key order, which scatters them over all leaves; sorted first,
+    /// they read and write each page once.
+    added: Vec<(Vec<u8>, Vec<u8>)>,
+    bare: Table<'t>,
+    uploads: Table<'t>,
+    progress: Progress,
+}
+
+impl<'t> Lists<'t> {
+    /// `None` if the lists are stale, because a checkpoint was written without them.
+    pub(super) fn open(transaction: &'t WriteTransaction) -> Result<Option<Self>, redb::Error> {
+        let checkpoint = get(&transaction.open_table(META)?, CHECKPOINT)?;
+        let said = get(&transaction.open_table(LEAVES)?, PROGRESS)?;
+        let progress = match (&said, &checkpoint) {
+            // The index is new.
+            (None, None) => Some(Progress {
+                checkpoint: Vec::new(),
+                reached: None,
+            }),
+            (Some(said), Some(checkpoint)) => {
+                Progress::decode(said).filter(|it| it.checkpoint == *checkpoint)
+            }
+            _ => None,
+        };
+        let open = |progress| Self::open_at(transaction, progress);
+        progress.map(open).transpose()
+    }
+
+    fn open_at(transaction: &'t WriteTransaction, progress: Progress) -> Result<Self, redb::Error> {
+        Ok(Self {
+            leaves: transaction.open_table(LEAVES)?,
+            added: Vec::new(),
+            bare: transaction.open_table(BARE)?,
+            uploads: transaction.open_table(UPLOADS)?,
+            progress,
+        })
+    }
+
+    /// Removes about `entries` entries and returns whether more remain. Deleting a whole table would make redb read all of it.
+    pub(super) fn clear(
+        transaction: &WriteTransaction,
+        entries: usize,
+    ) -> Result<bool, redb::Error> {
+        for list in [LEAVES, BARE, UPLOADS] {
+            let mut list = transaction.open_table(list)?;
+            for _ in 0..entries {
+                if list.pop_first()?.is_none() {
+                    break;
+                }
+            }
+            if !list.is_empty()? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// A row has changed; `old` and `new` are its values in the table.
+    pub(super) fn set_row(
+        &mut self,
+        (table, key): (RowTable, &[u8]),
+        old: Option<&[u8]>,
+        new: Option<(&RowEntry, &[u8])>,
+    ) -> Result<(), redb::Error> {
+        let old = old.and_then(glance);
+        let is_as_before = |row: &RowEntry| {
+            old.is_some_and(|(partition, ballot, _)| {
+                (partition, ballot) == (row.partition, row.ballot)
+            })
+        };
+        if let Some((partition, _, state)) = old {
+            if new.is_none_or(|(row, _)| row.partition != partition) {
+                let entry = Leaf::of(table.into(), key, partition).key(key);
+                self.leaves.remove(&entry[..])?;
+            }
+            let stays_bare = new.is_some_and(|(row, _)| may_hold_garbage(&row.state));
+            if table == RowTable::Objects && may_hold_garbage(state) && !stays_bare {
+                self.bare.remove(key)?;
+            }
+            if table == RowTable::Objects
+                && mentions_uploads(state)
+                && !new.is_some_and(|(row, _)| mentions_uploads(&row.state))
+            {
+                self.uploads.remove(key)?;
+            }
+        }
+        let Some((row, value)) = new else {
+            return Ok(());
+        };
+        // Compaction changes only a row's location. A row that is not listed yet will be listed later.
+        if !is_as_before(row) {
+            self.add_to_leaf(table, key, row);
+        }
+        self.copy_row(table, key, row, value)
+    }
+
+    fn add_to_leaf(&mut self, table: RowTable, key: &[u8], row: &RowEntry) {
+        let entry = Leaf::of(table.into(), key, row.partition).key(key);
+        let ballot = seal_value(&entry, row.ballot.to_bytes().to_vec());
+        self.added.push((entry, ballot));
+    }
+
+    /// Copies a row to the lists of whole rows that it belongs in.
+    fn copy_row(
+        &mut self,
+        table: RowTable,
+        key: &[u8],
+        row: &RowEntry,
+        value: &[u8],
+    ) -> Result<(), redb::Error> {
+        if table == RowTable::Objects && may_hold_garbage(&row.state) {
+            self.bare.insert(key, value)?;
+        }
+        if table == RowTable::Objects && mentions_uploads(&row.state) {
+            self.uploads.insert(key, value)?;
+        }
+        Ok(())
+    }
+
+    /// A chunk has changed; `old` is its value in the table.
+    pub(super) fn set_chunk(
+        &mut self,
+        id: ChunkId,
+        old: Option<&[u8]>,
+        new: Option<&ChunkEntry>,
+    ) -> Result<(), redb::Error> {
+        let old = old.and_then(partition_of);
+        let new = new.map(|chunk| chunk.partition);
+        if old == new {
+            // Only its location changed. A chunk that is not listed yet will be listed later.
+            return Ok(());
+        }
+        if let Some(partition) = old {
+            let entry = Leaf::of(Kind::Chunk, &id.0, partition).key(&id.0);
+            self.leaves.remove(&entry[..])?;
+        }
+        new.map_or(Ok(()), |partition| self.list_chunk(&id.0, partition))
+    }
+
+    fn list_chunk(&mut self, id: &[u8], partition: PartitionId) -> Result<(), redb::Error> {
+        let entry = Leaf::of(Kind::Chunk, id, partition).key(id);
+        let value = seal_value(&entry, Vec::new());
+        self.leaves.insert(&entry[..], &value[..])?;
+        Ok(())
+    }
+
+    /// Finishes the update and records the checkpoint that it belongs to.
+    pub(super) fn close(mut self, checkpoint: &[u8]) -> Result<(), redb::Error> {
+        self.added.sort_unstable();
+        for (entry, value) in &self.added {
+            self.leaves.insert(&entry[..], &value[..])?;
+        }
+        self.progress.checkpoint = checkpoint.to_vec();
+        self.leaves.insert(PROGRESS, &self.progress.encode()[..])?;
+        Ok(())
+    }
+
+    /// One step of rebuilding stale lists: first removes about `entries` old entries per call, then lists that many per call if
+    /// the disk has room. Returns whether there is more to do.
+    pub(super) fn go_on(
+        transaction: &'t WriteTransaction,
+        entries: usize,
+        has_room: bool,
+    ) -> Result<bool, redb::Error> {
+        let Some(checkpoint) = get(&transaction.open_table(META)?, CHECKPOINT)? else {
+            return Ok(false);
+        };
+        let mut lists = match Self::open(transaction)? {
+            Some(lists) => lists,
+            None if Self::clear(transaction, entries)? => return Ok(true),
+            None => Self::open_at(transaction, Progress::nothing())?,
+        };
+        if !has_room {
+            return Ok(false);
+        }
+        if let Some((kind, after)) = lists.progress.reached.take() {
+            let last = match kind {
+                Kind::Object => lists.add_rows(transaction, RowTable::Objects, &after, entries)?,
+                Kind::Part => lists.add_rows(transaction, RowTable::Parts, &after, entries)?,
+                Kind::Chunk => lists.add_chunks(transaction, &after, entries)?,
+            };
+            lists.progress.reached = match (last, kind) {
+                (Some(last), kind) => Some((kind, last)),
+                (None, Kind::Object) => Some((Kind::Part, Vec::new())),
+                (None, Kind::Part) => Some((Kind::Chunk, Vec::new())),
+                (None, Kind::Chunk) => None,
+            };
+        }
+        let has_more = lists.progress.reached.is_some();
+        lists.close(&checkpoint)?;
+        Ok(has_more)
+    }
+
+    /// Returns the last key listed, or `None` at the end of the table.
+    fn add_rows(
+        &mut self,
+        transaction: &WriteTransaction,
+        table: RowTable,
+        after: &[u8],
+        entries: usize,
+    ) -> Result<Option<Vec<u8>>, redb::Error> {
+        let rows = transaction.open_table(of_rows(table))?;
+        let (mut count, mut last) = (0, None);
+        for item in rows.range::<&[u8]>((Bound::Excluded(after), Bound::Unbounded))? {
+            let (key, value) = item?;
+            let (key, value) = (key.value(), value.value());
+            // Corrupt rows are left to the scrub.
+            if let Ok(row) = RowEntry::decode(key, value) {
+                self.add_to_leaf(table, key, &row);
+                self.copy_row(table, key, &row, value)?;
+            }
+            count += 1;
+            if count >= entries {
+                last = Some(key.to_vec());
+                break;
+            }
+        }
+        Ok(last)
+    }
+
+    fn add_chunks(
+        &mut self,
+        transaction: &WriteTransaction,
+        after: &[u8],
+        entries: usize,
+    ) -> Result<Option<Vec<u8>>, redb::Error> {
+        let chunks = transaction.open_table(CHUNKS)?;
+        let (mut count, mut last) = (0, None);
+        for item in chunks.range::<&[u8]>((Bound::Excluded(after), Bound::Unbounded))? {
+            let (key, value) = item?;
+            let key = key.value();
+            if let Some(partition) = partition_of(value.value()) {
+                self.list_chunk(key, partition)?;
+            }
+            count += 1;
+            if count >= entries {
+                last = Some(key.to_vec());
+                break;
+            }
+        }
+        Ok(last)
+    }
+}
+
+/// The partition that a row's or chunk's value begins with.
+fn partition_of(value: &[u8]) -> Option<PartitionId> {
+    Fields(value).u32().map(PartitionId)
+}
+
+fn get(
+    table: &impl ReadableTable<&'static [u8], &'static [u8]>,
+    key: &[u8],
+) -> Result<Option<Vec<u8>>, redb::Error> {
+    Ok(table.get(key)?.map(|value| value.value().to_vec()))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+
+    /// After a rollback, a build with version 1 keeps its own lists up to date and leaves `uploads` as it was.
+    #[test]
+    fn lists_of_version_one_are_cleared_and_rebuilt() {
+        let backend = redb::backends::InMemoryBackend::new();
+        let database = redb::Builder::new().create_with_backend(backend).unwrap();
+        let transaction = database.begin_write().unwrap();
+        let complete = seal_value(PROGRESS, vec![1, 3, 1, 0, b'c']);
+        for (table, key, value) in [
+            (META, CHECKPOINT, &b"c"[..]),
+            (LEAVES, PROGRESS, &complete[..]),
+            (UPLOADS, &b"stale"[..], &b"row"[..]),
+        ] {
+            transaction
+                .open_table(table)
+                .unwrap()
+                .insert(key, value)
+                .unwrap();
+        }
+        let is_whole = || {
+            let said = get(&transaction.open_table(LEAVES).unwrap(), PROGRESS).unwrap();
+            Progress::is_whole(said.as_deref(), Some(b"c"))
+        };
+        assert!(!is_whole());
+        while Lists::go_on(&transaction, 10, true).unwrap() {}
+        assert!(is_whole());
+        assert!(transaction.open_table(UPLOADS).unwrap().is_empty().unwrap());
+    }
+}

@@ -1,0 +1,189 @@
+//! The index: where everything was at the last checkpoint, behind a trait. [`table`] holds later changes in memory.
+//!
+//! The segments are the source of truth, not the index. Anything that looks wrong is a [`Doubt`], which leads to a rebuild of the
+//! index from the segments alone.
+
+pub mod chunks;
+pub mod digest;
+pub mod facts;
+pub mod lists;
+mod open_tables;
+mod redb_file;
+mod redb_handle;
+pub(crate) mod redb_index;
+mod redb_snapshot;
+mod renewal;
+pub mod rows;
+pub(crate) mod table;
+mod tables;
+
+#[cfg(test)]
+mod model;
+
+use super::segment::location::{Location, Position};
+use super::segment::record_format::{FactKey, Fields};
+use chunks::ChunkEntry;
+use digest::Digest;
+use facts::{CheckpointFacts, FactEntry, SegmentEntry};
+use lists::{Leaf, Listed};
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::id::PartitionId;
+use ringfort_types::id::ChunkId;
+use rows::{RowEntry, RowTable};
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::ops::Bound;
+
+/// Why the index cannot be used.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum IndexError {
+    /// It may be wrong and must be rebuilt.
+    Doubt(String),
+    /// No space for its next state. The last one is intact.
+    Full,
+    /// A sync of the index failed.
+    Sync(String),
+    /// A disk call failed, or the snapshot ended because the file was reopened. The index is fine: take a new snapshot after
+    /// [`Index::revive`].
+    Transient(String),
+}
+
+/// How many attempts are made when errors are transient.
+pub(crate) const TRIES: u32 = 8;
+/// Bytes of entries that are copied in one piece.
+pub const PIECE_BYTES: usize = 4 << 20;
+
+/// Entries that are [listed](lists) in one piece.
+pub(crate) const LISTED_AT_ONCE: usize = 20_000;
+
+/// A range of rows in key order.
+pub type RowRange<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
+
+/// The [lists] that hold copies of object rows.
+#[derive(Clone, Copy, Debug)]
+pub enum RowList {
+    /// Rows that [may hold garbage](lists::may_hold_garbage).
+    Bare,
+    /// Rows that [mention uploads](ringfort_wire::glance::mentions_uploads).
+    Uploads,
+}
+
+/// A snapshot of the index.
+pub trait Snapshot: Send {
+    fn rows(
+        &self,
+        table: RowTable,
+        range: RowRange<'_>,
+        limit: usize,
+    ) -> Result<Vec<(Vec<u8>, RowEntry)>, IndexError>;
+    fn chunks(
+        &self,
+        after: Option<ChunkId>,
+        limit: usize,
+    ) -> Result<Vec<(ChunkId, ChunkEntry)>, IndexError>;
+    /// Whether the [lists] are complete.
+    fn has_lists(&self) -> Result<bool, IndexError>;
+    /// A leaf's entries: their table keys, in order, and ballots.
+    fn leaf(
+        &self,
+        leaf: Leaf,
+        range: RowRange<'_>,
+        limit: usize,
+    ) -> Result<Vec<(Vec<u8>, Ballot)>, IndexError>;
+    /// The object rows on a list.
+    fn listed_rows(
+        &self,
+        list: RowList,
+        range: RowRange<'_>,
+        limit: usize,
+    ) -> Result<Vec<(Vec<u8>, RowEntry)>, IndexError>;
+    /// The entries of all leaves, starting after `after`.
+    fn listed(&self, after: Option<&Listed>, limit: usize) -> Result<Vec<Listed>, IndexError>;
+    fn facts(&self) -> Result<Vec<(FactKey, FactEntry)>, IndexError>;
+    fn segments(&self) -> Result<BTreeMap<u64, SegmentEntry>, IndexError>;
+    fn digests(&self) -> Result<Vec<(PartitionId, Digest)>, IndexError>;
+    /// `None` in an index that never saw a checkpoint.
+    fn checkpoint(&self) -> Result<Option<CheckpointFacts>, IndexError>;
+    /// Whether the snapshot has ended, in which case reads may return data from another one.
+    fn is_over(&self) -> bool;
+}
+
+/// Everything that one checkpoint writes.
+#[derive(Debug)]
+pub struct Changes<'a> {
+    pub(crate) table: &'a table::Table,
+    pub facts: Vec<(FactKey, FactEntry)>,
+    /// The updated digests of the partitions that the table touches.
+    pub digests: Vec<(PartitionId, Digest)>,
+    /// The segments that the table touches. `None` removes one from the list.
+    pub segments: Vec<(u64, Option<SegmentEntry>)>,
+    pub checkpoint: CheckpointFacts,
+    /// Whether to update the [lists], if they exist. Otherwise they go stale until they are rebuilt.
+    pub(crate) with_lists: bool,
+}
+
+/// A durable index.
+pub trait Index: Send + Sync + Debug {
+    /// Never waits for a writer.
+    fn snapshot(&self) -> Result<Box<dyn Snapshot>, IndexError>;
+    /// A row, as of the last finished checkpoint or a later one. Never waits for a writer.
+    fn row(&self, table: RowTable, key: &[u8]) -> Result<Option<RowEntry>, IndexError>;
+    /// Like [`Self::row`], for a chunk.
+    fn chunk(&self, id: ChunkId) -> Result<Option<ChunkEntry>, IndexError>;
+    /// Reopens the file after a [transient](IndexError::Transient) error, if necessary.
+    fn revive(&self) -> Result<(), IndexError>;
+    /// The newest snapshot as it is on disk, bypassing the index's cache.
+    fn reread(&self) -> Result<Box<dyn Snapshot>, IndexError>;
+    /// Writes atomically and durably. Blocks; for the checkpoint thread only.
+    fn write(&self, changes: &Changes<'_>) -> Result<(), IndexError>;
+    /// Rebuilds about `entries` entries of stale lists. If the disk has no room, only removes the old ones. Returns whether there
+    /// is more to do. Blocks, and delays checkpoints for one piece.
+    fn list_on(&self, entries: usize, has_room: bool) -> Result<bool, IndexError>;
+    /// Copies the next piece of the index to a new file, which finally replaces the old one. Returns whether there is more to do.
+    /// Checkpoints continue meanwhile and are included in the copy. Blocks.
+    fn renew_on(&self) -> Result<bool, IndexError>;
+    /// Abandons an unfinished copy.
+    fn stop_renewal(&self);
+}
+
+const LOCATION_LEN: usize = 24;
+
+fn put_location(to: &mut Vec<u8>, location: &Location) {
+    to.extend_from_slice(&location.position.segment.to_le_bytes());
+    to.extend_from_slice(&location.position.offset.to_le_bytes());
+    to.extend_from_slice(&location.meta_len.to_le_bytes());
+    to.extend_from_slice(&location.payload_len.to_le_bytes());
+}
+
+fn get_location(from: &mut Fields<'_>) -> Option<Location> {
+    Some(Location {
+        position: Position {
+            segment: from.u64()?,
+            offset: from.u64()?,
+        },
+        meta_len: from.u32()?,
+        payload_len: from.u32()?,
+    })
+}
+
+/// Appends a checksum over key and value, because redb has none.
+fn seal_value(key: &[u8], mut value: Vec<u8>) -> Vec<u8> {
+    let crc = crc32c::crc32c_append(crc32c::crc32c(key), &value);
+    value.extend_from_slice(&crc.to_le_bytes());
+    value
+}
+
+/// Verifies and strips a sealed value's checksum.
+fn open_value<'a>(key: &[u8], sealed: &'a [u8]) -> Result<&'a [u8], IndexError> {
+    sealed
+        .split_last_chunk::<4>()
+        .filter(|(value, crc)| {
+            crc32c::crc32c_append(crc32c::crc32c(key), value).to_le_bytes() == **crc
+        })
+        .map(|(value, _)| value)
+        .ok_or_else(|| doubt("a value does not match its checksum"))
+}
+
+pub fn doubt(why: &str) -> IndexError {
+    IndexError::Doubt(why.to_owned())
+}

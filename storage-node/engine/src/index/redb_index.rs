@@ -1,0 +1,241 @@
+//! The index on disk: redb's file, reopened whenever redb gives up on it, and copied to a new file while in use.
+
+use super::chunks::ChunkEntry;
+use super::redb_handle::{Handle, failed};
+use super::redb_snapshot::RedbSnapshot;
+use super::renewal::Renewal;
+use super::rows::{RowEntry, RowTable};
+use super::{Changes, Index, IndexError, Snapshot};
+use crate::disk::{Disk, DiskFile};
+use parking_lot::{Mutex, RwLock};
+use ringfort_types::id::ChunkId;
+use std::io;
+use std::sync::Arc;
+
+pub(crate) const INDEX_NAME: &str = "index.redb";
+/// The copy that will replace the index. One left over from a crash is discarded.
+pub(crate) const RENEWED_NAME: &str = "index-renewed";
+
+/// The open index file.
+///
+/// Lock order: `writing`, `renewal`, `handle`.
+pub struct RedbIndex {
+    disk: Arc<dyn Disk>,
+    cache_bytes: usize,
+    /// Held while writing or opening the file.
+    writing: Mutex<()>,
+    renewal: Mutex<Option<Renewal>>,
+    /// `None` after a failed call, until the file is reopened.
+    handle: RwLock<Option<Arc<Handle>>>,
+}
+
+impl std::fmt::Debug for RedbIndex {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("RedbIndex").finish_non_exhaustive()
+    }
+}
+
+impl RedbIndex {
+    /// Opens the file, or creates an empty one.
+    pub fn open(disk: Arc<dyn Disk>, cache_bytes: usize) -> Result<Self, IndexError> {
+        let index = Self {
+            disk,
+            cache_bytes,
+            writing: Mutex::new(()),
+            renewal: Mutex::new(None),
+            handle: RwLock::new(None),
+        };
+        index.revive()?;
+        Ok(index)
+    }
+
+    fn open_file(&self) -> io::Result<Arc<dyn DiskFile>> {
+        match self.disk.open(INDEX_NAME) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                let file = self.disk.create(INDEX_NAME, 0)?;
+                self.disk.sync_directory()?;
+                Ok(file)
+            }
+            opened => opened,
+        }
+    }
+
+    /// The handle, reopening the file if necessary. The caller must hold `writing`.
+    pub(super) fn handle_to_write(&self) -> Result<Arc<Handle>, IndexError> {
+        if let Some(handle) = &*self.handle.read() {
+            return Ok(Arc::clone(handle));
+        }
+        let file = self.open_file().map_err(failed("open its file"))?;
+        let handle = Arc::new(Handle::open(file, self.cache_bytes)?);
+        *self.handle.write() = Some(Arc::clone(&handle));
+        Ok(handle)
+    }
+
+    /// Discards a handle after a failed call. The caller must hold `writing`.
+    fn give_up(&self, handle: &Handle) {
+        handle.end();
+        *self.handle.write() = None;
+    }
+
+    fn handle_to_read(&self) -> Result<Arc<Handle>, IndexError> {
+        let handle = self.handle.read().clone();
+        let closed = || IndexError::Transient("the index must be reopened".to_owned());
+        handle.ok_or_else(closed)
+    }
+
+    fn read(&self) -> Result<RedbSnapshot, IndexError> {
+        self.handle_to_read()?.begin_read()
+    }
+
+    fn begin_renewal(&self) -> Result<Renewal, IndexError> {
+        self.remove_renewed()
+            .map_err(failed("remove an unfinished copy"))?;
+        let handle = self.handle.read().clone();
+        let len = handle.map_or(Ok(0), |handle| handle.file_len());
+        let free = self.disk.free_bytes().unwrap_or(u64::MAX);
+        if free < len.map_err(failed("measure its file"))? {
+            return Err(IndexError::Full);
+        }
+        let file = self.disk.create(RENEWED_NAME, 0).map_err(|error| {
+            if crate::disk::is_full(&error) {
+                return IndexError::Full;
+            }
+            failed("make a copy")(error)
+        })?;
+        Renewal::begin(file, self.cache_bytes)
+    }
+
+    fn remove_renewed(&self) -> io::Result<()> {
+        match self.disk.remove(RENEWED_NAME) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Replaces the file with a complete copy. The caller must hold `writing`, so that the copy has every checkpoint.
+    fn replace_by(&self, renewed: Handle) -> Result<(), IndexError> {
+        self.disk
+            .rename(RENEWED_NAME, INDEX_NAME)
+            .map_err(failed("put the copy in place"))?;
+        // From here on the copy is the index. A crash may leave either file under the name, but their contents are equal.
+        let before = self.handle.write().replace(Arc::new(renewed));
+        if let Some(before) = before {
+            before.end_writes();
+        }
+        self.disk
+            .sync_directory()
+            .map_err(|error| IndexError::Sync(format!("the folder was not synced: {error}")))
+    }
+}
+
+impl Index for RedbIndex {
+    fn snapshot(&self) -> Result<Box<dyn Snapshot>, IndexError> {
+        Ok(Box::new(self.read()?))
+    }
+
+    fn row(&self, table: RowTable, key: &[u8]) -> Result<Option<RowEntry>, IndexError> {
+        let handle = self.handle_to_read()?;
+        handle.open_tables().row(&handle, table, key)
+    }
+
+    fn chunk(&self, id: ChunkId) -> Result<Option<ChunkEntry>, IndexError> {
+        let handle = self.handle_to_read()?;
+        handle.open_tables().chunk(&handle, id)
+    }
+
+    fn revive(&self) -> Result<(), IndexError> {
+        let is_well = |handle: &Arc<Handle>| !handle.has_failed();
+        if self.handle.read().as_ref().is_some_and(is_well) {
+            return Ok(());
+        }
+        let _writing = self.writing.lock();
+        let failed = self.handle.read().clone().filter(|it| !is_well(it));
+        if let Some(handle) = failed {
+            self.give_up(&handle);
+        }
+        match self.handle_to_write() {
+            Err(IndexError::Full) => Err(IndexError::Transient(
+                "the disk is full: free some space".to_owned(),
+            )),
+            opened => opened.map(drop),
+        }
+    }
+
+    fn reread(&self) -> Result<Box<dyn Snapshot>, IndexError> {
+        let _writing = self.writing.lock();
+        let handle = self.handle_to_write()?;
+        let held = handle.begin_read()?;
+        let reread = Arc::new(handle.reread(self.cache_bytes)?);
+        Ok(Box::new(reread.begin_read()?.holding(held)))
+    }
+
+    fn write(&self, changes: &Changes<'_>) -> Result<(), IndexError> {
+        let _writing = self.writing.lock();
+        let handle = self.handle_to_write()?;
+        let written = handle.write(changes);
+        if written.is_err() {
+            self.give_up(&handle);
+        } else if let Some(renewal) = &mut *self.renewal.lock() {
+            renewal.take_in(changes);
+        }
+        written
+    }
+
+    fn list_on(&self, entries: usize, has_room: bool) -> Result<bool, IndexError> {
+        if self.read()?.has_lists()? {
+            return Ok(false);
+        }
+        let _writing = self.writing.lock();
+        let handle = self.handle_to_write()?;
+        let listed = handle.list_on(entries, has_room);
+        if listed.is_err() {
+            self.give_up(&handle);
+        }
+        listed
+    }
+
+    fn renew_on(&self) -> Result<bool, IndexError> {
+        let mut slot = self.renewal.lock();
+        let renewal = match &mut *slot {
+            Some(renewal) => renewal,
+            none => none.insert(self.begin_renewal()?),
+        };
+        // Read under the renewal lock, so that a checkpoint missing from this snapshot reaches the copy after this piece.
+        let copied = renewal.copy_on(|| self.read());
+        let may_go_on = renewal.may_go_on();
+        drop(slot);
+        match copied {
+            Ok(false) => {}
+            Err(IndexError::Transient(_)) if may_go_on => {
+                self.revive()?;
+                return Ok(true);
+            }
+            other => return other,
+        }
+        let _writing = self.writing.lock();
+        let whole = self.renewal.lock().take().map(Renewal::finish);
+        match whole {
+            Some(renewed) => self.replace_by(renewed?).map(|()| false),
+            None => Ok(true),
+        }
+    }
+
+    fn stop_renewal(&self) {
+        if let Some(renewal) = self.renewal.lock().take() {
+            renewal.abandon();
+            // Any leftover is removed by the next renewal or the next start.
+            drop(self.remove_renewed());
+        }
+    }
+}
+
+impl Drop for RedbIndex {
+    fn drop(&mut self) {
+        // A reader is still active, and could otherwise keep reading after the next process has taken over the file.
+        if let Some(handle) = self.handle.get_mut()
+            && Arc::strong_count(handle) > 1
+        {
+            handle.end();
+        }
+    }
+}

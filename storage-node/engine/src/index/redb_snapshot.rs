@@ -1,0 +1,264 @@
+//! A snapshot of redb's file, as the engine reads it.
+
+use super::chunks::ChunkEntry;
+use super::digest::Digest;
+use super::facts::{CheckpointFacts, FactEntry, SegmentEntry, decode_fact_key};
+use super::lists::{self, Leaf, Listed, PROGRESS, Progress};
+use super::redb_handle::{Handle, failed, fenced};
+use super::rows::{RowEntry, RowTable};
+use super::tables::{self, CHECKPOINT, Definition};
+use super::{IndexError, RowList, RowRange, Snapshot, doubt, open_value};
+use crate::segment::record_format::FactKey;
+use redb::{ReadTransaction, TableError};
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::id::PartitionId;
+use ringfort_types::id::ChunkId;
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::Arc;
+
+/// A redb read transaction. It keeps its handle alive, because dropping a database ends all its reads.
+pub(super) struct RedbSnapshot {
+    transaction: ReadTransaction,
+    handle: Arc<Handle>,
+    /// The same snapshot in the writing instance. Holding it keeps its pages from being overwritten.
+    held: Option<Box<Self>>,
+}
+
+pub(super) type ReadTable = redb::ReadOnlyTable<&'static [u8], &'static [u8]>;
+const ALL: RowRange<'static> = (Bound::Unbounded, Bound::Unbounded);
+
+/// Entries of a table as they are stored, in order.
+pub(super) struct Page {
+    pub(super) entries: Vec<(Vec<u8>, Vec<u8>)>,
+    pub(super) is_last: bool,
+}
+
+/// The entry of a key, in a table that may not exist yet. Call it inside [`fenced`].
+pub(super) fn look_up<T>(
+    table: Option<&ReadTable>,
+    key: &[u8],
+    decode: impl Fn(&[u8], &[u8]) -> Result<T, IndexError>,
+) -> Result<Option<T>, IndexError> {
+    let Some(table) = table else {
+        return Ok(None);
+    };
+    let value = table.get(key).map_err(failed("read"))?;
+    value.map(|value| decode(key, value.value())).transpose()
+}
+
+impl RedbSnapshot {
+    pub(super) fn new(transaction: ReadTransaction, handle: Arc<Handle>) -> Self {
+        Self {
+            transaction,
+            handle,
+            held: None,
+        }
+    }
+
+    pub(super) fn holding(mut self, held: Self) -> Self {
+        self.held = Some(Box::new(held));
+        self
+    }
+
+    /// `None` if no checkpoint has created the table yet.
+    pub(super) fn table(&self, definition: Definition) -> Result<Option<ReadTable>, IndexError> {
+        match self.transaction.open_table(definition) {
+            Ok(table) => Ok(Some(table)),
+            Err(TableError::TableDoesNotExist(_)) => Ok(None),
+            Err(error) => Err(failed("open a table")(error)),
+        }
+    }
+
+    fn get<T>(
+        &self,
+        definition: Definition,
+        key: &[u8],
+        decode: impl Fn(&[u8], &[u8]) -> Result<T, IndexError>,
+    ) -> Result<Option<T>, IndexError> {
+        fenced("read", || {
+            look_up(self.table(definition)?.as_ref(), key, decode)
+        })
+    }
+
+    fn range<K, T>(
+        &self,
+        definition: Definition,
+        range: RowRange<'_>,
+        limit: usize,
+        decode: impl Fn(&[u8], &[u8]) -> Result<(K, T), IndexError>,
+    ) -> Result<Vec<(K, T)>, IndexError> {
+        fenced("read a range", || {
+            let mut found = Vec::new();
+            let Some(table) = self.table(definition)? else {
+                return Ok(found);
+            };
+            for item in table
+                .range::<&[u8]>(range)
+                .map_err(failed("read a range"))?
+                .take(limit)
+            {
+                let (key, value) = item.map_err(failed("read a range"))?;
+                found.push(decode(key.value(), value.value())?);
+            }
+            Ok(found)
+        })
+    }
+
+    /// About `bytes_max` bytes of verified entries, starting after `after`.
+    pub(super) fn page(
+        &self,
+        definition: Definition,
+        after: Option<&[u8]>,
+        bytes_max: usize,
+    ) -> Result<Page, IndexError> {
+        fenced("read a page", || {
+            let mut entries = Vec::new();
+            let mut bytes = 0;
+            let Some(table) = self.table(definition)? else {
+                return Ok(Page {
+                    entries,
+                    is_last: true,
+                });
+            };
+            let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+            let range = table.range::<&[u8]>((from, Bound::Unbounded));
+            for item in range.map_err(failed("read a range"))? {
+                let (key, value) = item.map_err(failed("read a range"))?;
+                let (key, value) = (key.value(), value.value());
+                open_value(key, value)?;
+                bytes += key.len() + value.len();
+                entries.push((key.to_vec(), value.to_vec()));
+                if bytes >= bytes_max {
+                    return Ok(Page {
+                        entries,
+                        is_last: false,
+                    });
+                }
+            }
+            Ok(Page {
+                entries,
+                is_last: true,
+            })
+        })
+    }
+}
+
+impl Snapshot for RedbSnapshot {
+    fn rows(
+        &self,
+        table: RowTable,
+        range: RowRange<'_>,
+        limit: usize,
+    ) -> Result<Vec<(Vec<u8>, RowEntry)>, IndexError> {
+        self.range(tables::of_rows(table), range, limit, |key, value| {
+            Ok((key.to_vec(), RowEntry::decode(key, value)?))
+        })
+    }
+
+    fn chunks(
+        &self,
+        after: Option<ChunkId>,
+        limit: usize,
+    ) -> Result<Vec<(ChunkId, ChunkEntry)>, IndexError> {
+        let from = after
+            .as_ref()
+            .map_or(Bound::Unbounded, |id| Bound::Excluded(&id.0[..]));
+        self.range(
+            tables::CHUNKS,
+            (from, Bound::Unbounded),
+            limit,
+            |key, value| {
+                let id = key
+                    .try_into()
+                    .map_err(|_| doubt("a chunk's key is not valid"))?;
+                Ok((ChunkId(id), ChunkEntry::decode(key, value)?))
+            },
+        )
+    }
+
+    fn has_lists(&self) -> Result<bool, IndexError> {
+        let raw = |_: &[u8], value: &[u8]| Ok(value.to_vec());
+        let checkpoint = self.get(tables::META, CHECKPOINT, raw)?;
+        let said = self.get(tables::LEAVES, PROGRESS, raw)?;
+        Ok(Progress::is_whole(said.as_deref(), checkpoint.as_deref()))
+    }
+
+    fn leaf(
+        &self,
+        leaf: Leaf,
+        (from, to): RowRange<'_>,
+        limit: usize,
+    ) -> Result<Vec<(Vec<u8>, Ballot)>, IndexError> {
+        let from = match from {
+            Bound::Included(key) => Bound::Included(leaf.key(key)),
+            Bound::Excluded(key) => Bound::Excluded(leaf.key(key)),
+            Bound::Unbounded => Bound::Included(leaf.key(&[])),
+        };
+        let to = match to {
+            Bound::Included(key) => Bound::Included(leaf.key(key)),
+            Bound::Excluded(key) => Bound::Excluded(leaf.key(key)),
+            Bound::Unbounded => Bound::Excluded(leaf.end()),
+        };
+        let range = (
+            from.as_ref().map(|key| &key[..]),
+            to.as_ref().map(|key| &key[..]),
+        );
+        self.range(tables::LEAVES, range, limit, lists::decode)
+    }
+
+    fn listed_rows(
+        &self,
+        list: RowList,
+        range: RowRange<'_>,
+        limit: usize,
+    ) -> Result<Vec<(Vec<u8>, RowEntry)>, IndexError> {
+        let table = match list {
+            RowList::Bare => tables::BARE,
+            RowList::Uploads => tables::UPLOADS,
+        };
+        self.range(table, range, limit, |key, value| {
+            Ok((key.to_vec(), RowEntry::decode(key, value)?))
+        })
+    }
+
+    fn listed(&self, after: Option<&Listed>, limit: usize) -> Result<Vec<Listed>, IndexError> {
+        let after = after.map_or(PROGRESS.to_vec(), |last| last.leaf.key(&last.key));
+        let behind = (Bound::Excluded(&after[..]), Bound::Unbounded);
+        let read = |key: &[u8], value: &[u8]| Ok((Listed::decode(key, value)?, ()));
+        let listed = self.range(tables::LEAVES, behind, limit, read)?;
+        Ok(listed.into_iter().map(|(entry, ())| entry).collect())
+    }
+
+    fn facts(&self) -> Result<Vec<(FactKey, FactEntry)>, IndexError> {
+        self.range(tables::FACTS, ALL, usize::MAX, |key, value| {
+            Ok((decode_fact_key(key)?, FactEntry::decode(key, value)?))
+        })
+    }
+
+    fn segments(&self) -> Result<BTreeMap<u64, SegmentEntry>, IndexError> {
+        let segments = self.range(tables::SEGMENTS, ALL, usize::MAX, |key, value| {
+            let number = key
+                .try_into()
+                .map_err(|_| doubt("a segment's key is not valid"))?;
+            Ok((
+                u64::from_be_bytes(number),
+                SegmentEntry::decode(key, value)?,
+            ))
+        })?;
+        Ok(segments.into_iter().collect())
+    }
+
+    fn digests(&self) -> Result<Vec<(PartitionId, Digest)>, IndexError> {
+        self.range(tables::DIGESTS, ALL, usize::MAX, Digest::decode)
+    }
+
+    fn checkpoint(&self) -> Result<Option<CheckpointFacts>, IndexError> {
+        self.get(tables::META, CHECKPOINT, CheckpointFacts::decode)
+    }
+
+    fn is_over(&self) -> bool {
+        let writer = self.held.as_deref().unwrap_or(self);
+        writer.handle.is_over()
+    }
+}

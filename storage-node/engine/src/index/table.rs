@@ -1,0 +1,85 @@
+//! What changed since the last checkpoint, in memory: locations and states, never bodies.
+
+use super::chunks::ChunkEntry;
+use super::rows::{RowEntry, RowTable};
+use crate::segment::record_format::FactKey;
+use ringfort_ring::id::PartitionId;
+use ringfort_types::id::ChunkId;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The approximate overhead of an entry, excluding its key and state.
+const ENTRY_BYTES: usize = 200;
+
+/// The changes. `None` means removed, and hides the entry in the index file.
+#[derive(Clone, Debug, Default)]
+pub struct Table {
+    pub objects: BTreeMap<Vec<u8>, Option<RowEntry>>,
+    pub parts: BTreeMap<Vec<u8>, Option<RowEntry>>,
+    pub chunks: BTreeMap<ChunkId, Option<ChunkEntry>>,
+    pub facts: BTreeSet<FactKey>,
+    /// Partitions whose digests have changed.
+    pub digests: BTreeSet<PartitionId>,
+    /// Segments whose entries have changed, or that are gone.
+    pub segments: BTreeSet<u64>,
+    bytes: usize,
+}
+
+impl Table {
+    pub fn rows(&self, table: RowTable) -> &BTreeMap<Vec<u8>, Option<RowEntry>> {
+        match table {
+            RowTable::Objects => &self.objects,
+            RowTable::Parts => &self.parts,
+        }
+    }
+
+    pub(crate) fn set_row(&mut self, table: RowTable, key: Vec<u8>, row: Option<RowEntry>) {
+        let key_len = key.len();
+        let added = row.as_ref().map_or(0, |row| row.state.len());
+        let rows = match table {
+            RowTable::Objects => &mut self.objects,
+            RowTable::Parts => &mut self.parts,
+        };
+        let removed = match rows.insert(key, row) {
+            None => {
+                self.bytes += key_len + ENTRY_BYTES;
+                0
+            }
+            Some(old) => old.map_or(0, |row| row.state.len()),
+        };
+        self.bytes = (self.bytes + added).saturating_sub(removed);
+    }
+
+    pub(crate) fn set_chunk(&mut self, id: ChunkId, chunk: Option<ChunkEntry>) {
+        let described = chunk.as_ref().and_then(|chunk| chunk.described.as_ref());
+        let key_len = described.map_or(0, |(_, owner)| owner.key.as_str().len());
+        if self.chunks.insert(id, chunk).is_none() {
+            self.bytes += key_len + ENTRY_BYTES;
+        }
+    }
+
+    /// Merges newer changes into these.
+    pub(crate) fn absorb(&mut self, newer: Self) {
+        for (key, row) in newer.objects {
+            self.set_row(RowTable::Objects, key, row);
+        }
+        for (key, row) in newer.parts {
+            self.set_row(RowTable::Parts, key, row);
+        }
+        for (id, chunk) in newer.chunks {
+            self.set_chunk(id, chunk);
+        }
+        self.facts.extend(newer.facts);
+        self.digests.extend(newer.digests);
+        self.segments.extend(newer.segments);
+    }
+
+    /// The number of changed keys.
+    pub fn len(&self) -> usize {
+        self.objects.len() + self.parts.len() + self.chunks.len() + self.facts.len()
+    }
+
+    /// Approximate memory use.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+}

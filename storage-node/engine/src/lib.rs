@@ -1,0 +1,463 @@
+//! The storage engine of one disk: [`Engine`] is the whole public surface of storage.
+//!
+//! It stores rows (accepted states of registers; the highest ballot wins), chunks and small facts, and acknowledges them only
+//! when they are durable. It knows nothing of promises, tombstones or manifests, except that it checks whether a row holds an
+//! object (`index/lists.rs`). DESIGN section 5.
+
+pub mod anchor;
+mod availability;
+mod checkpoint;
+pub mod compare;
+pub mod disk;
+mod index;
+pub mod partition_map;
+mod leaves;
+mod limits;
+mod lookup;
+mod open;
+mod queue;
+mod read;
+mod reclaim;
+mod recovery;
+pub mod scrub;
+pub mod segment;
+mod segments;
+#[cfg(test)]
+mod size;
+mod store;
+mod sync_times;
+#[cfg(test)]
+pub mod testing;
+mod tombstone_runs;
+mod types;
+mod usage;
+pub mod walk;
+mod write_gate;
+
+use checkpoint::Checkpointer;
+use index::LISTED_AT_ONCE;
+use parking_lot::Mutex;
+use queue::{Item, Origin, Queue};
+use reclaim::Reclaimer;
+use recovery::partition_facts;
+use ringfort_ring::hlc::Timestamp;
+use ringfort_ring::id::{ClusterId, DiskId, Epoch, Generation, PartitionId};
+use ringfort_types::id::BucketId;
+use segment::record_format::{FactKey, split};
+use segment::writer::Writer;
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::task::{Context, Poll};
+use std::thread::JoinHandle;
+use store::Store;
+use tokio::sync::{Semaphore, oneshot, watch};
+use tokio::time::Instant;
+
+pub use index::lists::is_bare;
+pub use lookup::{FoundRow, RowNow};
+pub use read::ListedRow;
+pub use segment::location::BodyLocation;
+pub use sync_times::SyncTimes;
+pub use types::Caching;
+pub use types::{
+    ChunkFacts, ChunkOwner, CompactReport, EngineError, EngineOptions, EngineStats, Held, Mutation,
+    PartitionFacts, RecoveryReport, Rot, StoredRow,
+};
+
+/// The engine of one disk. Cheap to clone. Dropping the last clone writes what is queued and releases the folder, which blocks
+/// for about one sync.
+#[derive(Clone, Debug)]
+pub struct Engine {
+    inner: Arc<Inner>,
+}
+
+#[derive(Debug)]
+struct Inner {
+    store: Arc<Store>,
+    queue: Arc<Queue>,
+    checkpointer: Arc<Checkpointer>,
+    reclaimer: Reclaimer,
+    /// Set if the caller drives the engine.
+    writer: Mutex<Option<Writer>>,
+    threads: Mutex<Vec<JoinHandle<()>>>,
+    room: Arc<Semaphore>,
+    rows_room: Arc<Semaphore>,
+    limits: limits::Limits,
+    horizon_found: Timestamp,
+}
+
+/// Resolves when a mutation is on stable storage and in the index. Dropping it does not cancel the mutation.
+#[derive(Debug)]
+#[must_use = "a mutation is durable only when its commit has resolved"]
+pub struct Commit {
+    done: oneshot::Receiver<Result<(), EngineError>>,
+}
+
+impl Future for Commit {
+    type Output = Result<(), EngineError>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        Pin::new(&mut self.done)
+            .poll(context)
+            .map(|done| done.unwrap_or_else(|_| Err(stopped())))
+    }
+}
+
+impl Commit {
+    /// The outcome, if it is already known.
+    pub fn now(&mut self) -> Option<Result<(), EngineError>> {
+        match self.done.try_recv() {
+            Ok(result) => Some(result),
+            Err(oneshot::error::TryRecvError::Empty) => None,
+            Err(oneshot::error::TryRecvError::Closed) => Some(Err(stopped())),
+        }
+    }
+}
+
+/// Reserved space in an engine's queue. Hold it until the corresponding commit has resolved.
+#[derive(Debug)]
+pub struct Permit {
+    _permit: tokio::sync::OwnedSemaphorePermit,
+}
+
+fn stopped() -> EngineError {
+    EngineError::WritesClosed {
+        why: "the engine stopped before the commit".to_owned(),
+    }
+}
+
+impl Engine {
+    /// The disk's id.
+    #[must_use]
+    pub fn disk_id(&self) -> DiskId {
+        self.inner.store.disk_id
+    }
+
+    /// The cluster that the disk belongs to.
+    #[must_use]
+    pub fn cluster(&self) -> ClusterId {
+        self.inner.store.cluster
+    }
+
+    /// Waits for space in the queue, which applies backpressure to chunks and bodies. A request is capped at the size of the
+    /// queue. Cancel safe: nothing is reserved until it resolves.
+    ///
+    /// # Errors
+    /// `WritesClosed`.
+    pub async fn reserve(&self, bytes: u32) -> Result<Permit, EngineError> {
+        self.room_in(&self.inner.room, bytes).await
+    }
+
+    /// Like [`Engine::reserve`], but for rows. They have their own budget of the same size, so they never wait behind chunks.
+    ///
+    /// # Errors
+    /// `WritesClosed`.
+    pub async fn reserve_row(&self, bytes: u32) -> Result<Permit, EngineError> {
+        self.room_in(&self.inner.rows_room, bytes).await
+    }
+
+    async fn room_in(&self, room: &Arc<Semaphore>, bytes: u32) -> Result<Permit, EngineError> {
+        self.check_writes()?;
+        let bytes = bytes.min(self.inner.store.options.queue_bytes);
+        let permit = Arc::clone(room).acquire_many_owned(bytes).await;
+        permit
+            .map(|permit| Permit { _permit: permit })
+            .map_err(|_| stopped())
+    }
+
+    /// Enqueues a mutation, in the order of calls; does not block. The commit resolves after the sync of its group, when
+    /// the mutation is in the index.
+    pub fn submit(&self, mutation: Mutation) -> Commit {
+        let caching = match mutation {
+            Mutation::Chunk { .. } => Caching::Bypass,
+            _ => Caching::Keep,
+        };
+        self.submit_with(mutation, caching)
+    }
+
+    /// Like [`Self::submit`], but the caller chooses the caching. `submit` caches everything but chunks.
+    pub fn submit_with(&self, mutation: Mutation, caching: Caching) -> Commit {
+        let (sender, done) = oneshot::channel();
+        match (self.inner.store.gate.check(), split(mutation)) {
+            (Err(error), _) => drop(sender.send(Err(error))),
+            (Ok(()), None) => drop(sender.send(Err(EngineError::Io {
+                what: "submit a mutation".to_owned(),
+                message: "it is longer than 4 GiB".to_owned(),
+            }))),
+            (Ok(()), Some((entry, first, second))) => self.inner.queue.push(Item {
+                entry,
+                first,
+                second,
+                origin: Origin::Submitted,
+                caching,
+                done: Some(sender),
+            }),
+        }
+        Commit { done }
+    }
+
+    /// What is stored for a partition besides rows.
+    #[must_use]
+    pub fn partition(&self, partition: PartitionId) -> PartitionFacts {
+        partition_facts(&self.inner.store, partition)
+    }
+
+    /// Increases whenever anything stored other than rows and chunks changes.
+    #[must_use]
+    pub fn fact_changes(&self) -> u64 {
+        self.inner.store.state.read().fact_changes
+    }
+
+    /// The newest join epoch for which this disk has lost its identity in a partition, if any.
+    #[must_use]
+    pub fn lost_up_to(&self, partition: PartitionId) -> Option<Epoch> {
+        let lost = self.inner.store.fact(FactKey::Lost(partition));
+        // Stored as the epoch plus one, so that zero means none.
+        lost.time.0.checked_sub(1).map(Epoch)
+    }
+
+    /// The highest generation stored for a bucket, or 0.
+    #[must_use]
+    pub fn generation(&self, bucket: BucketId) -> Generation {
+        Generation(self.inner.store.fact(FactKey::Generation(bucket)).time.0)
+    }
+
+    /// The stored generations of buckets after `after`, in id order, at most `limit`.
+    #[must_use]
+    pub fn generations(
+        &self,
+        after: Option<BucketId>,
+        limit: usize,
+    ) -> Vec<(BucketId, Generation)> {
+        let mut found: Vec<_> = {
+            let state = self.inner.store.state.read();
+            let facts = state.facts.iter();
+            let generations = facts.filter_map(|(key, fact)| match key {
+                FactKey::Generation(bucket) => Some((*bucket, Generation(fact.value.time.0))),
+                _ => None,
+            });
+            generations
+                .filter(|(bucket, _)| after.is_none_or(|after| *bucket > after))
+                .collect()
+        };
+        found.sort_unstable();
+        found.truncate(limit);
+        found
+    }
+
+    /// The promise horizon as it was found at start, before anything was written.
+    #[must_use]
+    pub fn horizon_found(&self) -> Timestamp {
+        self.inner.horizon_found
+    }
+
+    /// The promise horizon that is on the disk now.
+    #[must_use]
+    pub fn horizon_recorded(&self) -> Timestamp {
+        self.inner.store.anchor.lock().facts.horizon
+    }
+
+    /// Like [`Engine::record_horizon`], for a disk that is being opened. Blocks.
+    ///
+    /// # Errors
+    /// `WritesClosed`, `Full`.
+    pub fn record_horizon_at_start(&self, horizon: Timestamp) -> Result<(), EngineError> {
+        self.inner.store.write_anchor(horizon)
+    }
+
+    /// Makes a promise horizon durable. Does nothing if a higher one is already recorded.
+    ///
+    /// # Errors
+    /// `WritesClosed`, `Full`.
+    pub async fn record_horizon(&self, horizon: Timestamp) -> Result<(), EngineError> {
+        // Skips the queue of reads: writes wait for it.
+        let permit = self.acquire(&self.inner.limits.horizon).await?;
+        self.run_with(permit, move |inner| inner.store.write_anchor(horizon))
+            .await
+    }
+
+    /// Whether space is so low that clients' bodies must be refused.
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        self.free_bytes() < self.reserve_bytes()
+    }
+
+    /// Whether a copy of a chunk or body would be accepted: repair may use the upper half of the reserve. Call this before
+    /// fetching the bytes.
+    #[must_use]
+    pub fn has_room_for_copies(&self) -> bool {
+        self.takes_writes() && self.free_bytes() >= self.inner.store.options.left_by_bodies()
+    }
+
+    /// The free bytes as the writer, compaction or the probe last saw them.
+    #[must_use]
+    pub fn free_bytes(&self) -> u64 {
+        self.inner.store.counters.free_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Queries the file system for its free bytes. Blocks.
+    #[must_use]
+    pub fn free_bytes_now(&self) -> u64 {
+        self.inner.store.ask_free_bytes()
+    }
+
+    /// Clients' bodies are refused below this many free bytes.
+    #[must_use]
+    pub fn reserve_bytes(&self) -> u64 {
+        self.inner.store.options.reserve_bytes
+    }
+
+    /// How long recent syncs took.
+    #[must_use]
+    pub fn sync_times(&self) -> SyncTimes {
+        self.inner.store.syncs.times(Instant::now())
+    }
+
+    /// Like [`Engine::takes_writes`], but returns the reason.
+    pub fn check_writes(&self) -> Result<(), EngineError> {
+        self.inner.store.gate.check()?;
+        self.unavailable()
+            .map_or(Ok(()), |why| Err(EngineError::WritesClosed { why }))
+    }
+
+    /// Whether the disk accepts writes.
+    #[must_use]
+    pub fn takes_writes(&self) -> bool {
+        self.check_writes().is_ok()
+    }
+
+    /// Statistics.
+    #[must_use]
+    pub fn stats(&self) -> EngineStats {
+        let store = &self.inner.store;
+        let (queue_items, queue_bytes) = self.inner.queue.size();
+        let counters = &store.counters;
+        let index_doubt = store.index_doubt.lock().clone();
+        let state = store.state.read();
+        let totals = state.segments.totals();
+        EngineStats {
+            rows: state.counts.objects,
+            parts: state.counts.parts,
+            chunks: state.counts.chunks,
+            live_bytes: totals.live_bytes,
+            garbage_bytes: totals.written_bytes.saturating_sub(totals.live_bytes),
+            segments: state.segments.len() as u64,
+            free_bytes: counters.free_bytes.load(Ordering::Relaxed),
+            total_bytes: counters.total_bytes.load(Ordering::Relaxed),
+            queue_items,
+            queue_bytes,
+            commits: counters.commits.load(Ordering::Relaxed),
+            records: counters.records.load(Ordering::Relaxed),
+            bytes_appended: counters.bytes_appended.load(Ordering::Relaxed),
+            checkpoints: counters.checkpoints.load(Ordering::Relaxed),
+            table_rows: state.active.len() as u64,
+            writes_closed: store.gate.why(),
+            is_lost: store.gate.is_lost(),
+            index_doubt,
+        }
+    }
+
+    /// Writes everything applied so far to the index file.
+    ///
+    /// # Errors
+    /// `Full`, `WritesClosed`, `Corrupt`.
+    pub async fn checkpoint(&self) -> Result<(), EngineError> {
+        let checkpointer = &self.inner.checkpointer;
+        if self.inner.store.options.is_driven_by_caller {
+            return checkpointer.run_one();
+        }
+        let (waiter, done) = oneshot::channel();
+        checkpointer.order(waiter);
+        done.await.unwrap_or_else(|_| Err(stopped()))
+    }
+
+    /// Builds one piece of the index's lists, which spare others a full scan. Needed if a release without lists wrote last, the
+    /// disk was full, or the index was copied. Returns whether there is more to do.
+    ///
+    /// # Errors
+    /// `Full`, `WritesClosed`, `Corrupt`, `Io`.
+    pub async fn list_once(&self) -> Result<bool, EngineError> {
+        // Require headroom, or a nearly full disk would rebuild the lists over and over.
+        let wanted = self.reserve_bytes().saturating_mul(2);
+        self.on_a_thread(move |inner| {
+            let has_room = inner.store.ask_free_bytes() >= wanted;
+            let listed = inner.store.index.list_on(LISTED_AT_ONCE, has_room);
+            listed.map_err(|error| inner.store.doubt(error))
+        })
+        .await
+    }
+
+    /// Runs one step of compaction: copies about `max_bytes`, or frees a segment.
+    ///
+    /// # Errors
+    /// `Full`, `WritesClosed`, `Io`.
+    pub async fn compact_once(&self, max_bytes: u64) -> Result<CompactReport, EngineError> {
+        // Skips the queue of reads: a full disk takes no writes before it has made room.
+        self.on_a_thread(move |inner| {
+            inner
+                .reclaimer
+                .run_once(max_bytes, &|| while inner.step() {})
+        })
+        .await
+    }
+
+    /// Becomes `Some(why)` when the disk closes for writes.
+    #[must_use]
+    pub fn watch_fatal(&self) -> watch::Receiver<Option<String>> {
+        self.inner.store.gate.watch()
+    }
+
+    /// Runs one group commit on this thread, for a caller-driven engine. Returns whether there was any work.
+    pub fn step(&self) -> bool {
+        self.inner.step()
+    }
+
+    /// Resolves when [`Engine::step`] has work to do. For a caller-driven engine.
+    pub async fn has_work(&self) {
+        self.inner.queue.waits().await;
+    }
+
+    /// Writes the last synced position, as an idle writer thread would. For a caller-driven engine.
+    pub fn quiet(&self) {
+        if let Some(writer) = &*self.inner.writer.lock() {
+            writer.write_anchor();
+        }
+    }
+}
+
+impl Inner {
+    fn step(&self) -> bool {
+        let mut writer = self.writer.lock();
+        let Some(writer) = writer.as_mut() else {
+            return false;
+        };
+        let did = writer.step();
+        if self.checkpointer.is_due() {
+            // A caller-driven engine has nowhere to report the error; it surfaces in the next operation that fails.
+            drop(self.checkpointer.run_one());
+        }
+        did
+    }
+}
+
+impl Drop for Inner {
+    fn drop(&mut self) {
+        self.queue.stop();
+        self.checkpointer.stop();
+        let is_responsive = self.store.watchdog.condition().reason().is_none();
+        if !is_responsive && !self.store.options.is_driven_by_caller {
+            // Joining the threads or closing the index would hang too. The next start recovers as after a crash.
+            std::mem::forget(Arc::clone(&self.store));
+            return;
+        }
+        let me = std::thread::current().id();
+        for thread in self.threads.lock().drain(..) {
+            if thread.thread().id() != me {
+                // A panic in the thread has already been printed, and there is no caller to pass it to.
+                drop(thread.join());
+            }
+        }
+    }
+}

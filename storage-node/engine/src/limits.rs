@@ -1,0 +1,165 @@
+//! The ways in which async tasks wait for a disk. Each has a limit per disk, so a hung disk holds a bounded number of threads.
+//!
+//! Callers beyond a limit queue without a thread, and are refused once the disk is known to hang. A permit is held until the work
+//! has ended, even if its caller has left.
+
+use super::types::EngineError;
+use super::{Engine, Inner, stopped};
+use crate::disk::watchdog::{Condition, in_task};
+use ringfort_wire::blocking::spawn_blocking;
+use std::sync::Arc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::JoinError;
+
+/// Compaction, the index's lists, counting and the probe.
+const UPKEEP_AT_ONCE: usize = 8;
+
+#[derive(Debug)]
+pub(super) struct Limits {
+    reads: Arc<Semaphore>,
+    scans: Arc<Semaphore>,
+    lookups: Arc<Semaphore>,
+    /// Covers the lookups that have queued, and as many of those that cannot.
+    offloaded_max: usize,
+    upkeep: Arc<Semaphore>,
+    pub(super) horizon: Arc<Semaphore>,
+}
+
+impl Limits {
+    pub(super) fn new(reads_at_once: usize) -> Self {
+        let at_once = reads_at_once.max(1);
+        let limit = |permits| Arc::new(Semaphore::new(permits));
+        Self {
+            reads: limit(at_once),
+            scans: limit(at_once),
+            lookups: limit(at_once),
+            offloaded_max: 2 * at_once,
+            upkeep: limit(UPKEEP_AT_ONCE),
+            horizon: limit(1),
+        }
+    }
+}
+
+impl Engine {
+    /// Runs a request's lookup in the index on this thread, once it is its turn.
+    pub async fn look_up<T>(
+        &self,
+        look_up: impl FnOnce(&Self) -> Result<T, EngineError>,
+    ) -> Result<T, EngineError> {
+        let _permit = self.acquire(&self.inner.limits.lookups).await?;
+        look_up(self)
+    }
+
+    /// Runs a short read of the index on this thread, which may belong to an async task. Fails rather than wait for a hung disk.
+    pub(super) fn in_place<T>(
+        &self,
+        read: impl FnOnce() -> Result<T, EngineError>,
+    ) -> Result<T, EngineError> {
+        self.check_reads()?;
+        if self.inner.store.watchdog.offloaded() >= self.inner.limits.offloaded_max {
+            return Err(refused("too many reads are waiting for it".to_owned()));
+        }
+        in_task(read)
+    }
+
+    /// Runs a scan of the index on another thread.
+    pub async fn scanning<T: Send + 'static>(
+        &self,
+        scan: impl FnOnce() -> Result<T, EngineError> + Send + 'static,
+    ) -> Result<T, EngineError> {
+        self.check_reads()?;
+        let permit = self.acquire(&self.inner.limits.scans).await?;
+        let task = spawn_blocking(move || {
+            let _permit = permit;
+            scan()
+        });
+        task.await.map_err(interrupted)?
+    }
+
+    /// Like [`Engine::scanning`], for a scan of several disks. It gives up on a hung one, so that it does not keep this disk's
+    /// permit.
+    pub async fn scanning_several<T: Send + 'static>(
+        &self,
+        scan: impl FnOnce() -> Result<T, EngineError> + Send + 'static,
+    ) -> Result<T, EngineError> {
+        self.scanning(|| in_task(scan)).await
+    }
+
+    /// Runs a read of segments on another thread. Reads start in FIFO order.
+    pub(super) async fn blocking<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Inner) -> Result<T, EngineError> + Send + 'static,
+    ) -> Result<T, EngineError> {
+        self.check_reads()?;
+        let permit = self.acquire(&self.inner.limits.reads).await?;
+        let options = &self.inner.store.options;
+        if options.is_driven_by_caller && !options.driven_read_takes.is_zero() {
+            tokio::time::sleep(options.driven_read_takes).await;
+        }
+        self.run_with(permit, read).await
+    }
+
+    /// Runs upkeep on another thread. It does not queue behind reads, because writes may be waiting for it.
+    pub(super) async fn on_a_thread<T: Send + 'static>(
+        &self,
+        run: impl FnOnce(&Inner) -> Result<T, EngineError> + Send + 'static,
+    ) -> Result<T, EngineError> {
+        let permit = self.acquire(&self.inner.limits.upkeep).await?;
+        self.run_with(permit, run).await
+    }
+
+    pub(super) async fn acquire(
+        &self,
+        limit: &Arc<Semaphore>,
+    ) -> Result<OwnedSemaphorePermit, EngineError> {
+        if let Ok(permit) = Arc::clone(limit).try_acquire_owned() {
+            return Ok(permit);
+        }
+        // Boxed: it is rare, and would make the future of every request larger.
+        let queued = Box::pin(self.while_available(Arc::clone(limit).acquire_owned()));
+        queued.await.map_err(refused)?.map_err(|_| stopped())
+    }
+
+    /// Cancel safe: work that has started runs to completion, and its result is discarded.
+    #[allow(
+        clippy::disallowed_methods,
+        reason = "compaction waits for the engine's own threads, which no async thread may; a driven engine never comes here"
+    )]
+    pub(super) async fn run_with<T: Send + 'static>(
+        &self,
+        permit: OwnedSemaphorePermit,
+        run: impl FnOnce(&Inner) -> Result<T, EngineError> + Send + 'static,
+    ) -> Result<T, EngineError> {
+        let inner = Arc::clone(&self.inner);
+        if inner.store.options.is_driven_by_caller {
+            return run(&inner);
+        }
+        let task = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            run(&inner)
+        });
+        task.await.map_err(interrupted)?
+    }
+
+    fn check_reads(&self) -> Result<(), EngineError> {
+        let condition = self.inner.store.watchdog.condition();
+        let reason = condition
+            .reason()
+            .filter(|_| condition == Condition::ReadsHang);
+        reason.map_or(Ok(()), |why| Err(refused(why)))
+    }
+}
+
+fn refused(message: String) -> EngineError {
+    EngineError::Io {
+        what: "use the disk".to_owned(),
+        message,
+    }
+}
+
+fn interrupted(error: JoinError) -> EngineError {
+    EngineError::Io {
+        what: "run on an IO thread".to_owned(),
+        message: error.to_string(),
+    }
+}

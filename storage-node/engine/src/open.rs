@@ -1,0 +1,220 @@
+//! Creating and opening a disk.
+
+use super::anchor::{ANCHOR_NAME, Anchor, AnchorFacts};
+use super::index::redb_index::{INDEX_NAME, RENEWED_NAME};
+use super::limits::Limits;
+use super::reclaim::Reclaimer;
+use super::recovery::{self, Opened, io_failure};
+use super::segment::file::{HEADER_LEN, SegmentFile, segment_name, segment_number};
+use super::segment::scan::{Found, Scanner};
+use super::types::{EngineError, EngineOptions, RecoveryReport};
+use super::{Engine, Inner};
+use crate::disk::Disk;
+use crate::disk::watchdog::Watchdog;
+use crate::disk::watched::WatchedDisk;
+use parking_lot::Mutex;
+use ringfort_ring::hlc::Timestamp;
+use ringfort_ring::id::{ClusterId, DiskId};
+use std::io;
+use std::sync::Arc;
+use tokio::sync::Semaphore;
+
+/// The number of a new disk's first segment.
+const FIRST: u64 = 1;
+
+/// Whether a file could be left over from a creation that a crash interrupted.
+fn is_creation_file(name: &str) -> bool {
+    name == ANCHOR_NAME || segment_number(name) == Some(FIRST)
+}
+
+fn in_use(name: &str) -> EngineError {
+    EngineError::Io {
+        what: "create a new disk".to_owned(),
+        message: format!("its folder holds {name}: name an empty folder, or move that away"),
+    }
+}
+
+impl Engine {
+    /// Creates a disk in an empty folder, and opens it. Blocks. Resumes a creation that a crash interrupted.
+    ///
+    /// # Errors
+    /// `Io` if the folder holds anything else, or a system call fails.
+    pub fn create(
+        disk: Arc<dyn Disk>,
+        disk_id: DiskId,
+        cluster: ClusterId,
+        options: EngineOptions,
+    ) -> Result<Self, EngineError> {
+        if Self::exists(&*disk)? {
+            return Err(in_use("a disk"));
+        }
+        let cannot = || io_failure("create a new disk");
+        let names = disk.list().map_err(cannot())?;
+        if let Some(name) = names.iter().find(|name| !is_creation_file(name)) {
+            return Err(in_use(name));
+        }
+        for name in names {
+            // `exists` has checked that it holds no data.
+            disk.remove(&name).map_err(cannot())?;
+        }
+        disk.sync_directory().map_err(cannot())?;
+        let least = HEADER_LEN;
+        let first = SegmentFile::create(&*disk, (disk_id, cluster), (FIRST, 1, 0), least)
+            .map_err(cannot())?;
+        let facts = AnchorFacts {
+            counter: 0,
+            disk_id,
+            cluster,
+            horizon: Timestamp::ZERO,
+            synced: first.begin(),
+        };
+        Anchor::create(&*disk, facts).map_err(cannot())?;
+        Self::open(disk, options).map(|(engine, _)| engine)
+    }
+
+    /// Whether the folder holds a disk, or the remains of one: then it must be opened, never recreated. Unrelated files do not
+    /// count. Blocks.
+    ///
+    /// # Errors
+    /// `Io` if a system call fails.
+    pub fn exists(disk: &dyn Disk) -> Result<bool, EngineError> {
+        let cannot = || io_failure("inspect the data folder");
+        let names = disk.list().map_err(cannot())?;
+        let is_of_a_disk = |name: &String| {
+            is_creation_file(name) || segment_number(name).is_some() || name == INDEX_NAME
+        };
+        if !names.iter().any(is_of_a_disk) {
+            return Ok(false);
+        }
+        if !names.iter().all(|name| is_creation_file(name)) {
+            return Ok(true);
+        }
+        if names.iter().any(|name| name == ANCHOR_NAME)
+            && Anchor::open(disk).map_err(cannot())?.is_some()
+        {
+            return Ok(true);
+        }
+        if names.iter().any(|name| *name == segment_name(FIRST)) {
+            // The anchor is created last. Without one, a non-empty segment means that a disk has lost its anchor.
+            let ids = (DiskId::default(), ClusterId::default());
+            let file = disk.open(&segment_name(FIRST)).map_err(cannot())?;
+            let file = SegmentFile::open(file, ids, FIRST).map_err(cannot())?;
+            let mut scanner = Scanner::new(&file, 0, false).map_err(cannot())?;
+            let first = scanner.next().map_err(cannot())?;
+            return Ok(!matches!(first, Some(Found::End { .. })));
+        }
+        Ok(false)
+    }
+
+    /// The id of the disk in a folder, without opening it. `None` if there is no disk or its id is unreadable. Blocks.
+    pub fn id_in(disk: &dyn Disk) -> Option<DiskId> {
+        let anchor = Anchor::open(disk).ok().flatten();
+        anchor.map(|anchor| anchor.facts.disk_id)
+    }
+
+    /// The disk and cluster ids in a folder's anchor. `None` if the anchor is missing or corrupt. Blocks.
+    ///
+    /// # Errors
+    /// `Io` if a system call fails.
+    pub fn ids_of(disk: &dyn Disk) -> Result<Option<(DiskId, ClusterId)>, EngineError> {
+        match Anchor::open(disk) {
+            Ok(anchor) => Ok(anchor.map(|it| (it.facts.disk_id, it.facts.cluster))),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(io_failure("read the anchor")(error)),
+        }
+    }
+
+    /// Opens a disk, running recovery and replaying the log. Blocks.
+    ///
+    /// # Errors
+    /// `Corrupt` if the disk's identity is lost; `Io` if a system call fails.
+    pub fn open(
+        disk: Arc<dyn Disk>,
+        options: EngineOptions,
+    ) -> Result<(Self, RecoveryReport), EngineError> {
+        Self::open_watched(disk, &Watchdog::new(options.hung_after), &options, None)
+    }
+
+    /// Opens a disk under the caller's watchdog. If the index must be rebuilt, `rebuild` says why.
+    pub fn open_watched(
+        disk: Arc<dyn Disk>,
+        watchdog: &Arc<Watchdog>,
+        options: &EngineOptions,
+        rebuild: Option<String>,
+    ) -> Result<(Self, RecoveryReport), EngineError> {
+        let disk: Arc<dyn Disk> = Arc::new(WatchedDisk {
+            disk,
+            watchdog: Arc::clone(watchdog),
+            bulk_files: &[INDEX_NAME, RENEWED_NAME],
+        });
+        Self::start(recovery::open(&disk, watchdog, options, rebuild)?)
+    }
+
+    /// Opens a disk and rebuilds its index from the segments alone. Blocks while it reads the whole disk.
+    ///
+    /// # Errors
+    /// As [`Engine::open`].
+    pub fn rebuild_index(
+        disk: Arc<dyn Disk>,
+        options: EngineOptions,
+    ) -> Result<(Self, RecoveryReport), EngineError> {
+        let why = "a rebuild was requested".to_owned();
+        Self::open_watched(
+            disk,
+            &Watchdog::new(options.hung_after),
+            &options,
+            Some(why),
+        )
+    }
+
+    fn start(opened: Opened) -> Result<(Self, RecoveryReport), EngineError> {
+        let Opened {
+            store,
+            queue,
+            checkpointer,
+            writer,
+            report,
+        } = opened;
+        let options = store.options.clone();
+        // Recovery has made it durable in both slots, and raised it no further.
+        let horizon_found = store.anchor.lock().facts.horizon;
+        let room = usize::try_from(options.queue_bytes).unwrap_or(Semaphore::MAX_PERMITS);
+        let reclaimer = Reclaimer::new(
+            Arc::clone(&store),
+            Arc::clone(&queue),
+            Arc::clone(&checkpointer),
+        );
+        // The replay may have left enough changes for a checkpoint.
+        checkpointer.note_appended(0);
+        let inner = Inner {
+            queue,
+            reclaimer,
+            writer: Mutex::new(None),
+            threads: Mutex::new(Vec::new()),
+            room: Arc::new(Semaphore::new(room)),
+            rows_room: Arc::new(Semaphore::new(room)),
+            limits: Limits::new(options.reads_at_once),
+            horizon_found,
+            checkpointer: Arc::clone(&checkpointer),
+            store,
+        };
+        if options.is_driven_by_caller {
+            *inner.writer.lock() = Some(writer);
+        } else {
+            let spawn = |name: &str, run: Box<dyn FnOnce() + Send>| {
+                std::thread::Builder::new()
+                    .name(name.to_owned())
+                    .spawn(run)
+                    .map_err(io_failure("start a thread"))
+            };
+            let write = spawn("engine-writer", Box::new(move || writer.run()))?;
+            inner.threads.lock().push(write);
+            let check = spawn("engine-index", Box::new(move || checkpointer.run()))?;
+            inner.threads.lock().push(check);
+        }
+        let engine = Self {
+            inner: Arc::new(inner),
+        };
+        Ok((engine, report))
+    }
+}

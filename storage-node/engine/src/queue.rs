@@ -1,0 +1,165 @@
+//! The log's write queue: mutations in submission order, and compaction's copies.
+
+use super::segment::location::Location;
+use super::segment::record_format::Entry;
+use super::types::{Caching, EngineError};
+use bytes::Bytes;
+use parking_lot::{Condvar, Mutex};
+use std::collections::VecDeque;
+use std::time::Duration;
+use tokio::sync::{Notify, oneshot};
+
+/// A queued record. Its payload comes in two pieces (a row's state and body).
+#[derive(Debug)]
+pub struct Item {
+    pub entry: Entry,
+    pub first: Bytes,
+    pub second: Bytes,
+    pub(crate) origin: Origin,
+    pub caching: Caching,
+    /// `None` if nobody waits for this item.
+    pub done: Option<oneshot::Sender<Result<(), EngineError>>>,
+}
+
+/// Where a record comes from.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Origin {
+    /// A new record, which gets the next sequence number.
+    Submitted,
+    /// Compaction copies the record at `from` forward, if it is still live.
+    Copied { sequence: u64, from: Location },
+    /// Recovery appends it again.
+    Recovered { sequence: u64 },
+}
+
+impl Item {
+    pub(crate) fn payload_len(&self) -> u64 {
+        (self.first.len() + self.second.len()) as u64
+    }
+
+    pub fn finish(self, result: Result<(), EngineError>) {
+        if let Some(done) = self.done {
+            // The submitter may have stopped waiting.
+            drop(done.send(result));
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+struct Waiting {
+    submitted: VecDeque<Item>,
+    copies: VecDeque<Item>,
+    bytes: u64,
+    is_stopping: bool,
+    has_moved: bool,
+}
+
+/// What the writer finds when it wakes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Wake {
+    Work,
+    Quiet,
+    Stop,
+}
+
+#[derive(Debug, Default)]
+pub struct Queue {
+    waiting: Mutex<Waiting>,
+    wake: Condvar,
+    /// Replaces `wake` in an engine without a writer thread.
+    driver: Notify,
+}
+
+impl Queue {
+    pub fn push(&self, item: Item) {
+        self.push_all([item]);
+    }
+
+    /// Queues all items at once, so that they take as few commits as possible.
+    pub(crate) fn push_all(&self, items: impl IntoIterator<Item = Item>) {
+        let mut waiting = self.waiting.lock();
+        for item in items {
+            waiting.bytes += item.payload_len();
+            match item.origin {
+                Origin::Copied { .. } => waiting.copies.push_back(item),
+                Origin::Submitted | Origin::Recovered { .. } => waiting.submitted.push_back(item),
+            }
+        }
+        drop(waiting);
+        self.wake.notify_one();
+        self.driver.notify_one();
+    }
+
+    /// Resolves when the queue is non-empty. Supports only one driver: two would steal each other's wake-ups.
+    pub async fn waits(&self) {
+        while self.size().0 == 0 {
+            self.driver.notified().await;
+        }
+    }
+
+    /// The next item, if `fits` accepts it. All copies come first: they are checked against what is applied, so nothing that
+    /// could supersede them may precede them in their commit.
+    pub(crate) fn pop_if(&self, fits: impl FnOnce(&Item) -> bool) -> Option<Item> {
+        let mut waiting = self.waiting.lock();
+        let from_copies = !waiting.copies.is_empty();
+        let line = if from_copies {
+            &mut waiting.copies
+        } else {
+            &mut waiting.submitted
+        };
+        if !fits(line.front()?) {
+            return None;
+        }
+        let item = line.pop_front()?;
+        waiting.has_moved = true;
+        waiting.bytes = waiting.bytes.saturating_sub(item.payload_len());
+        Some(item)
+    }
+
+    /// Waits for work, at most `quiet_after` if given.
+    pub fn wait(&self, quiet_after: Option<Duration>) -> Wake {
+        let mut waiting = self.waiting.lock();
+        loop {
+            if !waiting.submitted.is_empty() || !waiting.copies.is_empty() {
+                return Wake::Work;
+            }
+            if waiting.is_stopping {
+                return Wake::Stop;
+            }
+            match quiet_after {
+                None => self.wake.wait(&mut waiting),
+                Some(after) => {
+                    if self.wake.wait_for(&mut waiting, after).timed_out() {
+                        let is_idle = waiting.submitted.is_empty()
+                            && waiting.copies.is_empty()
+                            && !waiting.is_stopping;
+                        if is_idle {
+                            return Wake::Quiet;
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    pub fn stop(&self) {
+        self.waiting.lock().is_stopping = true;
+        self.wake.notify_all();
+    }
+
+    /// Whether items are waiting, and none was taken since the last call.
+    pub(crate) fn is_stalled(&self) -> bool {
+        let mut waiting = self.waiting.lock();
+        let is_empty = waiting.submitted.is_empty() && waiting.copies.is_empty();
+        !std::mem::take(&mut waiting.has_moved) && !is_empty
+    }
+
+    /// The number of queued items and bytes.
+    pub fn size(&self) -> (u64, u64) {
+        let waiting = self.waiting.lock();
+        (
+            (waiting.submitted.len() + waiting.copies.len()) as u64,
+            waiting.bytes,
+        )
+    }
+}

@@ -1,0 +1,373 @@
+//! Reads and scans of rows, bodies and chunks. Only durable state is visible.
+
+use super::index::chunks::ChunkEntry;
+use super::index::doubt;
+use super::index::rows::{
+    RowEntry, RowTable, index_key, into_object, object_key, part_key, row_key,
+};
+use super::segment::file::SegmentFile;
+use super::segment::location::{BodyAt, BodyLocation};
+use super::segment::reader::{corrupt, read_cached, read_meta, read_payload};
+use super::segment::record_format::Entry;
+use super::store::Which;
+use super::types::{ChunkFacts, EngineError, StoredRow};
+use super::{Engine, Inner};
+use bytes::Bytes;
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::id::PartitionId;
+use ringfort_types::id::{BucketId, ChunkId, ObjectKey, RowKey, UploadId};
+use std::ops::{Bound, Range};
+use std::sync::Arc;
+
+/// A row, as a listing needs it.
+#[derive(Clone, Debug)]
+pub struct ListedRow {
+    pub key: ObjectKey,
+    pub accepted: Ballot,
+    pub state: Bytes,
+}
+
+impl Engine {
+    /// What is stored for a register: durable state only. From memory or the index file, without reading segments.
+    ///
+    /// # Errors
+    /// `Corrupt` if the index does not read back.
+    pub fn row(&self, key: &RowKey) -> Result<Option<StoredRow>, EngineError> {
+        let (store, at) = (&self.inner.store, index_key(key));
+        let found =
+            self.in_place(|| store.with_segment(|| store.row(&at), |row| row.location.position))?;
+        Ok(found.map(|(row, segment)| stored(row, segment)))
+    }
+
+    /// A row's inline body, its checksums verified.
+    ///
+    /// # Errors
+    /// `Corrupt` if it does not read back.
+    pub async fn body(&self, row: &StoredRow) -> Result<Bytes, EngineError> {
+        let Some(at) = row.body.at.clone() else {
+            return Ok(Bytes::new());
+        };
+        if let Some(segment) = &at.segment
+            && let Some(body) = read_cached(&*segment.file, &segment.salt, &at.record, at.skip)
+        {
+            return Ok(body);
+        }
+        self.blocking(move |_| {
+            let what = "a row's body";
+            let Some(segment) = at.segment else {
+                return Err(corrupt(what, &at.record));
+            };
+            read_payload(
+                &*segment.file,
+                &segment.salt,
+                &at.record,
+                at.skip..at.record.payload_len,
+                what,
+            )
+        })
+        .await
+    }
+
+    /// A bucket's object registers, in byte order of their keys. Excludes parts.
+    ///
+    /// # Errors
+    /// `Corrupt` if the index does not read back.
+    pub fn scan_objects(
+        &self,
+        bucket: BucketId,
+        from: Bound<&[u8]>,
+        limit: usize,
+    ) -> Result<Vec<(ObjectKey, StoredRow)>, EngineError> {
+        let from = match from {
+            Bound::Included(key) => Bound::Included(object_key(bucket, key)),
+            Bound::Excluded(key) => Bound::Excluded(object_key(bucket, key)),
+            Bound::Unbounded => Bound::Included(object_key(bucket, &[])),
+        };
+        let to = following(bucket.0.to_vec());
+        self.in_place(|| self.scan(RowTable::Objects, &from, &to, limit, |key| Some(key.key)))
+    }
+
+    /// Like [`Engine::scan_objects`], but for listings: omits bodies and stops before `to`. If `is_sparse`, it may skip rows
+    /// that mention no upload.
+    ///
+    /// # Errors
+    /// `Corrupt` if the index does not read back.
+    pub fn list_objects(
+        &self,
+        bucket: BucketId,
+        (from, to): (Bound<&[u8]>, Option<&[u8]>),
+        limit: usize,
+        is_sparse: bool,
+    ) -> Result<Vec<ListedRow>, EngineError> {
+        let from = match from {
+            Bound::Included(key) => Bound::Included(object_key(bucket, key)),
+            Bound::Excluded(key) => Bound::Excluded(object_key(bucket, key)),
+            Bound::Unbounded => Bound::Included(object_key(bucket, &[])),
+        };
+        let to = match to {
+            Some(to) => Bound::Excluded(object_key(bucket, to)),
+            None => following(bucket.0.to_vec()),
+        };
+        let store = &self.inner.store;
+        let which = match is_sparse {
+            true => Which::MaybeUploads,
+            false => Which::All(RowTable::Objects),
+        };
+        let rows = store.rows_of(which, from, to, limit)?;
+        let listed = rows.into_iter().map(|(bytes, row)| {
+            let key =
+                into_object(bytes).ok_or_else(|| store.doubt(doubt("a row's key is not valid")))?;
+            Ok(ListedRow {
+                key,
+                accepted: row.ballot,
+                state: row.state,
+            })
+        });
+        listed.collect()
+    }
+
+    /// One upload's part registers above `after_number`, ordered by number.
+    ///
+    /// # Errors
+    /// `Corrupt` if the index does not read back.
+    pub fn scan_parts(
+        &self,
+        bucket: BucketId,
+        key: &ObjectKey,
+        upload: UploadId,
+        after_number: u16,
+        limit: usize,
+    ) -> Result<Vec<(u16, StoredRow)>, EngineError> {
+        let from = Bound::Excluded(part_key(bucket, key, upload, after_number));
+        let to = Bound::Included(part_key(bucket, key, upload, u16::MAX));
+        self.scan(RowTable::Parts, &from, &to, limit, |key| {
+            key.part.map(|part| part.number)
+        })
+    }
+
+    fn scan<K>(
+        &self,
+        table: RowTable,
+        from: &Bound<Vec<u8>>,
+        to: &Bound<Vec<u8>>,
+        limit: usize,
+        name: impl Fn(RowKey) -> Option<K>,
+    ) -> Result<Vec<(K, StoredRow)>, EngineError> {
+        let rows = self
+            .inner
+            .store
+            .rows(table, from.clone(), to.clone(), limit)?;
+        let mut found = Vec::with_capacity(rows.len());
+        for (bytes, row) in rows {
+            let Some(key) = row_key(table, &bytes) else {
+                return Err(self.inner.store.doubt(doubt("a row's key is not valid")));
+            };
+            let stored = match self.inner.store.segment(row.location.position.segment) {
+                None => self.row(&key)?,
+                segment => Some(stored(row, segment)),
+            };
+            if let (Some(stored), Some(name)) = (stored, name(key)) {
+                found.push((name, stored));
+            }
+        }
+        Ok(found)
+    }
+
+    /// Chunks in order of their ids, starting after `after`.
+    ///
+    /// # Errors
+    /// `Corrupt` if the index does not read back.
+    pub fn scan_chunks(
+        &self,
+        after: Option<ChunkId>,
+        limit: usize,
+    ) -> Result<Vec<(ChunkId, PartitionId)>, EngineError> {
+        let chunks = self.inner.store.chunks(after, limit)?;
+        let named = chunks.into_iter().map(|(id, chunk)| (id, chunk.partition));
+        Ok(named.collect())
+    }
+
+    /// Whether a chunk is durably stored here. Does not read its bytes.
+    ///
+    /// # Errors
+    /// `Corrupt` if the index does not read back.
+    pub fn has_chunk(&self, id: ChunkId) -> Result<bool, EngineError> {
+        Ok(self.in_place(|| self.inner.store.chunk(id))?.is_some())
+    }
+
+    /// Reads a range of a chunk, clamped to its length, and verifies every 64 KiB frame that the range touches. `None` if the
+    /// chunk is not here.
+    ///
+    /// # Errors
+    /// `Corrupt` if it does not read back.
+    pub async fn chunk(
+        &self,
+        id: ChunkId,
+        range: Range<u32>,
+    ) -> Result<Option<Bytes>, EngineError> {
+        self.blocking(move |inner| {
+            inner.with_chunk(id, |segment, chunk| {
+                read_payload(
+                    &*segment.file,
+                    &segment.salt,
+                    &chunk.location,
+                    range.clone(),
+                    "a chunk",
+                )
+            })
+        })
+        .await
+    }
+
+    /// A chunk's metadata. `None` if the chunk is not here.
+    ///
+    /// # Errors
+    /// `Corrupt` if it does not read back.
+    pub async fn chunk_facts(&self, id: ChunkId) -> Result<Option<ChunkFacts>, EngineError> {
+        self.blocking(move |inner| {
+            inner.with_chunk(id, |segment, chunk| {
+                let what = "a chunk's owner";
+                let (blake3, owner) = match &chunk.described {
+                    Some(described) => described.clone(),
+                    None => {
+                        match read_meta(&*segment.file, &segment.salt, &chunk.location, what)? {
+                            Entry::Chunk { blake3, owner, .. } => (blake3, owner),
+                            _ => return Err(corrupt(what, &chunk.location)),
+                        }
+                    }
+                };
+                Ok(ChunkFacts {
+                    partition: chunk.partition,
+                    epoch: chunk.epoch,
+                    owner,
+                    blake3,
+                    len_bytes: chunk.location.payload_len,
+                })
+            })
+        })
+        .await
+    }
+}
+
+impl Inner {
+    fn with_chunk<T>(
+        &self,
+        id: ChunkId,
+        read: impl Fn(&SegmentFile, &ChunkEntry) -> Result<T, EngineError>,
+    ) -> Result<Option<T>, EngineError> {
+        let look_up = || self.store.chunk(id);
+        let found = self
+            .store
+            .with_segment(look_up, |chunk| chunk.location.position)?;
+        match found {
+            None => Ok(None),
+            Some((chunk, Some(segment))) => read(&segment, &chunk).map(Some),
+            Some((chunk, None)) => Err(corrupt("a chunk", &chunk.location)),
+        }
+    }
+}
+
+/// If the segment is missing, the row still exists but its body is unreadable.
+pub(super) fn stored(row: RowEntry, segment: Option<Arc<SegmentFile>>) -> StoredRow {
+    let skip = u32::try_from(row.state.len()).unwrap_or(u32::MAX);
+    let body = if row.location.payload_len > skip {
+        BodyLocation {
+            at: Some(BodyAt {
+                segment,
+                record: row.location,
+                skip,
+            }),
+        }
+    } else {
+        BodyLocation::none()
+    };
+    StoredRow {
+        ballot: row.ballot,
+        epoch: row.epoch,
+        partition: row.partition,
+        state: row.state,
+        body,
+    }
+}
+
+/// The end of the range of all keys that begin with `prefix`.
+pub(super) fn following(mut prefix: Vec<u8>) -> Bound<Vec<u8>> {
+    while let Some(last) = prefix.pop() {
+        if let Some(next) = last.checked_add(1) {
+            prefix.push(next);
+            return Bound::Excluded(prefix);
+        }
+    }
+    Bound::Unbounded
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "test code")]
+    use super::*;
+    use crate::disk::simulated::SimulatedDisk;
+    use crate::{ChunkOwner, EngineOptions, Mutation};
+    use futures_util::FutureExt;
+    use ringfort_ring::hlc::Timestamp;
+    use ringfort_ring::id::{ClusterId, DiskId, Epoch};
+    use ringfort_types::id::OperationId;
+    use ringfort_types::manifest::BodyOwner;
+
+    /// Whatever took the file, and whatever the index says: who reads is told that the bytes are not here.
+    #[test]
+    fn what_lies_in_a_segment_that_is_gone_is_not_waited_for() {
+        let options = EngineOptions {
+            reserve_bytes: 0,
+            is_driven_by_caller: true,
+            ..EngineOptions::default()
+        };
+        let disk = Arc::new(SimulatedDisk::new(1));
+        let engine = Engine::create(disk, DiskId([1; 16]), ClusterId([2; 16]), options).unwrap();
+        let bucket = BucketId([7; 16]);
+        let object = ObjectKey::parse("k").unwrap();
+        let key = RowKey::object(bucket, object.clone());
+        let (partition, epoch, id) = (PartitionId(1), Epoch(1), ChunkId([3; 16]));
+        let row = Mutation::Row {
+            partition,
+            epoch,
+            key: key.clone(),
+            ballot: Ballot {
+                time: Timestamp(5),
+                ..Ballot::ZERO
+            },
+            state: Bytes::from_static(b"state"),
+            body: Bytes::from_static(b"body"),
+        };
+        let chunk = Mutation::Chunk {
+            id,
+            partition,
+            epoch,
+            owner: ChunkOwner {
+                bucket,
+                partition,
+                key: object,
+                owner: BodyOwner::Operation(OperationId {
+                    id: [4; 16],
+                    born: Timestamp(7),
+                }),
+            },
+            blake3: [0; 32],
+            data: Bytes::from_static(b"data"),
+        };
+        for mutation in [row, chunk] {
+            let mut commit = engine.submit(mutation);
+            while engine.step() {}
+            commit.now().unwrap().unwrap();
+        }
+        engine.inner.store.state.write().segments = Default::default();
+        let row = engine.row(&key).unwrap().unwrap();
+        assert_eq!(row.state, b"state"[..]);
+        let is_corrupt = |error| matches!(error, EngineError::Corrupt { .. });
+        let body = engine.body(&row).now_or_never().unwrap();
+        assert!(is_corrupt(body.unwrap_err()));
+        let read = engine.chunk(id, 0..4).now_or_never().unwrap();
+        assert!(is_corrupt(read.unwrap_err()));
+        let listed = engine.scan_objects(bucket, Bound::Unbounded, 10);
+        assert_eq!(listed.unwrap().len(), 1);
+    }
+}

@@ -1,0 +1,431 @@
+//! Compaction: frees the space of segments that hold more than 40 % garbage.
+//!
+//! It copies the live records to the end of the log, syncs, writes a durable checkpoint, and only then unlinks. After a crash in
+//! between, the work is simply repeated. Copies keep their sequence and go through the single writer, which drops those that are
+//! no longer live.
+//!
+//! A removal's record is copied forward as long as a segment started before the removal may hold what it removed. Without it, a
+//! rebuild would bring the removed data back. So that cold segments do not keep removals alive forever, the oldest segment is
+//! compacted, however little garbage it has, once there are many removals.
+
+mod removals;
+
+use super::checkpoint::Checkpointer;
+use super::queue::{Item, Origin, Queue};
+use super::recovery::io_failure;
+use super::scrub::{LiveRecord, live_records};
+use super::segment::file::{HEADER_LEN, SegmentFile, segment_name};
+use super::segment::location::{Location, Position};
+use super::segment::reader::read_payload;
+use super::segment::record_format::Entry;
+use super::segment::scan::{Found, Record, Scanner};
+use super::store::{SegmentState, State, Store};
+use super::types::{Caching, CompactReport, EngineError, EngineOptions, Held, Rot};
+use crate::disk::Disk;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use tokio::sync::oneshot;
+
+/// The percentage of garbage above which a segment is worth compacting.
+const GARBAGE_PERCENT: u64 = 40;
+/// If removals exceed this percentage of the log, the oldest segment is compacted so that they can be dropped.
+const REMOVALS_PERCENT: u64 = 5;
+/// On a full disk, this many bytes of garbage make a segment worth compacting.
+const GARBAGE_WHEN_FULL: u64 = 64 << 10;
+/// Bytes of copies in flight.
+const COPY_AT_ONCE: u64 = 4 << 20;
+
+/// Where the last step ended.
+#[derive(Clone, Copy, Debug)]
+struct Cursor {
+    segment: u64,
+    work: Work,
+}
+
+/// The stages that a segment goes through before it is deleted.
+#[derive(Clone, Copy, Debug)]
+enum Work {
+    /// Copy its live records forward, starting at this offset.
+    Copy(u64),
+    /// Repeat the removals that it may have held, scanning older segments from this position.
+    Remove(Position),
+    /// Only its file remains to be removed.
+    Unlink,
+}
+
+/// Compacts incrementally.
+#[derive(Debug)]
+pub struct Reclaimer {
+    store: Arc<Store>,
+    queue: Arc<Queue>,
+    checkpointer: Arc<Checkpointer>,
+    cursor: Mutex<Option<Cursor>>,
+}
+
+/// Copies in flight.
+#[derive(Default)]
+struct InFlight {
+    items: Vec<Item>,
+    commits: Vec<oneshot::Receiver<Result<(), EngineError>>>,
+    bytes: u64,
+}
+
+/// A segment's garbage, as a percentage and in bytes.
+fn garbage_of(segment: &SegmentState) -> (u64, u64) {
+    let written = segment.end.saturating_sub(HEADER_LEN);
+    let garbage = written.saturating_sub(segment.live_bytes);
+    let percent = (garbage * 100).checked_div(written).unwrap_or(100);
+    (percent, garbage)
+}
+
+/// The oldest segment, if too much of the log is removals that must outlive it or its successors. Each segment is compacted once,
+/// until the accumulated removals are gone.
+fn oldest_for_removals(state: &State, options: &EngineOptions) -> Option<u64> {
+    let sealed = || state.segments.values().filter(|segment| segment.is_sealed);
+    let removals: u64 = sealed().map(|segment| segment.removal_bytes).sum();
+    let written: u64 = sealed().map(|segment| segment.end).sum();
+    // Less than a segment's worth of removals does not justify it, however small the log.
+    let most = (written / 100 * REMOVALS_PERCENT).max(options.segment_bytes);
+    let (number, oldest) = state.segments.first_key_value()?;
+    let is_free = oldest.is_sealed && !oldest.is_damaged;
+    (removals > most && is_free).then_some(*number)
+}
+
+impl Reclaimer {
+    pub fn new(
+        store: Arc<Store>,
+        queue: Arc<Queue>,
+        checkpointer: Arc<Checkpointer>,
+    ) -> Self {
+        Self {
+            store,
+            queue,
+            checkpointer,
+            cursor: Mutex::new(None),
+        }
+    }
+
+    /// Runs one step: copies about `max_bytes`, or finishes a segment. Blocks. `drive` runs the writer if it has no thread of its
+    /// own.
+    pub(crate) fn run_once(
+        &self,
+        max_bytes: u64,
+        drive: &dyn Fn(),
+    ) -> Result<CompactReport, EngineError> {
+        let mut cursor = self.cursor.lock();
+        let done = self.go_on(&mut cursor, max_bytes, drive);
+        if matches!(done, Err(EngineError::Full)) {
+            // Choose again. What was copied is no longer live here, and another segment may have less left to copy.
+            *cursor = None;
+        }
+        done
+    }
+
+    fn go_on(
+        &self,
+        cursor: &mut Option<Cursor>,
+        max_bytes: u64,
+        drive: &dyn Fn(),
+    ) -> Result<CompactReport, EngineError> {
+        let mut report = CompactReport::default();
+        let next = cursor.or_else(|| self.choose());
+        let is_reclaiming = &self.store.counters.is_reclaiming;
+        is_reclaiming.store(next.is_some(), Ordering::Relaxed);
+        let Some(at) = next else {
+            return Ok(report);
+        };
+        report.segment = Some(at.segment);
+        let Some(segment) = self.store.segment(at.segment) else {
+            *cursor = None;
+            return Ok(report);
+        };
+        // Liveness is judged by the index file, so the whole victim must be below the checkpoint.
+        if self.checkpointer.reached().segment <= at.segment {
+            self.checkpointer.run_one()?;
+        }
+        if self.checkpointer.reached().segment <= at.segment {
+            // The writer has only just sealed it, and has not moved on yet.
+            return Ok(report);
+        }
+        let next = match at.work {
+            Work::Copy(offset) => {
+                let reached = self.copy(&segment, offset, max_bytes, drive, &mut report)?;
+                let has_lost = report.rot.is_empty() && self.is_to_be_left(at.segment);
+                match reached {
+                    Some(offset) => Some(Work::Copy(offset)),
+                    None => has_lost.then(|| Work::Remove(Position::default())),
+                }
+            }
+            Work::Remove(from) => self
+                .repeat_removals(at.segment, from, drive)?
+                .map(Work::Remove),
+            Work::Unlink => None,
+        };
+        match next {
+            Some(work) => {
+                *cursor = Some(Cursor { work, ..at });
+                report.has_more = true;
+            }
+            None => {
+                if report.rot.is_empty() {
+                    // After a failure, resume from here. Starting over would copy the segment's removals again.
+                    let work = Work::Unlink;
+                    *cursor = Some(Cursor { work, ..at });
+                    report.bytes_freed = self.unlink(&segment)?;
+                } else {
+                    let mut state = self.store.state.write();
+                    state.segments.change(at.segment, |it| it.is_damaged = true);
+                }
+                *cursor = None;
+                report.has_more = self.choose().is_some();
+            }
+        }
+        Ok(report)
+    }
+
+    /// The segment with the most garbage, if it has enough; otherwise the oldest, if it keeps too many removals alive. On a full
+    /// disk a little garbage is enough, because deletes are waiting. Skips segments whose live data does not fit: copying would
+    /// use the last free space and reclaim nothing.
+    fn choose(&self) -> Option<Cursor> {
+        let options = &self.store.options;
+        let free = self.store.ask_free_bytes();
+        let is_full = free < options.reserve_bytes;
+        let room = free.saturating_sub(options.left_by_compaction());
+        let state = self.store.state.read();
+        let fits = |segment: &SegmentState| segment.live_bytes <= room;
+        let is_enough = |(percent, bytes): (u64, u64)| {
+            percent > GARBAGE_PERCENT || (is_full && bytes >= GARBAGE_WHEN_FULL)
+        };
+        let most = state
+            .segments
+            .iter()
+            .filter(|(_, segment)| segment.is_sealed && !segment.is_damaged && fits(segment))
+            .map(|(number, segment)| (*number, (segment.is_to_be_left, garbage_of(segment))))
+            .filter(|(_, (is_to_be_left, garbage))| *is_to_be_left || is_enough(*garbage))
+            .max_by_key(|(_, why)| *why)
+            .map(|(number, _)| number);
+        let oldest = || oldest_for_removals(&state, options);
+        let segment = most.or_else(|| oldest().filter(|number| fits(&state.segments[number])))?;
+        Some(Cursor {
+            segment,
+            work: Work::Copy(HEADER_LEN),
+        })
+    }
+
+    fn is_to_be_left(&self, number: u64) -> bool {
+        let state = self.store.state.read();
+        let segment = state.segments.get(&number);
+        segment.is_some_and(|segment| segment.is_to_be_left)
+    }
+
+    /// Copies from `offset` on. Returns where it stopped, or `None` at the end of the segment.
+    fn copy(
+        &self,
+        segment: &SegmentFile,
+        offset: u64,
+        max_bytes: u64,
+        drive: &dyn Fn(),
+        report: &mut CompactReport,
+    ) -> Result<Option<u64>, EngineError> {
+        let mut scanner =
+            Scanner::new(segment, offset, false).map_err(io_failure("scan a segment"))?;
+        let mut in_flight = InFlight::default();
+        while let Some(found) = scanner.next().map_err(io_failure("scan a segment"))? {
+            let record = match found {
+                Found::Record(record) => record,
+                Found::End {
+                    is_sealed: true, ..
+                } => continue,
+                Found::Bad { .. } | Found::End { .. } => {
+                    self.suspect(segment.number);
+                    continue;
+                }
+            };
+            if !self.counts(&record)? {
+                continue;
+            }
+            if report.bytes_copied >= max_bytes {
+                in_flight.wait(&self.queue, drive)?;
+                return Ok(Some(record.location.position.offset));
+            }
+            match read_whole(segment, &record) {
+                Ok(payload) => {
+                    in_flight.add(record.entry.clone(), payload, record.head.sequence, &record);
+                    in_flight.bytes += record.location.record_len();
+                    report.bytes_copied += record.location.record_len();
+                }
+                Err(EngineError::Corrupt { .. }) => report.rot.push(rot(&record)),
+                Err(error) => return Err(error),
+            }
+            if in_flight.bytes >= COPY_AT_ONCE {
+                in_flight.wait(&self.queue, drive)?;
+            }
+        }
+        in_flight.wait(&self.queue, drive)?;
+        // Any live record that the scan missed is in an unreadable range. Records repaired in the meantime now live elsewhere.
+        report.rot = self.live_records_left(segment.number)?;
+        Ok(None)
+    }
+
+    /// Flags a segment with unparsable bytes. They may have been removals, which are repeated before it is deleted.
+    fn suspect(&self, number: u64) {
+        let mut state = self.store.state.write();
+        state.segments.change(number, |it| it.is_to_be_left = true);
+    }
+
+    fn live_records_left(&self, number: u64) -> Result<Vec<Rot>, EngineError> {
+        let segment = self.store.state.read().segments.get(&number).cloned();
+        let Some(segment) = segment else {
+            return Ok(Vec::new());
+        };
+        // Copied removals still count towards this segment; copied rows, chunks and facts do not.
+        if !segment.is_to_be_left && segment.live_bytes <= segment.removal_bytes {
+            return Ok(Vec::new());
+        }
+        let in_it = |location: &Location| location.position.segment == number;
+        let left = live_records(&self.store, &in_it)?;
+        if left.is_empty() {
+            // What the scan missed was not a row, chunk or fact.
+            self.suspect(number);
+        }
+        Ok(left.iter().map(LiveRecord::as_rot).collect())
+    }
+
+    fn counts(&self, record: &Record) -> Result<bool, EngineError> {
+        let is_here = |location: &Location| *location == record.location;
+        Ok(match &record.entry {
+            Entry::Row { key, .. } => {
+                let row = self.store.row_of(key)?;
+                row.is_some_and(|row| is_here(&row.location))
+            }
+            Entry::Chunk { id, .. } => {
+                let chunk = self.store.chunk(*id)?;
+                chunk.is_some_and(|chunk| is_here(&chunk.location))
+            }
+            Entry::Fact { key, .. } => {
+                let state = self.store.state.read();
+                state
+                    .facts
+                    .get(key)
+                    .is_some_and(|fact| is_here(&fact.location))
+            }
+            Entry::DropRow { .. } | Entry::DeleteChunk { .. } => {
+                let state = self.store.state.read();
+                let mut others = state
+                    .segments
+                    .iter()
+                    .filter(|(number, _)| **number != record.location.position.segment);
+                others.any(|(_, other)| other.file.first_sequence <= record.head.sequence)
+            }
+            Entry::Seal => false,
+        })
+    }
+
+    fn unlink(&self, segment: &SegmentFile) -> Result<u64, EngineError> {
+        {
+            let mut state = self.store.state.write();
+            state.segments.change(segment.number, |state| {
+                // Its removals are copied or obsolete, so from this checkpoint on the file is not reported as missing.
+                state.live_bytes = 0;
+            });
+        }
+        self.checkpointer.run_one()?;
+        self.store.anchor_past(segment.number)?;
+        let freed = segment
+            .file
+            .len()
+            .map_err(io_failure("measure a segment"))?;
+        // For readers that have already looked up a record in this segment.
+        let stays_open = segment.file.stay_open();
+        stays_open.map_err(io_failure("keep a segment open"))?;
+        let removed = remove_durably(&*self.store.disk, &segment_name(segment.number));
+        removed.map_err(io_failure("unlink a segment"))?;
+        // Only now: as long as a rebuild could find the file, removals of its records must stay live.
+        self.store.state.write().segments.remove(segment.number);
+        self.store.ask_free_bytes();
+        Ok(freed)
+    }
+}
+
+fn remove_durably(disk: &dyn Disk, name: &str) -> io::Result<()> {
+    match disk.remove(name) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        // An earlier attempt may have removed it, and failed at the sync.
+        _ => disk.sync_directory(),
+    }
+}
+
+fn read_whole(segment: &SegmentFile, record: &Record) -> Result<Bytes, EngineError> {
+    let location = record.location;
+    let what = "a record that compaction must copy";
+    let payload = 0..location.payload_len;
+    read_payload(&*segment.file, &segment.salt, &location, payload, what)
+}
+
+impl InFlight {
+    fn add(&mut self, entry: Entry, first: Bytes, sequence: u64, from: &Record) {
+        let (done, commit) = oneshot::channel();
+        self.commits.push(commit);
+        self.items.push(Item {
+            entry,
+            first,
+            second: Bytes::new(),
+            origin: Origin::Copied {
+                sequence,
+                from: from.location,
+            },
+            caching: Caching::Bypass,
+            done: Some(done),
+        });
+    }
+
+    /// Writes all items in large commits, because the padding after small ones would be new garbage.
+    fn wait(&mut self, queue: &Queue, drive: &dyn Fn()) -> Result<(), EngineError> {
+        queue.push_all(self.items.drain(..));
+        drive();
+        self.bytes = 0;
+        for mut commit in self.commits.drain(..) {
+            // A caller-driven engine has finished by now. Its caller may be an async thread, which must not block.
+            let done = match commit.try_recv() {
+                Err(oneshot::error::TryRecvError::Empty) => commit.blocking_recv().ok(),
+                Err(oneshot::error::TryRecvError::Closed) => None,
+                Ok(done) => Some(done),
+            };
+            done.unwrap_or_else(|| {
+                Err(EngineError::WritesClosed {
+                    why: "the engine stopped".to_owned(),
+                })
+            })?;
+        }
+        Ok(())
+    }
+}
+
+fn rot(record: &Record) -> Rot {
+    let held = match &record.entry {
+        Entry::Row {
+            partition,
+            key,
+            ballot,
+            ..
+        } => Held::Row {
+            partition: *partition,
+            key: key.clone(),
+            ballot: *ballot,
+        },
+        Entry::Chunk { id, partition, .. } => Held::Chunk {
+            partition: *partition,
+            id: *id,
+        },
+        _ => Held::Superseded,
+    };
+    Rot {
+        segment: record.location.position.segment,
+        offset: record.location.position.offset,
+        len_bytes: record.location.record_len(),
+        held,
+    }
+}

@@ -1,0 +1,560 @@
+//! Recovers a disk after a clean stop, a crash, or worse.
+//!
+//! 1. The anchor holds the disk id, horizon and a known-synced position. The checkpoint or records may prove a later one, since
+//!    each record stores the position synced before its commit.
+//! 2. Every record above the checkpoint is read and checked. Bad bytes below the known-synced position are *rot*; above it they
+//!    are a *tear*, and the log is cut there. (Only one commit is in flight at a time, so a record after bad bytes that does not
+//!    prove them synced belongs to the same commit, and was not acknowledged either.)
+//! 3. The old segments are cut and sealed. What remains above the known-synced position is appended to a fresh segment and synced
+//!    before it enters the index: it may have been only in the page cache. If the disk has no space for that, it is rewritten in
+//!    place (`tail.rs`).
+//! 4. Rotten records are identified by their own fields or by the index. If one cannot be, the disk's identity is lost.
+//!
+//! After a crash at any point, the same steps still work. A rebuild does the same from the first segment on, and at its end
+//! corrects for removals that compaction has reordered (`removals.rs`).
+
+mod missing;
+mod removals;
+mod rot;
+mod survey;
+mod tail;
+
+use super::anchor::{ANCHOR_NAME, Anchor};
+use super::checkpoint::Checkpointer;
+use super::index::digest::{Digest, Digests};
+use super::index::facts::{CheckpointFacts, SegmentEntry};
+use super::index::redb_index::{INDEX_NAME, RENEWED_NAME, RedbIndex};
+use super::index::table::Table;
+use super::index::{Index, IndexError};
+use super::queue::Queue;
+use super::segment::file::{HEADER_LEN, SegmentFile, segment_name, segment_number};
+use super::segment::location::Position;
+use super::segment::record_format::{COMMIT_ALIGN, Entry, FactKey, record_len};
+use super::segment::scan::{Found, Record};
+use super::segment::writer::{Writer, write_seal};
+use super::segments::Segments;
+use super::store::{Applied, DOUBT_NAME, Durable, Facts, SegmentState, State, Store};
+use super::types::{EngineError, EngineOptions, PartitionFacts, RecoveryReport};
+use super::write_gate::WriteGate;
+use crate::disk::Disk;
+use crate::disk::few_open::FewOpen;
+use crate::disk::watchdog::Watchdog;
+use parking_lot::{Mutex, RwLock};
+use removals::{Contested, Log, Removals};
+use ringfort_ring::id::PartitionId;
+use rot::lost_partitions;
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::io;
+use std::sync::Arc;
+use survey::Survey;
+use tail::Tail;
+
+/// The parts of an opened engine.
+#[derive(Debug)]
+pub struct Opened {
+    pub store: Arc<Store>,
+    pub queue: Arc<Queue>,
+    pub(crate) checkpointer: Arc<Checkpointer>,
+    pub writer: Writer,
+    pub report: RecoveryReport,
+}
+
+pub(crate) fn io_failure(what: &str) -> impl Fn(io::Error) -> EngineError {
+    let what = what.to_owned();
+    move |error| EngineError::Io {
+        what: what.clone(),
+        message: error.to_string(),
+    }
+}
+
+fn lost(what: String, place: String) -> EngineError {
+    EngineError::Corrupt {
+        what: format!("{what}: the identity of this disk is lost"),
+        place,
+    }
+}
+
+/// Opens a disk. If the index must be rebuilt, `rebuild` says why.
+pub fn open(
+    disk: &Arc<dyn Disk>,
+    watchdog: &Arc<Watchdog>,
+    options: &EngineOptions,
+    rebuild: Option<String>,
+) -> Result<Opened, EngineError> {
+    let names = disk.list().map_err(io_failure("list the data folder"))?;
+    let mut rebuild = rebuild;
+    if names.iter().any(|name| name == DOUBT_NAME) {
+        rebuild.get_or_insert_with(|| "an earlier run noted that it may be damaged".to_owned());
+    }
+    let is_first = rebuild.is_none();
+    let missing = match is_first {
+        true => Vec::new(),
+        false => missing::give_up_what_is_gone(disk, watchdog, options, &names)?,
+    };
+    let names = disk.list().map_err(io_failure("list the data folder"))?;
+    match Opening::begin(disk, watchdog, options, &names, rebuild)? {
+        Ok(opening) => match opening.finish() {
+            Err((_, Some(doubt))) if is_first => reopen(disk, watchdog, options, doubt),
+            Err((error, _)) => Err(error),
+            Ok(mut opened) => {
+                opened.report.missing_segments.extend(missing);
+                Ok(opened)
+            }
+        },
+        Err(doubt) if is_first => reopen(disk, watchdog, options, doubt),
+        Err(doubt) => Err(EngineError::Io {
+            what: "rebuild the index".to_owned(),
+            message: doubt,
+        }),
+    }
+}
+
+fn reopen(
+    disk: &Arc<dyn Disk>,
+    watchdog: &Arc<Watchdog>,
+    options: &EngineOptions,
+    doubt: String,
+) -> Result<Opened, EngineError> {
+    tracing::warn!(doubt, "rebuilding the index from the segments");
+    open(disk, watchdog, options, Some(doubt))
+}
+
+struct Opening {
+    store: Arc<Store>,
+    queue: Arc<Queue>,
+    checkpointer: Arc<Checkpointer>,
+    /// Where replay begins.
+    from: Position,
+    is_rebuild: bool,
+    /// Segments that the index lists but whose files are missing.
+    missing: Vec<(u64, SegmentEntry)>,
+    /// Which of the corrupt records were later removed.
+    removals: Removals,
+    /// Keys that a rebuild must decide again.
+    contested: Contested,
+    /// Whether this disk's identity ends in every partition.
+    gives_up_all: bool,
+    /// Something is corrupt or missing, and the consequences are only recorded at the end. An earlier checkpoint would let the
+    /// next start skip the damage without noticing it.
+    has_evidence: bool,
+    report: RecoveryReport,
+}
+
+impl Opening {
+    /// Loads the state up to the checkpoint. The inner error says why the index is suspect.
+    fn begin(
+        disk: &Arc<dyn Disk>,
+        watchdog: &Arc<Watchdog>,
+        options: &EngineOptions,
+        names: &[String],
+        rebuild: Option<String>,
+    ) -> Result<Result<Self, String>, EngineError> {
+        let anchor = Anchor::open(&**disk)
+            .map_err(|error| match error.kind() {
+                io::ErrorKind::NotFound => {
+                    lost("there is no anchor".to_owned(), ANCHOR_NAME.to_owned())
+                }
+                _ => io_failure("read the anchor")(error),
+            })?
+            .ok_or_else(|| {
+                lost(
+                    "both anchor slots are bad".to_owned(),
+                    ANCHOR_NAME.to_owned(),
+                )
+            })?;
+        let ids = (anchor.facts.disk_id, anchor.facts.cluster);
+        let numbers: BTreeSet<u64> = names.iter().filter_map(|it| segment_number(it)).collect();
+        if names.iter().any(|name| name == RENEWED_NAME) {
+            disk.remove(RENEWED_NAME)
+                .map_err(io_failure("remove an unfinished index"))?;
+        }
+        let has_index = names.iter().any(|name| name == INDEX_NAME);
+        if rebuild.is_some() && has_index {
+            disk.remove(INDEX_NAME)
+                .and_then(|()| disk.sync_directory())
+                .map_err(io_failure("remove the index"))?;
+        }
+        let mut report = RecoveryReport {
+            is_anchor_slot_bad: anchor.is_slot_bad,
+            index_rebuilt: rebuild.clone(),
+            ..RecoveryReport::default()
+        };
+        let opened = RedbIndex::open(Arc::clone(disk), options.index_cache_bytes)
+            .and_then(|index| read_index(&index).map(|read| (index, read)));
+        let (index, read) = match opened {
+            Ok(opened) => opened,
+            Err(IndexError::Doubt(why)) => return Ok(Err(why)),
+            Err(error) => {
+                return Err(EngineError::Io {
+                    what: "open the index".to_owned(),
+                    message: format!("{error:?}"),
+                });
+            }
+        };
+        let first = numbers.first().copied().unwrap_or(0);
+        let mut state = State {
+            active: Table::default(),
+            frozen: None,
+            facts: Facts::default(),
+            fact_changes: 0,
+            segments: Segments::default(),
+            counts: Default::default(),
+            digests: Digests::default(),
+            sums: None,
+            applied: Position {
+                segment: first,
+                offset: HEADER_LEN,
+            },
+            next_sequence: 1,
+            checkpoints: 0,
+        };
+        let files = FewOpen::new(Arc::clone(disk), options.segments_open);
+        let open_segment = |number| {
+            let file = files.file(segment_name(number));
+            SegmentFile::open(file, ids, number).map_err(io_failure("open a segment"))
+        };
+        let mut missing = Vec::new();
+        let mut gone = BTreeSet::new();
+        let is_rebuild = read.is_none();
+        if let Some((checkpoint, facts, listed, digests)) = read {
+            if checkpoint.disk_id != ids.0 {
+                return Ok(Err("the index belongs to another disk".to_owned()));
+            }
+            if checkpoint.is_rebuilding {
+                return Ok(Err("an earlier rebuild was not finished".to_owned()));
+            }
+            let counts = checkpoint.counts;
+            if digests.is_empty() && counts.objects + counts.parts + counts.chunks > 0 {
+                return Ok(Err("it has no checksums of its contents".to_owned()));
+            }
+            for (partition, digest) in digests {
+                state.digests.set(partition, digest);
+            }
+            state.applied = checkpoint.position;
+            state.next_sequence = checkpoint.next_sequence;
+            state.counts = checkpoint.counts;
+            state.facts = facts.into_iter().collect();
+            for (number, entry) in listed {
+                if !numbers.contains(&number) {
+                    match entry.live_bytes {
+                        // Compaction had finished with it, or an earlier start has recorded what it held.
+                        0 => drop(gone.insert(number)),
+                        _ => missing.push((number, entry)),
+                    }
+                    continue;
+                }
+                // Only the log above the checkpoint is read and checked for continuity.
+                let is_below = number < checkpoint.position.segment;
+                let file = match is_below {
+                    true => SegmentFile::listed(&files, ids, number, entry.first_sequence),
+                    false => open_segment(number)?,
+                };
+                let segment = SegmentState {
+                    file: Arc::new(file),
+                    end: entry.end,
+                    live_bytes: entry.live_bytes,
+                    removal_bytes: entry.removal_bytes,
+                    is_sealed: is_below,
+                    is_damaged: false,
+                    is_to_be_left: false,
+                };
+                state.segments.insert(number, segment);
+            }
+        } else if !has_index && rebuild.is_none() && !numbers.is_empty() {
+            report.index_rebuilt = Some("there is no index file".to_owned());
+        }
+        for number in numbers {
+            if !state.segments.contains_key(&number) {
+                let segment = SegmentState {
+                    end: HEADER_LEN,
+                    live_bytes: 0,
+                    removal_bytes: 0,
+                    is_sealed: number < state.applied.segment,
+                    is_damaged: false,
+                    is_to_be_left: false,
+                    file: Arc::new(open_segment(number)?),
+                };
+                state.segments.insert(number, segment);
+            }
+        }
+        // Compaction may have deleted the records with the highest numbers. It drops a removal whose number is below the first one
+        // of every other segment, so numbers must never go back.
+        if let Some(begun) = state
+            .segments
+            .values()
+            .map(|it| it.file.first_sequence)
+            .max()
+        {
+            state.next_sequence = state.next_sequence.max(begun + 1);
+        }
+        report.missing_segments = missing.iter().map(|(number, _)| *number).collect();
+        gone.extend(&report.missing_segments);
+        // Existing segments already count as changed, so the first checkpoint writes the whole list.
+        state.active.segments.extend(&gone);
+        let from = state.applied;
+        let known = anchor.facts.synced.max(from);
+        let store = Arc::new(Store {
+            disk: Arc::clone(disk),
+            files,
+            disk_id: ids.0,
+            cluster: ids.1,
+            options: options.clone(),
+            index: Arc::new(index),
+            watchdog: Arc::clone(watchdog),
+            index_doubt: Mutex::new(None),
+            state: RwLock::new(state),
+            apply_gate: Mutex::new(()),
+            synced: Mutex::new(known),
+            anchor: Mutex::new(anchor),
+            gate: WriteGate::new(),
+            counters: Default::default(),
+            syncs: Default::default(),
+            gone,
+        });
+        Ok(Ok(Self {
+            queue: Arc::default(),
+            checkpointer: Arc::new(Checkpointer::new(Arc::clone(&store))),
+            store,
+            from,
+            is_rebuild,
+            missing,
+            removals: Removals::default(),
+            contested: Contested::default(),
+            gives_up_all: false,
+            has_evidence: false,
+            report,
+        }))
+    }
+
+    /// Recovers everything above the checkpoint. If a suspect index caused an error, the reason is returned with it.
+    fn finish(mut self) -> Result<Opened, (EngineError, Option<String>)> {
+        let store = Arc::clone(&self.store);
+        let doubted = |error| (error, store.index_doubt.lock().clone());
+        match self.run() {
+            Ok(writer) => Ok(Opened {
+                store: self.store,
+                queue: self.queue,
+                checkpointer: self.checkpointer,
+                writer,
+                report: self.report,
+            }),
+            Err(error) => Err(doubted(error)),
+        }
+    }
+
+    fn run(&mut self) -> Result<Writer, EngineError> {
+        let segments: Vec<Arc<SegmentFile>> = {
+            let state = self.store.state.read();
+            let above = state.segments.range(self.from.segment..);
+            above
+                .map(|(_, segment)| Arc::clone(&segment.file))
+                .collect()
+        };
+        let survey = self.survey(&segments)?;
+        let cut = self.judge(&segments, &survey)?;
+        *self.store.synced.lock() = survey.known;
+        self.close_segments(&segments, &survey, cut)?;
+        let tail = self.replay(&segments, &survey, cut)?;
+        self.name_rot(&survey)?;
+        let mut facts = self.name_missing()?;
+        if self.gives_up_all {
+            self.name_all_partitions();
+        }
+        facts.extend(self.identities_ended());
+        let mut writer = Writer::new(
+            Arc::clone(&self.store),
+            Arc::clone(&self.queue),
+            Arc::clone(&self.checkpointer),
+        );
+        self.settle(&tail, facts, &mut writer)?;
+        let horizon = self.store.anchor.lock().facts.horizon;
+        self.store.write_anchor(horizon)?;
+        if self.report.index_rebuilt.is_some() {
+            self.end_rebuild()?;
+        }
+        self.report.lost_partitions = lost_partitions(&self.store);
+        Ok(writer)
+    }
+
+    /// Durably truncates and seals the segments that a crash left open, before anything new is appended.
+    fn close_segments(
+        &self,
+        segments: &[Arc<SegmentFile>],
+        survey: &Survey,
+        cut: Option<Position>,
+    ) -> Result<(), EngineError> {
+        // A killed process may have left files whose names are not durable yet. The next segment refers to its predecessor, and
+        // must not outlive it.
+        let synced = self.store.disk.sync_directory();
+        synced.map_err(io_failure("sync the data folder"))?;
+        for segment in segments {
+            let (mut end, mut is_sealed) = survey
+                .ends
+                .get(&segment.number)
+                .copied()
+                .unwrap_or((HEADER_LEN, false));
+            if is_sealed && segment.number >= survey.known.segment {
+                // Nothing proves that this seal was synced: a killed process may have left it only in the page cache. Later
+                // appends rely on it, so rewrite it.
+                (end, is_sealed) = (end - record_len(0, 0), false);
+            }
+            if let Some(cut) = cut.filter(|cut| cut.segment <= segment.number) {
+                let kept = if cut.segment == segment.number {
+                    cut.offset
+                } else {
+                    HEADER_LEN
+                };
+                if kept < end || !is_sealed {
+                    (end, is_sealed) = (kept.min(end), false);
+                }
+            }
+            if !is_sealed {
+                let offset = end.next_multiple_of(COMMIT_ALIGN);
+                let sequence = self.store.state.read().next_sequence;
+                let seal = || {
+                    let segment = segment.to_write(&*self.store.disk)?;
+                    // Sync the truncation first: a seal must never be on disk after torn bytes.
+                    segment.file.set_len(end)?;
+                    segment.file.sync()?;
+                    write_seal(&segment, offset, sequence, survey.known)
+                };
+                end = seal().map_err(io_failure("seal a segment"))?;
+            }
+            let mut state = self.store.state.write();
+            state.segments.change(segment.number, |state| {
+                state.end = end;
+                state.is_sealed = true;
+            });
+        }
+        Ok(())
+    }
+
+    /// Applies the records below the known-synced position. Returns those above it that were not cut off.
+    fn replay(
+        &mut self,
+        segments: &[Arc<SegmentFile>],
+        survey: &Survey,
+        cut: Option<Position>,
+    ) -> Result<Vec<Tail>, EngineError> {
+        let bad: HashSet<Position> = survey
+            .bad_payloads
+            .iter()
+            .map(|record| record.location.position)
+            .collect();
+        self.has_evidence = !bad.is_empty() || !self.missing.is_empty() || self.gives_up_all;
+        self.removals = Removals::of(&survey.bad_payloads);
+        let mut tail = Vec::new();
+        for (done, segment) in segments.iter().enumerate() {
+            self.log_progress("replaying its segments", done, segments.len());
+            let mut scanner = self.scanner(segment, false)?;
+            while let Some(found) = scanner.next().map_err(io_failure("replay a segment"))? {
+                let Found::Record(record) = found else {
+                    continue;
+                };
+                let at = record.location.position;
+                if cut.is_some_and(|cut| at >= cut) || bad.contains(&at) {
+                    continue;
+                }
+                self.removals.note(&record);
+                if at >= survey.known {
+                    self.report.records_moved += 1;
+                    tail.push(Tail::read(segment, record.location, &record)?);
+                    continue;
+                }
+                self.apply(&record)?;
+            }
+        }
+        self.decide_contested(&Log {
+            segments,
+            known: survey.known,
+            cut,
+            bad: &bad,
+        })?;
+        // Not beyond the last segment that is there: what is known synced may be an empty one that a roll left.
+        self.store.set_applied(survey.known);
+        Ok(tail)
+    }
+
+    fn apply(&mut self, record: &Record) -> Result<(), EngineError> {
+        self.report.records_replayed += 1;
+        let applied = self.store.apply(&Durable {
+            entry: &record.entry,
+            sequence: record.head.sequence,
+            location: record.location,
+            state: &record.state,
+        })?;
+        if let (true, Applied::Against, Entry::Row { key, .. }) =
+            (self.is_rebuild, applied, &record.entry)
+        {
+            self.contested.note(key);
+        }
+        let end = Position {
+            offset: record.location.position.offset + record.location.record_len(),
+            ..record.location.position
+        };
+        // The next record may belong to the same commit. That is fine: a replay can start between any two records.
+        {
+            let mut state = self.store.state.write();
+            state.applied = state.applied.max(end);
+        }
+        if self.is_rebuild && self.checkpointer.holds_tables(1) {
+            return self.checkpointer.run_one_with(true);
+        }
+        // A checkpoint takes much longer than the replay, so it is left to the open engine if memory allows.
+        if self.has_evidence || !self.checkpointer.is_overrun() {
+            return Ok(());
+        }
+        match self.checkpointer.run_one() {
+            // Deletes can free space once the disk is open. Until then, keep the changes in memory.
+            Err(EngineError::Full) => Ok(()),
+            result => result,
+        }
+    }
+
+    /// Periodically logs a rebuild's progress, because a large disk takes hours.
+    fn log_progress(&self, what: &str, done: usize, of: usize) {
+        const TIMES: usize = 50;
+        if self.is_rebuild && done > 0 && done.is_multiple_of(of.div_ceil(TIMES).max(16)) {
+            tracing::info!(disk = %self.store.disk_id, segments = done, of, "rebuilding a disk's index: {what}");
+        }
+    }
+
+    fn end_rebuild(&self) -> Result<(), EngineError> {
+        match self.checkpointer.run_one() {
+            // No space for the index on disk: keep it in memory, and let the next start try again.
+            Err(EngineError::Full) => return Ok(()),
+            result => result?,
+        }
+        match self.store.disk.remove(DOUBT_NAME) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed
+                .and_then(|()| self.store.disk.sync_directory())
+                .map_err(io_failure("remove the note that the index may be damaged")),
+        }
+    }
+}
+
+/// The facts of a partition.
+pub(crate) fn partition_facts(store: &Store, partition: PartitionId) -> PartitionFacts {
+    store.state.read().facts.of_partition(partition)
+}
+
+type ReadIndex = (
+    CheckpointFacts,
+    Vec<(FactKey, super::index::facts::FactEntry)>,
+    BTreeMap<u64, SegmentEntry>,
+    Vec<(PartitionId, Digest)>,
+);
+
+fn read_index(index: &RedbIndex) -> Result<Option<ReadIndex>, IndexError> {
+    let snapshot = index.snapshot()?;
+    let Some(checkpoint) = snapshot.checkpoint()? else {
+        return Ok(None);
+    };
+    Ok(Some((
+        checkpoint,
+        snapshot.facts()?,
+        snapshot.segments()?,
+        snapshot.digests()?,
+    )))
+}

@@ -1,0 +1,238 @@
+//! Handles removals when the log is replayed from its start, in memory that does not grow with their number.
+//!
+//! Records are applied in log order. Compaction copies removals forward, so one may come after a newer write; its sequence shows
+//! that it does not apply to that write. One case remains: a row was removed and rewritten with a lower ballot, as on a disk that
+//! left a partition and came back. Until the removal is reached, the removed row hides the new one, because the higher ballot
+//! wins. Such keys are *contested*. Their hashes are recorded in a fixed number of bits, which may give false positives. They are
+//! decided again at the end, when their removals are known: in batches, with as many passes over the log as needed.
+
+use super::super::index::rows::{RowTable, index_key};
+use super::super::segment::file::SegmentFile;
+use super::super::segment::location::Position;
+use super::super::segment::record_format::Entry;
+use super::super::segment::scan::{Found, Record};
+use super::super::types::EngineError;
+use super::{Opening, io_failure};
+use ringfort_types::id::{ChunkId, RowKey};
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+/// For each record with a corrupt payload, the sequence number of its latest removal.
+#[derive(Debug, Default)]
+pub(super) struct Removals {
+    rows: HashMap<(RowTable, Vec<u8>), u64>,
+    chunks: HashMap<ChunkId, u64>,
+}
+
+impl Removals {
+    /// Tracks these records, with no removals known yet.
+    pub(super) fn of(records: &[Record]) -> Self {
+        let mut removals = Self::default();
+        for record in records {
+            match &record.entry {
+                Entry::Row { key, .. } => drop(removals.rows.insert(index_key(key), 0)),
+                Entry::Chunk { id, .. } => drop(removals.chunks.insert(*id, 0)),
+                _ => {}
+            }
+        }
+        removals
+    }
+
+    /// Records a removal if it targets a tracked record.
+    pub(super) fn note(&mut self, record: &Record) {
+        if self.rows.is_empty() && self.chunks.is_empty() {
+            return;
+        }
+        let removed_at = match &record.entry {
+            Entry::DropRow { key, .. } => self.rows.get_mut(&index_key(key)),
+            Entry::DeleteChunk { id } => self.chunks.get_mut(id),
+            _ => None,
+        };
+        if let Some(removed_at) = removed_at {
+            *removed_at = record.head.sequence.max(*removed_at);
+        }
+    }
+
+    pub(super) fn have_removed(&self, record: &Record) -> bool {
+        let removed_at = match &record.entry {
+            Entry::Row { key, .. } => self.rows.get(&index_key(key)),
+            Entry::Chunk { id, .. } => self.chunks.get(id),
+            _ => None,
+        };
+        removed_at.is_some_and(|removed_at| *removed_at > record.head.sequence)
+    }
+}
+
+/// The size of the bitmap of contested keys (8 MiB). With a million such keys, 1 in 64 others is a false positive.
+const BITS: u128 = 1 << 26;
+
+/// Keys that log order alone does not decide, plus false positives.
+#[derive(Debug, Default)]
+pub(super) struct Contested {
+    bits: Vec<u64>,
+}
+
+/// A collision-resistant fingerprint of a key.
+fn print_of(key: &RowKey) -> u128 {
+    let (table, key) = index_key(key);
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(&[u8::from(table == RowTable::Parts)]);
+    hasher.update(&key);
+    let mut print = [0; 16];
+    print.copy_from_slice(&hasher.finalize().as_bytes()[..16]);
+    u128::from_le_bytes(print)
+}
+
+fn place(print: u128) -> (usize, u64) {
+    let bit = print % BITS;
+    let word = usize::try_from(bit / 64).unwrap_or(0);
+    (word, 1 << (bit % 64))
+}
+
+impl Contested {
+    pub(super) fn note(&mut self, key: &RowKey) {
+        if self.bits.is_empty() {
+            self.bits = vec![0; usize::try_from(BITS / 64).unwrap_or(0)];
+        }
+        let (word, bit) = place(print_of(key));
+        self.bits[word] |= bit;
+    }
+
+    fn holds(&self, print: u128) -> bool {
+        let (word, bit) = place(print);
+        self.bits.get(word).is_some_and(|bits| bits & bit != 0)
+    }
+}
+
+/// The removals of contested keys in one range of fingerprints, narrowed to fit the memory limit.
+#[derive(Debug)]
+struct Part {
+    from: u128,
+    to: u128,
+    removed_at: HashMap<u128, u64>,
+    most: usize,
+}
+
+impl Part {
+    fn note(&mut self, print: u128, sequence: u64) {
+        if !(self.from..=self.to).contains(&print) {
+            return;
+        }
+        let removed_at = self.removed_at.entry(print).or_default();
+        *removed_at = sequence.max(*removed_at);
+        while self.removed_at.len() > self.most && self.from < self.to {
+            // Leave the upper half to later passes.
+            self.to = self.from + (self.to - self.from) / 2;
+            let to = self.to;
+            self.removed_at.retain(|print, _| *print <= to);
+        }
+    }
+}
+
+/// The valid records of the log, for a pass over them.
+#[derive(Debug)]
+pub(super) struct Log<'a> {
+    pub(super) segments: &'a [Arc<SegmentFile>],
+    /// Everything before this is known to be synced. Records after it are applied later, in order.
+    pub(super) known: Position,
+    /// Where the log is truncated, if anywhere.
+    pub(super) cut: Option<Position>,
+    /// Corrupt records.
+    pub(super) bad: &'a HashSet<Position>,
+}
+
+impl Opening {
+    /// Decides contested rows again, now that all their removals are known.
+    pub(super) fn decide_contested(&mut self, log: &Log<'_>) -> Result<(), EngineError> {
+        let contested = std::mem::take(&mut self.contested);
+        if contested.bits.is_empty() {
+            return Ok(());
+        }
+        let mut from = Some(0);
+        while let Some(first) = from {
+            let mut part = Part {
+                from: first,
+                to: u128::MAX,
+                removed_at: HashMap::new(),
+                most: self.store.options.removals_at_once.max(1),
+            };
+            self.each_of(log, |_, record| {
+                if let Entry::DropRow { key, .. } = &record.entry {
+                    let print = print_of(key);
+                    if contested.holds(print) {
+                        part.note(print, record.head.sequence);
+                    }
+                }
+                Ok(())
+            })?;
+            if !part.removed_at.is_empty() {
+                // All copies of a removed row precede anything written after its removal.
+                self.each_of(log, |opening, record| {
+                    let Entry::Row { key, .. } = &record.entry else {
+                        return Ok(());
+                    };
+                    if record.location.position >= log.known {
+                        return Ok(());
+                    }
+                    match part.removed_at.get(&print_of(key)) {
+                        Some(removed_at) if record.head.sequence > *removed_at => {
+                            opening.apply(record)
+                        }
+                        Some(_) => opening.store.forget_row(key, &record.location),
+                        None => Ok(()),
+                    }
+                })?;
+            }
+            from = part.to.checked_add(1);
+        }
+        Ok(())
+    }
+
+    fn each_of(
+        &mut self,
+        log: &Log<'_>,
+        mut run: impl FnMut(&mut Self, &Record) -> Result<(), EngineError>,
+    ) -> Result<(), EngineError> {
+        for segment in log.segments {
+            let mut scanner = self.scanner(segment, false)?;
+            while let Some(found) = scanner.next().map_err(io_failure("replay a segment"))? {
+                let Found::Record(record) = found else {
+                    continue;
+                };
+                let at = record.location.position;
+                if log.cut.is_none_or(|cut| at < cut) && !log.bad.contains(&at) {
+                    run(self, &record)?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pass_remembers_few_removals_and_all_passes_together_miss_none() {
+        let prints = || (0..100_u128).map(|number| number * (u128::MAX / 100));
+        let mut remembered = Vec::new();
+        let mut from = Some(0);
+        while let Some(first) = from {
+            let mut part = Part {
+                from: first,
+                to: u128::MAX,
+                removed_at: HashMap::new(),
+                most: 8,
+            };
+            for print in prints() {
+                part.note(print, 1);
+                assert!(part.removed_at.len() <= 8);
+            }
+            from = part.to.checked_add(1);
+            remembered.extend(part.removed_at.into_keys());
+        }
+        remembered.sort_unstable();
+        assert_eq!(remembered, Vec::from_iter(prints()));
+    }
+}

@@ -1,0 +1,336 @@
+//! Scrub: reads back everything on the disk in bounded pieces, even data that nobody requests.
+//!
+//! Segments are read in byte order, up to what is applied: heads, fields, payloads, BLAKE3 of chunks. Only a record that the
+//! index still points at can be *rotten*, not one that compaction or a newer write has superseded. Bytes that are not a record at
+//! all are a [`BadPlace`]; the index tells what they held ([`Engine::live_in`]). Such a segment is abandoned
+//! ([`Engine::leave_segments`]): its live records are copied and the file is removed, because a later rebuild of the index could
+//! not identify those bytes. The index file and the anchor have their own checks.
+//!
+//! Nothing here waits for writers or blocks them: each piece reads files, and looks up suspect records in the index. The caller
+//! decides what to do about rot; [`Engine::restate`] is the part that needs no other replica.
+
+mod index;
+mod live;
+mod mend;
+mod note;
+
+pub use live::{LiveRecord, live_records};
+
+use super::recovery::io_failure;
+use super::segment::file::{HEADER_LEN, SegmentFile};
+use super::segment::location::{Location, Position};
+use super::segment::reader::{read_meta, read_payload};
+use super::segment::record_format::{Entry, FactKey};
+use super::segment::scan::{Found, Record, Scanner};
+use super::types::EngineError;
+use super::{Engine, Inner};
+use ringfort_ring::id::PartitionId;
+use ringfort_types::id::{ChunkId, RowKey};
+use std::sync::Arc;
+
+/// The log position from which a scrub resumes.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub struct ScrubCursor {
+    /// The segment's number.
+    pub segment: u64,
+    /// Bytes from the start of its file.
+    pub offset: u64,
+}
+
+/// A damaged range of a segment that should hold records or the structure around them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct BadPlace {
+    /// The segment's number.
+    pub segment: u64,
+    /// The first byte.
+    pub from: u64,
+    /// The offset just past the last byte.
+    pub to: u64,
+}
+
+impl BadPlace {
+    fn holds(&self, position: Position) -> bool {
+        position.segment == self.segment && (self.from..self.to).contains(&position.offset)
+    }
+}
+
+/// A live record that cannot be read back.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Rotten {
+    /// What it held.
+    pub record: RottenRecord,
+    at: Location,
+    fact: Option<FactKey>,
+}
+
+impl Rotten {
+    /// The number of its segment.
+    #[must_use]
+    pub fn segment(&self) -> u64 {
+        self.at.position.segment
+    }
+
+    /// Whether it starts within `place`.
+    #[must_use]
+    pub fn lies_in(&self, place: &BadPlace) -> bool {
+        place.holds(self.at.position)
+    }
+}
+
+/// What a rotten record held.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum RottenRecord {
+    /// A register. Its state is known from the index.
+    Row {
+        /// The partition.
+        partition: PartitionId,
+        /// The register.
+        key: RowKey,
+        /// Whether it has an inline body, which now exists only on other replicas.
+        has_body: bool,
+    },
+    /// A chunk.
+    Chunk {
+        /// The chunk.
+        id: ChunkId,
+    },
+    /// A fact, such as a floor, bound, epoch or generation. Its value is known from the index.
+    Fact,
+}
+
+/// What one step of a scrub found.
+#[derive(Clone, Debug, Default)]
+pub struct ScrubPiece {
+    /// Records read.
+    pub records: u64,
+    /// Bytes read.
+    pub bytes: u64,
+    /// Live records that are corrupt.
+    pub rotten: Vec<Rotten>,
+    /// Ranges that do not parse as records.
+    pub bad_places: Vec<BadPlace>,
+    /// Where to resume. `None` once the last requested segment has been read.
+    pub next: Option<ScrubCursor>,
+}
+
+impl Engine {
+    /// The newest segment. A pass that includes it reads everything written before the pass began.
+    #[must_use]
+    pub fn newest_segment(&self) -> u64 {
+        let state = self.inner.store.state.read();
+        state.segments.last_key_value().map_or(0, |(n, _)| *n)
+    }
+
+    /// Bytes in segments from a position on: what a scrub has left to read, if nothing is written meanwhile.
+    #[must_use]
+    pub fn bytes_from(&self, from: ScrubCursor) -> u64 {
+        let state = self.inner.store.state.read();
+        let segments = state.segments.range(from.segment..);
+        segments
+            .map(|(number, segment)| {
+                let begin = if *number == from.segment {
+                    from.offset.max(HEADER_LEN)
+                } else {
+                    HEADER_LEN
+                };
+                segment.end.saturating_sub(begin)
+            })
+            .sum()
+    }
+
+    /// Reads about `max_bytes`, and at least one record, starting at `from`. Stops after segment `until`.
+    ///
+    /// # Errors
+    /// `Io` if the disk does not respond at all; `Corrupt` if the index does not read back.
+    pub async fn scrub_piece(
+        &self,
+        from: ScrubCursor,
+        until: u64,
+        max_bytes: u64,
+    ) -> Result<ScrubPiece, EngineError> {
+        self.blocking(move |inner| inner.scrub_piece(from, until, max_bytes))
+            .await
+    }
+
+    /// Whether the index still points at a rotten record. `false` if it has since been rewritten or removed.
+    ///
+    /// # Errors
+    /// `Corrupt` if the index does not read back.
+    pub fn still_counts(&self, rotten: &Rotten) -> Result<bool, EngineError> {
+        self.in_place(|| Ok(self.inner.location_now(rotten)? == Some(rotten.at)))
+    }
+
+    /// Whether one or both slots of the anchor were bad. With `mends`, both are rewritten.
+    ///
+    /// # Errors
+    /// `Full`, `WritesClosed`.
+    pub async fn check_anchor(&self, mends: bool) -> Result<bool, EngineError> {
+        self.blocking(move |inner| inner.store.check_anchor(mends))
+            .await
+    }
+}
+
+impl Inner {
+    fn scrub_piece(
+        &self,
+        from: ScrubCursor,
+        until: u64,
+        max_bytes: u64,
+    ) -> Result<ScrubPiece, EngineError> {
+        let mut piece = ScrubPiece::default();
+        let next = {
+            let state = self.store.state.read();
+            let mut rest = state.segments.range(from.segment..=until.max(from.segment));
+            rest.next()
+                .map(|(number, segment)| (*number, segment.clone()))
+        };
+        let Some((number, segment)) = next.filter(|(number, _)| *number <= until) else {
+            return Ok(piece);
+        };
+        let offset = if number == from.segment {
+            from.offset.max(HEADER_LEN)
+        } else {
+            HEADER_LEN
+        };
+        if offset == HEADER_LEN
+            && !segment
+                .file
+                .is_header_good((self.store.disk_id, self.store.cluster))
+        {
+            piece.bad_places.push(BadPlace {
+                segment: number,
+                from: 0,
+                to: HEADER_LEN,
+            });
+        }
+        let is_at_end = self.scan(&segment.file, offset, &segment, max_bytes, &mut piece)?;
+        piece.next = match is_at_end {
+            Some(offset) => Some(ScrubCursor {
+                segment: number,
+                offset,
+            }),
+            None => (number < until).then_some(ScrubCursor {
+                segment: number + 1,
+                offset: HEADER_LEN,
+            }),
+        };
+        Ok(piece)
+    }
+
+    /// Continues reading one segment. Returns where it stopped, or `None` at the end of the segment.
+    fn scan(
+        &self,
+        file: &Arc<SegmentFile>,
+        offset: u64,
+        segment: &super::store::SegmentState,
+        max_bytes: u64,
+        piece: &mut ScrubPiece,
+    ) -> Result<Option<u64>, EngineError> {
+        let cannot = || io_failure("scrub a segment");
+        let mut scanner = Scanner::up_to(file, offset, segment.end).map_err(cannot())?;
+        let bad = |from, to| BadPlace {
+            segment: file.number,
+            from,
+            to,
+        };
+        while let Some(found) = scanner.next().map_err(cannot())? {
+            match found {
+                Found::Record(record) => {
+                    piece.records += 1;
+                    if let Some(rotten) = self.judge(file, &record)? {
+                        piece.rotten.push(rotten);
+                    }
+                    let read = scanner.offset().saturating_sub(offset);
+                    if read >= max_bytes {
+                        piece.bytes += read;
+                        return Ok(Some(scanner.offset()));
+                    }
+                }
+                Found::Bad { from, to } => piece.bad_places.push(bad(from, to)),
+                Found::End { at, is_sealed } => {
+                    // The seal is missing, or the file is shorter than what was written.
+                    let is_whole = at == segment.end && is_sealed == segment.is_sealed;
+                    let is_told = piece.bad_places.iter().any(|place| place.from >= at);
+                    if !is_whole && !is_told {
+                        piece.bad_places.push(bad(at, segment.end.max(at + 1)));
+                    }
+                }
+            }
+        }
+        piece.bytes += segment.end.saturating_sub(offset);
+        Ok(None)
+    }
+
+    /// Reports a scanned record as rotten only if the index points at it and a second read confirms the damage.
+    fn judge(&self, file: &SegmentFile, record: &Record) -> Result<Option<Rotten>, EngineError> {
+        let is_other_chunk = match &record.entry {
+            Entry::Chunk { blake3, .. } => record.blake3.is_some_and(|sum| sum != *blake3),
+            _ => false,
+        };
+        if record.is_payload_good && !is_other_chunk {
+            return Ok(None);
+        }
+        let at = record.location;
+        let what = match &record.entry {
+            Entry::Row {
+                partition,
+                key,
+                state_len,
+                ..
+            } => RottenRecord::Row {
+                partition: *partition,
+                key: key.clone(),
+                has_body: at.payload_len > *state_len,
+            },
+            Entry::Chunk { id, .. } => RottenRecord::Chunk { id: *id },
+            Entry::Fact { .. } => RottenRecord::Fact,
+            Entry::DropRow { .. } | Entry::DeleteChunk { .. } | Entry::Seal => return Ok(None),
+        };
+        let fact = match &record.entry {
+            Entry::Fact { key, .. } => Some(*key),
+            _ => None,
+        };
+        let rotten = Rotten {
+            record: what,
+            at,
+            fact,
+        };
+        let counts = self.location_now(&rotten)? == Some(at);
+        Ok((counts && !reads_back(file, &rotten)?).then_some(rotten))
+    }
+
+    /// The current location of this register, chunk or fact, according to the index.
+    fn location_now(&self, rotten: &Rotten) -> Result<Option<Location>, EngineError> {
+        Ok(match (&rotten.record, rotten.fact) {
+            (RottenRecord::Row { key, .. }, _) => self.store.row_of(key)?.map(|row| row.location),
+            (RottenRecord::Chunk { id }, _) => self.store.chunk(*id)?.map(|chunk| chunk.location),
+            (RottenRecord::Fact, Some(key)) => {
+                let state = self.store.state.read();
+                state.facts.get(&key).map(|fact| fact.location)
+            }
+            (RottenRecord::Fact, None) => None,
+        })
+    }
+}
+
+/// Reads a record again, independently of the scan, and returns whether it is intact.
+fn reads_back(file: &SegmentFile, rotten: &Rotten) -> Result<bool, EngineError> {
+    let at = &rotten.at;
+    let read = || -> Result<bool, EngineError> {
+        let entry = read_meta(&*file.file, &file.salt, at, "a record")?;
+        let payload = 0..at.payload_len;
+        let payload = read_payload(&*file.file, &file.salt, at, payload, "a record")?;
+        Ok(match (&entry, &rotten.record) {
+            (Entry::Row { key, .. }, RottenRecord::Row { key: wanted, .. }) => key == wanted,
+            (Entry::Chunk { id, blake3, .. }, RottenRecord::Chunk { id: wanted }) => {
+                id == wanted && blake3::hash(&payload).as_bytes() == blake3
+            }
+            (Entry::Fact { key, .. }, RottenRecord::Fact) => Some(*key) == rotten.fact,
+            _ => false,
+        })
+    };
+    match read() {
+        Err(EngineError::Corrupt { .. }) => Ok(false),
+        other => other,
+    }
+}

@@ -1,0 +1,334 @@
+//! Scrubs the index: reads all of it back from the disk.
+//!
+//! A rotten block may have gone unnoticed, because redb caches pages. So the walk starts with an empty cache, and reads the
+//! blocks that a restart would. Others do not matter: a block torn by a power loss was free, and stays free until it is
+//! rewritten. If everything can still be read, from memory or from intact blocks, the index is copied to a new file. Otherwise it
+//! is in doubt, and is rebuilt from the segments at the next start.
+
+use crate::disk::watchdog::in_task;
+use crate::index::digest::{Digest, term};
+use crate::index::facts::Counts;
+use crate::index::lists::{Kind, Listed, may_hold_garbage};
+use crate::index::rows::RowTable;
+use crate::index::{IndexError, PIECE_BYTES, RowList, Snapshot, TRIES, doubt};
+use crate::types::EngineError;
+use crate::{Engine, Inner};
+use ringfort_ring::id::PartitionId;
+use ringfort_ring::merkle::{Leaves, chunk_term};
+use ringfort_wire::glance::mentions_uploads;
+use ringfort_types::id::ChunkId;
+use std::collections::HashMap;
+use std::ops::Bound;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Entries checked per page.
+const PAGE: usize = 4_000;
+/// The approximate overhead of an entry in the file, excluding its key and state.
+const ENTRY_BYTES: usize = 100;
+
+/// A walk through one whole snapshot of the index.
+struct Walk {
+    snapshot: Box<dyn Snapshot>,
+    stage: Stage,
+    counts: Counts,
+    digests: HashMap<PartitionId, Digest>,
+    /// The sums of rows that hold no object, minus those that are listed as such.
+    bare: Leaves,
+    /// The same for rows that mention uploads.
+    uploads: Leaves,
+    /// The approximate size of the last page.
+    bytes: u64,
+}
+
+enum Stage {
+    Rows(RowTable, Option<Vec<u8>>),
+    Chunks(Option<ChunkId>),
+    Rest,
+    Lists(Option<Listed>),
+    ListedRows(RowList, Option<Vec<u8>>),
+    Done,
+}
+
+impl Walk {
+    /// Advances by one page.
+    fn step(&mut self) -> Result<(), IndexError> {
+        self.bytes = 0;
+        self.stage = match &self.stage {
+            Stage::Rows(table, after) => self.rows(*table, after.clone())?,
+            Stage::Chunks(after) => self.chunks(*after)?,
+            Stage::Rest => {
+                self.rest()?;
+                match self.snapshot.has_lists()? {
+                    true => Stage::Lists(None),
+                    false => Stage::Done,
+                }
+            }
+            Stage::Lists(after) => self.lists(after.clone())?,
+            Stage::ListedRows(list, after) => self.listed_rows(*list, after.clone())?,
+            Stage::Done => Stage::Done,
+        };
+        Ok(())
+    }
+
+    fn rows(&mut self, table: RowTable, after: Option<Vec<u8>>) -> Result<Stage, IndexError> {
+        let from = after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
+        let page = self.snapshot.rows(table, (from, Bound::Unbounded), PAGE)?;
+        let mut last = after.clone();
+        for (key, row) in &page {
+            if last.as_ref().is_some_and(|last| last >= key) {
+                return Err(doubt("rows are out of order"));
+            }
+            let digest = self.digests.entry(row.partition).or_default();
+            let term = term(table, key, row.ballot);
+            digest.rows.add(term);
+            if table == RowTable::Objects && may_hold_garbage(&row.state) {
+                self.bare.add(term);
+            }
+            if table == RowTable::Objects && mentions_uploads(&row.state) {
+                self.uploads.add(term);
+            }
+            self.bytes += (ENTRY_BYTES + key.len() + row.state.len()) as u64;
+            last = Some(key.clone());
+        }
+        let count = page.len() as u64;
+        match table {
+            RowTable::Objects => self.counts.objects += count,
+            RowTable::Parts => self.counts.parts += count,
+        }
+        Ok(match (page.len() < PAGE, table) {
+            (false, _) => Stage::Rows(table, last),
+            (true, RowTable::Objects) => Stage::Rows(RowTable::Parts, None),
+            (true, RowTable::Parts) => Stage::Chunks(None),
+        })
+    }
+
+    fn chunks(&mut self, after: Option<ChunkId>) -> Result<Stage, IndexError> {
+        let page = self.snapshot.chunks(after, PAGE)?;
+        let mut last = after;
+        for (id, chunk) in &page {
+            if last.is_some_and(|last| last >= *id) {
+                return Err(doubt("chunks are out of order"));
+            }
+            let digest = self.digests.entry(chunk.partition).or_default();
+            digest.chunks.add(chunk_term(id.0));
+            last = Some(*id);
+        }
+        self.counts.chunks += page.len() as u64;
+        self.bytes += (ENTRY_BYTES * page.len()) as u64;
+        Ok(if page.len() < PAGE {
+            Stage::Rest
+        } else {
+            Stage::Chunks(last)
+        })
+    }
+
+    /// Checks that facts and segments are readable, and that the counts and sums match what the walk found.
+    fn rest(&mut self) -> Result<(), IndexError> {
+        self.snapshot.facts()?;
+        self.snapshot.segments()?;
+        let Some(checkpoint) = self.snapshot.checkpoint()? else {
+            return Ok(());
+        };
+        if checkpoint.counts != self.counts {
+            return Err(doubt("its number of entries does not match"));
+        }
+        self.sums()
+    }
+
+    /// Checks that the leaves match the tables, by comparing sums.
+    fn lists(&mut self, after: Option<Listed>) -> Result<Stage, IndexError> {
+        let mut page = self.snapshot.listed(after.as_ref(), PAGE)?;
+        for Listed { leaf, key, ballot } in &page {
+            let digest = self.digests.entry(leaf.partition).or_default();
+            match leaf.kind {
+                Kind::Object => digest.rows.add(term(RowTable::Objects, key, *ballot)),
+                Kind::Part => digest.rows.add(term(RowTable::Parts, key, *ballot)),
+                Kind::Chunk => {
+                    let id = key[..]
+                        .try_into()
+                        .map_err(|_| doubt("a chunk's key is not valid"))?;
+                    digest.chunks.add(chunk_term(id));
+                }
+            }
+            self.bytes += (ENTRY_BYTES + key.len()) as u64;
+        }
+        if page.len() == PAGE {
+            return Ok(Stage::Lists(page.pop()));
+        }
+        self.sums()?;
+        Ok(Stage::ListedRows(RowList::Bare, None))
+    }
+
+    fn listed_rows(&mut self, list: RowList, after: Option<Vec<u8>>) -> Result<Stage, IndexError> {
+        let (unlisted, name, next) = match list {
+            RowList::Bare => (
+                &mut self.bare,
+                "rows without an object",
+                Stage::ListedRows(RowList::Uploads, None),
+            ),
+            RowList::Uploads => (&mut self.uploads, "uploads", Stage::Done),
+        };
+        let from = after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
+        let mut page = self
+            .snapshot
+            .listed_rows(list, (from, Bound::Unbounded), PAGE)?;
+        for (key, row) in &page {
+            unlisted.remove(term(RowTable::Objects, key, row.ballot));
+            self.bytes += (ENTRY_BYTES + key.len() + row.state.len()) as u64;
+        }
+        if page.len() == PAGE {
+            return Ok(Stage::ListedRows(list, page.pop().map(|(key, _)| key)));
+        }
+        match unlisted.is_empty() {
+            true => Ok(next),
+            false => Err(doubt(&format!(
+                "the list of {name} does not match the rows"
+            ))),
+        }
+    }
+
+    /// Checks that the stored sums match what the walk found.
+    fn sums(&mut self) -> Result<(), IndexError> {
+        for (partition, kept) in self.snapshot.digests()? {
+            if self.digests.remove(&partition).unwrap_or_default() != kept {
+                return Err(doubt("a partition's sums do not match its entries"));
+            }
+        }
+        let is_empty = |digest: &Digest| *digest == Digest::default();
+        if !self.digests.values().all(is_empty) {
+            return Err(doubt("a partition has entries but no sums"));
+        }
+        Ok(())
+    }
+}
+
+/// A copy in progress; abandoned if nobody continues it.
+struct Renewing<'a>(&'a Inner);
+
+impl Drop for Renewing<'_> {
+    fn drop(&mut self) {
+        let store = &self.0.store;
+        let index = Arc::clone(&store.index);
+        // On a hung disk the copy stays, until the next renewal or start.
+        drop(in_task(|| {
+            store.watchdog.offload(move || index.stop_renewal())
+        }));
+    }
+}
+
+impl Engine {
+    /// Checks the whole index file as it is on disk: block and value checksums, order, counts and sums. Returns a description of
+    /// what is wrong, or `None`. Keeps roughly to the given bytes per second, if any. Meanwhile the file grows by what
+    /// checkpoints replace.
+    ///
+    /// # Errors
+    /// `Io` if the disk does not respond. `WritesClosed` if the engine stops.
+    pub async fn walk_index(
+        &self,
+        bytes_per_s: Option<u64>,
+    ) -> Result<Option<String>, EngineError> {
+        let mut passing = String::new();
+        for _ in 0..TRIES {
+            match self.walk_index_once(bytes_per_s).await? {
+                Ok(()) => return Ok(None),
+                Err(IndexError::Transient(why)) => passing = why,
+                Err(error) => return Ok(Some(in_words(error))),
+            }
+        }
+        Err(EngineError::Io {
+            what: "read the index back".to_owned(),
+            message: passing,
+        })
+    }
+
+    async fn walk_index_once(
+        &self,
+        bytes_per_s: Option<u64>,
+    ) -> Result<Result<(), IndexError>, EngineError> {
+        let begun = self.blocking(|inner| Ok(inner.begin_walk())).await?;
+        let mut walk = match begun {
+            Ok(walk) => walk,
+            Err(error) => return Ok(Err(error)),
+        };
+        while !matches!(walk.stage, Stage::Done) {
+            let (back, step) = self
+                .blocking(move |_| {
+                    let step = walk.step();
+                    Ok((walk, step))
+                })
+                .await?;
+            if let Err(error) = step {
+                // The index may have been reopened meanwhile, overwriting pages that the walk had yet to read.
+                return Ok(Err(match back.snapshot.is_over() {
+                    true => IndexError::Transient(in_words(error)),
+                    false => error,
+                }));
+            }
+            walk = back;
+            give_way(walk.bytes, bytes_per_s).await;
+        }
+        Ok(Ok(()))
+    }
+
+    /// Copies the index to a new file, which replaces the old one, at roughly the given bytes per second, if any. Checkpoints
+    /// continue meanwhile.
+    ///
+    /// # Errors
+    /// `Corrupt` if it does not read back: the old one stays, and nothing is closed yet ([`Engine::doubt_index`]).
+    /// `Full` if there is no room for a copy. `Io` if the disk does not respond. `WritesClosed`.
+    pub async fn renew_index(&self, bytes_per_s: Option<u64>) -> Result<(), EngineError> {
+        let _renewing = Renewing(&self.inner);
+        let copy_on = |inner: &Inner| {
+            inner.store.gate.check()?;
+            inner.store.index.renew_on().map_err(|error| match error {
+                IndexError::Doubt(why) => EngineError::Corrupt {
+                    what: format!("the index: {why}"),
+                    place: crate::index::redb_index::INDEX_NAME.to_owned(),
+                },
+                other => inner.store.doubt(other),
+            })
+        };
+        while self.blocking(copy_on).await? {
+            give_way(PIECE_BYTES as u64, bytes_per_s).await;
+        }
+        Ok(())
+    }
+
+    /// Marks the index as untrustworthy: the disk stops accepting writes, and the index is rebuilt at the next start.
+    pub fn doubt_index(&self, why: &str) {
+        in_task(|| self.inner.store.doubt(doubt(why)));
+    }
+}
+
+impl Inner {
+    fn begin_walk(&self) -> Result<Walk, IndexError> {
+        Ok(Walk {
+            snapshot: self.store.index.reread()?,
+            stage: Stage::Rows(RowTable::Objects, None),
+            counts: Counts::default(),
+            digests: HashMap::new(),
+            bare: Leaves::default(),
+            uploads: Leaves::default(),
+            bytes: 0,
+        })
+    }
+}
+
+/// Yields to other tasks, for as long as `bytes` take at the given rate.
+async fn give_way(bytes: u64, bytes_per_s: Option<u64>) {
+    match bytes_per_s {
+        None => tokio::task::yield_now().await,
+        Some(rate) => {
+            let us = bytes.saturating_mul(1_000_000) / rate.max(1);
+            tokio::time::sleep(Duration::from_micros(us)).await;
+        }
+    }
+}
+
+fn in_words(error: IndexError) -> String {
+    match error {
+        IndexError::Doubt(why) | IndexError::Sync(why) | IndexError::Transient(why) => why,
+        IndexError::Full => "the disk is full".to_owned(),
+    }
+}

@@ -1,0 +1,153 @@
+//! Finds the live records in given ranges of the log.
+
+use super::{BadPlace, Rotten, RottenRecord, reads_back};
+use crate::index::doubt;
+use crate::index::rows::{RowTable, row_key};
+use crate::segment::location::Location;
+use crate::segment::record_format::FactKey;
+use crate::store::Store;
+use crate::types::{EngineError, Held, Rot};
+use crate::{Engine, Inner};
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::id::PartitionId;
+use ringfort_types::id::RowKey;
+use std::ops::Bound;
+
+/// Index entries read per page.
+const PAGE: usize = 4_000;
+
+/// A record that the index points at.
+#[derive(Clone, Debug)]
+pub struct LiveRecord {
+    rotten: Rotten,
+    held: Held,
+}
+
+impl LiveRecord {
+    pub(crate) fn as_rot(&self) -> Rot {
+        Rot {
+            segment: self.rotten.at.position.segment,
+            offset: self.rotten.at.position.offset,
+            len_bytes: self.rotten.at.record_len(),
+            held: self.held.clone(),
+        }
+    }
+}
+
+impl Engine {
+    /// The live records in bad places or missing segments.
+    ///
+    /// # Errors
+    /// `Corrupt` if the index does not read back.
+    pub async fn live_in(&self, places: Vec<BadPlace>) -> Result<Vec<Rotten>, EngineError> {
+        self.blocking(move |inner| {
+            let is_in = |at: &Location| {
+                let state = inner.store.state.read();
+                let segment = state.segments.get(&at.position.segment);
+                segment.is_none_or(|it| at.position.offset >= it.end)
+                    || places.iter().any(|place| place.holds(at.position))
+            };
+            let mut rotten = Vec::new();
+            for live in live_records(&inner.store, &is_in)? {
+                // Check again: compaction may have moved it since the page was read.
+                if inner.is_rotten(&live.rotten)? {
+                    rotten.push(live.rotten);
+                }
+            }
+            Ok(rotten)
+        })
+        .await
+    }
+}
+
+impl Inner {
+    /// Whether a record is both live and corrupt.
+    fn is_rotten(&self, rotten: &Rotten) -> Result<bool, EngineError> {
+        if self.location_now(rotten)? != Some(rotten.at) {
+            return Ok(false);
+        }
+        match self.store.segment(rotten.at.position.segment) {
+            Some(file) => Ok(!reads_back(&file, rotten)?),
+            // The segment is gone. Ask the index again: if the record has moved, compaction removed the segment.
+            None => Ok(self.location_now(rotten)? == Some(rotten.at)),
+        }
+    }
+}
+
+/// All live records in the given places. Scans the whole index, a page at a time.
+pub(crate) fn live_records(
+    store: &Store,
+    is_in: &dyn Fn(&Location) -> bool,
+) -> Result<Vec<LiveRecord>, EngineError> {
+    let mut found = Vec::new();
+    for table in [RowTable::Objects, RowTable::Parts] {
+        let mut from = Bound::Unbounded;
+        loop {
+            let page = store.rows(table, from, Bound::Unbounded, PAGE)?;
+            let Some((last, _)) = page.last() else { break };
+            from = Bound::Excluded(last.clone());
+            for (bytes, row) in page {
+                if !is_in(&row.location) {
+                    continue;
+                }
+                let Some(key) = row_key(table, &bytes) else {
+                    return Err(store.doubt(doubt("a row's key is not valid")));
+                };
+                let has_body = u64::from(row.location.payload_len) > row.state.len() as u64;
+                let held = held_row(row.partition, &key, row.ballot);
+                let record = RottenRecord::Row {
+                    partition: row.partition,
+                    key,
+                    has_body,
+                };
+                found.push(live(record, row.location, None, held));
+            }
+        }
+    }
+    let mut after = None;
+    loop {
+        let page = store.chunks(after, PAGE)?;
+        let Some((last, _)) = page.last() else { break };
+        after = Some(*last);
+        for (id, chunk) in page {
+            if is_in(&chunk.location) {
+                let held = Held::Chunk {
+                    partition: chunk.partition,
+                    id,
+                };
+                found.push(live(RottenRecord::Chunk { id }, chunk.location, None, held));
+            }
+        }
+    }
+    let facts: Vec<_> = {
+        let state = store.state.read();
+        let facts = state.facts.iter();
+        facts.map(|(key, fact)| (*key, fact.location)).collect()
+    };
+    for (key, location) in facts {
+        if is_in(&location) {
+            found.push(live(
+                RottenRecord::Fact,
+                location,
+                Some(key),
+                Held::Superseded,
+            ));
+        }
+    }
+    Ok(found)
+}
+
+fn held_row(partition: PartitionId, key: &RowKey, ballot: Ballot) -> Held {
+    Held::Row {
+        partition,
+        key: key.clone(),
+        ballot,
+    }
+}
+
+fn live(record: RottenRecord, at: Location, fact: Option<FactKey>, held: Held) -> LiveRecord {
+    LiveRecord {
+        rotten: Rotten { record, at, fact },
+        held,
+    }
+}

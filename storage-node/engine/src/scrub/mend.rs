@@ -1,0 +1,112 @@
+//! What a disk can do about rot without another replica: rewrite a record, and abandon a segment.
+
+use super::{Rotten, RottenRecord};
+use crate::queue::{Item, Origin};
+use crate::segment::record_format::Entry;
+use crate::types::{Caching, EngineError};
+use crate::{Commit, Engine};
+use bytes::Bytes;
+use tokio::sync::oneshot;
+
+impl Engine {
+    /// Rewrites a rotten record from the index, if the index holds all of it. `None` if another replica is needed: for a chunk,
+    /// or a row with an inline body.
+    ///
+    /// # Errors
+    /// `Corrupt` if the index does not read back.
+    pub fn restate(&self, rotten: &Rotten) -> Result<Option<Commit>, EngineError> {
+        let store = &self.inner.store;
+        let (entry, state, sequence) = match (&rotten.record, rotten.fact) {
+            (RottenRecord::Fact, Some(key)) => {
+                let value = store.fact(key);
+                let sequence = store.state.read().next_sequence.saturating_sub(1);
+                (Entry::Fact { key, value }, Bytes::new(), sequence)
+            }
+            (
+                RottenRecord::Row {
+                    key,
+                    has_body: false,
+                    ..
+                },
+                _,
+            ) => {
+                let row = self
+                    .in_place(|| store.row_of(key))?
+                    .filter(|row| row.location == rotten.at);
+                let Some(row) = row else {
+                    return Ok(None);
+                };
+                let Ok(state_len) = u32::try_from(row.state.len()) else {
+                    return Ok(None);
+                };
+                let entry = Entry::Row {
+                    partition: row.partition,
+                    epoch: row.epoch,
+                    ballot: row.ballot,
+                    state_len,
+                    key: key.clone(),
+                };
+                (entry, row.state, row.sequence)
+            }
+            _ => return Ok(None),
+        };
+        let (sender, done) = oneshot::channel();
+        // Queue it like a compaction copy, so that the writer accepts it only if the original is still live.
+        self.inner.queue.push(Item {
+            entry,
+            first: state,
+            second: Bytes::new(),
+            origin: Origin::Copied {
+                sequence,
+                from: rotten.at,
+            },
+            caching: Caching::Keep,
+            done: Some(sender),
+        });
+        Ok(Some(Commit { done }))
+    }
+
+    /// Tells compaction to empty and remove these segments. The active segment is sealed first if it is among them. Segments that
+    /// compaction skipped because of a corrupt record are retried.
+    ///
+    /// # Errors
+    /// `Full`, `WritesClosed`.
+    pub async fn leave_segments(&self, numbers: &[u64]) -> Result<(), EngineError> {
+        let is_open = {
+            let mut state = self.inner.store.state.write();
+            let mut is_open = false;
+            state.segments.for_each_mark(|number, segment| {
+                segment.is_damaged = false;
+                if numbers.contains(&number) {
+                    segment.is_to_be_left = true;
+                    is_open |= !segment.is_sealed;
+                }
+            });
+            is_open
+        };
+        if !is_open {
+            return Ok(());
+        }
+        let (sender, done) = oneshot::channel();
+        self.inner.queue.push(Item {
+            entry: Entry::Seal,
+            first: Bytes::new(),
+            second: Bytes::new(),
+            origin: Origin::Submitted,
+            caching: Caching::Keep,
+            done: Some(sender),
+        });
+        if self.inner.store.options.is_driven_by_caller {
+            while self.step() {}
+        }
+        Commit { done }.await
+    }
+
+    /// How many of these segments still exist.
+    #[must_use]
+    pub fn segments_left(&self, numbers: &[u64]) -> usize {
+        let state = self.inner.store.state.read();
+        let is_there = |number: &&u64| state.segments.contains_key(number);
+        numbers.iter().filter(is_there).count()
+    }
+}

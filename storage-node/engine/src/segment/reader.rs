@@ -1,0 +1,152 @@
+//! Reads payloads back, verifying each 64 KiB frame's checksum before returning any of its bytes.
+
+use super::location::Location;
+use super::record_format::{
+    Entry, FRAME_LEN, HEAD_LEN, Head, frame_count, frame_sum, head_crc, named_crc,
+};
+use crate::disk::DiskFile;
+use crate::types::EngineError;
+use bytes::Bytes;
+use ringfort_wire::buffers::Buffer;
+use std::ops::Range;
+
+/// A record up to this length is read in one call.
+const ONE_READ_LEN: usize = 256 << 10;
+
+pub(crate) fn corrupt(what: &str, location: &Location) -> EngineError {
+    EngineError::Corrupt {
+        what: what.to_owned(),
+        place: format!(
+            "segment {:016x} offset {}",
+            location.position.segment, location.position.offset
+        ),
+    }
+}
+
+fn io_error(what: &str, location: &Location, error: &std::io::Error) -> EngineError {
+    // The file is too short or a sector is unreadable: this copy is bad, but another replica's may be good.
+    if matches!(error.raw_os_error(), Some(5)) || error.kind() == std::io::ErrorKind::UnexpectedEof
+    {
+        return corrupt(what, location);
+    }
+    EngineError::Io {
+        what: format!("read {what}"),
+        message: error.to_string(),
+    }
+}
+
+fn to_usize(len: u32) -> usize {
+    usize::try_from(len).unwrap_or(usize::MAX)
+}
+
+/// Reads and verifies a record's entry, without its payload.
+pub(crate) fn read_meta(
+    file: &dyn DiskFile,
+    salt: &[u8; 16],
+    location: &Location,
+    what: &str,
+) -> Result<Entry, EngineError> {
+    let mut front = vec![0; HEAD_LEN + to_usize(location.meta_len)];
+    file.read_exact_at(location.position.offset, &mut front)
+        .map_err(|error| io_error(what, location, &error))?;
+    let (head, fields, _) =
+        judge_front(salt, location, &front).ok_or_else(|| corrupt(what, location))?;
+    Entry::decode(head.kind, fields).ok_or_else(|| corrupt(what, location))
+}
+
+fn judge_front<'a>(
+    salt: &[u8; 16],
+    location: &Location,
+    front: &'a [u8],
+) -> Option<(Head, &'a [u8], &'a [u8])> {
+    let (head_bytes, meta) = front.split_first_chunk::<HEAD_LEN>()?;
+    let meta = meta.get(..to_usize(location.meta_len))?;
+    let head = Head::decode(head_bytes)?;
+    let is_ours = head.meta_len() == location.meta_len
+        && head.payload_len == location.payload_len
+        && head_crc(salt, head_bytes, meta) == named_crc(head_bytes);
+    let (fields, sums) = meta.split_at_checked(to_usize(head.fields_len))?;
+    is_ours.then_some((head, fields, sums))
+}
+
+/// A range of a record's payload, verified.
+pub(crate) fn read_payload(
+    file: &dyn DiskFile,
+    salt: &[u8; 16],
+    location: &Location,
+    range: Range<u32>,
+    what: &str,
+) -> Result<Bytes, EngineError> {
+    let front_len = HEAD_LEN + to_usize(location.meta_len);
+    let payload_len = to_usize(location.payload_len);
+    let range = to_usize(range.start)..to_usize(range.end).min(payload_len);
+    if range.is_empty() {
+        return Ok(Bytes::new());
+    }
+    let frames = range.start / FRAME_LEN..range.end.div_ceil(FRAME_LEN);
+    let bytes_from = frames.start * FRAME_LEN;
+    let bytes_to = (frames.end * FRAME_LEN).min(payload_len);
+    let at = location.position.offset;
+    let read = |offset, len| {
+        let mut bytes = Buffer::to_overwrite(len);
+        match file.read_exact_at(offset, &mut bytes) {
+            Ok(()) => Ok(bytes.freeze()),
+            Err(error) => Err(io_error(what, location, &error)),
+        }
+    };
+
+    // One read if the record is small or the range starts in its first frame; otherwise read head and frames separately.
+    let (front, payload) = if bytes_from == 0 || front_len + bytes_to <= ONE_READ_LEN {
+        let mut front = read(at, front_len + bytes_to)?;
+        let payload = front.split_off(front_len).slice(bytes_from..);
+        (front, payload)
+    } else {
+        let payload_at = at + (front_len + bytes_from) as u64;
+        (
+            read(at, front_len)?,
+            read(payload_at, bytes_to - bytes_from)?,
+        )
+    };
+    if !is_intact(salt, location, &front, frames.start, &payload) {
+        return Err(corrupt(what, location));
+    }
+    Ok(payload.slice(range.start - bytes_from..range.end - bytes_from))
+}
+
+/// The verified payload of a small record from byte `from` on, if it can be read without waiting for the disk. Errors are left to
+/// [`read_payload`].
+pub(crate) fn read_cached(
+    file: &dyn DiskFile,
+    salt: &[u8; 16],
+    location: &Location,
+    from: u32,
+) -> Option<Bytes> {
+    let front_len = HEAD_LEN + to_usize(location.meta_len);
+    let len = front_len + to_usize(location.payload_len);
+    let mut record = (len <= ONE_READ_LEN).then(|| Buffer::to_overwrite(len))?;
+    let is_read = file.read_cached_at(location.position.offset, &mut record);
+    let (front, payload) = record.split_at(front_len);
+    (is_read && is_intact(salt, location, front, 0, payload))
+        .then(|| record.freeze().slice(front_len + to_usize(from)..))
+}
+
+/// Whether a record's front, and its frames from number `first` on, match their checksums.
+fn is_intact(
+    salt: &[u8; 16],
+    location: &Location,
+    front: &[u8],
+    first: usize,
+    frames: &[u8],
+) -> bool {
+    let Some((_, _, sums)) = judge_front(salt, location, front) else {
+        return false;
+    };
+    debug_assert_eq!(sums.len(), 4 * to_usize(frame_count(location.payload_len)));
+    let wanted = sums.chunks_exact(4).skip(first);
+    for (frame, sum) in frames.chunks(FRAME_LEN).zip(wanted) {
+        if frame_sum(frame).to_le_bytes() != sum {
+            return false;
+        }
+    }
+    true
+}

@@ -1,0 +1,120 @@
+//! The contents of a record, and the conversion from mutations to records.
+
+use crate::types::Mutation;
+use bytes::Bytes;
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::hlc::Timestamp;
+use ringfort_ring::id::{Epoch, Incarnation, PartitionId};
+use ringfort_types::id::{BucketId, ChunkId, RowKey};
+use ringfort_types::manifest::ChunkOwner;
+
+/// What a fact is about.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub enum FactKey {
+    Floor(PartitionId),
+    Bound(PartitionId),
+    Epoch(PartitionId),
+    Joined(PartitionId),
+    Lost(PartitionId),
+    Synced(PartitionId),
+    Generation(BucketId),
+}
+
+/// A record's contents, without its payload.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Entry {
+    Row {
+        partition: PartitionId,
+        epoch: Epoch,
+        ballot: Ballot,
+        state_len: u32,
+        key: RowKey,
+    },
+    DropRow {
+        key: RowKey,
+        ballot: Ballot,
+    },
+    Chunk {
+        id: ChunkId,
+        partition: PartitionId,
+        epoch: Epoch,
+        blake3: [u8; 32],
+        owner: ChunkOwner,
+    },
+    DeleteChunk {
+        id: ChunkId,
+    },
+    /// The highest value for a key wins. Plain numbers are stored in the ballot's time field.
+    Fact {
+        key: FactKey,
+        value: Ballot,
+    },
+    Seal,
+}
+
+/// A number as a fact's value.
+pub fn number(value: u64) -> Ballot {
+    Ballot {
+        time: Timestamp(value),
+        incarnation: Incarnation::default(),
+    }
+}
+
+/// A mutation as an entry and its payload's two pieces; `None` if a length does not fit the format.
+pub fn split(mutation: Mutation) -> Option<(Entry, Bytes, Bytes)> {
+    let fact = |key, value| (Entry::Fact { key, value }, Bytes::new(), Bytes::new());
+    Some(match mutation {
+        Mutation::Row {
+            partition,
+            epoch,
+            key,
+            ballot,
+            state,
+            body,
+        } => {
+            let entry = Entry::Row {
+                partition,
+                epoch,
+                ballot,
+                state_len: u32::try_from(state.len()).ok()?,
+                key,
+            };
+            u32::try_from(state.len().checked_add(body.len())?).ok()?;
+            (entry, state, body)
+        }
+        Mutation::DropRow { key, ballot } => {
+            (Entry::DropRow { key, ballot }, Bytes::new(), Bytes::new())
+        }
+        Mutation::Chunk {
+            id,
+            partition,
+            epoch,
+            owner,
+            blake3,
+            data,
+        } => {
+            u32::try_from(data.len()).ok()?;
+            let entry = Entry::Chunk {
+                id,
+                partition,
+                epoch,
+                blake3,
+                owner,
+            };
+            (entry, Bytes::new(), data)
+        }
+        Mutation::DeleteChunk { id } => (Entry::DeleteChunk { id }, Bytes::new(), Bytes::new()),
+        Mutation::Floor { partition, ballot } => fact(FactKey::Floor(partition), ballot),
+        Mutation::Bound { partition, bound } => fact(FactKey::Bound(partition), number(bound.0)),
+        Mutation::Epoch { partition, epoch } => fact(FactKey::Epoch(partition), number(epoch.0)),
+        Mutation::Joined { partition, epoch } => fact(FactKey::Joined(partition), number(epoch.0)),
+        Mutation::Synced { partition, epoch } => fact(FactKey::Synced(partition), number(epoch.0)),
+        Mutation::Lost { partition, joined } => {
+            // Plus one, so that join epoch 0 can be marked as lost too.
+            fact(FactKey::Lost(partition), number(joined.0.saturating_add(1)))
+        }
+        Mutation::Generation { bucket, generation } => {
+            fact(FactKey::Generation(bucket), number(generation.0))
+        }
+    })
+}

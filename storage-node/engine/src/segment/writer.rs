@@ -1,0 +1,451 @@
+//! The one writer of the log: group commit.
+//!
+//! Whatever was queued during the last commit's sync goes into the next: one large write, one `fdatasync`, then the records enter
+//! the index, then their submitters are notified. There is no timer. A commit stays within one segment, and only one is in flight
+//! at a time, so a record that names position P as synced proves everything before P.
+
+mod recover;
+mod roll;
+mod write;
+
+pub use roll::write_seal;
+
+use super::file::SegmentFile;
+use super::location::{Location, Position};
+use super::record_format::{
+    COMMIT_ALIGN, Encoded, Entry, HEAD_LEN, encode, frame_count, record_len,
+};
+use super::zeros::ZerosAhead;
+use crate::disk::{is_transient, sync_failed};
+use crate::checkpoint::Checkpointer;
+use crate::index::rows::index_key;
+use crate::queue::{Item, Origin, Queue, Wake};
+use crate::store::{Durable, Store};
+use crate::types::EngineError;
+use bytes::Bytes;
+use ringfort_wire::glance::{mentions_uploads, overrides_rows};
+use ringfort_wire::message::AcceptRequest;
+use std::collections::HashSet;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::time::Instant;
+use write::write_commit;
+
+/// After this much idle time, the last synced position is written to the anchor (DESIGN 5).
+const QUIET_AFTER: Duration = Duration::from_millis(50);
+/// Room that every segment keeps for its seal.
+const SEAL_ROOM: u64 = 2 * COMMIT_ALIGN;
+
+/// The log writer and its current position.
+#[derive(Debug)]
+pub struct Writer {
+    store: Arc<Store>,
+    queue: Arc<Queue>,
+    checkpointer: Arc<Checkpointer>,
+    segment: Option<Arc<SegmentFile>>,
+    /// Where the next commit begins.
+    offset: u64,
+    /// The end of the segment's preallocated space.
+    room_end: u64,
+    zeros: ZerosAhead,
+    next_sequence: u64,
+    is_recovering: bool,
+    /// Set while recovery re-appends records: the lowest sequence number among them.
+    lowest_recovered: Option<u64>,
+    free_asked_at: u64,
+}
+
+/// A record in the commit being built.
+#[derive(Debug)]
+struct Prepared {
+    item: Item,
+    encoded: Encoded,
+    sequence: u64,
+    location: Location,
+}
+
+impl Writer {
+    /// Creates a writer without a segment. Its first commit creates one after all existing segments.
+    pub fn new(
+        store: Arc<Store>,
+        queue: Arc<Queue>,
+        checkpointer: Arc<Checkpointer>,
+    ) -> Self {
+        let next_sequence = store.state.read().next_sequence.max(1);
+        store.ask_free_bytes();
+        Self {
+            store,
+            queue,
+            checkpointer,
+            segment: None,
+            offset: 0,
+            room_end: 0,
+            zeros: ZerosAhead::default(),
+            next_sequence,
+            is_recovering: true,
+            lowest_recovered: None,
+            free_asked_at: 0,
+        }
+    }
+
+    /// The writer thread.
+    pub fn run(mut self) {
+        loop {
+            let is_anchored = self.store.anchored();
+            match self.queue.wait((!is_anchored).then_some(QUIET_AFTER)) {
+                Wake::Work => {
+                    self.step();
+                }
+                Wake::Quiet => self.write_anchor(),
+                Wake::Stop => {
+                    self.write_anchor();
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Writes the last synced position; a failed sync closes the gate by itself.
+    pub(crate) fn write_anchor(&self) {
+        let horizon = self.store.anchor.lock().facts.horizon;
+        if let Err(error) = self.store.write_anchor(horizon)
+            && self.store.gate.why().is_none()
+        {
+            tracing::warn!(%error, "cannot write the anchor yet; trying again later");
+        }
+    }
+
+    /// Runs one group commit. Returns whether anything was queued.
+    pub fn step(&mut self) -> bool {
+        let Some(first) = self.queue.pop_if(|_| true) else {
+            return false;
+        };
+        if let Err(error) = self.store.gate.check() {
+            first.finish(Err(error));
+            return true;
+        }
+        if matches!(first.entry, Entry::Seal) {
+            let rolled = self.roll(0);
+            first.finish(rolled);
+            return true;
+        }
+        self.ask_free_bytes_now_and_then();
+        // No checkpoint during recovery: a later replay would skip the records not yet re-appended, and any damage that is not
+        // recorded yet.
+        if !self.is_recovering && self.checkpointer.is_overrun() {
+            self.checkpointer.wait_or_give_up();
+        }
+        let needed = self.item_len(&first);
+        let has_room = self.segment.is_some() && self.offset + needed + SEAL_ROOM <= self.room_end;
+        if !has_room && let Err(error) = self.roll(needed) {
+            first.finish(Err(error));
+            return true;
+        }
+        let commit = self.gather(first);
+        self.commit(commit);
+        true
+    }
+
+    fn item_len(&self, item: &Item) -> u64 {
+        // The key length bounds the fields. This upper bound is only used to check that the item fits.
+        let payload_len = u32::try_from(item.payload_len()).unwrap_or(u32::MAX);
+        let key_len = 1024 + 256;
+        record_len(key_len + 4 * frame_count(payload_len), payload_len) + HEAD_LEN as u64
+    }
+
+    /// Dequeues as much as fits in one commit, keeping the items that are admitted.
+    fn gather(&mut self, first: Item) -> Vec<Prepared> {
+        let start = self.offset;
+        let limit = (self.room_end - SEAL_ROOM).min(start + self.store.options.commit_bytes);
+        let mut commit: Vec<Prepared> = Vec::new();
+        let (mut rows, mut chunks) = (HashSet::new(), HashSet::new());
+        let mut at = start;
+        let mut next = Some(first);
+        let synced = *self.store.synced.lock();
+        while let Some(item) = next.take() {
+            match &item.entry {
+                Entry::Row { key, .. } => drop(rows.insert(index_key(key))),
+                Entry::Chunk { id, .. } => drop(chunks.insert(*id)),
+                _ => {}
+            }
+            match self.admit(&item) {
+                Err(error) => item.finish(Err(error)),
+                Ok(false) => item.finish(Ok(())),
+                Ok(true) => match self.prepare(item, at, synced) {
+                    Err(item) => item.finish(Err(EngineError::Io {
+                        what: "encode a record".to_owned(),
+                        message: "a length does not fit the format".to_owned(),
+                    })),
+                    Ok(prepared) => {
+                        at += prepared.location.record_len();
+                        commit.push(prepared);
+                    }
+                },
+            }
+            next = self.queue.pop_if(|item| {
+                // A removal is checked against the applied state, so its target must be in an earlier commit.
+                let is_settled = match &item.entry {
+                    Entry::DropRow { key, .. } => !rows.contains(&index_key(key)),
+                    Entry::DeleteChunk { id } => !chunks.contains(id),
+                    // A seal ends the segment, so finish this commit first.
+                    Entry::Seal => false,
+                    _ => true,
+                };
+                // Copies are also checked against the applied state, so a copy may only follow another copy.
+                let is_copy = |item: &Item| matches!(item.origin, Origin::Copied { .. });
+                let is_in_turn = !is_copy(item) || commit.last().is_none_or(|it| is_copy(&it.item));
+                is_settled && is_in_turn && at + self.item_len(item) <= limit
+            });
+        }
+        commit
+    }
+
+    /// Whether an item is to be written: an error refuses it, `false` means that there is nothing to do.
+    fn admit(&self, item: &Item) -> Result<bool, EngineError> {
+        match (&item.origin, &item.entry) {
+            (Origin::Recovered { .. }, _) => Ok(true),
+            (Origin::Copied { from, .. }, entry) => self.still_counts(entry, from),
+            (Origin::Submitted, Entry::DropRow { key, ballot }) => {
+                let row = self.store.row_of(key)?;
+                Ok(row.is_some_and(|row| row.ballot == *ballot))
+            }
+            (Origin::Submitted, Entry::Fact { key, value }) => Ok(self.store.fact(*key) < *value),
+            (Origin::Submitted, Entry::Chunk { .. } | Entry::Row { .. }) => {
+                let free = self.store.counters.free_bytes.load(Ordering::Relaxed);
+                let wants_room = matches!(item.entry, Entry::Chunk { .. })
+                    || !item.second.is_empty()
+                    || item.first.len() > AcceptRequest::SMALL_STATE_BYTES;
+                let options = &self.store.options;
+                let is_reclaiming = self.store.counters.is_reclaiming.load(Ordering::Relaxed);
+                let left = match wants_room {
+                    true => options.left_by_bodies(),
+                    false => options.left_by_small_rows(is_reclaiming),
+                };
+                if free < left && !self.is_deletion_with_room(item, free)? {
+                    return Err(EngineError::Full);
+                }
+                if self.checkpointer.is_overrun() {
+                    return Err(EngineError::Full);
+                }
+                Ok(true)
+            }
+            (Origin::Submitted, Entry::DeleteChunk { id }) => Ok(self.store.chunk(*id)?.is_some()),
+            (Origin::Submitted, Entry::Seal) => Ok(false),
+        }
+    }
+
+    /// Whether a row may record the removal of a version or the end of an upload, and `free` suffices for a delete. Such a row
+    /// carries the key's current body along. If that body grows, it must leave room for compaction.
+    fn is_deletion_with_room(&self, item: &Item, free: u64) -> Result<bool, EngineError> {
+        let Entry::Row { key, .. } = &item.entry else {
+            return Ok(false);
+        };
+        if key.part.is_some() || !(overrides_rows(&item.first) || mentions_uploads(&item.first)) {
+            return Ok(false);
+        }
+        let is_reclaiming = self.store.counters.is_reclaiming.load(Ordering::Relaxed);
+        Ok(self.store.row_of(key)?.is_some_and(|old| {
+            let grows = item.second.len() > old.location.payload_len as usize;
+            free >= self
+                .store
+                .options
+                .left_by_small_rows(is_reclaiming || grows)
+        }))
+    }
+
+    fn still_counts(&self, entry: &Entry, from: &Location) -> Result<bool, EngineError> {
+        Ok(match entry {
+            Entry::Row { key, .. } => {
+                let row = self.store.row_of(key)?;
+                row.is_some_and(|row| row.location == *from)
+            }
+            Entry::Chunk { id, .. } => {
+                let chunk = self.store.chunk(*id)?;
+                chunk.is_some_and(|chunk| chunk.location == *from)
+            }
+            Entry::Fact { key, .. } => {
+                let state = self.store.state.read();
+                state
+                    .facts
+                    .get(key)
+                    .is_some_and(|fact| fact.location == *from)
+            }
+            // Compaction has already decided that the marker is needed, and an extra copy is harmless.
+            Entry::DropRow { .. } | Entry::DeleteChunk { .. } => true,
+            Entry::Seal => false,
+        })
+    }
+
+    #[allow(
+        clippy::result_large_err,
+        reason = "the item goes back whole, to be tried in the next segment"
+    )]
+    fn prepare(&mut self, item: Item, offset: u64, synced: Position) -> Result<Prepared, Item> {
+        let Some(segment) = &self.segment else {
+            return Err(item);
+        };
+        let (sequence, is_copy) = match item.origin {
+            Origin::Submitted => (self.next_sequence, false),
+            Origin::Copied { sequence, .. } | Origin::Recovered { sequence } => (sequence, true),
+        };
+        let fields = item.entry.encode_fields();
+        let Some(encoded) = encode(
+            &segment.salt,
+            &item.entry,
+            &fields,
+            (sequence, is_copy, synced),
+            (&item.first, &item.second),
+        ) else {
+            return Err(item);
+        };
+        self.next_sequence = self.next_sequence.max(sequence + 1);
+        Ok(Prepared {
+            location: Location {
+                position: Position {
+                    segment: segment.number,
+                    offset,
+                },
+                meta_len: encoded.meta_len,
+                payload_len: encoded.payload_len,
+            },
+            item,
+            encoded,
+            sequence,
+        })
+    }
+
+    /// Writes, syncs and applies a commit, then notifies its submitters.
+    fn commit(&mut self, commit: Vec<Prepared>) {
+        let Some(segment) = self.segment.clone().filter(|_| !commit.is_empty()) else {
+            return;
+        };
+        let start = self.offset;
+        let end = commit.last().map_or(start, |last| {
+            last.location.position.offset + last.location.record_len()
+        });
+        let zeros = self.zeros.behind(start, end, self.room_end);
+        // A write that bypasses the page cache waits for the device as the sync does, so both are timed.
+        let began = Instant::now();
+        if let Err(error) = write_commit(&segment, &commit, zeros) {
+            let error = self.on_failed_write(&segment, start, &error);
+            finish_all(commit, &Err(error));
+            return;
+        }
+        if self.store.options.is_durable {
+            if let Err(error) = segment.file.sync() {
+                let error = self.store.gate.close(&format!("a sync failed: {error}"));
+                finish_all(commit, &Err(error));
+                return;
+            }
+            let ended = Instant::now();
+            self.store
+                .syncs
+                .note(ended, ended.saturating_duration_since(began));
+        }
+        self.offset = end.next_multiple_of(COMMIT_ALIGN);
+        let synced = Position {
+            segment: segment.number,
+            offset: self.offset,
+        };
+        if self.lowest_recovered.is_none() {
+            *self.store.synced.lock() = synced;
+        }
+        let counters = &self.store.counters;
+        counters.commits.fetch_add(1, Ordering::Relaxed);
+        counters
+            .bytes_appended
+            .fetch_add(end - start, Ordering::Relaxed);
+        counters
+            .records
+            .fetch_add(commit.len() as u64, Ordering::Relaxed);
+
+        let applying = self.store.apply_gate.lock();
+        let applied: Vec<_> = commit
+            .into_iter()
+            .map(|prepared| {
+                // The record is durable and the next start will find it, so no promise may assume that it is absent.
+                let result = self.apply(&prepared).map_err(|error| {
+                    let why = format!("cannot apply a durable record: {error}");
+                    self.store.gate.close_until_restart(&why)
+                });
+                (prepared.item, result)
+            })
+            .collect();
+        self.store.set_applied(Position {
+            offset: end,
+            ..synced
+        });
+        drop(applying);
+        self.checkpointer.note_appended(end - start);
+        for (item, result) in applied {
+            item.finish(result);
+        }
+    }
+
+    fn apply(&self, prepared: &Prepared) -> Result<(), EngineError> {
+        // The state is long-lived. Copy it so that it does not pin the whole network buffer, body included.
+        let state = Bytes::copy_from_slice(match prepared.item.entry {
+            Entry::Row { state_len, .. } => {
+                let state_len = usize::try_from(state_len).unwrap_or(usize::MAX);
+                prepared.item.first.get(..state_len).unwrap_or_default()
+            }
+            _ => &[],
+        });
+        let applied = self.store.apply(&Durable {
+            entry: &prepared.item.entry,
+            sequence: prepared.sequence,
+            location: prepared.location,
+            state: &state,
+        });
+        applied.map(drop)
+    }
+
+    /// A failed write may leave parts of the commit in the file. Truncate them, or a refused record could be read back after a
+    /// later, shorter commit.
+    fn on_failed_write(
+        &mut self,
+        segment: &SegmentFile,
+        start: u64,
+        error: &io::Error,
+    ) -> EngineError {
+        let refused = self.store.refuse("write a commit", error);
+        if refused.is_writes_closed() {
+            return refused;
+        }
+        // Sync too: the refusal must survive a power loss.
+        let cut = segment.file.set_len(start);
+        let cut = cut.and_then(|()| segment.file.sync().map_err(sync_failed));
+        if let Err(error) = cut {
+            let why = format!("cannot cut off a failed write: {error}");
+            return match is_transient(&error) {
+                // The leftovers come after all acknowledged data, just as after a crash.
+                true => self.store.gate.close_until_restart(&why),
+                false => self.store.gate.close(&why),
+            };
+        }
+        // Truncating released the preallocated space, so the next commit needs a new segment.
+        self.room_end = start;
+        self.store.ask_free_bytes();
+        refused
+    }
+
+    fn ask_free_bytes_now_and_then(&mut self) {
+        const EVERY_BYTES: u64 = 32 << 20;
+        let appended = self.store.counters.bytes_appended.load(Ordering::Relaxed);
+        let free = self.store.counters.free_bytes.load(Ordering::Relaxed);
+        let is_due =
+            appended >= self.free_asked_at + EVERY_BYTES || free < self.store.options.reserve_bytes;
+        if is_due {
+            self.store.ask_free_bytes();
+            self.free_asked_at = appended;
+        }
+    }
+}
+
+fn finish_all(commit: Vec<Prepared>, result: &Result<(), EngineError>) {
+    for prepared in commit {
+        prepared.item.finish(result.clone());
+    }
+}

@@ -1,0 +1,57 @@
+//! Re-appends what recovery found, before the disk accepts any other write.
+
+use super::Writer;
+use crate::queue::{Item, Origin};
+use crate::segment::location::Position;
+use crate::segment::record_format::COMMIT_ALIGN;
+use crate::types::EngineError;
+use tokio::sync::oneshot;
+
+impl Writer {
+    /// Starts a segment large enough for everything that recovery will append. On `Full`, nothing was written.
+    pub fn begin<'i>(
+        &mut self,
+        items: impl Iterator<Item = &'i Item> + Clone,
+    ) -> Result<(), EngineError> {
+        let recovered = items.clone().filter_map(|item| match item.origin {
+            Origin::Recovered { sequence } => Some(sequence),
+            Origin::Submitted | Origin::Copied { .. } => None,
+        });
+        self.lowest_recovered = recovered.min();
+        // Records that were applied in place have already used their sequence numbers.
+        let applied = self.store.state.read().next_sequence;
+        self.next_sequence = self.next_sequence.max(applied);
+        let needed = items.map(|item| self.item_len(item) + COMMIT_ALIGN).sum();
+        self.roll(needed)
+    }
+
+    /// Appends what recovery found above the known-synced position, and recovery's own records, before anything else. If any of
+    /// it fails, the disk does not open. No record marks it as synced until the end, so after a crash in between it is all
+    /// appended again.
+    pub fn recover(&mut self, items: Vec<Item>) -> Result<(), EngineError> {
+        let mut commits = Vec::with_capacity(items.len());
+        for mut item in items {
+            let (done, commit) = oneshot::channel();
+            item.done = Some(done);
+            self.queue.push(item);
+            commits.push(commit);
+        }
+        while self.step() {}
+        for mut commit in commits {
+            let outcome = commit.try_recv();
+            outcome.unwrap_or_else(|_| {
+                Err(EngineError::WritesClosed {
+                    why: "recovery was not finished".to_owned(),
+                })
+            })?;
+        }
+        (self.is_recovering, self.lowest_recovered) = (false, None);
+        if let Some(segment) = &self.segment {
+            *self.store.synced.lock() = Position {
+                segment: segment.number,
+                offset: self.offset,
+            };
+        }
+        self.store.gate.check()
+    }
+}

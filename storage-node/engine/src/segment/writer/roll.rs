@@ -1,0 +1,142 @@
+//! Starts a new segment and seals the old one.
+
+use super::{SEAL_ROOM, Writer};
+use crate::disk::{is_full, is_transient, sync_failed};
+use crate::recovery::io_failure;
+use crate::segment::file::{HEADER_LEN, SegmentFile, segment_name};
+use crate::segment::location::Position;
+use crate::segment::record_format::{Entry, encode, record_len};
+use crate::segment::zeros::ZerosAhead;
+use crate::store::SegmentState;
+use crate::types::{EngineError, EngineOptions};
+use std::io::{self, IoSlice};
+use std::sync::Arc;
+
+impl Writer {
+    /// Starts a new segment with room for `needed` bytes, and seals the old one.
+    pub(super) fn roll(&mut self, needed: u64) -> Result<(), EngineError> {
+        let store = &self.store;
+        let free = store.ask_free_bytes();
+        let least = HEADER_LEN + needed + SEAL_ROOM;
+        // On a nearly full disk, preallocating a whole segment would starve everything else.
+        let most = store.options.segment_bytes_max(free);
+        let (previous, stored) = {
+            let state = store.state.read();
+            let segments = &state.segments;
+            let previous = segments.last_key_value().map_or(0, |(number, _)| *number);
+            (previous, segments.values().map(|it| it.end).sum())
+        };
+        let wanted = most
+            .min(free / 8)
+            .min(EngineOptions::segment_bytes_beside(stored))
+            .max(least);
+        let number = previous + 1;
+        let first_sequence = self
+            .lowest_recovered
+            .unwrap_or(u64::MAX)
+            .min(self.next_sequence);
+        let make = |len| {
+            SegmentFile::create(
+                &*store.disk,
+                (store.disk_id, store.cluster),
+                (number, first_sequence, previous),
+                len,
+            )
+        };
+        let made = make(wanted).or_else(|error| {
+            if error.kind() == io::ErrorKind::AlreadyExists {
+                // Left over from a roll that failed before its first record: a number in use would be in `segments`.
+                store.disk.remove(&segment_name(number))?;
+                return make(least);
+            }
+            if is_full(&error) && wanted > least {
+                return make(least);
+            }
+            if is_transient(&error) {
+                // Perhaps too many open files. Close the other segments' files, which can be reopened.
+                store.files.close_all();
+                return make(wanted);
+            }
+            Err(error)
+        });
+        let made = made.map_err(|error| match error.kind() {
+            io::ErrorKind::PermissionDenied => {
+                let why = format!("cannot create a segment: {error}");
+                store.gate.close_until_restart(&why)
+            }
+            // The first attempt could not remove its file; the next roll will.
+            io::ErrorKind::AlreadyExists => io_failure("create a segment")(error),
+            _ => store.refuse("create a segment", &error),
+        })?;
+        let room_end = made.file.len();
+        let room_end = room_end.map_err(|error| store.refuse("measure a segment", &error))?;
+        if let Some(old) = self.segment.clone() {
+            self.seal(&old).inspect_err(|_| {
+                // The new file is still empty, and must not be used unless the previous segment is sealed.
+                drop(self.store.disk.remove(&segment_name(number)));
+            })?;
+        }
+        let made = Arc::new(made);
+        let begin = made.begin();
+        self.store.state.write().segments.insert(
+            number,
+            SegmentState {
+                file: Arc::clone(&made),
+                end: begin.offset,
+                live_bytes: 0,
+                removal_bytes: 0,
+                is_sealed: false,
+                is_damaged: false,
+                is_to_be_left: false,
+            },
+        );
+        if self.lowest_recovered.is_none() {
+            *self.store.synced.lock() = begin;
+            let applying = self.store.apply_gate.lock();
+            self.store.set_applied(begin);
+            drop(applying);
+        }
+        self.segment = Some(made);
+        self.offset = begin.offset;
+        self.room_end = room_end;
+        self.zeros = ZerosAhead::default();
+        Ok(())
+    }
+
+    fn seal(&self, segment: &SegmentFile) -> Result<(), EngineError> {
+        let synced = *self.store.synced.lock();
+        let end = write_seal(segment, self.offset, self.next_sequence, synced);
+        let end = end.map_err(|error| self.store.refuse("seal a segment", &error))?;
+        let mut state = self.store.state.write();
+        state.segments.change(segment.number, |state| {
+            state.is_sealed = true;
+            state.end = end;
+            state.file = Arc::new(segment.to_read(&self.store.files));
+        });
+        Ok(())
+    }
+}
+
+/// Writes a seal at `offset`, truncates the file after it and syncs. Returns where the segment ends.
+pub(crate) fn write_seal(
+    segment: &SegmentFile,
+    offset: u64,
+    sequence: u64,
+    synced: Position,
+) -> io::Result<u64> {
+    let encoded = encode(
+        &segment.salt,
+        &Entry::Seal,
+        &[],
+        (sequence, false, synced),
+        (&[], &[]),
+    )
+    .ok_or_else(|| io::Error::other("a seal does not fit the format"))?;
+    segment
+        .file
+        .write_all_at(offset, &[IoSlice::new(&encoded.front)])?;
+    let end = offset + record_len(encoded.meta_len, encoded.payload_len);
+    segment.file.set_len(end)?;
+    segment.file.sync().map_err(sync_failed)?;
+    Ok(end)
+}

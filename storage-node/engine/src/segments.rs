@@ -1,0 +1,130 @@
+//! A disk's segments, of which there may be tens of thousands. Tracks which have changed, so a checkpoint writes only those,
+//! and keeps their totals, which are asked for several times a second.
+
+use super::segment::file::HEADER_LEN;
+use super::store::SegmentState;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Deref;
+
+/// Can be read like a map. Every change to a segment goes through a method that records it.
+#[derive(Debug, Default)]
+pub struct Segments {
+    all: BTreeMap<u64, SegmentState>,
+    changed: BTreeSet<u64>,
+    totals: Totals,
+}
+
+/// Sums over segments.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Totals {
+    pub live_bytes: u64,
+    /// All records, live or not.
+    pub(crate) written_bytes: u64,
+}
+
+impl Totals {
+    fn add(&mut self, segment: &SegmentState) {
+        self.live_bytes += segment.live_bytes;
+        self.written_bytes += segment.end.saturating_sub(HEADER_LEN);
+    }
+
+    fn subtract(&mut self, segment: &SegmentState) {
+        self.live_bytes -= segment.live_bytes;
+        self.written_bytes -= segment.end.saturating_sub(HEADER_LEN);
+    }
+}
+
+impl Deref for Segments {
+    type Target = BTreeMap<u64, SegmentState>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.all
+    }
+}
+
+impl Segments {
+    pub fn totals(&self) -> Totals {
+        self.totals
+    }
+
+    /// Changes a segment, if it exists.
+    pub fn change(&mut self, number: u64, change: impl FnOnce(&mut SegmentState)) {
+        if let Some(segment) = self.all.get_mut(&number) {
+            self.changed.insert(number);
+            self.totals.subtract(segment);
+            change(segment);
+            self.totals.add(segment);
+        }
+    }
+
+    pub fn insert(&mut self, number: u64, segment: SegmentState) {
+        self.changed.insert(number);
+        self.totals.add(&segment);
+        if let Some(replaced) = self.all.insert(number, segment) {
+            self.totals.subtract(&replaced);
+        }
+    }
+
+    pub fn remove(&mut self, number: u64) {
+        self.changed.insert(number);
+        if let Some(removed) = self.all.remove(&number) {
+            self.totals.subtract(&removed);
+        }
+    }
+
+    /// For changing flags that checkpoints do not store, and nothing else.
+    pub(crate) fn for_each_mark(&mut self, mut change: impl FnMut(u64, &mut SegmentState)) {
+        for (number, segment) in &mut self.all {
+            change(*number, segment);
+        }
+    }
+
+    /// The numbers of the segments that have changed since the last call.
+    pub(crate) fn take_changed(&mut self) -> BTreeSet<u64> {
+        std::mem::take(&mut self.changed)
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+    use crate::disk::simulated::SimulatedDisk;
+    use crate::testing::{create, row, write, write_rows};
+
+    fn summed(segments: &Segments) -> Totals {
+        let mut totals = Totals::default();
+        segments.values().for_each(|segment| totals.add(segment));
+        totals
+    }
+
+    #[test]
+    fn the_totals_follow_every_change() {
+        let engine = create(&SimulatedDisk::new(1));
+        write_rows(&engine, 0..500);
+        write(&engine, (0..200).map(|number| row(number, 2, true)));
+        let mut state = engine.inner.store.state.write();
+        let segments = &mut state.segments;
+        let totals = segments.totals();
+        assert_eq!(totals, summed(segments));
+        assert!((1..totals.written_bytes).contains(&totals.live_bytes));
+        let last = segments.values().next_back().unwrap().clone();
+        let first = *segments.keys().next().unwrap();
+        segments.insert(first, last);
+        assert_eq!(segments.totals(), summed(segments));
+        segments.remove(first);
+        assert_eq!(segments.totals(), summed(segments));
+    }
+
+    #[test]
+    fn statistics_visit_no_segment() {
+        let engine = create(&SimulatedDisk::new(1));
+        write_rows(&engine, 0..500);
+        write(&engine, (0..200).map(|number| row(number, 2, true)));
+        let before = engine.stats();
+        engine.inner.store.state.write().segments.all.clear();
+        let after = engine.stats();
+        assert_eq!(after.live_bytes, before.live_bytes);
+        assert_eq!(after.garbage_bytes, before.garbage_bytes);
+    }
+}

@@ -1,0 +1,93 @@
+//! How long the syncs of one disk take, which distinguishes a slow disk from a busy one.
+//!
+//! Uses the median of the last few seconds, so one long sync among quick ones has no effect. Older syncs are forgotten, so an
+//! idle disk reports nothing.
+
+use parking_lot::Mutex;
+use std::collections::VecDeque;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How far back the statistics go.
+const WINDOW: Duration = Duration::from_secs(10);
+/// The maximum number of syncs remembered. On a fast disk they span less than the window.
+const REMEMBERED: usize = 256;
+
+/// How long the syncs of the last ten seconds took.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct SyncTimes {
+    /// The number of syncs. If 0, the other fields are meaningless.
+    pub syncs: usize,
+    /// The median duration.
+    pub median: Duration,
+    /// The longest duration.
+    pub longest: Duration,
+}
+
+/// The last syncs of one disk: when each ended, and how long it took.
+#[derive(Debug, Default)]
+pub struct SyncLog(Mutex<VecDeque<(Instant, Duration)>>);
+
+impl SyncLog {
+    pub fn note(&self, ended: Instant, took: Duration) {
+        let mut syncs = self.0.lock();
+        if syncs.len() >= REMEMBERED {
+            syncs.pop_front();
+        }
+        syncs.push_back((ended, took));
+    }
+
+    pub fn times(&self, now: Instant) -> SyncTimes {
+        let syncs = self.0.lock();
+        let recent = syncs
+            .iter()
+            .filter(|(ended, _)| now.saturating_duration_since(*ended) <= WINDOW);
+        let mut recent: Vec<Duration> = recent.map(|(_, took)| *took).collect();
+        drop(syncs);
+        recent.sort_unstable();
+        SyncTimes {
+            syncs: recent.len(),
+            median: recent
+                .get(recent.len().saturating_sub(1) / 2)
+                .copied()
+                .unwrap_or_default(),
+            longest: recent.last().copied().unwrap_or_default(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_long_sync_among_quick_ones_moves_the_longest_only() {
+        let (log, now) = (SyncLog::default(), Instant::now());
+        assert_eq!(log.times(now), SyncTimes::default());
+        for ms in [3, 900, 4, 5] {
+            log.note(now, Duration::from_millis(ms));
+        }
+        let times = log.times(now);
+        assert_eq!((times.syncs, times.median), (4, Duration::from_millis(4)));
+        assert_eq!(times.longest, Duration::from_millis(900));
+    }
+
+    #[test]
+    fn what_is_older_than_the_window_or_too_much_is_forgotten() {
+        let (log, now) = (SyncLog::default(), Instant::now());
+        for _ in 0..REMEMBERED {
+            log.note(now, Duration::from_secs(1));
+        }
+        assert_eq!(log.times(now).median, Duration::from_secs(1));
+        let later = now + WINDOW + Duration::from_millis(1);
+        assert_eq!(log.times(later).syncs, 0);
+        for _ in 0..REMEMBERED {
+            log.note(later, Duration::from_millis(1));
+        }
+        let times = log.times(later);
+        assert_eq!(
+            (times.syncs, times.longest),
+            (REMEMBERED, Duration::from_millis(1))
+        );
+    }
+}

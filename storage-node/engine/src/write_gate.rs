@@ -1,0 +1,72 @@
+//! The gate that closes a disk for writes until the process ends, and records why.
+//!
+//! There are two kinds of reason. After a failed write or sync, the disk's contents are unknown, so it must not return with the
+//! same identity. A restart fixes anything else: all acknowledged data is still there.
+
+use super::types::EngineError;
+use std::sync::atomic::{AtomicBool, Ordering};
+use tokio::sync::watch;
+
+/// Stays open until a failure makes further writes untrustworthy.
+#[derive(Debug)]
+pub struct WriteGate {
+    why: watch::Sender<Option<String>>,
+    is_lost: AtomicBool,
+}
+
+impl WriteGate {
+    pub fn new() -> Self {
+        Self {
+            why: watch::Sender::new(None),
+            is_lost: AtomicBool::new(false),
+        }
+    }
+
+    /// Closes permanently: written data may be lost. The first reason is kept. Returns the error for the writer.
+    pub fn close(&self, why: &str) -> EngineError {
+        self.is_lost.store(true, Ordering::Release);
+        self.shut(why)
+    }
+
+    /// Closes until the node restarts, and adds that advice to the reason.
+    pub(crate) fn close_until_restart(&self, why: &str) -> EngineError {
+        self.shut(&format!("{why}; nothing is lost: restart the node"))
+    }
+
+    /// Whether it was closed permanently.
+    pub fn is_lost(&self) -> bool {
+        self.is_lost.load(Ordering::Acquire)
+    }
+
+    fn shut(&self, why: &str) -> EngineError {
+        let closed_now = self.why.send_if_modified(|slot| {
+            let is_first = slot.is_none();
+            if is_first {
+                *slot = Some(why.to_owned());
+            }
+            is_first
+        });
+        if closed_now {
+            tracing::error!(why, "a disk no longer accepts writes");
+        }
+        EngineError::WritesClosed {
+            why: why.to_owned(),
+        }
+    }
+
+    /// The reason, if it is closed.
+    pub fn why(&self) -> Option<String> {
+        self.why.borrow().clone()
+    }
+
+    pub fn check(&self) -> Result<(), EngineError> {
+        match self.why() {
+            None => Ok(()),
+            Some(why) => Err(EngineError::WritesClosed { why }),
+        }
+    }
+
+    pub fn watch(&self) -> watch::Receiver<Option<String>> {
+        self.why.subscribe()
+    }
+}

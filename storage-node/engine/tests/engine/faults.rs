@@ -1,0 +1,387 @@
+//! A disk that fails: syncs, room.
+use crate::support::*;
+use ringfort_ring::hlc::Timestamp;
+use ringfort_ring::id::PartitionId;
+use ringfort_ring::register::versions::Versions;
+use ringfort_engine::disk::simulated::{Call, SimulatedDisk};
+use ringfort_engine::{Engine, EngineError, EngineOptions, Mutation};
+use ringfort_types::id::RowKey;
+use ringfort_types::manifest::KeyState;
+use std::io::ErrorKind;
+
+#[test]
+fn a_failed_sync_closes_the_disk_for_writes_for_ever() {
+    let disk = SimulatedDisk::new(1);
+    let engine = create(&disk, options());
+    let fatal = engine.watch_fatal();
+    write(&engine, row(&object("a"), 10, 100)).unwrap();
+    disk.fail_syncs("segment-");
+    let refused = write(&engine, row(&object("b"), 20, 100));
+    assert!(matches!(refused, Err(EngineError::WritesClosed { .. })));
+    assert!(fatal.borrow().is_some() && engine.stats().writes_closed.is_some());
+    assert!(engine.stats().is_lost);
+    // Not answered from, though the page cache shows it; what was durable is still read.
+    assert!(read_row(&engine, &object("b")).is_none());
+    assert!(read_row(&engine, &object("a")).is_some());
+    for refused in [
+        write(&engine, row(&object("c"), 30, 0)),
+        now(engine.record_horizon(Timestamp(5))),
+        now(engine.checkpoint()),
+    ] {
+        assert!(matches!(refused, Err(EngineError::WritesClosed { .. })));
+    }
+    let operations = disk.operations();
+    engine.quiet();
+    assert_eq!(
+        disk.operations(),
+        operations,
+        "a closed disk was written to"
+    );
+}
+
+/// It says nothing of the disk: the change that met it is refused, and the next one is not.
+#[test]
+fn what_passes_refuses_a_change_and_leaves_the_disk_as_it_is() {
+    let disk = SimulatedDisk::new(1);
+    let engine = create(&disk, options());
+    write(&engine, row(&object("a"), 10, 100)).unwrap();
+    for (time, why) in (20_u64..).step_by(20).zip([
+        ErrorKind::OutOfMemory,
+        ErrorKind::Interrupted,
+        ErrorKind::OutOfMemory,
+    ]) {
+        disk.refuse_next_write("segment-", why);
+        let refused = write(&engine, row(&object("refused"), time, 100));
+        assert!(
+            matches!(refused, Err(EngineError::Io { .. })),
+            "{refused:?}"
+        );
+        disk.refuse_next_write("anchor", why);
+        let refused = now(engine.record_horizon(Timestamp(time)));
+        assert!(
+            matches!(refused, Err(EngineError::Io { .. })),
+            "{refused:?}"
+        );
+        write(&engine, row(&object("b"), time + 10, 100)).unwrap();
+        now(engine.record_horizon(Timestamp(time))).unwrap();
+    }
+    // No file can be opened any more, until the segment is full and beyond.
+    disk.set_files_max(Some(0));
+    let mut times = (100..).step_by(2);
+    while write(&engine, row(&object("b"), times.next().unwrap(), 4_000)).is_ok() {}
+    let stats = engine.stats();
+    assert_eq!((stats.writes_closed, stats.is_lost), (None, false));
+    disk.set_files_max(None);
+    write(&engine, row(&object("c"), 900, 4_000)).unwrap();
+    drop(engine);
+    disk.crash();
+    let (engine, report) = open(&disk, options());
+    assert!(report.rot.is_empty());
+    assert!(read_row(&engine, &object("refused")).is_none());
+    assert!(
+        ["a", "b", "c"]
+            .iter()
+            .all(|name| read_row(&engine, &object(name)).is_some())
+    );
+}
+
+/// After a failed sync the page cache shows bytes that count as clean and are on no disk: syncing the file again does not
+/// bring them there, only writing them again does.
+#[test]
+fn what_a_failed_sync_left_in_the_page_cache_is_written_again() {
+    let disk = SimulatedDisk::new(1);
+    let engine = create(&disk, options());
+    write(&engine, row(&object("a"), 10, 100)).unwrap();
+    disk.fail_syncs("segment-");
+    write(&engine, row(&object("b"), 20, 100)).unwrap_err();
+    drop(engine);
+    disk.kill();
+    let (engine, report) = open(&disk, options());
+    assert_eq!(report.records_moved, 1);
+    assert!(read_row(&engine, &object("b")).is_some());
+    drop(engine);
+    disk.crash();
+    let (engine, _) = open(&disk, options());
+    assert!(
+        read_row(&engine, &object("b")).is_some(),
+        "answered from the page cache"
+    );
+}
+
+#[test]
+fn a_failed_sync_of_the_anchor_closes_too() {
+    let disk = SimulatedDisk::new(1);
+    let engine = create(&disk, options());
+    disk.fail_syncs("anchor");
+    let refused = now(engine.record_horizon(Timestamp(5)));
+    assert!(matches!(refused, Err(EngineError::WritesClosed { .. })));
+    assert!(write(&engine, row(&object("a"), 10, 0)).is_err());
+}
+
+/// Some file systems find out only at the sync that they have no room. Nothing depends on a new segment yet.
+#[test]
+fn no_room_at_the_sync_of_a_new_segment_leaves_the_disk_open() {
+    let cases: [(&[Call], bool); 5] = [
+        // A smaller segment takes the row.
+        (&[Call::SyncFile], true),
+        (&[Call::SyncFolder], true),
+        (&[Call::SyncFile, Call::SyncFile], false),
+        (&[Call::SyncFolder, Call::SyncFolder], false),
+        (&[Call::SyncFile, Call::Remove], false),
+    ];
+    for (refused, is_taken) in cases {
+        let disk = SimulatedDisk::new(1);
+        let engine = create(&disk, options());
+        // No two of these rows fit into one segment.
+        write(&engine, row(&object("a"), 10, 12_000)).unwrap();
+        for call in refused {
+            disk.refuse_next(*call, ErrorKind::StorageFull);
+        }
+        let written = write(&engine, row(&object("b"), 20, 12_000));
+        assert_eq!(engine.stats().writes_closed, None, "{refused:?}");
+        assert_eq!(written.is_ok(), is_taken, "{refused:?}: {written:?}");
+        write(&engine, row(&object("c"), 30, 12_000)).unwrap();
+        drop(engine);
+        disk.crash();
+        let (engine, report) = open(&disk, options());
+        assert!(report.rot.is_empty());
+        let found = ["a", "b", "c"].map(|name| read_row(&engine, &object(name)).is_some());
+        assert_eq!(found, [true, is_taken, true], "{refused:?}");
+    }
+}
+
+#[test]
+fn a_full_disk_refuses_and_goes_on() {
+    for spare in (0..30_000).step_by(1_500) {
+        let disk = SimulatedDisk::new(spare);
+        let engine = create(&disk, options());
+        write(&engine, row(&object("first"), 1, 100)).unwrap();
+        disk.set_capacity(Some(disk.used_bytes() + spare));
+        let mut outcomes = Vec::new();
+        for number in 0..14_u64 {
+            let time = 10 + number * 2;
+            let outcome = write(&engine, row(&object(&format!("k{number}")), time, 4000));
+            assert!(
+                outcome == Ok(()) || outcome == Err(EngineError::Full),
+                "{outcome:?}"
+            );
+            outcomes.push(outcome.is_ok());
+        }
+        assert!(outcomes.contains(&false), "the disk never filled");
+        assert_eq!(engine.stats().writes_closed, None);
+        disk.set_capacity(None);
+        write(&engine, row(&object("last"), 900, 4000)).unwrap();
+        drop(engine);
+        disk.crash();
+        let (engine, report) = open(&disk, options());
+        assert!(report.rot.is_empty());
+        for (number, is_there) in outcomes.into_iter().enumerate() {
+            let found = read_row(&engine, &object(&format!("k{number}")));
+            assert_eq!(found.is_some(), is_there, "k{number} with {spare} spare");
+        }
+        assert!(read_row(&engine, &object("first")).is_some());
+        assert!(read_row(&engine, &object("last")).is_some());
+    }
+}
+
+/// The last commit before a crash is written anew at the next start, and the disk has no room for it, or for a part of it
+/// only. Whatever the start comes to, nothing acknowledged is gone then or later; and where a segment can be begun at all,
+/// the disk opens.
+#[test]
+fn a_start_without_room_loses_nothing() {
+    let names = ["large", "tombstone", "small"];
+    let (mut opened, mut in_place) = (0, 0);
+    for (spare, is_synced) in (0..40_000)
+        .step_by(500)
+        .zip([true, false].into_iter().cycle())
+    {
+        let disk = SimulatedDisk::new(spare);
+        let engine = create(&disk, options());
+        write(&engine, row(&object("first"), 1, 100)).unwrap();
+        if !is_synced {
+            disk.fail_syncs("segment-");
+        }
+        let lens = [5_000, 0, 900];
+        let commits: Vec<_> = names
+            .iter()
+            .zip(lens)
+            .zip((10..).step_by(10))
+            .map(|((name, len), time)| engine.submit(row(&object(name), time, len)))
+            .collect();
+        while engine.step() {}
+        for mut commit in commits {
+            assert_eq!(commit.now().unwrap().is_ok(), is_synced);
+        }
+        drop(engine);
+        disk.kill();
+        // What was reserved for the newest segment comes free at the start.
+        let reserved = options().segment_bytes;
+        disk.set_capacity(Some((disk.used_bytes() + spare).saturating_sub(reserved)));
+        let all_there = |engine: &Engine| {
+            for (name, (time, len)) in names.iter().zip([(10, 5_000), (20, 0), (30, 900)]) {
+                let row = read_row(engine, &object(name)).expect("an acknowledged row is gone");
+                assert_eq!(now(engine.body(&row)).unwrap(), pattern(time + 1, len));
+            }
+        };
+        if let Ok((engine, _)) = Engine::open(shared(&disk), options()) {
+            all_there(&engine);
+            opened += 1;
+            in_place += u32::from(find(&disk, &pattern(11, 5_000)).len() == 1);
+            engine.quiet();
+            drop(engine);
+            disk.crash();
+        }
+        disk.set_capacity(None);
+        let (engine, report) = open(&disk, options());
+        assert!(report.rot.is_empty());
+        all_there(&engine);
+        assert!(read_row(&engine, &object("first")).is_some());
+    }
+    assert!(opened > in_place && in_place > 0, "{opened} {in_place}");
+}
+
+#[test]
+fn a_refused_commit_does_not_come_back() {
+    for seed in 0..32 {
+        let disk = SimulatedDisk::new(seed);
+        let engine = create(&disk, options());
+        write(&engine, row(&object("first"), 1, 100)).unwrap();
+        disk.fail_next_write("segment-");
+        assert_eq!(
+            write(&engine, row(&object("refused"), 10, 100)),
+            Err(EngineError::Full)
+        );
+        if seed % 2 == 0 {
+            write(&engine, row(&object("next"), 20, 10)).unwrap();
+        }
+        drop(engine);
+        disk.crash();
+        let (engine, _) = open(&disk, options());
+        assert!(
+            read_row(&engine, &object("refused")).is_none(),
+            "seed {seed}"
+        );
+        assert!(read_row(&engine, &object("first")).is_some());
+        assert_eq!(read_row(&engine, &object("next")).is_some(), seed % 2 == 0);
+    }
+}
+
+#[test]
+fn below_the_reserve_bodies_are_refused_and_deletes_go_through() {
+    let disk = SimulatedDisk::new(1);
+    let options = EngineOptions {
+        reserve_bytes: 2 << 20,
+        ..options()
+    };
+    let engine = create(&disk, options);
+    write(&engine, chunk(chunk_id(1), 5, 1000)).unwrap();
+    write(&engine, row(&object("versioned"), 10, 100)).unwrap();
+    disk.set_capacity(Some(disk.used_bytes() + (15 << 16)));
+    for refused in [chunk(chunk_id(2), 5, 10), row(&object("a"), 10, 10)] {
+        // What is free is asked now and then, so the first may pass.
+        drop(write(&engine, row(&object("probe"), 1, 9000)));
+        drop(write(&engine, row(&object("probe"), 2, 9000)));
+        drop(write(&engine, row(&object("probe"), 3, 9000)));
+        assert_eq!(write(&engine, refused), Err(EngineError::Full));
+    }
+    assert!(engine.is_full());
+    write(&engine, row(&object("tombstone"), 10, 0)).unwrap();
+    // The removal of an older version carries the current body along.
+    let (mut removal, mut key) = (row(&object("versioned"), 11, 100), KeyState::default());
+    key.set_versions(Versions::default().remove(ballot(1), None).next);
+    if let Mutation::Row { state, .. } = &mut removal {
+        *state = key.encode();
+    }
+    write(&engine, removal).unwrap();
+    write(&engine, Mutation::DeleteChunk { id: chunk_id(1) }).unwrap();
+    write(
+        &engine,
+        Mutation::Floor {
+            partition: PartitionId(1),
+            ballot: ballot(3),
+        },
+    )
+    .unwrap();
+    assert_eq!(engine.partition(PartitionId(1)).floor, ballot(3));
+    // Nothing is written any more; room is made behind the engine's back.
+    disk.set_capacity(None);
+    assert!(engine.free_bytes_now() > engine.reserve_bytes());
+    assert!(!engine.is_full());
+}
+
+#[test]
+fn the_upper_half_of_the_reserve_is_for_repair() {
+    let disk = SimulatedDisk::new(1);
+    let options = EngineOptions {
+        reserve_bytes: 2 << 20,
+        ..options()
+    };
+    let engine = create(&disk, options);
+    disk.set_capacity(Some(disk.used_bytes() + (3 << 19)));
+    // What is free is asked now and then, with each new segment too.
+    for at in 1..10 {
+        write(&engine, row(&object("probe"), at, 9000)).unwrap();
+    }
+    assert!(engine.is_full());
+    write(&engine, chunk(chunk_id(2), 5, 10)).unwrap();
+}
+
+/// Deletes and compaction share what room is left. Neither may take all of it: without any there is no checkpoint, and
+/// without that no segment can go.
+#[test]
+fn a_full_disk_gives_back_the_room_of_what_is_deleted() {
+    for deletes_at_once in [1, 50, 4_000] {
+        let disk = SimulatedDisk::new(1);
+        disk.set_capacity(Some(40 << 20));
+        let options = EngineOptions {
+            segment_bytes: 256 << 20,
+            checkpoint_bytes: 2 << 20,
+            reserve_bytes: 4 << 20,
+            ..options()
+        };
+        let engine = create(&disk, options);
+        let keys = (0..4_000).map(|number| object(&format!("k{number}")));
+        let is_written = |key: &RowKey| write(&engine, row(key, 10, 9_000)).is_ok();
+        let keys: Vec<_> = keys.take_while(is_written).collect();
+        assert!(keys.len() > 1_000 && engine.is_full());
+        let mut left = &keys[..keys.len() * 3 / 4];
+        for round in 0.. {
+            assert!(round < 10_000, "{} deletes do not go through", left.len());
+            let at_once = &left[..left.len().min(deletes_at_once)];
+            let is_deleted = |key: &&RowKey| write(&engine, row(key, 20, 0)).is_ok();
+            left = &left[at_once.iter().take_while(is_deleted).count()..];
+            let compacted = now(engine.compact_once(1 << 20));
+            let has_more = compacted.is_ok_and(|report| report.has_more);
+            if left.is_empty() && !has_more {
+                break;
+            }
+        }
+        assert!(!engine.is_full(), "{:?}", engine.stats());
+        write(&engine, row(&object("after"), 10, 9_000)).unwrap();
+    }
+}
+
+#[test]
+fn a_checkpoint_without_room_is_made_up_for_later() {
+    let disk = SimulatedDisk::new(1);
+    let engine = create(&disk, options());
+    now(engine.checkpoint()).unwrap();
+    for number in 0..60_u64 {
+        write(
+            &engine,
+            row(&object(&format!("k{number}")), 10 + number, 600),
+        )
+        .unwrap();
+    }
+    for spare in 0..4 {
+        disk.set_capacity(Some(disk.used_bytes() + spare * 4096));
+        let full = now(engine.checkpoint());
+        assert!(full == Ok(()) || full == Err(EngineError::Full), "{full:?}");
+        assert!((0..60).all(|number| read_row(&engine, &object(&format!("k{number}"))).is_some()));
+    }
+    disk.set_capacity(None);
+    now(engine.checkpoint()).unwrap();
+    assert!((0..60).all(|number| read_row(&engine, &object(&format!("k{number}"))).is_some()));
+    let stats = engine.stats();
+    assert_eq!((stats.table_rows, stats.index_doubt), (0, None));
+}

@@ -1,0 +1,361 @@
+//! Compaction keeps everything that counts, and room really comes back.
+use crate::scrub::{leave, mend, scrub};
+use crate::support::*;
+use ringfort_engine::disk::simulated::{Call, Random, SimulatedDisk};
+use ringfort_engine::{Engine, Held, Mutation, Rot};
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+
+pub(crate) fn compact_all(engine: &Engine) -> u64 {
+    let mut freed = 0;
+    for _ in 0..1000 {
+        let report = now(engine.compact_once(10_000)).unwrap();
+        assert!(report.rot.is_empty());
+        freed += report.bytes_freed;
+        if !report.has_more {
+            return freed;
+        }
+    }
+    panic!("compaction never ends");
+}
+
+#[test]
+fn room_comes_back_and_nothing_is_lost() {
+    let disk = SimulatedDisk::new(1);
+    let engine = create(&disk, options());
+    for round in 0..30_u64 {
+        for number in 0..5_u8 {
+            let time = 10 + round * 10 + u64::from(number);
+            write(&engine, row(&object(&format!("k{number}")), time, 1500)).unwrap();
+            write(&engine, chunk(chunk_id(number), time, 2000)).unwrap();
+        }
+    }
+    write(
+        &engine,
+        Mutation::DropRow {
+            key: object("k0"),
+            ballot: ballot(300),
+        },
+    )
+    .unwrap();
+    write(&engine, Mutation::DeleteChunk { id: chunk_id(0) }).unwrap();
+    let kept_open = read_row(&engine, &object("k1")).unwrap();
+    let freed = compact_all(&engine);
+    assert!(freed > 300_000, "{freed} bytes freed");
+    // The file that a reader holds open counts until it lets go; here the simulation keeps it for ever.
+    assert_eq!(now(engine.body(&kept_open)).unwrap(), pattern(302, 1500));
+    let stats = engine.stats();
+    assert!(stats.garbage_bytes < stats.live_bytes, "{stats:?}");
+    assert!(segments(&disk).len() < 6, "{:?}", segments(&disk));
+    drop(engine);
+    disk.crash();
+    let rebuilt = disk.copy_of_synced();
+    let (engine, _) = open(&disk, options());
+    let (rebuilt, _) = Engine::rebuild_index(shared(&rebuilt), options()).unwrap();
+    for engine in [&engine, &rebuilt] {
+        assert!(
+            read_row(engine, &object("k0")).is_none() && read_chunk(engine, chunk_id(0)).is_none()
+        );
+        for number in 1..5_u8 {
+            let time = 300 + u64::from(number);
+            let stored = read_row(engine, &object(&format!("k{number}"))).unwrap();
+            assert_eq!(stored.ballot, ballot(time));
+            assert_eq!(now(engine.body(&stored)).unwrap(), pattern(time + 1, 1500));
+            assert_eq!(
+                read_chunk(engine, chunk_id(number)).unwrap(),
+                pattern(time, 2000)
+            );
+        }
+    }
+}
+
+/// What nobody deletes keeps its segment for ever. The records of what was removed since must not stay beside it as long.
+#[test]
+fn removals_do_not_pile_up_beside_a_cold_segment() {
+    let disk = SimulatedDisk::new(1);
+    let engine = create(&disk, options());
+    for number in 0..4_u8 {
+        write(&engine, chunk(chunk_id(number), 1, 4500)).unwrap();
+    }
+    let keys: Vec<_> = (0..1_500).map(|n| object(&format!("k{n}"))).collect();
+    for key in &keys {
+        write(&engine, row(key, 10, 0)).unwrap();
+        let (key, ballot) = (key.clone(), ballot(10));
+        write(&engine, Mutation::DropRow { key, ballot }).unwrap();
+    }
+    compact_all(&engine);
+    let stats = engine.stats();
+    assert!(stats.live_bytes < 80_000, "{stats:?}");
+    drop(engine);
+    let (engine, _) = Engine::rebuild_index(shared(&disk), options()).unwrap();
+    assert!(keys.iter().all(|key| read_row(&engine, key).is_none()));
+    assert_eq!(read_chunk(&engine, chunk_id(0)).unwrap(), pattern(1, 4500));
+}
+
+/// A removal's record moves to a later segment than a row that was written after it under a lower ballot. A rebuild that
+/// took records by position would lose that row, or bring the removed one back.
+#[test]
+fn a_moved_removal_removes_only_what_was_before_it() {
+    let disk = SimulatedDisk::new(1);
+    let engine = create(&disk, options());
+    let filler = |from: u64, to: u64| {
+        for time in from..to {
+            write(&engine, row(&object("filler"), time, 4000)).unwrap();
+        }
+    };
+    // The first segment keeps enough alive to stay.
+    for number in 0..3_u8 {
+        write(&engine, chunk(chunk_id(number), 1, 4500)).unwrap();
+    }
+    write(&engine, row(&object("a"), 50, 100)).unwrap();
+    filler(1000, 1010);
+    write(
+        &engine,
+        Mutation::DropRow {
+            key: object("a"),
+            ballot: ballot(50),
+        },
+    )
+    .unwrap();
+    filler(1010, 1018);
+    // This segment stays where it is too.
+    for number in 3..6_u8 {
+        write(&engine, chunk(chunk_id(number), 1, 4500)).unwrap();
+    }
+    write(&engine, row(&object("a"), 40, 100)).unwrap();
+    for number in 6..9_u8 {
+        write(&engine, chunk(chunk_id(number), 1, 4500)).unwrap();
+    }
+    filler(1012, 1030);
+    compact_all(&engine);
+    drop(engine);
+    let (engine, _) = Engine::rebuild_index(shared(&disk), options()).unwrap();
+    assert_eq!(read_row(&engine, &object("a")).unwrap().ballot, ballot(40));
+    assert!(
+        !find(&disk, &pattern(51, 100)).is_empty(),
+        "the removed row's bytes are gone: the test shows nothing"
+    );
+}
+
+/// A crash leaves a last commit of removals, and the next start writes them elsewhere: in their old place they count no
+/// more. A bit turns there in the head of a row, so that no scan meets it. The bytes that are missing must not be taken for
+/// those of the removals, or the segment goes with the row in it.
+#[test]
+fn a_live_record_beside_removals_that_were_written_again_keeps_its_segment() {
+    let disk = SimulatedDisk::new(1);
+    let engine = create(&disk, options());
+    write(&engine, row(&object("rotten"), 10, 100)).unwrap();
+    let dropped: Vec<_> = (0..20).map(|n| object(&format!("dropped{n}"))).collect();
+    for key in &dropped {
+        write(&engine, row(key, 10, 500)).unwrap();
+    }
+    let removals = dropped.iter().map(|key| {
+        let (key, ballot) = (key.clone(), ballot(10));
+        engine.submit(Mutation::DropRow { key, ballot })
+    });
+    let removals: Vec<_> = removals.collect();
+    while engine.step() {}
+    assert!(
+        removals
+            .into_iter()
+            .all(|mut one| one.now().unwrap().is_ok())
+    );
+    drop(engine);
+    disk.kill();
+    let (engine, report) = open(&disk, options());
+    assert_eq!(report.records_moved, 20);
+    let name = [&BUCKET.0[..], &[6, 0], b"rotten"].concat();
+    let (file, at) = find(&disk, &name).remove(0);
+    assert!(disk.flip_bit(&file, at + 18, 1));
+    let mut rot = Vec::new();
+    for _ in 0..100 {
+        let report = now(engine.compact_once(10_000)).unwrap();
+        rot.extend(report.rot);
+        if !report.has_more {
+            break;
+        }
+    }
+    assert!(
+        segments(&disk).contains(&file),
+        "a live row is gone with its segment"
+    );
+    let is_it = |rot: &Rot| matches!(&rot.held, Held::Row { key, .. } if *key == object("rotten"));
+    assert!(rot.iter().any(is_it), "{rot:?}");
+    let row = read_row(&engine, &object("rotten")).unwrap();
+    assert!(now(engine.body(&row)).is_err());
+    // Written anew, it needs the segment no more.
+    write(&engine, super::support::row(&object("rotten"), 20, 100)).unwrap();
+    now(engine.leave_segments(&[1])).unwrap();
+    compact_all(&engine);
+    assert!(!segments(&disk).contains(&file));
+    assert!(dropped.iter().all(|key| read_row(&engine, key).is_none()));
+    drop(engine);
+    let (engine, _) = Engine::rebuild_index(shared(&disk), options()).unwrap();
+    assert!(dropped.iter().all(|key| read_row(&engine, key).is_none()));
+    assert_eq!(
+        read_row(&engine, &object("rotten")).unwrap().ballot,
+        ballot(20)
+    );
+}
+
+/// Bytes that do not read back may have been a removal, which alone keeps a rebuild from bringing back what it removed.
+#[test]
+fn a_rotten_removal_is_made_anew_before_its_segment_goes() {
+    let disk = SimulatedDisk::new(1);
+    let engine = create(&disk, options());
+    let filler = |from: u64, to: u64| {
+        for time in from..to {
+            write(&engine, row(&object("filler"), time, 4000)).unwrap();
+        }
+    };
+    let key = object("deleted");
+    write(&engine, row(&key, 10, 100)).unwrap();
+    // Its segment keeps enough alive to stay.
+    for number in 0..4_u8 {
+        write(&engine, chunk(chunk_id(number), 1, 4500)).unwrap();
+    }
+    filler(1000, 1005);
+    let ballot = ballot(10);
+    write(&engine, Mutation::DropRow { key, ballot }).unwrap();
+    filler(1005, 1020);
+    let name = [&BUCKET.0[..], &[7, 0], b"deleted"].concat();
+    let found = find(&disk, &name);
+    assert_eq!(found.len(), 2, "one in each of two segments");
+    assert!(disk.flip_bit(&found[1].0, found[1].1 + 18, 1));
+    compact_all(&engine);
+    let left = segments(&disk);
+    assert!(left.contains(&found[0].0) && !left.contains(&found[1].0));
+    drop(engine);
+    let (engine, _) = Engine::rebuild_index(shared(&disk), options()).unwrap();
+    assert!(read_row(&engine, &object("deleted")).is_none());
+}
+
+/// Removes a row of ballot 10, in a finished segment that holds nothing else that counts. The segment before it must be half
+/// full.
+fn remove_in_the_next_segment(engine: &Engine, name: &str) {
+    write(engine, row(&object("filler"), 1000, 12_000)).unwrap();
+    let (key, ballot) = (object(name), ballot(10));
+    write(engine, Mutation::DropRow { key, ballot }).unwrap();
+    write(engine, row(&object("filler"), 1001, 12_000)).unwrap();
+}
+
+/// A file that stays, or that a power loss brings back, needs the removals of what it holds.
+#[test]
+fn a_segment_that_fails_to_go_keeps_the_removals_of_its_rows() {
+    const PIECES: usize = 10;
+    for (call, times) in [(Call::Remove, 1), (Call::SyncFolder, PIECES)] {
+        for seed in 0..32 {
+            let disk = SimulatedDisk::new(seed);
+            let engine = create(&disk, options());
+            write(&engine, row(&object("deleted"), 10, 12_000)).unwrap();
+            remove_in_the_next_segment(&engine, "deleted");
+            for _ in 0..times {
+                disk.refuse_next(call, ErrorKind::Other);
+            }
+            let failed = (0..PIECES).filter(|_| now(engine.compact_once(10_000)).is_err());
+            assert_ne!(failed.count(), 0);
+            drop(engine);
+            disk.crash();
+            let (engine, report) = Engine::rebuild_index(shared(&disk), options()).unwrap();
+            assert!(report.missing_segments.is_empty());
+            let found = read_row(&engine, &object("deleted"));
+            assert!(found.is_none(), "{call:?}, seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn a_segment_that_fails_to_go_goes_later_and_is_copied_once() {
+    for call in [Call::Remove, Call::SyncFolder] {
+        let disk = SimulatedDisk::new(1);
+        let engine = create(&disk, options());
+        // The chunk keeps its segment, so the removal has to be copied on.
+        write(&engine, chunk(chunk_id(1), 1, 12_000)).unwrap();
+        write(&engine, row(&object("deleted"), 10, 100)).unwrap();
+        compact_all(&engine);
+        remove_in_the_next_segment(&engine, "deleted");
+        let before = engine.stats();
+        disk.refuse_next(call, ErrorKind::Other);
+        now(engine.compact_once(10_000)).unwrap_err();
+        assert!(compact_all(&engine) > 12_000, "{call:?}");
+        let after = engine.stats();
+        assert_eq!(after.records, before.records + 1, "{call:?}");
+        assert_eq!(after.segments, before.segments - 1, "{call:?}");
+        let durable = segments(&disk.copy_of_synced());
+        assert_eq!(durable.len() as u64, after.segments, "{call:?}");
+    }
+}
+
+/// Rows that come and go, processes that die, so that the next one writes the last removals elsewhere, and one bit that turns
+/// anywhere. However much is compacted then, no segment goes with something in it that counts; and once what is rotten
+/// is mended, an index built anew knows neither more nor less.
+#[test]
+fn compaction_beside_rot_and_removals_written_again_takes_nothing_that_counts() {
+    let mut rotten = 0;
+    for seed in 0..300 {
+        let mut random = Random::new(seed);
+        let disk = SimulatedDisk::new(seed);
+        let mut engine = create(&disk, options());
+        let mut rows: BTreeMap<u64, Mutation> = BTreeMap::new();
+        let mut time = 10;
+        for _life in 0..3 {
+            for _ in 0..40 {
+                time += 1;
+                let number = random.below(30);
+                let len = usize::try_from(random.below(1_500)).unwrap();
+                let new = row(&object(&format!("k{number}")), time, len);
+                write(&engine, new.clone()).unwrap();
+                rows.insert(number, new);
+            }
+            // In one commit, the last one of the process.
+            let mut commits = Vec::new();
+            for number in 0..random.below(30) {
+                if let Some(Mutation::Row { key, ballot, .. }) = rows.remove(&number) {
+                    commits.push(engine.submit(Mutation::DropRow { key, ballot }));
+                }
+            }
+            while engine.step() {}
+            assert!(
+                commits
+                    .into_iter()
+                    .all(|mut one| one.now().unwrap().is_ok())
+            );
+            drop(engine);
+            disk.kill();
+            engine = open(&disk, options()).0;
+        }
+        let names = segments(&disk);
+        let name = &names[usize::try_from(random.below(names.len() as u64 - 1)).unwrap()];
+        let written = disk.bytes(name).unwrap().len() as u64;
+        let offset = 4_096 + random.below(written - 4_096);
+        assert!(disk.flip_bit(name, offset, 3));
+        while now(engine.compact_once(10_000)).unwrap().has_more {}
+        let lost = now(engine.live_in(Vec::new())).unwrap();
+        assert!(
+            lost.is_empty(),
+            "seed {seed}: {lost:?} went with its segment"
+        );
+        let found = scrub(&engine);
+        rotten += found.rotten.len();
+        for one in &found.rotten {
+            mend(&engine, &rows, one);
+        }
+        leave(&engine, &found.bad_segments);
+        engine.quiet();
+        drop(engine);
+        let (engine, _) = Engine::rebuild_index(shared(&disk), options()).unwrap();
+        for number in 0..30 {
+            let found = read_row(&engine, &object(&format!("k{number}")));
+            let wanted = rows.get(&number).map(|row| match row {
+                Mutation::Row { ballot, .. } => *ballot,
+                _ => unreachable!("only rows are written"),
+            });
+            assert_eq!(
+                found.map(|row| row.ballot),
+                wanted,
+                "seed {seed}: k{number}"
+            );
+        }
+    }
+    assert!(rotten > 10, "{rotten}");
+}

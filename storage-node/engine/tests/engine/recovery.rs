@@ -1,0 +1,516 @@
+//! Tear or rot: what recovery cuts, what it names, and when it gives up a disk.
+use crate::reclaim::compact_all;
+use crate::support::*;
+use ringfort_ring::id::PartitionId;
+use ringfort_engine::disk::Disk;
+use ringfort_engine::disk::simulated::SimulatedDisk;
+use ringfort_engine::{Engine, EngineError, EngineOptions, Held, Mutation};
+
+fn is_lost(result: Result<impl Sized, EngineError>) -> bool {
+    matches!(result, Err(EngineError::Corrupt { .. }))
+}
+
+/// An engine with a row, a chunk and a later row, all in commits of their own, stopped without a word.
+fn written() -> SimulatedDisk {
+    let disk = SimulatedDisk::new(1);
+    let engine = create(&disk, options());
+    write(&engine, row(&object("a"), 10, 3000)).unwrap();
+    write(&engine, chunk(chunk_id(1), 20, 3000)).unwrap();
+    write(&engine, row(&object("b"), 30, 3000)).unwrap();
+    disk
+}
+
+/// Flips a bit in the middle of these bytes.
+fn rot(disk: &SimulatedDisk, bytes: &[u8]) {
+    let found = find(disk, bytes);
+    assert!(!found.is_empty(), "the bytes are on the disk");
+    // A copy that recovery made would heal the original.
+    for (name, at) in found {
+        assert!(disk.flip_bit(&name, at + bytes.len() as u64 / 2, 3));
+    }
+}
+
+#[test]
+fn a_bad_tail_above_the_known_synced_position_is_cut() {
+    let disk = written();
+    rot(&disk, &pattern(31, 3000));
+    let (engine, report) = open(&disk, options());
+    assert!(report.rot.is_empty() && report.records_moved == 0);
+    assert!(read_row(&engine, &object("a")).is_some());
+    assert!(read_row(&engine, &object("b")).is_none());
+}
+
+/// A synced log of this many rows and no checkpoint, and options with which ten rows are enough for one.
+fn long_log(rows: u64) -> (SimulatedDisk, EngineOptions) {
+    let disk = SimulatedDisk::new(1);
+    let engine = create(&disk, options());
+    now(engine.checkpoint()).unwrap();
+    for number in 1..=rows {
+        write(
+            &engine,
+            row(&object(&format!("k{number}")), 10 * number, 300),
+        )
+        .unwrap();
+    }
+    engine.quiet();
+    let options = EngineOptions {
+        checkpoint_rows: 10,
+        ..options()
+    };
+    (disk, options)
+}
+
+#[test]
+fn a_start_waits_for_a_checkpoint_only_if_memory_runs_short() {
+    for (rows, at_start) in [(35, 0), (55, 1)] {
+        let (disk, options) = long_log(rows);
+        let (engine, _) = open(&disk, options);
+        assert_eq!(engine.stats().checkpoints, at_start);
+        engine.step();
+        assert_eq!(engine.stats().checkpoints, at_start + 1);
+    }
+}
+
+/// The thread that writes checkpoints does not run yet, so a start that waited for one would never end.
+#[test]
+fn damage_is_recorded_before_any_checkpoint_however_long_the_log_is() {
+    let (disk, options) = long_log(55);
+    rot(&disk, &pattern(31, 300));
+    let (engine, report) = open(&disk, options);
+    assert_eq!(report.lost_partitions, [PartitionId(5)].into());
+    assert_eq!(engine.stats().checkpoints, 0);
+}
+
+#[test]
+fn the_same_bytes_below_it_are_rot_and_end_the_partition() {
+    let disk = written();
+    let (engine, _) = open(&disk, options());
+    engine.quiet();
+    drop(engine);
+    rot(&disk, &pattern(31, 3000));
+    let (engine, report) = open(&disk, options());
+    assert_eq!(report.lost_partitions, [PartitionId(5)].into());
+    assert!(
+        report
+            .rot
+            .iter()
+            .any(|rot| matches!(&rot.held, Held::Row { key, .. } if *key == object("b")))
+    );
+    assert!(engine.partition(PartitionId(5)).is_lost());
+    assert!(read_row(&engine, &object("a")).is_some());
+    // It stays so over checkpoints and starts, until the disk joins anew.
+    now(engine.checkpoint()).unwrap();
+    drop(engine);
+    let (engine, report) = open(&disk, options());
+    assert_eq!(report.lost_partitions, [PartitionId(5)].into());
+    let epoch = ringfort_ring::id::Epoch(2);
+    write(
+        &engine,
+        Mutation::Joined {
+            partition: PartitionId(5),
+            epoch,
+        },
+    )
+    .unwrap();
+    assert!(!engine.partition(PartitionId(5)).is_lost());
+}
+
+#[test]
+fn a_rotten_record_before_a_later_commit_is_rot_without_any_anchor() {
+    let disk = written();
+    rot(&disk, &pattern(20, 3000));
+    let (engine, report) = open(&disk, options());
+    assert_eq!(report.lost_chunks, [chunk_id(1)]);
+    assert!(report.lost_partitions.is_empty());
+    assert!(read_chunk(&engine, chunk_id(1)).is_none());
+    // A chunk that is fetched again is whole again.
+    write(&engine, chunk(chunk_id(1), 20, 3000)).unwrap();
+    assert_eq!(read_chunk(&engine, chunk_id(1)).unwrap(), pattern(20, 3000));
+}
+
+#[test]
+fn a_rotten_superseded_row_means_nothing() {
+    let disk = written();
+    let (engine, _) = open(&disk, options());
+    write(&engine, row(&object("a"), 40, 10)).unwrap();
+    write(&engine, Mutation::DeleteChunk { id: chunk_id(1) }).unwrap();
+    engine.quiet();
+    drop(engine);
+    for (tag, len) in [(11, 3000), (20, 3000)] {
+        rot(&disk, &pattern(tag, len));
+    }
+    let (_, report) = open(&disk, options());
+    assert_eq!(report.rot.len(), 2);
+    assert!(report.rot.iter().all(|rot| rot.held == Held::Superseded));
+    assert!(report.lost_partitions.is_empty() && report.lost_chunks.is_empty());
+}
+
+#[test]
+fn rot_that_nothing_can_name_ends_the_disk() {
+    let disk = written();
+    // The name itself: the fields of the first row's record.
+    let needle = [&BUCKET.0[..], &[1, 0], b"a"].concat();
+    rot(&disk, &needle);
+    assert!(is_lost(Engine::open(shared(&disk), options())));
+}
+
+#[test]
+fn one_bad_anchor_slot_is_reported_and_two_end_the_disk() {
+    let disk = written();
+    assert!(disk.flip_bit("anchor", 30, 1));
+    let (engine, report) = open(&disk, options());
+    assert!(report.is_anchor_slot_bad);
+    drop(engine);
+    let disk = written();
+    assert!(disk.flip_bit("anchor", 30, 1) && disk.flip_bit("anchor", 4096 + 30, 1));
+    assert!(is_lost(Engine::open(shared(&disk), options())));
+    assert!(Engine::exists(&disk).unwrap());
+    let again = Engine::create(
+        shared(&disk),
+        DISK_ID,
+        ringfort_ring::id::ClusterId([2; 16]),
+        options(),
+    );
+    assert!(
+        matches!(again, Err(EngineError::Io { .. })),
+        "a lost disk was made anew"
+    );
+}
+
+/// Each start begins a segment, and compaction deletes the empty ones. No record then proves a later position than the anchor's.
+#[test]
+fn a_bad_anchor_slot_and_a_lost_index_cost_nothing_after_compaction() {
+    for slot in [0, 4096] {
+        let disk = written();
+        for _ in 0..2 {
+            drop(open(&disk, options()));
+        }
+        let (engine, _) = open(&disk, options());
+        let before = engine.stats().segments;
+        compact_all(&engine);
+        assert!(engine.stats().segments < before);
+        drop(engine);
+        disk.crash();
+        assert!(disk.flip_bit("anchor", slot + 30, 1));
+        disk.remove("index.redb").unwrap();
+        let (engine, report) = open(&disk, options());
+        assert!(report.is_anchor_slot_bad && report.lost_partitions.is_empty());
+        assert!(read_row(&engine, &object("b")).is_some());
+    }
+}
+
+/// Compaction deletes the records with the highest sequence numbers, so a rebuild cannot take the next number from records alone.
+#[test]
+fn a_row_removed_after_a_rebuild_stays_removed() {
+    let disk = SimulatedDisk::new(1);
+    let remove = |engine: &Engine, name: &str| {
+        let (key, ballot) = (object(name), ballot(10));
+        write(engine, Mutation::DropRow { key, ballot }).unwrap();
+    };
+    let stop = |engine: Engine| engine.quiet();
+    let compact = || {
+        let (engine, _) = open(&disk, options());
+        compact_all(&engine);
+        stop(engine);
+    };
+    let rebuild = || Engine::rebuild_index(shared(&disk), options()).unwrap().0;
+
+    let engine = create(&disk, options());
+    for (name, len) in [("stay", 4000), ("gone", 100), ("junk", 8000)] {
+        write(&engine, row(&object(name), 10, len)).unwrap();
+    }
+    remove(&engine, "junk");
+    stop(engine);
+    compact();
+    let engine = rebuild();
+    remove(&engine, "gone");
+    stop(engine);
+    compact();
+
+    let engine = rebuild();
+    assert!(read_row(&engine, &object("stay")).is_some());
+    assert!(read_row(&engine, &object("gone")).is_none());
+}
+
+/// Rows in segments of a few each, behind the note of when the disk joined two partitions. The first segment is gone.
+fn without_its_first_segment() -> SimulatedDisk {
+    let disk = SimulatedDisk::new(1);
+    let engine = create(&disk, options());
+    for partition in [5, 6] {
+        let partition = PartitionId(partition);
+        let epoch = ringfort_ring::id::Epoch(2);
+        write(&engine, Mutation::Joined { partition, epoch }).unwrap();
+    }
+    for number in 0..12 {
+        let key = object(&format!("k{number}"));
+        write(&engine, row(&key, 10 + number * 2, 6000)).unwrap();
+    }
+    now(engine.checkpoint()).unwrap();
+    drop(engine);
+    let (name, _) = find(&disk, &pattern(11, 6000)).remove(0);
+    disk.remove(&name).unwrap();
+    disk
+}
+
+/// The disk's identity is the one that it had joined as, though the note of that went with the segment.
+#[test]
+fn a_partition_that_lost_a_row_with_its_segment_is_lost_as_what_it_was() {
+    let disk = without_its_first_segment();
+    let (engine, report) = open(&disk, options());
+    assert_eq!(report.missing_segments.len(), 1);
+    assert!(engine.partition(PartitionId(5)).is_lost());
+    assert!(!engine.partition(PartitionId(6)).is_lost());
+    now(engine.checkpoint()).unwrap();
+    drop(engine);
+    let (engine, report) = open(&disk, options());
+    assert!(engine.partition(PartitionId(5)).is_lost());
+    assert!(report.missing_segments.is_empty(), "told once");
+    // Its rows still name the segment. Whoever asks for one must not wait for the file for ever.
+    assert!(read_row(&engine, &object("k0")).is_some());
+}
+
+/// Compaction takes segments away too, so the others do not show that one is missing; and with it may go a removal, without
+/// which an older segment brings back what was removed.
+#[test]
+fn an_index_built_anew_without_a_segment_ends_what_the_disk_was_everywhere() {
+    let disk = without_its_first_segment();
+    let rebuilt = Engine::rebuild_index(shared(&disk), options());
+    let (engine, report) = rebuilt.unwrap();
+    assert_eq!(report.missing_segments.len(), 1);
+    let both = [PartitionId(5), PartitionId(6)];
+    assert_eq!(report.lost_partitions, both.into());
+    assert!(both.iter().all(|one| engine.partition(*one).is_lost()));
+    drop(engine);
+    // Told once; the disk is what it is until it joins anew.
+    let (engine, report) = Engine::rebuild_index(shared(&disk), options()).unwrap();
+    assert!(report.missing_segments.is_empty());
+    assert!(both.iter().all(|one| engine.partition(*one).is_lost()));
+}
+
+#[test]
+fn a_missing_segment_is_named_by_the_index() {
+    let disk = SimulatedDisk::new(1);
+    let engine = create(&disk, options());
+    for number in 0..12 {
+        write(
+            &engine,
+            row(&object(&format!("k{number}")), 10 + number * 2, 6000),
+        )
+        .unwrap();
+    }
+    now(engine.checkpoint()).unwrap();
+    drop(engine);
+    let (name, _) = find(&disk, &pattern(11, 6000)).remove(0);
+    disk.remove(&name).unwrap();
+    let (engine, report) = open(&disk, options());
+    assert_eq!(report.lost_partitions, [PartitionId(5)].into());
+    assert!(!report.rot.is_empty());
+    let lost = read_row(&engine, &object("k0")).unwrap();
+    assert!(is_lost(now(engine.body(&lost))), "a lost body was served");
+    let kept = read_row(&engine, &object("k11")).unwrap();
+    assert_eq!(now(engine.body(&kept)).unwrap(), pattern(33, 6000));
+}
+
+/// What replicas compare must be the sums of what is left: else the replica differs from the others for ever, and the next
+/// scrub takes the index for wrong and closes the disk.
+#[test]
+fn the_chunks_of_a_missing_segment_are_in_no_sum() {
+    let disk = SimulatedDisk::new(1);
+    let engine = create(&disk, options());
+    for number in 0..12 {
+        let data = chunk(chunk_id(number), u64::from(number), 6000);
+        write(&engine, data).unwrap();
+    }
+    now(engine.checkpoint()).unwrap();
+    drop(engine);
+    let (name, _) = find(&disk, &pattern(0, 6000)).remove(0);
+    disk.remove(&name).unwrap();
+    let (engine, report) = open(&disk, options());
+    assert!(!report.lost_chunks.is_empty());
+    let left = 12 - u64::try_from(report.lost_chunks.len()).unwrap();
+    assert_eq!(engine.stats().chunks, left);
+    assert_eq!(engine.wrong_digests(100).unwrap(), []);
+    now(engine.checkpoint()).unwrap();
+    assert_eq!(now(engine.walk_index(None)).unwrap(), None);
+}
+
+#[test]
+fn a_missing_newest_segment_ends_the_disk() {
+    let disk = written();
+    let name = segments(&disk).pop().unwrap();
+    disk.remove(&name).unwrap();
+    assert!(is_lost(Engine::open(shared(&disk), options())));
+}
+
+#[test]
+fn a_damaged_index_is_built_anew() {
+    let disk = SimulatedDisk::new(3);
+    let engine = create(&disk, options());
+    for number in 0..40 {
+        write(
+            &engine,
+            row(&object(&format!("k{number}")), 10 + number, 100),
+        )
+        .unwrap();
+    }
+    now(engine.checkpoint()).unwrap();
+    drop(engine);
+    let len = disk.bytes("index.redb").unwrap().len() as u64;
+    let mut rebuilt = 0;
+    for at in (0..len).step_by(997) {
+        let copy = disk.copy_of_synced();
+        assert!(copy.flip_bit("index.redb", at, 5));
+        let (engine, report) = open(&copy, options());
+        rebuilt += u32::from(report.index_rebuilt.is_some());
+        let missing = (0..40)
+            .filter(|number| !matches!(engine.row(&object(&format!("k{number}"))), Ok(Some(_))));
+        if missing.count() > 0 {
+            // Met only when read: said so, never answered wrongly, and mended at the next start.
+            assert!(engine.stats().index_doubt.is_some());
+            drop(engine);
+            let (engine, report) = open(&copy, options());
+            assert!(report.index_rebuilt.is_some());
+            rebuilt += 1;
+            assert!(
+                (0..40).all(|number| read_row(&engine, &object(&format!("k{number}"))).is_some())
+            );
+        }
+    }
+    assert!(rebuilt > 0);
+}
+
+#[test]
+fn a_body_that_rots_later_is_not_served() {
+    let disk = SimulatedDisk::new(4);
+    let engine = create(&disk, options());
+    write(&engine, row(&object("a"), 10, 500)).unwrap();
+    write(&engine, chunk(chunk_id(1), 20, 150_000)).unwrap();
+    rot(&disk, &pattern(11, 500));
+    let stored = read_row(&engine, &object("a")).unwrap();
+    assert!(is_lost(now(engine.body(&stored))));
+    let (name, at) = find(&disk, &pattern(20, 150_000)).remove(0);
+    assert!(disk.flip_bit(&name, at + 70_000, 1));
+    // Only the second frame is rotten: the others are served.
+    assert!(is_lost(now(engine.chunk(chunk_id(1), 65_000..66_000))));
+    let good = now(engine.chunk(chunk_id(1), 131_072..140_000))
+        .unwrap()
+        .unwrap();
+    assert_eq!(good, pattern(20, 150_000)[131_072..140_000]);
+    // Written again, the newer copy counts.
+    write(&engine, chunk(chunk_id(1), 20, 150_000)).unwrap();
+    assert_eq!(
+        read_chunk(&engine, chunk_id(1)).unwrap(),
+        pattern(20, 150_000)
+    );
+    // A sector that the disk refuses to read is rot too.
+    let (name, at) = find(&disk, &pattern(20, 150_000)).pop().unwrap();
+    disk.fail_reads(&name, at..at + 512);
+    assert!(is_lost(now(engine.chunk(chunk_id(1), 0..10))));
+}
+
+/// A stopped disk with gaps between its segments. The oldest one still holds a row and a chunk that were removed, and a row
+/// that was removed and written again with a lower ballot.
+fn compacted() -> SimulatedDisk {
+    let disk = SimulatedDisk::new(1);
+    let engine = create(&disk, options());
+    let put = |mutation: Mutation| write(&engine, mutation).unwrap();
+    put(row(&object("again"), 50, 100));
+    put(row(&object("gone"), 50, 100));
+    put(chunk(chunk_id(9), 9, 100));
+    for number in 0..4_u8 {
+        put(chunk(chunk_id(number), u64::from(number), 4500));
+    }
+    for time in 1000..1010 {
+        put(row(&object("filler"), time, 4000));
+    }
+    for name in ["again", "gone"] {
+        let (key, ballot) = (object(name), ballot(50));
+        put(Mutation::DropRow { key, ballot });
+    }
+    put(Mutation::DeleteChunk { id: chunk_id(9) });
+    put(row(&object("again"), 40, 100));
+    for time in 1010..1025 {
+        put(row(&object("filler"), time, 4000));
+    }
+    now(engine.checkpoint()).unwrap();
+    let before = segments(&disk);
+    compact_all(&engine);
+    now(engine.checkpoint()).unwrap();
+    engine.quiet();
+    drop(engine);
+    disk.crash();
+    let after = segments(&disk);
+    let (oldest, _) = find(&disk, &pattern(9, 100)).remove(0);
+    let has_gap = before.iter().any(|it| *it > oldest && !after.contains(it));
+    assert!(has_gap, "{before:?} became {after:?}");
+    disk
+}
+
+/// With these, a rebuild makes its first checkpoint before the first gap of [`compacted`].
+fn early_checkpoints() -> EngineOptions {
+    EngineOptions {
+        checkpoint_rows: 6,
+        ..options()
+    }
+}
+
+/// Opens the disk in the ordinary way, and checks that it holds what [`compacted`] left, and nothing else.
+fn check_compacted(disk: &SimulatedDisk, case: &str) {
+    let opened = Engine::open(shared(disk), options());
+    let (engine, report) = opened.unwrap_or_else(|error| panic!("{case}: {error:?}"));
+    assert!(report.lost_partitions.is_empty(), "{case}");
+    assert!(report.missing_segments.is_empty(), "{case}");
+    assert!(read_row(&engine, &object("gone")).is_none(), "{case}");
+    for (name, time, len) in [("again", 40, 100), ("filler", 1024, 4000)] {
+        let stored = read_row(&engine, &object(name)).expect(case);
+        assert_eq!(stored.ballot, ballot(time), "{case}");
+        assert_eq!(stored.state, pattern(time, 40), "{case}");
+        let body = now(engine.body(&stored)).unwrap();
+        assert_eq!(body, pattern(time + 1, len), "{case}");
+    }
+    assert_eq!(engine.scan_chunks(None, 100).unwrap().len(), 4, "{case}");
+    for number in 0..4_u8 {
+        let expected = Some(pattern(u64::from(number), 4500));
+        assert_eq!(read_chunk(&engine, chunk_id(number)), expected, "{case}");
+    }
+}
+
+/// The gaps that compaction left above the checkpoint of an unfinished rebuild are not missing segments.
+#[test]
+fn a_power_loss_at_any_step_of_a_rebuild_costs_nothing() {
+    let original = compacted();
+    for after in 1..5_000 {
+        let disk = original.copy_of_synced();
+        disk.crash_after(after);
+        let rebuilt = Engine::rebuild_index(shared(&disk), early_checkpoints());
+        let is_over = !disk.is_down();
+        assert!(rebuilt.is_ok() || !is_over, "step {after}");
+        drop(rebuilt);
+        disk.crash();
+        check_compacted(&disk, &format!("power loss at step {after}"));
+        if is_over {
+            assert!(after > 10, "{after}");
+            return;
+        }
+    }
+    panic!("it never ends");
+}
+
+#[test]
+fn a_rebuild_that_runs_out_of_space_costs_nothing() {
+    const STEPS: u64 = 12;
+    let original = compacted();
+    let index_bytes = original.bytes("index.redb").unwrap().len() as u64;
+    let log_bytes = original.used_bytes() - index_bytes;
+    let mut failed = 0;
+    for step in 0..=STEPS {
+        let disk = original.copy_of_synced();
+        let room = index_bytes * step / STEPS;
+        disk.set_capacity(Some(log_bytes + room));
+        failed += u32::from(Engine::rebuild_index(shared(&disk), early_checkpoints()).is_err());
+        disk.kill();
+        disk.set_capacity(None);
+        check_compacted(&disk, &format!("{room} bytes for the index"));
+    }
+    assert!(failed > 0);
+}
