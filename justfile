@@ -49,4 +49,4 @@ soak seeds='100000':
 
 # Fuzz the parsers of untrusted input, with this many executions each.
 fuzz runs='100000' seed=`date +%s`:
-    RINGFORT_FUZZ_RUNS={{runs}} RINGFORT_FUZZ_SEED={{seed}} cargo test --profile checked -p ringfort-gateway -p ringfort-wire --lib fuzz_ -- --nocapture
+    RINGFORT_FUZZ_RUNS={{runs}} RINGFORT_FUZZ_SEED={{seed}} cargo test --profile checked -p ringfort-gateway -p ringfort-s3 -p ringfort-access -p ringfort-wire --lib fuzz_ -- --nocapture

@@ -5,7 +5,7 @@ use crate::failure::Failure;
 use crate::folder;
 use crate::folder::RootKey;
 use ringfort_control::file::{self, Secrecy};
-use ringfort_catalog::audit::Changed;
+use ringfort_catalog::audit::AuditEvent;
 use ringfort_catalog::{Catalog, CatalogError, NewKey, Role};
 use ringfort_coordinator::WriteError;
 use std::path::Path;
@@ -59,13 +59,13 @@ pub(crate) async fn propose(folder: &Path, catalog: &Catalog) -> Result<(), Fail
     }
     let mark = folder.join("root-key.made");
     file::write_durably(&mark, b"", Secrecy::Plain).map_err(Failure::failed)?;
-    Changed {
+    AuditEvent {
         by: "first start",
         account: ROOT_ACCOUNT,
         action: "CreateAccessKey",
         what: &key.access_key,
         value: Role::Admin.name(),
-        ..Changed::default()
+        ..AuditEvent::default()
     }
     .write();
     Ok(())

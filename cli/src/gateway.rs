@@ -22,7 +22,6 @@ use ringfort_control::file::Secrecy;
 use ringfort_control::follow::{FollowPace, follow_layout};
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_gateway::Gateway;
-use ringfort_admin_server;
 use ringfort_gateway::config::GatewayConfig;
 use ringfort_coordinator::{Coordinator, CoordinatorOptions};
 use ringfort_wire::client::ClientOptions;
@@ -243,12 +242,12 @@ pub(crate) async fn run(flags: GatewayArgs) -> Result<ExitCode, Failure> {
     let metrics = Metrics::new(recorder, Vec::new());
     tokio::spawn(metrics.clone().keep_up());
     let routes = listen::routes(
-        admin::router(
+        ringfort_admin_server::router(
             gateway.catalog().clone(),
             gateway.config().lifecycle_day,
             admin_token::access(membership.admin_token_hash()?, Some(&identity)),
             None,
-            Some(admin::by_the_control_set(Arc::clone(gateway.coordinator()))),
+            Some(ringfort_admin_server::by_the_control_set(Arc::clone(gateway.coordinator()))),
         ),
         metrics,
         gateway_ready(&gateway),

@@ -33,7 +33,7 @@ use ringfort_control::admission::{Admission, ClaimToken, IsClaimed};
 use ringfort_control::authority::{Authority, TOKEN_VALID_FOR};
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_control::token::JoinToken;
-use ringfort_admin_server::{self, JoinTokens};
+use ringfort_admin_server::{JoinTokens};
 use ringfort_catalog::Catalog;
 use ringfort_gateway::config::GatewayConfig;
 use ringfort_coordinator::{Coordinator, CoordinatorOptions};
@@ -103,7 +103,7 @@ pub(crate) async fn run(flags: NodeArgs) -> Result<ExitCode, Failure> {
         let id = member::own_id(&data, &environment)?;
         let settings = NodeSettings::new(&args, &data, id)?;
         let token = folder::admin_token(&data, &environment)?;
-        cluster::become_member(&data, id, &settings, admin::hash_token(&token))?;
+        cluster::become_member(&data, id, &settings, ringfort_admin_server::hash_token(&token))?;
     }
     let membership = member::load(&data, Role::Node)?;
     let token = member::token(
@@ -330,14 +330,14 @@ async fn serve_until_told(running: Running) -> Result<ExitCode, Failure> {
     tokio::spawn(metrics.clone().keep_up());
     let join_tokens = admission.map(|admission| join_tokens(authority, admission));
     let routes = listen::routes(
-        admin::router(
+        ringfort_admin_server::router(
             catalog.clone(),
             defaults.lifecycle_day,
             access.clone(),
             join_tokens,
-            Some(admin::by_the_control_set(Arc::clone(&coordinator))),
+            Some(ringfort_admin_server::by_the_control_set(Arc::clone(&coordinator))),
         )
-        .merge(admin::recovery_router(access, Arc::new(recoverer)))
+        .merge(ringfort_admin_server::recovery_router(access, Arc::new(recoverer)))
         .layer(for_doctor),
         metrics,
         node_ready(&node, &coordinator, &is_draining, &owes_key),

@@ -42,7 +42,6 @@ pub(crate) use made::disks_of;
 use network::Network;
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_gateway::Gateway;
-use ringfort_admin_server;
 use ringfort_gateway::config::GatewayConfig;
 use ringfort_coordinator::{Coordinator, CoordinatorOptions};
 use ringfort_s3::names::BucketName;
@@ -217,7 +216,7 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
         ..GatewayConfig::default()
     };
     let gateway = make_gateway(&args, assembly.coordinator(), config);
-    let token_hash = admin::hash_token(&admin_token);
+    let token_hash = ringfort_admin_server::hash_token(&admin_token);
     let access = admin_token::access(token_hash, network.as_ref().map(Network::identity));
     let foreign = Arc::new(ForeignCalls::default());
     let (mut nodes, mut jobs, mut interfaces) = (Vec::new(), Vec::new(), Vec::new());
@@ -274,7 +273,7 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
             catalog,
             store,
         };
-        recovery = admin::recovery_router(access.clone(), Arc::new(at_node));
+        recovery = ringfort_admin_server::recovery_router(access.clone(), Arc::new(at_node));
         if let Some(network) = network {
             let (drain_max, stops) = (drain_options.timeout, serving_stops.clone());
             let serving = network.serve(
@@ -289,12 +288,12 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
     }
     let is_serving = Arc::new(AtomicBool::new(false));
     let routes = listen::routes(
-        admin::router(
+        ringfort_admin_server::router(
             gateway.catalog().clone(),
             gateway.config().lifecycle_day,
             access,
             join_tokens,
-            Some(admin::by_the_control_set(Arc::clone(gateway.coordinator()))),
+            Some(ringfort_admin_server::by_the_control_set(Arc::clone(gateway.coordinator()))),
         )
         .merge(recovery)
         .layer(axum::Extension(foreign)),

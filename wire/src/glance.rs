@@ -1,6 +1,6 @@
 //! What a listing shows of a key, read without building the rest of its state.
 
-use ringfort_types::form::{Form, check_version, level_of};
+use ringfort_types::form::{ExtensionTag, check_version, level_of};
 use ringfort_types::manifest::{ChecksumKind, DecodeError, EndedUpload, OpenUpload};
 use crate::message::ObjectSummary;
 use ringfort_ring::register::operations::RecentOperations;
@@ -38,7 +38,7 @@ fn count_of_uploads(state: &[u8]) -> Result<u64, DecodeError> {
 /// Whether an encoded key's state names a removed or amended version, whose row may be out of date. `false` if it is malformed.
 #[must_use]
 pub fn overrides_rows(state: &[u8]) -> bool {
-    level_of(state).is_some_and(|level| level >= Form::VERSIONS.level())
+    level_of(state).is_some_and(|level| level >= ExtensionTag::VERSIONS.level())
         && find_overrides(state).unwrap_or(false)
 }
 
@@ -53,8 +53,8 @@ fn find_overrides(state: &[u8]) -> Result<bool, DecodeError> {
     let mut is_found = false;
     fields.each(|it| {
         let (tag, value): (u16, &[u8]) = it.read()?;
-        is_found |= tag == Form::OVERRIDES.tag()
-            || (tag == Form::VERSIONS.tag() && Fields(value).read::<Versions>()?.removed.is_some());
+        is_found |= tag == ExtensionTag::OVERRIDES.tag()
+            || (tag == ExtensionTag::VERSIONS.tag() && Fields(value).read::<Versions>()?.removed.is_some());
         Ok(())
     })?;
     Ok(is_found)
@@ -95,10 +95,10 @@ fn summary_of_head(mut head: Fields<'_>) -> Result<ObjectSummary, DecodeError> {
     let mut class = None;
     head.each(|it| {
         let (tag, value): (u16, &[u8]) = it.read()?;
-        if tag > 0xff && !Form::ALL.iter().any(|form| form.tag() == tag) {
+        if tag > 0xff && !ExtensionTag::ALL.iter().any(|form| form.tag() == tag) {
             return Err(DecodeError::Form(tag));
         }
-        if tag == Form::STORAGE_CLASS.tag() && class.is_none() {
+        if tag == ExtensionTag::STORAGE_CLASS.tag() && class.is_none() {
             class = Some(value);
         }
         Ok(())

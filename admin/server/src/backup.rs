@@ -4,8 +4,8 @@ use super::origin::AdminPeer;
 use super::problem::{Body, ProblemAnswer};
 use super::{Context, quotas, rate_limits};
 use ringfort_catalog::{
-    Bucket, Catalog, CatalogError, Created, IdentityError, KeyTerms, Kind, KnownIds, NewKey,
-    RateLimit, Saved, SavedBucket,
+    Bucket, Catalog, CatalogError, CreateOutcome, IdentityError, KeyTerms, IdentityKind, KnownIds, NewKey,
+    RateLimit, BackupEntry, BucketBackup,
 };
 use ringfort_s3::names::BucketName;
 use ringfort_s3::versioning::Versioning;
@@ -166,16 +166,16 @@ async fn save_object(
 async fn restore_bucket(
     catalog: &Catalog,
     peer: AdminPeer,
-    saved: SavedBucket,
+    saved: BucketBackup,
     restored: &mut Restored,
 ) -> Option<String> {
     match catalog.restore_bucket(&saved).await {
-        Ok(Created::New(_)) => {
+        Ok(CreateOutcome::New(_)) => {
             restored.buckets_made += 1;
             peer.changed(&saved.owner, "RestoreBucket", saved.name.as_str(), "");
         }
-        Ok(Created::AlreadyYours(_)) => restored.buckets_there += 1,
-        Ok(Created::Exists) => {
+        Ok(CreateOutcome::AlreadyYours(_)) => restored.buckets_there += 1,
+        Ok(CreateOutcome::Exists) => {
             return Some("another account already has a bucket of this name".to_owned());
         }
         Err(error) => return Some(error.to_string()),
@@ -301,27 +301,27 @@ pub(super) async fn restore(
     let (mut restored, mut known) = (Restored::default(), KnownIds::default());
     for register in wanted.registers {
         let record = hex::decode(&register.record).unwrap_or_default();
-        let problem = match Saved::read(&register.name, &record) {
+        let problem = match BackupEntry::read(&register.name, &record) {
             Err(why) => Some(why),
-            Ok(Saved::Bucket(bucket)) => {
+            Ok(BackupEntry::Bucket(bucket)) => {
                 restore_bucket(catalog, peer, *bucket, &mut restored).await
             }
-            Ok(Saved::Identity(kind, identity)) => {
+            Ok(BackupEntry::Identity(kind, identity)) => {
                 let made = catalog.restore_identity(kind, &identity, &mut known).await;
                 let action = match kind {
-                    Kind::User => "CreateUser",
-                    Kind::Group => "CreateGroup",
-                    Kind::Role => "CreateRole",
+                    IdentityKind::User => "CreateUser",
+                    IdentityKind::Group => "CreateGroup",
+                    IdentityKind::Role => "CreateRole",
                 };
                 let what = format!("{}/{}", kind.name(), identity.name);
                 note_made(peer, made, &identity.account, action, &what)
             }
-            Ok(Saved::Policy(policy)) => {
+            Ok(BackupEntry::Policy(policy)) => {
                 let made = catalog.restore_policy(&policy).await;
                 let what = format!("policy/{}", policy.name);
                 note_made(peer, made, &policy.account, "CreatePolicy", &what)
             }
-            Ok(Saved::Account(account, quota)) => match quotas::why_none(catalog) {
+            Ok(BackupEntry::Account(account, quota)) => match quotas::why_none(catalog) {
                 None => match catalog.set_account_quota(&account, quota).await {
                     Ok(()) => {
                         let value = quotas::in_words(quota.objects, "objects", quota.bytes);
@@ -332,7 +332,7 @@ pub(super) async fn restore(
                 },
                 Some(why) => Some(why.to_owned()),
             },
-            Ok(Saved::Key(key, terms, limit)) => {
+            Ok(BackupEntry::Key(key, terms, limit)) => {
                 restore_key(catalog, peer, (*key, terms, limit), &mut restored).await
             }
         };

@@ -3,7 +3,7 @@
 use super::Context;
 use super::origin::AdminPeer;
 use super::problem::{Body, ProblemAnswer};
-use ringfort_catalog::{Catalog, Identity, IdentityError, Kind, Link, ManagedPolicy, NewIdentity};
+use ringfort_catalog::{Catalog, Identity, IdentityError, IdentityKind, IdentityRef, ManagedPolicy, NewIdentity};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -33,8 +33,8 @@ pub(super) async fn list(
     Path(account): Path<String>,
 ) -> Result<Json<IdentityList>, ProblemAnswer> {
     let catalog = &context.catalog;
-    let users = catalog.identities(&account, Kind::User).await?;
-    let groups = catalog.identities(&account, Kind::Group).await?;
+    let users = catalog.identities(&account, IdentityKind::User).await?;
+    let groups = catalog.identities(&account, IdentityKind::Group).await?;
     let policies = catalog.managed_policies(&account).await?;
     let groups_by_id: HashMap<String, String> = groups
         .iter()
@@ -47,14 +47,14 @@ pub(super) async fn list(
     Ok(Json(IdentityList {
         account_id: account_id(&account),
         account,
-        users: users.into_iter().map(to_info(Kind::User)).collect(),
-        groups: groups.into_iter().map(to_info(Kind::Group)).collect(),
+        users: users.into_iter().map(to_info(IdentityKind::User)).collect(),
+        groups: groups.into_iter().map(to_info(IdentityKind::Group)).collect(),
         policies: policies.into_iter().map(policy_info).collect(),
     }))
 }
 
 /// `groups`: the names of all groups, by id.
-fn to_info(kind: Kind, identity: Identity, groups: &HashMap<String, String>) -> IdentityInfo {
+fn to_info(kind: IdentityKind, identity: Identity, groups: &HashMap<String, String>) -> IdentityInfo {
     let its_groups = identity.groups.iter();
     let attached = identity.attached.iter();
     let inline = identity.inline.iter();
@@ -122,24 +122,24 @@ async fn make(
     };
     Ok(match change {
         IdentityChange::CreateUser { name } => {
-            let made = catalog.create_identity(account, Kind::User, new(name));
+            let made = catalog.create_identity(account, IdentityKind::User, new(name));
             made.await?;
             ("CreateUser", format!("created user {name}"))
         }
         IdentityChange::DeleteUser { name } => {
-            catalog.purge_identity(account, Kind::User, name).await?;
+            catalog.purge_identity(account, IdentityKind::User, name).await?;
             (
                 "DeleteUser",
                 format!("deleted user {name} and its access keys"),
             )
         }
         IdentityChange::CreateGroup { name } => {
-            let made = catalog.create_identity(account, Kind::Group, new(name));
+            let made = catalog.create_identity(account, IdentityKind::Group, new(name));
             made.await?;
             ("CreateGroup", format!("created group {name}"))
         }
         IdentityChange::DeleteGroup { name } => {
-            catalog.purge_identity(account, Kind::Group, name).await?;
+            catalog.purge_identity(account, IdentityKind::Group, name).await?;
             ("DeleteGroup", format!("deleted group {name}"))
         }
         IdentityChange::AddToGroup { user, group } => {
@@ -175,7 +175,7 @@ async fn make(
             catalog.attach((account, kind, name), &link).await?;
             let done = format!("attached policy {policy} to {} {name}", kind.name());
             let action = match kind {
-                Kind::Group => "AttachGroupPolicy",
+                IdentityKind::Group => "AttachGroupPolicy",
                 _ => "AttachUserPolicy",
             };
             (action, done)
@@ -186,7 +186,7 @@ async fn make(
             catalog.detach((account, kind, name), &link).await?;
             let done = format!("detached policy {policy} from {} {name}", kind.name());
             let action = match kind {
-                Kind::Group => "DetachGroupPolicy",
+                IdentityKind::Group => "DetachGroupPolicy",
                 _ => "DetachUserPolicy",
             };
             (action, done)
@@ -221,15 +221,15 @@ fn in_audit_log(change: &IdentityChange) -> (String, &str) {
     (what, "")
 }
 
-fn holder(holder: &Holder) -> (Kind, &str) {
+fn holder(holder: &Holder) -> (IdentityKind, &str) {
     match holder {
-        Holder::User(name) => (Kind::User, name),
-        Holder::Group(name) => (Kind::Group, name),
+        Holder::User(name) => (IdentityKind::User, name),
+        Holder::Group(name) => (IdentityKind::Group, name),
     }
 }
 
 /// The account's policy with this name, or else AWS's.
-async fn link_to(catalog: &Catalog, account: &str, name: &str) -> Result<Link, IdentityError> {
+async fn link_to(catalog: &Catalog, account: &str, name: &str) -> Result<IdentityRef, IdentityError> {
     match catalog.link_to_policy(account, name, false).await {
         Err(IdentityError::NoSuchEntity(why)) => {
             let of_aws = catalog.link_to_policy(account, name, true).await;

@@ -3,8 +3,8 @@
 use super::Context;
 use super::problem::{Body, ProblemAnswer};
 use ringfort_catalog::{Bucket, CatalogError};
-use ringfort_objects::lifecycle::{Found, Place, Survey, What};
-use ringfort_s3::lifecycle::{Day, Expiration, Rule};
+use ringfort_objects::lifecycle::{ExpiryCandidate, ScanCursor, ExpiryScan, ExpiryKind};
+use ringfort_s3::lifecycle::{LifecycleDay, Expiration, Rule};
 use ringfort_s3::names::BucketName;
 use axum::Json;
 use axum::extract::{Path, State};
@@ -39,15 +39,15 @@ pub(super) async fn preview(
     let Some(lifecycle) = &bucket.lifecycle else {
         return Ok(Json(PreviewPage::default()));
     };
-    let survey = Survey {
+    let survey = ExpiryScan {
         coordinator: &context.coordinator,
         bucket: &bucket,
         lifecycle,
-        day: Day::lasting(context.lifecycle_day),
+        day: LifecycleDay::lasting(context.lifecycle_day),
         until_ms: u64::MAX,
     };
     let given = request.place.and_then(|place| hex::decode(place).ok());
-    let mut place = given.map_or(Place::START, |place| Place::decode(&place));
+    let mut place = given.map_or(ScanCursor::START, |place| ScanCursor::decode(&place));
     let now_ms = survey.coordinator.environment().now_ms();
     let mut groups = Groups::default();
     let began = Instant::now();
@@ -76,10 +76,10 @@ async fn find(context: &Context, name: &str) -> Result<Arc<Bucket>, ProblemAnswe
 
 /// The count and bytes of what is removed, grouped by time and rule.
 #[derive(Default)]
-struct Groups(BTreeMap<(Option<u64>, String, What), (u64, u64)>);
+struct Groups(BTreeMap<(Option<u64>, String, ExpiryKind), (u64, u64)>);
 
 impl Groups {
-    fn add(&mut self, found: Found, now_ms: u64) {
+    fn add(&mut self, found: ExpiryCandidate, now_ms: u64) {
         let at_ms = Some(found.at_ms).filter(|at_ms| *at_ms > now_ms);
         let group = (at_ms, found.rule, found.what);
         let (count, bytes) = self.0.entry(group).or_default();

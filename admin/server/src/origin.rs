@@ -1,6 +1,6 @@
 //! Where a request to the admin API comes from, for the audit log.
 
-use ringfort_catalog::audit::{Changed, shortened};
+use ringfort_catalog::audit::{AuditEvent, shortened};
 use axum::extract::{FromRequestParts, Request};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
@@ -28,14 +28,14 @@ impl AdminPeer {
 
     /// Writes a change to the audit log.
     pub(super) fn changed(self, account: &str, action: &str, what: &str, value: &str) {
-        Changed {
+        AuditEvent {
             by: "admin token",
             client: self.address(),
             account,
             action,
             what,
             value,
-            ..Changed::default()
+            ..AuditEvent::default()
         }
         .write();
     }

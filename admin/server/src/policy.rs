@@ -2,14 +2,14 @@
 
 use super::Context;
 use super::problem::{Body, ProblemAnswer};
-use ringfort_access::authorization::identity::{self, Own, Place};
+use ringfort_access::authorization::identity::{self, IdentityDecision, StatementPosition};
 use ringfort_access::authorization::{
-    AccessList, Asked, Decision, Facts, Permission, decide, granted, request_to,
+    AccessList, AccessRequest, Decision, RequestFacts, Permission, decide, granted, request_to,
 };
 use ringfort_catalog::{AccessKey, Bucket, CatalogError, NamedPolicy};
 use ringfort_s3::access_list::allows::is_by_object;
 use ringfort_s3::names::BucketName;
-use ringfort_s3::sigv4::Signing;
+use ringfort_s3::sigv4::SignatureInfo;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
@@ -45,9 +45,9 @@ pub(super) async fn explain(
             ),
         )
     })?;
-    let facts = Facts {
+    let facts = RequestFacts {
         requester,
-        signing: Signing::default(),
+        signing: SignatureInfo::default(),
         is_presigned: false,
         is_form: false,
         headers: &HeaderMap::new(),
@@ -68,12 +68,12 @@ pub(super) async fn explain(
     let rules = bucket.policy.as_ref().map(|policy| &policy.rules);
     let is_by_list_of_object =
         bucket.sharing.has_lists() && request.key.is_some() && is_by_object(permission.name);
-    let decision = decide(&Asked {
+    let decision = decide(&AccessRequest {
         requester,
         permission,
         bucket: &bucket,
         policy: rules.map_or(Verdict::Silent, |rules| rules.judge(&asked)),
-        own: requester.map_or(Own::ByRole, |key| identity::ask(key, &asked)),
+        own: requester.map_or(IdentityDecision::ByRole, |key| identity::ask(key, &asked)),
         access_list: &AccessList {
             owner: &bucket.owner,
             granted: match is_by_list_of_object {
@@ -156,7 +156,7 @@ fn reason(decision: Decision, bucket: &Bucket, requester: Option<&AccessKey>) ->
         let policies = if is_limit { &own.limits } else { &own.policies };
         policies.get(index)
     };
-    let own = |place: Place| {
+    let own = |place: StatementPosition| {
         let policy = own_policy(place.is_limit, place.policy);
         policy.map_or_else(String::new, |policy| {
             name(&policy.name, &policy.rules.statements, place.statement)

@@ -3,14 +3,14 @@
 use super::Context;
 use super::origin::AdminPeer;
 use super::problem::{Body, ProblemAnswer};
-use ringfort_catalog::{Identity, Kind, Link, NewIdentity, RoleTerms};
+use ringfort_catalog::{Identity, IdentityKind, IdentityRef, NewIdentity, RoleTerms};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use ringfort_admin::message::Deleted;
 use ringfort_admin::role::{RoleInfo, RoleList, RolePolicy};
 
-const KIND: Kind = Kind::Role;
+const KIND: IdentityKind = IdentityKind::Role;
 
 pub(super) async fn create(
     State(context): State<Context>,
@@ -84,6 +84,6 @@ fn to_info(role: Identity) -> Result<RoleInfo, ProblemAnswer> {
         policies: policies
             .map(|(name, document)| RolePolicy { name, document })
             .collect(),
-        attached: attached.map(|Link { name, .. }| name).collect(),
+        attached: attached.map(|IdentityRef { name, .. }| name).collect(),
     })
 }

@@ -2,7 +2,7 @@
 
 use crate::first_key::ROOT_ACCOUNT;
 use ringfort_gateway::Gateway;
-use ringfort_catalog::{Created, Sharing};
+use ringfort_catalog::{CreateOutcome, Sharing};
 use ringfort_s3::names::BucketName;
 use ringfort_types::labels::Tags;
 use std::sync::Arc;
@@ -49,12 +49,12 @@ async fn create_once_possible(gateway: &Gateway, name: &BucketName) {
             .create_bucket(name, ROOT_ACCOUNT, &Tags::new(), None, &sharing)
             .await
         {
-            Ok(Created::New(_)) => {
+            Ok(CreateOutcome::New(_)) => {
                 tracing::info!(bucket, "created the bucket");
                 return;
             }
-            Ok(Created::AlreadyYours(_)) => return,
-            Ok(Created::Exists) => {
+            Ok(CreateOutcome::AlreadyYours(_)) => return,
+            Ok(CreateOutcome::Exists) => {
                 tracing::warn!(bucket, "the bucket exists and belongs to another account");
                 return;
             }

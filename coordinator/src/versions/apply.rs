@@ -8,7 +8,7 @@ use crate::{
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::acceptor::Claim;
-use ringfort_types::form::Form;
+use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::RowKey;
 use ringfort_types::manifest::{BodyPlace, KeyState, ObjectHead};
 use ringfort_wire::message::AcceptRequest;
@@ -168,7 +168,7 @@ impl Coordinator {
     /// A value with overrides proves that the level was raised, even if this process has not seen that layout yet.
     fn may_override(&self, state: Option<&KeyState>) -> bool {
         let layout = self.layout();
-        layout.is_some_and(|layout| Form::OVERRIDES.may_be_written(&layout))
+        layout.is_some_and(|layout| ExtensionTag::OVERRIDES.may_be_written(&layout))
             || state.is_some_and(|state| !state.overrides().is_empty())
     }
 

@@ -2,7 +2,7 @@
 
 use crate::oidc::{Issuer, Providers};
 use quick_cache::sync::Cache;
-use ringfort_catalog::{AccessKey, Catalog, Turn};
+use ringfort_catalog::{AccessKey, Catalog, CacheGeneration};
 use std::sync::Arc;
 
 /// How many sessions a gateway caches.
@@ -12,8 +12,9 @@ const SESSIONS_CACHED: usize = 10_000;
 pub struct IdentityService {
     catalog: Catalog,
     /// Sessions of temporary credentials, by the hash of their token. An entry is valid for as long as a cached access key.
-    pub(crate) sessions: Cache<[u8; 32], (Turn, Arc<AccessKey>)>,
-    pub(crate) oidc_providers: Providers,
+    pub(crate) sessions: Cache<[u8; 32], (CacheGeneration, Arc<AccessKey>)>,
+    /// Verifies web identity tokens.
+    pub oidc_providers: Providers,
     pub(crate) oidc_issuers: Vec<Issuer>,
     pub(crate) oidc_audiences: Vec<String>,
 }

@@ -9,7 +9,7 @@ use super::identities::{Identity, bindings};
 use super::record::{BINDINGS_TAG, BucketRecord, RecordError};
 use ringfort_s3::public_access_block::PublicAccessBlock;
 use ringfort_policy::Policy;
-use ringfort_types::form::Form;
+use ringfort_types::form::ExtensionTag;
 
 /// The policy of a bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +27,7 @@ impl BucketRecord {
     /// If it cannot be decoded.
     pub(super) fn policy(&self) -> Result<Option<BucketPolicy>, RecordError> {
         let malformed = |why: String| RecordError::Malformed(format!("its policy: {why}"));
-        let Some(bytes) = self.extension(Form::BUCKET_POLICY) else {
+        let Some(bytes) = self.extension(ExtensionTag::BUCKET_POLICY) else {
             return Ok(None);
         };
         let text = String::from_utf8(bytes.to_vec()).map_err(|why| malformed(why.to_string()))?;
@@ -46,7 +46,7 @@ impl BucketRecord {
             None => self.extensions.retain(|(tag, _)| *tag != BINDINGS_TAG),
         }
         self.with_extension(
-            Form::BUCKET_POLICY,
+            ExtensionTag::BUCKET_POLICY,
             policy.map(|policy| policy.text.as_bytes().to_vec()),
         )
     }
@@ -56,7 +56,7 @@ impl BucketRecord {
     /// # Errors
     /// If it holds a value that no release writes.
     pub(super) fn access_block(&self) -> Result<Option<PublicAccessBlock>, RecordError> {
-        let block = self.extension(Form::PUBLIC_ACCESS_BLOCK).map(|bytes| {
+        let block = self.extension(ExtensionTag::PUBLIC_ACCESS_BLOCK).map(|bytes| {
             let [bits] = bytes[..] else { return None };
             PublicAccessBlock::from_bits(bits)
         });
@@ -64,13 +64,13 @@ impl BucketRecord {
         block.map(|block| block.ok_or_else(unknown)).transpose()
     }
 
-    fn extension(&self, form: Form) -> Option<&[u8]> {
+    fn extension(&self, form: ExtensionTag) -> Option<&[u8]> {
         let mut extensions = self.extensions.iter();
         let noted = extensions.find(|(tag, _)| *tag == form.tag());
         noted.map(|(_, bytes)| bytes.as_slice())
     }
 
-    fn with_extension(mut self, form: Form, bytes: Option<Vec<u8>>) -> Self {
+    fn with_extension(mut self, form: ExtensionTag, bytes: Option<Vec<u8>>) -> Self {
         self.extensions.retain(|(tag, _)| *tag != form.tag());
         self.extensions
             .extend(bytes.map(|bytes| (form.tag(), bytes)));
@@ -83,7 +83,7 @@ impl Catalog {
     #[must_use]
     pub fn may_have_policies(&self) -> bool {
         let layout = self.coordinator.layout();
-        layout.is_some_and(|layout| Form::BUCKET_POLICY.may_be_written(&layout))
+        layout.is_some_and(|layout| ExtensionTag::BUCKET_POLICY.may_be_written(&layout))
     }
 
     /// Replaces a bucket's policy with one that has already been validated; `None` removes it.
@@ -137,7 +137,7 @@ impl Catalog {
         block: Option<PublicAccessBlock>,
     ) -> Result<(), CatalogError> {
         let bytes = block.map(|block| vec![block.bits()]);
-        let form = Form::PUBLIC_ACCESS_BLOCK;
+        let form = ExtensionTag::PUBLIC_ACCESS_BLOCK;
         self.change_rules(bucket, |record| {
             let is_same = record.extension(form) == bytes.as_deref();
             Ok((!is_same).then(|| raising(record).with_extension(form, bytes.clone())))

@@ -6,7 +6,7 @@ use super::identities::{KeyTerms, Principal, iam_arn};
 use super::key_rules::check_id;
 use super::rate_limit::RateLimit;
 use super::record::KeyRecord;
-use super::registers::{Found, Swap};
+use super::registers::{RegisterValue, CasOutcome};
 use super::role::Role;
 use super::session::Session;
 use futures_util::FutureExt as _;
@@ -170,7 +170,7 @@ impl Catalog {
         self.check_account_id(&record.owner).await?;
         let register = register_name(&record.id)?;
         for _ in 0..ATTEMPTS_MAX {
-            let found: Found<KeyRecord> = self.registers.read(&register).await?;
+            let found: RegisterValue<KeyRecord> = self.registers.read(&register).await?;
             if let Some(known) = &found.record {
                 return match is_same_key(known, &record) {
                     true => to_key(known.clone()),
@@ -181,7 +181,7 @@ impl Catalog {
                 .registers
                 .swap(&register, &found, Some(&record))
                 .await?
-                == Swap::Done
+                == CasOutcome::Done
             {
                 self.forget_keys().await?;
                 return to_key(record);
@@ -203,7 +203,7 @@ impl Catalog {
                 .names(PREFIX, after.as_deref(), NAMES_A_PAGE)
                 .await?;
             after = names.last().cloned();
-            let page: Vec<Found<KeyRecord>> = stream::iter(names)
+            let page: Vec<RegisterValue<KeyRecord>> = stream::iter(names)
                 .map(|register| async move { self.registers.read(&register).await }.boxed())
                 .buffered(READS_AT_ONCE)
                 .try_collect()
@@ -224,9 +224,9 @@ impl Catalog {
     pub async fn delete_key(&self, id: &str) -> Result<(), CatalogError> {
         let register = register_name(id)?;
         for _ in 0..ATTEMPTS_MAX {
-            let found: Found<KeyRecord> = self.registers.read(&register).await?;
+            let found: RegisterValue<KeyRecord> = self.registers.read(&register).await?;
             let was_there = found.record.is_some();
-            if was_there && self.registers.swap(&register, &found, None).await? == Swap::Changed {
+            if was_there && self.registers.swap(&register, &found, None).await? == CasOutcome::Changed {
                 continue;
             }
             // Even if the key is already gone: an earlier attempt may have stopped before this step.
@@ -243,9 +243,9 @@ impl Catalog {
     pub(super) async fn forget_key(&self, id: &str) -> Result<(), CatalogError> {
         let register = register_name(id)?;
         for _ in 0..ATTEMPTS_MAX {
-            let found: Found<KeyRecord> = self.registers.read(&register).await?;
+            let found: RegisterValue<KeyRecord> = self.registers.read(&register).await?;
             if found.record.is_none()
-                || self.registers.swap(&register, &found, None).await? == Swap::Done
+                || self.registers.swap(&register, &found, None).await? == CasOutcome::Done
             {
                 return Ok(());
             }
@@ -258,7 +258,7 @@ impl Catalog {
     /// # Errors
     /// If the register could not be read.
     pub async fn stored_key(&self, id: &str) -> Result<Option<AccessKey>, CatalogError> {
-        let found: Found<KeyRecord> = self.registers.read(&register_name(id)?).await?;
+        let found: RegisterValue<KeyRecord> = self.registers.read(&register_name(id)?).await?;
         found.record.map(to_key).transpose()
     }
 
@@ -284,13 +284,13 @@ impl Catalog {
     ) -> Result<(), CatalogError> {
         let register = register_name(id)?;
         for _ in 0..ATTEMPTS_MAX {
-            let found: Found<KeyRecord> = self.registers.read(&register).await?;
+            let found: RegisterValue<KeyRecord> = self.registers.read(&register).await?;
             let mut record = found.record.clone().ok_or(CatalogError::NoSuchKey)?;
             let mut terms = terms_of(&record)?;
             change(&mut record, &mut terms);
             record.set_terms(&terms);
             let swapped = self.registers.swap(&register, &found, Some(&record));
-            if swapped.await? == Swap::Done {
+            if swapped.await? == CasOutcome::Done {
                 return Ok(());
             }
         }

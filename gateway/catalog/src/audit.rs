@@ -11,7 +11,7 @@ const EXCERPT_CHARS: usize = 256;
 
 /// A change that was made, or refused.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Changed<'a> {
+pub struct AuditEvent<'a> {
     /// The access key's id, `admin token`, or whatever else made it. A person is a provider of identities and whom it knows.
     pub by: &'a str,
     /// The client's address; `None`: no client asked for it.
@@ -30,7 +30,7 @@ pub struct Changed<'a> {
     pub code: &'a str,
 }
 
-impl Changed<'_> {
+impl AuditEvent<'_> {
     /// Writes the line.
     pub fn write(&self) {
         tracing::info!(

@@ -71,7 +71,7 @@ impl Catalog {
 mod tests {
     use crate::testing::{bucket, key};
     use crate::testing::OneNode;
-    use crate::{NewKey, Role, Saved};
+    use crate::{NewKey, Role, BackupEntry};
 
     #[tokio::test(start_paused = true)]
     async fn a_listed_name_does_not_reach_its_next_owner_even_after_a_restore() {
@@ -97,7 +97,7 @@ mod tests {
         let (registers, _) = catalog.save_registers(Some("key/"), 1).await.unwrap();
         let (name, _, bytes) = &registers[0];
         assert_eq!(bytes[0], 1, "every release can read the key");
-        let Ok(Saved::Key(new, terms, _)) = Saved::read(name, bytes) else {
+        let Ok(BackupEntry::Key(new, terms, _)) = BackupEntry::read(name, bytes) else {
             panic!("{name} is not a key")
         };
         let restored = OneNode::default()
@@ -139,7 +139,7 @@ mod tests {
             changed.await.unwrap();
             let (registers, _) = catalog.save_registers(Some("key/"), 1).await.unwrap();
             let (name, _, bytes) = &registers[0];
-            let Ok(Saved::Key(_, terms, _)) = Saved::read(name, bytes) else {
+            let Ok(BackupEntry::Key(_, terms, _)) = BackupEntry::read(name, bytes) else {
                 panic!("{name} is not a key")
             };
             assert_eq!(terms.bucket_owners.unwrap().len(), count);

@@ -8,7 +8,7 @@ use super::Catalog;
 use super::buckets::ATTEMPTS_MAX;
 use super::error::CatalogError;
 use super::record::{BucketPhase, BucketRecord};
-use super::registers::{Found, Swap};
+use super::registers::{RegisterValue, CasOutcome};
 use ringfort_coordinator::{BucketRef, ReadError, WriteError};
 use ringfort_s3::names::BucketName;
 use ringfort_ring::id::{Era, Generation};
@@ -16,7 +16,7 @@ use ringfort_types::catalog::{GENERATIONS_OF_AN_ERA, first_generation};
 
 /// The result of trying to advance a register by one step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Progress {
+pub(super) enum StepOutcome {
     /// The step was taken, by this caller or another.
     Taken,
     /// The bucket is being removed, and it is not yet known whether it holds an object. Call again to continue.
@@ -105,17 +105,17 @@ impl Catalog {
     pub(super) async fn settled_bucket(
         &self,
         name: &BucketName,
-    ) -> Result<Found<BucketRecord>, CatalogError> {
+    ) -> Result<RegisterValue<BucketRecord>, CatalogError> {
         let register = register_name(name);
         for _ in 0..ATTEMPTS_MAX {
-            let found: Found<BucketRecord> = self.registers.read(&register).await?;
+            let found: RegisterValue<BucketRecord> = self.registers.read(&register).await?;
             match &found.record {
                 None => return Ok(found),
                 Some(record) if record.phase == BucketPhase::Live => return Ok(found),
                 // The caller that is removing it continues the scan; others do not wait for that.
                 Some(record) => match self.advance_bucket(&register, &found, record).await? {
-                    Progress::Taken => {}
-                    Progress::Looking => return Err(CatalogError::Busy),
+                    StepOutcome::Taken => {}
+                    StepOutcome::Looking => return Err(CatalogError::Busy),
                 },
             }
         }
@@ -157,12 +157,12 @@ impl Catalog {
             return Ok(false);
         };
         for _ in 0..ATTEMPTS_MAX {
-            let found: Found<BucketRecord> = self.registers.read(register).await?;
+            let found: RegisterValue<BucketRecord> = self.registers.read(register).await?;
             let Some(record) = &found.record else {
                 return Ok(false);
             };
             let next = overtaking(record, self.era());
-            if self.registers.swap(register, &found, Some(&next)).await? == Swap::Done {
+            if self.registers.swap(register, &found, Some(&next)).await? == CasOutcome::Done {
                 self.forget_bucket(&name);
                 return self.settled_bucket(&name).await.map(|_| true);
             }
@@ -174,11 +174,11 @@ impl Catalog {
     pub(super) async fn advance_bucket(
         &self,
         register: &str,
-        found: &Found<BucketRecord>,
+        found: &RegisterValue<BucketRecord>,
         record: &BucketRecord,
-    ) -> Result<Progress, CatalogError> {
+    ) -> Result<StepOutcome, CatalogError> {
         match self.step(register, found, record).await {
-            Err(error) if is_changed(&error) => Ok(Progress::Taken),
+            Err(error) if is_changed(&error) => Ok(StepOutcome::Taken),
             done => done,
         }
     }
@@ -186,11 +186,11 @@ impl Catalog {
     async fn step(
         &self,
         register: &str,
-        found: &Found<BucketRecord>,
+        found: &RegisterValue<BucketRecord>,
         record: &BucketRecord,
-    ) -> Result<Progress, CatalogError> {
+    ) -> Result<StepOutcome, CatalogError> {
         let next = match record.phase {
-            BucketPhase::Live => return Ok(Progress::Taken),
+            BucketPhase::Live => return Ok(StepOutcome::Taken),
             BucketPhase::Raising => {
                 self.coordinator
                     .raise(reference(record), record.generation)
@@ -202,13 +202,13 @@ impl Catalog {
                     .raise(reference(record), record.generation)
                     .await?;
                 match self.look_for_objects(record).await? {
-                    None => return Ok(Progress::Looking),
+                    None => return Ok(StepOutcome::Looking),
                     Some(holds) => holds.then(|| raising(record)),
                 }
             }
         };
         self.registers.swap(register, found, next.as_ref()).await?;
-        Ok(Progress::Taken)
+        Ok(StepOutcome::Taken)
     }
 }
 

@@ -3,7 +3,7 @@
 
 use super::buckets::{ATTEMPTS_MAX, Bucket};
 use super::record::BucketRecord;
-use super::registers::{Found, Swap};
+use super::registers::{RegisterValue, CasOutcome};
 use super::{Catalog, CatalogError, bucket_register};
 use ringfort_types::labels::{self, Tags};
 
@@ -44,7 +44,7 @@ impl Catalog {
                 return Ok(());
             }
             labels::set_tags(&mut next.extensions, &tags);
-            if self.registers.swap(&register, &found, Some(&next)).await? == Swap::Done {
+            if self.registers.swap(&register, &found, Some(&next)).await? == CasOutcome::Done {
                 return Ok(());
             }
         }
@@ -55,7 +55,7 @@ impl Catalog {
 /// The record, if it belongs to the bucket that the request was checked against and not to another of the same name.
 fn same<'a>(
     bucket: &Bucket,
-    found: &'a Found<BucketRecord>,
+    found: &'a RegisterValue<BucketRecord>,
 ) -> Result<&'a BucketRecord, CatalogError> {
     let record = found.record.as_ref();
     record

@@ -2,12 +2,12 @@
 
 use super::Catalog;
 use super::access::BucketPolicy;
-use super::bucket_register::{self, Progress};
+use super::bucket_register::{self, StepOutcome};
 use super::error::CatalogError;
 use super::quota::Quota;
 use super::rate_limit::RateLimit;
 use super::record::{BucketPhase, BucketRecord};
-use super::registers::{Found, Swap};
+use super::registers::{RegisterValue, CasOutcome};
 use super::sharing::Sharing;
 use ringfort_coordinator::BucketRef;
 use ringfort_s3::cors::Cors;
@@ -76,7 +76,7 @@ pub struct Bucket {
 
 /// The outcome of creating a bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Created {
+pub enum CreateOutcome {
     /// It is new.
     New(Arc<Bucket>),
     /// The same account already owns it; nothing was changed.
@@ -97,7 +97,7 @@ impl Catalog {
         tags: &Tags,
         lock: Option<&BucketLock>,
         sharing: &Sharing,
-    ) -> Result<Created, CatalogError> {
+    ) -> Result<CreateOutcome, CatalogError> {
         self.insert_bucket(name, owner, |record| {
             let mut record = record.with_sharing(sharing);
             if let Some(lock) = lock {
@@ -115,14 +115,14 @@ impl Catalog {
         name: &BucketName,
         owner: &str,
         configure: impl Fn(BucketRecord) -> BucketRecord,
-    ) -> Result<Created, CatalogError> {
+    ) -> Result<CreateOutcome, CatalogError> {
         let register = bucket_register::register_name(name);
         for _ in 0..ATTEMPTS_MAX {
             let found = self.settled_bucket(name).await?;
             if let Some(record) = &found.record {
                 return Ok(match record.owner == owner {
-                    true => Created::AlreadyYours(Arc::new(to_bucket(name, record)?)),
-                    false => Created::Exists,
+                    true => CreateOutcome::AlreadyYours(Arc::new(to_bucket(name, record)?)),
+                    false => CreateOutcome::Exists,
                 });
             }
             let record = configure(self.new_bucket(name, owner));
@@ -130,11 +130,11 @@ impl Catalog {
                 .registers
                 .swap(&register, &found, Some(&record))
                 .await?
-                == Swap::Done
+                == CasOutcome::Done
             {
                 let bucket = Arc::new(to_bucket(name, &record)?);
                 self.live.insert(name.clone(), Arc::clone(&bucket));
-                return Ok(Created::New(bucket));
+                return Ok(CreateOutcome::New(bucket));
             }
         }
         Err(CatalogError::Busy)
@@ -167,7 +167,7 @@ impl Catalog {
                 .registers
                 .swap(&register, &found, Some(&deleting))
                 .await?
-                == Swap::Done
+                == CasOutcome::Done
             {
                 return self.finish_delete(name, &deleting).await;
             }
@@ -184,7 +184,7 @@ impl Catalog {
         let register = bucket_register::register_name(name);
         let mut attempts = 0;
         while attempts < ATTEMPTS_MAX {
-            let found: Found<BucketRecord> = self.registers.read(&register).await?;
+            let found: RegisterValue<BucketRecord> = self.registers.read(&register).await?;
             match &found.record {
                 Some(record) if record.id != deleting.id => return Ok(()),
                 None => return Ok(()),
@@ -196,7 +196,7 @@ impl Catalog {
                 }
                 Some(record) => {
                     let progress = self.advance_bucket(&register, &found, record).await?;
-                    attempts += usize::from(progress == Progress::Taken);
+                    attempts += usize::from(progress == StepOutcome::Taken);
                 }
             }
         }
@@ -304,7 +304,7 @@ mod tests {
         for number in 0..count {
             let name = BucketName::parse(&format!("b{number:04}")).unwrap();
             let created = catalog.create_bucket(&name, "root", &tags, None, &sharing);
-            assert!(matches!(created.await, Ok(Created::New(_))));
+            assert!(matches!(created.await, Ok(CreateOutcome::New(_))));
         }
         node
     }

@@ -13,7 +13,7 @@ use ringfort_s3::versioning::Versioning;
 use ringfort_wire::message::{After, ListWhat};
 
 /// The result of scanning one piece.
-enum Piece {
+enum ScanOutcome {
     Empty,
     HoldsObjects,
     /// Only deleted keys so far; the rest, after this position, is not scanned yet.
@@ -26,9 +26,9 @@ impl Catalog {
         let mut after = After::Start;
         loop {
             match self.look_behind(record, after).await? {
-                Piece::Empty => return Ok(false),
-                Piece::HoldsObjects => return Ok(true),
-                Piece::SoFar(place) => after = place,
+                ScanOutcome::Empty => return Ok(false),
+                ScanOutcome::HoldsObjects => return Ok(true),
+                ScanOutcome::SoFar(place) => after = place,
             }
         }
     }
@@ -42,13 +42,13 @@ impl Catalog {
         let removal = (record.id, record.generation);
         let after = self.looked_up_to.get(&removal).unwrap_or(After::Start);
         match self.look_behind(record, after).await? {
-            Piece::SoFar(place) => {
+            ScanOutcome::SoFar(place) => {
                 self.looked_up_to.insert(removal, place);
                 Ok(None)
             }
             piece => {
                 self.looked_up_to.remove(&removal);
-                Ok(Some(matches!(piece, Piece::HoldsObjects)))
+                Ok(Some(matches!(piece, ScanOutcome::HoldsObjects)))
             }
         }
     }
@@ -57,7 +57,7 @@ impl Catalog {
         &self,
         record: &BucketRecord,
         after: After,
-    ) -> Result<Piece, CatalogError> {
+    ) -> Result<ScanOutcome, CatalogError> {
         let query = ListQuery {
             prefix: String::new(),
             after,
@@ -72,10 +72,10 @@ impl Catalog {
         let bucket = reference(record);
         let page = self.coordinator.list_in_pieces(bucket, &query).await?;
         Ok(match page.next {
-            Some(place) if page.entries.is_empty() => Piece::SoFar(place),
-            _ if page.entries.is_empty() && !page.is_truncated => Piece::Empty,
+            Some(place) if page.entries.is_empty() => ScanOutcome::SoFar(place),
+            _ if page.entries.is_empty() && !page.is_truncated => ScanOutcome::Empty,
             // A page that is empty but truncated proves nothing, so the bucket must not be removed.
-            _ => Piece::HoldsObjects,
+            _ => ScanOutcome::HoldsObjects,
         })
     }
 }

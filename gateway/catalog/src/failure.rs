@@ -7,7 +7,7 @@ use ringfort_s3::error::{ErrorCode, S3Error};
 
 /// Why an operation failed.
 #[derive(Clone, Debug)]
-pub enum Failure {
+pub enum OperationError {
     /// S3's own refusal.
     Refused(S3Error),
     /// Nothing was done: the bucket has changed since the request was checked against it.
@@ -20,7 +20,7 @@ pub enum Failure {
     Catalog(CatalogError),
 }
 
-impl Failure {
+impl OperationError {
     /// Details to log in addition to the error code.
     pub fn to_log(&self) -> Option<String> {
         match self {
@@ -51,19 +51,19 @@ impl Failure {
     }
 }
 
-impl From<S3Error> for Failure {
+impl From<S3Error> for OperationError {
     fn from(error: S3Error) -> Self {
         Self::Refused(error)
     }
 }
 
-impl From<ErrorCode> for Failure {
+impl From<ErrorCode> for OperationError {
     fn from(code: ErrorCode) -> Self {
         Self::Refused(code.into())
     }
 }
 
-impl From<WriteError> for Failure {
+impl From<WriteError> for OperationError {
     fn from(error: WriteError) -> Self {
         match error {
             WriteError::BucketChanged => Self::BucketChanged,
@@ -74,7 +74,7 @@ impl From<WriteError> for Failure {
     }
 }
 
-impl From<ReadError> for Failure {
+impl From<ReadError> for OperationError {
     fn from(error: ReadError) -> Self {
         match error {
             ReadError::BucketChanged => Self::BucketChanged,
@@ -83,20 +83,20 @@ impl From<ReadError> for Failure {
     }
 }
 
-impl From<CatalogError> for Failure {
+impl From<CatalogError> for OperationError {
     fn from(error: CatalogError) -> Self {
         Self::Catalog(error)
     }
 }
 
 /// What the client is told.
-pub fn refusal(failure: &Failure) -> S3Error {
+pub fn refusal(failure: &OperationError) -> S3Error {
     match failure {
-        Failure::Refused(error) => error.clone(),
-        Failure::BucketChanged => ErrorCode::SlowDown.into(),
-        Failure::Write(error) => write_refusal(error),
-        Failure::Read(error) => read_refusal(error),
-        Failure::Catalog(error) => catalog_refusal(error),
+        OperationError::Refused(error) => error.clone(),
+        OperationError::BucketChanged => ErrorCode::SlowDown.into(),
+        OperationError::Write(error) => write_refusal(error),
+        OperationError::Read(error) => read_refusal(error),
+        OperationError::Catalog(error) => catalog_refusal(error),
     }
 }
 
@@ -177,13 +177,13 @@ mod tests {
 
     #[test]
     fn only_a_conditional_request_is_told_of_a_conflict() {
-        let conditional = refusal(&Failure::of_conditional(WriteError::Conflict));
+        let conditional = refusal(&OperationError::of_conditional(WriteError::Conflict));
         assert_eq!(conditional.code, ErrorCode::ConditionalRequestConflict);
         assert_eq!(
             refusal(&WriteError::Conflict.into()).code,
             ErrorCode::SlowDown
         );
-        let unknown = refusal(&Failure::of_conditional(WriteError::OutcomeUnknown(
+        let unknown = refusal(&OperationError::of_conditional(WriteError::OutcomeUnknown(
             String::new(),
         )));
         assert_eq!(unknown.status(), 503);
@@ -191,7 +191,7 @@ mod tests {
 
     #[test]
     fn what_replicas_said_stays_in_the_log() {
-        let failure = Failure::from(ReadError::Corrupt("node 10.0.0.7 disk /data".to_owned()));
+        let failure = OperationError::from(ReadError::Corrupt("node 10.0.0.7 disk /data".to_owned()));
         assert!(
             !refusal(&failure)
                 .to_xml("/b/k", "r", "h")

@@ -3,7 +3,7 @@
 use super::Catalog;
 use super::error::CatalogError;
 use super::record::JoinRecord;
-use super::registers::{Found, Swap};
+use super::registers::{RegisterValue, CasOutcome};
 
 const PREFIX: &str = "join/";
 const ATTEMPTS_MAX: usize = 8;
@@ -23,7 +23,7 @@ impl Catalog {
     ) -> Result<bool, CatalogError> {
         let register = format!("{PREFIX}{}", hex::encode(token));
         for _ in 0..ATTEMPTS_MAX {
-            let found: Found<JoinRecord> = self.registers.read(&register).await?;
+            let found: RegisterValue<JoinRecord> = self.registers.read(&register).await?;
             if let Some(record) = found.record {
                 return Ok(record.id == id && record.key_digest == key_digest);
             }
@@ -34,7 +34,7 @@ impl Catalog {
                 extensions: Vec::new(),
             };
             // Read again either way: the register decides.
-            let (Swap::Done | Swap::Changed) = self
+            let (CasOutcome::Done | CasOutcome::Changed) = self
                 .registers
                 .swap(&register, &found, Some(&record))
                 .await?;
@@ -53,7 +53,7 @@ impl Catalog {
         key_digest: [u8; 32],
     ) -> Result<bool, CatalogError> {
         let register = format!("{PREFIX}{}", hex::encode(token));
-        let found: Found<JoinRecord> = self.registers.read(&register).await?;
+        let found: RegisterValue<JoinRecord> = self.registers.read(&register).await?;
         let is_of = |record: JoinRecord| record.id == id && record.key_digest == key_digest;
         Ok(found.record.is_some_and(is_of))
     }

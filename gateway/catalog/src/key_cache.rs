@@ -20,12 +20,12 @@ const KEYS_MAX: usize = 50_000;
 
 /// A point in time on both clocks.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Moment {
+pub(super) struct ClockReading {
     pub(super) steady: Instant,
     pub(super) wall_ms: u64,
 }
 
-impl Moment {
+impl ClockReading {
     fn elapsed_since(self, earlier: Self) -> Duration {
         let steady = self.steady.saturating_duration_since(earlier.steady);
         let wall = Duration::from_millis(self.wall_ms.saturating_sub(earlier.wall_ms));
@@ -35,7 +35,7 @@ impl Moment {
 
 /// Which state of the cache a key was read under.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Turn(u64);
+pub struct CacheGeneration(u64);
 
 #[derive(Default)]
 pub(super) struct KeyCache {
@@ -48,13 +48,13 @@ struct Inner {
     /// Ids of keys that existed, kept even after the cache is cleared. They prove nothing, but are not throttled as strangers.
     met: HashSet<String>,
     /// When the last successful check began, and the epoch that it saw.
-    looked: Option<(Moment, Option<Ballot>)>,
+    looked: Option<(ClockReading, Option<Ballot>)>,
     turn: u64,
 }
 
 impl KeyCache {
     /// The key, if it is cached and the last successful check is still valid.
-    pub(super) fn get(&self, id: &str, now: Moment) -> Option<Arc<AccessKey>> {
+    pub(super) fn get(&self, id: &str, now: ClockReading) -> Option<Arc<AccessKey>> {
         let inner = self.inner.lock();
         let (looked, _) = inner.looked?;
         if now.elapsed_since(looked) >= HOLDS_FOR {
@@ -64,14 +64,14 @@ impl KeyCache {
     }
 
     /// Whether other data that changes with the epoch, read after `turn` was taken, is still valid.
-    pub(super) fn holds(&self, turn: Turn, now: Moment) -> bool {
+    pub(super) fn holds(&self, turn: CacheGeneration, now: ClockReading) -> bool {
         let inner = self.inner.lock();
         let is_looked_after = |(looked, _)| now.elapsed_since(looked) < HOLDS_FOR;
-        Turn(inner.turn) == turn && inner.looked.is_some_and(is_looked_after)
+        CacheGeneration(inner.turn) == turn && inner.looked.is_some_and(is_looked_after)
     }
 
     /// Records that a successful check, started at `began`, saw the epoch register in this state.
-    pub(super) fn looked(&self, began: Moment, epoch: Option<Ballot>) {
+    pub(super) fn looked(&self, began: ClockReading, epoch: Option<Ballot>) {
         let mut inner = self.inner.lock();
         if inner.looked.is_none_or(|(_, seen)| seen != epoch) {
             inner.start_over();
@@ -80,19 +80,19 @@ impl KeyCache {
     }
 
     /// Take this before reading a key that will be cached.
-    pub(super) fn turn(&self) -> Turn {
-        Turn(self.inner.lock().turn)
+    pub(super) fn turn(&self) -> CacheGeneration {
+        CacheGeneration(self.inner.lock().turn)
     }
 
     /// Caches a key that was read after `turn` was taken, unless the epoch has been seen to change since: the key may have been
     /// read before that change.
-    pub(super) fn keep(&self, turn: Turn, key: &Arc<AccessKey>) {
+    pub(super) fn keep(&self, turn: CacheGeneration, key: &Arc<AccessKey>) {
         let mut inner = self.inner.lock();
         if inner.met.len() >= KEYS_MAX && !inner.met.contains(&key.id) {
             inner.met.clear();
         }
         inner.met.insert(key.id.clone());
-        if Turn(inner.turn) != turn {
+        if CacheGeneration(inner.turn) != turn {
             return;
         }
         if inner.keys.len() >= KEYS_MAX {
@@ -155,8 +155,8 @@ mod tests {
         })
     }
 
-    fn moment(start: Instant, steady_ms: u64, wall_ms: u64) -> Moment {
-        Moment {
+    fn moment(start: Instant, steady_ms: u64, wall_ms: u64) -> ClockReading {
+        ClockReading {
             steady: start + Duration::from_millis(steady_ms),
             wall_ms,
         }
@@ -225,7 +225,7 @@ mod tests {
         assert!(!cache.holds(turn, moment(start, 1000, 0)));
         cache.looked(moment(start, 10, 10), epoch(2));
         assert!(!cache.holds(turn, moment(start, 20, 20)));
-        assert!(!KeyCache::default().holds(Turn(0), moment(start, 0, 0)));
+        assert!(!KeyCache::default().holds(CacheGeneration(0), moment(start, 0, 0)));
     }
 
     #[test]

@@ -3,9 +3,9 @@
 use super::Catalog;
 use super::access_keys::{ATTEMPTS_MAX, AccessKey, register_name, to_key};
 use super::error::CatalogError;
-use super::key_cache::{HOLDS_FOR, Moment};
+use super::key_cache::{HOLDS_FOR, ClockReading};
 use super::record::{EpochRecord, KeyRecord};
-use super::registers::{Found, Swap};
+use super::registers::{RegisterValue, CasOutcome};
 use futures_util::FutureExt as _;
 use ringfort_wire::link::Pulse;
 use std::sync::Arc;
@@ -58,7 +58,7 @@ impl Catalog {
             return Ok(Some(key));
         }
         let turn = self.keys.turn();
-        let found: Found<KeyRecord> = self.registers.read(&register).await?;
+        let found: RegisterValue<KeyRecord> = self.registers.read(&register).await?;
         let key = match found.record {
             // Like the key itself, its policies are read after the turn was taken.
             Some(record) => self.with_principal(to_key(record)?).boxed().await?,
@@ -90,7 +90,7 @@ impl Catalog {
 
     async fn look_at_keys(&self) -> Result<(), CatalogError> {
         let began = self.moment();
-        let found: Found<EpochRecord> = self.registers.read(EPOCH).await?;
+        let found: RegisterValue<EpochRecord> = self.registers.read(EPOCH).await?;
         self.keys.looked(began, found.version());
         Ok(())
     }
@@ -103,21 +103,21 @@ impl Catalog {
 
     async fn raise_epoch(&self) -> Result<(), CatalogError> {
         for _ in 0..ATTEMPTS_MAX {
-            let found: Found<EpochRecord> = self.registers.read(EPOCH).await?;
+            let found: RegisterValue<EpochRecord> = self.registers.read(EPOCH).await?;
             let mut record = found.record.clone().unwrap_or(EpochRecord {
                 epoch: 0,
                 extensions: Vec::new(),
             });
             record.epoch = record.epoch.wrapping_add(1);
-            if self.registers.swap(EPOCH, &found, Some(&record)).await? == Swap::Done {
+            if self.registers.swap(EPOCH, &found, Some(&record)).await? == CasOutcome::Done {
                 return Ok(());
             }
         }
         Err(CatalogError::Busy)
     }
 
-    pub(super) fn moment(&self) -> Moment {
-        Moment {
+    pub(super) fn moment(&self) -> ClockReading {
+        ClockReading {
             steady: Instant::now(),
             wall_ms: self.coordinator.environment().now_ms(),
         }

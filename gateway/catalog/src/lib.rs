@@ -41,10 +41,10 @@ mod web;
 
 pub use access::BucketPolicy;
 pub use access_keys::{AccessKey, NewKey};
-pub use buckets::{Bucket, BucketNames, Created};
+pub use buckets::{Bucket, BucketNames, CreateOutcome};
 pub use error::CatalogError;
 pub use identities::{
-    Identity, IdentityError, KeyTerms, Kind, KnownIds, Link, ManagedPolicy, NamedPolicy,
+    Identity, IdentityError, KeyTerms, IdentityKind, KnownIds, IdentityRef, ManagedPolicy, NamedPolicy,
     NewIdentity, PolicyVersion, Principal, RoleTerms, aws_policies,
 };
 pub use identities::{KEYS_MAX, QUOTAS, SessionSeed, iam_arn, read_role_arn};
@@ -52,14 +52,14 @@ pub use lifecycle_jobs::{Claimant, Job, Removed};
 pub use quota::Quota;
 pub use rate_limit::RateLimit;
 pub use role::Role;
-pub use saved::{Saved, SavedBucket};
+pub use saved::{BackupEntry, BucketBackup};
 pub use session::{Session, SessionRole};
 pub use sharing::Sharing;
 
 use ringfort_coordinator::Coordinator;
 use ringfort_s3::names::BucketName;
 use key_cache::KeyCache;
-pub use key_cache::Turn;
+pub use key_cache::CacheGeneration;
 use quick_cache::sync::Cache;
 use registers::Registers;
 use ringfort_policy::Policy;
@@ -67,7 +67,7 @@ use ringfort_ring::id::Generation;
 use ringfort_types::id::BucketId;
 use ringfort_wire::message::After;
 use std::sync::Arc;
-use strangers::Strangers;
+use strangers::UnknownKeyLimiter;
 
 /// How many buckets a gateway caches.
 const BUCKETS_CACHED: usize = 10_000;
@@ -93,7 +93,7 @@ pub struct Catalog {
     keys: Arc<KeyCache>,
     accounts: Arc<Cache<String, ()>>,
     documents: Arc<Cache<String, Arc<Policy>>>,
-    strangers: Arc<Strangers>,
+    strangers: Arc<UnknownKeyLimiter>,
     region: Arc<str>,
     token_key: Arc<std::sync::OnceLock<Arc<[u8]>>>,
     session_key: Arc<std::sync::OnceLock<Arc<[u8]>>>,

@@ -7,9 +7,9 @@ use super::buckets::Bucket;
 use super::error::CatalogError;
 use super::record::{BucketRecord, RecordError};
 use ringfort_s3::lifecycle::Lifecycle;
-use ringfort_types::form::Form;
+use ringfort_types::form::ExtensionTag;
 
-const FORM: Form = Form::LIFECYCLE;
+const FORM: ExtensionTag = ExtensionTag::LIFECYCLE;
 
 impl BucketRecord {
     /// The rules; `None`: there are none.

@@ -6,7 +6,7 @@ use super::Catalog;
 use super::buckets::Bucket;
 use super::error::CatalogError;
 use super::record::Record;
-use super::registers::{Found, Swap};
+use super::registers::{RegisterValue, CasOutcome};
 use ringfort_ring::id::Generation;
 use ringfort_types::id::BucketId;
 use ringfort_types::manifest::Extensions;
@@ -117,7 +117,7 @@ pub struct Claimant {
 #[derive(Debug)]
 pub struct Job {
     register: String,
-    found: Found<JobRecord>,
+    found: RegisterValue<JobRecord>,
     record: JobRecord,
 }
 
@@ -196,7 +196,7 @@ impl Catalog {
         by: Claimant,
     ) -> Result<Option<Job>, CatalogError> {
         let register = register_of(bucket.reference.id);
-        let found: Found<JobRecord> = self.registers.read(&register).await?;
+        let found: RegisterValue<JobRecord> = self.registers.read(&register).await?;
         let record = JobRecord::claimed(found.record.as_ref(), Rules::of(bucket), day, by);
         let Some(record) = record else {
             return Ok(None);
@@ -232,13 +232,13 @@ impl Catalog {
     async fn write_job(
         &self,
         register: String,
-        found: &Found<JobRecord>,
+        found: &RegisterValue<JobRecord>,
         record: JobRecord,
     ) -> Result<Option<Job>, CatalogError> {
-        if self.registers.swap(&register, found, Some(&record)).await? == Swap::Changed {
+        if self.registers.swap(&register, found, Some(&record)).await? == CasOutcome::Changed {
             return Ok(None);
         }
-        let found: Found<JobRecord> = self.registers.read(&register).await?;
+        let found: RegisterValue<JobRecord> = self.registers.read(&register).await?;
         Ok((found.record.as_ref() == Some(&record)).then_some(Job {
             register,
             found,
@@ -263,7 +263,7 @@ impl Catalog {
                 .await?;
             after = names.last().cloned();
             for register in names.iter().filter(|name| !kept.contains(*name)) {
-                let found: Found<JobRecord> = self.registers.read(register).await?;
+                let found: RegisterValue<JobRecord> = self.registers.read(register).await?;
                 self.registers.swap(register, &found, None).await?;
             }
             if !is_truncated || after.is_none() {

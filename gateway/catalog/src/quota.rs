@@ -9,12 +9,12 @@ use super::buckets::{ATTEMPTS_MAX, Bucket};
 use super::error::CatalogError;
 use super::key_rules::check_owner;
 use super::record::{BucketRecord, Record, RecordError};
-use super::registers::{Found, Swap};
-use ringfort_types::form::Form;
+use super::registers::{RegisterValue, CasOutcome};
+use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::Extensions;
 use serde::{Deserialize, Serialize};
 
-const FORM: Form = Form::QUOTA;
+const FORM: ExtensionTag = ExtensionTag::QUOTA;
 const PREFIX: &str = "account/";
 const NAMES_A_PAGE: usize = 1000;
 
@@ -104,7 +104,7 @@ impl Catalog {
     /// # Errors
     /// If the register could not be read.
     pub async fn account_quota(&self, account: &str) -> Result<Quota, CatalogError> {
-        let found: Found<AccountRecord> = self.registers.read(&register_of(account)).await?;
+        let found: RegisterValue<AccountRecord> = self.registers.read(&register_of(account)).await?;
         Ok(found.record.map(|record| record.quota).unwrap_or_default())
     }
 
@@ -116,7 +116,7 @@ impl Catalog {
         check_owner(account)?;
         let register = register_of(account);
         for _ in 0..ATTEMPTS_MAX {
-            let found: Found<AccountRecord> = self.registers.read(&register).await?;
+            let found: RegisterValue<AccountRecord> = self.registers.read(&register).await?;
             let there = found.record.as_ref().map(|record| record.quota);
             if there.unwrap_or_default() == quota {
                 return Ok(());
@@ -130,7 +130,7 @@ impl Catalog {
                 .registers
                 .swap(&register, &found, next.as_ref())
                 .await?
-                == Swap::Done
+                == CasOutcome::Done
             {
                 return Ok(());
             }
@@ -152,7 +152,7 @@ impl Catalog {
                 .await?;
             after = names.last().cloned();
             for register in names {
-                let found: Found<AccountRecord> = self.registers.read(&register).await?;
+                let found: RegisterValue<AccountRecord> = self.registers.read(&register).await?;
                 quotas.extend(found.record.map(|record| (record.name, record.quota)));
             }
             if !is_truncated || after.is_none() {

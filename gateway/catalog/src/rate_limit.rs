@@ -9,12 +9,12 @@ use super::bucket_register::raising;
 use super::buckets::Bucket;
 use super::error::CatalogError;
 use super::record::{BucketRecord, KeyRecord, RecordError};
-use super::registers::{Found, Swap};
-use ringfort_types::form::Form;
+use super::registers::{RegisterValue, CasOutcome};
+use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::Extensions;
 use serde::{Deserialize, Serialize};
 
-const FORM: Form = Form::RATE_LIMIT;
+const FORM: ExtensionTag = ExtensionTag::RATE_LIMIT;
 
 /// Limits per second, for each gateway.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -130,11 +130,11 @@ impl Catalog {
         limit.check()?;
         let register = register_name(id)?;
         for _ in 0..ATTEMPTS_MAX {
-            let found: Found<KeyRecord> = self.registers.read(&register).await?;
+            let found: RegisterValue<KeyRecord> = self.registers.read(&register).await?;
             let mut record = found.record.clone().ok_or(CatalogError::NoSuchKey)?;
             limit.write(&mut record.extensions);
             let swapped = self.registers.swap(&register, &found, Some(&record));
-            if swapped.await? == Swap::Done {
+            if swapped.await? == CasOutcome::Done {
                 self.forget_keys().await?;
                 return Ok(record.owner);
             }

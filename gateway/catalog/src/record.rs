@@ -1,11 +1,11 @@
 //! The bytes of a catalog record: one version byte and a postcard body.
 //!
 //! Fields added by later releases (versioning, policy, quota) are stored in each record's `extensions`. A field that readers must
-//! not skip is a [`Form`], which raises the version byte, as in a key's state.
+//! not skip is a [`ExtensionTag`], which raises the version byte, as in a key's state.
 
 use super::role::Role;
 use ringfort_ring::id::Generation;
-use ringfort_types::form::{Form, check_forms, check_version, version_of};
+use ringfort_types::form::{ExtensionTag, check_forms, check_version, version_of};
 use ringfort_types::id::BucketId;
 use ringfort_types::manifest::{DecodeError, Extensions};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -163,7 +163,7 @@ pub(super) fn decode<T: Record>(bytes: &[u8]) -> Result<T, RecordError> {
     check_version(*version).map_err(RecordError::Newer)?;
     let record: T =
         postcard::from_bytes(body).map_err(|error| RecordError::Malformed(error.to_string()))?;
-    check_forms([record.extensions()], Form::ALL).map_err(RecordError::Newer)?;
+    check_forms([record.extensions()], ExtensionTag::ALL).map_err(RecordError::Newer)?;
     Ok(record)
 }
 

@@ -19,13 +19,13 @@ const FOLDERS_A_PAGE: usize = 1000;
 
 /// What a register held when it was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Found<T> {
+pub(super) struct RegisterValue<T> {
     /// The ballot that wrote it; `None`: there is no record.
     version: Option<Ballot>,
     pub(super) record: Option<T>,
 }
 
-impl<T> Found<T> {
+impl<T> RegisterValue<T> {
     /// Identifies the value, for callers that only need to know whether it has changed.
     pub(super) fn version(&self) -> Option<Ballot> {
         self.version
@@ -34,7 +34,7 @@ impl<T> Found<T> {
 
 /// The outcome of a compare-and-set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Swap {
+pub(super) enum CasOutcome {
     /// The new value is chosen.
     Done,
     /// The register does not hold the expected value; nothing was written.
@@ -53,9 +53,9 @@ impl Registers {
     }
 
     /// A linearizable read.
-    pub(super) async fn read<T: Record>(&self, name: &str) -> Result<Found<T>, CatalogError> {
+    pub(super) async fn read<T: Record>(&self, name: &str) -> Result<RegisterValue<T>, CatalogError> {
         let Some((version, body)) = self.read_raw(name).await? else {
-            return Ok(Found {
+            return Ok(RegisterValue {
                 version: None,
                 record: None,
             });
@@ -64,7 +64,7 @@ impl Registers {
             register: name.to_owned(),
             source,
         })?;
-        Ok(Found {
+        Ok(RegisterValue {
             version: Some(version),
             record: Some(record),
         })
@@ -88,9 +88,9 @@ impl Registers {
     pub(super) async fn swap<T: Record>(
         &self,
         name: &str,
-        found: &Found<T>,
+        found: &RegisterValue<T>,
         new: Option<&T>,
-    ) -> Result<Swap, CatalogError> {
+    ) -> Result<CasOutcome, CatalogError> {
         let row = row(name)?;
         let expected = found.version;
         let body = new.map(|record| Bytes::from(record::encode(record)));
@@ -117,10 +117,10 @@ impl Registers {
             })
             .await;
         match proposed {
-            Ok(Proposed::Written { .. } | Proposed::AlreadyDone { .. }) => Ok(Swap::Done),
-            Ok(Proposed::Refused(())) => Ok(Swap::Changed),
+            Ok(Proposed::Written { .. } | Proposed::AlreadyDone { .. }) => Ok(CasOutcome::Done),
+            Ok(Proposed::Refused(())) => Ok(CasOutcome::Changed),
             // Concurrent writes won and nothing was written: the caller reads again.
-            Err(WriteError::Conflict) => Ok(Swap::Changed),
+            Err(WriteError::Conflict) => Ok(CasOutcome::Changed),
             Err(error) => Err(error.into()),
         }
     }

@@ -1,10 +1,10 @@
 //! The system bucket's registers as stored in a backup, and what another cluster can restore from them.
 
 use super::buckets::to_bucket;
-use super::identities::{Entity, Identity, KeyTerms, Kind, ManagedPolicy};
+use super::identities::{Entity, Identity, KeyTerms, IdentityKind, ManagedPolicy};
 use super::quota::{self, Quota};
 use super::record::{self, BucketRecord, KeyRecord};
-use super::{BucketPolicy, Catalog, CatalogError, Created, NewKey, RateLimit};
+use super::{BucketPolicy, Catalog, CatalogError, CreateOutcome, NewKey, RateLimit};
 use ringfort_s3::names::BucketName;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -17,21 +17,21 @@ use std::sync::Arc;
 const READS_AT_ONCE: usize = 16;
 
 /// A register from a backup that can be restored.
-pub enum Saved {
+pub enum BackupEntry {
     /// A bucket, empty and with a new id.
-    Bucket(Box<SavedBucket>),
+    Bucket(Box<BucketBackup>),
     /// The quota of an account.
     Account(String, Quota),
     /// An access key, unchanged, with its terms and its rate limit.
     Key(Box<NewKey>, KeyTerms, RateLimit),
     /// A user, a group or a role.
-    Identity(Kind, Box<Identity>),
+    Identity(IdentityKind, Box<Identity>),
     /// A managed policy.
     Policy(Box<ManagedPolicy>),
 }
 
 /// A bucket without its contents.
-pub struct SavedBucket {
+pub struct BucketBackup {
     /// Its name.
     pub name: BucketName,
     /// The account that created it.
@@ -42,7 +42,7 @@ pub struct SavedBucket {
     policy: Option<Arc<BucketPolicy>>,
 }
 
-impl Saved {
+impl BackupEntry {
     /// Reads a register by its name and value.
     ///
     /// # Errors
@@ -51,7 +51,7 @@ impl Saved {
         if let Some(bucket) = super::bucket_register::bucket_name(name) {
             let record: BucketRecord = record::decode(value).map_err(|why| why.to_string())?;
             let decoded = to_bucket(&bucket, &record).map_err(|why| why.to_string())?;
-            return Ok(Self::Bucket(Box::new(SavedBucket {
+            return Ok(Self::Bucket(Box::new(BucketBackup {
                 name: bucket,
                 owner: record.owner,
                 settings: record.extensions,
@@ -87,14 +87,14 @@ impl Saved {
 }
 
 /// A register's name, the ballot that wrote it, and its value.
-type SavedRegister = (String, Ballot, Vec<u8>);
+type RegisterBackup = (String, Ballot, Vec<u8>);
 
 impl Catalog {
     /// Recreates a bucket, empty, unless it exists. This is one write, so it never exists without its settings.
     ///
     /// # Errors
     /// `Invalid` if the cluster cannot store its settings yet; or if the register could not be read or changed.
-    pub async fn restore_bucket(&self, saved: &SavedBucket) -> Result<Created, CatalogError> {
+    pub async fn restore_bucket(&self, saved: &BucketBackup) -> Result<CreateOutcome, CatalogError> {
         let level = Level(version_of([&saved.settings]) - 1);
         if self
             .coordinator
@@ -124,10 +124,10 @@ impl Catalog {
         &self,
         after: Option<&str>,
         limit: usize,
-    ) -> Result<(Vec<SavedRegister>, Option<String>), CatalogError> {
+    ) -> Result<(Vec<RegisterBackup>, Option<String>), CatalogError> {
         let (names, is_truncated) = self.registers.names("", after, limit).await?;
         let next = names.last().cloned().filter(|_| is_truncated);
-        let read: Vec<Option<SavedRegister>> = stream::iter(names)
+        let read: Vec<Option<RegisterBackup>> = stream::iter(names)
             .map(|name| {
                 async move {
                     let Some((ballot, stored)) = self.registers.read_raw(&name).await? else {
@@ -154,23 +154,23 @@ impl Catalog {
 mod tests {
     use super::super::testing::OneNode;
     use super::*;
-    use ringfort_types::form::Form;
+    use ringfort_types::form::ExtensionTag;
 
     #[tokio::test]
     async fn a_bucket_is_restored_with_its_settings_in_one_write() {
         let policy = r#"{"Version": "2012-10-17", "Statement": {"Effect": "Deny", "Principal": "*", "Action": "s3:*", "Resource": "arn:aws:s3:::kept/*"}}"#;
-        let saved = SavedBucket {
+        let saved = BucketBackup {
             name: BucketName::parse("kept").unwrap(),
             owner: "root".to_owned(),
             policy: None,
             settings: vec![
-                (Form::BUCKET_POLICY.tag(), policy.into()),
-                (Form::PUBLIC_ACCESS_BLOCK.tag(), vec![1]),
+                (ExtensionTag::BUCKET_POLICY.tag(), policy.into()),
+                (ExtensionTag::PUBLIC_ACCESS_BLOCK.tag(), vec![1]),
             ],
         };
         let node = OneNode::default();
         node.catalog().restore_bucket(&saved).await.unwrap();
-        let Ok(Created::AlreadyYours(bucket)) = node.catalog().restore_bucket(&saved).await else {
+        let Ok(CreateOutcome::AlreadyYours(bucket)) = node.catalog().restore_bucket(&saved).await else {
             panic!("the bucket exists by now");
         };
         assert!(bucket.policy.is_some() && bucket.access_block.is_some());

@@ -8,7 +8,7 @@ use super::error::CatalogError;
 use super::record::{BucketRecord, RecordError};
 use ringfort_s3::ownership::ObjectOwnership;
 use ringfort_types::access_list::{AccessList, access_list, set_access_list};
-use ringfort_types::form::Form;
+use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::Extensions;
 
 /// How a bucket is shared with other accounts.
@@ -56,7 +56,7 @@ impl BucketRecord {
     /// # Errors
     /// If it holds a value that no release writes.
     pub(super) fn sharing(&self) -> Result<Sharing, RecordError> {
-        let tag = Form::OBJECT_OWNERSHIP.tag();
+        let tag = ExtensionTag::OBJECT_OWNERSHIP.tag();
         let noted = self.extensions.iter().find(|(other, _)| *other == tag);
         let ownership = match noted.map(|(_, bytes)| bytes.as_slice()) {
             None => Some(ObjectOwnership::BucketOwnerEnforced),
@@ -77,7 +77,7 @@ impl BucketRecord {
     }
 
     pub(super) fn with_sharing(mut self, sharing: &Sharing) -> Self {
-        let tag = Form::OBJECT_OWNERSHIP.tag();
+        let tag = ExtensionTag::OBJECT_OWNERSHIP.tag();
         self.extensions.retain(|(other, _)| *other != tag);
         let noted = match sharing.ownership {
             Some(ObjectOwnership::BucketOwnerEnforced) => None,

@@ -16,18 +16,18 @@ const REQUESTS_MAX: usize = 128;
 /// A read takes a few milliseconds. If the wait is this long, the cluster has no time for strangers.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
-pub(super) struct Strangers {
+pub(super) struct UnknownKeyLimiter {
     requests: Semaphore,
     reads: Semaphore,
 }
 
 /// A permit to read the register of an unknown key.
-pub(super) struct Turn<'a> {
+pub(super) struct LookupPermit<'a> {
     _request: SemaphorePermit<'a>,
     _read: SemaphorePermit<'a>,
 }
 
-impl Default for Strangers {
+impl Default for UnknownKeyLimiter {
     fn default() -> Self {
         Self {
             requests: Semaphore::new(REQUESTS_MAX),
@@ -36,16 +36,16 @@ impl Default for Strangers {
     }
 }
 
-impl Strangers {
+impl UnknownKeyLimiter {
     /// Waits for a permit to read.
     ///
     /// # Errors
     /// `Busy` if too many others are waiting, or the wait takes too long.
-    pub(super) async fn turn(&self) -> Result<Turn<'_>, CatalogError> {
+    pub(super) async fn turn(&self) -> Result<LookupPermit<'_>, CatalogError> {
         let busy = |_| CatalogError::Busy;
         let request = self.requests.try_acquire().map_err(busy)?;
         match timeout(WAIT_MAX, self.reads.acquire()).await {
-            Ok(Ok(read)) => Ok(Turn {
+            Ok(Ok(read)) => Ok(LookupPermit {
                 _request: request,
                 _read: read,
             }),

@@ -97,7 +97,7 @@ impl OneNode {
     }
 
     /// Does this once, just before the register gets its next value.
-    pub(crate) fn interrupt(
+    pub fn interrupt(
         &self,
         register: &str,
         what: impl Future<Output = ()> + Send + 'static,
@@ -123,7 +123,7 @@ impl OneNode {
     }
 
     /// Whether what [`OneNode::interrupt`] was given has begun.
-    pub(crate) fn was_interrupted(&self) -> bool {
+    pub fn was_interrupted(&self) -> bool {
         self.0.interruption.lock().is_none()
     }
 

@@ -2,9 +2,9 @@
 
 use super::Catalog;
 use super::error::CatalogError;
-use super::key_cache::Turn;
+use super::key_cache::CacheGeneration;
 use super::record::SecretRecord;
-use super::registers::{Found, Swap};
+use super::registers::{RegisterValue, CasOutcome};
 use std::sync::{Arc, OnceLock};
 
 const LISTINGS: &str = "secret/list-tokens";
@@ -30,12 +30,12 @@ impl Catalog {
     }
 
     /// Take this before reading something that will be cached for as long as access keys are.
-    pub fn turn(&self) -> Turn {
+    pub fn turn(&self) -> CacheGeneration {
         self.keys.turn()
     }
 
     /// Whether data read after `turn` was taken is still valid.
-    pub fn still_holds(&self, turn: Turn) -> bool {
+    pub fn still_holds(&self, turn: CacheGeneration) -> bool {
         self.keys.holds(turn, self.moment())
     }
 
@@ -48,7 +48,7 @@ impl Catalog {
             return Ok(Arc::clone(key));
         }
         for _ in 0..ATTEMPTS_MAX {
-            let found: Found<SecretRecord> = self.registers.read(register).await?;
+            let found: RegisterValue<SecretRecord> = self.registers.read(register).await?;
             if let Some(record) = found.record {
                 let key: Arc<[u8]> = record.secret.into();
                 return Ok(Arc::clone(known.get_or_init(|| key)));
@@ -60,7 +60,7 @@ impl Catalog {
                 extensions: Vec::new(),
             };
             // Read again either way: the register holds the key, whoever wrote it.
-            let (Swap::Done | Swap::Changed) =
+            let (CasOutcome::Done | CasOutcome::Changed) =
                 self.registers.swap(register, &found, Some(&record)).await?;
         }
         Err(CatalogError::Busy)

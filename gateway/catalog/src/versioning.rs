@@ -6,9 +6,9 @@ use super::bucket_register::{raising, register_name};
 use super::buckets::{ATTEMPTS_MAX, Bucket};
 use super::error::CatalogError;
 use super::record::{BucketRecord, RecordError};
-use super::registers::Swap;
+use super::registers::CasOutcome;
 use ringfort_s3::versioning::Versioning;
-use ringfort_types::form::Form;
+use ringfort_types::form::ExtensionTag;
 
 impl BucketRecord {
     /// The versioning state stored in the record.
@@ -16,7 +16,7 @@ impl BucketRecord {
     /// # Errors
     /// If it holds a value that no release writes.
     pub(super) fn versioning(&self) -> Result<Versioning, RecordError> {
-        let tag = Form::BUCKET_VERSIONING.tag();
+        let tag = ExtensionTag::BUCKET_VERSIONING.tag();
         let noted = self.extensions.iter().find(|(other, _)| *other == tag);
         match noted.map(|(_, bytes)| bytes.as_slice()) {
             None => Ok(Versioning::Unversioned),
@@ -29,7 +29,7 @@ impl BucketRecord {
     }
 
     pub(super) fn with_versioning(mut self, versioning: Versioning) -> Self {
-        let tag = Form::BUCKET_VERSIONING.tag();
+        let tag = ExtensionTag::BUCKET_VERSIONING.tag();
         self.extensions.retain(|(other, _)| *other != tag);
         match versioning {
             Versioning::Unversioned => {}
@@ -44,7 +44,7 @@ impl Catalog {
     /// Whether versions may be stored, that is, whether every process in the cluster can read them.
     #[must_use]
     pub fn may_have_versions(&self) -> bool {
-        let forms = [Form::VERSIONS, Form::BUCKET_VERSIONING];
+        let forms = [ExtensionTag::VERSIONS, ExtensionTag::BUCKET_VERSIONING];
         let layout = self.coordinator.layout();
         layout.is_some_and(|layout| forms.iter().all(|form| form.may_be_written(&layout)))
     }
@@ -94,7 +94,7 @@ impl Catalog {
             let Some(next) = change(record)? else {
                 return Ok(());
             };
-            if self.registers.swap(&register, &found, Some(&next)).await? == Swap::Done {
+            if self.registers.swap(&register, &found, Some(&next)).await? == CasOutcome::Done {
                 self.forget_bucket(&bucket.name);
                 return self.settled_bucket(&bucket.name).await.map(drop);
             }

@@ -8,7 +8,7 @@ use super::{Catalog, CatalogError};
 use ringfort_s3::cors::Cors;
 use ringfort_s3::names::BucketName;
 use ringfort_s3::website::Website;
-use ringfort_types::form::Form;
+use ringfort_types::form::ExtensionTag;
 use serde::{Serialize, de::DeserializeOwned};
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ impl BucketRecord {
     /// # Errors
     /// If they cannot be decoded.
     pub(super) fn cors(&self) -> Result<Option<Cors>, RecordError> {
-        self.noted(Form::CORS)
+        self.noted(ExtensionTag::CORS)
             .map_err(|error| RecordError::Malformed(format!("its CORS rules: {error}")))
     }
 
@@ -27,18 +27,18 @@ impl BucketRecord {
     /// # Errors
     /// If it cannot be decoded.
     pub(super) fn website(&self) -> Result<Option<Website>, RecordError> {
-        self.noted(Form::WEBSITE)
+        self.noted(ExtensionTag::WEBSITE)
             .map_err(|error| RecordError::Malformed(format!("its website: {error}")))
     }
 
-    fn noted<T: DeserializeOwned>(&self, form: Form) -> Result<Option<T>, postcard::Error> {
+    fn noted<T: DeserializeOwned>(&self, form: ExtensionTag) -> Result<Option<T>, postcard::Error> {
         let noted = self.extensions.iter().find(|(tag, _)| *tag == form.tag());
         noted
             .map(|(_, bytes)| postcard::from_bytes(bytes))
             .transpose()
     }
 
-    fn with_noted(mut self, form: Form, value: Option<&impl Serialize>) -> Self {
+    fn with_noted(mut self, form: ExtensionTag, value: Option<&impl Serialize>) -> Self {
         self.extensions.retain(|(tag, _)| *tag != form.tag());
         if let Some(value) = value {
             let bytes = postcard::to_allocvec(value)
@@ -64,7 +64,7 @@ impl Catalog {
     pub async fn set_cors(&self, bucket: &Bucket, cors: Option<&Cors>) -> Result<(), CatalogError> {
         self.change_rules(bucket, |record| {
             let is_same = record.cors().is_ok_and(|there| there.as_ref() == cors);
-            Ok((!is_same).then(|| raising(record).with_noted(Form::CORS, cors)))
+            Ok((!is_same).then(|| raising(record).with_noted(ExtensionTag::CORS, cors)))
         })
         .await
     }
@@ -81,7 +81,7 @@ impl Catalog {
         self.change_rules(bucket, |record| {
             let there = record.website();
             let is_same = there.is_ok_and(|there| there.as_ref() == website);
-            Ok((!is_same).then(|| raising(record).with_noted(Form::WEBSITE, website)))
+            Ok((!is_same).then(|| raising(record).with_noted(ExtensionTag::WEBSITE, website)))
         })
         .await
     }

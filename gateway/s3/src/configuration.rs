@@ -24,13 +24,13 @@ pub struct Configuration {
     /// AWS's name for the write, if a write can restate the current value.
     pub put: Option<&'static str>,
     /// What it belongs to.
-    pub of: Owner,
-    absence: Absence,
+    pub of: SettingScope,
+    absence: UnsetResponse,
 }
 
 /// What a setting belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Owner {
+pub enum SettingScope {
     /// A bucket.
     Bucket,
     /// An object.
@@ -38,7 +38,7 @@ pub enum Owner {
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
-enum Absence {
+enum UnsetResponse {
     /// 200, with this root element and content.
     Document(&'static str, &'static str),
     /// S3's error for it, with the code's default message or a custom one.
@@ -61,7 +61,7 @@ impl Configuration {
 
     /// The setting with this name, if it can be read.
     #[must_use]
-    pub fn find(of: Owner, sub_resource: &str) -> Option<&'static Self> {
+    pub fn find(of: SettingScope, sub_resource: &str) -> Option<&'static Self> {
         TABLE
             .iter()
             .find(|row| row.of == of && row.sub_resource == sub_resource)
@@ -78,10 +78,10 @@ impl Configuration {
             document.finish()
         };
         match self.absence {
-            Absence::Document(root, inner) => Ok(written(root, inner)),
-            Absence::Error(code, None) => Err(S3Error::new(code)),
-            Absence::Error(code, Some(message)) => Err(S3Error::with_message(code, message)),
-            Absence::List {
+            UnsetResponse::Document(root, inner) => Ok(written(root, inner)),
+            UnsetResponse::Error(code, None) => Err(S3Error::new(code)),
+            UnsetResponse::Error(code, Some(message)) => Err(S3Error::with_message(code, message)),
+            UnsetResponse::List {
                 root,
                 inner,
                 name,
@@ -99,7 +99,7 @@ impl Configuration {
     /// `NotImplemented` for any other setting, `MalformedXML` for an invalid document.
     pub fn check_same(&self, document: &[u8]) -> Result<(), S3Error> {
         match self.absence {
-            Absence::Document(root, inner) if is_same_setting(document, root, inner)? => Ok(()),
+            UnsetResponse::Document(root, inner) if is_same_setting(document, root, inner)? => Ok(()),
             _ => Err(not_implemented(self.sub_resource)),
         }
     }
@@ -123,8 +123,8 @@ impl Configuration {
 const fn row(
     sub_resource: &'static str,
     operation: &'static str,
-    of: Owner,
-    absence: Absence,
+    of: SettingScope,
+    absence: UnsetResponse,
 ) -> Configuration {
     Configuration {
         sub_resource,
@@ -143,8 +143,8 @@ const fn document(
     root: &'static str,
     inner: &'static str,
 ) -> Configuration {
-    let absence = Absence::Document(root, inner);
-    row(sub_resource, operation, Owner::Bucket, absence)
+    let absence = UnsetResponse::Document(root, inner);
+    row(sub_resource, operation, SettingScope::Bucket, absence)
 }
 
 const fn error(
@@ -152,8 +152,8 @@ const fn error(
     operation: &'static str,
     code: ErrorCode,
 ) -> Configuration {
-    let absence = Absence::Error(code, None);
-    row(sub_resource, operation, Owner::Bucket, absence)
+    let absence = UnsetResponse::Error(code, None);
+    row(sub_resource, operation, SettingScope::Bucket, absence)
 }
 
 /// Settings of which a bucket may have several, each with an id.
@@ -162,13 +162,13 @@ const fn list(
     operation: &'static str,
     root: &'static str,
 ) -> Configuration {
-    let absence = Absence::List {
+    let absence = UnsetResponse::List {
         root,
         inner: "<IsTruncated>false</IsTruncated>",
         name: "id",
         code: ErrorCode::NoSuchConfiguration,
     };
-    row(sub_resource, operation, Owner::Bucket, absence)
+    row(sub_resource, operation, SettingScope::Bucket, absence)
         .refused_with(ErrorCode::NoSuchConfiguration)
 }
 
@@ -201,7 +201,7 @@ static TABLE: &[Configuration] = &[
         .deleted_by("DeleteBucketReplication"),
     document("requestPayment", "GetBucketRequestPayment", "RequestPaymentConfiguration", "<Payer>BucketOwner</Payer>")
         .put_by("PutBucketRequestPayment"),
-    row("annotation", "ListObjectAnnotations", Owner::Object, Absence::List {
+    row("annotation", "ListObjectAnnotations", SettingScope::Object, UnsetResponse::List {
         root: "ListObjectAnnotationsOutput",
         inner: "<Annotations></Annotations><AnnotationCount>0</AnnotationCount>",
         name: "annotationName",
@@ -216,7 +216,7 @@ mod tests {
     use super::*;
 
     fn bucket(name: &str) -> Result<String, ErrorCode> {
-        Configuration::find(Owner::Bucket, name)
+        Configuration::find(SettingScope::Bucket, name)
             .unwrap()
             .absent(&Query::default())
             .map_err(|error| error.code)
@@ -244,7 +244,7 @@ mod tests {
         for row in TABLE {
             match row.absent(&Query::default()) {
                 Ok(_) => {}
-                Err(error) if row.of == Owner::Object => {
+                Err(error) if row.of == SettingScope::Object => {
                     assert_eq!(error.code, ErrorCode::InvalidRequest);
                 }
                 Err(error) => assert_eq!(error.status(), 404, "{}", row.sub_resource),
@@ -261,13 +261,13 @@ mod tests {
         let query = |raw: &str| Query::parse(raw).unwrap();
         for (of, name, id, code) in [
             (
-                Owner::Bucket,
+                SettingScope::Bucket,
                 "metrics",
                 "metrics&id=a",
                 ErrorCode::NoSuchConfiguration,
             ),
             (
-                Owner::Object,
+                SettingScope::Object,
                 "annotation",
                 "annotation&annotationName=a",
                 ErrorCode::NoSuchAnnotation,
@@ -289,13 +289,13 @@ mod tests {
         };
         for (of, name, same, other) in [
             (
-                Owner::Bucket,
+                SettingScope::Bucket,
                 "notification",
                 "<NotificationConfiguration/>",
                 "<NotificationConfiguration><EventBridgeConfiguration/></NotificationConfiguration>",
             ),
             (
-                Owner::Bucket,
+                SettingScope::Bucket,
                 "requestPayment",
                 "<RequestPaymentConfiguration><Payer>BucketOwner</Payer></RequestPaymentConfiguration>",
                 "<RequestPaymentConfiguration><Payer>Requester</Payer></RequestPaymentConfiguration>",
@@ -313,8 +313,8 @@ mod tests {
 
     #[test]
     fn a_name_is_a_buckets_or_an_objects() {
-        assert!(Configuration::find(Owner::Object, "logging").is_none());
-        assert!(Configuration::find(Owner::Bucket, "retention").is_none());
-        assert!(Configuration::find(Owner::Bucket, "torrent").is_none());
+        assert!(Configuration::find(SettingScope::Object, "logging").is_none());
+        assert!(Configuration::find(SettingScope::Bucket, "retention").is_none());
+        assert!(Configuration::find(SettingScope::Bucket, "torrent").is_none());
     }
 }

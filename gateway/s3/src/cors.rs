@@ -38,7 +38,7 @@ pub struct CorsRule {
 
 /// What a browser says of the page that makes a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Asked {
+pub struct CorsRequest {
     origin: String,
     method: String,
     /// In lower case.
@@ -48,7 +48,7 @@ pub struct Asked {
 /// No page needs more request headers. Each one is compared with every allowed header.
 const HEADERS_ASKED_MAX: usize = 100;
 
-impl Asked {
+impl CorsRequest {
     /// `None` if the request is not cross-origin.
     #[must_use]
     pub fn of(method: &Method, headers: &HeaderMap) -> Option<Self> {
@@ -92,7 +92,7 @@ impl Cors {
     ///
     /// # Errors
     /// `AccessForbidden`.
-    pub fn allow(&self, asked: &Asked, answer: &mut HeaderMap) -> Result<(), S3Error> {
+    pub fn allow(&self, asked: &CorsRequest, answer: &mut HeaderMap) -> Result<(), S3Error> {
         let Some((rule, origin)) = self.find(asked) else {
             return Err(S3Error::new(ErrorCode::AccessForbidden)
                 .with_extra("Method", asked.method.as_str())
@@ -109,7 +109,7 @@ impl Cors {
     }
 
     /// Tells a browser whether the page may read the answer.
-    pub fn tell(&self, asked: &Asked, answer: &mut HeaderMap) {
+    pub fn tell(&self, asked: &CorsRequest, answer: &mut HeaderMap) {
         if let Some((rule, origin)) = self.find(asked) {
             rule.tell(asked, origin, answer);
         }
@@ -117,7 +117,7 @@ impl Cors {
     }
 
     /// The first rule that allows it, with the origin that it names.
-    fn find(&self, asked: &Asked) -> Option<(&CorsRule, &str)> {
+    fn find(&self, asked: &CorsRequest) -> Option<(&CorsRule, &str)> {
         self.rules
             .iter()
             .find_map(|rule| rule.allows(asked).map(|origin| (rule, origin)))
@@ -131,7 +131,7 @@ pub fn put_vary(answer: &mut HeaderMap) {
 }
 
 impl CorsRule {
-    fn allows(&self, asked: &Asked) -> Option<&str> {
+    fn allows(&self, asked: &CorsRequest) -> Option<&str> {
         let mut origins = self.origins.iter();
         let origin = origins.find(|origin| matches(origin, &asked.origin))?;
         // Header names are case-insensitive.
@@ -144,7 +144,7 @@ impl CorsRule {
         allows.then_some(origin)
     }
 
-    fn tell(&self, asked: &Asked, origin: &str, answer: &mut HeaderMap) {
+    fn tell(&self, asked: &CorsRequest, origin: &str, answer: &mut HeaderMap) {
         if origin == "*" {
             put(answer, ACCESS_CONTROL_ALLOW_ORIGIN, "*");
         } else {
@@ -209,15 +209,15 @@ mod tests {
         }
     }
 
-    fn asked(origin: &str, method: &str, headers: &str) -> Asked {
+    fn asked(origin: &str, method: &str, headers: &str) -> CorsRequest {
         let mut map = HeaderMap::new();
         map.insert(ORIGIN, origin.parse().unwrap());
         map.insert(ACCESS_CONTROL_REQUEST_METHOD, method.parse().unwrap());
         map.insert(ACCESS_CONTROL_REQUEST_HEADERS, headers.parse().unwrap());
-        Asked::of_preflight(&map).unwrap()
+        CorsRequest::of_preflight(&map).unwrap()
     }
 
-    fn preflight(cors: &Cors, asked: &Asked) -> Result<HeaderMap, ErrorCode> {
+    fn preflight(cors: &Cors, asked: &CorsRequest) -> Result<HeaderMap, ErrorCode> {
         let mut answer = HeaderMap::new();
         let allowed = cors.allow(asked, &mut answer);
         allowed.map(|()| answer).map_err(|error| error.code)
@@ -276,19 +276,19 @@ mod tests {
             let mut request = HeaderMap::new();
             request.insert(ORIGIN, origin.parse().unwrap());
             let mut answer = HeaderMap::new();
-            cors.tell(&Asked::of(&Method::GET, &request).unwrap(), &mut answer);
+            cors.tell(&CorsRequest::of(&Method::GET, &request).unwrap(), &mut answer);
             answer
         };
         assert!(tell("https://a.test").contains_key(ACCESS_CONTROL_ALLOW_ORIGIN));
         let other = tell("https://b.test");
         assert!(other.contains_key(VARY) && other.len() == 1);
-        assert_eq!(Asked::of(&Method::GET, &HeaderMap::new()), None);
+        assert_eq!(CorsRequest::of(&Method::GET, &HeaderMap::new()), None);
     }
 
     #[test]
     fn row_153_a_preflight_names_its_origin_and_the_method() {
         let mut headers = HeaderMap::new();
-        let code = |headers: &HeaderMap| Asked::of_preflight(headers).unwrap_err().code;
+        let code = |headers: &HeaderMap| CorsRequest::of_preflight(headers).unwrap_err().code;
         assert_eq!(code(&headers), ErrorCode::BadRequest);
         headers.insert(ORIGIN, "https://a.test".parse().unwrap());
         assert_eq!(code(&headers), ErrorCode::BadRequest);

@@ -4,7 +4,7 @@ use super::error::S3Error;
 use super::headers::check_section_size;
 use super::query::Query;
 use super::query_headers::with_query_headers;
-use super::route::{Routed, route};
+use super::route::{RoutedRequest, route};
 use super::silent_headers::without_silent_headers;
 use http::HeaderMap;
 use http::header::HOST;
@@ -12,14 +12,14 @@ use http::request::Parts;
 
 /// A request that can be understood.
 #[derive(Clone, Debug)]
-pub struct Meaning {
+pub struct ParsedRequest {
     /// What is asked for.
-    pub routed: Routed,
+    pub routed: RoutedRequest,
     /// The headers, plus those in the query and minus empty ones; `None` if they are the same as those sent.
     pub headers: Option<HeaderMap>,
 }
 
-impl Meaning {
+impl ParsedRequest {
     /// Reads a request.
     ///
     /// # Errors

@@ -87,10 +87,10 @@ fn is_like_ipv4(text: &str) -> bool {
 
 /// A `%` that is not followed by two hexadecimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BadPercent;
+pub struct PercentDecodeError;
 
 /// Decodes percent-encoding once. `+` stays a plus.
-pub fn percent_decode(raw: &str) -> Result<Vec<u8>, BadPercent> {
+pub fn percent_decode(raw: &str) -> Result<Vec<u8>, PercentDecodeError> {
     let mut decoded = Vec::with_capacity(raw.len());
     let mut rest = raw.as_bytes();
     while let Some((&byte, after)) = rest.split_first() {
@@ -100,10 +100,10 @@ pub fn percent_decode(raw: &str) -> Result<Vec<u8>, BadPercent> {
             continue;
         }
         let [high, low, after @ ..] = after else {
-            return Err(BadPercent);
+            return Err(PercentDecodeError);
         };
         let (Some(high), Some(low)) = (hex_digit(*high), hex_digit(*low)) else {
-            return Err(BadPercent);
+            return Err(PercentDecodeError);
         };
         decoded.push(high << 4 | low);
         rest = after;

@@ -5,7 +5,7 @@ use super::error::{ErrorCode, S3Error};
 use super::time::{iso8601, parse_iso8601, years_after};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use ringfort_ring::register::lock::{Held, Lock, Mode, Retention};
-use ringfort_types::locks::{DefaultRetention, Period};
+use ringfort_types::locks::{DefaultRetention, RetentionPeriod};
 
 /// Creates a bucket with object lock.
 pub const BUCKET_LOCK: &str = "x-amz-bucket-object-lock-enabled";
@@ -150,8 +150,8 @@ pub fn write_headers(lock: &Lock, headers: &mut HeaderMap) {
 #[must_use]
 pub fn begin(default: &DefaultRetention, made_ms: u64) -> Retention {
     let until_ms = match default.period {
-        Period::Days(days) => made_ms.saturating_add(u64::from(days).saturating_mul(DAY_MS)),
-        Period::Years(years) => years_after(made_ms, u64::from(years)),
+        RetentionPeriod::Days(days) => made_ms.saturating_add(u64::from(days).saturating_mul(DAY_MS)),
+        RetentionPeriod::Years(years) => years_after(made_ms, u64::from(years)),
     };
     Retention {
         mode: default.mode,
@@ -240,8 +240,8 @@ mod tests {
             iso8601(begin(&default, 1_709_208_000_000).until_ms)
         };
         // Made on the 29th of February: a year later there is none, and a day less would be too short.
-        assert_eq!(begun(Period::Days(2)), "2024-03-02T12:00:00.000Z");
-        assert_eq!(begun(Period::Years(1)), "2025-03-01T12:00:00.000Z");
-        assert_eq!(begun(Period::Years(4)), "2028-02-29T12:00:00.000Z");
+        assert_eq!(begun(RetentionPeriod::Days(2)), "2024-03-02T12:00:00.000Z");
+        assert_eq!(begun(RetentionPeriod::Years(1)), "2025-03-01T12:00:00.000Z");
+        assert_eq!(begun(RetentionPeriod::Years(4)), "2028-02-29T12:00:00.000Z");
     }
 }

@@ -170,7 +170,7 @@ impl Operation {
             Self::GetConfiguration(configuration)
             | Self::PutConfiguration(configuration)
             | Self::DeleteConfiguration(configuration) => {
-                matches!(configuration.of, super::configuration::Owner::Object)
+                matches!(configuration.of, super::configuration::SettingScope::Object)
             }
             _ => matches!(
                 self,

@@ -14,7 +14,7 @@ pub const PART_NUMBER_MAX: u16 = 10_000;
 
 /// What a listing selects. As on AWS, policies can tell an empty prefix or delimiter from none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Listing {
+pub struct ListSelection {
     /// `prefix`.
     pub prefix: Option<String>,
     /// `delimiter`.
@@ -23,7 +23,7 @@ pub struct Listing {
     pub max_keys: Option<u32>,
 }
 
-impl Listing {
+impl ListSelection {
     /// Reads the query of a listing of objects or versions.
     pub fn of_objects(query: &Query) -> Result<Self, S3Error> {
         Ok(Self {
@@ -174,7 +174,7 @@ mod tests {
     use super::*;
 
     fn max_keys(query: &Query) -> Result<u32, S3Error> {
-        Listing::of_objects(query).map(|listing| listing.page_size())
+        ListSelection::of_objects(query).map(|listing| listing.page_size())
     }
     use crate::error::ErrorCode;
 

@@ -4,7 +4,7 @@
 //! Promises: a field is set only if the operation acts on it, so a stray header or parameter influences no decision; a header
 //! that has one value is refused if it comes with two.
 
-use super::access_list::{Asked, CANNED, takes_list};
+use super::access_list::{RequestedAcl, CANNED, takes_list};
 use super::condition::WriteCondition;
 use super::control::tag_keys;
 use super::copy_source::CopySource;
@@ -13,10 +13,10 @@ use super::headers::{MetadataDirective, REDIRECT, redirect_location};
 use super::object_lock::{self, BUCKET_LOCK, BYPASS, is_on};
 use super::operation::Operation;
 use super::ownership::{OBJECT_OWNERSHIP, ObjectOwnership};
-use super::paging::Listing;
-use super::route::Routed;
+use super::paging::ListSelection;
+use super::route::RoutedRequest;
 use super::storage_class::{self, STANDARD, STORAGE_CLASS};
-use super::tags::{self, TAGGING, Tagged};
+use super::tags::{self, TAGGING, TagTarget};
 use super::xml::object_lock::{read_legal_hold, read_retention};
 use super::xml::read_create_bucket::read_create_bucket;
 use super::xml::tagging::{read_resource_tags, read_tagging};
@@ -43,7 +43,7 @@ const SINGLE_VALUED: [&str; 11] = [
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Parameters {
     /// The ACL in the headers.
-    pub acl: Option<Asked>,
+    pub acl: Option<RequestedAcl>,
     /// The storage class that it names, which may be `STANDARD`.
     pub storage_class: Option<&'static str>,
     /// The tags that it gives an object.
@@ -63,7 +63,7 @@ pub struct Parameters {
     /// Whether the new object gets the tags of the copy's source.
     pub copies_tags: bool,
     /// What a listing selects.
-    pub listing: Listing,
+    pub listing: ListSelection,
     /// The object ownership of a new bucket.
     pub ownership: Option<ObjectOwnership>,
     /// Whether a new bucket has object lock.
@@ -81,7 +81,7 @@ impl Parameters {
     ///
     /// # Errors
     /// S3's error for the first invalid value.
-    pub fn parse(routed: &Routed, headers: &HeaderMap, now_ms: u64) -> Result<Self, S3Error> {
+    pub fn parse(routed: &RoutedRequest, headers: &HeaderMap, now_ms: u64) -> Result<Self, S3Error> {
         refuse_contradictions(headers)?;
         let (operation, query) = (routed.operation, &routed.query);
         let mut parsed = Self::default();
@@ -97,9 +97,9 @@ impl Parameters {
             }
             Operation::UploadPartCopy => parsed.copy_source = CopySource::from_headers(headers)?,
             Operation::ListObjects | Operation::ListObjectsV2 | Operation::ListObjectVersions => {
-                parsed.listing = Listing::of_objects(query)?;
+                parsed.listing = ListSelection::of_objects(query)?;
             }
-            Operation::ListMultipartUploads => parsed.listing = Listing::of_uploads(query),
+            Operation::ListMultipartUploads => parsed.listing = ListSelection::of_uploads(query),
             Operation::DeleteObject | Operation::DeleteObjects | Operation::PutObjectRetention => {
                 parsed.bypasses_governance = is_on(headers, BYPASS)?;
             }
@@ -107,7 +107,7 @@ impl Parameters {
             _ => {}
         }
         if takes_list(operation) {
-            parsed.acl = Asked::from_headers(headers)?;
+            parsed.acl = RequestedAcl::from_headers(headers)?;
         }
         if operation.describes_object() {
             parsed.read_new_object(headers, now_ms)?;
@@ -153,7 +153,7 @@ impl Parameters {
                 let bucket = read_create_bucket(document)?;
                 (self.location, self.bucket_tags) = (bucket.location, bucket.tags);
             }
-            Operation::PutObjectTagging => self.tags = read_tagging(document, Tagged::Object)?,
+            Operation::PutObjectTagging => self.tags = read_tagging(document, TagTarget::Object)?,
             Operation::PutObjectRetention => self.lock.retention = read_retention(document)?,
             Operation::PutObjectLegalHold => {
                 self.lock.legal_hold = Some(read_legal_hold(document)?)

@@ -4,7 +4,7 @@
 //! (`DELETE /bucket?website` deletes no bucket); an ambiguous request is refused. Permissions and the existence of buckets and
 //! keys are checked elsewhere.
 
-use super::configuration::{Configuration, Owner};
+use super::configuration::{Configuration, SettingScope};
 use super::control;
 use super::copy_source::COPY_SOURCE;
 use super::error::{ErrorCode, S3Error};
@@ -20,7 +20,7 @@ use ringfort_types::id::ObjectKey;
 
 /// A request whose meaning is known.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Routed {
+pub struct RoutedRequest {
     /// What is asked for.
     pub operation: Operation,
     /// The bucket; `None` only for operations on the service.
@@ -44,7 +44,7 @@ pub fn route(
     headers: &HeaderMap,
     host: Option<&str>,
     base_domains: &[String],
-) -> Result<Routed, S3Error> {
+) -> Result<RoutedRequest, S3Error> {
     let raw_query = raw_query.unwrap_or("");
     if raw_path.len() + raw_query.len() > TARGET_BYTES_MAX {
         return Err(ErrorCode::URITooLong.into());
@@ -52,7 +52,7 @@ pub fn route(
     let query = Query::parse(raw_query)?;
     if control::is_control(raw_path, headers) {
         let (operation, bucket) = control::route(method, raw_path)?;
-        return Ok(Routed {
+        return Ok(RoutedRequest {
             operation,
             bucket,
             key: None,
@@ -93,7 +93,7 @@ pub fn route(
             },
         };
     let version = version_of(operation, &query)?;
-    Ok(Routed {
+    Ok(RoutedRequest {
         operation,
         bucket,
         key,
@@ -191,7 +191,7 @@ fn check_copy_header(method: &Method, has_key: bool, headers: &HeaderMap) -> Res
 
 /// The operation on an unsupported setting: it reads as absent, and removing it or setting its current value succeeds. S3 has no
 /// HEAD for these settings.
-fn configured(method: &Method, of: Owner, name: &str) -> Option<Operation> {
+fn configured(method: &Method, of: SettingScope, name: &str) -> Option<Operation> {
     let configuration = Configuration::find(of, name)?;
     match method.as_str() {
         "GET" => Some(Operation::GetConfiguration(configuration)),
@@ -261,7 +261,7 @@ fn bucket_operation(method: &Method, query: &Query) -> Result<Operation, S3Error
     let Some(name) = sub_resource(query)? else {
         return plain_bucket_operation(method, query);
     };
-    if let Some(operation) = configured(method, Owner::Bucket, name).or_else(|| not_served(name)) {
+    if let Some(operation) = configured(method, SettingScope::Bucket, name).or_else(|| not_served(name)) {
         return Ok(operation);
     }
     match (name, method.as_str()) {
@@ -328,7 +328,7 @@ fn object_operation(method: &Method, query: &Query, is_copy: bool) -> Result<Ope
     require_known_method(method, "OBJECT")?;
     let name = sub_resource(query)?;
     if let Some(operation) =
-        name.and_then(|name| configured(method, Owner::Object, name).or_else(|| not_served(name)))
+        name.and_then(|name| configured(method, SettingScope::Object, name).or_else(|| not_served(name)))
     {
         return Ok(operation);
     }

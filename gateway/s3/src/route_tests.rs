@@ -10,7 +10,7 @@ fn routed(
     target: &str,
     host: &str,
     headers: &[(&'static str, &str)],
-) -> Result<Routed, S3Error> {
+) -> Result<RoutedRequest, S3Error> {
     let (path, query) = target
         .split_once('?')
         .map_or((target, None), |(p, q)| (p, Some(q)));
@@ -141,9 +141,9 @@ fn row_179_a_sub_resource_that_is_not_served_never_means_the_base_operation() {
                 for suffix in ["", "=", "=x", "&versionId=zz"] {
                     let target = format!("{path}?{name}{suffix}");
                     let of = if path == "/bkt/key" {
-                        Owner::Object
+                        SettingScope::Object
                     } else {
-                        Owner::Bucket
+                        SettingScope::Bucket
                     };
                     if path != "/"
                         && Configuration::find(of, name).is_some_and(|row| match method {

@@ -6,7 +6,7 @@ use aws_lc_rs::{digest, hmac};
 
 /// An incremental hash.
 #[derive(Clone)]
-pub struct Sha256(digest::Context);
+pub(crate) struct Sha256(digest::Context);
 
 impl Default for Sha256 {
     fn default() -> Self {
@@ -21,28 +21,28 @@ impl std::fmt::Debug for Sha256 {
 }
 
 impl Sha256 {
-    pub fn digest(bytes: &[u8]) -> [u8; 32] {
+    pub(crate) fn digest(bytes: &[u8]) -> [u8; 32] {
         array(digest::digest(&digest::SHA256, bytes).as_ref())
     }
 
-    pub fn update(&mut self, bytes: &[u8]) {
+    pub(crate) fn update(&mut self, bytes: &[u8]) {
         self.0.update(bytes);
     }
 
-    pub fn finalize(self) -> [u8; 32] {
+    pub(crate) fn finalize(self) -> [u8; 32] {
         array(self.0.finish().as_ref())
     }
 }
 
 /// A key for HMAC-SHA256. Setting it up costs a third of signing a short text.
-pub struct Hmac(hmac::Key);
+pub(crate) struct Hmac(hmac::Key);
 
 impl Hmac {
-    pub fn new(key: &[u8]) -> Self {
+    pub(crate) fn new(key: &[u8]) -> Self {
         Self(hmac::Key::new(hmac::HMAC_SHA256, key))
     }
 
-    pub fn sign(&self, bytes: &[u8]) -> [u8; 32] {
+    pub(crate) fn sign(&self, bytes: &[u8]) -> [u8; 32] {
         array(hmac::sign(&self.0, bytes).as_ref())
     }
 }

@@ -3,7 +3,7 @@
 //! Ignoring one would be a false promise of secrecy, retention or access, so each is refused, on every operation; a value that
 //! asks for what already applies (`private`) is accepted.
 
-use super::access_list::{Canned, no_access_list, takes_list};
+use super::access_list::{CannedAcl, no_access_list, takes_list};
 use super::error::{ErrorCode, S3Error};
 use super::operation::{Operation, not_implemented};
 use super::storage_class;
@@ -133,8 +133,8 @@ fn refuse_encryption(name: &str, value: &str) -> Result<(), S3Error> {
 
 /// Checks a canned ACL on an operation that takes no ACL.
 fn refuse_acl(operation: Operation, name: &str) -> Result<(), S3Error> {
-    match Canned::parse(name)? {
-        Canned::Private | Canned::BucketOwnerFullControl => Ok(()),
+    match CannedAcl::parse(name)? {
+        CannedAcl::Private | CannedAcl::BucketOwnerFullControl => Ok(()),
         _ => Err(no_access_list(operation)),
     }
 }

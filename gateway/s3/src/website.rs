@@ -38,14 +38,14 @@ pub struct RoutingRule {
     /// `http` or `https`; `None`: as the request came.
     pub protocol: Option<String>,
     /// What becomes of the key.
-    pub key: NewKey,
+    pub key: KeyReplacement,
     /// 301 to 308; `None`: 301.
     pub status: Option<u16>,
 }
 
 /// The key that a visitor is sent to.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum NewKey {
+pub enum KeyReplacement {
     /// The same.
     #[default]
     Same,
@@ -57,7 +57,7 @@ pub enum NewKey {
 
 /// A request to a website.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Visit<'a> {
+pub struct WebsiteRequest<'a> {
     /// `http` or `https`.
     pub protocol: &'a str,
     /// The Host as it was sent.
@@ -79,7 +79,7 @@ pub struct Redirect {
 
 /// What answers a visit.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Next {
+pub enum WebsiteAction {
     /// This object.
     Object(String),
     /// A redirect.
@@ -89,27 +89,27 @@ pub enum Next {
 impl Website {
     /// What is tried first.
     #[must_use]
-    pub fn begin(&self, visit: Visit<'_>) -> Next {
+    pub fn begin(&self, visit: WebsiteRequest<'_>) -> WebsiteAction {
         match self {
-            Self::Elsewhere { host, protocol } => Next::Redirect(visit.sent_to(
+            Self::Elsewhere { host, protocol } => WebsiteAction::Redirect(visit.sent_to(
                 Some(host),
                 protocol.as_deref(),
                 &encoded_key(visit.key),
                 301,
             )),
             Self::Here { index, rules, .. } => match redirect(rules, visit, None) {
-                Some(redirect) => Next::Redirect(redirect),
+                Some(redirect) => WebsiteAction::Redirect(redirect),
                 None if visit.key.is_empty() || visit.key.ends_with('/') => {
-                    Next::Object(format!("{}{index}", visit.key))
+                    WebsiteAction::Object(format!("{}{index}", visit.key))
                 }
-                None => Next::Object(visit.key.to_owned()),
+                None => WebsiteAction::Object(visit.key.to_owned()),
             },
         }
     }
 
     /// The redirect for a visitor who would get this error.
     #[must_use]
-    pub fn instead_of(&self, visit: Visit<'_>, status: u16) -> Option<Redirect> {
+    pub fn instead_of(&self, visit: WebsiteRequest<'_>, status: u16) -> Option<Redirect> {
         match self {
             Self::Elsewhere { .. } => None,
             Self::Here { rules, .. } => redirect(rules, visit, Some(status)),
@@ -118,7 +118,7 @@ impl Website {
 
     /// For a folder requested without its trailing slash: the key of its index, and the redirect to the folder.
     #[must_use]
-    pub fn folder(&self, visit: Visit<'_>) -> Option<(String, Redirect)> {
+    pub fn folder(&self, visit: WebsiteRequest<'_>) -> Option<(String, Redirect)> {
         match self {
             Self::Here { index, .. } if !visit.key.is_empty() && !visit.key.ends_with('/') => {
                 let key = format!("{}/", visit.key);
@@ -148,16 +148,16 @@ impl Website {
     }
 }
 
-fn redirect(rules: &[RoutingRule], visit: Visit<'_>, status: Option<u16>) -> Option<Redirect> {
+fn redirect(rules: &[RoutingRule], visit: WebsiteRequest<'_>, status: Option<u16>) -> Option<Redirect> {
     let rule = rules.iter().find(|rule| {
         let prefix = rule.key_prefix.as_deref().unwrap_or_default();
         rule.error_status == status && visit.key.starts_with(prefix)
     })?;
     let prefix = rule.key_prefix.as_deref().unwrap_or_default();
     let target = match &rule.key {
-        NewKey::Same => encoded_key(visit.key),
-        NewKey::Prefix(new) => url_text(new) + &encoded_key(&visit.key[prefix.len()..]),
-        NewKey::Whole(key) => url_text(key),
+        KeyReplacement::Same => encoded_key(visit.key),
+        KeyReplacement::Prefix(new) => url_text(new) + &encoded_key(&visit.key[prefix.len()..]),
+        KeyReplacement::Whole(key) => url_text(key),
     };
     let status = rule.status.unwrap_or(301);
     Some(visit.sent_to(
@@ -183,7 +183,7 @@ fn url_text(text: &str) -> String {
     url
 }
 
-impl Visit<'_> {
+impl WebsiteRequest<'_> {
     /// `target` is encoded, and follows the host's slash.
     fn sent_to(
         &self,
@@ -215,8 +215,8 @@ impl Visit<'_> {
 mod tests {
     use super::*;
 
-    fn visit(key: &str) -> Visit<'_> {
-        Visit {
+    fn visit(key: &str) -> WebsiteRequest<'_> {
+        WebsiteRequest {
             protocol: "http",
             host: "a.test:80",
             key,
@@ -247,7 +247,7 @@ mod tests {
             ("docs/", "docs/index.html"),
             ("docs", "docs"),
         ] {
-            assert_eq!(site.begin(visit(key)), Next::Object(owed.to_owned()));
+            assert_eq!(site.begin(visit(key)), WebsiteAction::Object(owed.to_owned()));
         }
         let folder = site.folder(visit("a b")).unwrap();
         assert_eq!(folder, ("a b/index.html".to_owned(), to(302, "/a%20b/")));
@@ -258,14 +258,14 @@ mod tests {
     fn the_first_rule_that_matches_names_the_place() {
         let docs = RoutingRule {
             key_prefix: Some("docs/".to_owned()),
-            key: NewKey::Prefix("documents/".to_owned()),
+            key: KeyReplacement::Prefix("documents/".to_owned()),
             ..RoutingRule::default()
         };
         let gone = RoutingRule {
             error_status: Some(404),
             host: Some("b.test".to_owned()),
             protocol: Some("https".to_owned()),
-            key: NewKey::Whole("gone".to_owned()),
+            key: KeyReplacement::Whole("gone".to_owned()),
             status: Some(302),
             ..RoutingRule::default()
         };
@@ -273,9 +273,9 @@ mod tests {
         let begun = site.begin(visit("docs/a"));
         assert_eq!(
             begun,
-            Next::Redirect(to(301, "http://a.test:80/documents/a"))
+            WebsiteAction::Redirect(to(301, "http://a.test:80/documents/a"))
         );
-        assert_eq!(site.begin(visit("x")), Next::Object("x".to_owned()));
+        assert_eq!(site.begin(visit("x")), WebsiteAction::Object("x".to_owned()));
         assert_eq!(
             site.instead_of(visit("x"), 404),
             Some(to(302, "https://b.test/gone"))
@@ -293,23 +293,23 @@ mod tests {
             ("50% \u{e4}%20\r\n", "50%25%20%C3%A4%20%0D%0Aa%23%26b?q=1"),
         ] {
             let rule = RoutingRule {
-                key: NewKey::Prefix(prefix.to_owned()),
+                key: KeyReplacement::Prefix(prefix.to_owned()),
                 ..RoutingRule::default()
             };
-            let next = site(vec![rule]).begin(Visit {
+            let next = site(vec![rule]).begin(WebsiteRequest {
                 query: "q=1",
                 ..visit("a#&b")
             });
             assert_eq!(
                 next,
-                Next::Redirect(to(301, &format!("http://a.test:80/{target}")))
+                WebsiteAction::Redirect(to(301, &format!("http://a.test:80/{target}")))
             );
         }
     }
 
     #[test]
     fn a_redirect_to_a_folder_stays_on_the_host() {
-        let folder = site(Vec::new()).folder(Visit {
+        let folder = site(Vec::new()).folder(WebsiteRequest {
             query: "q=1",
             ..visit("/other.test")
         });
@@ -322,7 +322,7 @@ mod tests {
             host: "b.test".to_owned(),
             protocol: None,
         };
-        let owed = Next::Redirect(to(301, "http://b.test/a%0D%0Ab"));
+        let owed = WebsiteAction::Redirect(to(301, "http://b.test/a%0D%0Ab"));
         assert_eq!(site.begin(visit("a\r\nb")), owed);
         assert_eq!((site.error_key(), site.folder(visit("a"))), (None, None));
     }

@@ -1,17 +1,17 @@
 //! The answer that an operation returns for an S3 request.
 
-use super::lasting::Lasting;
+use super::lasting::KeepAliveBody;
 use ringfort_coordinator::BodyStream;
 use bytes::Bytes;
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderValue};
 
 /// An answer to an S3 request.
-pub(crate) type Answer = http::Response<AnswerBody>;
+pub(crate) type Response = http::Response<ResponseBody>;
 
 /// The body of an answer. Its length is known up front, except for a document that is still being produced.
 #[derive(Default)]
-pub(crate) enum AnswerBody {
+pub(crate) enum ResponseBody {
     /// Nothing.
     #[default]
     Empty,
@@ -25,10 +25,10 @@ pub(crate) enum AnswerBody {
         left: u64,
     },
     /// A document that is still being produced.
-    Lasting(Lasting),
+    Lasting(KeepAliveBody),
 }
 
-impl AnswerBody {
+impl ResponseBody {
     /// How many bytes remain, if known.
     #[must_use]
     pub(crate) fn len(&self) -> Option<u64> {
@@ -48,15 +48,15 @@ impl AnswerBody {
 }
 
 /// An answer without a body.
-pub(crate) fn empty(status: StatusCode) -> Answer {
-    let mut answer = Answer::new(AnswerBody::Empty);
+pub(crate) fn empty(status: StatusCode) -> Response {
+    let mut answer = Response::new(ResponseBody::Empty);
     *answer.status_mut() = status;
     answer
 }
 
 /// A document as an answer.
-pub(crate) fn xml(document: String) -> Answer {
-    let mut answer = Answer::new(AnswerBody::Full(document.into()));
+pub(crate) fn xml(document: String) -> Response {
+    let mut answer = Response::new(ResponseBody::Full(document.into()));
     answer
         .headers_mut()
         .insert(CONTENT_TYPE, HeaderValue::from_static("application/xml"));

@@ -1,6 +1,6 @@
 //! A request's body: read with a timeout, verified off the async threads, stored with backpressure.
 
-use ringfort_catalog::failure::Failure;
+use ringfort_catalog::failure::OperationError;
 use super::form::FormFile;
 use crate::config::GatewayConfig;
 use ringfort_coordinator::{BodyStream, BodyWriter};
@@ -208,11 +208,11 @@ impl Incoming {
 /// Where a body comes from.
 pub(crate) trait Source: Send {
     /// The next bytes; `None` at the end.
-    fn next_bytes(&mut self) -> impl Future<Output = Result<Option<Bytes>, Failure>> + Send;
+    fn next_bytes(&mut self) -> impl Future<Output = Result<Option<Bytes>, OperationError>> + Send;
 }
 
 impl Source for Incoming {
-    async fn next_bytes(&mut self) -> Result<Option<Bytes>, Failure> {
+    async fn next_bytes(&mut self) -> Result<Option<Bytes>, OperationError> {
         Ok(self.next_of_file().await?)
     }
 }
@@ -221,7 +221,7 @@ impl Source for Incoming {
 pub(crate) struct Stored(pub(crate) BodyStream);
 
 impl Source for Stored {
-    async fn next_bytes(&mut self) -> Result<Option<Bytes>, Failure> {
+    async fn next_bytes(&mut self) -> Result<Option<Bytes>, OperationError> {
         Ok(self.0.next().await.transpose()?)
     }
 }
@@ -296,7 +296,7 @@ pub(crate) async fn pump(
     source: impl Source,
     digester: impl Digester,
     writer: &mut BodyWriter,
-) -> Result<BodyDigests, Failure> {
+) -> Result<BodyDigests, OperationError> {
     writer.expect(digester.length());
     if digester.length() <= HASHED_HERE_MAX {
         pump_here(source, digester, writer).await
@@ -309,7 +309,7 @@ async fn pump_here(
     mut source: impl Source,
     mut digester: impl Digester,
     writer: &mut BodyWriter,
-) -> Result<BodyDigests, Failure> {
+) -> Result<BodyDigests, OperationError> {
     let mut data = Vec::new();
     while let Some(raw) = source.next_bytes().await? {
         digester.push(raw, &mut data)?;
@@ -321,7 +321,7 @@ async fn pump_here(
 }
 
 /// The next pieces: at least [`PIECE_BYTES`] except for the last; empty at the end.
-async fn next_piece(source: &mut impl Source) -> Result<Vec<Bytes>, Failure> {
+async fn next_piece(source: &mut impl Source) -> Result<Vec<Bytes>, OperationError> {
     let mut piece = Vec::new();
     let mut bytes = 0;
     while bytes < PIECE_BYTES {
@@ -341,7 +341,7 @@ async fn pump_beside<D: Digester>(
     mut source: impl Source,
     digester: D,
     writer: &mut BodyWriter,
-) -> Result<BodyDigests, Failure> {
+) -> Result<BodyDigests, OperationError> {
     let mut idle = Some(digester);
     let mut hashing: Option<Hashing<D>> = None;
     loop {

@@ -2,7 +2,7 @@
 
 use super::body::Incoming;
 use ringfort_s3::error::S3Error;
-use ringfort_s3::form::{FileReader, Form, FormReader};
+use ringfort_s3::form::{FileReader, PostForm, FormReader};
 use bytes::Bytes;
 use std::collections::VecDeque;
 
@@ -17,7 +17,7 @@ impl Incoming {
     ///
     /// # Errors
     /// Any error from reading the body, or from [`FormReader`].
-    pub(crate) async fn form(mut self, boundary: &str) -> Result<(Form, Self), S3Error> {
+    pub(crate) async fn form(mut self, boundary: &str) -> Result<(PostForm, Self), S3Error> {
         let mut front = FormReader::new(boundary);
         while let Some(raw) = self.next().await? {
             if let Some((form, rest)) = front.push(&raw)? {

@@ -18,7 +18,7 @@ use tokio::time::{Instant, Sleep, sleep};
 const EVERY: Duration = Duration::from_secs(5);
 
 /// A pending document.
-pub(crate) struct Lasting {
+pub(crate) struct KeepAliveBody {
     /// The document with its declaration; `None`: there will be none, and the answer must not look complete.
     document: BoxFuture<'static, Option<Bytes>>,
     next: Option<Pin<Box<Sleep>>>,
@@ -28,7 +28,7 @@ pub(crate) struct Lasting {
 /// The error that the request ends with, if any.
 pub(crate) type Outcome = BoxFuture<'static, Option<ErrorCode>>;
 
-impl Lasting {
+impl KeepAliveBody {
     /// Sends whitespace until the document is ready. `error`: the outcome, for the log.
     pub(crate) fn new(
         document: impl Future<Output = Option<Bytes>> + Send + 'static,

@@ -1,6 +1,6 @@
 //! Slows an answer's body down to the rate limits of its request.
 
-use super::{Answer, AnswerBody};
+use super::{Response, ResponseBody};
 use ringfort_coordinator::BodyStream;
 use crate::rate_limits::Pace;
 use bytes::Bytes;
@@ -11,14 +11,14 @@ use futures_util::stream;
 const PIECE_BYTES: usize = 64 * 1024;
 
 /// Sends an answer's body at this pace.
-pub(crate) async fn throttle(mut answer: Answer, pace: Pace) -> Answer {
+pub(crate) async fn throttle(mut answer: Response, pace: Pace) -> Response {
     if pace.is_unlimited() {
         return answer;
     }
     match answer.body_mut() {
-        AnswerBody::Empty | AnswerBody::Lasting(_) => {}
-        AnswerBody::Full(bytes) => pace.take(bytes.len()).await,
-        AnswerBody::Stream { stream, .. } => {
+        ResponseBody::Empty | ResponseBody::Lasting(_) => {}
+        ResponseBody::Full(bytes) => pace.take(bytes.len()).await,
+        ResponseBody::Stream { stream, .. } => {
             let whole = std::mem::replace(stream, Box::pin(stream::empty()));
             *stream = throttled(whole, pace);
         }
@@ -76,13 +76,13 @@ mod tests {
         entered.unwrap();
         let mut answer = empty(StatusCode::OK);
         let whole = Bytes::from(vec![7; 1_100_000]);
-        *answer.body_mut() = AnswerBody::Stream {
+        *answer.body_mut() = ResponseBody::Stream {
             stream: Box::pin(stream::iter([Ok(whole.clone())])),
             left: whole.len() as u64,
         };
         let began = Instant::now();
         let mut answer = throttle(answer, pace).await;
-        let AnswerBody::Stream { stream, .. } = answer.body_mut() else {
+        let ResponseBody::Stream { stream, .. } = answer.body_mut() else {
             panic!("its form has changed");
         };
         let mut sent = Vec::new();

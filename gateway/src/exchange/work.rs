@@ -1,7 +1,7 @@
 //! Work that may take minutes: it runs as its own task, which an SDK's retry of the same call joins.
 
-use ringfort_catalog::failure::{Failure};
-use super::{Answer, AnswerBody};
+use ringfort_catalog::failure::{OperationError};
+use super::{Response, ResponseBody};
 use crate::metrics;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use bytes::Bytes;
@@ -47,10 +47,10 @@ pub(crate) struct Made {
 }
 
 impl Made {
-    pub(crate) fn of(answer: Answer) -> Result<Self, S3Error> {
+    pub(crate) fn of(answer: Response) -> Result<Self, S3Error> {
         let (head, body) = answer.into_parts();
         match body {
-            AnswerBody::Full(document) => Ok(Self {
+            ResponseBody::Full(document) => Ok(Self {
                 headers: head.headers,
                 document,
             }),
@@ -58,8 +58,8 @@ impl Made {
         }
     }
 
-    pub(crate) fn into_answer(self) -> Answer {
-        let mut answer = Answer::new(AnswerBody::Full(self.document));
+    pub(crate) fn into_answer(self) -> Response {
+        let mut answer = Response::new(ResponseBody::Full(self.document));
         *answer.headers_mut() = self.headers;
         answer
     }
@@ -90,8 +90,8 @@ impl Work {
     /// any point.
     pub(crate) async fn while_wanted<T>(
         &self,
-        work: impl Future<Output = Result<T, Failure>>,
-    ) -> Result<T, Failure> {
+        work: impl Future<Output = Result<T, OperationError>>,
+    ) -> Result<T, OperationError> {
         tokio::select! {
             biased;
             done = work => done,

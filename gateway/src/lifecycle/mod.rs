@@ -5,14 +5,14 @@
 //! - [the catalog](ringfort_catalog::Job) records who has the job and its progress, so that another gateway can resume it.
 
 
-use ringfort_objects::lifecycle::{Found, Place, Survey, What};
+use ringfort_objects::lifecycle::{ExpiryCandidate, ScanCursor, ExpiryScan, ExpiryKind};
 use ringfort_catalog::{Bucket, CatalogError, Claimant, Job, Removed};
 use ringfort_coordinator::{ReadError, WriteError};
-use ringfort_catalog::failure::Failure;
+use ringfort_catalog::failure::OperationError;
 use crate::metrics;
 use crate::ops::Expiry;
 use ringfort_s3::error::ErrorCode;
-use ringfort_s3::lifecycle::{Day, Lifecycle};
+use ringfort_s3::lifecycle::{LifecycleDay, Lifecycle};
 use ringfort_s3::names::BucketName;
 use crate::state::Gateway;
 use futures_util::FutureExt as _;
@@ -44,7 +44,7 @@ pub(crate) async fn apply_rules(gateway: Arc<Gateway>, mut shutdown: watch::Rece
 
 struct Worker<'a> {
     gateway: &'a Gateway,
-    day: Day,
+    day: LifecycleDay,
     look_every: Duration,
 }
 
@@ -66,7 +66,7 @@ impl<'a> Worker<'a> {
         let length = gateway.config().lifecycle_day;
         Self {
             gateway,
-            day: Day::lasting(length),
+            day: LifecycleDay::lasting(length),
             look_every: (length / LOOKS_A_DAY).max(SHORTEST),
         }
     }
@@ -138,7 +138,7 @@ impl<'a> Worker<'a> {
         let Some(mut job) = job.await? else {
             return Ok(false);
         };
-        let survey = Survey {
+        let survey = ExpiryScan {
             coordinator: self.gateway.coordinator(),
             bucket,
             lifecycle,
@@ -146,7 +146,7 @@ impl<'a> Worker<'a> {
             until_ms: now_ms,
         };
         let mut removed = job.removed();
-        let mut place = Place::decode(job.place());
+        let mut place = ScanCursor::decode(job.place());
         let (turn, mut saved) = (Instant::now(), Instant::now());
         loop {
             let began = Instant::now();
@@ -190,10 +190,10 @@ impl<'a> Worker<'a> {
     /// Removes what is due on one page. Returns where the next page begins.
     async fn apply_page(
         &self,
-        survey: &Survey<'_>,
-        place: Place,
+        survey: &ExpiryScan<'_>,
+        place: ScanCursor,
         removed: &mut Removed,
-    ) -> Result<Option<Place>, Ended> {
+    ) -> Result<Option<ScanCursor>, Ended> {
         let page = survey.page(place).await;
         let page = page.map_err(|error| ended(&error.into()))?;
         let next = page.next.map(|next| next.past(&page.found));
@@ -225,8 +225,8 @@ impl<'a> Worker<'a> {
     /// Removes what was found, a few keys at a time.
     async fn remove_all(
         &self,
-        survey: &Survey<'_>,
-        found: Vec<Found>,
+        survey: &ExpiryScan<'_>,
+        found: Vec<ExpiryCandidate>,
         removed: &mut Removed,
     ) -> Result<(), Ended> {
         let expiry = Expiry {
@@ -235,7 +235,7 @@ impl<'a> Worker<'a> {
             lifecycle: survey.lifecycle,
             day: self.day,
         };
-        let mut keys: BTreeMap<ObjectKey, BTreeSet<What>> = BTreeMap::new();
+        let mut keys: BTreeMap<ObjectKey, BTreeSet<ExpiryKind>> = BTreeMap::new();
         for found in found {
             keys.entry(found.key).or_default().insert(found.what);
         }
@@ -290,21 +290,21 @@ fn with_rules(found: Vec<LookedUp>) -> (Vec<Arc<Bucket>>, bool) {
     (buckets, are_all)
 }
 
-fn is_locked(failure: &Failure) -> bool {
-    matches!(failure, Failure::Refused(error) if error.code == ErrorCode::AccessDenied)
+fn is_locked(failure: &OperationError) -> bool {
+    matches!(failure, OperationError::Refused(error) if error.code == ErrorCode::AccessDenied)
 }
 
 /// Whether the other keys can still be processed: this one is constantly being written, cannot be read, or is too large to change
 /// while disks are full (which other deletions may fix).
-fn concerns_one_key(failure: &Failure) -> bool {
+fn concerns_one_key(failure: &OperationError) -> bool {
     matches!(
         failure,
-        Failure::Write(WriteError::Conflict | WriteError::Full | WriteError::Corrupt(_))
-            | Failure::Read(ReadError::Corrupt(_))
+        OperationError::Write(WriteError::Conflict | WriteError::Full | WriteError::Corrupt(_))
+            | OperationError::Read(ReadError::Corrupt(_))
     )
 }
 
-fn ended(failure: &Failure) -> Ended {
+fn ended(failure: &OperationError) -> Ended {
     match failure.to_log() {
         Some(why) => Ended::Failed(why),
         None => Ended::Elsewhere,
@@ -314,16 +314,16 @@ fn ended(failure: &Failure) -> Ended {
 async fn remove(
     expiry: Expiry<'_>,
     key: &ObjectKey,
-    what: &BTreeSet<What>,
-) -> Result<Removed, Failure> {
+    what: &BTreeSet<ExpiryKind>,
+) -> Result<Removed, OperationError> {
     let mut removed = Removed::default();
-    if what.contains(&What::OlderVersion) || what.contains(&What::DeleteMarker) {
+    if what.contains(&ExpiryKind::OlderVersion) || what.contains(&ExpiryKind::DeleteMarker) {
         removed += expiry.expire_versions(key).await?;
     }
-    if what.contains(&What::Object) {
+    if what.contains(&ExpiryKind::Object) {
         removed += expiry.expire_object(key).await?;
     }
-    if what.contains(&What::Upload) {
+    if what.contains(&ExpiryKind::Upload) {
         removed += expiry.abort_uploads(key).await?;
     }
     Ok(removed)

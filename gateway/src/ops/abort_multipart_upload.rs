@@ -1,22 +1,22 @@
 //! AbortMultipartUpload (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_AbortMultipartUpload.html>).
 
-use super::Call;
+use super::RequestContext;
 use super::end_upload::clear_parts;
 use super::invocation::Invocation;
 use super::uploads::{self, find_open, no_such_upload};
 use ringfort_catalog::Bucket;
 use ringfort_coordinator::{Change, Proposed, Seen};
-use ringfort_catalog::failure::{Failure};
-use crate::exchange::{Answer, empty};
+use ringfort_catalog::failure::{OperationError};
+use crate::exchange::{Response, empty};
 use http::StatusCode;
 use ringfort_types::manifest::{EndedUpload, KeyState, UploadEnd};
 use std::collections::HashSet;
 
 /// Ends the upload. A concurrent Complete competes in the same round.
 pub(super) async fn abort_multipart_upload(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
-) -> Result<Answer, Failure> {
+) -> Result<Response, OperationError> {
     let id = call.upload_id()?;
     let invocation = Invocation::of(call, bucket, call.object_key()?)
         .with(&id.0)

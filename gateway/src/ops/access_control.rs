@@ -4,13 +4,13 @@
 //! If the bucket owner owns everything, the only ACL is full control for the owner. Asking for that ACL succeeds; any other is
 //! refused, as on S3.
 
-use super::Call;
+use super::RequestContext;
 use super::invocation::Invocation;
 use super::relabel::relabel;
 use ringfort_catalog::{AccessKey, Bucket};
-use ringfort_catalog::failure::{Failure};
-use crate::exchange::{Answer, empty, xml};
-use ringfort_s3::access_list::{Asked, CANNED, Canned, no_access_list, of_new_object};
+use ringfort_catalog::failure::{OperationError};
+use crate::exchange::{Response, empty, xml};
+use ringfort_s3::access_list::{RequestedAcl, CANNED, CannedAcl, no_access_list, of_new_object};
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::names::VersionId;
@@ -22,12 +22,12 @@ use ringfort_types::access_list::{AccessList, set_access_list};
 use ringfort_types::manifest::{Extensions, ObjectHead};
 
 /// Shows who may use the bucket.
-pub(super) fn get_bucket_acl(bucket: &Bucket) -> Answer {
+pub(super) fn get_bucket_acl(bucket: &Bucket) -> Response {
     xml(write_access_control(&bucket.sharing.list))
 }
 
 /// Shows who may use an object.
-pub(super) async fn get_object_acl(call: &Call, bucket: &Bucket) -> Result<Answer, Failure> {
+pub(super) async fn get_object_acl(call: &RequestContext, bucket: &Bucket) -> Result<Response, OperationError> {
     let found = call.find(bucket, false).await?;
     let list = bucket.list_of(&found.head.extensions);
     Ok(xml(write_access_control(&list)))
@@ -35,10 +35,10 @@ pub(super) async fn get_object_acl(call: &Call, bucket: &Bucket) -> Result<Answe
 
 /// Changes who may use the bucket.
 pub(super) async fn put_bucket_acl(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
     document: &Bytes,
-) -> Result<Answer, Failure> {
+) -> Result<Response, OperationError> {
     let Some((owner, asked)) = call.requested_acl(bucket, document).await? else {
         return Ok(empty(StatusCode::OK));
     };
@@ -51,10 +51,10 @@ pub(super) async fn put_bucket_acl(
 
 /// Changes who may use an object, and nothing else about it.
 pub(super) async fn put_object_acl(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
     document: &Bytes,
-) -> Result<Answer, Failure> {
+) -> Result<Response, OperationError> {
     let Some((owner, asked)) = call.requested_acl(bucket, document).await? else {
         call.find(bucket, false).await?;
         return Ok(empty(StatusCode::OK));
@@ -80,7 +80,7 @@ pub(super) async fn put_object_acl(
 }
 
 /// The list that a request asks for, and the owner if it names one.
-fn asked(in_headers: Option<&Asked>, document: &Bytes) -> Result<(Option<String>, Asked), S3Error> {
+fn asked(in_headers: Option<&RequestedAcl>, document: &Bytes) -> Result<(Option<String>, RequestedAcl), S3Error> {
     match (in_headers.cloned(), document.is_empty()) {
         (Some(asked), true) => Ok((None, asked)),
         (Some(_), false) => Err(ErrorCode::UnexpectedContent.into()),
@@ -95,7 +95,7 @@ fn asked(in_headers: Option<&Asked>, document: &Bytes) -> Result<(Option<String>
 fn check_owners_alone(
     operation: Operation,
     named: Option<&str>,
-    asked: &Asked,
+    asked: &RequestedAcl,
     owner: &str,
 ) -> Result<(), S3Error> {
     let is_owner = named.is_none_or(|named| named == owner);
@@ -106,7 +106,7 @@ fn check_owners_alone(
 }
 
 /// The bucket's public access block may forbid public ACLs.
-pub(super) fn refuse_public(bucket: &Bucket, asked: &Asked) -> Result<(), S3Error> {
+pub(super) fn refuse_public(bucket: &Bucket, asked: &RequestedAcl) -> Result<(), S3Error> {
     let is_blocked = bucket.access_block.is_some_and(|block| block.block_acls);
     match is_blocked && asked.is_public() {
         true => Err(ErrorCode::AccessDenied.into()),
@@ -122,14 +122,14 @@ fn check_owner(named: Option<&str>, owner: &str) -> Result<(), S3Error> {
     }
 }
 
-impl Call {
+impl RequestContext {
     /// The ACL that the request sets, and the owner if it names one; `None`: ACLs are disabled, and the request asks for what
     /// already applies.
     async fn requested_acl(
         &self,
         bucket: &Bucket,
         document: &Bytes,
-    ) -> Result<Option<(Option<String>, Asked)>, Failure> {
+    ) -> Result<Option<(Option<String>, RequestedAcl)>, OperationError> {
         let (owner, asked) = asked(self.parameters.acl.as_ref(), document)?;
         if !bucket.sharing.has_lists() {
             let operation = self.routed.operation;
@@ -144,7 +144,7 @@ impl Call {
     }
 
     /// Refuses an ACL that the bucket does not allow, or that names an unknown grantee.
-    async fn check_asked(&self, bucket: &Bucket, asked: &Asked) -> Result<(), Failure> {
+    async fn check_asked(&self, bucket: &Bucket, asked: &RequestedAcl) -> Result<(), OperationError> {
         refuse_public(bucket, asked)?;
         self.check_accounts(asked, &bucket.owner).await
     }
@@ -152,16 +152,16 @@ impl Call {
     /// Refuses grants to accounts that do not exist. The requester's and the bucket's are known to exist.
     pub(super) async fn check_accounts(
         &self,
-        asked: &Asked,
+        asked: &RequestedAcl,
         bucket_owner: &str,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), OperationError> {
         for account in asked.accounts() {
             self.check_account(account, bucket_owner).await?;
         }
         Ok(())
     }
 
-    async fn check_account(&self, account: &str, bucket_owner: &str) -> Result<(), Failure> {
+    async fn check_account(&self, account: &str, bucket_owner: &str) -> Result<(), OperationError> {
         let is_known = [self.account(), bucket_owner].contains(&account);
         match is_known || self.gateway.catalog().has_account(account).await? {
             true => Ok(()),
@@ -173,14 +173,14 @@ impl Call {
     }
 
     /// Refuses the ACL that the headers give a new object if it names an unknown grantee.
-    pub(super) async fn check_list(&self, bucket: &Bucket) -> Result<(), Failure> {
+    pub(super) async fn check_list(&self, bucket: &Bucket) -> Result<(), OperationError> {
         let is_guest = |key: &AccessKey| key.owner != bucket.owner && !key.list_grants(bucket);
         match &self.parameters.acl {
             Some(asked) if bucket.sharing.has_lists() => {
                 Box::pin(self.check_asked(bucket, asked)).await
             }
             // From another account, `private` asks to keep the bucket's owner out, which needs ACLs.
-            Some(Asked::Canned(Canned::Private)) if self.key.as_deref().is_some_and(is_guest) => {
+            Some(RequestedAcl::Canned(CannedAcl::Private)) if self.key.as_deref().is_some_and(is_guest) => {
                 Err(no_access_list(self.routed.operation).into())
             }
             Some(_) | None => Ok(()),
@@ -191,7 +191,7 @@ impl Call {
     pub(super) fn hands_over(&self, bucket: &Bucket) -> bool {
         self.routed.operation.describes_object()
             && match &self.parameters.acl {
-                Some(Asked::Canned(Canned::Private)) | None => false,
+                Some(RequestedAcl::Canned(CannedAcl::Private)) | None => false,
                 Some(asked) => asked.is_owners_alone(&bucket.owner),
             }
     }
@@ -228,11 +228,11 @@ mod tests {
 
     #[test]
     fn a_list_is_in_the_headers_or_in_a_document() {
-        let canned = Asked::Canned(Canned::Private);
+        let canned = RequestedAcl::Canned(CannedAcl::Private);
         let xml = Bytes::from_static(
             b"<AccessControlPolicy><Owner><ID>me</ID></Owner><AccessControlList/></AccessControlPolicy>",
         );
-        let check = |headers: Option<&Asked>, document: &Bytes| {
+        let check = |headers: Option<&RequestedAcl>, document: &Bytes| {
             let asked = asked(headers, document).map_err(|error| error.code);
             asked.map(|(owner, _)| owner)
         };
@@ -250,7 +250,7 @@ mod tests {
 
     #[test]
     fn no_list_names_another_owner() {
-        let full = Asked::Canned(ringfort_s3::access_list::Canned::Private);
+        let full = RequestedAcl::Canned(ringfort_s3::access_list::CannedAcl::Private);
         let check = |named| {
             let checked = check_owners_alone(Operation::PutBucketAcl, named, &full, "me");
             checked.map_err(|error| error.code)

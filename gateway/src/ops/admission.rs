@@ -1,11 +1,11 @@
 //! Admits a request to its bucket, and sees to it that no request is refused because of a stale cache.
 //!
 //! Nodes notice a stale bucket by its generation, but a request that is refused early reaches no node. So every failure passes
-//! through [`Call::retry_with`], and operations need not care.
+//! through [`RequestContext::retry_with`], and operations need not care.
 
-use super::{ATTEMPTS_MAX, Call, answers_from_catalog};
+use super::{ATTEMPTS_MAX, RequestContext, answers_from_catalog};
 use ringfort_catalog::Bucket;
-use ringfort_catalog::failure::Failure;
+use ringfort_catalog::failure::OperationError;
 use crate::rate_limits::Pace;
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::operation::Operation;
@@ -15,9 +15,9 @@ use std::sync::Arc;
 
 /// The request's bucket, once the request is allowed and within the bucket's rate limit.
 pub(super) async fn authorized_bucket(
-    call: &Call,
+    call: &RequestContext,
     pace: &mut Pace,
-) -> Result<Arc<Bucket>, Failure> {
+) -> Result<Arc<Bucket>, OperationError> {
     let name = call.routed.bucket.as_ref();
     let name = name.ok_or(ErrorCode::InvalidRequest)?;
     let is_fresh = answers_from_catalog(call.routed.operation);
@@ -32,8 +32,8 @@ pub(super) async fn authorized_bucket(
 }
 
 /// Whether another state of the bucket could avoid this failure.
-pub(super) fn may_be_stale(failure: &Failure) -> bool {
-    let Failure::Refused(error) = failure else {
+pub(super) fn may_be_stale(failure: &OperationError) -> bool {
+    let OperationError::Refused(error) = failure else {
         return false;
     };
     match error.code {
@@ -47,8 +47,8 @@ pub(super) fn may_be_stale(failure: &Failure) -> bool {
     }
 }
 
-impl Call {
-    async fn admit(&self, bucket: &Bucket, pace: &mut Pace) -> Result<(), Failure> {
+impl RequestContext {
+    async fn admit(&self, bucket: &Bucket, pace: &mut Pace) -> Result<(), OperationError> {
         check_expected_owner(self.headers(), &bucket.owner, None)?;
         self.check_parameters()?;
         self.check_bypass(bucket)?;
@@ -60,25 +60,25 @@ impl Call {
         Ok(())
     }
 
-    /// Whether the request is known to be allowed. [`Call::judge`] leaves some decisions to the operation, and a request that is
+    /// Whether the request is known to be allowed. [`RequestContext::judge`] leaves some decisions to the operation, and a request that is
     /// going to be denied must not use up the bucket's limit.
-    async fn is_allowed_now(&self, bucket: &Bucket) -> Result<bool, Failure> {
+    async fn is_allowed_now(&self, bucket: &Bucket) -> Result<bool, OperationError> {
         if !self.is_judged_once_found(bucket) {
             // DeleteObjects charges for itself once it knows its entries.
             return Ok(self.routed.operation != Operation::DeleteObjects);
         }
         match self.find(bucket, false).await {
             Ok(_) => Ok(true),
-            Err(Failure::Refused(error)) if error.code == ErrorCode::AccessDenied => {
+            Err(OperationError::Refused(error)) if error.code == ErrorCode::AccessDenied => {
                 Err(error.into())
             }
-            Err(Failure::Refused(_)) => Ok(self.authorize(bucket, &self.target()).await.is_ok()),
+            Err(OperationError::Refused(_)) => Ok(self.authorize(bucket, &self.target()).await.is_ok()),
             Err(failure) => Err(failure),
         }
     }
 
     /// Counts the request against the bucket's rate limit.
-    pub(super) async fn charge(&self, bucket: &Bucket, pace: &mut Pace) -> Result<(), Failure> {
+    pub(super) async fn charge(&self, bucket: &Bucket, pace: &mut Pace) -> Result<(), OperationError> {
         let limits = self.gateway.rate_limits();
         let entered = limits.enter_bucket(pace, bucket, self.routed.operation);
         if entered.is_err() {
@@ -91,15 +91,15 @@ impl Call {
     ///
     /// # Errors
     /// `BucketChanged`, or a failure to read the bucket.
-    pub(super) async fn confirm(&self, bucket: &Bucket) -> Result<(), Failure> {
+    pub(super) async fn confirm(&self, bucket: &Bucket) -> Result<(), OperationError> {
         if self.gateway.catalog().has_changed(bucket).await? {
-            return Err(Failure::BucketChanged);
+            return Err(OperationError::BucketChanged);
         }
         Ok(())
     }
 
     /// The failure if it stands, or `BucketChanged` if it may be due to a stale bucket.
-    pub(super) async fn confirm_failure(&self, bucket: &Bucket, failure: Failure) -> Failure {
+    pub(super) async fn confirm_failure(&self, bucket: &Bucket, failure: OperationError) -> OperationError {
         if answers_from_catalog(self.routed.operation) || !may_be_stale(&failure) {
             return failure;
         }
@@ -113,10 +113,10 @@ impl Call {
     pub(super) async fn retry_with(
         &self,
         bucket: &Bucket,
-        failure: Failure,
-    ) -> Result<Arc<Bucket>, Failure> {
+        failure: OperationError,
+    ) -> Result<Arc<Bucket>, OperationError> {
         match self.confirm_failure(bucket, failure).await {
-            Failure::BucketChanged => self.reload_bucket(&bucket.name).await,
+            OperationError::BucketChanged => self.reload_bucket(&bucket.name).await,
             failure => Err(failure),
         }
     }

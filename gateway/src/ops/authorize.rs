@@ -2,15 +2,15 @@
 //!
 //! Rare branches are boxed, to keep their state out of the future of every request.
 
-use super::Call;
+use super::RequestContext;
 use super::versions::find_version;
-use ringfort_access::authorization::identity::{self, Own};
+use ringfort_access::authorization::identity::{self, IdentityDecision};
 use ringfort_access::authorization::{
-    AccessList, Asked, Decision, Facts, Permission, add_condition, add_parameters,
+    AccessList, AccessRequest, Decision, RequestFacts, Permission, add_condition, add_parameters,
     add_request_tags, decide, needed, request_to,
 };
 use ringfort_catalog::{AccessKey, Bucket, Role};
-use ringfort_catalog::failure::Failure;
+use ringfort_catalog::failure::OperationError;
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::names::{BucketName, VersionId};
@@ -71,11 +71,11 @@ fn add_existing_tags(context: &mut Context, head: &ObjectHead) {
     }
 }
 
-fn is_missing(failure: &Failure) -> bool {
-    matches!(failure, Failure::Refused(error) if error.code == ErrorCode::NoSuchKey)
+fn is_missing(failure: &OperationError) -> bool {
+    matches!(failure, OperationError::Refused(error) if error.code == ErrorCode::NoSuchKey)
 }
 
-impl Call {
+impl RequestContext {
     /// The account that the request acts for.
     pub(super) fn account(&self) -> &str {
         self.key.as_ref().map_or(ANONYMOUS, |key| &key.owner)
@@ -147,8 +147,8 @@ impl Call {
         &self,
         bucket: &Bucket,
         key: &ObjectKey,
-        failure: Failure,
-    ) -> Failure {
+        failure: OperationError,
+    ) -> OperationError {
         match is_missing(&failure) && !self.may_list(bucket, key).await {
             true => ErrorCode::AccessDenied.into(),
             false => failure,
@@ -156,7 +156,7 @@ impl Call {
     }
 
     /// The error for an object that the requester may not read: one who may list the bucket learns if it is missing.
-    async fn reveal(&self, bucket: &Bucket, refused: Failure) -> Failure {
+    async fn reveal(&self, bucket: &Bucket, refused: OperationError) -> OperationError {
         let reads = matches!(
             self.routed.operation,
             Operation::GetObject | Operation::HeadObject
@@ -180,7 +180,7 @@ impl Call {
         name: &BucketName,
         target: &Target<'_>,
         is_fresh: bool,
-    ) -> Result<Arc<Bucket>, Failure> {
+    ) -> Result<Arc<Bucket>, OperationError> {
         let catalog = self.gateway.catalog();
         let found = match (&self.key, is_fresh) {
             (None, _) => catalog.bucket_for_anyone(name, is_fresh).await?,
@@ -196,7 +196,7 @@ impl Call {
         match self.authorize(&bucket, target).await {
             Ok(()) => Ok(bucket),
             // The cached bucket may predate a policy that allows the request.
-            Err(Failure::Refused(_) | Failure::BucketChanged) if !is_fresh => {
+            Err(OperationError::Refused(_) | OperationError::BucketChanged) if !is_fresh => {
                 Box::pin(self.judge(name, target, true)).await
             }
             Err(refused) => Err(Box::pin(self.reveal(&bucket, refused)).await),
@@ -211,7 +211,7 @@ impl Call {
         &self,
         bucket: &Bucket,
         target: &Target<'_>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), OperationError> {
         let deletes = |permission: &Permission| permission.name == "DeleteObject";
         let has_policies = bucket.policy.is_some() || self.has_policies();
         if target.key.is_none() && has_policies && target.permissions.iter().any(deletes) {
@@ -260,7 +260,7 @@ impl Call {
         context: &Context,
     ) -> Decision {
         let requester = self.key.as_deref();
-        let (mut policy, mut own) = (Verdict::Silent, Own::ByRole);
+        let (mut policy, mut own) = (Verdict::Silent, IdentityDecision::ByRole);
         if bucket.policy.is_some() || self.has_policies() {
             let asked = request_to(permission, bucket, target.key.map(ObjectKey::as_str));
             let asked = asked.with(requester, context);
@@ -279,7 +279,7 @@ impl Call {
             }
             own = requester.map_or(own, |key| identity::ask(key, &asked));
         }
-        decide(&Asked {
+        decide(&AccessRequest {
             requester,
             permission,
             bucket,
@@ -296,9 +296,9 @@ impl Call {
     }
 
     /// What the requester's policies say about an action outside any bucket: on all buckets of its account, or on a new bucket.
-    pub(super) fn ask_in_account(&self, key: &AccessKey, action: &str, bucket: &str) -> Own {
+    pub(super) fn ask_in_account(&self, key: &AccessKey, action: &str, bucket: &str) -> IdentityDecision {
         if !self.has_policies() {
-            return Own::ByRole;
+            return IdentityDecision::ByRole;
         }
         let asked = ringfort_policy::Request {
             caller: None,
@@ -315,7 +315,7 @@ impl Call {
         bucket: &Bucket,
         target: &Target<'_>,
         found: Option<&ObjectHead>,
-    ) -> Result<Context, Failure> {
+    ) -> Result<Context, OperationError> {
         if bucket.policy.is_none() && !self.has_policies() {
             return Ok(Context::default());
         }
@@ -348,7 +348,7 @@ impl Call {
             match found.boxed().await {
                 Ok(found) => add_existing_tags(&mut context, &found.head),
                 // There is no object, so there are no tags to check.
-                Err(Failure::Refused(_)) => {}
+                Err(OperationError::Refused(_)) => {}
                 Err(failure) => return Err(failure),
             }
         }
@@ -386,8 +386,8 @@ impl Call {
         context
     }
 
-    fn facts(&self) -> Facts<'_> {
-        Facts {
+    fn facts(&self) -> RequestFacts<'_> {
+        RequestFacts {
             signing: self.verified.signing().with_credible_time(self.now_ms()),
             requester: self.key.as_deref(),
             is_presigned: self.verified.is_presigned(),
@@ -429,16 +429,16 @@ impl Call {
         &self,
         bucket: &Bucket,
         target: &Target<'_>,
-    ) -> Result<Arc<Bucket>, Failure> {
+    ) -> Result<Arc<Bucket>, OperationError> {
         let again = self.reload_bucket_for(&bucket.name, target).await?;
         match again.reference.id == bucket.reference.id {
             true => Ok(again),
-            false => Err(Failure::BucketChanged),
+            false => Err(OperationError::BucketChanged),
         }
     }
 
     /// The bucket that has this name now.
-    pub(super) async fn reload_bucket(&self, name: &BucketName) -> Result<Arc<Bucket>, Failure> {
+    pub(super) async fn reload_bucket(&self, name: &BucketName) -> Result<Arc<Bucket>, OperationError> {
         self.reload_bucket_for(name, &self.target()).await
     }
 
@@ -446,7 +446,7 @@ impl Call {
         &self,
         name: &BucketName,
         target: &Target<'_>,
-    ) -> Result<Arc<Bucket>, Failure> {
+    ) -> Result<Arc<Bucket>, OperationError> {
         let bucket = Box::pin(self.judge(name, target, true)).await?;
         // It may belong to another account by now.
         check_expected_owner(self.headers(), &bucket.owner, None)?;

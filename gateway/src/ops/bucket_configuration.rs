@@ -1,40 +1,40 @@
 //! GetBucketLocation, and the settings that are fixed for every bucket.
 
-use super::Call;
+use super::RequestContext;
 use ringfort_catalog::Bucket;
-use ringfort_catalog::failure::{Failure};
-use crate::exchange::{Answer, empty, xml};
-use ringfort_s3::configuration::{Configuration, Owner};
+use ringfort_catalog::failure::{OperationError};
+use crate::exchange::{Response, empty, xml};
+use ringfort_s3::configuration::{Configuration, SettingScope};
 use ringfort_s3::xml::write_bucket::location;
 use bytes::Bytes;
 use http::StatusCode;
 
 /// <https://docs.aws.amazon.com/AmazonS3/latest/API/API_GetBucketLocation.html>
-pub(super) fn get_bucket_location(bucket: &Bucket) -> Answer {
+pub(super) fn get_bucket_location(bucket: &Bucket) -> Response {
     xml(location(&bucket.region))
 }
 
 /// Reports that an existing bucket or object has no such setting.
 pub(super) async fn get_configuration(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
     configuration: &Configuration,
-) -> Result<Answer, Failure> {
+) -> Result<Response, OperationError> {
     require(call, bucket, configuration.of).await?;
     let absent = configuration.absent(&call.routed.query);
     Ok(xml(absent.map_err(|error| match configuration.of {
-        Owner::Bucket => error.with_extra("BucketName", bucket.name.as_str()),
-        Owner::Object => error,
+        SettingScope::Bucket => error.with_extra("BucketName", bucket.name.as_str()),
+        SettingScope::Object => error,
     })?))
 }
 
 /// Accepts a setting that is already in effect.
 pub(super) async fn put_configuration(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
     configuration: &Configuration,
     document: &Bytes,
-) -> Result<Answer, Failure> {
+) -> Result<Response, OperationError> {
     configuration.check_same(document)?;
     require(call, bucket, configuration.of).await?;
     let mut answer = empty(StatusCode::OK);
@@ -44,10 +44,10 @@ pub(super) async fn put_configuration(
 
 /// Removes a setting that does not exist. In S3 that succeeds, except for settings with ids.
 pub(super) async fn delete_configuration(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
     configuration: &Configuration,
-) -> Result<Answer, Failure> {
+) -> Result<Response, OperationError> {
     require(call, bucket, configuration.of).await?;
     if let Some(code) = configuration.delete_refusal {
         return Err(code.into());
@@ -58,8 +58,8 @@ pub(super) async fn delete_configuration(
 }
 
 /// The bucket has already been checked; an object must exist.
-async fn require(call: &Call, bucket: &Bucket, of: Owner) -> Result<(), Failure> {
-    if of == Owner::Bucket {
+async fn require(call: &RequestContext, bucket: &Bucket, of: SettingScope) -> Result<(), OperationError> {
+    if of == SettingScope::Bucket {
         return Ok(());
     }
     call.find(bucket, false).await.map(drop)

@@ -1,20 +1,20 @@
 //! GetBucketLifecycleConfiguration, PutBucketLifecycleConfiguration
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketLifecycleConfiguration.html>) and DeleteBucketLifecycle.
 
-use super::{Call, put_header};
+use super::{RequestContext, put_header};
 use ringfort_catalog::Bucket;
-use ringfort_catalog::failure::{Failure};
-use crate::exchange::{Answer, empty, xml};
+use ringfort_catalog::failure::{OperationError};
+use crate::exchange::{Response, empty, xml};
 use ringfort_s3::error::{ErrorCode, S3Error};
-use ringfort_s3::lifecycle::Smallest;
+use ringfort_s3::lifecycle::TransitionMinimumSize;
 use ringfort_s3::xml::lifecycle::{read_lifecycle, write_lifecycle};
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
-use ringfort_types::form::Form;
+use ringfort_types::form::ExtensionTag;
 use std::collections::BTreeSet;
 
 /// Shows the rules as they were set.
-pub(super) fn get_bucket_lifecycle(bucket: &Bucket) -> Result<Answer, Failure> {
+pub(super) fn get_bucket_lifecycle(bucket: &Bucket) -> Result<Response, OperationError> {
     let Some(lifecycle) = &bucket.lifecycle else {
         let refused = S3Error::new(ErrorCode::NoSuchLifecycleConfiguration);
         return Err(refused
@@ -28,10 +28,10 @@ pub(super) fn get_bucket_lifecycle(bucket: &Bucket) -> Result<Answer, Failure> {
 
 /// Replaces all rules. Once this returns, the old rules remove nothing.
 pub(super) async fn put_bucket_lifecycle(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
     document: &Bytes,
-) -> Result<Answer, Failure> {
+) -> Result<Response, OperationError> {
     let smallest = smallest_of(call.headers())?;
     let mut made = BTreeSet::new();
     // The same length as S3's ids.
@@ -46,7 +46,7 @@ pub(super) async fn put_bucket_lifecycle(
     if let Some(before) = &bucket.lifecycle {
         lifecycle.keep_ids(before, &made);
     }
-    call.require_form(Form::LIFECYCLE, "lifecycle")?;
+    call.require_form(ExtensionTag::LIFECYCLE, "lifecycle")?;
     let catalog = call.gateway.catalog();
     catalog.set_lifecycle(bucket, Some(&lifecycle)).await?;
     let mut answer = empty(StatusCode::OK);
@@ -56,19 +56,19 @@ pub(super) async fn put_bucket_lifecycle(
 
 /// Removes all rules. Succeeds even if there are none.
 pub(super) async fn delete_bucket_lifecycle(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
-) -> Result<Answer, Failure> {
+) -> Result<Response, OperationError> {
     call.gateway.catalog().set_lifecycle(bucket, None).await?;
     Ok(empty(StatusCode::NO_CONTENT))
 }
 
-fn smallest_of(headers: &HeaderMap) -> Result<Smallest, S3Error> {
-    let Some(value) = headers.get(Smallest::HEADER) else {
-        return Ok(Smallest::default());
+fn smallest_of(headers: &HeaderMap) -> Result<TransitionMinimumSize, S3Error> {
+    let Some(value) = headers.get(TransitionMinimumSize::HEADER) else {
+        return Ok(TransitionMinimumSize::default());
     };
     let name = String::from_utf8_lossy(value.as_bytes());
-    Smallest::from_name(&name).ok_or_else(|| {
+    TransitionMinimumSize::from_name(&name).ok_or_else(|| {
         S3Error::with_message(
             ErrorCode::InvalidRequest,
             format!("Invalid TransitionDefaultMinimumObjectSize found: {name}"),
@@ -76,8 +76,8 @@ fn smallest_of(headers: &HeaderMap) -> Result<Smallest, S3Error> {
     })
 }
 
-fn put_smallest(smallest: Smallest, headers: &mut HeaderMap) {
-    put_header(headers, Smallest::HEADER, smallest.name());
+fn put_smallest(smallest: TransitionMinimumSize, headers: &mut HeaderMap) {
+    put_header(headers, TransitionMinimumSize::HEADER, smallest.name());
 }
 
 #[cfg(test)]
@@ -89,15 +89,15 @@ mod tests {
     fn the_smallest_size_for_transitions_is_one_of_s3s_two() {
         let read = |value: &str| {
             let mut headers = HeaderMap::new();
-            headers.insert(Smallest::HEADER, value.parse().unwrap());
+            headers.insert(TransitionMinimumSize::HEADER, value.parse().unwrap());
             smallest_of(&headers).map_err(|error| error.code)
         };
-        assert_eq!(smallest_of(&HeaderMap::new()).unwrap(), Smallest::default());
+        assert_eq!(smallest_of(&HeaderMap::new()).unwrap(), TransitionMinimumSize::default());
         assert_eq!(
             read("varies_by_storage_class"),
-            Ok(Smallest::VariesByStorageClass)
+            Ok(TransitionMinimumSize::VariesByStorageClass)
         );
-        assert_eq!(read("all_storage_classes_128K"), Ok(Smallest::default()));
+        assert_eq!(read("all_storage_classes_128K"), Ok(TransitionMinimumSize::default()));
         assert_eq!(read("none"), Err(ErrorCode::InvalidRequest));
     }
 }

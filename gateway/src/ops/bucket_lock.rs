@@ -1,18 +1,18 @@
 //! GetObjectLockConfiguration and PutObjectLockConfiguration
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutObjectLockConfiguration.html>).
 
-use super::Call;
+use super::RequestContext;
 use super::note_change::lock_in_words;
 use ringfort_catalog::{Bucket, Catalog};
-use ringfort_catalog::failure::{Failure};
-use crate::exchange::{Answer, empty, xml};
+use ringfort_catalog::failure::{OperationError};
+use crate::exchange::{Response, empty, xml};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::xml::object_lock::{read_configuration, write_configuration};
 use bytes::Bytes;
 use http::StatusCode;
 
 /// Shows a bucket's object lock settings for new versions.
-pub(super) fn get_object_lock_configuration(bucket: &Bucket) -> Result<Answer, Failure> {
+pub(super) fn get_object_lock_configuration(bucket: &Bucket) -> Result<Response, OperationError> {
     let lock = bucket.lock.as_ref().ok_or_else(|| {
         S3Error::new(ErrorCode::ObjectLockConfigurationNotFoundError)
             .with_extra("BucketName", bucket.name.as_str())
@@ -22,10 +22,10 @@ pub(super) fn get_object_lock_configuration(bucket: &Bucket) -> Result<Answer, F
 
 /// Enables object lock permanently, or changes the bucket's default retention. Existing versions are unaffected.
 pub(super) async fn put_object_lock_configuration(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
     document: &Bytes,
-) -> Result<Answer, Failure> {
+) -> Result<Response, OperationError> {
     let lock = read_configuration(document)?;
     let catalog = call.gateway.catalog();
     require_locks(catalog)?;

@@ -2,12 +2,12 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketOwnershipControls.html>) and DeleteBucketOwnershipControls;
 //! and how a new bucket is shared.
 
-use super::Call;
+use super::RequestContext;
 use super::access_control::refuse_public;
 use super::authorize::Target;
 use ringfort_catalog::{Bucket, Sharing};
-use ringfort_catalog::failure::{Failure};
-use crate::exchange::{Answer, empty, xml};
+use ringfort_catalog::failure::{OperationError};
+use crate::exchange::{Response, empty, xml};
 use ringfort_s3::access_list::no_access_list;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::operation::Operation;
@@ -15,23 +15,23 @@ use ringfort_s3::ownership::{OBJECT_OWNERSHIP, ObjectOwnership};
 use ringfort_s3::xml::ownership::{read_ownership, write_ownership};
 use bytes::Bytes;
 use http::StatusCode;
-use ringfort_types::form::Form;
+use ringfort_types::form::ExtensionTag;
 
 /// Shows who owns the bucket's objects.
-pub(super) fn get_bucket_ownership_controls(bucket: &Bucket) -> Result<Answer, Failure> {
+pub(super) fn get_bucket_ownership_controls(bucket: &Bucket) -> Result<Response, OperationError> {
     let ownership = bucket.sharing.ownership.ok_or_else(|| missing(bucket))?;
     Ok(xml(write_ownership(ownership)))
 }
 
 /// Changes who owns new objects, and whether ACLs apply.
 pub(super) async fn put_bucket_ownership_controls(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
     document: &Bytes,
-) -> Result<Answer, Failure> {
+) -> Result<Response, OperationError> {
     let ownership = read_ownership(document)?;
     if ownership != ObjectOwnership::BucketOwnerEnforced {
-        call.require_form(Form::OBJECT_OWNERSHIP, "ownershipControls")?;
+        call.require_form(ExtensionTag::OBJECT_OWNERSHIP, "ownershipControls")?;
     }
     let catalog = call.gateway.catalog();
     catalog.set_ownership(bucket, Some(ownership)).await?;
@@ -41,10 +41,10 @@ pub(super) async fn put_bucket_ownership_controls(
 
 /// Removes the controls. As on S3, objects then belong to their writer, and ACLs apply. Succeeds even if there are none.
 pub(super) async fn delete_bucket_ownership_controls(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
-) -> Result<Answer, Failure> {
-    let may_be_stored = call.require_form(Form::OBJECT_OWNERSHIP, "ownershipControls");
+) -> Result<Response, OperationError> {
+    let may_be_stored = call.require_form(ExtensionTag::OBJECT_OWNERSHIP, "ownershipControls");
     if may_be_stored.is_err() {
         // Terraform treats this code as confirming the removal.
         return Err(missing(bucket).into());
@@ -60,9 +60,9 @@ fn missing(bucket: &Bucket) -> S3Error {
         .with_extra("BucketName", bucket.name.as_str())
 }
 
-impl Call {
+impl RequestContext {
     /// The sharing settings of the bucket that the request creates.
-    pub(super) async fn new_sharing(&self) -> Result<Sharing, Failure> {
+    pub(super) async fn new_sharing(&self) -> Result<Sharing, OperationError> {
         let owner = &self.signer()?.owner;
         let chosen = self.parameters.ownership;
         let default = self.gateway.config().default_object_ownership;
@@ -76,7 +76,7 @@ impl Call {
                 _ => Ok(sharing),
             };
         }
-        self.require_form(Form::OBJECT_OWNERSHIP, OBJECT_OWNERSHIP)?;
+        self.require_form(ExtensionTag::OBJECT_OWNERSHIP, OBJECT_OWNERSHIP)?;
         if let Some(asked) = asked {
             self.check_accounts(asked, owner).await?;
             sharing.list = asked.list(owner, owner)?;
@@ -90,7 +90,7 @@ impl Call {
         &self,
         there: &Bucket,
         sharing: &Sharing,
-    ) -> Result<bool, Failure> {
+    ) -> Result<bool, OperationError> {
         let chosen = self.parameters.ownership;
         if chosen.is_some() && chosen != there.sharing.ownership {
             return Ok(false);

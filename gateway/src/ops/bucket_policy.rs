@@ -3,10 +3,10 @@
 //! the corresponding operations on the public access block
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutPublicAccessBlock.html>).
 
-use super::Call;
+use super::RequestContext;
 use ringfort_catalog::{Bucket, BucketPolicy, IdentityError};
-use ringfort_catalog::failure::{Failure};
-use crate::exchange::{Answer, AnswerBody, empty, xml};
+use ringfort_catalog::failure::{OperationError};
+use crate::exchange::{Response, ResponseBody, empty, xml};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::xml::public_access_block::{
     blocked, read_public_access_block, write_public_access_block,
@@ -16,17 +16,17 @@ use bytes::Bytes;
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderValue};
 use ringfort_policy::Policy;
-use ringfort_types::form::Form;
+use ringfort_types::form::ExtensionTag;
 
 /// Shows the policy as it was set.
-pub(super) fn get_bucket_policy(bucket: &Bucket) -> Result<Answer, Failure> {
+pub(super) fn get_bucket_policy(bucket: &Bucket) -> Result<Response, OperationError> {
     let Some(policy) = &bucket.policy else {
         let refused = S3Error::new(ErrorCode::NoSuchBucketPolicy);
         return Err(refused
             .with_extra("BucketName", bucket.name.as_str())
             .into());
     };
-    let mut answer = Answer::new(AnswerBody::Full(policy.text.clone().into()));
+    let mut answer = Response::new(ResponseBody::Full(policy.text.clone().into()));
     let json = HeaderValue::from_static("application/json");
     answer.headers_mut().insert(CONTENT_TYPE, json);
     Ok(answer)
@@ -34,10 +34,10 @@ pub(super) fn get_bucket_policy(bucket: &Bucket) -> Result<Answer, Failure> {
 
 /// Replaces the policy. Once this returns, it applies to every request.
 pub(super) async fn put_bucket_policy(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
     document: &Bytes,
-) -> Result<Answer, Failure> {
+) -> Result<Response, OperationError> {
     let malformed = |why: String| S3Error::with_message(ErrorCode::MalformedPolicy, why);
     let text = std::str::from_utf8(document)
         .map_err(|error| malformed(format!("The policy is not UTF-8: {error}")))?;
@@ -51,7 +51,7 @@ pub(super) async fn put_bucket_policy(
         )
         .into());
     }
-    call.require_form(Form::BUCKET_POLICY, "policy")?;
+    call.require_form(ExtensionTag::BUCKET_POLICY, "policy")?;
     let catalog = call.gateway.catalog();
     let previous = bucket.policy.as_ref().map(|policy| &policy.rules);
     let rules = match Box::pin(catalog.admit_policy(policy, previous)).await {
@@ -69,14 +69,14 @@ pub(super) async fn put_bucket_policy(
 }
 
 /// Removes the policy. Succeeds even if there is none.
-pub(super) async fn delete_bucket_policy(call: &Call, bucket: &Bucket) -> Result<Answer, Failure> {
+pub(super) async fn delete_bucket_policy(call: &RequestContext, bucket: &Bucket) -> Result<Response, OperationError> {
     call.gateway.catalog().set_policy(bucket, None).await?;
     call.note_change(bucket, "none");
     Ok(empty(StatusCode::NO_CONTENT))
 }
 
 /// Says whether the bucket's policy or its ACL makes anything public.
-pub(super) fn get_bucket_policy_status(bucket: &Bucket) -> Answer {
+pub(super) fn get_bucket_policy_status(bucket: &Bucket) -> Response {
     let policy = bucket.policy.as_ref();
     let ignores_acls = bucket.access_block.is_some_and(|block| block.ignore_acls);
     let by_acl = !ignores_acls && bucket.sharing.list.is_public();
@@ -86,7 +86,7 @@ pub(super) fn get_bucket_policy_status(bucket: &Bucket) -> Answer {
 }
 
 /// Shows the public access block.
-pub(super) fn get_public_access_block(bucket: &Bucket) -> Result<Answer, Failure> {
+pub(super) fn get_public_access_block(bucket: &Bucket) -> Result<Response, OperationError> {
     match bucket.access_block {
         Some(block) => Ok(xml(write_public_access_block(block))),
         None => Err(
@@ -99,12 +99,12 @@ pub(super) fn get_public_access_block(bucket: &Bucket) -> Result<Answer, Failure
 
 /// Replaces the public access block.
 pub(super) async fn put_public_access_block(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
     document: &Bytes,
-) -> Result<Answer, Failure> {
+) -> Result<Response, OperationError> {
     let block = read_public_access_block(document)?;
-    call.require_form(Form::PUBLIC_ACCESS_BLOCK, "publicAccessBlock")?;
+    call.require_form(ExtensionTag::PUBLIC_ACCESS_BLOCK, "publicAccessBlock")?;
     let catalog = call.gateway.catalog();
     catalog.set_access_block(bucket, Some(block)).await?;
     call.note_change(bucket, &blocked(block));
@@ -113,9 +113,9 @@ pub(super) async fn put_public_access_block(
 
 /// Removes the public access block. Succeeds even if there is none.
 pub(super) async fn delete_public_access_block(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
-) -> Result<Answer, Failure> {
+) -> Result<Response, OperationError> {
     call.gateway
         .catalog()
         .set_access_block(bucket, None)

@@ -1,19 +1,19 @@
 //! GetBucketTagging, PutBucketTagging
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketTagging.html>) and DeleteBucketTagging.
 
-use super::Call;
+use super::RequestContext;
 use ringfort_catalog::Bucket;
-use ringfort_catalog::failure::{Failure};
-use crate::exchange::{Answer, empty, xml};
+use ringfort_catalog::failure::{OperationError};
+use crate::exchange::{Response, empty, xml};
 use ringfort_s3::error::{ErrorCode, S3Error};
-use ringfort_s3::tags::Tagged;
+use ringfort_s3::tags::TagTarget;
 use ringfort_s3::xml::tagging::{read_tagging, write_tagging};
 use bytes::Bytes;
 use http::StatusCode;
 use ringfort_types::labels::Tags;
 
 /// Shows the tags. Unlike for an object, having none is an error.
-pub(super) async fn get_bucket_tagging(call: &Call, bucket: &Bucket) -> Result<Answer, Failure> {
+pub(super) async fn get_bucket_tagging(call: &RequestContext, bucket: &Bucket) -> Result<Response, OperationError> {
     let tags = call.gateway.catalog().bucket_tags(bucket).await?;
     if tags.is_empty() {
         let refused = S3Error::new(ErrorCode::NoSuchTagSet);
@@ -26,21 +26,21 @@ pub(super) async fn get_bucket_tagging(call: &Call, bucket: &Bucket) -> Result<A
 
 /// Replaces all tags.
 pub(super) async fn put_bucket_tagging(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
     document: &Bytes,
-) -> Result<Answer, Failure> {
-    let tags = read_tagging(document, Tagged::Bucket)?;
+) -> Result<Response, OperationError> {
+    let tags = read_tagging(document, TagTarget::Bucket)?;
     call.require_tags(&tags)?;
     set(call, bucket, &tags).await
 }
 
 /// Removes all tags. Succeeds even if there are none.
-pub(super) async fn delete_bucket_tagging(call: &Call, bucket: &Bucket) -> Result<Answer, Failure> {
+pub(super) async fn delete_bucket_tagging(call: &RequestContext, bucket: &Bucket) -> Result<Response, OperationError> {
     set(call, bucket, &Tags::new()).await
 }
 
-async fn set(call: &Call, bucket: &Bucket, tags: &Tags) -> Result<Answer, Failure> {
+async fn set(call: &RequestContext, bucket: &Bucket, tags: &Tags) -> Result<Response, OperationError> {
     let catalog = call.gateway.catalog();
     catalog.set_bucket_tags(bucket, tags).await?;
     Ok(empty(StatusCode::NO_CONTENT))

@@ -1,10 +1,10 @@
 //! GetBucketVersioning and PutBucketVersioning
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketVersioning.html>).
 
-use super::Call;
+use super::RequestContext;
 use ringfort_catalog::Bucket;
-use ringfort_catalog::failure::{Failure};
-use crate::exchange::{Answer, empty, xml};
+use ringfort_catalog::failure::{OperationError};
+use crate::exchange::{Response, empty, xml};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::xml::read_versioning::read_versioning;
 use ringfort_s3::xml::write_bucket::versioning;
@@ -12,16 +12,16 @@ use bytes::Bytes;
 use http::StatusCode;
 
 /// Says whether objects have versions.
-pub(super) fn get_bucket_versioning(bucket: &Bucket) -> Answer {
+pub(super) fn get_bucket_versioning(bucket: &Bucket) -> Response {
     xml(versioning(bucket.versioning.status()))
 }
 
 /// Enables or suspends versioning. Once this returns, it applies to every write through any gateway.
 pub(super) async fn put_bucket_versioning(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
     document: &Bytes,
-) -> Result<Answer, Failure> {
+) -> Result<Response, OperationError> {
     let versioning = read_versioning(document)?;
     let catalog = call.gateway.catalog();
     if !catalog.may_have_versions() {

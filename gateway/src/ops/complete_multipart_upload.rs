@@ -12,11 +12,11 @@ use super::object_lock::retained;
 use super::store_object::{Placed, WriteReceipt, check_condition};
 use super::uploads::{self, find_ended, find_open, no_such_upload};
 use super::versions::{delete_gone, made, newest_ms, put_in_front, put_made_version};
-use super::{Call, checksums};
+use super::{RequestContext, checksums};
 use ringfort_catalog::Bucket;
 use ringfort_coordinator::{Change, InlineBody, Proposed, Seen, WriteError};
-use ringfort_catalog::failure::{Failure};
-use crate::exchange::{Answer, xml};
+use ringfort_catalog::failure::{OperationError};
+use crate::exchange::{Response, xml};
 use ringfort_objects::quota::{Growth, growth_of};
 use ringfort_s3::checksum::ChecksumAlgorithm;
 use ringfort_s3::condition::WriteCondition;
@@ -36,10 +36,10 @@ use std::future::ready;
 
 /// Assembles the listed parts into the key's object.
 pub(super) async fn complete_multipart_upload(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
     document: &Bytes,
-) -> Result<Answer, Failure> {
+) -> Result<Response, OperationError> {
     let id = call.upload_id()?;
     let asked = read_complete(document).map_err(|error| match error.code {
         ErrorCode::InvalidPartOrder => error.with_extra("UploadId", id.to_string()),
@@ -190,7 +190,7 @@ enum No {
 
 impl Completion {
     /// Returns the answer for the client.
-    async fn propose(self, call: &Call, bucket: &Bucket) -> Result<Placed, Failure> {
+    async fn propose(self, call: &RequestContext, bucket: &Bucket) -> Result<Placed, OperationError> {
         let coordinator = call.coordinator();
         let key = call.object_key()?;
         let owner = super::upload_part::chunk_owner(call, bucket, self.id)?;
@@ -286,7 +286,7 @@ impl Completion {
             Ok(Proposed::Refused(No::Refused(error))) => Err(error.into()),
             Err(error @ WriteError::BucketChanged) => Err(error.into()),
             Err(error) if self.condition != WriteCondition::None => {
-                Err(Failure::of_conditional(error))
+                Err(OperationError::of_conditional(error))
             }
             Err(error) => Err(error.into()),
         }
@@ -326,7 +326,7 @@ impl Completion {
     }
 }
 
-fn respond(call: &Call, bucket: &Bucket, placed: &Placed) -> Result<Answer, Failure> {
+fn respond(call: &RequestContext, bucket: &Bucket, placed: &Placed) -> Result<Response, OperationError> {
     let receipt = &placed.receipt;
     let key = call.object_key()?;
     let is_secure = call.origin.is_secure;

@@ -7,10 +7,10 @@ use super::copy_source::{Source, put_source_version};
 use super::expiration::put_expiration;
 use super::store_object::{Draft, ObjectWrite, Placed};
 use super::versions::put_made_version;
-use super::{Call, checksums};
+use super::{RequestContext, checksums};
 use ringfort_catalog::Bucket;
-use ringfort_catalog::failure::{Failure};
-use crate::exchange::{Answer, Copied, pump, xml};
+use ringfort_catalog::failure::{OperationError};
+use crate::exchange::{Response, Copied, pump, xml};
 use ringfort_s3::checksum::ChecksumAlgorithm;
 use ringfort_s3::checksum_headers::asked_algorithm;
 use ringfort_s3::error::ErrorCode;
@@ -25,7 +25,7 @@ use ringfort_types::manifest::{ObjectHead, StoredChecksum};
 use std::sync::Arc;
 
 /// Reads the source, stores a copy, then makes that the object.
-pub(super) async fn copy_object(call: &Call, bucket: &Arc<Bucket>) -> Result<Answer, Failure> {
+pub(super) async fn copy_object(call: &RequestContext, bucket: &Arc<Bucket>) -> Result<Response, OperationError> {
     let named = call
         .parameters
         .copy_source
@@ -83,7 +83,7 @@ pub(super) async fn copy_object(call: &Call, bucket: &Arc<Bucket>) -> Result<Ans
     Ok(respond(&placed, of_source.as_ref()))
 }
 
-fn respond(placed: &Placed, of_source: Option<&VersionId>) -> Answer {
+fn respond(placed: &Placed, of_source: Option<&VersionId>) -> Response {
     let receipt = &placed.receipt;
     let shown = checksums::to_document(&receipt.checksums, receipt.part_count);
     let mut answer = xml(write_copy(&receipt.etag, receipt.modified_ms, &shown));

@@ -4,10 +4,10 @@ use super::admission::may_be_stale;
 use super::authorize::Target;
 use super::object_answer::modified;
 use super::versions::find_version;
-use super::{Call, PUT_BYTES_MAX, put_header};
+use super::{RequestContext, PUT_BYTES_MAX, put_header};
 use ringfort_catalog::Bucket;
 use ringfort_coordinator::BucketRef;
-use ringfort_catalog::failure::{Failure};
+use ringfort_catalog::failure::{OperationError};
 use crate::exchange::{Stored};
 use ringfort_s3::condition::{ReadCondition, evaluate_copy_source};
 use ringfort_s3::copy_source::CopySource;
@@ -36,9 +36,9 @@ pub(super) struct Source {
 }
 
 /// A delete marker cannot be copied: naming one as the source is a client error.
-fn refuse_marker(failure: Failure) -> Failure {
+fn refuse_marker(failure: OperationError) -> OperationError {
     match failure {
-        Failure::Refused(error) if error.code == ErrorCode::MethodNotAllowed => {
+        OperationError::Refused(error) if error.code == ErrorCode::MethodNotAllowed => {
             S3Error::with_message(
                 ErrorCode::InvalidRequest,
                 "The source of a copy request may not specifically refer to a delete marker by version id.",
@@ -59,15 +59,15 @@ pub(super) fn put_source_version(version: Option<&VersionId>, headers: &mut Head
 impl Source {
     /// Reads the source that the headers name, for a copy into `target`.
     pub(super) async fn open(
-        call: &Call,
+        call: &RequestContext,
         target: &Bucket,
         named: &CopySource,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, OperationError> {
         let mut attempts = 0;
         loop {
             match Self::open_once(call, target, named, attempts > 0).await {
                 // The source bucket changed. It is not the request's own bucket, so it is reloaded here.
-                Err(Failure::BucketChanged) if attempts < super::ATTEMPTS_MAX => {
+                Err(OperationError::BucketChanged) if attempts < super::ATTEMPTS_MAX => {
                     call.gateway.catalog().forget_bucket(&named.bucket);
                     attempts += 1;
                 }
@@ -78,11 +78,11 @@ impl Source {
     }
 
     async fn open_once(
-        call: &Call,
+        call: &RequestContext,
         target: &Bucket,
         named: &CopySource,
         is_fresh: bool,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, OperationError> {
         let version = named.version.as_ref();
         // The other parameters describe the new object, and say nothing about this one.
         let parameters = Parameters {
@@ -144,7 +144,7 @@ impl Source {
     }
 
     /// Some of its bytes.
-    pub(super) fn read(&self, call: &Call, range: Range<u64>) -> Stored {
+    pub(super) fn read(&self, call: &RequestContext, range: Range<u64>) -> Stored {
         Stored(call.coordinator().read_body(
             self.bucket,
             &self.row,

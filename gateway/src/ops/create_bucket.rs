@@ -2,12 +2,12 @@
 
 use super::bucket_lock::require_locks;
 use super::head_bucket::BUCKET_ARN;
-use super::{Call, put_header};
-use ringfort_access::authorization::identity::{self, Own};
-use ringfort_catalog::{AccessKey, Created, Role};
-use ringfort_catalog::failure::{Failure};
-use crate::exchange::{Answer, empty};
-use ringfort_s3::access_list::{Asked, Canned};
+use super::{RequestContext, put_header};
+use ringfort_access::authorization::identity::{self, IdentityDecision};
+use ringfort_catalog::{AccessKey, CreateOutcome, Role};
+use ringfort_catalog::failure::{OperationError};
+use crate::exchange::{Response, empty};
+use ringfort_s3::access_list::{RequestedAcl, CannedAcl};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::ownership::ObjectOwnership;
 use ringfort_s3::parameters::Parameters;
@@ -23,7 +23,7 @@ const SET_OWNERSHIP: &str = "s3:PutBucketOwnershipControls";
 
 /// The actions that the parameters need, besides `s3:CreateBucket`.
 fn asked_by(parameters: &Parameters) -> impl Iterator<Item = &'static str> {
-    let is_private = matches!(parameters.acl, None | Some(Asked::Canned(Canned::Private)));
+    let is_private = matches!(parameters.acl, None | Some(RequestedAcl::Canned(CannedAcl::Private)));
     let actions = [
         (!is_private, "s3:PutBucketAcl"),
         (parameters.ownership.is_some(), SET_OWNERSHIP),
@@ -40,7 +40,7 @@ fn asked_by(parameters: &Parameters) -> impl Iterator<Item = &'static str> {
 }
 
 /// Whether the request enables ACLs although the gateway's default does not.
-fn enables_acls(call: &Call) -> bool {
+fn enables_acls(call: &RequestContext) -> bool {
     let disabled = ObjectOwnership::BucketOwnerEnforced;
     call.gateway.config().default_object_ownership == disabled
         && call
@@ -49,23 +49,23 @@ fn enables_acls(call: &Call) -> bool {
             .is_some_and(|chosen| chosen != disabled)
 }
 
-fn may(call: &Call, key: &AccessKey, action: &str, name: &str) -> bool {
+fn may(call: &RequestContext, key: &AccessKey, action: &str, name: &str) -> bool {
     match call.ask_in_account(key, action, name) {
-        Own::Allowed(_) => true,
-        Own::ByRole if action == SET_OWNERSHIP && enables_acls(call) => key.role == Role::Admin,
-        Own::ByRole => identity::may_create(key, name),
-        Own::Denied(_) | Own::Silent | Own::Outside(_) => false,
+        IdentityDecision::Allowed(_) => true,
+        IdentityDecision::ByRole if action == SET_OWNERSHIP && enables_acls(call) => key.role == Role::Admin,
+        IdentityDecision::ByRole => identity::may_create(key, name),
+        IdentityDecision::Denied(_) | IdentityDecision::Silent | IdentityDecision::Outside(_) => false,
     }
 }
 
-fn may_create(call: &Call, key: &AccessKey, name: &str) -> bool {
+fn may_create(call: &RequestContext, key: &AccessKey, name: &str) -> bool {
     let may = |action| may(call, key, action, name);
     may("s3:CreateBucket") && asked_by(&call.parameters).all(may)
 }
 
 /// Creates the bucket. If its owner creates it again, only its ACL changes; if the result would differ from what the client asks
 /// for, the request is refused.
-pub(super) async fn create_bucket(call: &Call) -> Result<Answer, Failure> {
+pub(super) async fn create_bucket(call: &RequestContext) -> Result<Response, OperationError> {
     let name = call
         .routed
         .bucket
@@ -98,8 +98,8 @@ pub(super) async fn create_bucket(call: &Call) -> Result<Answer, Failure> {
         .create_bucket(name, owner, &asked.bucket_tags, lock.as_ref(), &sharing)
         .await?
     {
-        Created::New(bucket) => call.note_sharing(&bucket),
-        Created::AlreadyYours(there) => {
+        CreateOutcome::New(bucket) => call.note_sharing(&bucket),
+        CreateOutcome::AlreadyYours(there) => {
             // A bucket with other tags, or without the requested object lock, is not what the client expects.
             let is_meant = region == LENIENT_REGION
                 && asked.bucket_tags.is_empty()
@@ -109,7 +109,7 @@ pub(super) async fn create_bucket(call: &Call) -> Result<Answer, Failure> {
                 return Err(refused(ErrorCode::BucketAlreadyOwnedByYou).into());
             }
         }
-        Created::Exists => return Err(refused(ErrorCode::BucketAlreadyExists).into()),
+        CreateOutcome::Exists => return Err(refused(ErrorCode::BucketAlreadyExists).into()),
     }
     let mut answer = empty(StatusCode::OK);
     put_header(

@@ -3,11 +3,11 @@
 use super::invocation::Invocation;
 use super::upload_access::record_initiation;
 use super::uploads;
-use super::{Call, checksums, put_header};
+use super::{RequestContext, checksums, put_header};
 use ringfort_catalog::Bucket;
 use ringfort_coordinator::{Change, Proposed, Seen};
-use crate::exchange::Answer;
-use ringfort_catalog::failure::{Failure};
+use crate::exchange::Response;
+use ringfort_catalog::failure::{OperationError};
 use crate::exchange::{xml};
 use ringfort_s3::checksum_headers::multipart_checksum;
 use ringfort_s3::error::{ErrorCode, S3Error};
@@ -18,9 +18,9 @@ use ringfort_types::manifest::{KeyState, OpenUpload};
 
 /// Opens an upload: a row of its key.
 pub(super) async fn create_multipart_upload(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
-) -> Result<Answer, Failure> {
+) -> Result<Response, OperationError> {
     let object = ObjectHeaders::from_request(call.headers())?;
     let checksum = multipart_checksum(call.headers())?;
     let key = call.object_key()?;

@@ -4,11 +4,11 @@ use super::delete_version::delete_version;
 use super::invocation::Invocation;
 use super::store_object::check_condition;
 use super::versions::{delete_gone, made, put_in_front, put_is_marker, put_version_id};
-use super::{ATTEMPTS_MAX, Call, uploads};
+use super::{ATTEMPTS_MAX, RequestContext, uploads};
 use ringfort_catalog::Bucket;
 use ringfort_coordinator::{Change, InlineBody, Proposed, Seen, WriteError};
-use ringfort_catalog::failure::{Failure};
-use crate::exchange::{Answer, empty};
+use ringfort_catalog::failure::{OperationError};
+use crate::exchange::{Response, empty};
 use ringfort_objects::quota;
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::error::{ErrorCode, S3Error};
@@ -21,7 +21,7 @@ use ringfort_types::manifest::KeyState;
 use std::sync::Arc;
 
 /// Removes the object. Succeeds even if it does not exist.
-pub(super) async fn delete_object(call: &Call, bucket: &Arc<Bucket>) -> Result<Answer, Failure> {
+pub(super) async fn delete_object(call: &RequestContext, bucket: &Arc<Bucket>) -> Result<Response, OperationError> {
     let condition = call.parameters.condition.clone();
     let key = call.object_key()?;
     let version = call.routed.version.as_ref();
@@ -50,13 +50,13 @@ pub(super) struct Deleted {
 
 /// Deletes the object, or removes the version that is named.
 pub(super) async fn delete(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Arc<Bucket>,
     key: &ObjectKey,
     version: Option<&VersionId>,
     condition: &WriteCondition,
     invocation: Option<InvocationDigest>,
-) -> Result<Deleted, Failure> {
+) -> Result<Deleted, OperationError> {
     let Some(version) = version else {
         return delete_key(call, bucket, key, condition, invocation).await;
     };
@@ -102,12 +102,12 @@ enum No {
 /// Records that the key has no object, if the condition holds; a versioned bucket gets a delete marker. The key's open uploads
 /// remain.
 async fn delete_key(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Arc<Bucket>,
     key: &ObjectKey,
     condition: &WriteCondition,
     invocation: Option<InvocationDigest>,
-) -> Result<Deleted, Failure> {
+) -> Result<Deleted, OperationError> {
     let operation = call.coordinator().operation(invocation);
     let target = call.deletion(key, None, condition);
     let mut bucket = Arc::clone(bucket);
@@ -148,7 +148,7 @@ async fn delete_key(
             Ok(Proposed::Refused(No::Refused(error))) => return Err(error.into()),
             Err(WriteError::BucketChanged) => bucket = call.rejudge(&bucket, &target).await?,
             Err(error) if *condition != WriteCondition::None => {
-                return Err(Failure::of_conditional(error));
+                return Err(OperationError::of_conditional(error));
             }
             Err(error) => return Err(error.into()),
         }

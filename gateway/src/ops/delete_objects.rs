@@ -4,11 +4,11 @@
 
 use super::delete_object::{Deleted, delete};
 use super::delete_version::{Removal, delete_versions};
-use super::{ATTEMPTS_MAX, Call};
+use super::{ATTEMPTS_MAX, RequestContext};
 use ringfort_catalog::Bucket;
 use ringfort_coordinator::REMOVALS_MAX;
-use ringfort_catalog::failure::{Failure, refusal};
-use crate::exchange::{Answer, xml};
+use ringfort_catalog::failure::{OperationError, refusal};
+use crate::exchange::{Response, xml};
 use crate::rate_limits::Pace;
 use ringfort_s3::checksum_headers::RequestChecksums;
 use ringfort_s3::condition::WriteCondition;
@@ -30,10 +30,10 @@ const AT_ONCE: usize = 100;
 
 /// Removes every object named.
 pub(super) async fn delete_objects(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Arc<Bucket>,
     document: &Bytes,
-) -> Result<Answer, Failure> {
+) -> Result<Response, OperationError> {
     // A flipped bit in the list would delete the wrong object.
     let is_signed = matches!(call.verified.payload(), PayloadMode::Hash(_));
     if !is_signed && !RequestChecksums::parse(call.headers())?.is_some() {
@@ -56,7 +56,7 @@ pub(super) async fn delete_objects(
     }
     let (indexes, groups): (Vec<_>, Vec<_>) = by_key.into_values().unzip();
     let fresh = OnceCell::new();
-    let groups: Vec<Result<Vec<DeleteOutcome>, Failure>> = stream::iter(groups)
+    let groups: Vec<Result<Vec<DeleteOutcome>, OperationError>> = stream::iter(groups)
         .map(|entries| delete_of_key(call, bucket, &fresh, entries).boxed())
         .buffered(AT_ONCE)
         .collect()
@@ -71,10 +71,10 @@ pub(super) async fn delete_objects(
 
 /// Whether the requester may delete any of the entries.
 async fn allows_any(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
     entries: &[DeleteEntry],
-) -> Result<bool, Failure> {
+) -> Result<bool, OperationError> {
     for entry in entries {
         let (Ok(key), Ok(version), Ok(condition)) =
             (entry.object_key(), entry.version(), condition_of(entry))
@@ -83,7 +83,7 @@ async fn allows_any(
         };
         let target = call.deletion(&key, version.as_ref(), &condition);
         match call.authorize(bucket, &target).await {
-            Err(Failure::Refused(_)) => {}
+            Err(OperationError::Refused(_)) => {}
             decided => return decided.map(|()| true),
         }
     }
@@ -95,11 +95,11 @@ type Fresh = OnceCell<Arc<Bucket>>;
 
 /// Carries out the entries of one key in their order.
 async fn delete_of_key(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Arc<Bucket>,
     fresh: &Fresh,
     entries: Vec<DeleteEntry>,
-) -> Result<Vec<DeleteOutcome>, Failure> {
+) -> Result<Vec<DeleteOutcome>, OperationError> {
     let mut results = Vec::new();
     while let rest @ [first, ..] = &entries[results.len()..] {
         let turn = call.coordinator().batch_turn().await;
@@ -120,10 +120,10 @@ async fn delete_of_key(
 /// Removes the versions that the first entries name with as few proposals as possible, because each one writes the key's current
 /// body again. Returns their results, up to the first entry that must be handled alone.
 async fn delete_together(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Arc<Bucket>,
     entries: &[DeleteEntry],
-) -> Vec<Result<Deleted, Failure>> {
+) -> Vec<Result<Deleted, OperationError>> {
     let (mut removals, mut results) = (Vec::new(), Vec::new());
     let ([first, _, ..], Versioning::Enabled | Versioning::Suspended) =
         (entries, bucket.versioning)
@@ -152,7 +152,7 @@ async fn delete_together(
                 })
             })),
             // Nothing was written, and the reason may not apply to all entries.
-            Err(Failure::BucketChanged | Failure::Refused(_)) => break,
+            Err(OperationError::BucketChanged | OperationError::Refused(_)) => break,
             Err(failure) => results.extend(rest.iter().map(|_| Err(failure.clone()))),
         }
     }
@@ -164,14 +164,14 @@ async fn delete_together(
 /// # Errors
 /// The bucket was deleted or replaced. That fails the whole request, not just this entry.
 fn outcome(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
     entry: DeleteEntry,
-    result: Result<Deleted, Failure>,
-) -> Result<DeleteOutcome, Failure> {
+    result: Result<Deleted, OperationError>,
+) -> Result<DeleteOutcome, OperationError> {
     let result = match result {
-        Err(Failure::BucketChanged) => return Err(Failure::BucketChanged),
-        Err(Failure::Refused(error)) if error.code == ErrorCode::NoSuchBucket => {
+        Err(OperationError::BucketChanged) => return Err(OperationError::BucketChanged),
+        Err(OperationError::Refused(error)) if error.code == ErrorCode::NoSuchBucket => {
             return Err(error.into());
         }
         other => other.map_err(|failure| {
@@ -193,11 +193,11 @@ fn outcome(
 }
 
 async fn delete_entry(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Arc<Bucket>,
     fresh: &Fresh,
     entry: &DeleteEntry,
-) -> Result<Deleted, Failure> {
+) -> Result<Deleted, OperationError> {
     let key = entry.object_key()?;
     let condition = condition_of(entry)?;
     let version = entry.version()?;
@@ -219,8 +219,8 @@ async fn delete_entry(
         };
         match call.confirm_failure(&bucket, failure).await {
             // Other entries are done and must not be repeated.
-            Failure::BucketChanged => bucket = call.rejudge(&bucket, &target).await?,
-            Failure::Refused(error)
+            OperationError::BucketChanged => bucket = call.rejudge(&bucket, &target).await?,
+            OperationError::Refused(error)
                 if error.code == ErrorCode::InvalidArgument
                     && version.as_ref().is_some_and(VersionId::is_foreign) =>
             {

@@ -1,12 +1,12 @@
 //! Permanently removes versions of one key. One proposal checks their conditions and locks and removes them, so a refusal
 //! changes nothing.
 
-use super::Call;
+use super::RequestContext;
 use super::note_change::retention_in_words;
 use super::store_object::check_condition;
 use ringfort_catalog::Bucket;
 use ringfort_coordinator::{Edited, Missing, VersionEdit};
-use ringfort_catalog::failure::Failure;
+use ringfort_catalog::failure::OperationError;
 use ringfort_objects::quota::Growth;
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::error::{ErrorCode, S3Error};
@@ -38,21 +38,21 @@ type Outcome = Result<Removed, S3Error>;
 
 /// Removes a version of a key in a versioned bucket. A missing version counts as removed.
 pub(super) async fn delete_version(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
     key: &ObjectKey,
     named: &VersionId,
     condition: &WriteCondition,
     invocation: Option<InvocationDigest>,
-) -> Result<Removed, Failure> {
+) -> Result<Removed, OperationError> {
     let removals = [Removal {
         version: named.clone(),
         condition: condition.clone(),
     }];
     match delete_versions(call, bucket, key, &removals, invocation).await {
         Ok(mut outcomes) => Ok(outcomes.pop().ok_or(ErrorCode::InternalError)??),
-        Err(Failure::Write(error)) if *condition != WriteCondition::None => {
-            Err(Failure::of_conditional(error))
+        Err(OperationError::Write(error)) if *condition != WriteCondition::None => {
+            Err(OperationError::of_conditional(error))
         }
         Err(failure) => Err(failure),
     }
@@ -60,12 +60,12 @@ pub(super) async fn delete_version(
 
 /// Carries out the first of `removals`, and as many more as fit into its proposal. Returns their outcomes, in order.
 pub(super) async fn delete_versions(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
     key: &ObjectKey,
     removals: &[Removal],
     invocation: Option<InvocationDigest>,
-) -> Result<Vec<Outcome>, Failure> {
+) -> Result<Vec<Outcome>, OperationError> {
     let (coordinator, now_ms) = (call.coordinator(), call.now_ms());
     let mut operation = coordinator.operation(invocation);
     let is_bypass = call.parameters.bypasses_governance;

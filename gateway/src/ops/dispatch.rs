@@ -1,7 +1,7 @@
 //! Calls the function that carries out an operation on a bucket or an object.
 
 use super::{
-    Call, abort_multipart_upload, access_control, bucket_configuration, bucket_cors,
+    RequestContext, abort_multipart_upload, access_control, bucket_configuration, bucket_cors,
     bucket_lifecycle, bucket_lock, bucket_ownership, bucket_policy, bucket_tagging,
     bucket_versioning, bucket_website, complete_multipart_upload, copy_object,
     create_multipart_upload, delete_bucket, delete_object, delete_objects, get_object,
@@ -9,8 +9,8 @@ use super::{
     list_objects, list_parts, object_lock, object_tagging, resource_tags, upload_part_copy,
 };
 use ringfort_catalog::Bucket;
-use ringfort_catalog::failure::{Failure};
-use crate::exchange::{Answer};
+use ringfort_catalog::failure::{OperationError};
+use crate::exchange::{Response};
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::operation::Operation;
 use bytes::Bytes;
@@ -20,10 +20,10 @@ use std::sync::Arc;
 
 /// The operations on a bucket or an object that stream no body.
 pub(super) fn act<'a>(
-    call: &'a Call,
+    call: &'a RequestContext,
     bucket: &'a Arc<Bucket>,
     document: &'a Bytes,
-) -> BoxFuture<'a, Result<Answer, Failure>> {
+) -> BoxFuture<'a, Result<Response, OperationError>> {
     match call.routed.operation {
         Operation::HeadBucket => ready(Ok(head_bucket::head_bucket(bucket))).boxed(),
         Operation::DeleteBucket => delete_bucket::delete_bucket(call, bucket).boxed(),

@@ -1,11 +1,11 @@
 //! Cleans up after an ended upload.
 
-use super::Call;
+use super::RequestContext;
 use ringfort_catalog::Bucket;
 use ringfort_coordinator::{
     BucketRef, Change, Coordinator, InlineBody, ListedPart, ReadError, Seen, UploadRef,
 };
-use ringfort_catalog::failure::Failure;
+use ringfort_catalog::failure::OperationError;
 use futures_util::stream::{self, StreamExt as _};
 use ringfort_types::id::{ChunkId, ObjectKey, RowKey, UploadId};
 use ringfort_types::manifest::{ChunkRef, PartState};
@@ -22,10 +22,10 @@ const GRACE: Duration = Duration::from_secs(60);
 
 /// Every part of the upload, in ascending order.
 pub(super) async fn all_parts(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
     id: UploadId,
-) -> Result<Vec<ListedPart>, Failure> {
+) -> Result<Vec<ListedPart>, OperationError> {
     let upload = UploadRef {
         key: call.object_key()?.clone(),
         upload: id,
@@ -55,7 +55,7 @@ async fn parts_of(
 /// Deletes the chunks of the ended upload's parts, including replaced ones, except those that its object uses, and clears the
 /// parts' registers. Runs in the background once the end is chosen. Rereads the parts, because one may have been replaced while
 /// the end was in flight. Failures are left to orphan collection: the remains are garbage by DESIGN 4.12, and harmless.
-pub(super) fn clear_parts(call: &Call, bucket: &Bucket, id: UploadId, used: HashSet<ChunkId>) {
+pub(super) fn clear_parts(call: &RequestContext, bucket: &Bucket, id: UploadId, used: HashSet<ChunkId>) {
     if let Ok(key) = call.object_key() {
         clear_parts_of(call.coordinator(), bucket.reference, key, id, used);
     }

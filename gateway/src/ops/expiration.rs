@@ -1,17 +1,17 @@
 //! The headers that say when lifecycle rules remove an object or an upload.
 
-use super::{Call, put_header};
+use super::{RequestContext, put_header};
 use ringfort_catalog::Bucket;
-use ringfort_s3::lifecycle::{Day, Fate, Subject};
+use ringfort_s3::lifecycle::{LifecycleDay, ScheduledExpiry, RuleTarget};
 use ringfort_s3::time::http_date;
 use http::HeaderMap;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use ringfort_types::labels;
 use ringfort_types::manifest::Extensions;
 
-impl Call {
-    fn day(&self) -> Day {
-        Day::lasting(self.gateway.config().lifecycle_day)
+impl RequestContext {
+    fn day(&self) -> LifecycleDay {
+        LifecycleDay::lasting(self.gateway.config().lifecycle_day)
     }
 
     /// The expiration header for the newest version of the request's key; `None`: no rule expires it.
@@ -23,7 +23,7 @@ impl Call {
     ) -> Option<String> {
         let lifecycle = bucket.lifecycle.as_ref()?;
         let tags = labels::tags(labels);
-        let object = Subject {
+        let object = RuleTarget {
             key: self.routed.key.as_ref()?.as_str(),
             size,
             tags: Some(&tags),
@@ -58,13 +58,13 @@ pub(super) fn put_expiration(expiration: Option<&str>, headers: &mut HeaderMap) 
     }
 }
 
-fn expiration_text(fate: Fate<'_>) -> String {
+fn expiration_text(fate: ScheduledExpiry<'_>) -> String {
     let date = http_date(fate.at_ms);
     format!(r#"expiry-date="{date}", rule-id="{}""#, id_of(fate))
 }
 
 /// The rule's id. Only characters that a header cannot hold are encoded: S3 leaves spaces as they are.
-fn id_of(fate: Fate<'_>) -> String {
+fn id_of(fate: ScheduledExpiry<'_>) -> String {
     const QUOTES: AsciiSet = CONTROLS.add(b'"');
     utf8_percent_encode(&fate.rule.id, &QUOTES).to_string()
 }
@@ -84,7 +84,7 @@ mod tests {
             older: None,
             abort_days: None,
         };
-        let fate = Fate {
+        let fate = ScheduledExpiry {
             at_ms: 1_356_048_000_000,
             rule: &rule,
         };

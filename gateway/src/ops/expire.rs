@@ -11,11 +11,11 @@ mod versions;
 use super::end_upload::clear_parts_of;
 use super::uploads;
 use super::versions::{delete_gone_of, put_in_front};
-use ringfort_catalog::audit::{Changed, object_name};
+use ringfort_catalog::audit::{AuditEvent, object_name};
 use ringfort_catalog::{Bucket, Removed};
 use ringfort_coordinator::{Change, Coordinator, InlineBody, Proposed, Seen};
-use ringfort_catalog::failure::Failure;
-use ringfort_s3::lifecycle::{Day, Fate, Lifecycle, Subject};
+use ringfort_catalog::failure::OperationError;
+use ringfort_s3::lifecycle::{LifecycleDay, ScheduledExpiry, Lifecycle, RuleTarget};
 use ringfort_ring::register::lock::Lock;
 use ringfort_types::id::{ObjectKey, RowKey};
 use ringfort_types::labels;
@@ -29,16 +29,16 @@ pub(crate) struct Expiry<'a> {
     pub(crate) coordinator: &'a Arc<Coordinator>,
     pub(crate) bucket: &'a Bucket,
     pub(crate) lifecycle: &'a Lifecycle,
-    pub(crate) day: Day,
+    pub(crate) day: LifecycleDay,
 }
 
 /// Whether it is due, by the clocks of the key's replicas.
-fn is_due(fate: Option<Fate<'_>>, seen: &Seen<'_, KeyState>) -> bool {
+fn is_due(fate: Option<ScheduledExpiry<'_>>, seen: &Seen<'_, KeyState>) -> bool {
     fate.is_some_and(|fate| seen.has_reached(fate.at_ms))
 }
 
 /// Whether a removal is worth a proposal: it is due, and the version is not locked.
-fn is_removable(fate: Option<Fate<'_>>, lock: &Lock, now_ms: u64) -> bool {
+fn is_removable(fate: Option<ScheduledExpiry<'_>>, lock: &Lock, now_ms: u64) -> bool {
     fate.is_some_and(|fate| fate.at_ms <= now_ms) && lock.removal(now_ms).is_ok()
 }
 
@@ -53,18 +53,18 @@ impl Expiry<'_> {
 
     /// Notes what a rule has deleted. `selected`: the version or upload, as a query names it.
     fn note(&self, action: &str, rule: Option<&str>, key: &ObjectKey, selected: &str) {
-        Changed {
+        AuditEvent {
             by: &format!("lifecycle rule {}", rule.unwrap_or_default()),
             account: &self.bucket.owner,
             action,
             what: &object_name(self.bucket.name.as_str(), key, selected),
-            ..Changed::default()
+            ..AuditEvent::default()
         }
         .write();
     }
 
     /// Removes the newest version of a key, if it is an object that has expired.
-    pub(crate) async fn expire_object(&self, key: &ObjectKey) -> Result<Removed, Failure> {
+    pub(crate) async fn expire_object(&self, key: &ObjectKey) -> Result<Removed, OperationError> {
         let (row, now_ms, mut rule) = (self.row(key.clone()), self.now_ms(), None);
         let decide = |seen: Seen<'_, KeyState>| {
             let state = seen.state.filter(|state| {
@@ -103,9 +103,9 @@ impl Expiry<'_> {
     }
 
     /// When an object that is the newest version expires.
-    fn fate_of(&self, key: &ObjectKey, head: &ObjectHead) -> Option<Fate<'_>> {
+    fn fate_of(&self, key: &ObjectKey, head: &ObjectHead) -> Option<ScheduledExpiry<'_>> {
         let tags = labels::tags(&head.extensions);
-        let object = Subject {
+        let object = RuleTarget {
             key: key.as_str(),
             size: head.size,
             tags: Some(&tags),
@@ -115,7 +115,7 @@ impl Expiry<'_> {
     }
 
     /// Aborts the expired uploads of a key.
-    pub(crate) async fn abort_uploads(&self, key: &ObjectKey) -> Result<Removed, Failure> {
+    pub(crate) async fn abort_uploads(&self, key: &ObjectKey) -> Result<Removed, OperationError> {
         let (row, now_ms) = (self.row(key.clone()), self.now_ms());
         let mut aborted = Vec::new();
         let decide = |seen: Seen<'_, KeyState>| {
@@ -181,7 +181,7 @@ fn size_of(state: Option<&KeyState>) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ringfort_s3::lifecycle::{Filter, OlderExpiration, Rule};
+    use ringfort_s3::lifecycle::{Filter, NoncurrentExpiration, Rule};
 
     #[test]
     fn nothing_is_proposed_before_the_time_or_over_a_lock() {
@@ -190,13 +190,13 @@ mod tests {
             is_enabled: true,
             filter: Filter::default(),
             expiration: None,
-            older: Some(OlderExpiration {
+            older: Some(NoncurrentExpiration {
                 days: 1,
                 newer: None,
             }),
             abort_days: None,
         };
-        let fate = Some(Fate {
+        let fate = Some(ScheduledExpiry {
             at_ms: 10,
             rule: &rule,
         });

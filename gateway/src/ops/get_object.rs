@@ -5,11 +5,11 @@
 
 use super::expiration::put_expiration;
 use super::object_answer::{modified, write_checksums, write_not_modified, write_object};
-use super::{Call, checksums, put_header};
+use super::{RequestContext, checksums, put_header};
 use ringfort_catalog::Bucket;
 use ringfort_coordinator::BodyStream;
-use ringfort_catalog::failure::{Failure};
-use crate::exchange::{Answer, AnswerBody, empty};
+use ringfort_catalog::failure::{OperationError};
+use crate::exchange::{Response, ResponseBody, empty};
 use ringfort_s3::condition::{ReadCondition, ReadVerdict, evaluate_read, failed, range_counts};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::etag::ETag;
@@ -40,7 +40,7 @@ struct Selected {
 }
 
 /// Returns the object, or the result of its conditions.
-pub(super) async fn get_object(call: &Call, bucket: &Bucket) -> Result<Answer, Failure> {
+pub(super) async fn get_object(call: &RequestContext, bucket: &Bucket) -> Result<Response, OperationError> {
     let is_get = call.routed.operation == Operation::GetObject;
     let overrides = ResponseOverrides::from_query(&call.routed.query)?;
     overrides.refuse_if_anonymous(call.key.is_none())?;
@@ -85,12 +85,12 @@ pub(super) async fn get_object(call: &Call, bucket: &Bucket) -> Result<Answer, F
             found.body.clone(),
             selected.bytes.clone(),
         );
-        AnswerBody::Stream {
+        ResponseBody::Stream {
             stream: await_first_bytes(body).await?,
             left: length,
         }
     } else {
-        AnswerBody::Empty
+        ResponseBody::Empty
     };
     let mut answer = respond(call, head, &overrides, &selected, body);
     call.hide_restricted(bucket, head, answer.headers_mut())
@@ -106,13 +106,13 @@ pub(super) async fn get_object(call: &Call, bucket: &Bucket) -> Result<Answer, F
 }
 
 fn respond(
-    call: &Call,
+    call: &RequestContext,
     head: &ObjectHead,
     overrides: &ResponseOverrides,
     selected: &Selected,
-    body: AnswerBody,
-) -> Answer {
-    let mut answer = Answer::new(body);
+    body: ResponseBody,
+) -> Response {
+    let mut answer = Response::new(body);
     let length = selected.bytes.end - selected.bytes.start;
     // A 206 states its byte range (RFC 9110, 15.3.7.1), and an empty range cannot be expressed.
     let is_partial = selected.is_partial && length > 0;
@@ -230,7 +230,7 @@ fn part_out_of_range(head: &ObjectHead, number: u16) -> S3Error {
 }
 
 /// Waits for the first bytes, then returns the stream.
-pub(super) async fn await_first_bytes(mut body: BodyStream) -> Result<BodyStream, Failure> {
+pub(super) async fn await_first_bytes(mut body: BodyStream) -> Result<BodyStream, OperationError> {
     match body.next().await {
         Some(Ok(first)) => Ok(Box::pin(stream::iter([Ok(first)]).chain(body))),
         Some(Err(error)) => Err(error.into()),

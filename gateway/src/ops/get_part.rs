@@ -5,10 +5,10 @@ use super::get_object::await_first_bytes;
 use super::object_answer::write_checksums;
 use super::upload_part::require_number;
 use super::uploads::{find_open, no_such_upload};
-use super::{ATTEMPTS_MAX, Call, put_header};
+use super::{ATTEMPTS_MAX, RequestContext, put_header};
 use ringfort_catalog::Bucket;
-use ringfort_catalog::failure::{Failure};
-use crate::exchange::{Answer, AnswerBody};
+use ringfort_catalog::failure::{OperationError};
+use crate::exchange::{Response, ResponseBody};
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::etag::ETag;
 use ringfort_s3::headers::DEFAULT_CONTENT_TYPE;
@@ -37,7 +37,7 @@ struct Part {
 }
 
 /// Returns all or a range of the part.
-pub(super) async fn get_part(call: &Call, bucket: &Bucket) -> Result<Answer, Failure> {
+pub(super) async fn get_part(call: &RequestContext, bucket: &Bucket) -> Result<Response, OperationError> {
     let part = find(call, bucket).await?;
     let size = part.bytes.end - part.bytes.start;
     let range = call.headers().get(RANGE).map(HeaderValue::as_bytes);
@@ -50,7 +50,7 @@ pub(super) async fn get_part(call: &Call, bucket: &Bucket) -> Result<Answer, Fai
     };
     let length = bytes.end - bytes.start;
     let body = match length {
-        0 => AnswerBody::Empty,
+        0 => ResponseBody::Empty,
         _ => {
             let row = call.row(bucket)?;
             let body = call.coordinator().read_body(
@@ -60,13 +60,13 @@ pub(super) async fn get_part(call: &Call, bucket: &Bucket) -> Result<Answer, Fai
                 Bytes::new(),
                 bytes,
             );
-            AnswerBody::Stream {
+            ResponseBody::Stream {
                 stream: await_first_bytes(body).await?,
                 left: length,
             }
         }
     };
-    let mut answer = Answer::new(body);
+    let mut answer = Response::new(body);
     if content_range.is_some() {
         *answer.status_mut() = StatusCode::PARTIAL_CONTENT;
     }
@@ -86,7 +86,7 @@ pub(super) async fn get_part(call: &Call, bucket: &Bucket) -> Result<Answer, Fai
     Ok(answer)
 }
 
-async fn find(call: &Call, bucket: &Bucket) -> Result<Part, Failure> {
+async fn find(call: &RequestContext, bucket: &Bucket) -> Result<Part, OperationError> {
     let number = require_number(call)?;
     let id = call.upload_id()?;
     for _ in 0..ATTEMPTS_MAX {
@@ -125,7 +125,7 @@ async fn find(call: &Call, bucket: &Bucket) -> Result<Part, Failure> {
             None => match call.open_upload(bucket).await {
                 Ok(_) => return Err(ErrorCode::NoSuchPart.into()),
                 // It has ended meanwhile, and may be an object now.
-                Err(Failure::Refused(_)) => {}
+                Err(OperationError::Refused(_)) => {}
                 Err(failure) => return Err(failure),
             },
         }
@@ -161,7 +161,7 @@ fn uploaded(part: PartHead, id: UploadId) -> Part {
 }
 
 /// A part of the object that the upload has become.
-async fn completed(call: &Call, head: ObjectHead, number: u16) -> Result<Part, Failure> {
+async fn completed(call: &RequestContext, head: ObjectHead, number: u16) -> Result<Part, OperationError> {
     let list = call.coordinator().body_list(&head.body).await?;
     let mut start = 0_u64;
     for part in list.parts {

@@ -2,14 +2,14 @@
 
 use super::put_header;
 use ringfort_catalog::Bucket;
-use crate::exchange::{Answer, empty};
+use crate::exchange::{Response, empty};
 use http::StatusCode;
 
 /// Names the bucket as policies do.
 pub(super) const BUCKET_ARN: &str = "x-amz-bucket-arn";
 
 /// Confirms that the bucket exists, and says where.
-pub(super) fn head_bucket(bucket: &Bucket) -> Answer {
+pub(super) fn head_bucket(bucket: &Bucket) -> Response {
     let mut answer = empty(StatusCode::OK);
     put_header(answer.headers_mut(), "content-type", "application/xml");
     put_header(answer.headers_mut(), BUCKET_ARN, &bucket.name.arn());

@@ -4,7 +4,7 @@
 //! the request asks: a client that reuses an id must not be told of another request's success. Without the header
 //! there is no digest, and a retry is a new request.
 
-use super::Call;
+use super::RequestContext;
 use ringfort_catalog::Bucket;
 use ringfort_s3::condition::WriteCondition;
 use ringfort_types::id::{InvocationDigest, ObjectKey};
@@ -18,12 +18,12 @@ pub(super) struct Invocation(Option<blake3::Hasher>);
 
 impl Invocation {
     /// Begins with who asks, for what, and where.
-    pub(super) fn of(call: &Call, bucket: &Bucket, key: &ObjectKey) -> Self {
+    pub(super) fn of(call: &RequestContext, bucket: &Bucket, key: &ObjectKey) -> Self {
         Self::begin(call, bucket).with(key.as_bytes())
     }
 
     /// Covers the whole request except what changes with each try. Matches tries that run concurrently.
-    pub(super) fn of_request(call: &Call, bucket: &Bucket, document: &[u8]) -> Self {
+    pub(super) fn of_request(call: &RequestContext, bucket: &Bucket, document: &[u8]) -> Self {
         let headers = call.headers().iter();
         let mut asked: Vec<(&str, &[u8])> = headers
             .map(|(name, value)| (name.as_str(), value.as_bytes()))
@@ -39,7 +39,7 @@ impl Invocation {
         })
     }
 
-    fn begin(call: &Call, bucket: &Bucket) -> Self {
+    fn begin(call: &RequestContext, bucket: &Bucket) -> Self {
         let id = call.headers().get(HEADER).map(http::HeaderValue::as_bytes);
         let Some(id) = id.filter(|id| !id.is_empty() && id.len() <= ID_BYTES_MAX) else {
             return Self(None);

@@ -2,28 +2,28 @@
 //!
 //! Promises: nothing is labelled until every process in the cluster can read labels; unlabelled objects keep their format.
 
-use super::Call;
+use super::RequestContext;
 use ringfort_catalog::Bucket;
-use ringfort_catalog::failure::Failure;
+use ringfort_catalog::failure::OperationError;
 use ringfort_s3::checksum_headers::newer_algorithm;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::storage_class::{STANDARD, STORAGE_CLASS};
 use ringfort_s3::tags::TAGGING;
 use ringfort_ring::level::Level;
-use ringfort_types::form::Form;
+use ringfort_types::form::ExtensionTag;
 use ringfort_types::labels::{self, Tags};
 use ringfort_types::manifest::Extensions;
 
-impl Call {
+impl RequestContext {
     /// The labels of an object that is put, copied or uploaded in parts.
-    pub(super) fn labels(&self, bucket: &Bucket) -> Result<Extensions, Failure> {
+    pub(super) fn labels(&self, bucket: &Bucket) -> Result<Extensions, OperationError> {
         let mut extensions = Extensions::new();
         if let Some(class) = self
             .parameters
             .storage_class
             .filter(|class| *class != STANDARD)
         {
-            self.require_form(Form::STORAGE_CLASS, STORAGE_CLASS)?;
+            self.require_form(ExtensionTag::STORAGE_CLASS, STORAGE_CLASS)?;
             labels::set_storage_class(&mut extensions, class);
         }
         self.require_tags(&self.parameters.tags)?;
@@ -37,7 +37,7 @@ impl Call {
     pub(super) fn require_tags(&self, tags: &Tags) -> Result<(), S3Error> {
         match tags.is_empty() {
             true => Ok(()),
-            false => self.require_form(Form::TAGS, TAGGING),
+            false => self.require_form(ExtensionTag::TAGS, TAGGING),
         }
     }
 
@@ -50,7 +50,7 @@ impl Call {
     }
 
     /// Refuses what some process of the cluster could not read yet. `name`: the header that asks for it.
-    pub(super) fn require_form(&self, form: Form, name: &str) -> Result<(), S3Error> {
+    pub(super) fn require_form(&self, form: ExtensionTag, name: &str) -> Result<(), S3Error> {
         self.require_level(form.level(), name)
     }
 

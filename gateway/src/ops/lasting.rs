@@ -9,10 +9,10 @@
 //! stops when its client disconnects, because a retry would start it over.
 
 use super::invocation::Invocation;
-use super::{Call, act_on, client_error};
+use super::{RequestContext, act_on, client_error};
 use ringfort_catalog::Bucket;
 use crate::exchange::{
-    Answer, AnswerBody, JUDGED_WITHIN, Lasting, MOMENT, Made, Waiting, caught, xml,
+    Response, ResponseBody, JUDGED_WITHIN, KeepAliveBody, MOMENT, Made, Waiting, caught, xml,
 };
 use ringfort_s3::error::S3Error;
 use ringfort_s3::operation::Operation;
@@ -48,10 +48,10 @@ fn held_back(operation: Operation, versioning: Versioning) -> Duration {
 
 /// Does what the request asks, and answers in time.
 pub(super) async fn answer(
-    call: &Arc<Call>,
+    call: &Arc<RequestContext>,
     bucket: Arc<Bucket>,
     document: Bytes,
-) -> Result<Answer, S3Error> {
+) -> Result<Response, S3Error> {
     let began = Instant::now();
     let invocation = Invocation::of_request(call, &bucket, &document).digest();
     let limit = held_back(call.routed.operation, bucket.versioning);
@@ -82,7 +82,7 @@ pub(super) async fn answer(
 fn answer_meanwhile(
     waiting: Waiting,
     inside: impl FnOnce(S3Error) -> Option<String> + Send + 'static,
-) -> Answer {
+) -> Response {
     let watched = waiting.watch();
     let document = async move {
         match waiting.outcome().await {
@@ -92,7 +92,7 @@ fn answer_meanwhile(
     };
     let error = async move { watched.await.err().map(|error| error.code) };
     let mut answer = xml(String::new());
-    *answer.body_mut() = AnswerBody::Lasting(Lasting::new(document, error));
+    *answer.body_mut() = ResponseBody::Lasting(KeepAliveBody::new(document, error));
     // nginx buffers small answers until they are complete, and strips this header.
     answer
         .headers_mut()
@@ -104,7 +104,7 @@ fn answer_meanwhile(
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
-    use ringfort_catalog::failure::{Failure};
+    use ringfort_catalog::failure::{OperationError};
     use crate::exchange::{Work, WorkRegistry};
     use ringfort_s3::error::ErrorCode;
 
@@ -134,7 +134,7 @@ mod tests {
             Made::of(xml("copy".to_owned()))
         };
         let mut answer = answer_meanwhile(works.enter(None, &own, copying), |_| None);
-        let AnswerBody::Lasting(lasting) = answer.body_mut() else {
+        let ResponseBody::Lasting(lasting) = answer.body_mut() else {
             panic!("the work is not done");
         };
         assert_eq!(lasting.take_outcome().unwrap().await, None);
@@ -146,13 +146,13 @@ mod tests {
         let work = Arc::clone(&own);
         let copying = async move {
             let copied = work
-                .while_wanted(std::future::pending::<Result<(), Failure>>())
+                .while_wanted(std::future::pending::<Result<(), OperationError>>())
                 .await;
             copied.map_err(|_| S3Error::new(ErrorCode::RequestTimeout))?;
             Made::of(xml("copy".to_owned()))
         };
         let mut answer = answer_meanwhile(works.enter(None, &own, copying), |_| None);
-        let AnswerBody::Lasting(lasting) = answer.body_mut() else {
+        let ResponseBody::Lasting(lasting) = answer.body_mut() else {
             panic!("the work is not done");
         };
         let noted = lasting.take_outcome().unwrap();

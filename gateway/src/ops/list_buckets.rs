@@ -1,10 +1,10 @@
 //! ListBuckets (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListBuckets.html>).
 
-use super::{Call, owner};
-use ringfort_access::authorization::identity::{self, Own};
+use super::{RequestContext, owner};
+use ringfort_access::authorization::identity::{self, IdentityDecision};
 use ringfort_catalog::{AccessKey, Bucket, BucketNames};
-use ringfort_catalog::failure::{Failure};
-use crate::exchange::{Answer, xml};
+use ringfort_catalog::failure::{OperationError};
+use crate::exchange::{Response, xml};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::names::BucketName;
 use ringfort_s3::paging::{BUCKETS_PAGE_MAX, max_buckets};
@@ -26,11 +26,11 @@ fn scope(account: &str) -> String {
 }
 
 /// Shows the buckets that the key is valid for.
-pub(super) async fn list_buckets(call: &Call) -> Result<Answer, Failure> {
+pub(super) async fn list_buckets(call: &RequestContext) -> Result<Response, OperationError> {
     let (signer, query) = (call.signer()?, &call.routed.query);
     match call.ask_in_account(signer, "s3:ListAllMyBuckets", "*") {
-        Own::Allowed(_) | Own::ByRole => {}
-        Own::Denied(_) | Own::Silent | Own::Outside(_) => {
+        IdentityDecision::Allowed(_) | IdentityDecision::ByRole => {}
+        IdentityDecision::Denied(_) | IdentityDecision::Silent | IdentityDecision::Outside(_) => {
             return Err(ErrorCode::AccessDenied.into());
         }
     }
@@ -83,7 +83,7 @@ pub(super) async fn list_buckets(call: &Call) -> Result<Answer, Failure> {
     })))
 }
 
-async fn read_token(call: &Call, text: &str) -> Result<String, Failure> {
+async fn read_token(call: &RequestContext, text: &str) -> Result<String, OperationError> {
     let key = call.gateway.catalog().token_key().await?;
     let payload = token::open(&key, &scope(call.account()), text)?;
     Ok(String::from_utf8(payload).map_err(|_| {
@@ -97,7 +97,7 @@ async fn read_token(call: &Call, text: &str) -> Result<String, Failure> {
 
 /// The names with `prefix` and after `after`: of the buckets that the key is limited to, or else of all.
 fn names_for<'a>(
-    call: &'a Call,
+    call: &'a RequestContext,
     signer: &AccessKey,
     prefix: &str,
     after: Option<&str>,

@@ -4,11 +4,11 @@
 //! opened or ended in between.
 
 use super::list_position::after_marker;
-use super::{Call, checksums, owner};
+use super::{RequestContext, checksums, owner};
 use ringfort_catalog::Bucket;
 use ringfort_coordinator::{ListQuery, Listed, ReadError};
-use ringfort_catalog::failure::{Failure};
-use crate::exchange::{Answer, xml};
+use ringfort_catalog::failure::{OperationError};
+use crate::exchange::{Response, xml};
 use ringfort_s3::error::S3Error;
 use ringfort_s3::paging::{encodes_url, max_uploads};
 use ringfort_s3::xml::write_multipart::{
@@ -19,9 +19,9 @@ use ringfort_wire::message::{After, ListWhat, UploadSummary};
 
 /// Shows the open uploads of the bucket.
 pub(super) async fn list_multipart_uploads(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
-) -> Result<Answer, Failure> {
+) -> Result<Response, OperationError> {
     let query = &call.routed.query;
     let uploads_max = max_uploads(query)?;
     let encodes_url = encodes_url(query)?;

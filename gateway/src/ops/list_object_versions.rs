@@ -2,22 +2,22 @@
 
 use super::list_objects::listed;
 use super::list_position::after_marker;
-use super::{Call, owner};
+use super::{RequestContext, owner};
 use ringfort_catalog::Bucket;
 use ringfort_coordinator::{AfterVersion, ListQuery, Listed, ListedVersion, VersionQuery};
-use ringfort_catalog::failure::{Failure};
-use crate::exchange::{Answer, xml};
+use ringfort_catalog::failure::{OperationError};
+use crate::exchange::{Response, xml};
 use ringfort_s3::error::S3Error;
 use ringfort_s3::names::VersionId;
 use ringfort_s3::paging::encodes_url;
 use ringfort_s3::versioning::{Versioning, id_text, stored_id};
-use ringfort_s3::xml::write_versions::{Shown, ShownVersion, VersionsPage, list_versions};
+use ringfort_s3::xml::write_versions::{VersionEntryKind, VersionEntry, VersionsPage, list_versions};
 use ringfort_types::id::{ObjectKey, RowKey};
 use ringfort_types::manifest::KeyState;
 use ringfort_wire::message::{After, ListWhat};
 
 /// Every version of every key.
-pub(super) async fn list_object_versions(call: &Call, bucket: &Bucket) -> Result<Answer, Failure> {
+pub(super) async fn list_object_versions(call: &RequestContext, bucket: &Bucket) -> Result<Response, OperationError> {
     let query = &call.routed.query;
     let version_id_marker = query.get("version-id-marker");
     let mut page = VersionsPage {
@@ -49,11 +49,11 @@ pub(super) async fn list_object_versions(call: &Call, bucket: &Bucket) -> Result
 
 /// Shows each object as its key's only version. Unlike a listing of versions, this works at every feature level.
 async fn add_objects(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
     after: After,
     page: &mut VersionsPage,
-) -> Result<(), Failure> {
+) -> Result<(), OperationError> {
     let query = ListQuery {
         prefix: page.prefix.clone(),
         after,
@@ -70,10 +70,10 @@ async fn add_objects(
     });
     for entry in found.entries {
         match entry {
-            Listed::Object { key, summary } => page.versions.push(ShownVersion {
+            Listed::Object { key, summary } => page.versions.push(VersionEntry {
                 id: null(),
                 is_latest: true,
-                what: Shown::Object(listed(key, summary, &bucket.owner, true)),
+                what: VersionEntryKind::Object(listed(key, summary, &bucket.owner, true)),
             }),
             Listed::Prefix(prefix) => page.common_prefixes.push(prefix),
             Listed::Uploads { .. } | Listed::Versions(_) => {}
@@ -83,11 +83,11 @@ async fn add_objects(
 }
 
 async fn add_versions(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
     after: AfterVersion,
     page: &mut VersionsPage,
-) -> Result<(), Failure> {
+) -> Result<(), OperationError> {
     let query = VersionQuery {
         prefix: page.prefix.clone(),
         after,
@@ -107,12 +107,12 @@ async fn add_versions(
                 version,
                 is_latest,
                 object,
-            } => page.versions.push(ShownVersion {
+            } => page.versions.push(VersionEntry {
                 id: VersionId::of(version).as_str().to_owned(),
                 is_latest,
                 what: match object {
-                    Some((summary, _)) => Shown::Object(listed(key, summary, &bucket.owner, true)),
-                    None => Shown::Marker {
+                    Some((summary, _)) => VersionEntryKind::Object(listed(key, summary, &bucket.owner, true)),
+                    None => VersionEntryKind::Marker {
                         key,
                         last_modified_ms: version.made_ms,
                         owner: owner(&bucket.owner),
@@ -155,11 +155,11 @@ fn marked_version(
 }
 
 async fn after_version(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
     key: ObjectKey,
     version: &VersionId,
-) -> Result<AfterVersion, Failure> {
+) -> Result<AfterVersion, OperationError> {
     if let Some(id) = stored_id(version.as_str()).filter(|_| *version != VersionId::Null) {
         return Ok(AfterVersion::Version(key, id));
     }

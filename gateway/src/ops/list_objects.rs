@@ -1,11 +1,11 @@
 //! ListObjects and ListObjectsV2 (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListObjectsV2.html>).
 
 use super::list_position::{after_key, after_marker, from_payload, to_payload};
-use super::{Call, checksums, owner};
+use super::{RequestContext, checksums, owner};
 use ringfort_catalog::Bucket;
 use ringfort_coordinator::{ListQuery, Listed};
-use ringfort_catalog::failure::{Failure};
-use crate::exchange::{Answer, xml};
+use ringfort_catalog::failure::{OperationError};
+use crate::exchange::{Response, xml};
 use ringfort_s3::paging::{encodes_url, fetches_owner};
 use ringfort_s3::token;
 use ringfort_s3::xml::write_list::{
@@ -14,7 +14,7 @@ use ringfort_s3::xml::write_list::{
 use ringfort_wire::message::{After, ListWhat, ObjectSummary};
 
 /// Version 1: from `marker`.
-pub(super) async fn list_objects(call: &Call, bucket: &Bucket) -> Result<Answer, Failure> {
+pub(super) async fn list_objects(call: &RequestContext, bucket: &Bucket) -> Result<Response, OperationError> {
     let asked = Asked::parse(call, true)?;
     let marker = call.routed.query.get("marker").unwrap_or("");
     let after = after_marker(marker, &asked.prefix, asked.delimiter.as_deref());
@@ -25,7 +25,7 @@ pub(super) async fn list_objects(call: &Call, bucket: &Bucket) -> Result<Answer,
 }
 
 /// Version 2: from a token, or from `start-after`.
-pub(super) async fn list_objects_v2(call: &Call, bucket: &Bucket) -> Result<Answer, Failure> {
+pub(super) async fn list_objects_v2(call: &RequestContext, bucket: &Bucket) -> Result<Response, OperationError> {
     let query = &call.routed.query;
     let asked = Asked::parse(call, fetches_owner(query))?;
     let scope = format!("objects of {}", bucket.reference.id);
@@ -73,7 +73,7 @@ struct Asked {
 }
 
 impl Asked {
-    fn parse(call: &Call, shows_owner: bool) -> Result<Self, Failure> {
+    fn parse(call: &RequestContext, shows_owner: bool) -> Result<Self, OperationError> {
         let query = &call.routed.query;
         Ok(Self {
             prefix: call.parameters.listing.prefix().to_owned(),
@@ -87,21 +87,21 @@ impl Asked {
     /// One page, and the position after its last entry.
     async fn page(
         self,
-        call: &Call,
+        call: &RequestContext,
         bucket: &Bucket,
         after: After,
-    ) -> Result<(ListPage, Option<After>), Failure> {
+    ) -> Result<(ListPage, Option<After>), OperationError> {
         self.page_or_piece(call, bucket, after, false).await
     }
 
     /// As [`Asked::page`]; if a partial page is allowed, even an empty one has a position.
     async fn page_or_piece(
         self,
-        call: &Call,
+        call: &RequestContext,
         bucket: &Bucket,
         after: After,
         may_be_piece: bool,
-    ) -> Result<(ListPage, Option<After>), Failure> {
+    ) -> Result<(ListPage, Option<After>), OperationError> {
         let mut page = ListPage {
             bucket: bucket.name.as_str().to_owned(),
             prefix: self.prefix.clone(),

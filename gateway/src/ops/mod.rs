@@ -65,8 +65,8 @@ pub(crate) use expire::Expiry;
 
 use ringfort_catalog::{AccessKey, Bucket};
 use ringfort_coordinator::Coordinator;
-use ringfort_catalog::failure::{Failure, refusal};
-use crate::exchange::{Answer, Incoming, Work, throttle};
+use ringfort_catalog::failure::{OperationError, refusal};
+use crate::exchange::{Response, Incoming, Work, throttle};
 use ringfort_s3::origin::Origin;
 use crate::rate_limits::Pace;
 use ringfort_s3::error::{ErrorCode, S3Error};
@@ -74,8 +74,8 @@ use ringfort_s3::host::UnknownHost;
 use ringfort_s3::operation::Operation;
 use ringfort_s3::parameters::Parameters;
 use ringfort_s3::payload::PayloadReader;
-use ringfort_s3::route::Routed;
-use ringfort_s3::sigv4::Verified;
+use ringfort_s3::route::RoutedRequest;
+use ringfort_s3::sigv4::VerifiedRequest;
 use ringfort_s3::xml::write::Owner;
 use crate::state::Gateway;
 use admission::authorized_bucket;
@@ -101,11 +101,11 @@ pub(crate) const PUT_BYTES_MAX: u64 = 5 * 1024 * 1024 * 1024;
 const OBJECT_BYTES_MAX: u64 = 5 * 1024 * 1024 * 1024 * 1024;
 
 /// A request whose signature and meaning are known.
-pub(crate) struct Call {
+pub(crate) struct RequestContext {
     pub(crate) gateway: Arc<Gateway>,
     pub(crate) parts: Parts,
-    pub(crate) routed: Routed,
-    pub(crate) verified: Verified,
+    pub(crate) routed: RoutedRequest,
+    pub(crate) verified: VerifiedRequest,
     /// The key that signed it; `None`: anonymous.
     pub(crate) key: Option<Arc<AccessKey>>,
     pub(crate) origin: Origin,
@@ -123,18 +123,18 @@ pub(crate) struct Call {
 
 /// Who sent a request.
 pub(crate) struct Sender {
-    pub(crate) verified: Verified,
+    pub(crate) verified: VerifiedRequest,
     /// `None`: anonymous.
     pub(crate) key: Option<Arc<AccessKey>>,
     pub(crate) origin: Origin,
 }
 
-impl Call {
+impl RequestContext {
     /// Parses the request's parameters. `parts` has the headers that count, including those from a query or a form.
     pub(crate) fn new(
         gateway: &Arc<Gateway>,
         parts: Parts,
-        routed: Routed,
+        routed: RoutedRequest,
         sender: Sender,
         request_id: &str,
         permit: Arc<OwnedSemaphorePermit>,
@@ -186,12 +186,12 @@ impl Call {
         UnknownHost::find(host, &self.gateway.config().base_domains)
     }
 
-    fn object_key(&self) -> Result<&ObjectKey, Failure> {
+    fn object_key(&self) -> Result<&ObjectKey, OperationError> {
         Ok(self.routed.key.as_ref().ok_or(ErrorCode::InvalidRequest)?)
     }
 
     /// The register of the request's key.
-    fn row(&self, bucket: &Bucket) -> Result<RowKey, Failure> {
+    fn row(&self, bucket: &Bucket) -> Result<RowKey, OperationError> {
         Ok(RowKey::object(
             bucket.reference.id,
             self.object_key()?.clone(),
@@ -266,7 +266,7 @@ fn answers_from_catalog(operation: Operation) -> bool {
 ///
 /// # Errors
 /// The error for the client.
-pub(crate) async fn run(mut call: Call, mut incoming: Incoming) -> Result<Answer, S3Error> {
+pub(crate) async fn run(mut call: RequestContext, mut incoming: Incoming) -> Result<Response, S3Error> {
     let mut pace = Pace::default();
     if let Some(key) = &call.key {
         let limits = call.gateway.rate_limits();
@@ -293,7 +293,7 @@ pub(crate) async fn run(mut call: Call, mut incoming: Incoming) -> Result<Answer
 ///
 /// # Errors
 /// The error for the client.
-pub(crate) async fn read(call: Call) -> Result<Answer, S3Error> {
+pub(crate) async fn read(call: RequestContext) -> Result<Response, S3Error> {
     let mut pace = Pace::default();
     let read = async {
         let bucket = authorized_bucket(&call, &mut pace).await?;
@@ -305,7 +305,7 @@ pub(crate) async fn read(call: Call) -> Result<Answer, S3Error> {
 }
 
 /// Turns a failure into the error for the client, and logs its cause.
-fn client_error(call: &Call, failure: &Failure) -> S3Error {
+fn client_error(call: &RequestContext, failure: &OperationError) -> S3Error {
     if let Some(why) = failure.to_log() {
         tracing::warn!(request_id = %call.request_id, operation = call.routed.operation.name(), %why, "a request failed");
     }
@@ -314,10 +314,10 @@ fn client_error(call: &Call, failure: &Failure) -> S3Error {
 
 /// Reads the document first, because a policy may have conditions on what it sets.
 async fn run_with_document(
-    call: &mut Call,
+    call: &mut RequestContext,
     incoming: Incoming,
     pace: &mut Pace,
-) -> Result<Answer, Failure> {
+) -> Result<Response, OperationError> {
     let operation = call.routed.operation;
     let document = document(call, incoming).await?;
     if let Err(error) = call.parameters.read_document(operation, &document) {
@@ -331,10 +331,10 @@ async fn run_with_document(
 }
 
 async fn run_inner(
-    call: &Arc<Call>,
+    call: &Arc<RequestContext>,
     mut incoming: Incoming,
     pace: &mut Pace,
-) -> Result<Answer, Failure> {
+) -> Result<Response, OperationError> {
     let operation = call.routed.operation;
     if operation == Operation::ListBuckets {
         refuse_content(call, &incoming)?;
@@ -354,10 +354,10 @@ async fn run_inner(
 
 /// Runs an operation that streams a body. It can start over with a reloaded bucket until it has taken the body.
 async fn upload(
-    call: &Call,
+    call: &RequestContext,
     mut bucket: Arc<Bucket>,
     incoming: Incoming,
-) -> Result<Answer, Failure> {
+) -> Result<Response, OperationError> {
     let mut unread = Some(incoming);
     for _ in 0..ATTEMPTS_MAX {
         let done = if call.routed.operation == Operation::PutObject {
@@ -380,7 +380,7 @@ async fn upload(
 }
 
 /// Acts on the current bucket, reloading it if it changes meanwhile.
-async fn act_on(call: &Call, mut bucket: Arc<Bucket>, document: &Bytes) -> Result<Answer, Failure> {
+async fn act_on(call: &RequestContext, mut bucket: Arc<Bucket>, document: &Bytes) -> Result<Response, OperationError> {
     for _ in 0..ATTEMPTS_MAX {
         let mut failure = match dispatch::act(call, &bucket, document).await {
             Ok(answer) => return Ok(answer),
@@ -398,7 +398,7 @@ async fn act_on(call: &Call, mut bucket: Arc<Bucket>, document: &Bytes) -> Resul
 }
 
 /// The document of an operation that takes one; empty for the others, which take no body at all.
-async fn document(call: &Call, incoming: Incoming) -> Result<Bytes, Failure> {
+async fn document(call: &RequestContext, incoming: Incoming) -> Result<Bytes, OperationError> {
     let operation = call.routed.operation;
     let bytes_max = operation.document_bytes_max();
     if bytes_max == 0 {
@@ -418,7 +418,7 @@ async fn document(call: &Call, incoming: Incoming) -> Result<Bytes, Failure> {
     Ok(Box::pin(incoming.document(reader, bytes_max)).await?)
 }
 
-fn refuse_content(call: &Call, incoming: &Incoming) -> Result<(), S3Error> {
+fn refuse_content(call: &RequestContext, incoming: &Incoming) -> Result<(), S3Error> {
     match call.routed.operation {
         _ if incoming.is_empty() => Ok(()),
         // S3 ignores the body of a read. It is left on the connection, which closes after the answer.

@@ -1,7 +1,7 @@
 //! Records in the audit log the changes that S3 requests make to permissions and locks, and the entries of DeleteObjects.
 
-use super::Call;
-use ringfort_catalog::audit::{Changed, object_name, shortened};
+use super::RequestContext;
+use ringfort_catalog::audit::{AuditEvent, object_name, shortened};
 use ringfort_catalog::Bucket;
 use ringfort_s3::error::S3Error;
 use ringfort_s3::names::VersionId;
@@ -10,9 +10,9 @@ use ringfort_s3::time::iso8601;
 use ringfort_s3::xml::read_delete::DeleteEntry;
 use ringfort_ring::register::lock::Retention;
 use ringfort_types::id::ObjectKey;
-use ringfort_types::locks::{BucketLock, Period};
+use ringfort_types::locks::{BucketLock, RetentionPeriod};
 
-impl Call {
+impl RequestContext {
     /// Notes that the request has changed a bucket.
     pub(super) fn note_change(&self, bucket: &Bucket, value: &str) {
         self.note(bucket.name.as_str(), value);
@@ -45,7 +45,7 @@ impl Call {
     }
 
     fn note(&self, what: &str, value: &str) {
-        Changed {
+        AuditEvent {
             by: self.key.as_ref().map_or("", |key| &key.id),
             client: self.origin.address,
             request_id: &self.request_id,
@@ -53,7 +53,7 @@ impl Call {
             action: self.routed.operation.name(),
             what,
             value,
-            ..Changed::default()
+            ..AuditEvent::default()
         }
         .write();
     }
@@ -78,7 +78,7 @@ pub(super) fn lock_in_words(lock: &BucketLock) -> String {
     };
     let mode = mode_name(default.mode);
     match default.period {
-        Period::Days(days) => format!("{mode} for {days} days"),
-        Period::Years(years) => format!("{mode} for {years} years"),
+        RetentionPeriod::Days(days) => format!("{mode} for {days} days"),
+        RetentionPeriod::Years(years) => format!("{mode} for {years} years"),
     }
 }

@@ -1,8 +1,8 @@
 //! The headers that describe an object in answers to GET and HEAD.
 
-use super::{Call, checksums, put_header};
+use super::{RequestContext, checksums, put_header};
 use ringfort_catalog::Bucket;
-use ringfort_catalog::failure::Failure;
+use ringfort_catalog::failure::OperationError;
 use ringfort_s3::etag::ETag;
 use ringfort_s3::headers::{ResponseOverrides, write_stored};
 use ringfort_s3::object_lock;
@@ -28,14 +28,14 @@ static RESTRICTED: [(HeaderName, Operation); 4] = [
     (TAGGING_COUNT, Operation::GetObjectTagging),
 ];
 
-impl Call {
+impl RequestContext {
     /// Removes the headers that the requester may not see.
     pub(super) async fn hide_restricted(
         &self,
         bucket: &Bucket,
         head: &ObjectHead,
         headers: &mut HeaderMap,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), OperationError> {
         for (name, operation) in &RESTRICTED {
             if !headers.contains_key(name) {
                 continue;

@@ -2,13 +2,13 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutObjectRetention.html>), GetObjectLegalHold and
 //! PutObjectLegalHold; and the locks that other requests carry.
 
-use super::Call;
+use super::RequestContext;
 use super::invocation::Invocation;
 use super::note_change::retention_in_words;
 use super::relabel::relabel;
 use ringfort_catalog::Bucket;
-use ringfort_catalog::failure::{Failure};
-use crate::exchange::{Answer, empty, xml};
+use ringfort_catalog::failure::{OperationError};
+use crate::exchange::{Response, empty, xml};
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::names::VersionId;
@@ -24,7 +24,7 @@ use ringfort_types::locks::{lock, set_lock};
 use ringfort_types::manifest::{Extensions, ObjectHead};
 
 /// Shows until when a version is retained.
-pub(super) async fn get_object_retention(call: &Call, bucket: &Bucket) -> Result<Answer, Failure> {
+pub(super) async fn get_object_retention(call: &RequestContext, bucket: &Bucket) -> Result<Response, OperationError> {
     show(call, bucket, |lock| {
         lock.retention.as_ref().map(write_retention)
     })
@@ -32,15 +32,15 @@ pub(super) async fn get_object_retention(call: &Call, bucket: &Bucket) -> Result
 }
 
 /// Shows whether a legal hold is on.
-pub(super) async fn get_object_legal_hold(call: &Call, bucket: &Bucket) -> Result<Answer, Failure> {
+pub(super) async fn get_object_legal_hold(call: &RequestContext, bucket: &Bucket) -> Result<Response, OperationError> {
     show(call, bucket, |lock| lock.legal_hold.map(write_legal_hold)).await
 }
 
 async fn show(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
     document: impl FnOnce(&Lock) -> Option<String>,
-) -> Result<Answer, Failure> {
+) -> Result<Response, OperationError> {
     let found = call.find(bucket, false).await?;
     require_lock(bucket)?;
     let document = document(&lock(&found.head.extensions));
@@ -51,10 +51,10 @@ async fn show(
 
 /// Changes until when a version is retained.
 pub(super) async fn put_object_retention(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
     document: &Bytes,
-) -> Result<Answer, Failure> {
+) -> Result<Response, OperationError> {
     let retention = call.parameters.lock.retention;
     let now_ms = call.now_ms();
     if let Some(retention) = &retention {
@@ -72,10 +72,10 @@ pub(super) async fn put_object_retention(
 
 /// Puts a version under a legal hold, or lifts it.
 pub(super) async fn put_object_legal_hold(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
     document: &Bytes,
-) -> Result<Answer, Failure> {
+) -> Result<Response, OperationError> {
     let is_held = call
         .parameters
         .lock
@@ -92,12 +92,12 @@ pub(super) async fn put_object_legal_hold(
 
 /// Changes the lock of a version, and notes what it is now.
 async fn change(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
     document: &Bytes,
     value: &str,
     next: impl Fn(&Lock) -> Result<Lock, S3Error> + Send + Sync,
-) -> Result<Answer, Failure> {
+) -> Result<Response, OperationError> {
     require_lock(bucket)?;
     let named = call.routed.version.as_ref();
     let invocation = Invocation::of(call, bucket, call.object_key()?)
@@ -122,7 +122,7 @@ fn require_lock(bucket: &Bucket) -> Result<(), S3Error> {
     }
 }
 
-impl Call {
+impl RequestContext {
     /// Adds the lock that the request gives the new object.
     pub(super) fn add_lock(&self, bucket: &Bucket, labels: &mut Extensions) -> Result<(), S3Error> {
         let asked = self.parameters.lock;

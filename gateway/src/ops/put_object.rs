@@ -3,10 +3,10 @@
 use super::expiration::put_expiration;
 use super::store_object::{Draft, ObjectWrite, Placed};
 use super::versions::put_made_version;
-use super::{Call, PUT_BYTES_MAX, checksums, put_header};
+use super::{RequestContext, PUT_BYTES_MAX, checksums, put_header};
 use ringfort_catalog::Bucket;
-use ringfort_catalog::failure::{Failure};
-use crate::exchange::{Answer, Incoming, empty, pump};
+use ringfort_catalog::failure::{OperationError};
+use crate::exchange::{Response, Incoming, empty, pump};
 use ringfort_s3::checksum::ChecksumAlgorithm;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::etag::ETag;
@@ -22,10 +22,10 @@ const FIELDS_BYTES_MAX: u64 = 40 * 1024;
 
 /// Stores the body, then makes it the object.
 pub(super) async fn put_object(
-    call: &Call,
+    call: &RequestContext,
     bucket: Arc<Bucket>,
     unread: &mut Option<Incoming>,
-) -> Result<Answer, Failure> {
+) -> Result<Response, OperationError> {
     let object = ObjectHeaders::from_request(call.headers())?;
     let labels = call.labels(&bucket)?;
     let reader = PayloadReader::new(

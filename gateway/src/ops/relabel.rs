@@ -4,10 +4,10 @@
 
 use super::store_object::check_condition;
 use super::versions::refuse_missing;
-use super::{Call, no_such_key};
+use super::{RequestContext, no_such_key};
 use ringfort_catalog::Bucket;
 use ringfort_coordinator::Edited;
-use ringfort_catalog::failure::Failure;
+use ringfort_catalog::failure::OperationError;
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::error::S3Error;
 use ringfort_s3::names::VersionId;
@@ -21,12 +21,12 @@ pub(super) type Changed = Result<bool, S3Error>;
 
 /// Changes the object version that the request names, newest or older, if the condition holds. Returns that version.
 pub(super) async fn relabel(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
     condition: &WriteCondition,
     invocation: Option<InvocationDigest>,
     change: impl Fn(&mut ObjectHead) -> Changed + Send + Sync,
-) -> Result<VersionId, Failure> {
+) -> Result<VersionId, OperationError> {
     let (key, row, coordinator) = (call.object_key()?, call.row(bucket)?, call.coordinator());
     let (named, operation) = (
         call.routed.version.as_ref(),
@@ -61,14 +61,14 @@ pub(super) async fn relabel(
     match edited.await {
         Ok(Edited::Done(result)) => Ok(result?),
         Ok(Edited::Repeated(answer)) => Ok(VersionId::parse(&String::from_utf8_lossy(&answer))?),
-        Err(error) if *condition != WriteCondition::None => Err(Failure::of_conditional(error)),
+        Err(error) if *condition != WriteCondition::None => Err(OperationError::of_conditional(error)),
         Err(error) => Err(error.into()),
     }
 }
 
 /// The version in `found`, and its object after the change.
 fn changed_object(
-    call: &Call,
+    call: &RequestContext,
     key: &ObjectKey,
     condition: &WriteCondition,
     found: KeyState,

@@ -1,11 +1,11 @@
 //! Refuses bodies that exceed a quota before they are read. Passing here decides nothing: the register's round does.
 
-use super::Call;
+use super::RequestContext;
 use ringfort_catalog::Bucket;
-use ringfort_catalog::failure::Failure;
+use ringfort_catalog::failure::OperationError;
 use ringfort_objects::quota::Growth;
 
-impl Call {
+impl RequestContext {
     /// Refuses a write that exceeds a quota. `most` is the most it can add to the bucket's usage. Only near the limit does
     /// `growth` check what it replaces, because a write that makes nothing larger always fits.
     pub(super) async fn check_room(
@@ -13,7 +13,7 @@ impl Call {
         bucket: &Bucket,
         most: Growth,
         growth: impl Future<Output = Option<Growth>> + Send,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), OperationError> {
         let quotas = self.gateway.quotas();
         if quotas.room(bucket).await.has(most) {
             return Ok(());

@@ -3,12 +3,12 @@
 //! If ACLs or an object's tags matter, a read is authorized once the object is found, against the exact value that is returned.
 //! Other operations that need an object's ACL or tags look them up first.
 
-use super::Call;
+use super::RequestContext;
 use super::authorize::Target;
 use super::versions::{Found, find_version};
 use ringfort_access::authorization::granted;
 use ringfort_catalog::Bucket;
-use ringfort_catalog::failure::Failure;
+use ringfort_catalog::failure::OperationError;
 use ringfort_s3::access_list::allows::is_by_object;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::operation::Operation;
@@ -16,8 +16,8 @@ use ringfort_policy::Context;
 use ringfort_types::access_list::AccessList;
 use std::borrow::Cow;
 
-impl Call {
-    /// Whether the request is authorized by [`Call::check_found`].
+impl RequestContext {
+    /// Whether the request is authorized by [`RequestContext::check_found`].
     pub(super) fn is_judged_once_found(&self, bucket: &Bucket) -> bool {
         match self.routed.operation {
             Operation::GetObject
@@ -35,8 +35,8 @@ impl Call {
     pub(super) async fn check_found(
         &self,
         bucket: &Bucket,
-        found: Result<Found, Failure>,
-    ) -> Result<Found, Failure> {
+        found: Result<Found, OperationError>,
+    ) -> Result<Found, OperationError> {
         if !self.is_judged_once_found(bucket) {
             return found;
         }
@@ -51,7 +51,7 @@ impl Call {
                 self.permit(bucket, &target, list, &context)?;
                 Ok(found)
             }
-            Err(Failure::Refused(error)) if is_missing(&error) => {
+            Err(OperationError::Refused(error)) if is_missing(&error) => {
                 let context = self.context(bucket, &target, None).await?;
                 self.permit_missing(bucket, &target, &context).await?;
                 Err(error.into())
@@ -65,7 +65,7 @@ impl Call {
         &self,
         bucket: &'a Bucket,
         target: &Target<'_>,
-    ) -> Result<Option<Cow<'a, AccessList>>, Failure> {
+    ) -> Result<Option<Cow<'a, AccessList>>, OperationError> {
         let key = target
             .key
             .filter(|_| bucket.sharing.has_lists() && is_of_object(target));
@@ -74,7 +74,7 @@ impl Call {
         };
         match Box::pin(find_version(self, bucket, key, target.version, false)).await {
             Ok(found) => Ok(Some(Cow::Owned(bucket.list_of(&found.head.extensions)))),
-            Err(Failure::Refused(error)) if is_missing(&error) => Ok(None),
+            Err(OperationError::Refused(error)) if is_missing(&error) => Ok(None),
             Err(failure) => Err(failure),
         }
     }
@@ -85,7 +85,7 @@ impl Call {
         bucket: &Bucket,
         target: &Target<'_>,
         context: &Context,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), OperationError> {
         let of_owner = AccessList::private(&bucket.owner);
         let permitted = self.permit(bucket, target, &of_owner, context);
         // The part may exist in an upload.

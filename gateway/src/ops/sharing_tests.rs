@@ -6,7 +6,7 @@ use ringfort_catalog::BucketPolicy;
 use ringfort_catalog::testing::OneNode;
 use crate::config::GatewayConfig;
 use ringfort_coordinator::{Change, Coordinator, InlineBody, Proposed};
-use ringfort_s3::meaning::Meaning;
+use ringfort_s3::meaning::ParsedRequest;
 use ringfort_s3::sigv4::admit_anonymous;
 use crate::state::Gateway;
 use ringfort_policy::Policy;
@@ -29,17 +29,17 @@ fn with_policy(text: &str) -> Bucket {
 }
 
 /// An anonymous request.
-fn get(gateway: &Arc<Gateway>, uri: &str) -> Call {
+fn get(gateway: &Arc<Gateway>, uri: &str) -> RequestContext {
     let request = http::Request::builder().uri(uri).body(()).unwrap();
     let parts = request.into_parts().0;
     let permit = Arc::clone(&gateway.requests).try_acquire_owned().unwrap();
-    let routed = Meaning::of(&parts, &[]).unwrap().routed;
+    let routed = ParsedRequest::of(&parts, &[]).unwrap().routed;
     let sender = crate::ops::Sender {
         verified: admit_anonymous(&parts).unwrap(),
         key: None,
         origin: Default::default(),
     };
-    Call::new(gateway, parts, routed, sender, "", Arc::new(permit))
+    RequestContext::new(gateway, parts, routed, sender, "", Arc::new(permit))
 }
 
 /// Writes the object with this tag.
@@ -86,7 +86,7 @@ async fn a_read_is_judged_by_the_tags_of_what_it_answers() {
             found
                 .map(|found| found.head.etag)
                 .map_err(|failure| match failure {
-                    Failure::Refused(error) => error.code,
+                    OperationError::Refused(error) => error.code,
                     other => panic!("{other:?}"),
                 })
         };
@@ -117,7 +117,7 @@ async fn a_prefix_in_the_query_does_not_show_which_keys_are_missing() {
         let missing = ErrorCode::NoSuchKey.into();
         let told = call.conceal(&bucket, call.object_key().unwrap(), missing);
         match told.await {
-            Failure::Refused(error) => assert_eq!(error.code, expected, "{uri}"),
+            OperationError::Refused(error) => assert_eq!(error.code, expected, "{uri}"),
             other => panic!("{other:?}"),
         }
     }

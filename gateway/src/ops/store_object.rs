@@ -3,13 +3,13 @@
 use super::invocation::Invocation;
 use super::object_lock::retained;
 use super::versions::{delete_gone, made, newest_ms, put_in_front};
-use super::{Call, uploads};
+use super::{RequestContext, uploads};
 use ringfort_catalog::Bucket;
 use ringfort_coordinator::{
     Body, BodyWriter, Change, InlineBody, OperationContext, PlacedBody, Proposed, Seen, StoredBody,
     WriteError,
 };
-use ringfort_catalog::failure::Failure;
+use ringfort_catalog::failure::OperationError;
 use ringfort_objects::quota::{Growth, growth_of};
 use ringfort_s3::condition::{WriteCondition, WriteVerdict, evaluate_write, failed};
 use ringfort_s3::error::{ErrorCode, S3Error};
@@ -62,13 +62,13 @@ impl WriteReceipt {
             .expect("serialising plain data to a vector does not fail")
     }
 
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, Failure> {
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, OperationError> {
         match bytes.split_first() {
             Some((&RECEIPT_VERSION_1, body)) => postcard::from_bytes(body).ok(),
             _ => None,
         }
         .ok_or_else(|| {
-            Failure::Write(WriteError::Corrupt(
+            OperationError::Write(WriteError::Corrupt(
                 "cannot decode the answer stored for a retry".to_owned(),
             ))
         })
@@ -77,7 +77,7 @@ impl WriteReceipt {
 
 /// One write of an object: its identity is the owner of its chunks.
 pub(super) struct ObjectWrite<'a> {
-    call: &'a Call,
+    call: &'a RequestContext,
     bucket: Arc<Bucket>,
     key: ObjectKey,
     operation: OperationContext,
@@ -86,7 +86,7 @@ pub(super) struct ObjectWrite<'a> {
 
 impl<'a> ObjectWrite<'a> {
     /// Begins a write of the request's key.
-    pub(super) fn begin(call: &'a Call, bucket: &Arc<Bucket>) -> Result<Self, Failure> {
+    pub(super) fn begin(call: &'a RequestContext, bucket: &Arc<Bucket>) -> Result<Self, OperationError> {
         Ok(Self {
             call,
             bucket: Arc::clone(bucket),
@@ -97,14 +97,14 @@ impl<'a> ObjectWrite<'a> {
     }
 
     /// A writer for the body, in the storage class that `labels` name.
-    pub(super) fn body_writer(&self, labels: &Extensions) -> Result<BodyWriter, Failure> {
+    pub(super) fn body_writer(&self, labels: &Extensions) -> Result<BodyWriter, OperationError> {
         let coordinator = self.call.coordinator();
         let writer = coordinator.body_writer(self.chunk_owner()?, coordinator.inline_max());
         Ok(writer.in_class(storage_class(labels)))
     }
 
     /// Refuses a body of `size` bytes that exceeds a quota, before it is read.
-    pub(super) async fn check_room(&self, size: u64) -> Result<(), Failure> {
+    pub(super) async fn check_room(&self, size: u64) -> Result<(), OperationError> {
         let (call, bucket) = (self.call, &self.bucket);
         if call.headers().contains_key(INVOCATION_ID) && !is_first_try(call.headers()) {
             // An earlier try may have stored it.
@@ -125,7 +125,7 @@ impl<'a> ObjectWrite<'a> {
 
     /// Saves a client that waits for `100 Continue` from sending its body, if a linearizable read shows that the condition is
     /// already false. Otherwise the register's round decides.
-    pub(super) async fn refuse_early(&self) -> Result<(), Failure> {
+    pub(super) async fn refuse_early(&self) -> Result<(), OperationError> {
         let headers = self.call.headers();
         if self.condition == WriteCondition::None || !may_refuse_early(headers) {
             return Ok(());
@@ -158,7 +158,7 @@ impl<'a> ObjectWrite<'a> {
         size: u64,
         object: &ObjectHeaders,
         labels: &Extensions,
-    ) -> Result<Option<Placed>, Failure> {
+    ) -> Result<Option<Placed>, OperationError> {
         let headers = self.call.headers();
         let may_be_done = headers.contains_key(INVOCATION_ID) && !is_first_try(headers);
         if self.condition == WriteCondition::None && !may_be_done {
@@ -192,14 +192,14 @@ impl<'a> ObjectWrite<'a> {
     }
 
     /// Who owns the chunks of the body.
-    pub(super) fn chunk_owner(&self) -> Result<ChunkOwner, Failure> {
+    pub(super) fn chunk_owner(&self) -> Result<ChunkOwner, OperationError> {
         let owner = BodyOwner::Operation(self.operation.id);
         let coordinator = self.call.coordinator();
         Ok(coordinator.chunk_owner(self.bucket.reference, &self.key, owner)?)
     }
 
     /// Makes the body the object of the key, if the condition holds.
-    pub(super) async fn store(mut self, draft: Draft, mut body: Body) -> Result<Placed, Failure> {
+    pub(super) async fn store(mut self, draft: Draft, mut body: Body) -> Result<Placed, OperationError> {
         let (mut place, inline) = self.place(&body).await?;
         let fresh = self.call.coordinator().operation(self.invocation(&draft));
         // The identity is as old as the chunks, but the deadline starts only now that they are all stored.
@@ -233,7 +233,7 @@ impl<'a> ObjectWrite<'a> {
             .digest()
     }
 
-    async fn place(&self, body: &Body) -> Result<(PlacedBody, Bytes), Failure> {
+    async fn place(&self, body: &Body) -> Result<(PlacedBody, Bytes), OperationError> {
         match body.stored() {
             StoredBody::Inline(bytes) => Ok((PlacedBody::of(BodyPlace::Inline), bytes.clone())),
             StoredBody::Chunks(chunks) => {
@@ -361,7 +361,7 @@ impl<'a> ObjectWrite<'a> {
             Ok(Proposed::Refused(error)) => Stored::No(error.into()),
             Err(error @ WriteError::OutcomeUnknown(_)) => Stored::Perhaps(error.into()),
             Err(error) if self.condition != WriteCondition::None => {
-                Stored::No(Failure::of_conditional(error))
+                Stored::No(OperationError::of_conditional(error))
             }
             Err(error) => Stored::No(error.into()),
         }
@@ -418,9 +418,9 @@ enum Stored {
     /// By another write of the same invocation.
     Earlier(Placed),
     /// Definitely not.
-    No(Failure),
+    No(OperationError),
     /// It may have happened.
-    Perhaps(Failure),
+    Perhaps(OperationError),
 }
 
 fn receipt_of(head: &ObjectHead) -> WriteReceipt {

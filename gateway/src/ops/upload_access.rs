@@ -4,14 +4,14 @@
 //! Parts and Complete are judged by the ACL, tags, lock and storage class that the upload began with. The initiator may list and
 //! abort its upload. Neither changes while an upload is open, so the operation need not check again.
 
-use super::Call;
+use super::RequestContext;
 use super::authorize::Target;
 use super::uploads::{find_ended, find_open};
 use ringfort_access::authorization::identity::principal_of;
 use ringfort_access::authorization::{AccessList, Decision, NEW_OBJECT_KEYS, add_parameters};
 use ringfort_catalog::{AccessKey, Bucket};
-use ringfort_catalog::failure::Failure;
-use ringfort_s3::access_list::{Asked, Canned};
+use ringfort_catalog::failure::OperationError;
+use ringfort_s3::access_list::{RequestedAcl, CannedAcl};
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::headers::REDIRECT;
 use ringfort_s3::operation::Operation;
@@ -62,8 +62,8 @@ fn identity_digest(key: &AccessKey) -> [u8; 12] {
 /// Records who starts the upload, and with which parameters.
 pub(super) fn record_initiation(upload: &mut OpenUpload, key: &AccessKey, parameters: &Parameters) {
     let (canned_acl, grants) = match &parameters.acl {
-        Some(Asked::Canned(canned)) => (Some(canned.name().to_owned()), Vec::new()),
-        Some(Asked::Grants(grants)) => (None, grants.clone()),
+        Some(RequestedAcl::Canned(canned)) => (Some(canned.name().to_owned()), Vec::new()),
+        Some(RequestedAcl::Grants(grants)) => (None, grants.clone()),
         None => (None, Vec::new()),
     };
     let initiation = Initiation {
@@ -82,12 +82,12 @@ fn parameters_of(upload: &OpenUpload) -> Parameters {
     let initiation = Initiation::of(upload).unwrap_or_default();
     let canned = initiation
         .canned_acl
-        .and_then(|name| Canned::parse(&name).ok());
+        .and_then(|name| CannedAcl::parse(&name).ok());
     let class = labels::storage_class(&upload.extensions)
         .and_then(|name| storage_class::parse(name).ok()?);
     let redirect = upload.headers.iter().find(|(name, _)| name == REDIRECT);
     Parameters {
-        acl: Some(canned.map_or(Asked::Grants(initiation.grants), Asked::Canned)),
+        acl: Some(canned.map_or(RequestedAcl::Grants(initiation.grants), RequestedAcl::Canned)),
         storage_class: class.or(initiation.names_standard_class.then_some(STANDARD)),
         tags: labels::tags(&upload.extensions),
         lock: lock(&upload.extensions),
@@ -115,14 +115,14 @@ impl Named {
     }
 }
 
-impl Call {
+impl RequestContext {
     /// Authorizes a request that writes, lists, completes or aborts an upload. Reads the upload only if the decision needs it.
     pub(super) async fn authorize_upload(
         &self,
         bucket: &Bucket,
         target: &Target<'_>,
         mut context: Context,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), OperationError> {
         let mut named = None;
         if NEW_OBJECT_KEYS.iter().any(|key| self.asks_for(bucket, key)) {
             named
@@ -171,7 +171,7 @@ impl Call {
         }
     }
 
-    async fn named_upload(&self, bucket: &Bucket) -> Result<Named, Failure> {
+    async fn named_upload(&self, bucket: &Bucket) -> Result<Named, OperationError> {
         let Ok(id) = self.upload_id() else {
             return Ok(Named::Unknown);
         };

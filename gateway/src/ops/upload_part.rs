@@ -4,12 +4,12 @@
 
 use super::put_object::check_size;
 use super::uploads::no_such_upload;
-use super::{ATTEMPTS_MAX, Call, checksums, put_header};
+use super::{ATTEMPTS_MAX, RequestContext, checksums, put_header};
 use ringfort_catalog::Bucket;
 use ringfort_coordinator::{Body, Change, InlineBody, Proposed, Seen, StoredBody, WriteError};
-use ringfort_catalog::failure::{Failure};
-use crate::exchange::{Answer, Incoming, empty, pump};
-use ringfort_objects::quota::{Growth, Room};
+use ringfort_catalog::failure::{OperationError};
+use crate::exchange::{Response, Incoming, empty, pump};
+use ringfort_objects::quota::{Growth, QuotaReservation};
 use ringfort_s3::checksum::ChecksumAlgorithm;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::etag::ETag;
@@ -26,10 +26,10 @@ use std::time::Duration;
 
 /// Stores one part.
 pub(super) async fn upload_part(
-    call: &Call,
+    call: &RequestContext,
     bucket: Arc<Bucket>,
     unread: &mut Option<Incoming>,
-) -> Result<Answer, Failure> {
+) -> Result<Response, OperationError> {
     let number = require_number(call)?;
     // The body's format and length are checked before anything is read.
     check_size(PayloadReader::new(&call.verified, call.headers(), None)?.length())?;
@@ -65,7 +65,7 @@ pub(super) async fn upload_part(
 }
 
 /// `partNumber`, which routing has seen.
-pub(super) fn require_number(call: &Call) -> Result<u16, Failure> {
+pub(super) fn require_number(call: &RequestContext) -> Result<u16, OperationError> {
     Ok(part_number(&call.routed.query)?.ok_or_else(|| {
         S3Error::invalid_argument(
             "Part number must be an integer between 1 and 10000, inclusive",
@@ -76,10 +76,10 @@ pub(super) fn require_number(call: &Call) -> Result<u16, Failure> {
 }
 
 pub(super) fn chunk_owner(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
     upload: UploadId,
-) -> Result<ChunkOwner, Failure> {
+) -> Result<ChunkOwner, OperationError> {
     let key = call.object_key()?;
     let owner = BodyOwner::Upload(upload);
     Ok(call
@@ -116,14 +116,14 @@ fn check_algorithm(upload: &OpenUpload, sent: Option<ChecksumAlgorithm>) -> Resu
 }
 
 /// Refuses a part of `size` bytes that exceeds a quota, before it is read.
-pub(super) async fn check_room(call: &Call, bucket: &Bucket, size: u64) -> Result<(), Failure> {
+pub(super) async fn check_room(call: &RequestContext, bucket: &Bucket, size: u64) -> Result<(), OperationError> {
     let growth = Growth::of_bytes(size);
     call.check_room(bucket, growth, std::future::ready(Some(growth)))
         .await
 }
 
 /// Reserves room for a part. The part that it replaces frees none until the upload has ended.
-fn take_room(room: &Room, there: Option<&PartState>, size: u64) -> Result<(), S3Error> {
+fn take_room(room: &QuotaReservation, there: Option<&PartState>, size: u64) -> Result<(), S3Error> {
     if there.is_some_and(PartState::would_forget_chunks) {
         // Nothing could count those chunks, so no limit on bytes allows this.
         room.check(Growth::of_bytes(u64::MAX))?;
@@ -133,13 +133,13 @@ fn take_room(room: &Room, there: Option<&PartState>, size: u64) -> Result<(), S3
 
 /// Writes the part's register. Its chunks, and those of the part that it replaces, stay until the upload has ended.
 pub(super) async fn store_part(
-    call: &Call,
+    call: &RequestContext,
     mut bucket: Arc<Bucket>,
     upload: UploadId,
     number: u16,
     digests: &BodyDigests,
     mut body: Body,
-) -> Result<PartHead, Failure> {
+) -> Result<PartHead, OperationError> {
     let chunks = match body.stored() {
         StoredBody::Chunks(chunks) => chunks.clone(),
         // An empty part: the only kind that the writer keeps in memory.
@@ -200,8 +200,8 @@ pub(super) async fn store_part(
                     continue;
                 }
                 // The bucket is gone, and the upload with it, whether or not another one has its name.
-                Err(Failure::BucketChanged) => no_such_upload(&upload.to_string()).into(),
-                Err(Failure::Refused(error)) if error.code == ErrorCode::NoSuchBucket => {
+                Err(OperationError::BucketChanged) => no_such_upload(&upload.to_string()).into(),
+                Err(OperationError::Refused(error)) if error.code == ErrorCode::NoSuchBucket => {
                     no_such_upload(&upload.to_string()).into()
                 }
                 Err(failure) => failure,

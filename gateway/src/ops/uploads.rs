@@ -1,9 +1,9 @@
 //! The multipart uploads of a key, as its register lists them.
 
-use super::Call;
+use super::RequestContext;
 use ringfort_catalog::Bucket;
 use ringfort_coordinator::InlineBody;
-use ringfort_catalog::failure::Failure;
+use ringfort_catalog::failure::OperationError;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_types::id::UploadId;
 use ringfort_types::manifest::{EndedUpload, KeyState, OpenUpload};
@@ -56,15 +56,15 @@ pub(super) fn no_such_upload(id: &str) -> S3Error {
     S3Error::new(ErrorCode::NoSuchUpload).with_extra("UploadId", shown)
 }
 
-impl Call {
+impl RequestContext {
     /// The upload that the query names. A malformed id names no upload.
-    pub(super) fn upload_id(&self) -> Result<UploadId, Failure> {
+    pub(super) fn upload_id(&self) -> Result<UploadId, OperationError> {
         let text = self.routed.query.get("uploadId").unwrap_or("");
         Ok(UploadId::parse(text).ok_or_else(|| no_such_upload(text))?)
     }
 
     /// The open upload that the query names, by a settled read of the key's register.
-    pub(super) async fn open_upload(&self, bucket: &Bucket) -> Result<OpenUpload, Failure> {
+    pub(super) async fn open_upload(&self, bucket: &Bucket) -> Result<OpenUpload, OperationError> {
         let id = self.upload_id()?;
         let row = self.row(bucket)?;
         let read = self

@@ -3,10 +3,10 @@
 //! [`Versions`](ringfort_ring::register::versions::Versions) decides what a change does to versions; this module handles its
 //! states, bodies and chunks.
 
-use super::{ATTEMPTS_MAX, Call, no_such_key, put_header};
+use super::{ATTEMPTS_MAX, RequestContext, no_such_key, put_header};
 use ringfort_catalog::Bucket;
 use ringfort_coordinator::{Change, Coordinator, InlineBody, RegisterState as _, Seen, behind_rows};
-use ringfort_catalog::failure::Failure;
+use ringfort_catalog::failure::OperationError;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::names::VersionId;
 use ringfort_s3::operation::Operation;
@@ -34,9 +34,9 @@ pub(super) struct Found {
     pub(super) version: VersionId,
 }
 
-impl Call {
+impl RequestContext {
     /// The object that the request names, by a linearizable read: the newest version, or the one asked for.
-    pub(super) async fn find(&self, bucket: &Bucket, wants_body: bool) -> Result<Found, Failure> {
+    pub(super) async fn find(&self, bucket: &Bucket, wants_body: bool) -> Result<Found, OperationError> {
         let (key, version) = (self.object_key()?, self.routed.version.as_ref());
         let found = find_version(self, bucket, key, version, wants_body).await;
         self.check_found(bucket, found).await
@@ -70,12 +70,12 @@ pub(super) fn put_is_marker(headers: &mut HeaderMap) {
 /// # Errors
 /// `NoSuchKey`, `NoSuchVersion`; for a delete marker, with the headers that say so.
 pub(super) async fn find_version(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
     key: &ObjectKey,
     named: Option<&VersionId>,
     wants_body: bool,
-) -> Result<Found, Failure> {
+) -> Result<Found, OperationError> {
     for _ in 0..ATTEMPTS_MAX {
         if let Some(found) = look_for(call, bucket, key, named, wants_body).await? {
             return Ok(found);
@@ -86,12 +86,12 @@ pub(super) async fn find_version(
 
 /// As [`find_version`]; `None`: another null version has replaced the one being looked up.
 async fn look_for(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
     key: &ObjectKey,
     named: Option<&VersionId>,
     wants_body: bool,
-) -> Result<Option<Found>, Failure> {
+) -> Result<Option<Found>, OperationError> {
     let (coordinator, operation) = (call.coordinator(), call.routed.operation);
     let mut row = RowKey::object(bucket.reference.id, key.clone());
     // An older version must stay readable if the body of the newest one is lost.
@@ -240,7 +240,7 @@ pub(super) fn put_in_front<R>(
 
 /// After a write: deletes the chunks of the version it displaced, once current readers have had time to finish.
 pub(super) fn delete_gone(
-    call: &Call,
+    call: &RequestContext,
     bucket: &Bucket,
     key: &ObjectKey,
     written: &KeyState,

@@ -7,7 +7,7 @@ use ringfort_catalog::audit::{object_name, shortened};
 use ringfort_s3::origin::Origin;
 use ringfort_s3::names::{BucketName, VersionId};
 use ringfort_s3::parameters::Parameters;
-use ringfort_s3::route::Routed;
+use ringfort_s3::route::RoutedRequest;
 use http::Method;
 use ringfort_types::id::ObjectKey;
 use std::borrow::Cow;
@@ -73,7 +73,7 @@ pub(super) struct Audit {
 }
 
 impl Audit {
-    pub(super) fn note_route(&mut self, routed: &Routed) {
+    pub(super) fn note_route(&mut self, routed: &RoutedRequest) {
         self.operation = routed.operation.name();
         self.bucket.clone_from(&routed.bucket);
         self.key.clone_from(&routed.key);

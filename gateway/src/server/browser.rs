@@ -2,8 +2,8 @@
 
 use ringfort_catalog::CatalogError;
 use ringfort_catalog::failure::{refusal};
-use crate::exchange::{Answer, empty};
-use ringfort_s3::cors::{Asked, put_vary};
+use crate::exchange::{Response, empty};
+use ringfort_s3::cors::{CorsRequest, put_vary};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::host::website_bucket;
 use ringfort_s3::names::BucketName;
@@ -17,8 +17,8 @@ use http::{Method, StatusCode};
 ///
 /// # Errors
 /// `AccessForbidden` if none of the bucket's rules allows it.
-pub(super) async fn preflight(gateway: &Gateway, parts: &Parts) -> Result<Answer, S3Error> {
-    let asked = Asked::of_preflight(&parts.headers)?;
+pub(super) async fn preflight(gateway: &Gateway, parts: &Parts) -> Result<Response, S3Error> {
+    let asked = CorsRequest::of_preflight(&parts.headers)?;
     let refused = |why| S3Error::with_message(ErrorCode::AccessForbidden, why);
     let not_enabled = || refused("CORSResponse: CORS is not enabled for this bucket.");
     let name = named_bucket(parts, gateway)?.ok_or_else(not_enabled)?;
@@ -50,13 +50,13 @@ pub(super) fn named_bucket(
 pub(super) struct Page {
     bucket: BucketName,
     /// `None`: it is not a cross-origin request.
-    asked: Option<Asked>,
+    asked: Option<CorsRequest>,
 }
 
 impl Page {
     /// `None` if the answer needs no CORS headers.
     pub(super) fn of(parts: &Parts, gateway: &Gateway) -> Option<Self> {
-        let asked = Asked::of(&parts.method, &parts.headers);
+        let asked = CorsRequest::of(&parts.method, &parts.headers);
         let may_be_kept = [Method::GET, Method::HEAD].contains(&parts.method);
         if parts.method == Method::OPTIONS || asked.is_none() && !may_be_kept {
             return None;
@@ -66,7 +66,7 @@ impl Page {
     }
 
     /// Adds the headers that the bucket's CORS rules call for, to errors too.
-    pub(super) async fn add_cors_headers(self, gateway: &Gateway, answer: &mut Answer) {
+    pub(super) async fn add_cors_headers(self, gateway: &Gateway, answer: &mut Response) {
         let catalog = gateway.catalog();
         let status = answer.status();
         let found = match (&self.asked, status.as_u16()) {

@@ -3,18 +3,18 @@
 
 use super::audit::Audit;
 use super::guard::ConnectionState;
-use crate::exchange::{Answer, AnswerBody, Incoming};
+use crate::exchange::{Response, ResponseBody, Incoming};
 use crate::ops;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::form::{
-    BEHIND_BYTES_MAX, Form, Policy, Success, boundary, encoded_key, write_posted,
+    BEHIND_BYTES_MAX, PostForm, PostPolicy, SuccessAction, boundary, encoded_key, write_posted,
 };
 use ringfort_s3::host::object_address;
 use ringfort_s3::operation::Operation;
 use ringfort_s3::payload::body_length;
 use ringfort_s3::query::Query;
-use ringfort_s3::route::{Routed, bucket_of};
-use ringfort_s3::sigv4::{self, AuthRequest, FileSize, FormAuth, Verified};
+use ringfort_s3::route::{RoutedRequest, bucket_of};
+use ringfort_s3::sigv4::{self, AuthRequest, FileSize, FormAuth, VerifiedRequest};
 use ringfort_s3::unsupported::refuse_unsupported_headers;
 use crate::state::Gateway;
 use ringfort_access::sts;
@@ -35,7 +35,7 @@ pub(super) async fn post_object(
     mut parts: Parts,
     incoming: Incoming,
     audit: &mut Audit,
-) -> Result<Answer, S3Error> {
+) -> Result<Response, S3Error> {
     let base_domains = &gateway.config().base_domains;
     let bucket = bucket_of(&parts, base_domains)?.ok_or(ErrorCode::MethodNotAllowed)?;
     let boundary = boundary(&parts.headers)?;
@@ -60,7 +60,7 @@ pub(super) async fn post_object(
             let verified = verified?;
             connection.prove();
             let now_ms = gateway.coordinator().environment().now_ms();
-            let policy = Policy::read(auth.policy())?;
+            let policy = PostPolicy::read(auth.policy())?;
             let allowed = policy.check(&form, bucket.as_str(), now_ms)?;
             (verified, allowed, Some(access_key))
         }
@@ -77,7 +77,7 @@ pub(super) async fn post_object(
         &path,
     );
     parts.headers = headers;
-    let routed = Routed {
+    let routed = RoutedRequest {
         operation: Operation::PutObject,
         bucket: Some(bucket.clone()),
         key: Some(key.clone()),
@@ -89,7 +89,7 @@ pub(super) async fn post_object(
         key: access_key,
         origin: audit.origin,
     };
-    let call = ops::Call::new(gateway, parts, routed, sender, &audit.request_id, permit);
+    let call = ops::RequestContext::new(gateway, parts, routed, sender, &audit.request_id, permit);
     audit.note_parameters(&call.parameters);
     // Boxed: this future contains those of all operations.
     let stored = Box::pin(ops::run(call, incoming)).await?;
@@ -103,11 +103,11 @@ pub(super) async fn post_object(
 
 /// Limits the file's size by the policy and by the body's length. A file that is certain to be too large is refused unread.
 fn with_size(
-    verified: Verified,
+    verified: VerifiedRequest,
     allowed: FileSize,
     length: u64,
     received: u64,
-) -> Result<Verified, S3Error> {
+) -> Result<VerifiedRequest, S3Error> {
     let most = allowed.most.min(ops::PUT_BYTES_MAX);
     let to_come = length.saturating_sub(received);
     let at_least = to_come.saturating_sub(BEHIND_BYTES_MAX as u64);
@@ -123,7 +123,7 @@ fn with_size(
 }
 
 /// The answer to the browser once the file is stored.
-fn told(form: &Form, address: &str, (bucket, key): (&str, &str), mut stored: Answer) -> Answer {
+fn told(form: &PostForm, address: &str, (bucket, key): (&str, &str), mut stored: Response) -> Response {
     let text = |headers: &HeaderMap| {
         Some(
             headers
@@ -136,12 +136,12 @@ fn told(form: &Form, address: &str, (bucket, key): (&str, &str), mut stored: Ans
     };
     let etag = text(stored.headers()).unwrap_or_default();
     let (status, location) = match form.success(bucket, key, &etag) {
-        Success::Redirect(to) => (StatusCode::SEE_OTHER, to),
-        Success::Empty(200) => (StatusCode::OK, address.to_owned()),
-        Success::Empty(_) => (StatusCode::NO_CONTENT, address.to_owned()),
-        Success::Document => {
+        SuccessAction::Redirect(to) => (StatusCode::SEE_OTHER, to),
+        SuccessAction::Empty(200) => (StatusCode::OK, address.to_owned()),
+        SuccessAction::Empty(_) => (StatusCode::NO_CONTENT, address.to_owned()),
+        SuccessAction::Document => {
             let document = write_posted(address, bucket, key, &etag);
-            *stored.body_mut() = AnswerBody::Full(document.into());
+            *stored.body_mut() = ResponseBody::Full(document.into());
             let xml = HeaderValue::from_static("application/xml");
             stored.headers_mut().insert(CONTENT_TYPE, xml);
             (StatusCode::CREATED, address.to_owned())

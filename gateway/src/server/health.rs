@@ -2,7 +2,7 @@
 //!
 //! Ready means: this gateway can serve as much as any other, and no shutdown has begun.
 
-use crate::exchange::AnswerBody;
+use crate::exchange::ResponseBody;
 use crate::state::Gateway;
 use http::{HeaderMap, Method, StatusCode};
 
@@ -13,7 +13,7 @@ pub(super) fn health(
     method: &Method,
     uri: &http::Uri,
     headers: &HeaderMap,
-) -> Option<(StatusCode, AnswerBody)> {
+) -> Option<(StatusCode, ResponseBody)> {
     if ![Method::GET, Method::HEAD].contains(method)
         || uri.query().is_some()
         || gateway.config().is_website
@@ -29,7 +29,7 @@ pub(super) fn health(
 }
 
 /// Whether this gateway should get traffic, and if not, why.
-pub(super) fn ready(gateway: &Gateway) -> (StatusCode, AnswerBody) {
+pub(super) fn ready(gateway: &Gateway) -> (StatusCode, ResponseBody) {
     if gateway.is_draining() {
         return (StatusCode::SERVICE_UNAVAILABLE, text("shutting down"));
     }
@@ -42,6 +42,6 @@ pub(super) fn ready(gateway: &Gateway) -> (StatusCode, AnswerBody) {
     (status, text(&readiness.reason))
 }
 
-fn text(line: &str) -> AnswerBody {
-    AnswerBody::Full(format!("{line}\n").into())
+fn text(line: &str) -> ResponseBody {
+    ResponseBody::Full(format!("{line}\n").into())
 }

@@ -3,7 +3,7 @@
 use super::guard::ConnectionState;
 use super::outgoing::Outgoing;
 use super::request::end_with_connection;
-use crate::exchange::{AnswerBody, Lasting};
+use crate::exchange::{ResponseBody, KeepAliveBody};
 use crate::metrics::InFlight;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::xml::write::DECLARATION;
@@ -27,8 +27,8 @@ async fn answer(version: &str, document: Option<String>) -> String {
             sleep(Duration::from_secs(12)).await;
             document.map(Bytes::from)
         };
-        let lasting = Lasting::new(document, std::future::ready(None));
-        let mut answer = Response::new(AnswerBody::Lasting(lasting));
+        let lasting = KeepAliveBody::new(document, std::future::ready(None));
+        let mut answer = Response::new(ResponseBody::Lasting(lasting));
         end_with_connection(&mut answer, request.version());
         let mark = ConnectionState::new(String::new(), None).mark();
         let held = (mark, InFlight::request(), None);

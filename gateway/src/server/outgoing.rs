@@ -1,7 +1,7 @@
 //! A body being sent to a client: complete, or visibly cut short.
 
 use super::guard::UnderWay;
-use crate::exchange::AnswerBody;
+use crate::exchange::ResponseBody;
 use crate::metrics;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
@@ -23,7 +23,7 @@ pub(super) enum BrokenOff {
 
 /// A body being sent to a client. Its bytes are counted, and its request is in progress until it ends.
 pub(super) struct Outgoing {
-    body: AnswerBody,
+    body: ResponseBody,
     operation: &'static str,
     request_id: String,
     sent: u64,
@@ -40,7 +40,7 @@ pub(super) type Held = (
 
 impl Outgoing {
     pub(super) fn new(
-        body: AnswerBody,
+        body: ResponseBody,
         operation: &'static str,
         request_id: String,
         held: Held,
@@ -57,7 +57,7 @@ impl Outgoing {
     /// An empty body that holds nothing.
     pub(super) fn detached() -> Self {
         Self {
-            body: AnswerBody::Empty,
+            body: ResponseBody::Empty,
             operation: "Unknown",
             request_id: String::new(),
             sent: 0,
@@ -67,13 +67,13 @@ impl Outgoing {
 
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, BrokenOff>>> {
         match &mut self.body {
-            AnswerBody::Empty => Poll::Ready(None),
-            AnswerBody::Full(bytes) => {
+            ResponseBody::Empty => Poll::Ready(None),
+            ResponseBody::Full(bytes) => {
                 let bytes = std::mem::take(bytes);
-                self.body = AnswerBody::Empty;
+                self.body = ResponseBody::Empty;
                 Poll::Ready((!bytes.is_empty()).then_some(Ok(bytes)))
             }
-            AnswerBody::Stream { stream, left } => {
+            ResponseBody::Stream { stream, left } => {
                 if *left == 0 {
                     return Poll::Ready(None);
                 }
@@ -90,12 +90,12 @@ impl Outgoing {
                 };
                 Poll::Ready(Some(next))
             }
-            AnswerBody::Lasting(lasting) => {
+            ResponseBody::Lasting(lasting) => {
                 let next = ready!(lasting.poll_next(cx));
                 Poll::Ready(Some(match next {
                     Some((bytes, is_last)) => {
                         if is_last {
-                            self.body = AnswerBody::Empty;
+                            self.body = ResponseBody::Empty;
                         }
                         Ok(bytes)
                     }
@@ -124,7 +124,7 @@ impl Body for Outgoing {
             Some(Err(error)) => {
                 metrics::answer_cut();
                 tracing::error!(request_id = %this.request_id, operation = this.operation, %error, "an answer was cut short");
-                this.body = AnswerBody::Empty;
+                this.body = ResponseBody::Empty;
                 Some(Err(error))
             }
         })
@@ -164,7 +164,7 @@ mod tests {
             None,
         );
         Outgoing::new(
-            AnswerBody::Stream { stream, left },
+            ResponseBody::Stream { stream, left },
             "GetObject",
             String::new(),
             held,

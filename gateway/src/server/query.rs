@@ -3,9 +3,9 @@
 use super::audit::Audit;
 use super::guard::ConnectionState;
 use super::request::prove;
-use crate::exchange::{AnswerBody, Answer, Incoming};
+use crate::exchange::{ResponseBody, Response, Incoming};
 use ringfort_access::iam;
-use ringfort_access::query_api::{self, FORM_BYTES_MAX, Form, QueryCall, QueryError, Reply};
+use ringfort_access::query_api::{self, FORM_BYTES_MAX, QueryParameters, QueryRequest, QueryError, Reply};
 use ringfort_s3::route::bucket_of;
 use ringfort_s3::sigv4::{self, Service};
 use crate::state::Gateway;
@@ -49,7 +49,7 @@ pub(super) async fn answer(
     parts: Parts,
     incoming: Incoming,
     audit: &mut Audit,
-) -> Answer {
+) -> Response {
     audit.operation = match service {
         Service::Sts => "STS",
         _ => "IAM",
@@ -61,7 +61,7 @@ pub(super) async fn answer(
             query_api::refusal(service, &error, &audit.request_id)
         }
     };
-    response.map(|document| AnswerBody::Full(document.into()))
+    response.map(|document| ResponseBody::Full(document.into()))
 }
 
 async fn run(
@@ -85,7 +85,7 @@ async fn run(
     };
     // The URL and the body make one form, so a parameter in both counts as repeated.
     let in_url = parts.uri.query().unwrap_or_default().as_bytes();
-    let form = Form::parse(&[in_url, b"&", &body[..]].concat())?;
+    let form = QueryParameters::parse(&[in_url, b"&", &body[..]].concat())?;
     if key.is_none() && form.get("Version") == Some(IAM_VERSION) {
         let why = "Request is missing a signature";
         return Err(QueryError::new(403, "MissingAuthenticationToken", why));
@@ -93,7 +93,7 @@ async fn run(
     let action = action_of(service, &form);
     let action = action.ok_or_else(|| QueryError::no_such_action(&form))?;
     audit.operation = action;
-    let call = QueryCall {
+    let call = QueryRequest {
         service: Arc::clone(gateway.identities()),
         form,
         key,
@@ -116,7 +116,7 @@ const fn actions(service: Service) -> &'static [query_api::Action] {
 }
 
 /// The name of the action that a form asks for, if the service has it.
-fn action_of(service: Service, form: &Form) -> Option<&'static str> {
+fn action_of(service: Service, form: &QueryParameters) -> Option<&'static str> {
     let asked = form.get("Action")?;
     let mut actions = actions(service).iter().map(|(name, ..)| *name);
     actions.find(|action| *action == asked)
@@ -126,7 +126,7 @@ fn action_of(service: Service, form: &Form) -> Option<&'static str> {
 async fn dispatch(
     service: Service,
     action: &'static str,
-    call: &QueryCall,
+    call: &QueryRequest,
 ) -> Result<Reply, QueryError> {
     match service {
         Service::Iam => iam::run(action, call).await,

@@ -10,23 +10,23 @@ use super::health::health;
 use super::outgoing::{Held, Outgoing};
 use super::{query, website};
 use ringfort_catalog::AccessKey;
-use crate::exchange::{Answer, AnswerBody, Incoming, Progress, caught};
+use crate::exchange::{Response, ResponseBody, Incoming, Progress, caught};
 use crate::metrics::{self, InFlight};
 use crate::ops;
 use ringfort_s3::origin::{Origin, Peer};
 use ringfort_s3::control;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::headers::check_section_size;
-use ringfort_s3::meaning::Meaning;
+use ringfort_s3::meaning::ParsedRequest;
 use ringfort_s3::operation::Operation;
-use ringfort_s3::sigv4::{self, AuthRequest, Verified};
+use ringfort_s3::sigv4::{self, AuthRequest, VerifiedRequest};
 use ringfort_s3::unsupported::refuse_unsupported_headers;
 use crate::state::Gateway;
 use ringfort_access::sts;
 use futures_util::FutureExt as _;
 use http::header::{CONNECTION, CONTENT_TYPE, EXPECT, HeaderName, HeaderValue, SERVER};
 use http::request::Parts;
-use http::{Method, Request, Response, StatusCode, Version};
+use http::{Method, Request, StatusCode, Version};
 use http_body::Body as _;
 use ringfort_wire::unstoppable::Unstoppable;
 use std::convert::Infallible;
@@ -49,7 +49,7 @@ pub(super) async fn answer(
     peer: Peer,
     peer_text: Arc<PeerText>,
     request: Request<hyper::body::Incoming>,
-) -> Result<Response<Outgoing>, Infallible> {
+) -> Result<http::Response<Outgoing>, Infallible> {
     let random = gateway.coordinator().environment().random_id();
     let origin = Origin::of(peer, request.headers(), &gateway.config().trusted_proxies);
     let audit = Audit {
@@ -96,7 +96,7 @@ pub(super) async fn answer(
         // Panics in handlers are caught earlier. This is a panic elsewhere, or the runtime is shutting down.
         tracing::error!(%request_id, %error, "a request's task ended early");
         metrics::panicked();
-        let mut response = Response::new(Outgoing::detached());
+        let mut response = http::Response::new(Outgoing::detached());
         *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
         response
     }))
@@ -109,7 +109,7 @@ async fn respond(
     mut audit: Audit,
     odd_origin: Option<S3Error>,
     (mark, in_flight): (super::guard::UnderWay, InFlight),
-) -> Response<Outgoing> {
+) -> http::Response<Outgoing> {
     let began = Instant::now();
     let (parts, body) = request.into_parts();
     let is_head = parts.method == Method::HEAD;
@@ -150,7 +150,7 @@ async fn respond(
     let (operation, request_id) = (audit.operation(), audit.request_id.clone());
     let status = answer.status().as_u16();
     let outcome = match answer.body_mut() {
-        AnswerBody::Lasting(lasting) => lasting.take_outcome(),
+        ResponseBody::Lasting(lasting) => lasting.take_outcome(),
         _ => None,
     };
     match outcome {
@@ -187,7 +187,7 @@ fn note(
 }
 
 /// HTTP/1.0 has no chunks: a body without a length ends with its connection, so no keep-alive may be promised.
-pub(super) fn end_with_connection(answer: &mut Answer, version: Version) {
+pub(super) fn end_with_connection(answer: &mut Response, version: Version) {
     if version == Version::HTTP_10 {
         // Otherwise hyper adds its own "keep-alive".
         *answer.version_mut() = Version::HTTP_10;
@@ -203,8 +203,8 @@ fn is_refusal(parts: &Parts, connection: &ConnectionState) -> bool {
         .is_some_and(|value| value.as_bytes() == connection.token.as_bytes())
 }
 
-fn plain(status: StatusCode, body: AnswerBody) -> Answer {
-    let mut answer = Answer::new(body);
+fn plain(status: StatusCode, body: ResponseBody) -> Response {
+    let mut answer = Response::new(body);
     *answer.status_mut() = status;
     answer.headers_mut().insert(
         CONTENT_TYPE,
@@ -220,7 +220,7 @@ async fn handle(
     mut parts: Parts,
     incoming: Incoming,
     audit: &mut Audit,
-) -> Result<Answer, S3Error> {
+) -> Result<Response, S3Error> {
     check_section_size(&parts.headers)?;
     if parts.method == Method::OPTIONS || gateway.config().is_website {
         audit.bucket = browser::named_bucket(&parts, gateway).ok().flatten();
@@ -238,7 +238,7 @@ async fn handle(
         return Ok(Box::pin(answered).await);
     }
     // Parsed first, for the audit line and the region. Errors are reported only after the signature is checked.
-    let meaning = Meaning::of(&parts, &gateway.config().base_domains);
+    let meaning = ParsedRequest::of(&parts, &gateway.config().base_domains);
     if let Ok(meaning) = &meaning {
         audit.note_route(&meaning.routed);
     } else if !audit.is_control {
@@ -265,7 +265,7 @@ async fn handle(
             (meaning, verified, Some(key))
         }
     };
-    let Meaning { routed, headers } = meaning?;
+    let ParsedRequest { routed, headers } = meaning?;
     routed.operation.require_supported()?;
     if let Some(headers) = headers {
         parts.headers = headers;
@@ -276,7 +276,7 @@ async fn handle(
         key,
         origin: audit.origin,
     };
-    let call = ops::Call::new(gateway, parts, routed, sender, &audit.request_id, permit);
+    let call = ops::RequestContext::new(gateway, parts, routed, sender, &audit.request_id, permit);
     audit.note_parameters(&call.parameters);
     // Boxed: this future contains those of all operations.
     Box::pin(ops::run(call, incoming)).await
@@ -291,7 +291,7 @@ pub(super) async fn prove(
     auth: &AuthRequest,
     parts: &Parts,
     audit: &mut Audit,
-) -> Result<(Verified, Arc<AccessKey>), S3Error> {
+) -> Result<(VerifiedRequest, Arc<AccessKey>), S3Error> {
     gateway.verifier.check_allowed(auth)?;
     let (id, token) = (auth.access_key_id(), sigv4::session_token(parts)?);
     let key = sts::signer(gateway.identities(), id.unwrap_or_default(), token.as_deref()).await?;
@@ -304,12 +304,12 @@ pub(super) async fn prove(
 /// Turns an error into an answer, and adds the headers that every answer carries.
 fn finish(
     gateway: &Gateway,
-    handled: Result<Answer, S3Error>,
+    handled: Result<Response, S3Error>,
     is_head: bool,
     must_close: bool,
     progress: &Progress,
     audit: &Audit,
-) -> Answer {
+) -> Response {
     let mut answer = match handled {
         Ok(answer) => answer,
         Err(error) => {
@@ -351,8 +351,8 @@ fn region_to_tell<'a>(error: &'a S3Error, audit: &Audit, own: &'a str) -> Option
         .or_else(|| is_asked.then_some(own))
 }
 
-fn error_answer(error: &S3Error, is_head: bool, audit: &Audit, host_id: &str) -> Answer {
-    let mut answer = Answer::new(AnswerBody::Empty);
+fn error_answer(error: &S3Error, is_head: bool, audit: &Audit, host_id: &str) -> Response {
+    let mut answer = Response::new(ResponseBody::Empty);
     *answer.status_mut() =
         StatusCode::from_u16(error.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     for (name, value) in &error.headers {
@@ -368,7 +368,7 @@ fn error_answer(error: &S3Error, is_head: bool, audit: &Audit, host_id: &str) ->
         answer
             .headers_mut()
             .insert(CONTENT_TYPE, HeaderValue::from_static("application/xml"));
-        *answer.body_mut() = AnswerBody::Full(document.into());
+        *answer.body_mut() = ResponseBody::Full(document.into());
     }
     answer
 }

@@ -4,7 +4,7 @@
 
 use super::audit::Audit;
 use ringfort_catalog::failure::{refusal};
-use crate::exchange::{Answer, AnswerBody, empty};
+use crate::exchange::{Response, ResponseBody, empty};
 use crate::ops;
 use ringfort_s3::origin::Origin;
 use ringfort_s3::error::{ErrorCode, S3Error};
@@ -13,9 +13,9 @@ use ringfort_s3::host::website_bucket;
 use ringfort_s3::names::{BucketName, decode_text, object_key};
 use ringfort_s3::operation::Operation;
 use ringfort_s3::query::Query;
-use ringfort_s3::route::Routed;
+use ringfort_s3::route::RoutedRequest;
 use ringfort_s3::sigv4::admit_anonymous;
-use ringfort_s3::website::{Next, Redirect, Visit, Website};
+use ringfort_s3::website::{WebsiteAction, Redirect, WebsiteRequest, Website};
 use ringfort_s3::xml::escape;
 use crate::state::Gateway;
 use http::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, HOST, HeaderValue, LOCATION};
@@ -52,7 +52,7 @@ pub(super) async fn visit(
     permit: Arc<OwnedSemaphorePermit>,
     parts: Parts,
     audit: &mut Audit,
-) -> Answer {
+) -> Response {
     audit.operation = "Website";
     let is_head = parts.method == Method::HEAD;
     let visitor = Visitor {
@@ -67,7 +67,7 @@ pub(super) async fn visit(
 }
 
 impl Visitor<'_> {
-    async fn answer(&self) -> Result<Answer, S3Error> {
+    async fn answer(&self) -> Result<Response, S3Error> {
         if ![Method::GET, Method::HEAD].contains(&self.parts.method) {
             return Err(S3Error::new(ErrorCode::MethodNotAllowed).with_header(ALLOW, "GET, HEAD"));
         }
@@ -81,7 +81,7 @@ impl Visitor<'_> {
         let name = website_bucket(host, &self.gateway.config().base_domains)?;
         let path = self.parts.uri.path();
         let key = decode_text(path.strip_prefix('/').unwrap_or(path))?;
-        let visit = Visit {
+        let visit = WebsiteRequest {
             protocol: match self.origin.is_secure {
                 true => "https",
                 false => "http",
@@ -109,7 +109,7 @@ impl Visitor<'_> {
                 .ok_or(ErrorCode::NoSuchBucket)?;
             let website = bucket.website.clone();
             let website = website.ok_or(ErrorCode::NoSuchWebsiteConfiguration)?;
-            if let Next::Redirect(to) = website.begin(visit) {
+            if let WebsiteAction::Redirect(to) = website.begin(visit) {
                 return Ok(sent_to(&to));
             }
             kept = Some(bucket);
@@ -122,9 +122,9 @@ impl Visitor<'_> {
         &self,
         bucket: &BucketName,
         website: &Website,
-        visit: Visit<'_>,
-    ) -> Result<Option<Answer>, S3Error> {
-        let Next::Object(key) = website.begin(visit) else {
+        visit: WebsiteRequest<'_>,
+    ) -> Result<Option<Response>, S3Error> {
+        let WebsiteAction::Object(key) = website.begin(visit) else {
             return Ok(None);
         };
         let is_head = self.parts.method == Method::HEAD;
@@ -167,7 +167,7 @@ impl Visitor<'_> {
         key: &str,
         is_head: bool,
         headers: &HeaderMap,
-    ) -> Result<Answer, S3Error> {
+    ) -> Result<Response, S3Error> {
         let (operation, method) = match is_head {
             true => (Operation::HeadObject, Method::HEAD),
             false => (Operation::GetObject, Method::GET),
@@ -175,7 +175,7 @@ impl Visitor<'_> {
         let mut parts = self.parts.clone();
         parts.method = method;
         parts.headers = headers.clone();
-        let routed = Routed {
+        let routed = RoutedRequest {
             operation,
             bucket: Some(bucket.clone()),
             key: Some(object_key(key.to_owned())?),
@@ -188,7 +188,7 @@ impl Visitor<'_> {
             origin: self.origin,
         };
         let permit = Arc::clone(&self.permit);
-        let call = ops::Call::new(
+        let call = ops::RequestContext::new(
             self.gateway,
             parts,
             routed,
@@ -206,14 +206,14 @@ fn status_of(error: &S3Error) -> StatusCode {
 }
 
 /// The redirect that is set on the object itself, if any.
-fn own_redirect(answer: &Answer) -> Option<Answer> {
+fn own_redirect(answer: &Response) -> Option<Response> {
     let location = answer.headers().get(REDIRECT)?.clone();
     let mut answer = empty(StatusCode::MOVED_PERMANENTLY);
     answer.headers_mut().insert(LOCATION, location);
     Some(answer)
 }
 
-fn sent_to(to: &Redirect) -> Answer {
+fn sent_to(to: &Redirect) -> Response {
     let status = StatusCode::from_u16(to.status).unwrap_or(StatusCode::FOUND);
     let mut answer = empty(status);
     if let Ok(location) = HeaderValue::from_str(&to.location) {
@@ -223,7 +223,7 @@ fn sent_to(to: &Redirect) -> Answer {
 }
 
 /// An error as an HTML page.
-fn page(error: &S3Error, is_head: bool) -> Answer {
+fn page(error: &S3Error, is_head: bool) -> Response {
     let status = status_of(error);
     let mut html = format!("<!DOCTYPE html>\n<title>{status}</title>\n<h1>{status}</h1>\n<p>");
     escape::push_text(&mut html, error.code.as_str());
@@ -232,7 +232,7 @@ fn page(error: &S3Error, is_head: bool) -> Answer {
     html.push_str("</p>\n");
     let mut answer = empty(status);
     if !is_head {
-        *answer.body_mut() = AnswerBody::Full(html.into());
+        *answer.body_mut() = ResponseBody::Full(html.into());
     }
     let headers = answer.headers_mut();
     headers.insert(

@@ -16,7 +16,7 @@
 //! neither used for promises nor reported until both slots hold it, and a segment is not deleted while a slot points into it.
 
 use super::segment::location::Position;
-use super::segment::record_format::Fields;
+use super::segment::record_format::FieldReader;
 use crate::disk::{Disk, DiskFile, sync_failed};
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{ClusterId, DiskId};
@@ -155,7 +155,7 @@ fn decode(slot: &[u8; SLOT_LEN]) -> Option<AnchorFacts> {
     if crc != crc32c::crc32c(said).to_le_bytes() {
         return None;
     }
-    let mut from = Fields(said);
+    let mut from = FieldReader(said);
     if from.array()? != MAGIC || from.u32()? != VERSION {
         return None;
     }

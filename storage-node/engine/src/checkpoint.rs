@@ -5,8 +5,8 @@
 
 use super::index::digest::Digest;
 use super::index::facts::{CheckpointFacts, FactEntry, SegmentEntry};
-use super::index::table::Table;
-use super::index::{Changes, IndexError, TRIES};
+use super::index::table::Memtable;
+use super::index::{IndexBatch, IndexError, TRIES};
 use super::segment::location::Position;
 use super::segment::record_format::FactKey;
 use super::store::Store;
@@ -24,8 +24,8 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 const OVERRUN: usize = 4;
 
 /// The snapshot of changes that a checkpoint writes.
-pub(super) struct Frozen {
-    table: Arc<Table>,
+pub(super) struct CheckpointSnapshot {
+    table: Arc<Memtable>,
     facts: Vec<(FactKey, FactEntry)>,
     digests: Vec<(PartitionId, Digest)>,
     segments: Vec<(u64, Option<SegmentEntry>)>,
@@ -35,7 +35,7 @@ pub(super) struct Frozen {
 type Waiter = oneshot::Sender<Result<(), EngineError>>;
 
 #[derive(Debug, Default)]
-struct Orders {
+struct CheckpointRequests {
     is_due: bool,
     is_stopping: bool,
     is_stuck: bool,
@@ -46,7 +46,7 @@ struct Orders {
 #[derive(Debug)]
 pub struct Checkpointer {
     store: Arc<Store>,
-    orders: Mutex<Orders>,
+    orders: Mutex<CheckpointRequests>,
     wake: Condvar,
     finished: Condvar,
     running: Mutex<()>,
@@ -173,7 +173,7 @@ impl Checkpointer {
         let frozen = self.freeze(is_rebuilding);
         // On a full disk, keep the remaining space for checkpoints that allow segments to be removed.
         let has_room = store.ask_free_bytes() >= store.options.reserve_bytes;
-        let mut changes = Changes {
+        let mut changes = IndexBatch {
             table: &frozen.table,
             facts: frozen.facts,
             digests: frozen.digests,
@@ -210,14 +210,14 @@ impl Checkpointer {
     }
 
     /// Freezes the table together with everything that must be consistent with it.
-    pub(super) fn freeze(&self, is_rebuilding: bool) -> Frozen {
+    pub(super) fn freeze(&self, is_rebuilding: bool) -> CheckpointSnapshot {
         let _applying = self.store.apply_gate.lock();
         let mut state = self.store.state.write();
         if let Some(frozen) = state.frozen.take() {
             // The older table never reached the file. Merge the newer one into it, so that it matches the current position and
             // counts.
             let newer = std::mem::take(&mut state.active);
-            let mut whole = Arc::try_unwrap(frozen).unwrap_or_else(|shared| Table::clone(&shared));
+            let mut whole = Arc::try_unwrap(frozen).unwrap_or_else(|shared| Memtable::clone(&shared));
             whole.absorb(newer);
             state.active = whole;
         }
@@ -252,7 +252,7 @@ impl Checkpointer {
         };
         let changed = table.segments.iter();
         let segments = changed.map(|number| (*number, entry(*number))).collect();
-        Frozen {
+        CheckpointSnapshot {
             table,
             facts,
             digests,

@@ -4,7 +4,7 @@
 //! the lists are not built yet, the whole index is scanned in key order, a bounded piece at a time.
 
 use super::index::digest::{Digest, leaf, term};
-use super::index::lists::Kind;
+use super::index::lists::ListKind;
 use super::index::rows::{RowTable, index_key, row_key};
 use super::leaves::are_few;
 use super::{Engine, EngineError, index};
@@ -23,14 +23,14 @@ pub type LeafRow = (RowKey, PartitionId, Ballot);
 
 /// One piece of a scan.
 #[derive(Debug)]
-pub struct Scanned<T, K> {
+pub struct ScanBatch<T, K> {
     /// The entries found, in order.
     pub found: Vec<T>,
     /// Everything up to this key was examined. `None` if the scan is complete.
     pub examined: Option<K>,
 }
 
-impl<T, K> Scanned<T, K> {
+impl<T, K> ScanBatch<T, K> {
     const fn nothing() -> Self {
         Self {
             found: Vec::new(),
@@ -105,12 +105,12 @@ impl Engine {
         wanted: &LeafMasks,
         after: Option<&RowKey>,
         (examine, limit): (usize, usize),
-    ) -> Result<Scanned<LeafRow, RowKey>, EngineError> {
+    ) -> Result<ScanBatch<LeafRow, RowKey>, EngineError> {
         let store = &self.inner.store;
         let after = after.map(index_key);
         let wanted = &self.occupied(wanted, |digest| &digest.rows);
         if wanted.is_empty() {
-            return Ok(Scanned::nothing());
+            return Ok(ScanBatch::nothing());
         }
         if let Some(sought) = self.seek_rows(wanted, after.as_ref(), (examine, limit))? {
             return Ok(sought);
@@ -141,14 +141,14 @@ impl Engine {
                 }
             }
             if count == left {
-                return Ok(Scanned {
+                return Ok(ScanBatch {
                     found,
                     examined: last,
                 });
             }
             left -= count;
         }
-        Ok(Scanned {
+        Ok(ScanBatch {
             found,
             examined: None,
         })
@@ -160,7 +160,7 @@ impl Engine {
         wanted: &LeafMasks,
         after: Option<&(RowTable, Vec<u8>)>,
         (examine, limit): (usize, usize),
-    ) -> Result<Option<Scanned<LeafRow, RowKey>>, EngineError> {
+    ) -> Result<Option<ScanBatch<LeafRow, RowKey>>, EngineError> {
         let store = &self.inner.store;
         if !self.are_few(wanted) {
             return Ok(None);
@@ -184,11 +184,11 @@ impl Engine {
             }
             if let Some(end) = piece.end {
                 let examined = Some(named(table, &end)?);
-                return Ok(Some(Scanned { found, examined }));
+                return Ok(Some(ScanBatch { found, examined }));
             }
         }
         let examined = None;
-        Ok(Some(Scanned { found, examined }))
+        Ok(Some(ScanBatch { found, examined }))
     }
 
     /// Drops empty leaves. A new member asks for whole partitions, most of which may hold no rows: a bucket uses only 16.
@@ -211,24 +211,24 @@ impl Engine {
         wanted: &LeafMasks,
         after: Option<ChunkId>,
         (examine, limit): (usize, usize),
-    ) -> Result<Scanned<(ChunkId, PartitionId), ChunkId>, EngineError> {
+    ) -> Result<ScanBatch<(ChunkId, PartitionId), ChunkId>, EngineError> {
         let examine = examine.max(1);
         let wanted = &self.occupied(wanted, |digest| &digest.chunks);
         if wanted.is_empty() {
-            return Ok(Scanned::nothing());
+            return Ok(ScanBatch::nothing());
         }
         if self.are_few(wanted) {
             let store = &self.inner.store;
             let from = after.map_or(Bound::Unbounded, |id| Bound::Excluded(id.0.to_vec()));
             let limits = (examine, limit.max(1));
-            if let Some(piece) = store.in_leaves(Kind::Chunk, wanted, &from, limits)? {
+            if let Some(piece) = store.in_leaves(ListKind::Chunk, wanted, &from, limits)? {
                 let id = |key: &[u8]| {
                     let id = key.try_into().map(ChunkId);
                     id.map_err(|_| store.doubt(index::doubt("a chunk's key is not valid")))
                 };
                 let entries = piece.entries.into_iter();
                 let found = entries.map(|(key, (partition, _))| Ok((id(&key)?, partition)));
-                return Ok(Scanned {
+                return Ok(ScanBatch {
                     found: found.collect::<Result<_, EngineError>>()?,
                     examined: piece.end.map(|end| id(&end)).transpose()?,
                 });
@@ -246,7 +246,7 @@ impl Engine {
                 wanted.get(partition).is_some_and(|mask| mask & bit != 0)
             })
             .collect();
-        Ok(Scanned { found, examined })
+        Ok(ScanBatch { found, examined })
     }
 }
 

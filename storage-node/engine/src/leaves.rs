@@ -2,7 +2,7 @@
 
 use super::EngineError;
 use super::compare::LeafMasks;
-use super::index::lists::{Kind, Leaf};
+use super::index::lists::{ListKind, Leaf};
 use super::index::rows::RowTable;
 use super::index::{IndexError, Snapshot};
 use super::store::{Store, as_slice, changes_in, chunk_changes_in};
@@ -17,16 +17,16 @@ use std::ops::Bound;
 type Entries = BTreeMap<Vec<u8>, (PartitionId, Ballot)>;
 
 /// Changes since the last checkpoint. `None` means removed.
-type Changes = BTreeMap<Vec<u8>, Option<(PartitionId, Ballot)>>;
+type PendingChanges = BTreeMap<Vec<u8>, Option<(PartitionId, Ballot)>>;
 
 /// One piece of the leaves' contents.
-pub(super) struct Piece {
+pub(super) struct LeafBatch {
     pub(super) entries: Entries,
     /// The piece is complete up to this key. `None` if nothing follows.
     pub(super) end: Option<Vec<u8>>,
 }
 
-impl Piece {
+impl LeafBatch {
     /// Keeps at most the first `limit` entries, and none past `end`.
     fn shorten(&mut self, limit: usize) {
         if let Some(last) = self.entries.keys().nth(limit.saturating_sub(1)) {
@@ -56,18 +56,18 @@ impl Store {
     /// the last checkpoint. `None` if the lists are not built yet.
     pub(super) fn in_leaves(
         &self,
-        kind: Kind,
+        kind: ListKind,
         wanted: &LeafMasks,
         from: &Bound<Vec<u8>>,
         (examine, limit): (usize, usize),
-    ) -> Result<Option<Piece>, EngineError> {
+    ) -> Result<Option<LeafBatch>, EngineError> {
         self.reading(|| {
             let (changes, snapshot) = {
                 let state = self.state.read();
                 let changes = match kind {
-                    Kind::Object => row_changes(&state, RowTable::Objects, from, examine),
-                    Kind::Part => row_changes(&state, RowTable::Parts, from, examine),
-                    Kind::Chunk => chunk_changes(&state, from, examine),
+                    ListKind::Object => row_changes(&state, RowTable::Objects, from, examine),
+                    ListKind::Part => row_changes(&state, RowTable::Parts, from, examine),
+                    ListKind::Chunk => chunk_changes(&state, from, examine),
                 };
                 (changes, self.index.snapshot())
             };
@@ -76,7 +76,7 @@ impl Store {
                 return Ok(None);
             }
             let last = changes.last_key_value().map(|(key, _)| key.clone());
-            let mut piece = Piece {
+            let mut piece = LeafBatch {
                 entries: Entries::new(),
                 end: last.filter(|_| changes.len() == examine),
             };
@@ -95,7 +95,7 @@ impl Store {
     }
 }
 
-impl Piece {
+impl LeafBatch {
     /// Adds a leaf's entries, up to the end of this piece.
     fn add(
         &mut self,
@@ -123,7 +123,7 @@ impl Piece {
     }
 }
 
-fn leaves(kind: Kind, wanted: &LeafMasks) -> impl Iterator<Item = Leaf> {
+fn leaves(kind: ListKind, wanted: &LeafMasks) -> impl Iterator<Item = Leaf> {
     wanted.iter().flat_map(move |(partition, mask)| {
         let is_wanted = move |leaf: &u8| mask & (1 << leaf) != 0;
         (0..32).filter(is_wanted).map(move |leaf| Leaf {
@@ -134,7 +134,7 @@ fn leaves(kind: Kind, wanted: &LeafMasks) -> impl Iterator<Item = Leaf> {
     })
 }
 
-fn is_in(kind: Kind, wanted: &LeafMasks, partition: PartitionId, key: &[u8]) -> bool {
+fn is_in(kind: ListKind, wanted: &LeafMasks, partition: PartitionId, key: &[u8]) -> bool {
     let mask = wanted.get(&partition);
     mask.is_some_and(|mask| mask & (1 << Leaf::of(kind, key, partition).leaf) != 0)
 }
@@ -144,7 +144,7 @@ fn row_changes(
     table: RowTable,
     from: &Bound<Vec<u8>>,
     examine: usize,
-) -> Changes {
+) -> PendingChanges {
     let changes = changes_in(state, table, (from, &Bound::Unbounded), examine);
     let changes = changes.into_iter();
     changes
@@ -152,7 +152,7 @@ fn row_changes(
         .collect()
 }
 
-fn chunk_changes(state: &super::store::State, from: &Bound<Vec<u8>>, examine: usize) -> Changes {
+fn chunk_changes(state: &super::store::State, from: &Bound<Vec<u8>>, examine: usize) -> PendingChanges {
     let id = |key: &Vec<u8>| ChunkId(key[..].try_into().unwrap_or([u8::MAX; 16]));
     let from = from.as_ref().map(id);
     let changes = chunk_changes_in(state, from, examine).into_iter();
@@ -342,7 +342,7 @@ mod tests {
                 });
                 assert_eq!(rows_in(&engine, &few, limits), rows, "seed {seed}");
                 let mut chunks = chunks_in(&engine, &everything(), (100, 100));
-                chunks.retain(|(id, partition)| is_wanted(Kind::Chunk, &id.0, *partition));
+                chunks.retain(|(id, partition)| is_wanted(ListKind::Chunk, &id.0, *partition));
                 assert_eq!(chunks_in(&engine, &few, limits), chunks, "seed {seed}");
             }
         }

@@ -37,8 +37,8 @@ mod write_gate;
 use checkpoint::Checkpointer;
 use index::LISTED_AT_ONCE;
 use parking_lot::Mutex;
-use queue::{Item, Origin, Queue};
-use reclaim::Reclaimer;
+use queue::{QueuedRecord, RecordSource, WriteQueue};
+use reclaim::Compactor;
 use recovery::partition_facts;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{ClusterId, DiskId, Epoch, Generation, PartitionId};
@@ -56,14 +56,14 @@ use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::time::Instant;
 
 pub use index::lists::is_bare;
-pub use lookup::{FoundRow, RowNow};
+pub use lookup::{FoundRow, RowLookup};
 pub use read::ListedRow;
 pub use segment::location::BodyLocation;
 pub use sync_times::SyncTimes;
-pub use types::Caching;
+pub use types::CachePolicy;
 pub use types::{
-    ChunkFacts, ChunkOwner, CompactReport, EngineError, EngineOptions, EngineStats, Held, Mutation,
-    PartitionFacts, RecoveryReport, Rot, StoredRow,
+    ChunkFacts, ChunkOwner, CompactReport, EngineError, EngineOptions, EngineStats, CorruptContent, Mutation,
+    PartitionFacts, RecoveryReport, CorruptRange, StoredRow,
 };
 
 /// The engine of one disk. Cheap to clone. Dropping the last clone writes what is queued and releases the folder, which blocks
@@ -76,9 +76,9 @@ pub struct Engine {
 #[derive(Debug)]
 struct Inner {
     store: Arc<Store>,
-    queue: Arc<Queue>,
+    queue: Arc<WriteQueue>,
     checkpointer: Arc<Checkpointer>,
-    reclaimer: Reclaimer,
+    reclaimer: Compactor,
     /// Set if the caller drives the engine.
     writer: Mutex<Option<Writer>>,
     threads: Mutex<Vec<JoinHandle<()>>>,
@@ -171,14 +171,14 @@ impl Engine {
     /// the mutation is in the index.
     pub fn submit(&self, mutation: Mutation) -> Commit {
         let caching = match mutation {
-            Mutation::Chunk { .. } => Caching::Bypass,
-            _ => Caching::Keep,
+            Mutation::Chunk { .. } => CachePolicy::Bypass,
+            _ => CachePolicy::Keep,
         };
         self.submit_with(mutation, caching)
     }
 
     /// Like [`Self::submit`], but the caller chooses the caching. `submit` caches everything but chunks.
-    pub fn submit_with(&self, mutation: Mutation, caching: Caching) -> Commit {
+    pub fn submit_with(&self, mutation: Mutation, caching: CachePolicy) -> Commit {
         let (sender, done) = oneshot::channel();
         match (self.inner.store.gate.check(), split(mutation)) {
             (Err(error), _) => drop(sender.send(Err(error))),
@@ -186,11 +186,11 @@ impl Engine {
                 what: "submit a mutation".to_owned(),
                 message: "it is longer than 4 GiB".to_owned(),
             }))),
-            (Ok(()), Some((entry, first, second))) => self.inner.queue.push(Item {
+            (Ok(()), Some((entry, first, second))) => self.inner.queue.push(QueuedRecord {
                 entry,
                 first,
                 second,
-                origin: Origin::Submitted,
+                origin: RecordSource::Submitted,
                 caching,
                 done: Some(sender),
             }),

@@ -5,7 +5,7 @@
 
 use super::types::EngineError;
 use super::{Engine, Inner, stopped};
-use crate::disk::watchdog::{Condition, in_task};
+use crate::disk::watchdog::{DiskCondition, in_task};
 use ringfort_wire::blocking::spawn_blocking;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -145,7 +145,7 @@ impl Engine {
         let condition = self.inner.store.watchdog.condition();
         let reason = condition
             .reason()
-            .filter(|_| condition == Condition::ReadsHang);
+            .filter(|_| condition == DiskCondition::ReadsHang);
         reason.map_or(Ok(()), |why| Err(refused(why)))
     }
 }

@@ -7,7 +7,7 @@
 use super::Engine;
 use super::index::rows::{RowTable, index_key};
 use super::read::stored;
-use super::store::Seen;
+use super::store::RowSource;
 use super::types::{EngineError, StoredRow};
 use ringfort_types::id::RowKey;
 
@@ -22,7 +22,7 @@ pub struct FoundRow {
 
 /// A register as it is now.
 #[derive(Clone, Debug)]
-pub enum RowNow {
+pub enum RowLookup {
     /// The current row, or `None` if nothing is stored.
     Is(Option<StoredRow>),
     /// Memory alone cannot tell; look the row up again.
@@ -39,9 +39,9 @@ impl Engine {
         // Count before reading the file: a concurrent checkpoint can then only make the row look too old, never too new.
         let (seen, checkpoints) = store.row_in_memory(&at);
         let row = match seen {
-            Seen::InMemory(row) => row.map(|(row, segment)| stored(row, segment)),
+            RowSource::InMemory(row) => row.map(|(row, segment)| stored(row, segment)),
             // If compaction removes its segment meanwhile, the row has changed, so `row_now` will not return this one.
-            Seen::Below => self
+            RowSource::Below => self
                 .in_place(|| store.reading(|| store.index.row(at.0, &at.1)))?
                 .map(|row| {
                     let segment = store.segment(row.location.position.segment);
@@ -57,12 +57,12 @@ impl Engine {
 
     /// What is stored for a register now, from memory alone.
     #[must_use]
-    pub fn row_now(&self, found: &FoundRow) -> RowNow {
+    pub fn row_now(&self, found: &FoundRow) -> RowLookup {
         let (seen, checkpoints) = self.inner.store.row_in_memory(&found.at);
         match seen {
-            Seen::InMemory(row) => RowNow::Is(row.map(|(row, segment)| stored(row, segment))),
-            Seen::Below if checkpoints == found.checkpoints => RowNow::Is(found.row.clone()),
-            Seen::Below => RowNow::Unknown,
+            RowSource::InMemory(row) => RowLookup::Is(row.map(|(row, segment)| stored(row, segment))),
+            RowSource::Below if checkpoints == found.checkpoints => RowLookup::Is(found.row.clone()),
+            RowSource::Below => RowLookup::Unknown,
         }
     }
 }

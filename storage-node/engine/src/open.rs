@@ -3,10 +3,10 @@
 use super::anchor::{ANCHOR_NAME, Anchor, AnchorFacts};
 use super::index::redb_index::{INDEX_NAME, RENEWED_NAME};
 use super::limits::Limits;
-use super::reclaim::Reclaimer;
-use super::recovery::{self, Opened, io_failure};
+use super::reclaim::Compactor;
+use super::recovery::{self, RecoveredEngine, io_failure};
 use super::segment::file::{HEADER_LEN, SegmentFile, segment_name, segment_number};
-use super::segment::scan::{Found, Scanner};
+use super::segment::scan::{ScanItem, Scanner};
 use super::types::{EngineError, EngineOptions, RecoveryReport};
 use super::{Engine, Inner};
 use crate::disk::Disk;
@@ -101,7 +101,7 @@ impl Engine {
             let file = SegmentFile::open(file, ids, FIRST).map_err(cannot())?;
             let mut scanner = Scanner::new(&file, 0, false).map_err(cannot())?;
             let first = scanner.next().map_err(cannot())?;
-            return Ok(!matches!(first, Some(Found::End { .. })));
+            return Ok(!matches!(first, Some(ScanItem::End { .. })));
         }
         Ok(false)
     }
@@ -167,8 +167,8 @@ impl Engine {
         )
     }
 
-    fn start(opened: Opened) -> Result<(Self, RecoveryReport), EngineError> {
-        let Opened {
+    fn start(opened: RecoveredEngine) -> Result<(Self, RecoveryReport), EngineError> {
+        let RecoveredEngine {
             store,
             queue,
             checkpointer,
@@ -179,7 +179,7 @@ impl Engine {
         // Recovery has made it durable in both slots, and raised it no further.
         let horizon_found = store.anchor.lock().facts.horizon;
         let room = usize::try_from(options.queue_bytes).unwrap_or(Semaphore::MAX_PERMITS);
-        let reclaimer = Reclaimer::new(
+        let reclaimer = Compactor::new(
             Arc::clone(&store),
             Arc::clone(&queue),
             Arc::clone(&checkpointer),

@@ -2,7 +2,7 @@
 
 use super::segment::location::Location;
 use super::segment::record_format::Entry;
-use super::types::{Caching, EngineError};
+use super::types::{CachePolicy, EngineError};
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
@@ -11,19 +11,19 @@ use tokio::sync::{Notify, oneshot};
 
 /// A queued record. Its payload comes in two pieces (a row's state and body).
 #[derive(Debug)]
-pub struct Item {
+pub struct QueuedRecord {
     pub entry: Entry,
     pub first: Bytes,
     pub second: Bytes,
-    pub(crate) origin: Origin,
-    pub caching: Caching,
+    pub(crate) origin: RecordSource,
+    pub caching: CachePolicy,
     /// `None` if nobody waits for this item.
     pub done: Option<oneshot::Sender<Result<(), EngineError>>>,
 }
 
 /// Where a record comes from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Origin {
+pub(crate) enum RecordSource {
     /// A new record, which gets the next sequence number.
     Submitted,
     /// Compaction copies the record at `from` forward, if it is still live.
@@ -32,7 +32,7 @@ pub enum Origin {
     Recovered { sequence: u64 },
 }
 
-impl Item {
+impl QueuedRecord {
     pub(crate) fn payload_len(&self) -> u64 {
         (self.first.len() + self.second.len()) as u64
     }
@@ -46,9 +46,9 @@ impl Item {
 }
 
 #[derive(Debug, Default)]
-struct Waiting {
-    submitted: VecDeque<Item>,
-    copies: VecDeque<Item>,
+struct QueueState {
+    submitted: VecDeque<QueuedRecord>,
+    copies: VecDeque<QueuedRecord>,
     bytes: u64,
     is_stopping: bool,
     has_moved: bool,
@@ -56,33 +56,33 @@ struct Waiting {
 
 /// What the writer finds when it wakes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Wake {
+pub enum Wakeup {
     Work,
     Quiet,
     Stop,
 }
 
 #[derive(Debug, Default)]
-pub struct Queue {
-    waiting: Mutex<Waiting>,
+pub struct WriteQueue {
+    waiting: Mutex<QueueState>,
     wake: Condvar,
     /// Replaces `wake` in an engine without a writer thread.
     driver: Notify,
 }
 
-impl Queue {
-    pub fn push(&self, item: Item) {
+impl WriteQueue {
+    pub fn push(&self, item: QueuedRecord) {
         self.push_all([item]);
     }
 
     /// Queues all items at once, so that they take as few commits as possible.
-    pub(crate) fn push_all(&self, items: impl IntoIterator<Item = Item>) {
+    pub(crate) fn push_all(&self, items: impl IntoIterator<Item = QueuedRecord>) {
         let mut waiting = self.waiting.lock();
         for item in items {
             waiting.bytes += item.payload_len();
             match item.origin {
-                Origin::Copied { .. } => waiting.copies.push_back(item),
-                Origin::Submitted | Origin::Recovered { .. } => waiting.submitted.push_back(item),
+                RecordSource::Copied { .. } => waiting.copies.push_back(item),
+                RecordSource::Submitted | RecordSource::Recovered { .. } => waiting.submitted.push_back(item),
             }
         }
         drop(waiting);
@@ -99,7 +99,7 @@ impl Queue {
 
     /// The next item, if `fits` accepts it. All copies come first: they are checked against what is applied, so nothing that
     /// could supersede them may precede them in their commit.
-    pub(crate) fn pop_if(&self, fits: impl FnOnce(&Item) -> bool) -> Option<Item> {
+    pub(crate) fn pop_if(&self, fits: impl FnOnce(&QueuedRecord) -> bool) -> Option<QueuedRecord> {
         let mut waiting = self.waiting.lock();
         let from_copies = !waiting.copies.is_empty();
         let line = if from_copies {
@@ -117,14 +117,14 @@ impl Queue {
     }
 
     /// Waits for work, at most `quiet_after` if given.
-    pub fn wait(&self, quiet_after: Option<Duration>) -> Wake {
+    pub fn wait(&self, quiet_after: Option<Duration>) -> Wakeup {
         let mut waiting = self.waiting.lock();
         loop {
             if !waiting.submitted.is_empty() || !waiting.copies.is_empty() {
-                return Wake::Work;
+                return Wakeup::Work;
             }
             if waiting.is_stopping {
-                return Wake::Stop;
+                return Wakeup::Stop;
             }
             match quiet_after {
                 None => self.wake.wait(&mut waiting),
@@ -134,7 +134,7 @@ impl Queue {
                             && waiting.copies.is_empty()
                             && !waiting.is_stopping;
                         if is_idle {
-                            return Wake::Quiet;
+                            return Wakeup::Quiet;
                         }
                     }
                 }

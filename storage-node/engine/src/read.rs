@@ -6,10 +6,10 @@ use super::index::rows::{
     RowEntry, RowTable, index_key, into_object, object_key, part_key, row_key,
 };
 use super::segment::file::SegmentFile;
-use super::segment::location::{BodyAt, BodyLocation};
+use super::segment::location::{BodyExtent, BodyLocation};
 use super::segment::reader::{corrupt, read_cached, read_meta, read_payload};
 use super::segment::record_format::Entry;
-use super::store::Which;
+use super::store::RowFilter;
 use super::types::{ChunkFacts, EngineError, StoredRow};
 use super::{Engine, Inner};
 use bytes::Bytes;
@@ -110,8 +110,8 @@ impl Engine {
         };
         let store = &self.inner.store;
         let which = match is_sparse {
-            true => Which::MaybeUploads,
-            false => Which::All(RowTable::Objects),
+            true => RowFilter::MaybeUploads,
+            false => RowFilter::All(RowTable::Objects),
         };
         let rows = store.rows_of(which, from, to, limit)?;
         let listed = rows.into_iter().map(|(bytes, row)| {
@@ -272,7 +272,7 @@ pub(super) fn stored(row: RowEntry, segment: Option<Arc<SegmentFile>>) -> Stored
     let skip = u32::try_from(row.state.len()).unwrap_or(u32::MAX);
     let body = if row.location.payload_len > skip {
         BodyLocation {
-            at: Some(BodyAt {
+            at: Some(BodyExtent {
                 segment,
                 record: row.location,
                 skip,

@@ -11,16 +11,16 @@
 mod removals;
 
 use super::checkpoint::Checkpointer;
-use super::queue::{Item, Origin, Queue};
+use super::queue::{QueuedRecord, RecordSource, WriteQueue};
 use super::recovery::io_failure;
 use super::scrub::{LiveRecord, live_records};
 use super::segment::file::{HEADER_LEN, SegmentFile, segment_name};
 use super::segment::location::{Location, Position};
 use super::segment::reader::read_payload;
 use super::segment::record_format::Entry;
-use super::segment::scan::{Found, Record, Scanner};
+use super::segment::scan::{ScanItem, Record, Scanner};
 use super::store::{SegmentState, State, Store};
-use super::types::{Caching, CompactReport, EngineError, EngineOptions, Held, Rot};
+use super::types::{CachePolicy, CompactReport, EngineError, EngineOptions, CorruptContent, CorruptRange};
 use crate::disk::Disk;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -42,12 +42,12 @@ const COPY_AT_ONCE: u64 = 4 << 20;
 #[derive(Clone, Copy, Debug)]
 struct Cursor {
     segment: u64,
-    work: Work,
+    work: CompactionStage,
 }
 
 /// The stages that a segment goes through before it is deleted.
 #[derive(Clone, Copy, Debug)]
-enum Work {
+enum CompactionStage {
     /// Copy its live records forward, starting at this offset.
     Copy(u64),
     /// Repeat the removals that it may have held, scanning older segments from this position.
@@ -58,9 +58,9 @@ enum Work {
 
 /// Compacts incrementally.
 #[derive(Debug)]
-pub struct Reclaimer {
+pub(crate) struct Compactor {
     store: Arc<Store>,
-    queue: Arc<Queue>,
+    queue: Arc<WriteQueue>,
     checkpointer: Arc<Checkpointer>,
     cursor: Mutex<Option<Cursor>>,
 }
@@ -68,7 +68,7 @@ pub struct Reclaimer {
 /// Copies in flight.
 #[derive(Default)]
 struct InFlight {
-    items: Vec<Item>,
+    items: Vec<QueuedRecord>,
     commits: Vec<oneshot::Receiver<Result<(), EngineError>>>,
     bytes: u64,
 }
@@ -94,10 +94,10 @@ fn oldest_for_removals(state: &State, options: &EngineOptions) -> Option<u64> {
     (removals > most && is_free).then_some(*number)
 }
 
-impl Reclaimer {
-    pub fn new(
+impl Compactor {
+    pub(crate) fn new(
         store: Arc<Store>,
-        queue: Arc<Queue>,
+        queue: Arc<WriteQueue>,
         checkpointer: Arc<Checkpointer>,
     ) -> Self {
         Self {
@@ -151,18 +151,18 @@ impl Reclaimer {
             return Ok(report);
         }
         let next = match at.work {
-            Work::Copy(offset) => {
+            CompactionStage::Copy(offset) => {
                 let reached = self.copy(&segment, offset, max_bytes, drive, &mut report)?;
                 let has_lost = report.rot.is_empty() && self.is_to_be_left(at.segment);
                 match reached {
-                    Some(offset) => Some(Work::Copy(offset)),
-                    None => has_lost.then(|| Work::Remove(Position::default())),
+                    Some(offset) => Some(CompactionStage::Copy(offset)),
+                    None => has_lost.then(|| CompactionStage::Remove(Position::default())),
                 }
             }
-            Work::Remove(from) => self
+            CompactionStage::Remove(from) => self
                 .repeat_removals(at.segment, from, drive)?
-                .map(Work::Remove),
-            Work::Unlink => None,
+                .map(CompactionStage::Remove),
+            CompactionStage::Unlink => None,
         };
         match next {
             Some(work) => {
@@ -172,7 +172,7 @@ impl Reclaimer {
             None => {
                 if report.rot.is_empty() {
                     // After a failure, resume from here. Starting over would copy the segment's removals again.
-                    let work = Work::Unlink;
+                    let work = CompactionStage::Unlink;
                     *cursor = Some(Cursor { work, ..at });
                     report.bytes_freed = self.unlink(&segment)?;
                 } else {
@@ -211,7 +211,7 @@ impl Reclaimer {
         let segment = most.or_else(|| oldest().filter(|number| fits(&state.segments[number])))?;
         Some(Cursor {
             segment,
-            work: Work::Copy(HEADER_LEN),
+            work: CompactionStage::Copy(HEADER_LEN),
         })
     }
 
@@ -235,11 +235,11 @@ impl Reclaimer {
         let mut in_flight = InFlight::default();
         while let Some(found) = scanner.next().map_err(io_failure("scan a segment"))? {
             let record = match found {
-                Found::Record(record) => record,
-                Found::End {
+                ScanItem::Record(record) => record,
+                ScanItem::End {
                     is_sealed: true, ..
                 } => continue,
-                Found::Bad { .. } | Found::End { .. } => {
+                ScanItem::Bad { .. } | ScanItem::End { .. } => {
                     self.suspect(segment.number);
                     continue;
                 }
@@ -276,7 +276,7 @@ impl Reclaimer {
         state.segments.change(number, |it| it.is_to_be_left = true);
     }
 
-    fn live_records_left(&self, number: u64) -> Result<Vec<Rot>, EngineError> {
+    fn live_records_left(&self, number: u64) -> Result<Vec<CorruptRange>, EngineError> {
         let segment = self.store.state.read().segments.get(&number).cloned();
         let Some(segment) = segment else {
             return Ok(Vec::new());
@@ -369,21 +369,21 @@ impl InFlight {
     fn add(&mut self, entry: Entry, first: Bytes, sequence: u64, from: &Record) {
         let (done, commit) = oneshot::channel();
         self.commits.push(commit);
-        self.items.push(Item {
+        self.items.push(QueuedRecord {
             entry,
             first,
             second: Bytes::new(),
-            origin: Origin::Copied {
+            origin: RecordSource::Copied {
                 sequence,
                 from: from.location,
             },
-            caching: Caching::Bypass,
+            caching: CachePolicy::Bypass,
             done: Some(done),
         });
     }
 
     /// Writes all items in large commits, because the padding after small ones would be new garbage.
-    fn wait(&mut self, queue: &Queue, drive: &dyn Fn()) -> Result<(), EngineError> {
+    fn wait(&mut self, queue: &WriteQueue, drive: &dyn Fn()) -> Result<(), EngineError> {
         queue.push_all(self.items.drain(..));
         drive();
         self.bytes = 0;
@@ -404,25 +404,25 @@ impl InFlight {
     }
 }
 
-fn rot(record: &Record) -> Rot {
+fn rot(record: &Record) -> CorruptRange {
     let held = match &record.entry {
         Entry::Row {
             partition,
             key,
             ballot,
             ..
-        } => Held::Row {
+        } => CorruptContent::Row {
             partition: *partition,
             key: key.clone(),
             ballot: *ballot,
         },
-        Entry::Chunk { id, partition, .. } => Held::Chunk {
+        Entry::Chunk { id, partition, .. } => CorruptContent::Chunk {
             partition: *partition,
             id: *id,
         },
-        _ => Held::Superseded,
+        _ => CorruptContent::Superseded,
     };
-    Rot {
+    CorruptRange {
         segment: record.location.position.segment,
         offset: record.location.position.offset,
         len_bytes: record.location.record_len(),

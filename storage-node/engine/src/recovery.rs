@@ -24,36 +24,36 @@ use super::checkpoint::Checkpointer;
 use super::index::digest::{Digest, Digests};
 use super::index::facts::{CheckpointFacts, SegmentEntry};
 use super::index::redb_index::{INDEX_NAME, RENEWED_NAME, RedbIndex};
-use super::index::table::Table;
+use super::index::table::Memtable;
 use super::index::{Index, IndexError};
-use super::queue::Queue;
+use super::queue::WriteQueue;
 use super::segment::file::{HEADER_LEN, SegmentFile, segment_name, segment_number};
 use super::segment::location::Position;
 use super::segment::record_format::{COMMIT_ALIGN, Entry, FactKey, record_len};
-use super::segment::scan::{Found, Record};
+use super::segment::scan::{ScanItem, Record};
 use super::segment::writer::{Writer, write_seal};
 use super::segments::Segments;
-use super::store::{Applied, DOUBT_NAME, Durable, Facts, SegmentState, State, Store};
+use super::store::{ApplyOutcome, DOUBT_NAME, DurableRecord, Facts, SegmentState, State, Store};
 use super::types::{EngineError, EngineOptions, PartitionFacts, RecoveryReport};
 use super::write_gate::WriteGate;
 use crate::disk::Disk;
-use crate::disk::few_open::FewOpen;
+use crate::disk::few_open::FileHandleCache;
 use crate::disk::watchdog::Watchdog;
 use parking_lot::{Mutex, RwLock};
-use removals::{Contested, Log, Removals};
+use removals::{ContestedKeys, Log, Removals};
 use ringfort_ring::id::PartitionId;
 use rot::lost_partitions;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::io;
 use std::sync::Arc;
-use survey::Survey;
-use tail::Tail;
+use survey::LogSummary;
+use tail::TailRecord;
 
 /// The parts of an opened engine.
 #[derive(Debug)]
-pub struct Opened {
+pub(crate) struct RecoveredEngine {
     pub store: Arc<Store>,
-    pub queue: Arc<Queue>,
+    pub queue: Arc<WriteQueue>,
     pub(crate) checkpointer: Arc<Checkpointer>,
     pub writer: Writer,
     pub report: RecoveryReport,
@@ -75,12 +75,12 @@ fn lost(what: String, place: String) -> EngineError {
 }
 
 /// Opens a disk. If the index must be rebuilt, `rebuild` says why.
-pub fn open(
+pub(crate) fn open(
     disk: &Arc<dyn Disk>,
     watchdog: &Arc<Watchdog>,
     options: &EngineOptions,
     rebuild: Option<String>,
-) -> Result<Opened, EngineError> {
+) -> Result<RecoveredEngine, EngineError> {
     let names = disk.list().map_err(io_failure("list the data folder"))?;
     let mut rebuild = rebuild;
     if names.iter().any(|name| name == DOUBT_NAME) {
@@ -92,7 +92,7 @@ pub fn open(
         false => missing::give_up_what_is_gone(disk, watchdog, options, &names)?,
     };
     let names = disk.list().map_err(io_failure("list the data folder"))?;
-    match Opening::begin(disk, watchdog, options, &names, rebuild)? {
+    match Recovery::begin(disk, watchdog, options, &names, rebuild)? {
         Ok(opening) => match opening.finish() {
             Err((_, Some(doubt))) if is_first => reopen(disk, watchdog, options, doubt),
             Err((error, _)) => Err(error),
@@ -114,14 +114,14 @@ fn reopen(
     watchdog: &Arc<Watchdog>,
     options: &EngineOptions,
     doubt: String,
-) -> Result<Opened, EngineError> {
+) -> Result<RecoveredEngine, EngineError> {
     tracing::warn!(doubt, "rebuilding the index from the segments");
     open(disk, watchdog, options, Some(doubt))
 }
 
-struct Opening {
+struct Recovery {
     store: Arc<Store>,
-    queue: Arc<Queue>,
+    queue: Arc<WriteQueue>,
     checkpointer: Arc<Checkpointer>,
     /// Where replay begins.
     from: Position,
@@ -131,7 +131,7 @@ struct Opening {
     /// Which of the corrupt records were later removed.
     removals: Removals,
     /// Keys that a rebuild must decide again.
-    contested: Contested,
+    contested: ContestedKeys,
     /// Whether this disk's identity ends in every partition.
     gives_up_all: bool,
     /// Something is corrupt or missing, and the consequences are only recorded at the end. An earlier checkpoint would let the
@@ -140,7 +140,7 @@ struct Opening {
     report: RecoveryReport,
 }
 
-impl Opening {
+impl Recovery {
     /// Loads the state up to the checkpoint. The inner error says why the index is suspect.
     fn begin(
         disk: &Arc<dyn Disk>,
@@ -193,7 +193,7 @@ impl Opening {
         };
         let first = numbers.first().copied().unwrap_or(0);
         let mut state = State {
-            active: Table::default(),
+            active: Memtable::default(),
             frozen: None,
             facts: Facts::default(),
             fact_changes: 0,
@@ -208,7 +208,7 @@ impl Opening {
             next_sequence: 1,
             checkpoints: 0,
         };
-        let files = FewOpen::new(Arc::clone(disk), options.segments_open);
+        let files = FileHandleCache::new(Arc::clone(disk), options.segments_open);
         let open_segment = |number| {
             let file = files.file(segment_name(number));
             SegmentFile::open(file, ids, number).map_err(io_failure("open a segment"))
@@ -319,7 +319,7 @@ impl Opening {
             is_rebuild,
             missing,
             removals: Removals::default(),
-            contested: Contested::default(),
+            contested: ContestedKeys::default(),
             gives_up_all: false,
             has_evidence: false,
             report,
@@ -327,11 +327,11 @@ impl Opening {
     }
 
     /// Recovers everything above the checkpoint. If a suspect index caused an error, the reason is returned with it.
-    fn finish(mut self) -> Result<Opened, (EngineError, Option<String>)> {
+    fn finish(mut self) -> Result<RecoveredEngine, (EngineError, Option<String>)> {
         let store = Arc::clone(&self.store);
         let doubted = |error| (error, store.index_doubt.lock().clone());
         match self.run() {
-            Ok(writer) => Ok(Opened {
+            Ok(writer) => Ok(RecoveredEngine {
                 store: self.store,
                 queue: self.queue,
                 checkpointer: self.checkpointer,
@@ -380,7 +380,7 @@ impl Opening {
     fn close_segments(
         &self,
         segments: &[Arc<SegmentFile>],
-        survey: &Survey,
+        survey: &LogSummary,
         cut: Option<Position>,
     ) -> Result<(), EngineError> {
         // A killed process may have left files whose names are not durable yet. The next segment refers to its predecessor, and
@@ -433,9 +433,9 @@ impl Opening {
     fn replay(
         &mut self,
         segments: &[Arc<SegmentFile>],
-        survey: &Survey,
+        survey: &LogSummary,
         cut: Option<Position>,
-    ) -> Result<Vec<Tail>, EngineError> {
+    ) -> Result<Vec<TailRecord>, EngineError> {
         let bad: HashSet<Position> = survey
             .bad_payloads
             .iter()
@@ -448,7 +448,7 @@ impl Opening {
             self.log_progress("replaying its segments", done, segments.len());
             let mut scanner = self.scanner(segment, false)?;
             while let Some(found) = scanner.next().map_err(io_failure("replay a segment"))? {
-                let Found::Record(record) = found else {
+                let ScanItem::Record(record) = found else {
                     continue;
                 };
                 let at = record.location.position;
@@ -458,7 +458,7 @@ impl Opening {
                 self.removals.note(&record);
                 if at >= survey.known {
                     self.report.records_moved += 1;
-                    tail.push(Tail::read(segment, record.location, &record)?);
+                    tail.push(TailRecord::read(segment, record.location, &record)?);
                     continue;
                 }
                 self.apply(&record)?;
@@ -477,13 +477,13 @@ impl Opening {
 
     fn apply(&mut self, record: &Record) -> Result<(), EngineError> {
         self.report.records_replayed += 1;
-        let applied = self.store.apply(&Durable {
+        let applied = self.store.apply(&DurableRecord {
             entry: &record.entry,
             sequence: record.head.sequence,
             location: record.location,
             state: &record.state,
         })?;
-        if let (true, Applied::Against, Entry::Row { key, .. }) =
+        if let (true, ApplyOutcome::Against, Entry::Row { key, .. }) =
             (self.is_rebuild, applied, &record.entry)
         {
             self.contested.note(key);

@@ -2,7 +2,7 @@
 //!
 //! Segments are read in byte order, up to what is applied: heads, fields, payloads, BLAKE3 of chunks. Only a record that the
 //! index still points at can be *rotten*, not one that compaction or a newer write has superseded. Bytes that are not a record at
-//! all are a [`BadPlace`]; the index tells what they held ([`Engine::live_in`]). Such a segment is abandoned
+//! all are a [`CorruptLocation`]; the index tells what they held ([`Engine::live_in`]). Such a segment is abandoned
 //! ([`Engine::leave_segments`]): its live records are copied and the file is removed, because a later rebuild of the index could
 //! not identify those bytes. The index file and the anchor have their own checks.
 //!
@@ -14,14 +14,14 @@ mod live;
 mod mend;
 mod note;
 
-pub use live::{LiveRecord, live_records};
+pub(crate) use live::{LiveRecord, live_records};
 
 use super::recovery::io_failure;
 use super::segment::file::{HEADER_LEN, SegmentFile};
 use super::segment::location::{Location, Position};
 use super::segment::reader::{read_meta, read_payload};
 use super::segment::record_format::{Entry, FactKey};
-use super::segment::scan::{Found, Record, Scanner};
+use super::segment::scan::{ScanItem, Record, Scanner};
 use super::types::EngineError;
 use super::{Engine, Inner};
 use ringfort_ring::id::PartitionId;
@@ -39,7 +39,7 @@ pub struct ScrubCursor {
 
 /// A damaged range of a segment that should hold records or the structure around them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct BadPlace {
+pub struct CorruptLocation {
     /// The segment's number.
     pub segment: u64,
     /// The first byte.
@@ -48,7 +48,7 @@ pub struct BadPlace {
     pub to: u64,
 }
 
-impl BadPlace {
+impl CorruptLocation {
     fn holds(&self, position: Position) -> bool {
         position.segment == self.segment && (self.from..self.to).contains(&position.offset)
     }
@@ -56,14 +56,14 @@ impl BadPlace {
 
 /// A live record that cannot be read back.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Rotten {
+pub struct Corruption {
     /// What it held.
-    pub record: RottenRecord,
+    pub record: CorruptRecord,
     at: Location,
     fact: Option<FactKey>,
 }
 
-impl Rotten {
+impl Corruption {
     /// The number of its segment.
     #[must_use]
     pub fn segment(&self) -> u64 {
@@ -72,14 +72,14 @@ impl Rotten {
 
     /// Whether it starts within `place`.
     #[must_use]
-    pub fn lies_in(&self, place: &BadPlace) -> bool {
+    pub fn lies_in(&self, place: &CorruptLocation) -> bool {
         place.holds(self.at.position)
     }
 }
 
 /// What a rotten record held.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum RottenRecord {
+pub enum CorruptRecord {
     /// A register. Its state is known from the index.
     Row {
         /// The partition.
@@ -100,15 +100,15 @@ pub enum RottenRecord {
 
 /// What one step of a scrub found.
 #[derive(Clone, Debug, Default)]
-pub struct ScrubPiece {
+pub struct ScrubBatch {
     /// Records read.
     pub records: u64,
     /// Bytes read.
     pub bytes: u64,
     /// Live records that are corrupt.
-    pub rotten: Vec<Rotten>,
+    pub rotten: Vec<Corruption>,
     /// Ranges that do not parse as records.
-    pub bad_places: Vec<BadPlace>,
+    pub bad_places: Vec<CorruptLocation>,
     /// Where to resume. `None` once the last requested segment has been read.
     pub next: Option<ScrubCursor>,
 }
@@ -147,7 +147,7 @@ impl Engine {
         from: ScrubCursor,
         until: u64,
         max_bytes: u64,
-    ) -> Result<ScrubPiece, EngineError> {
+    ) -> Result<ScrubBatch, EngineError> {
         self.blocking(move |inner| inner.scrub_piece(from, until, max_bytes))
             .await
     }
@@ -156,7 +156,7 @@ impl Engine {
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
-    pub fn still_counts(&self, rotten: &Rotten) -> Result<bool, EngineError> {
+    pub fn still_counts(&self, rotten: &Corruption) -> Result<bool, EngineError> {
         self.in_place(|| Ok(self.inner.location_now(rotten)? == Some(rotten.at)))
     }
 
@@ -176,8 +176,8 @@ impl Inner {
         from: ScrubCursor,
         until: u64,
         max_bytes: u64,
-    ) -> Result<ScrubPiece, EngineError> {
-        let mut piece = ScrubPiece::default();
+    ) -> Result<ScrubBatch, EngineError> {
+        let mut piece = ScrubBatch::default();
         let next = {
             let state = self.store.state.read();
             let mut rest = state.segments.range(from.segment..=until.max(from.segment));
@@ -197,7 +197,7 @@ impl Inner {
                 .file
                 .is_header_good((self.store.disk_id, self.store.cluster))
         {
-            piece.bad_places.push(BadPlace {
+            piece.bad_places.push(CorruptLocation {
                 segment: number,
                 from: 0,
                 to: HEADER_LEN,
@@ -224,18 +224,18 @@ impl Inner {
         offset: u64,
         segment: &super::store::SegmentState,
         max_bytes: u64,
-        piece: &mut ScrubPiece,
+        piece: &mut ScrubBatch,
     ) -> Result<Option<u64>, EngineError> {
         let cannot = || io_failure("scrub a segment");
         let mut scanner = Scanner::up_to(file, offset, segment.end).map_err(cannot())?;
-        let bad = |from, to| BadPlace {
+        let bad = |from, to| CorruptLocation {
             segment: file.number,
             from,
             to,
         };
         while let Some(found) = scanner.next().map_err(cannot())? {
             match found {
-                Found::Record(record) => {
+                ScanItem::Record(record) => {
                     piece.records += 1;
                     if let Some(rotten) = self.judge(file, &record)? {
                         piece.rotten.push(rotten);
@@ -246,8 +246,8 @@ impl Inner {
                         return Ok(Some(scanner.offset()));
                     }
                 }
-                Found::Bad { from, to } => piece.bad_places.push(bad(from, to)),
-                Found::End { at, is_sealed } => {
+                ScanItem::Bad { from, to } => piece.bad_places.push(bad(from, to)),
+                ScanItem::End { at, is_sealed } => {
                     // The seal is missing, or the file is shorter than what was written.
                     let is_whole = at == segment.end && is_sealed == segment.is_sealed;
                     let is_told = piece.bad_places.iter().any(|place| place.from >= at);
@@ -262,7 +262,7 @@ impl Inner {
     }
 
     /// Reports a scanned record as rotten only if the index points at it and a second read confirms the damage.
-    fn judge(&self, file: &SegmentFile, record: &Record) -> Result<Option<Rotten>, EngineError> {
+    fn judge(&self, file: &SegmentFile, record: &Record) -> Result<Option<Corruption>, EngineError> {
         let is_other_chunk = match &record.entry {
             Entry::Chunk { blake3, .. } => record.blake3.is_some_and(|sum| sum != *blake3),
             _ => false,
@@ -277,20 +277,20 @@ impl Inner {
                 key,
                 state_len,
                 ..
-            } => RottenRecord::Row {
+            } => CorruptRecord::Row {
                 partition: *partition,
                 key: key.clone(),
                 has_body: at.payload_len > *state_len,
             },
-            Entry::Chunk { id, .. } => RottenRecord::Chunk { id: *id },
-            Entry::Fact { .. } => RottenRecord::Fact,
+            Entry::Chunk { id, .. } => CorruptRecord::Chunk { id: *id },
+            Entry::Fact { .. } => CorruptRecord::Fact,
             Entry::DropRow { .. } | Entry::DeleteChunk { .. } | Entry::Seal => return Ok(None),
         };
         let fact = match &record.entry {
             Entry::Fact { key, .. } => Some(*key),
             _ => None,
         };
-        let rotten = Rotten {
+        let rotten = Corruption {
             record: what,
             at,
             fact,
@@ -300,32 +300,32 @@ impl Inner {
     }
 
     /// The current location of this register, chunk or fact, according to the index.
-    fn location_now(&self, rotten: &Rotten) -> Result<Option<Location>, EngineError> {
+    fn location_now(&self, rotten: &Corruption) -> Result<Option<Location>, EngineError> {
         Ok(match (&rotten.record, rotten.fact) {
-            (RottenRecord::Row { key, .. }, _) => self.store.row_of(key)?.map(|row| row.location),
-            (RottenRecord::Chunk { id }, _) => self.store.chunk(*id)?.map(|chunk| chunk.location),
-            (RottenRecord::Fact, Some(key)) => {
+            (CorruptRecord::Row { key, .. }, _) => self.store.row_of(key)?.map(|row| row.location),
+            (CorruptRecord::Chunk { id }, _) => self.store.chunk(*id)?.map(|chunk| chunk.location),
+            (CorruptRecord::Fact, Some(key)) => {
                 let state = self.store.state.read();
                 state.facts.get(&key).map(|fact| fact.location)
             }
-            (RottenRecord::Fact, None) => None,
+            (CorruptRecord::Fact, None) => None,
         })
     }
 }
 
 /// Reads a record again, independently of the scan, and returns whether it is intact.
-fn reads_back(file: &SegmentFile, rotten: &Rotten) -> Result<bool, EngineError> {
+fn reads_back(file: &SegmentFile, rotten: &Corruption) -> Result<bool, EngineError> {
     let at = &rotten.at;
     let read = || -> Result<bool, EngineError> {
         let entry = read_meta(&*file.file, &file.salt, at, "a record")?;
         let payload = 0..at.payload_len;
         let payload = read_payload(&*file.file, &file.salt, at, payload, "a record")?;
         Ok(match (&entry, &rotten.record) {
-            (Entry::Row { key, .. }, RottenRecord::Row { key: wanted, .. }) => key == wanted,
-            (Entry::Chunk { id, blake3, .. }, RottenRecord::Chunk { id: wanted }) => {
+            (Entry::Row { key, .. }, CorruptRecord::Row { key: wanted, .. }) => key == wanted,
+            (Entry::Chunk { id, blake3, .. }, CorruptRecord::Chunk { id: wanted }) => {
                 id == wanted && blake3::hash(&payload).as_bytes() == blake3
             }
-            (Entry::Fact { key, .. }, RottenRecord::Fact) => Some(*key) == rotten.fact,
+            (Entry::Fact { key, .. }, CorruptRecord::Fact) => Some(*key) == rotten.fact,
             _ => false,
         })
     };

@@ -7,15 +7,15 @@ mod anchoring;
 mod facts;
 mod ranges;
 
-pub use facts::Facts;
-pub use ranges::{Which, as_slice, changes_in, chunk_changes_in};
+pub(crate) use facts::Facts;
+pub(crate) use ranges::{RowFilter, as_slice, changes_in, chunk_changes_in};
 
 use super::anchor::Anchor;
 use super::index::chunks::ChunkEntry;
 use super::index::digest::Digests;
-use super::index::facts::{Counts, FactEntry};
+use super::index::facts::{TableCounts, FactEntry};
 use super::index::rows::{RowEntry, RowTable, index_key};
-use super::index::table::Table;
+use super::index::table::Memtable;
 use super::index::{Index, IndexError, TRIES};
 use super::segment::file::SegmentFile;
 use super::segment::location::{Location, Position};
@@ -23,9 +23,9 @@ use super::segment::record_format::{Entry, FactKey};
 use super::segments::Segments;
 use super::sync_times::SyncLog;
 use super::types::{EngineError, EngineOptions};
-use super::usage::{Sum, Sums};
+use super::usage::{UsageDelta, UsageTotals};
 use super::write_gate::WriteGate;
-use crate::disk::few_open::FewOpen;
+use crate::disk::few_open::FileHandleCache;
 use crate::disk::watchdog::Watchdog;
 use crate::disk::{Disk, is_full, is_transient};
 use bytes::Bytes;
@@ -58,17 +58,17 @@ pub struct SegmentState {
 
 #[derive(Debug)]
 pub struct State {
-    pub(crate) active: Table,
-    pub(crate) frozen: Option<Arc<Table>>,
+    pub(crate) active: Memtable,
+    pub(crate) frozen: Option<Arc<Memtable>>,
     pub facts: Facts,
     /// How many times facts have changed since startup.
     pub fact_changes: u64,
     pub segments: Segments,
-    pub counts: Counts,
+    pub counts: TableCounts,
     /// What replicas compare.
     pub digests: Digests,
     /// Usage per bucket. `None` until first requested.
-    pub sums: Option<Sums>,
+    pub sums: Option<UsageTotals>,
     /// Every record before it is applied.
     pub applied: Position,
     /// One more than the highest sequence number applied.
@@ -78,7 +78,7 @@ pub struct State {
 }
 
 #[derive(Debug, Default)]
-pub struct Counters {
+pub(crate) struct Counters {
     /// Whether compaction's last check found space to reclaim.
     pub(crate) is_reclaiming: AtomicBool,
     pub commits: AtomicU64,
@@ -93,7 +93,7 @@ pub struct Counters {
 pub struct Store {
     pub disk: Arc<dyn Disk>,
     /// The files of finished segments.
-    pub files: Arc<FewOpen>,
+    pub files: Arc<FileHandleCache>,
     pub disk_id: DiskId,
     pub cluster: ClusterId,
     pub options: EngineOptions,
@@ -116,7 +116,7 @@ pub struct Store {
 
 /// A durable record to be applied.
 #[derive(Debug)]
-pub struct Durable<'a> {
+pub struct DurableRecord<'a> {
     pub entry: &'a Entry,
     pub(crate) sequence: u64,
     pub(crate) location: Location,
@@ -124,11 +124,11 @@ pub struct Durable<'a> {
 }
 
 /// An index entry and its segment, unless that is missing.
-pub type InSegment<T> = (T, Option<Arc<SegmentFile>>);
+pub(crate) type InSegment<T> = (T, Option<Arc<SegmentFile>>);
 
 /// How a record was applied.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Applied {
+pub enum ApplyOutcome {
     /// Ballot order and sequence order agree.
     InOrder,
     /// The older of a register's two states has the higher ballot, which wins for as long as it exists.
@@ -136,30 +136,30 @@ pub enum Applied {
 }
 
 /// Where a row was found.
-pub enum Seen<T> {
+pub(crate) enum RowSource<T> {
     InMemory(Option<T>),
     Below,
 }
 
 impl State {
-    fn row(&self, table: RowTable, key: &[u8]) -> Seen<RowEntry> {
+    fn row(&self, table: RowTable, key: &[u8]) -> RowSource<RowEntry> {
         let tables = [Some(&self.active), self.frozen.as_deref()];
         for rows in tables.into_iter().flatten() {
             if let Some(row) = rows.rows(table).get(key) {
-                return Seen::InMemory(row.clone());
+                return RowSource::InMemory(row.clone());
             }
         }
-        Seen::Below
+        RowSource::Below
     }
 
-    fn chunk(&self, id: ChunkId) -> Seen<ChunkEntry> {
+    fn chunk(&self, id: ChunkId) -> RowSource<ChunkEntry> {
         let tables = [Some(&self.active), self.frozen.as_deref()];
         for table in tables.into_iter().flatten() {
             if let Some(chunk) = table.chunks.get(&id) {
-                return Seen::InMemory(chunk.clone());
+                return RowSource::InMemory(chunk.clone());
             }
         }
-        Seen::Below
+        RowSource::Below
     }
 
     fn add_live(&mut self, location: &Location) {
@@ -186,7 +186,7 @@ impl State {
         at: (RowTable, Vec<u8>),
         new: Option<RowEntry>,
         old: Option<&RowEntry>,
-        sum: Sum,
+        sum: UsageDelta,
     ) {
         if let Some(sums) = &mut self.sums
             && let Some(row) = new.as_ref().or(old)
@@ -311,9 +311,9 @@ impl Store {
         self.reading(|| {
             let seen = self.state.read().row(at.0, &at.1);
             match seen {
-                Seen::InMemory(row) => Ok(row),
+                RowSource::InMemory(row) => Ok(row),
                 // A row that is not in memory was either checkpointed earlier or is written later. Either result is correct.
-                Seen::Below => self.index.row(at.0, &at.1),
+                RowSource::Below => self.index.row(at.0, &at.1),
             }
         })
     }
@@ -322,14 +322,14 @@ impl Store {
     pub(crate) fn row_in_memory(
         &self,
         at: &(RowTable, Vec<u8>),
-    ) -> (Seen<InSegment<RowEntry>>, u64) {
+    ) -> (RowSource<InSegment<RowEntry>>, u64) {
         let state = self.state.read();
         let seen = match state.row(at.0, &at.1) {
-            Seen::InMemory(row) => Seen::InMemory(row.map(|row| {
+            RowSource::InMemory(row) => RowSource::InMemory(row.map(|row| {
                 let segment = state.segments.get(&row.location.position.segment);
                 (row, segment.map(|it| Arc::clone(&it.file)))
             })),
-            Seen::Below => Seen::Below,
+            RowSource::Below => RowSource::Below,
         };
         (seen, state.checkpoints)
     }
@@ -342,8 +342,8 @@ impl Store {
         self.reading(|| {
             let seen = self.state.read().chunk(id);
             match seen {
-                Seen::InMemory(chunk) => Ok(chunk),
-                Seen::Below => self.index.chunk(id),
+                RowSource::InMemory(chunk) => Ok(chunk),
+                RowSource::Below => self.index.chunk(id),
             }
         })
     }
@@ -381,9 +381,9 @@ impl Store {
     }
 
     /// Adds a durable record to the index. The highest ballot wins, not the later position.
-    pub fn apply(&self, record: &Durable<'_>) -> Result<Applied, EngineError> {
+    pub fn apply(&self, record: &DurableRecord<'_>) -> Result<ApplyOutcome, EngineError> {
         let location = record.location;
-        let mut applied = Applied::InOrder;
+        let mut applied = ApplyOutcome::InOrder;
         match record.entry {
             Entry::Row {
                 partition,
@@ -406,7 +406,7 @@ impl Store {
                     && old.ballot.cmp(&new.ballot) == new.sequence.cmp(&old.sequence)
                     && old.ballot != new.ballot
                 {
-                    applied = Applied::Against;
+                    applied = ApplyOutcome::Against;
                 }
                 let is_news = old.as_ref().is_none_or(|old| {
                     new.rank() > old.rank()

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// Whether a record stays in the page cache after it is written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Caching {
+pub enum CachePolicy {
     /// It is likely to be read soon.
     Keep,
     /// Readers ask another replica first, or it is old.
@@ -319,7 +319,7 @@ impl EngineError {
 
 /// A byte range that could not be read back at startup, and what it held.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Rot {
+pub struct CorruptRange {
     /// Segment number.
     pub segment: u64,
     /// First byte.
@@ -327,12 +327,12 @@ pub struct Rot {
     /// Length in bytes.
     pub len_bytes: u64,
     /// What it held.
-    pub held: Held,
+    pub held: CorruptContent,
 }
 
 /// What a corrupt range held.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Held {
+pub enum CorruptContent {
     /// A register's newest accepted state, so this replica of its partition is lost.
     Row {
         /// The partition.
@@ -368,7 +368,7 @@ pub struct RecoveryReport {
     /// horizon, so count the horizon from now.
     pub is_anchor_slot_bad: bool,
     /// Corrupt ranges and what they held.
-    pub rot: Vec<Rot>,
+    pub rot: Vec<CorruptRange>,
     /// The numbers of segments whose files were missing.
     pub missing_segments: Vec<u64>,
     /// Partitions in which this disk must no longer vote, found at this start or an earlier one.
@@ -431,5 +431,5 @@ pub struct CompactReport {
     /// Whether there is more to do now.
     pub has_more: bool,
     /// Corrupt records that could not be copied. Their segment is kept.
-    pub rot: Vec<Rot>,
+    pub rot: Vec<CorruptRange>,
 }

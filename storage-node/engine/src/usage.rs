@@ -27,12 +27,12 @@ const ROWS_AT_ONCE: usize = 1_000;
 
 /// A row's usage, or a change in it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Sum {
+pub struct UsageDelta {
     objects: i64,
     bytes: i64,
 }
 
-impl Sum {
+impl UsageDelta {
     fn object(size: Option<u64>) -> Self {
         size.map_or_else(Self::default, |size| Self {
             objects: 1,
@@ -48,14 +48,14 @@ impl Sum {
     }
 }
 
-impl AddAssign for Sum {
+impl AddAssign for UsageDelta {
     fn add_assign(&mut self, more: Self) {
         self.objects = self.objects.saturating_add(more.objects);
         self.bytes = self.bytes.saturating_add(more.bytes);
     }
 }
 
-impl Neg for Sum {
+impl Neg for UsageDelta {
     type Output = Self;
 
     fn neg(self) -> Self {
@@ -68,14 +68,14 @@ impl Neg for Sum {
 
 /// The sums of a disk.
 #[derive(Debug)]
-pub struct Sums {
-    by_bucket: BTreeMap<(BucketId, PartitionId), Sum>,
+pub struct UsageTotals {
+    by_bucket: BTreeMap<(BucketId, PartitionId), UsageDelta>,
     /// The last row counted, in index order. `None` once all are counted.
     reached: Option<(RowTable, Vec<u8>)>,
     tombstone_runs: TombstoneRuns,
 }
 
-impl Sums {
+impl UsageTotals {
     fn nothing() -> Self {
         Self {
             by_bucket: BTreeMap::new(),
@@ -85,8 +85,8 @@ impl Sums {
     }
 
     /// Adds a row's usage, or a change in it. `key` is the row's index key.
-    pub fn add(&mut self, key: &[u8], partition: PartitionId, sum: Sum) {
-        if sum == Sum::default() {
+    pub fn add(&mut self, key: &[u8], partition: PartitionId, sum: UsageDelta) {
+        if sum == UsageDelta::default() {
             return;
         }
         if let Some((bucket, _)) = key.split_first_chunk() {
@@ -98,7 +98,7 @@ impl Sums {
 
 /// The relevant contents of a key's own row.
 #[derive(PartialEq, Default)]
-struct Key {
+struct KeyUsage {
     size: Option<u64>,
     /// `None` if there are no rows for older versions.
     versions: Option<Versions>,
@@ -107,7 +107,7 @@ struct Key {
     uploads: BTreeSet<UploadId>,
 }
 
-impl Key {
+impl KeyUsage {
     fn read(row: Option<&RowEntry>) -> Self {
         let Some(Ok(state)) = row.map(|row| KeyState::decode(&row.state)) else {
             return Self::default();
@@ -131,18 +131,18 @@ impl Key {
 }
 
 /// The usage of a part's or older version's row, assuming that it counts.
-fn held(table: RowTable, row: Option<&RowEntry>) -> Sum {
+fn held(table: RowTable, row: Option<&RowEntry>) -> UsageDelta {
     match table {
-        RowTable::Objects => Sum::object(Key::read(row).size),
+        RowTable::Objects => UsageDelta::object(KeyUsage::read(row).size),
         RowTable::Parts => {
             let state = row.and_then(|row| PartState::decode(&row.state).ok());
-            Sum::part(state.as_ref().map(PartState::bytes_held))
+            UsageDelta::part(state.as_ref().map(PartState::bytes_held))
         }
     }
 }
 
 fn has_object(row: &RowEntry) -> bool {
-    Key::read(Some(row)).size.is_some()
+    KeyUsage::read(Some(row)).size.is_some()
 }
 
 /// Whether a row has already been counted.
@@ -157,17 +157,17 @@ impl Store {
         at: &(RowTable, Vec<u8>),
         old: Option<&RowEntry>,
         new: Option<&RowEntry>,
-    ) -> Result<Sum, EngineError> {
+    ) -> Result<UsageDelta, EngineError> {
         let reached = match &self.state.read().sums {
             Some(sums) => sums.reached.clone(),
-            None => return Ok(Sum::default()),
+            None => return Ok(UsageDelta::default()),
         };
         if old.map(|row| &row.state) == new.map(|row| &row.state) {
-            return Ok(Sum::default());
+            return Ok(UsageDelta::default());
         }
         let is_in = |table, key: &[u8]| is_in(reached.as_ref(), table, key);
         let key = self.named(at.0, &at.1)?;
-        let mut sum = Sum::default();
+        let mut sum = UsageDelta::default();
         if key.part.is_some() || key.key.split().1.is_some() {
             if key.part.is_none()
                 && new.is_some_and(has_object)
@@ -181,14 +181,14 @@ impl Store {
             }
             return Ok(sum);
         }
-        let (old, new) = (Key::read(old), Key::read(new));
+        let (old, new) = (KeyUsage::read(old), KeyUsage::read(new));
         if is_in(at.0, &at.1) {
-            sum += Sum::object(new.size);
-            sum += -Sum::object(old.size);
+            sum += UsageDelta::object(new.size);
+            sum += -UsageDelta::object(old.size);
         }
         for (bytes, row) in self.disputed_versions(&key, &old, &new)? {
             let id = self.named(RowTable::Objects, &bytes)?.key.split().1;
-            let counts = |key: &Key| id.is_some_and(|id| key.counts(id));
+            let counts = |key: &KeyUsage| id.is_some_and(|id| key.counts(id));
             let row_held = held(RowTable::Objects, Some(&row));
             match (counts(&old), counts(&new)) {
                 _ if !is_in(RowTable::Objects, &bytes) => {}
@@ -219,7 +219,7 @@ impl Store {
         }
         let key = row.key.without_version();
         let at = (RowTable::Objects, object_key(row.bucket, key.as_bytes()));
-        let key = Key::read(self.row(&at)?.as_ref());
+        let key = KeyUsage::read(self.row(&at)?.as_ref());
         Ok(match row.part {
             Some(part) => key.uploads.contains(&part.upload),
             None => version.is_some_and(|version| key.counts(version)),
@@ -230,8 +230,8 @@ impl Store {
     fn disputed_versions(
         &self,
         key: &RowKey,
-        old: &Key,
-        new: &Key,
+        old: &KeyUsage,
+        new: &KeyUsage,
     ) -> Result<Vec<(Vec<u8>, RowEntry)>, EngineError> {
         if old.versions == new.versions && old.removed == new.removed {
             return Ok(Vec::new());
@@ -266,7 +266,7 @@ impl Store {
         let to = Bound::Included(last.to_vec());
         let read = |from, limit| self.rows(RowTable::Objects, from, to.clone(), limit);
         // The cache is taken out, because reading rows locks the state. No row changes meanwhile: this is the writer.
-        let take = |sums: &mut Sums| std::mem::take(&mut sums.tombstone_runs);
+        let take = |sums: &mut UsageTotals| std::mem::take(&mut sums.tombstone_runs);
         let mut runs = self
             .state
             .write()
@@ -310,7 +310,7 @@ impl Store {
         let _applying = self.apply_gate.lock();
         let reached = {
             let mut state = self.state.write();
-            let sums = state.sums.get_or_insert_with(Sums::nothing);
+            let sums = state.sums.get_or_insert_with(UsageTotals::nothing);
             sums.reached.clone()
         };
         let Some((table, after)) = reached else {
@@ -345,7 +345,7 @@ impl Engine {
     /// # Errors
     /// `Corrupt` if the index does not read back.
     pub async fn count_once(&self) -> Result<bool, EngineError> {
-        let is_counted = |sums: &Sums| sums.reached.is_none();
+        let is_counted = |sums: &UsageTotals| sums.reached.is_none();
         if self
             .inner
             .store

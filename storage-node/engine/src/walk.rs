@@ -1,9 +1,9 @@
 //! An incremental pass over a disk's rows that may be garbage.
 
-use super::compare::Scanned;
+use super::compare::ScanBatch;
 use super::index::rows::{RowTable, row_key};
 use super::read::following;
-use super::store::Which;
+use super::store::RowFilter;
 use super::{Engine, EngineError, index};
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
@@ -23,14 +23,14 @@ pub struct WalkedRow {
 
 /// A pass's position: it continues after this key.
 #[derive(Clone, Debug)]
-pub struct Place {
+pub struct ScanCursor {
     table: RowTable,
     after: Vec<u8>,
 }
 
 /// A key range to scan, and which of its rows are of interest (all of them if that is unknown).
-struct Stretch {
-    which: Which,
+struct ScanRange {
+    which: RowFilter,
     to: Bound<Vec<u8>>,
 }
 
@@ -42,23 +42,23 @@ impl Engine {
     /// `Corrupt` if the index does not read back.
     pub fn walk_rows(
         &self,
-        after: Option<Place>,
+        after: Option<ScanCursor>,
         examine: usize,
         whole: &BTreeSet<BucketId>,
-    ) -> Result<Scanned<WalkedRow, Place>, EngineError> {
+    ) -> Result<ScanBatch<WalkedRow, ScanCursor>, EngineError> {
         let store = &self.inner.store;
         let has_lists = store.reading(|| store.index.snapshot()?.has_lists())?;
-        let mut place = after.unwrap_or(Place {
+        let mut place = after.unwrap_or(ScanCursor {
             table: RowTable::Objects,
             after: Vec::new(),
         });
         let mut found: Vec<WalkedRow> = Vec::new();
         let mut left = examine.max(1);
         loop {
-            let Stretch { which, to } = match place.table {
+            let ScanRange { which, to } = match place.table {
                 RowTable::Objects => stretch(&place.after, whole, has_lists),
-                RowTable::Parts => Stretch {
-                    which: Which::All(RowTable::Parts),
+                RowTable::Parts => ScanRange {
+                    which: RowFilter::All(RowTable::Parts),
                     to: Bound::Unbounded,
                 },
             };
@@ -80,33 +80,33 @@ impl Engine {
                 });
             }
             place = match (last.filter(|_| is_cut), to, place.table) {
-                (Some(after), _, table) => Place { table, after },
+                (Some(after), _, table) => ScanCursor { table, after },
                 // A bare bucket id is never a row's key, so this skips nothing.
                 (None, Bound::Included(after) | Bound::Excluded(after), table) => {
-                    Place { table, after }
+                    ScanCursor { table, after }
                 }
-                (None, Bound::Unbounded, RowTable::Objects) => Place {
+                (None, Bound::Unbounded, RowTable::Objects) => ScanCursor {
                     table: RowTable::Parts,
                     after: Vec::new(),
                 },
                 (None, Bound::Unbounded, RowTable::Parts) => {
                     let examined = None;
-                    return Ok(Scanned { found, examined });
+                    return Ok(ScanBatch { found, examined });
                 }
             };
             if left == 0 {
                 let examined = Some(place);
-                return Ok(Scanned { found, examined });
+                return Ok(ScanBatch { found, examined });
             }
         }
     }
 }
 
 /// The next stretch of object rows to scan.
-fn stretch(after: &[u8], whole: &BTreeSet<BucketId>, has_lists: bool) -> Stretch {
-    let all = Which::All(RowTable::Objects);
+fn stretch(after: &[u8], whole: &BTreeSet<BucketId>, has_lists: bool) -> ScanRange {
+    let all = RowFilter::All(RowTable::Objects);
     if !has_lists {
-        return Stretch {
+        return ScanRange {
             which: all,
             to: Bound::Unbounded,
         };
@@ -115,15 +115,15 @@ fn stretch(after: &[u8], whole: &BTreeSet<BucketId>, has_lists: bool) -> Stretch
     let bytes = bucket.0.iter_mut().zip(after);
     bytes.for_each(|(to, from)| *to = *from);
     if whole.contains(&bucket) {
-        return Stretch {
+        return ScanRange {
             which: all,
             to: following(bucket.0.to_vec()),
         };
     }
     let mut behind = whole.range((Bound::Excluded(bucket), Bound::Unbounded));
     let next = behind.next().map(|next| next.0.to_vec());
-    Stretch {
-        which: Which::Bare,
+    ScanRange {
+        which: RowFilter::Bare,
         to: next.map_or(Bound::Unbounded, Bound::Excluded),
     }
 }

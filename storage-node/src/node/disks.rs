@@ -5,7 +5,7 @@
 
 use super::{NodeConfig, NodeStartError, OpenDisk};
 use ringfort_engine::disk::os::NEW_DISK;
-use ringfort_engine::disk::watchdog::{Call, Condition, Watchdog};
+use ringfort_engine::disk::watchdog::{IoKind, DiskCondition, Watchdog};
 use ringfort_engine::{Engine, EngineError, RecoveryReport};
 use crate::folders::{Held, forget_new_disk, look_into};
 use crate::replica::DiskReplica;
@@ -57,7 +57,7 @@ impl Slot {
 
     /// The disk's id, while the first attempt to open it makes progress.
     pub(super) fn opening(&self) -> Option<DiskId> {
-        let is_busy = !self.is_settled() && self.watchdog.condition() == Condition::Responsive;
+        let is_busy = !self.is_settled() && self.watchdog.condition() == DiskCondition::Responsive;
         self.id.get().copied().filter(|_| is_busy)
     }
 
@@ -316,7 +316,7 @@ impl Opener {
     /// Refuses a folder that may be the bare mount point of a disk.
     fn check_returned(&self, slot: &Slot) -> Result<(), NodeStartError> {
         let layout = self.layouts.borrow().clone();
-        let why = match slot.watchdog.watch(Call::Read, || look_into(&slot.folder)) {
+        let why = match slot.watchdog.watch(IoKind::Read, || look_into(&slot.folder)) {
             Held::Disk(id) if layout.is_some_and(|it| it.disk(id).is_some()) => return Ok(()),
             // Opening it says what is wrong.
             Held::Unknown => return Ok(()),
@@ -342,7 +342,7 @@ impl Opener {
         if !may_create {
             self.check_returned(slot)?;
         }
-        let disk = slot.watchdog.watch(Call::Other, || (self.open)(folder));
+        let disk = slot.watchdog.watch(IoKind::Other, || (self.open)(folder));
         let disk = disk.map_err(|error| in_folder(folder, error))?;
         let fail = |error| NodeStartError::Disk {
             folder: name.clone(),
@@ -374,7 +374,7 @@ impl Opener {
         let boot = BootId(self.environment.random_id());
         let start = slot
             .watchdog
-            .watch(Call::Other, || Start::note(folder, boot));
+            .watch(IoKind::Other, || Start::note(folder, boot));
         let start = start.map_err(|error| in_folder(folder, error))?;
         let disk = DiskReplica::new(
             engine,

@@ -10,7 +10,7 @@ mod alone;
 mod board;
 mod mend;
 
-use ringfort_engine::scrub::{BadPlace, Rotten, ScrubCursor};
+use ringfort_engine::scrub::{CorruptLocation, Corruption, ScrubCursor};
 use ringfort_engine::{Engine, EngineError};
 use crate::replica::DiskReplica;
 use board::{Going, Kept, Next, UnderWay};
@@ -268,7 +268,7 @@ impl Pass<'_> {
         /// At most this many bytes are read again after a restart.
         const KEEP_EVERY_BYTES: u64 = 256 << 20;
         let mut read_since_kept = 0_u64;
-        let mut bad_places: Vec<BadPlace> = Vec::new();
+        let mut bad_places: Vec<CorruptLocation> = Vec::new();
         let mut cursor = Some(self.under_way.cursor());
         while let Some(at) = cursor {
             let going = self
@@ -325,13 +325,13 @@ impl Pass<'_> {
         Ok(Going::On)
     }
 
-    fn is_quiet(&self, bad_places: &[BadPlace]) -> bool {
+    fn is_quiet(&self, bad_places: &[CorruptLocation]) -> bool {
         bad_places.is_empty() && self.mending.left() == 0
     }
 
     /// Handles bytes of a segment that are not a record. Live records in them are reported as damaged. A place that held nothing
     /// live is counted separately, and counts as repaired once the segment is gone.
-    async fn judge(&mut self, places: Vec<BadPlace>) -> Result<(), EngineError> {
+    async fn judge(&mut self, places: Vec<CorruptLocation>) -> Result<(), EngineError> {
         for place in &places {
             tracing::warn!(
                 disk = %self.id,
@@ -353,7 +353,7 @@ impl Pass<'_> {
     }
 
     /// Notes damaged records, and tries to repair them at once.
-    async fn found(&mut self, rotten: Vec<Rotten>) -> Result<(), EngineError> {
+    async fn found(&mut self, rotten: Vec<Corruption>) -> Result<(), EngineError> {
         let counts = &mut self.under_way.pass.counts;
         let is_news = self.mending.take_in(rotten, counts);
         if is_news && self.is_mending() {

@@ -1,7 +1,7 @@
 //! Storing and fetching chunks on one disk.
 
 use super::{DiskReplica, check_epoch, node_error};
-use ringfort_engine::{Caching, EngineError, Mutation};
+use ringfort_engine::{CachePolicy, EngineError, Mutation};
 use ringfort_wire::blocking::digest;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_types::id::{BucketId, Payload};
@@ -16,7 +16,7 @@ impl DiskReplica {
         &self,
         request: StoreChunkRequest,
         data: Payload,
-        caching: Caching,
+        caching: CachePolicy,
     ) -> Result<StoreChunkReply, NodeError> {
         self.inner.members.settled(request.partition).await?;
         let guard = self.guard(request.to, request.partition, BucketId::SYSTEM)?;

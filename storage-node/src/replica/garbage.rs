@@ -3,8 +3,8 @@
 
 use super::slots::Shard;
 use super::{DiskReplica, check_epoch, node_error, stale_epoch};
-use ringfort_engine::compare::Scanned;
-use ringfort_engine::walk::{Place, WalkedRow};
+use ringfort_engine::compare::ScanBatch;
+use ringfort_engine::walk::{ScanCursor, WalkedRow};
 use ringfort_engine::{Commit, Mutation, StoredRow};
 use parking_lot::MutexGuard;
 use ringfort_ring::ballot::Ballot;
@@ -192,10 +192,10 @@ impl DiskReplica {
     /// Rows after `after` that may be garbage, at most `examine`. In the buckets in `whole`, that means all rows.
     pub(crate) async fn walk_rows(
         &self,
-        after: Option<Place>,
+        after: Option<ScanCursor>,
         examine: usize,
         whole: &Arc<BTreeSet<BucketId>>,
-    ) -> Result<Scanned<WalkedRow, Place>, NodeError> {
+    ) -> Result<ScanBatch<WalkedRow, ScanCursor>, NodeError> {
         let (engine, whole) = (self.inner.engine.clone(), Arc::clone(whole));
         let walked = self
             .engine()
@@ -210,7 +210,7 @@ impl DiskReplica {
         after: Option<ChunkId>,
         examine: usize,
         wanted: impl Fn(ChunkId, PartitionId) -> bool,
-    ) -> Result<Scanned<(ChunkRef, ChunkOwner), ChunkId>, NodeError> {
+    ) -> Result<ScanBatch<(ChunkRef, ChunkOwner), ChunkId>, NodeError> {
         let engine = self.inner.engine.clone();
         let examine = examine.max(1);
         let walked = self
@@ -232,7 +232,7 @@ impl DiskReplica {
                 found.push((chunk, facts.owner));
             }
         }
-        Ok(Scanned { found, examined })
+        Ok(ScanBatch { found, examined })
     }
 
     /// A key's state as this disk durably holds it, chosen or not; `None` if it is missing or unreadable.

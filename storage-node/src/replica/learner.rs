@@ -5,7 +5,7 @@
 //! "synced" is recorded last of all.
 
 use super::{DiskReplica, node_error};
-use ringfort_engine::compare::{LeafMasks, Scanned};
+use ringfort_engine::compare::{LeafMasks, ScanBatch};
 use ringfort_engine::{EngineError, Mutation, PartitionFacts};
 use futures_util::future::try_join_all;
 use ringfort_ring::ballot::Ballot;
@@ -205,7 +205,7 @@ impl DiskReplica {
         &self,
         leaves: &LeafMasks,
         after: Option<ChunkId>,
-    ) -> Result<Scanned<(ChunkId, PartitionId), ChunkId>, EngineError> {
+    ) -> Result<ScanBatch<(ChunkId, PartitionId), ChunkId>, EngineError> {
         let (engine, wanted) = (self.inner.engine.clone(), leaves.clone());
         self.engine()
             .scanning(move || engine.scan_chunk_leaves(&wanted, after, (EXAMINE, EXAMINE)))

@@ -23,7 +23,7 @@ pub(crate) mod start;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use ringfort_engine::{Engine, EngineError, Held, Mutation, RecoveryReport};
+use ringfort_engine::{Engine, EngineError, CorruptContent, Mutation, RecoveryReport};
 use generations::Generations;
 use horizon::{HorizonKeeper, cover_bad_slot};
 use lines::Lines;
@@ -260,7 +260,7 @@ impl DiskReplica {
         let report = self.inner.engine.compact_once(max_bytes).await?;
         for rot in &report.rot {
             // A damaged row is left to the next scrub: repairing it takes more than fetching bytes.
-            if let Held::Chunk { id, .. } = rot.held {
+            if let CorruptContent::Chunk { id, .. } = rot.held {
                 self.note_rotten_chunk(id);
             }
         }

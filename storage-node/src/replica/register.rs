@@ -2,7 +2,7 @@
 
 use super::slots::Fate;
 use super::{DiskReplica, node_error};
-use ringfort_engine::{Commit, EngineError, FoundRow, Mutation, Permit, RowNow, StoredRow};
+use ringfort_engine::{Commit, EngineError, FoundRow, Mutation, Permit, RowLookup, StoredRow};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::level::Level;
 use ringfort_ring::register::acceptor::{self, Accepting};
@@ -305,8 +305,8 @@ impl DiskReplica {
     /// The found row as it is now, without waiting; `None` if it must be looked up again.
     pub(super) fn row_now(&self, found: &FoundRow) -> Option<Option<StoredRow>> {
         match self.inner.engine.row_now(found) {
-            RowNow::Is(row) => Some(row),
-            RowNow::Unknown => None,
+            RowLookup::Is(row) => Some(row),
+            RowLookup::Unknown => None,
         }
     }
 

@@ -15,7 +15,7 @@ mod register;
 use super::*;
 use ringfort_engine::disk::Disk;
 use ringfort_engine::disk::simulated::SimulatedDisk;
-use ringfort_engine::{EngineOptions, FoundRow, RowNow};
+use ringfort_engine::{EngineOptions, FoundRow, RowLookup};
 use futures_util::poll;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;

@@ -25,13 +25,13 @@ mod tests {
     use super::*;
     use crate::replica::tests::layout;
     use ringfort_ring::id::DiskId;
-    use ringfort_types::form::Form;
+    use ringfort_types::form::ExtensionTag;
     use ringfort_types::manifest::KeyState;
 
     #[test]
     fn a_form_waits_for_its_feature_level() {
         let later = KeyState {
-            extensions: vec![(Form::new(Level(1), 7).tag(), vec![1])],
+            extensions: vec![(ExtensionTag::new(Level(1), 7).tag(), vec![1])],
             ..KeyState::default()
         };
         let mut layout = layout(DiskId::from_u128(1));

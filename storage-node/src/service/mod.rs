@@ -4,7 +4,7 @@ mod forms;
 mod health;
 mod usage;
 
-use ringfort_engine::Caching;
+use ringfort_engine::CachePolicy;
 use crate::node::Node;
 use crate::replica::{DiskReplica, compare_list, list};
 use ringfort_ring::id::DiskId;
@@ -86,8 +86,8 @@ async fn answer(node: &Node, peer: &Peer, request: Request, payload: Payload) ->
         Request::StoreChunk(request) => {
             let disk = node.disk(request.to.disk)?;
             let caching = match is_read_here(node, peer, &request) {
-                true => Caching::Keep,
-                false => Caching::Bypass,
+                true => CachePolicy::Keep,
+                false => CachePolicy::Bypass,
             };
             let reply = disk.store_chunk(request, payload, caching).await?;
             plain(Response::StoreChunk(reply))

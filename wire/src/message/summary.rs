@@ -2,7 +2,7 @@
 //!
 //! The first release sends both without a storage class, each with one `Option`: whether there is an object, and whether an
 //! upload has a checksum. Values with a storage class use additional discriminants of that `Option`. No process receives one that
-//! it cannot read, because nothing has a storage class until every process supports that ([`ringfort_types::form::Form::STORAGE_CLASS`]).
+//! it cannot read, because nothing has a storage class until every process supports that ([`ringfort_types::form::ExtensionTag::STORAGE_CLASS`]).
 
 use ringfort_types::id::UploadId;
 use ringfort_types::labels;

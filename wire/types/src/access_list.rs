@@ -1,6 +1,6 @@
 //! How the access control lists of objects, uploads and buckets are stored. Anything private to the bucket's owner has none.
 
-use crate::form::Form;
+use crate::form::ExtensionTag;
 use crate::locks::{read, write};
 use crate::manifest::{DecodeError, Extensions};
 use serde::{Deserialize, Serialize};
@@ -114,13 +114,13 @@ impl Grantee {
 /// # Errors
 /// If it cannot be decoded. The list in a key's state was already validated with the state.
 pub fn access_list(extensions: &Extensions) -> Result<Option<AccessList>, DecodeError> {
-    read(extensions, Form::ACCESS_LIST)
+    read(extensions, ExtensionTag::ACCESS_LIST)
 }
 
 /// Sets the list. One that is private to the bucket's owner is not stored.
 pub fn set_access_list(extensions: &mut Extensions, list: &AccessList, bucket_owner: &str) {
     let is_needed = *list != AccessList::private(bucket_owner);
-    write(extensions, Form::ACCESS_LIST, is_needed.then_some(list));
+    write(extensions, ExtensionTag::ACCESS_LIST, is_needed.then_some(list));
 }
 
 #[cfg(test)]
@@ -156,6 +156,6 @@ mod tests {
 
     #[test]
     fn a_list_that_cannot_be_read_is_no_private_one() {
-        assert!(access_list(&vec![(Form::ACCESS_LIST.tag(), vec![9])]).is_err());
+        assert!(access_list(&vec![(ExtensionTag::ACCESS_LIST.tag(), vec![9])]).is_err());
     }
 }

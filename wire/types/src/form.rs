@@ -1,13 +1,13 @@
 //! Stored forms added after the first release: how a reader knows that it must not ignore one, and when one may be written.
 //!
 //! New fields of a state travel in its [`Extensions`], by tag. A release copies unknown tags below 256 unchanged. Any higher tag
-//! is a [`Form`]: its high byte is the feature level that the cluster must reach before anything writes it. A state's version
+//! is a [`ExtensionTag`]: its high byte is the feature level that the cluster must reach before anything writes it. A state's version
 //! byte is one more than the highest level among its tags. So a release from before that level refuses the whole state, and one
 //! that supports the level but not the form refuses it by the tag. No release misreads such a state, collects what it refers to,
 //! or overwrites it.
 //!
-//! To add a form, define a constant here and list it in [`Form::ALL`]. Use [`Level::NEWEST`] if no release supports that level
-//! yet, and the next level otherwise. Check [`Form::may_be_written`] before writing one.
+//! To add a form, define a constant here and list it in [`ExtensionTag::ALL`]. Use [`Level::NEWEST`] if no release supports that level
+//! yet, and the next level otherwise. Check [`ExtensionTag::may_be_written`] before writing one.
 
 use crate::manifest::{DecodeError, Extensions};
 use ringfort_ring::layout::Layout;
@@ -15,12 +15,12 @@ use ringfort_ring::level::Level;
 
 /// A stored form that the first release cannot read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Form {
+pub struct ExtensionTag {
     level: Level,
     number: u8,
 }
 
-impl Form {
+impl ExtensionTag {
     /// The storage class of an object or an upload, by S3's name.
     pub const STORAGE_CLASS: Self = Self::new(Level(1), 1);
     /// The tags of an object, an upload or a bucket.
@@ -115,10 +115,10 @@ impl Form {
 /// No two forms may share a tag.
 const _: () = {
     let mut one = 0;
-    while one < Form::ALL.len() {
+    while one < ExtensionTag::ALL.len() {
         let mut other = 0;
         while other < one {
-            assert!(Form::ALL[one].tag() != Form::ALL[other].tag());
+            assert!(ExtensionTag::ALL[one].tag() != ExtensionTag::ALL[other].tag());
             other += 1;
         }
         one += 1;
@@ -155,7 +155,7 @@ pub fn check_version(version: u8) -> Result<(), DecodeError> {
 /// [`DecodeError::Form`].
 pub fn check_forms<'a>(
     extensions: impl IntoIterator<Item = &'a Extensions>,
-    known: &[Form],
+    known: &[ExtensionTag],
 ) -> Result<(), DecodeError> {
     let mut tags = extensions.into_iter().flatten().map(|(tag, _)| *tag);
     let is_unknown = |tag: &u16| *tag > 0xff && !known.iter().any(|form| form.tag() == *tag);
@@ -172,7 +172,7 @@ mod tests {
 
     #[test]
     fn every_form_has_a_tag_of_its_own() {
-        let tags: HashSet<u16> = Form::ALL.iter().map(|form| form.tag()).collect();
-        assert_eq!(tags.len(), Form::ALL.len());
+        let tags: HashSet<u16> = ExtensionTag::ALL.iter().map(|form| form.tag()).collect();
+        assert_eq!(tags.len(), ExtensionTag::ALL.len());
     }
 }

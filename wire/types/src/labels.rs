@@ -1,16 +1,16 @@
 //! An object's labels other than its metadata: the storage class and tags. Both are kept in the object's extensions, and before
 //! that in its upload's. A bucket's tags are in the extensions of its record.
 
-use crate::form::Form;
+use crate::form::ExtensionTag;
 use crate::manifest::Extensions;
 
 /// The forms that an object inherits from its upload.
-const FORMS: [Form; 5] = [
-    Form::STORAGE_CLASS,
-    Form::TAGS,
-    Form::RETENTION,
-    Form::LEGAL_HOLD,
-    Form::ACCESS_LIST,
+const FORMS: [ExtensionTag; 5] = [
+    ExtensionTag::STORAGE_CLASS,
+    ExtensionTag::TAGS,
+    ExtensionTag::RETENTION,
+    ExtensionTag::LEGAL_HOLD,
+    ExtensionTag::ACCESS_LIST,
 ];
 
 /// Keys with their values, sorted by key. Keys are unique.
@@ -19,19 +19,19 @@ pub type Tags = Vec<(String, String)>;
 /// The name of the storage class; `None`: `STANDARD`, which is never stored.
 #[must_use]
 pub fn storage_class(extensions: &Extensions) -> Option<&str> {
-    let bytes = find(extensions, Form::STORAGE_CLASS)?;
+    let bytes = find(extensions, ExtensionTag::STORAGE_CLASS)?;
     std::str::from_utf8(bytes).ok()
 }
 
 /// Sets the storage class, which must not be `STANDARD`.
 pub fn set_storage_class(extensions: &mut Extensions, name: &str) {
-    set(extensions, Form::STORAGE_CLASS, name.as_bytes().to_vec());
+    set(extensions, ExtensionTag::STORAGE_CLASS, name.as_bytes().to_vec());
 }
 
 /// The tags. Empty if none are stored, or they cannot be decoded.
 #[must_use]
 pub fn tags(extensions: &Extensions) -> Tags {
-    find(extensions, Form::TAGS)
+    find(extensions, ExtensionTag::TAGS)
         .and_then(|bytes| postcard::from_bytes(bytes).ok())
         .unwrap_or_default()
 }
@@ -39,12 +39,12 @@ pub fn tags(extensions: &Extensions) -> Tags {
 /// Sets the tags. Without any, nothing is stored.
 pub fn set_tags(extensions: &mut Extensions, tags: &Tags) {
     if tags.is_empty() {
-        extensions.retain(|(tag, _)| *tag != Form::TAGS.tag());
+        extensions.retain(|(tag, _)| *tag != ExtensionTag::TAGS.tag());
         return;
     }
     let bytes =
         postcard::to_allocvec(tags).expect("serialising plain data to a vector does not fail");
-    set(extensions, Form::TAGS, bytes);
+    set(extensions, ExtensionTag::TAGS, bytes);
 }
 
 /// The labels among an upload's extensions.
@@ -55,12 +55,12 @@ pub fn of_upload(extensions: &Extensions) -> Extensions {
     labels.cloned().collect()
 }
 
-pub fn find(extensions: &Extensions, form: Form) -> Option<&[u8]> {
+pub fn find(extensions: &Extensions, form: ExtensionTag) -> Option<&[u8]> {
     let found = extensions.iter().find(|(tag, _)| *tag == form.tag());
     found.map(|(_, bytes)| bytes.as_slice())
 }
 
-pub fn set(extensions: &mut Extensions, form: Form, bytes: Vec<u8>) {
+pub fn set(extensions: &mut Extensions, form: ExtensionTag, bytes: Vec<u8>) {
     extensions.retain(|(tag, _)| *tag != form.tag());
     extensions.push((form.tag(), bytes));
 }

@@ -1,7 +1,7 @@
 //! How object lock is stored: the retention and the legal hold of a version, the default of a bucket, and the time that a value
 //! has to wait for. `ring` decides what they allow ([`ringfort_ring::register::lock`]).
 
-use crate::form::Form;
+use crate::form::ExtensionTag;
 use crate::labels::{find, set};
 use crate::manifest::{DecodeError, Extensions, KeyState};
 use ringfort_ring::register::lock::{Held, Lock, Mode};
@@ -20,12 +20,12 @@ pub struct DefaultRetention {
     /// The retention mode.
     pub mode: Mode,
     /// The retention period.
-    pub period: Period,
+    pub period: RetentionPeriod,
 }
 
 /// A period as clients state it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Period {
+pub enum RetentionPeriod {
     /// A number of days.
     Days(u32),
     /// A number of years.
@@ -42,15 +42,15 @@ pub fn lock(extensions: &Extensions) -> Lock {
 /// As [`lock`], for a state that has not been validated yet.
 pub(crate) fn read_lock(extensions: &Extensions) -> Result<Lock, DecodeError> {
     Ok(Lock {
-        retention: read(extensions, Form::RETENTION)?,
-        legal_hold: read(extensions, Form::LEGAL_HOLD)?,
+        retention: read(extensions, ExtensionTag::RETENTION)?,
+        legal_hold: read(extensions, ExtensionTag::LEGAL_HOLD)?,
     })
 }
 
 /// Records a version's lock.
 pub fn set_lock(extensions: &mut Extensions, lock: &Lock) {
-    write(extensions, Form::RETENTION, lock.retention.as_ref());
-    write(extensions, Form::LEGAL_HOLD, lock.legal_hold.as_ref());
+    write(extensions, ExtensionTag::RETENTION, lock.retention.as_ref());
+    write(extensions, ExtensionTag::LEGAL_HOLD, lock.legal_hold.as_ref());
 }
 
 /// The object lock of a bucket, from the extensions of its record; `None`: it has none.
@@ -58,19 +58,19 @@ pub fn set_lock(extensions: &mut Extensions, lock: &Lock) {
 /// # Errors
 /// If it cannot be decoded.
 pub fn bucket_lock(extensions: &Extensions) -> Result<Option<BucketLock>, DecodeError> {
-    read(extensions, Form::BUCKET_LOCK)
+    read(extensions, ExtensionTag::BUCKET_LOCK)
 }
 
 /// Records a bucket's object lock. It can never be removed.
 pub fn set_bucket_lock(extensions: &mut Extensions, lock: &BucketLock) {
-    write(extensions, Form::BUCKET_LOCK, Some(lock));
+    write(extensions, ExtensionTag::BUCKET_LOCK, Some(lock));
 }
 
 impl KeyState {
     /// The time before which no replica accepts this state, by its own clock; 0 if there is no such time.
     #[must_use]
     pub fn not_before_ms(&self) -> u64 {
-        let noted = read(&self.extensions, Form::NOT_BEFORE);
+        let noted = read(&self.extensions, ExtensionTag::NOT_BEFORE);
         noted.ok().flatten().unwrap_or(0)
     }
 
@@ -78,13 +78,13 @@ impl KeyState {
     pub fn wait_until(&mut self, time_ms: u64) {
         let latest = self.not_before_ms().max(time_ms);
         let noted = (latest > 0).then_some(latest);
-        write(&mut self.extensions, Form::NOT_BEFORE, noted.as_ref());
+        write(&mut self.extensions, ExtensionTag::NOT_BEFORE, noted.as_ref());
     }
 
     /// Clears the time that replicas had to wait for, once the state is chosen. Later writes need not wait for it, even if the
     /// clocks that let it pass were wrong.
     pub fn end_wait(&mut self) {
-        write::<u64>(&mut self.extensions, Form::NOT_BEFORE, None);
+        write::<u64>(&mut self.extensions, ExtensionTag::NOT_BEFORE, None);
     }
 
     /// Checks this state against the lock on the newest version in `before`, which it replaces. A change that is allowed only
@@ -113,13 +113,13 @@ impl KeyState {
 
 pub fn read<T: DeserializeOwned>(
     extensions: &Extensions,
-    form: Form,
+    form: ExtensionTag,
 ) -> Result<Option<T>, DecodeError> {
     let noted = find(extensions, form).map(postcard::from_bytes);
     noted.transpose().map_err(DecodeError::Malformed)
 }
 
-pub fn write<T: Serialize>(extensions: &mut Extensions, form: Form, value: Option<&T>) {
+pub fn write<T: Serialize>(extensions: &mut Extensions, form: ExtensionTag, value: Option<&T>) {
     let bytes = value.map(|value| {
         postcard::to_allocvec(value).expect("serialising plain data to a vector does not fail")
     });

@@ -87,7 +87,7 @@ fn locks_have_these_bytes() {
 
     let default = DefaultRetention {
         mode: Mode::Governance,
-        period: Period::Years(7),
+        period: RetentionPeriod::Years(7),
     };
     let of_bucket = BucketLock {
         default: Some(default),
@@ -108,7 +108,7 @@ fn a_state_whose_lock_does_not_read_back_is_none() {
     let mut state = key(1, &compliance(END));
     assert_eq!(KeyState::decode(&state.encode()), Ok(state.clone()));
     if let Some(head) = &mut state.head {
-        head.extensions = vec![(Form::RETENTION.tag(), vec![9])];
+        head.extensions = vec![(ExtensionTag::RETENTION.tag(), vec![9])];
     }
     assert!(matches!(
         KeyState::decode(&state.encode()),
@@ -145,7 +145,7 @@ fn what_time_has_unlocked_waits_for_it_until_it_is_chosen() {
     let mut behind = removed.clone();
     behind
         .extensions
-        .retain(|(tag, _)| *tag != Form::NOT_BEFORE.tag());
+        .retain(|(tag, _)| *tag != ExtensionTag::NOT_BEFORE.tag());
     assert_eq!(behind.keep_lock(&removed, END), Ok(()));
     assert_eq!(behind.not_before_ms(), END);
 

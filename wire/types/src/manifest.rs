@@ -1,11 +1,11 @@
 //! What a register holds: a key's state, a part's state, and the list of an object's chunks.
 //!
 //! Encoded as one version byte and a postcard body. Readers know every version ever written. Fields added later (versions, tags,
-//! retention, encryption, erasure coding) travel in [`Extensions`]. Those that a reader must not ignore are a [`Form`], which
+//! retention, encryption, erasure coding) travel in [`Extensions`]. Those that a reader must not ignore are a [`ExtensionTag`], which
 //! raises the version byte (see [`crate::form`]).
 
 use crate::access_list::access_list;
-use crate::form::{Form, check_forms, check_version, version_of};
+use crate::form::{ExtensionTag, check_forms, check_version, version_of};
 use crate::id::{BucketId, ChunkId, ObjectKey, OperationId, UploadId};
 use crate::locks::read_lock;
 use bytes::Bytes;
@@ -269,7 +269,7 @@ pub struct ChunkOwner {
 }
 
 /// A value whose version byte says what its reader must understand.
-trait Extended {
+trait HasExtensions {
     /// All extensions in it.
     fn extensions(&self) -> impl Iterator<Item = &Extensions>;
     /// Rejects forms that cannot be decoded.
@@ -278,7 +278,7 @@ trait Extended {
     }
 }
 
-impl Extended for KeyState {
+impl HasExtensions for KeyState {
     fn extensions(&self) -> impl Iterator<Item = &Extensions> {
         let of_head = self.head.iter().map(|head| &head.extensions);
         let of_uploads = self.uploads.iter().map(|upload| &upload.extensions);
@@ -293,7 +293,7 @@ impl Extended for KeyState {
             access_list(extensions)?;
         }
         for (_, head) in self.read_overrides()?.amended() {
-            check_forms([&head.extensions], Form::ALL)?;
+            check_forms([&head.extensions], ExtensionTag::ALL)?;
             read_lock(&head.extensions)?;
             access_list(&head.extensions)?;
         }
@@ -301,20 +301,20 @@ impl Extended for KeyState {
     }
 }
 
-impl Extended for PartState {
+impl HasExtensions for PartState {
     fn extensions(&self) -> impl Iterator<Item = &Extensions> {
         let of_part = self.part.iter().map(|part| &part.extensions);
         of_part.chain([&self.extensions])
     }
 }
 
-impl Extended for BodyList {
+impl HasExtensions for BodyList {
     fn extensions(&self) -> impl Iterator<Item = &Extensions> {
         std::iter::empty()
     }
 }
 
-fn encode<T: Serialize + Extended>(value: &T) -> Bytes {
+fn encode<T: Serialize + HasExtensions>(value: &T) -> Bytes {
     // Room for most values, so that the vector does not grow byte by byte.
     let mut bytes = Vec::with_capacity(384);
     bytes.push(version_of(value.extensions()));
@@ -323,7 +323,7 @@ fn encode<T: Serialize + Extended>(value: &T) -> Bytes {
     Bytes::from(bytes)
 }
 
-fn decode<T: DeserializeOwned + Extended>(bytes: &[u8], known: &[Form]) -> Result<T, DecodeError> {
+fn decode<T: DeserializeOwned + HasExtensions>(bytes: &[u8], known: &[ExtensionTag]) -> Result<T, DecodeError> {
     let (version, body) = bytes.split_first().ok_or(DecodeError::Empty)?;
     check_version(*version)?;
     let value: T = postcard::from_bytes(body).map_err(DecodeError::Malformed)?;
@@ -346,7 +346,7 @@ macro_rules! codec {
             /// # Errors
             /// If the version is unknown, or the bytes are incomplete.
             pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-                decode(bytes, Form::ALL)
+                decode(bytes, ExtensionTag::ALL)
             }
         }
     )*};

@@ -9,7 +9,7 @@ use ringfort_ring::level::Level;
 /// only this names, and write over an object that it locks.
 #[test]
 fn a_state_with_a_later_form_is_refused_by_whoever_does_not_know_it() {
-    const FORM: Form = Form::new(Level(1), 0xff);
+    const FORM: ExtensionTag = ExtensionTag::new(Level(1), 0xff);
     let later = || vec![(FORM.tag(), vec![1])];
     let upload = OpenUpload {
         id: UploadId([1; 16]),

@@ -1,6 +1,6 @@
 //! How a key's state stores its [`Overrides`], and how readers combine them with the rows of older versions.
 
-use crate::form::Form;
+use crate::form::ExtensionTag;
 use crate::locks::{read, write};
 use crate::manifest::{DecodeError, KeyState, ObjectHead};
 use ringfort_ring::ballot::Ballot;
@@ -15,14 +15,14 @@ impl KeyState {
     }
 
     pub(crate) fn read_overrides(&self) -> Result<Overrides<ObjectHead>, DecodeError> {
-        read(&self.extensions, Form::OVERRIDES).map(Option::unwrap_or_default)
+        read(&self.extensions, ExtensionTag::OVERRIDES).map(Option::unwrap_or_default)
     }
 
     /// Records the overrides that still apply. Call it after [`KeyState::set_versions`].
     pub fn set_overrides(&mut self, mut overrides: Overrides<ObjectHead>) {
         overrides.prune(&self.versions());
         let stored = Some(&overrides).filter(|overrides| !overrides.is_empty());
-        write(&mut self.extensions, Form::OVERRIDES, stored);
+        write(&mut self.extensions, ExtensionTag::OVERRIDES, stored);
     }
 
     /// Whether the row of a version counts: it is older than the newest, and was not removed.

@@ -1,13 +1,13 @@
 //! How versions are stored: what a key's state records about them, and where the older ones are.
 //!
 //! A key's state holds the newest version: an object, or nothing for a delete marker. What it knows about the others is in a
-//! separate [`Form`], which is absent if there is only a single null version. So a key that never had versions is stored just as
+//! separate [`ExtensionTag`], which is absent if there is only a single null version. So a key that never had versions is stored just as
 //! it was before versioning existed.
 //!
 //! An older version is a state like a key's, in a separate register: its row. The row's key is the object's key, a NUL (which no
 //! key contains) and the version's id. So rows follow their key in the index, newest first, and are in the same shard.
 
-use crate::form::Form;
+use crate::form::ExtensionTag;
 use crate::id::ObjectKey;
 use crate::manifest::{DecodeError, KeyState};
 use ringfort_ring::ballot::Ballot;
@@ -41,7 +41,7 @@ impl KeyState {
     /// Records the versions. Set `head` first. A key that has such a record keeps it for as long as it has versions, because it
     /// tells others that there may be rows.
     pub fn set_versions(&mut self, versions: Versions) {
-        let tag = Form::VERSIONS.tag();
+        let tag = ExtensionTag::VERSIONS.tag();
         let had_note = self.extensions.iter().any(|(other, _)| *other == tag);
         self.extensions.retain(|(other, _)| *other != tag);
         if versions != self.plain_versions() || (had_note && !versions.is_empty()) {
@@ -108,7 +108,7 @@ impl KeyState {
 
     /// The recorded versions. They must decode: nothing may be built on a state whose versions are unknown.
     pub(crate) fn noted_versions(&self) -> Result<Option<Versions>, DecodeError> {
-        let tag = Form::VERSIONS.tag();
+        let tag = ExtensionTag::VERSIONS.tag();
         let noted = self.extensions.iter().find(|(other, _)| *other == tag);
         let read = noted.map(|(_, bytes)| postcard::from_bytes(bytes));
         read.transpose().map_err(DecodeError::Malformed)

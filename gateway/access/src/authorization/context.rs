@@ -4,7 +4,7 @@
 use super::identity::{caller, principal_of};
 use super::permission::Permission;
 use ringfort_catalog::{AccessKey, Bucket};
-use ringfort_s3::sigv4::Signing;
+use ringfort_s3::sigv4::SignatureInfo;
 use ringfort_s3::time::iso8601;
 use http::{HeaderMap, HeaderValue};
 use ringfort_policy::{Context, Request};
@@ -12,9 +12,9 @@ use std::borrow::Cow;
 use std::net::IpAddr;
 
 /// What is known about a request.
-pub struct Facts<'a> {
+pub struct RequestFacts<'a> {
     pub requester: Option<&'a AccessKey>,
-    pub signing: Signing,
+    pub signing: SignatureInfo,
     pub is_presigned: bool,
     /// Whether it is a form upload.
     pub is_form: bool,
@@ -27,15 +27,15 @@ pub struct Facts<'a> {
 }
 
 /// A permission for a bucket or an object in it, in the terms that policies use.
-pub struct RequestTo {
+pub struct ResourceRequest {
     action: String,
     resource: String,
 }
 
-/// See [`RequestTo`].
-pub fn request_to(permission: Permission, bucket: &Bucket, key: Option<&str>) -> RequestTo {
+/// See [`ResourceRequest`].
+pub fn request_to(permission: Permission, bucket: &Bucket, key: Option<&str>) -> ResourceRequest {
     let bucket = bucket.name.as_str();
-    RequestTo {
+    ResourceRequest {
         action: format!("s3:{}", permission.name),
         resource: match key {
             Some(key) => format!("arn:aws:s3:::{bucket}/{key}"),
@@ -44,7 +44,7 @@ pub fn request_to(permission: Permission, bucket: &Bucket, key: Option<&str>) ->
     }
 }
 
-impl RequestTo {
+impl ResourceRequest {
     /// Adds the requester and the context.
     pub fn with<'a>(
         &'a self,
@@ -60,7 +60,7 @@ impl RequestTo {
     }
 }
 
-impl Facts<'_> {
+impl RequestFacts<'_> {
     /// The values for a request to this bucket.
     pub fn context(&self, bucket: &Bucket) -> Context {
         self.context_in(&bucket.owner)

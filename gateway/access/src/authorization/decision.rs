@@ -5,13 +5,13 @@
 //! bucket's policy suffice; a key of another account needs both, and an anonymous request needs the bucket's policy. Access lists
 //! can allow what a policy could, but only a bucket's own account decides who may use it.
 
-use super::identity::{self, Consent, Own, Place};
-use super::permission::{Level, Permission};
+use super::identity::{self, GrantScope, IdentityDecision, StatementPosition};
+use super::permission::{AccessLevel, Permission};
 use ringfort_catalog::{AccessKey, Bucket, Role};
 use ringfort_policy::{Grant, Verdict};
 
 /// What is to be decided.
-pub struct Asked<'a> {
+pub struct AccessRequest<'a> {
     /// The key that signed the request; `None`: an anonymous request.
     pub requester: Option<&'a AccessKey>,
     pub permission: Permission,
@@ -19,7 +19,7 @@ pub struct Asked<'a> {
     /// What the bucket's policy says.
     pub policy: Verdict,
     /// What the requester's own policies say.
-    pub own: Own,
+    pub own: IdentityDecision,
     pub access_list: &'a AccessList<'a>,
 }
 
@@ -37,7 +37,7 @@ pub enum Decision {
     /// The access key's own rights allow it.
     AllowedByKey,
     /// This statement of the requester's policies allows it.
-    AllowedByOwn(Place),
+    AllowedByOwn(StatementPosition),
     /// The owner's administrators can always change a policy, whatever it denies.
     AllowedToOwner,
     /// This statement allows it.
@@ -47,7 +47,7 @@ pub enum Decision {
     /// This statement denies it.
     DeniedByPolicy(usize),
     /// This statement of the requester's policies denies it.
-    DeniedByOwn(Place),
+    DeniedByOwn(StatementPosition),
     /// This policy, which must allow everything that the key does, does not.
     OutsideLimit(usize),
     /// The key's role or its list of buckets does not cover it.
@@ -74,7 +74,7 @@ impl Decision {
 }
 
 /// Whether the requester has the permission.
-pub fn decide(asked: &Asked<'_>) -> Decision {
+pub fn decide(asked: &AccessRequest<'_>) -> Decision {
     let (bucket, owner) = (asked.bucket, asked.access_list.owner);
     if asked.requester.is_some_and(|key| undoes_policy(key, asked)) {
         return Decision::AllowedToOwner;
@@ -89,23 +89,23 @@ pub fn decide(asked: &Asked<'_>) -> Decision {
     if let Some(key) = asked.requester {
         let level = asked.permission.level;
         let consent = match asked.own {
-            Own::Denied(place) => return Decision::DeniedByOwn(place),
-            Own::Outside(limit) => return Decision::OutsideLimit(limit),
-            Own::Allowed(place) if key.owner == owner => return Decision::AllowedByOwn(place),
-            Own::Allowed(_) => Consent::WithOwner,
-            Own::Silent => Consent::None,
-            Own::ByRole => identity::consent(key, level, bucket, owner),
+            IdentityDecision::Denied(place) => return Decision::DeniedByOwn(place),
+            IdentityDecision::Outside(limit) => return Decision::OutsideLimit(limit),
+            IdentityDecision::Allowed(place) if key.owner == owner => return Decision::AllowedByOwn(place),
+            IdentityDecision::Allowed(_) => GrantScope::WithOwner,
+            IdentityDecision::Silent => GrantScope::None,
+            IdentityDecision::ByRole => identity::consent(key, level, bucket, owner),
         };
         match consent {
-            Consent::Full => return Decision::AllowedByKey,
-            Consent::WithOwner => {}
-            Consent::None => {
+            GrantScope::Full => return Decision::AllowedByKey,
+            GrantScope::WithOwner => {}
+            GrantScope::None => {
                 // A grant to the owner's whole account is not enough: each key's own rights decide its share.
                 return match allowed {
                     Some((statement, grant)) if key.owner == owner && grant > Grant::Account => {
                         Decision::AllowedByPolicy(statement)
                     }
-                    _ if asked.own == Own::Silent => Decision::NotAllowed,
+                    _ if asked.own == IdentityDecision::Silent => Decision::NotAllowed,
                     _ => Decision::DeniedByKey,
                 };
             }
@@ -125,9 +125,9 @@ pub fn decide(asked: &Asked<'_>) -> Decision {
 }
 
 /// Whether this is a request about the bucket's policy, from a key that can always change it.
-fn undoes_policy(key: &AccessKey, asked: &Asked<'_>) -> bool {
+fn undoes_policy(key: &AccessKey, asked: &AccessRequest<'_>) -> bool {
     let is_owners =
-        key.owner == asked.bucket.owner && key.buckets.is_none() && asked.own == Own::ByRole;
+        key.owner == asked.bucket.owner && key.buckets.is_none() && asked.own == IdentityDecision::ByRole;
     let names = ["GetBucketPolicy", "PutBucketPolicy", "DeleteBucketPolicy"];
     is_owners && key.role == Role::Admin && names.contains(&asked.permission.name)
 }
@@ -135,7 +135,7 @@ fn undoes_policy(key: &AccessKey, asked: &Asked<'_>) -> bool {
 /// Whether it shows or changes who may use a bucket.
 fn says_who_may(permission: Permission) -> bool {
     let is_bypass = permission.name == "BypassGovernanceRetention";
-    permission.name == "GetBucketPolicy" || permission.level == Level::Administer && !is_bypass
+    permission.name == "GetBucketPolicy" || permission.level == AccessLevel::Administer && !is_bypass
 }
 
 fn is_restricted(bucket: &Bucket) -> bool {
@@ -156,15 +156,15 @@ mod tests {
 
     const GET: Permission = Permission {
         name: "GetObject",
-        level: Level::Read,
+        level: AccessLevel::Read,
     };
     const PUT: Permission = Permission {
         name: "PutObject",
-        level: Level::Write,
+        level: AccessLevel::Write,
     };
     const SET_POLICY: Permission = Permission {
         name: "PutBucketPolicy",
-        level: Level::Administer,
+        level: AccessLevel::Administer,
     };
 
     const BY_ACCOUNT: Verdict = Verdict::Allowed(3, Grant::Account);
@@ -177,12 +177,12 @@ mod tests {
         policy: Verdict,
         granted: &[&'static str],
     ) -> Decision {
-        decide(&Asked {
+        decide(&AccessRequest {
             requester,
             permission,
             bucket: &bucket("theirs", "b"),
             policy,
-            own: Own::ByRole,
+            own: IdentityDecision::ByRole,
             access_list: &AccessList {
                 owner: "b",
                 granted: granted.to_vec(),
@@ -266,13 +266,13 @@ mod tests {
 
     #[test]
     fn policies_of_users_and_of_the_bucket_are_taken_together() {
-        let place = Place {
+        let place = StatementPosition {
             is_limit: false,
             policy: 0,
             statement: 1,
         };
         let decided = |owner: &str, own, policy, granted: &[&'static str]| {
-            decide(&Asked {
+            decide(&AccessRequest {
                 requester: Some(&key(owner, Role::ByPolicy, None)),
                 permission: GET,
                 bucket: &bucket("theirs", "b"),
@@ -284,8 +284,8 @@ mod tests {
                 },
             })
         };
-        let (allowed, denied) = (Own::Allowed(place), Own::Denied(place));
-        let (silent, silence) = (Own::Silent, Verdict::Silent);
+        let (allowed, denied) = (IdentityDecision::Allowed(place), IdentityDecision::Denied(place));
+        let (silent, silence) = (IdentityDecision::Silent, Verdict::Silent);
         let (by_own, by_bucket) = (Decision::AllowedByOwn(place), Decision::AllowedByPolicy(3));
         // In the owner's account, either is enough. A grant to the whole account still needs the user's own policies.
         for (own, policy, expected) in [
@@ -296,7 +296,7 @@ mod tests {
             (silent, BY_EVERYONE, by_bucket),
             (denied, BY_USER, Decision::DeniedByOwn(place)),
             (allowed, Verdict::Denied(2), Decision::DeniedByPolicy(2)),
-            (Own::Outside(4), BY_USER, Decision::OutsideLimit(4)),
+            (IdentityDecision::Outside(4), BY_USER, Decision::OutsideLimit(4)),
         ] {
             assert_eq!(
                 decided("b", own, policy, &[]),
@@ -310,7 +310,7 @@ mod tests {
             (allowed, BY_ACCOUNT, by_bucket),
             (silent, BY_USER, Decision::NotAllowed),
             (denied, BY_USER, Decision::DeniedByOwn(place)),
-            (Own::Outside(4), BY_USER, Decision::OutsideLimit(4)),
+            (IdentityDecision::Outside(4), BY_USER, Decision::OutsideLimit(4)),
         ] {
             assert_eq!(
                 decided("a", own, policy, &[]),
@@ -353,12 +353,12 @@ mod tests {
                 restrict,
                 ..PublicAccessBlock::default()
             });
-            decide(&Asked {
+            decide(&AccessRequest {
                 requester,
                 permission: GET,
                 bucket: &bucket,
                 policy: Verdict::Allowed(0, Grant::Everyone),
-                own: Own::ByRole,
+                own: IdentityDecision::ByRole,
                 access_list: &AccessList {
                     owner: "b",
                     granted: Vec::new(),

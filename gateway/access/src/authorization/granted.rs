@@ -1,7 +1,7 @@
 //! What access control lists grant the requester.
 
 use ringfort_catalog::{AccessKey, Bucket};
-use ringfort_s3::access_list::allows::{Asker, granted_by_bucket, granted_by_object};
+use ringfort_s3::access_list::allows::{AclRequester, granted_by_bucket, granted_by_object};
 use ringfort_types::access_list::AccessList;
 
 /// The permissions that a bucket's or an object's list grants the requester, by their names in policies.
@@ -17,8 +17,8 @@ pub fn granted(
         false => list,
     };
     let asker = match requester {
-        Some(key) => Asker::Account(&key.owner),
-        None => Asker::Anybody,
+        Some(key) => AclRequester::Account(&key.owner),
+        None => AclRequester::Anybody,
     };
     match bucket.sharing.has_lists() {
         true if is_of_object => granted_by_object(list, asker),

@@ -4,13 +4,13 @@
 //! whatever other accounts allow it in theirs. A key with a list is valid for those buckets only. They can belong to other
 //! accounts, because only an operator can create a list: see [`AccessKey::list_grants`].
 
-use super::permission::Level;
+use super::permission::AccessLevel;
 use ringfort_catalog::{AccessKey, Bucket, Principal, Role};
 use ringfort_policy::{Caller, Request, Verdict, Who};
 
 /// How far a key's own rights go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Consent {
+pub enum GrantScope {
     /// They suffice.
     Full,
     /// They suffice if the owner allows it too: the bucket or object belongs to another account.
@@ -21,13 +21,13 @@ pub enum Consent {
 
 /// What the requester's policies say about a request. Policies and statements are counted from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Own {
+pub enum IdentityDecision {
     /// The key has no policies, or none that objects: its role and its buckets decide.
     ByRole,
     /// This statement allows it, and none denies it.
-    Allowed(Place),
+    Allowed(StatementPosition),
     /// This statement denies it.
-    Denied(Place),
+    Denied(StatementPosition),
     /// No statement allows it.
     Silent,
     /// This limit, a policy that must also allow it, does not.
@@ -36,7 +36,7 @@ pub enum Own {
 
 /// The position of a statement in a principal's policies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct StatementPosition {
     /// Whether it is in a limit, which must allow every request, rather than in a policy that grants rights.
     pub is_limit: bool,
     pub policy: usize,
@@ -72,25 +72,25 @@ pub fn caller(key: &AccessKey) -> Caller<'_> {
 }
 
 /// What the requester's policies say about a request.
-pub fn ask(key: &AccessKey, request: &Request<'_>) -> Own {
+pub fn ask(key: &AccessKey, request: &Request<'_>) -> IdentityDecision {
     let Some(principal) = principal_of(key) else {
         // A key that relies on policies but has none is allowed nothing.
         return match key.role {
-            Role::ByPolicy => Own::Silent,
-            Role::Admin | Role::ReadWrite | Role::ReadOnly => Own::ByRole,
+            Role::ByPolicy => IdentityDecision::Silent,
+            Role::Admin | Role::ReadWrite | Role::ReadOnly => IdentityDecision::ByRole,
         };
     };
     let (mut allowed, mut outside) = (None, None);
     let limits = principal.limits.iter().enumerate().map(|it| (true, it));
     let policies = principal.policies.iter().enumerate();
     for (is_limit, (policy, named)) in limits.chain(policies.map(|it| (false, it))) {
-        let place = |statement| Place {
+        let place = |statement| StatementPosition {
             is_limit,
             policy,
             statement,
         };
         match named.rules.judge(request) {
-            Verdict::Denied(statement) => return Own::Denied(place(statement)),
+            Verdict::Denied(statement) => return IdentityDecision::Denied(place(statement)),
             Verdict::Allowed(statement, _) if !is_limit => {
                 allowed.get_or_insert(place(statement));
             }
@@ -101,27 +101,27 @@ pub fn ask(key: &AccessKey, request: &Request<'_>) -> Own {
         }
     }
     match (outside, key.role, allowed) {
-        (Some(limit), ..) => Own::Outside(limit),
-        (None, Role::ByPolicy, Some(place)) => Own::Allowed(place),
-        (None, Role::ByPolicy, None) => Own::Silent,
-        (None, Role::Admin | Role::ReadWrite | Role::ReadOnly, _) => Own::ByRole,
+        (Some(limit), ..) => IdentityDecision::Outside(limit),
+        (None, Role::ByPolicy, Some(place)) => IdentityDecision::Allowed(place),
+        (None, Role::ByPolicy, None) => IdentityDecision::Silent,
+        (None, Role::Admin | Role::ReadWrite | Role::ReadOnly, _) => IdentityDecision::ByRole,
     }
 }
 
 /// What a key's own rights say about something in this bucket that `owner` owns.
-pub(crate) fn consent(key: &AccessKey, level: Level, bucket: &Bucket, owner: &str) -> Consent {
+pub(crate) fn consent(key: &AccessKey, level: AccessLevel, bucket: &Bucket, owner: &str) -> GrantScope {
     if !allows_level(key.role, level) || key.list_excludes(bucket.name.as_str()) {
-        Consent::None
+        GrantScope::None
     } else if key.owner == owner || key.list_grants(bucket) {
-        Consent::Full
+        GrantScope::Full
     } else {
-        Consent::WithOwner
+        GrantScope::WithOwner
     }
 }
 
 /// Whether the key's role lets it create a bucket with this name. The bucket will belong to the key's account.
 pub fn may_create(key: &AccessKey, name: &str) -> bool {
-    allows_level(key.role, Level::ManageBucket) && !key.list_excludes(name)
+    allows_level(key.role, AccessLevel::ManageBucket) && !key.list_excludes(name)
 }
 
 /// Whether ListBuckets shows the bucket to the key, if it may list buckets.
@@ -129,15 +129,15 @@ pub fn shows(key: &AccessKey, bucket: &Bucket) -> bool {
     if key.role == Role::ByPolicy {
         return key.owner == bucket.owner;
     }
-    consent(key, Level::Read, bucket, &bucket.owner) == Consent::Full
+    consent(key, AccessLevel::Read, bucket, &bucket.owner) == GrantScope::Full
 }
 
-const fn allows_level(role: Role, level: Level) -> bool {
+const fn allows_level(role: Role, level: AccessLevel) -> bool {
     match level {
         _ if matches!(role, Role::ByPolicy) => false,
-        Level::Read => true,
-        Level::Write | Level::ManageBucket => matches!(role, Role::Admin | Role::ReadWrite),
-        Level::Administer => matches!(role, Role::Admin),
+        AccessLevel::Read => true,
+        AccessLevel::Write | AccessLevel::ManageBucket => matches!(role, Role::Admin | Role::ReadWrite),
+        AccessLevel::Administer => matches!(role, Role::Admin),
     }
 }
 
@@ -168,7 +168,7 @@ mod tests {
                 },
             )
         };
-        let place = |is_limit, policy| Place {
+        let place = |is_limit, policy| StatementPosition {
             is_limit,
             policy,
             statement: 0,
@@ -176,54 +176,54 @@ mod tests {
         let user = with_policies("a", &[READ, ALL, NO_SECRETS], &[]);
         assert_eq!(
             own(&user, "GetObject", "b/k"),
-            Own::Allowed(place(false, 0))
+            IdentityDecision::Allowed(place(false, 0))
         );
         assert_eq!(
             own(&user, "PutObject", "b/k"),
-            Own::Allowed(place(false, 1))
+            IdentityDecision::Allowed(place(false, 1))
         );
         assert_eq!(
             own(&user, "GetObject", "b/secret"),
-            Own::Denied(place(false, 2))
+            IdentityDecision::Denied(place(false, 2))
         );
         let reader = with_policies("a", &[READ], &[ALL, NO_SECRETS]);
         assert_eq!(
             own(&reader, "GetObject", "b/secret"),
-            Own::Denied(place(true, 1))
+            IdentityDecision::Denied(place(true, 1))
         );
         // A policy that only denies allows nothing.
-        assert_eq!(own(&reader, "GetObject", "b/k"), Own::Outside(1));
+        assert_eq!(own(&reader, "GetObject", "b/k"), IdentityDecision::Outside(1));
         let narrowed = with_policies("a", &[ALL], &[READ]);
         assert_eq!(
             own(&narrowed, "GetObject", "b/k"),
-            Own::Allowed(place(false, 0))
+            IdentityDecision::Allowed(place(false, 0))
         );
-        assert_eq!(own(&narrowed, "PutObject", "b/k"), Own::Outside(0));
+        assert_eq!(own(&narrowed, "PutObject", "b/k"), IdentityDecision::Outside(0));
         // A limit grants nothing by itself.
         let nobody = with_policies("a", &[], &[ALL]);
-        assert_eq!(own(&nobody, "GetObject", "b/k"), Own::Silent);
+        assert_eq!(own(&nobody, "GetObject", "b/k"), IdentityDecision::Silent);
         let service = AccessKey {
             role: Role::ReadWrite,
             ..with_policies("a", &[], &[READ])
         };
-        assert_eq!(own(&service, "GetObject", "b/k"), Own::ByRole);
-        assert_eq!(own(&service, "PutObject", "b/k"), Own::Outside(0));
-        assert_eq!(own(&key("a", Role::Admin, None), "X", "b"), Own::ByRole);
-        assert_eq!(own(&key("a", Role::ByPolicy, None), "X", "b"), Own::Silent);
+        assert_eq!(own(&service, "GetObject", "b/k"), IdentityDecision::ByRole);
+        assert_eq!(own(&service, "PutObject", "b/k"), IdentityDecision::Outside(0));
+        assert_eq!(own(&key("a", Role::Admin, None), "X", "b"), IdentityDecision::ByRole);
+        assert_eq!(own(&key("a", Role::ByPolicy, None), "X", "b"), IdentityDecision::Silent);
     }
 
     #[test]
     fn a_key_is_good_for_its_accounts_buckets_and_asks_the_owners_of_others() {
         for role in [Role::Admin, Role::ReadWrite] {
             let key = key("a", role, None);
-            for level in [Level::Read, Level::Write, Level::ManageBucket] {
+            for level in [AccessLevel::Read, AccessLevel::Write, AccessLevel::ManageBucket] {
                 assert_eq!(
                     consent(&key, level, &bucket("mine", "a"), "a"),
-                    Consent::Full
+                    GrantScope::Full
                 );
                 assert_eq!(
                     consent(&key, level, &bucket("theirs", "b"), "b"),
-                    Consent::WithOwner
+                    GrantScope::WithOwner
                 );
             }
             assert!(shows(&key, &bucket("mine", "a")) && !shows(&key, &bucket("theirs", "b")));
@@ -234,12 +234,12 @@ mod tests {
     fn a_list_names_exactly_the_buckets_a_key_is_good_for() {
         let key = key("a", Role::ReadWrite, Some(&["theirs"]));
         assert_eq!(
-            consent(&key, Level::Write, &bucket("theirs", "b"), "b"),
-            Consent::Full
+            consent(&key, AccessLevel::Write, &bucket("theirs", "b"), "b"),
+            GrantScope::Full
         );
         assert_eq!(
-            consent(&key, Level::Read, &bucket("mine", "a"), "a"),
-            Consent::None
+            consent(&key, AccessLevel::Read, &bucket("mine", "a"), "a"),
+            GrantScope::None
         );
         assert!(may_create(&key, "theirs") && !may_create(&key, "other"));
         assert!(shows(&key, &bucket("theirs", "b")) && !shows(&key, &bucket("mine", "a")));
@@ -248,10 +248,10 @@ mod tests {
     #[test]
     fn a_role_has_its_limits() {
         let all = [
-            Level::Read,
-            Level::Write,
-            Level::ManageBucket,
-            Level::Administer,
+            AccessLevel::Read,
+            AccessLevel::Write,
+            AccessLevel::ManageBucket,
+            AccessLevel::Administer,
         ];
         for (role, allowed) in [
             (Role::ByPolicy, 0),
@@ -261,7 +261,7 @@ mod tests {
         ] {
             let key = key("a", role, None);
             let may =
-                all.map(|level| consent(&key, level, &bucket("mine", "a"), "a") == Consent::Full);
+                all.map(|level| consent(&key, level, &bucket("mine", "a"), "a") == GrantScope::Full);
             assert_eq!(may.iter().filter(|may| **may).count(), allowed, "{role:?}");
             assert!(may[..allowed].iter().all(|may| *may), "{role:?}");
             assert_eq!(may_create(&key, "new"), allowed > 1);

@@ -11,8 +11,8 @@ pub mod identity;
 mod permission;
 mod request_keys;
 
-pub use context::{Facts, request_to};
-pub use decision::{AccessList, Asked, Decision, decide};
+pub use context::{RequestFacts, request_to};
+pub use decision::{AccessList, AccessRequest, Decision, decide};
 pub use granted::granted;
 pub use permission::{Permission, needed};
 pub use request_keys::{NEW_OBJECT_KEYS, add_condition, add_parameters, add_request_tags};

@@ -10,7 +10,7 @@ use ringfort_s3::parameters::Parameters;
 pub struct Permission {
     /// Its name in a policy, after `s3:`.
     pub name: &'static str,
-    pub level: Level,
+    pub level: AccessLevel,
 }
 
 impl Permission {
@@ -28,7 +28,7 @@ impl Permission {
 
 /// The kind of right. The roles of access keys are defined in these terms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Level {
+pub enum AccessLevel {
     /// Reads or lists.
     Read,
     /// Changes objects or uploads.
@@ -40,22 +40,22 @@ pub enum Level {
 }
 
 /// An operation's row: the permissions for a key's current object or the bucket, and those for a specific version.
-struct Row {
-    level: Level,
+struct OperationPermissions {
+    level: AccessLevel,
     current: &'static [&'static str],
     of_version: &'static [&'static str],
 }
 
-const fn row(level: Level, names: &'static [&'static str]) -> Row {
+const fn row(level: AccessLevel, names: &'static [&'static str]) -> OperationPermissions {
     versioned(level, names, names)
 }
 
 const fn versioned(
-    level: Level,
+    level: AccessLevel,
     current: &'static [&'static str],
     of_version: &'static [&'static str],
-) -> Row {
-    Row {
+) -> OperationPermissions {
+    OperationPermissions {
         level,
         current,
         of_version,
@@ -64,8 +64,8 @@ const fn versioned(
 
 /// What an operation itself needs. The match is exhaustive: a new operation does not compile without its row.
 #[rustfmt::skip]
-const fn table(operation: Operation) -> Row {
-    use Level::{Administer, ManageBucket, Read, Write};
+const fn table(operation: Operation) -> OperationPermissions {
+    use AccessLevel::{Administer, ManageBucket, Read, Write};
     match operation {
         Operation::ListBuckets => row(Read, &["ListAllMyBuckets"]),
         Operation::CreateBucket => row(ManageBucket, &["CreateBucket"]),
@@ -134,7 +134,7 @@ const fn table(operation: Operation) -> Row {
 /// Needed to end governance retention early.
 const BYPASS: Permission = Permission {
     name: "BypassGovernanceRetention",
-    level: Level::Administer,
+    level: AccessLevel::Administer,
 };
 
 /// The permissions that an operation needs, for a version if one is named. All must be granted; an empty list allows nobody.
@@ -144,13 +144,13 @@ pub fn needed(
     parameters: &Parameters,
 ) -> Vec<Permission> {
     let row = match operation {
-        Operation::GetConfiguration(setting) => return vec![of_setting(setting, Level::Read)],
+        Operation::GetConfiguration(setting) => return vec![of_setting(setting, AccessLevel::Read)],
         Operation::PutConfiguration(setting) | Operation::DeleteConfiguration(setting) => {
-            let is_object = setting.of == ringfort_s3::configuration::Owner::Object;
+            let is_object = setting.of == ringfort_s3::configuration::SettingScope::Object;
             let level = if is_object {
-                Level::Write
+                AccessLevel::Write
             } else {
-                Level::ManageBucket
+                AccessLevel::ManageBucket
             };
             return vec![of_setting(setting, level)];
         }
@@ -183,7 +183,7 @@ pub fn needed(
 }
 
 /// The permission for an unsupported setting, which is named after that setting.
-fn of_setting(setting: &Configuration, level: Level) -> Permission {
+fn of_setting(setting: &Configuration, level: AccessLevel) -> Permission {
     let (read, write) = match setting.sub_resource {
         "accelerate" => ("GetAccelerateConfiguration", "PutAccelerateConfiguration"),
         "analytics" => ("GetAnalyticsConfiguration", "PutAnalyticsConfiguration"),
@@ -201,7 +201,7 @@ fn of_setting(setting: &Configuration, level: Level) -> Permission {
             (setting.operation, write.unwrap_or(setting.operation))
         }
     };
-    let name = if level == Level::Read { read } else { write };
+    let name = if level == AccessLevel::Read { read } else { write };
     Permission { name, level }
 }
 
@@ -219,7 +219,7 @@ mod tests {
             .iter()
             .map(|(name, value)| (http::HeaderName::from_static(name), value.parse().unwrap()))
             .collect();
-        let routed = ringfort_s3::route::Routed {
+        let routed = ringfort_s3::route::RoutedRequest {
             operation,
             bucket: None,
             key: None,
@@ -237,7 +237,7 @@ mod tests {
             for names_version in [false, true] {
                 let needed = needed(*operation, names_version, &Parameters::default());
                 assert!(!needed.is_empty(), "{operation:?}");
-                let reads = needed.iter().all(|it| it.level == Level::Read);
+                let reads = needed.iter().all(|it| it.level == AccessLevel::Read);
                 assert_eq!(reads, !operation.is_write(), "{operation:?}");
             }
         }
@@ -248,11 +248,11 @@ mod tests {
     #[test]
     fn a_permission_is_found_by_its_name() {
         let level = |name| Permission::find(name).map(|permission| permission.level);
-        assert_eq!(level("s3:getobjectversion"), Some(Level::Read));
-        assert_eq!(level("s3:PutObjectRetention"), Some(Level::Write));
+        assert_eq!(level("s3:getobjectversion"), Some(AccessLevel::Read));
+        assert_eq!(level("s3:PutObjectRetention"), Some(AccessLevel::Write));
         assert_eq!(
             level("s3:BypassGovernanceRetention"),
-            Some(Level::Administer)
+            Some(AccessLevel::Administer)
         );
         assert_eq!((level("GetObject"), level("s3:GetObjct")), (None, None));
     }

@@ -1,7 +1,7 @@
 //! The condition keys that describe what an S3 request asks for. Their values come from the parsed request, so every spelling of
 //! a request gets the same decision. A policy may use any of the usual spellings of a value.
 
-use ringfort_s3::access_list::{Asked, grant_headers};
+use ringfort_s3::access_list::{RequestedAcl, grant_headers};
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::copy_source::CopySource;
 use ringfort_s3::etag::ETagMatch;
@@ -56,8 +56,8 @@ pub fn add_parameters(context: &mut Context, parameters: &Parameters, now_ms: u6
         }
     }
     match &parameters.acl {
-        Some(Asked::Canned(canned)) => context.add("s3:x-amz-acl", canned.name()),
-        Some(Asked::Grants(grants)) => add_grants(context, grants),
+        Some(RequestedAcl::Canned(canned)) => context.add("s3:x-amz-acl", canned.name()),
+        Some(RequestedAcl::Grants(grants)) => add_grants(context, grants),
         None => {}
     }
     if let Some(source) = &parameters.copy_source {

@@ -1,16 +1,16 @@
 //! Who may do what with users, groups and policies.
 
 use super::tags;
-use crate::authorization::identity::{Own, ask};
-use ringfort_catalog::{AccessKey, Identity, Kind, NewIdentity, Role, iam_arn};
-use crate::query_api::{Form, QueryCall, QueryError};
+use crate::authorization::identity::{IdentityDecision, ask};
+use ringfort_catalog::{AccessKey, Identity, IdentityKind, NewIdentity, Role, iam_arn};
+use crate::query_api::{QueryParameters, QueryRequest, QueryError};
 use ringfort_policy::{Context, Request};
 
 /// The access key that signed the request.
 ///
 /// # Errors
 /// `MissingAuthenticationToken` if there is none.
-pub(super) fn signer(call: &QueryCall) -> Result<&AccessKey, QueryError> {
+pub(super) fn signer(call: &QueryRequest) -> Result<&AccessKey, QueryError> {
     let missing = || {
         QueryError::new(
             403,
@@ -31,7 +31,7 @@ pub(super) fn arn(key: &AccessKey, resource: &str) -> String {
 /// # Errors
 /// `AccessDenied`.
 pub(super) fn require(
-    call: &QueryCall,
+    call: &QueryRequest,
     resource: &str,
     tags: &[(String, String)],
 ) -> Result<(), QueryError> {
@@ -45,7 +45,7 @@ pub(super) fn require(
 /// # Errors
 /// `AccessDenied`.
 pub(super) fn require_new(
-    call: &QueryCall,
+    call: &QueryRequest,
     resource: &str,
     tagging: &str,
 ) -> Result<(), QueryError> {
@@ -57,7 +57,7 @@ pub(super) fn require_new(
 }
 
 fn require_action(
-    call: &QueryCall,
+    call: &QueryRequest,
     action: &str,
     resource: &str,
     tags: &[(String, String)],
@@ -80,9 +80,9 @@ fn require_action(
         },
     );
     let is_allowed = match own {
-        Own::Allowed(_) => true,
-        Own::ByRole => key.role == Role::Admin && key.buckets.is_none(),
-        Own::Denied(_) | Own::Silent | Own::Outside(_) => false,
+        IdentityDecision::Allowed(_) => true,
+        IdentityDecision::ByRole => key.role == Role::Admin && key.buckets.is_none(),
+        IdentityDecision::Denied(_) | IdentityDecision::Silent | IdentityDecision::Outside(_) => false,
     };
     if is_allowed && key.is_limited() && !is_read(action) {
         return Err(QueryError::denied(format!(
@@ -104,7 +104,7 @@ fn is_read(action: &str) -> bool {
 
 /// Adds the tags that a form sets, and the keys of those that it sets or removes. `there`: the existing tags. Tag keys ignore
 /// case, but a condition on `aws:TagKeys` does not, so a key's existing spelling is added too.
-fn add_tags_of(form: &Form, there: &[(String, String)], context: &mut Context) {
+fn add_tags_of(form: &QueryParameters, there: &[(String, String)], context: &mut Context) {
     let new = form.list("Tags", Some("Key"));
     for (name, value) in new.iter().zip(form.list("Tags", Some("Value"))) {
         context.add(&format!("aws:RequestTag/{name}"), value);
@@ -121,11 +121,11 @@ fn add_tags_of(form: &Form, there: &[(String, String)], context: &mut Context) {
 }
 
 /// The parameter that names an identity of this kind.
-pub(super) const fn name_of(kind: Kind) -> &'static str {
+pub(super) const fn name_of(kind: IdentityKind) -> &'static str {
     match kind {
-        Kind::User => "UserName",
-        Kind::Group => "GroupName",
-        Kind::Role => "RoleName",
+        IdentityKind::User => "UserName",
+        IdentityKind::Group => "GroupName",
+        IdentityKind::Role => "RoleName",
     }
 }
 
@@ -134,16 +134,16 @@ pub(super) const fn name_of(kind: Kind) -> &'static str {
 /// # Errors
 /// `AccessDenied`, or `ValidationError`.
 pub(super) fn new_principal(
-    call: &QueryCall,
-    kind: Kind,
+    call: &QueryRequest,
+    kind: IdentityKind,
 ) -> Result<(&AccessKey, NewIdentity), QueryError> {
     let (key, form) = (signer(call)?, &call.form);
     let name = form.require(name_of(kind))?;
     let path = form.get("Path");
     let resource = format!("{}{}{name}", kind.name(), path.unwrap_or("/"));
     let tagging = match kind {
-        Kind::Role => "iam:TagRole",
-        Kind::User | Kind::Group => "iam:TagUser",
+        IdentityKind::Role => "iam:TagRole",
+        IdentityKind::User | IdentityKind::Group => "iam:TagUser",
     };
     require_new(call, &arn(key, &resource), tagging)?;
     if form.get("PermissionsBoundary").is_some() {
@@ -163,7 +163,7 @@ pub(super) fn new_principal(
 ///
 /// # Errors
 /// `AccessDenied`, whether it exists or not; `NoSuchEntity`; or if its register could not be read.
-pub(super) async fn subject(call: &QueryCall, kind: Kind) -> Result<Identity, QueryError> {
+pub(super) async fn subject(call: &QueryRequest, kind: IdentityKind) -> Result<Identity, QueryError> {
     named(call, kind, call.form.require(name_of(kind))?).await
 }
 
@@ -172,8 +172,8 @@ pub(super) async fn subject(call: &QueryCall, kind: Kind) -> Result<Identity, Qu
 /// # Errors
 /// As [`subject`].
 pub(super) async fn named(
-    call: &QueryCall,
-    kind: Kind,
+    call: &QueryRequest,
+    kind: IdentityKind,
     name: &str,
 ) -> Result<Identity, QueryError> {
     let key = signer(call)?;
@@ -190,13 +190,13 @@ pub(super) async fn named(
 ///
 /// # Errors
 /// As [`subject`]; `ValidationError` if the form names no user and the requester is not one.
-pub(super) async fn user_or_self(call: &QueryCall) -> Result<Identity, QueryError> {
+pub(super) async fn user_or_self(call: &QueryRequest) -> Result<Identity, QueryError> {
     if call.form.get("UserName").is_some() {
-        return subject(call, Kind::User).await;
+        return subject(call, IdentityKind::User).await;
     }
     let key = signer(call)?;
     match &key.terms.user {
-        Some(_) => named(call, Kind::User, key.user_name()).await,
+        Some(_) => named(call, IdentityKind::User, key.user_name()).await,
         None => {
             require(call, &arn(key, "user/"), &[])?;
             Err(QueryError::invalid(
@@ -207,6 +207,6 @@ pub(super) async fn user_or_self(call: &QueryCall) -> Result<Identity, QueryErro
 }
 
 /// How the catalog names a user or a group.
-pub(super) fn whose(identity: &Identity, kind: Kind) -> (&str, Kind, &str) {
+pub(super) fn whose(identity: &Identity, kind: IdentityKind) -> (&str, IdentityKind, &str) {
     (&identity.account, kind, &identity.name)
 }

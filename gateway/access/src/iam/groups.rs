@@ -1,15 +1,15 @@
 //! Groups, and who is in them.
 
-use super::Answered;
+use super::IamResult;
 use super::access::{arn, require, signer, subject};
 use super::paging::page;
 use super::{rename, write};
-use ringfort_catalog::{Kind, NewIdentity};
-use crate::query_api::{QueryCall, Reply};
+use ringfort_catalog::{IdentityKind, NewIdentity};
+use crate::query_api::{QueryRequest, Reply};
 
-const KIND: Kind = Kind::Group;
+const KIND: IdentityKind = IdentityKind::Group;
 
-pub(super) async fn create(call: &QueryCall) -> Answered {
+pub(super) async fn create(call: &QueryRequest) -> IamResult {
     let (key, form) = (signer(call)?, &call.form);
     let name = form.require("GroupName")?;
     let path = form.get("Path");
@@ -28,18 +28,18 @@ pub(super) async fn create(call: &QueryCall) -> Answered {
 }
 
 /// The group and its users.
-pub(super) async fn get(call: &QueryCall) -> Answered {
+pub(super) async fn get(call: &QueryRequest) -> IamResult {
     let group = subject(call, KIND).await?;
     let users = call.service.catalog().members(&group).await?;
     let mut reply = Reply::default();
     reply.within("Group", |reply| write::identity(reply, KIND, &group));
     page(&call.form, users, |user| &user.name)?.write(&mut reply, "Users", |reply, user| {
-        write::identity(reply, Kind::User, &user);
+        write::identity(reply, IdentityKind::User, &user);
     });
     Ok(reply)
 }
 
-pub(super) async fn list(call: &QueryCall) -> Answered {
+pub(super) async fn list(call: &QueryRequest) -> IamResult {
     let key = signer(call)?;
     require(call, &arn(key, "group/"), &[])?;
     let prefix = call.form.get("PathPrefix").unwrap_or("/");
@@ -52,8 +52,8 @@ pub(super) async fn list(call: &QueryCall) -> Answered {
     Ok(reply)
 }
 
-pub(super) async fn list_of_user(call: &QueryCall) -> Answered {
-    let user = subject(call, Kind::User).await?;
+pub(super) async fn list_of_user(call: &QueryRequest) -> IamResult {
+    let user = subject(call, IdentityKind::User).await?;
     let catalog = call.service.catalog();
     let mut groups = Vec::new();
     for link in &user.groups {
@@ -66,11 +66,11 @@ pub(super) async fn list_of_user(call: &QueryCall) -> Answered {
     Ok(reply)
 }
 
-pub(super) async fn update(call: &QueryCall) -> Answered {
+pub(super) async fn update(call: &QueryRequest) -> IamResult {
     rename::update(call, KIND, "NewGroupName").await
 }
 
-pub(super) async fn delete(call: &QueryCall) -> Answered {
+pub(super) async fn delete(call: &QueryRequest) -> IamResult {
     let group = subject(call, KIND).await?;
     let catalog = call.service.catalog();
     let deleted = catalog.delete_identity(&group.account, KIND, &group.name);
@@ -78,16 +78,16 @@ pub(super) async fn delete(call: &QueryCall) -> Answered {
     Ok(Reply::default())
 }
 
-pub(super) async fn add_user(call: &QueryCall) -> Answered {
+pub(super) async fn add_user(call: &QueryRequest) -> IamResult {
     set_membership(call, true).await
 }
 
-pub(super) async fn remove_user(call: &QueryCall) -> Answered {
+pub(super) async fn remove_user(call: &QueryRequest) -> IamResult {
     set_membership(call, false).await
 }
 
 /// As on AWS, the permission for the group is what counts.
-async fn set_membership(call: &QueryCall, is_member: bool) -> Answered {
+async fn set_membership(call: &QueryRequest, is_member: bool) -> IamResult {
     let group = subject(call, KIND).await?;
     let user = call.form.require("UserName")?;
     let catalog = call.service.catalog();

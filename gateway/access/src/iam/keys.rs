@@ -2,9 +2,9 @@
 
 use super::access::user_or_self;
 use super::paging::page;
-use super::{Answered, note, own_keys};
+use super::{IamResult, note, own_keys};
 use ringfort_catalog::{AccessKey, Identity, KeyTerms, NewKey, Role};
-use crate::query_api::{QueryCall, QueryError, Reply};
+use crate::query_api::{QueryRequest, QueryError, Reply};
 
 const fn status(key: &AccessKey) -> &'static str {
     match key.terms.is_inactive {
@@ -13,7 +13,7 @@ const fn status(key: &AccessKey) -> &'static str {
     }
 }
 
-pub(super) async fn create(call: &QueryCall) -> Answered {
+pub(super) async fn create(call: &QueryRequest) -> IamResult {
     let key = if own_keys::are_meant(call) {
         own_keys::create(call).await?
     } else {
@@ -36,7 +36,7 @@ pub(super) async fn create(call: &QueryCall) -> Answered {
     Ok(reply)
 }
 
-pub(super) async fn list(call: &QueryCall) -> Answered {
+pub(super) async fn list(call: &QueryRequest) -> IamResult {
     let mut keys = Vec::new();
     if own_keys::are_meant(call) {
         keys = own_keys::list(call).await?;
@@ -62,7 +62,7 @@ pub(super) async fn list(call: &QueryCall) -> Answered {
 }
 
 /// The id in the form, which must be on the user's list.
-fn id_of<'a>(call: &'a QueryCall, user: &Identity) -> Result<&'a str, QueryError> {
+fn id_of<'a>(call: &'a QueryRequest, user: &Identity) -> Result<&'a str, QueryError> {
     let id = call.form.require("AccessKeyId")?;
     match user.keys.iter().any(|known| known == id) {
         true => Ok(id),
@@ -75,7 +75,7 @@ pub(super) fn no_such_key(id: &str) -> QueryError {
     QueryError::new(404, "NoSuchEntity", message)
 }
 
-pub(super) async fn update(call: &QueryCall) -> Answered {
+pub(super) async fn update(call: &QueryRequest) -> IamResult {
     let catalog = call.service.catalog();
     let id = if own_keys::are_meant(call) {
         own_keys::named(call, call.form.get("Status") == Some("Inactive")).await?
@@ -97,7 +97,7 @@ pub(super) async fn update(call: &QueryCall) -> Answered {
     Ok(Reply::default())
 }
 
-pub(super) async fn delete(call: &QueryCall) -> Answered {
+pub(super) async fn delete(call: &QueryRequest) -> IamResult {
     if own_keys::are_meant(call) {
         let id = own_keys::named(call, true).await?;
         call.service.catalog().delete_key(id).await?;

@@ -20,19 +20,19 @@ mod tags;
 mod users;
 mod write;
 
-use ringfort_catalog::audit::{Changed, excerpt};
-use ringfort_catalog::{AccessKey, IdentityError, Kind};
-use crate::query_api::{Action, Form, QueryCall, QueryError, Reply};
+use ringfort_catalog::audit::{AuditEvent, excerpt};
+use ringfort_catalog::{AccessKey, IdentityError, IdentityKind};
+use crate::query_api::{Action, QueryParameters, QueryRequest, QueryError, Reply};
 use futures_util::FutureExt as _;
 
-type Answered = Result<Reply, QueryError>;
+type IamResult = Result<Reply, QueryError>;
 
 /// Every action. Handlers and policies see only the parameters that are listed here.
 #[rustfmt::skip]
 pub const ACTIONS: &[Action] = &[
     ("AddUserToGroup", &["GroupName", "UserName"], |call| groups::add_user(call).boxed()),
     ("AttachGroupPolicy", &["GroupName", "PolicyArn"], |call| policies::attach_to_group(call).boxed()),
-    ("AttachRolePolicy", &["RoleName", "PolicyArn"], |call| policies::attach(call, Kind::Role).boxed()),
+    ("AttachRolePolicy", &["RoleName", "PolicyArn"], |call| policies::attach(call, IdentityKind::Role).boxed()),
     ("AttachUserPolicy", &["UserName", "PolicyArn"], |call| policies::attach_to_user(call).boxed()),
     ("CreateAccessKey", &["UserName"], |call| keys::create(call).boxed()),
     ("CreateGroup", &["Path", "GroupName"], |call| groups::create(call).boxed()),
@@ -48,11 +48,11 @@ pub const ACTIONS: &[Action] = &[
     ("DeletePolicy", &["PolicyArn"], |call| policies::delete(call).boxed()),
     ("DeletePolicyVersion", &["PolicyArn", "VersionId"], |call| policy_versions::delete(call).boxed()),
     ("DeleteRole", &["RoleName"], |call| roles::delete(call).boxed()),
-    ("DeleteRolePolicy", &["RoleName", "PolicyName"], |call| policies::delete_inline(call, Kind::Role).boxed()),
+    ("DeleteRolePolicy", &["RoleName", "PolicyName"], |call| policies::delete_inline(call, IdentityKind::Role).boxed()),
     ("DeleteUser", &["UserName"], |call| users::delete(call).boxed()),
     ("DeleteUserPolicy", &["UserName", "PolicyName"], |call| policies::delete_of_user(call).boxed()),
     ("DetachGroupPolicy", &["GroupName", "PolicyArn"], |call| policies::detach_from_group(call).boxed()),
-    ("DetachRolePolicy", &["RoleName", "PolicyArn"], |call| policies::detach(call, Kind::Role).boxed()),
+    ("DetachRolePolicy", &["RoleName", "PolicyArn"], |call| policies::detach(call, IdentityKind::Role).boxed()),
     ("DetachUserPolicy", &["UserName", "PolicyArn"], |call| policies::detach_from_user(call).boxed()),
     ("GetAccountSummary", &[], |call| users::account_summary(call).boxed()),
     ("GetGroup", &["GroupName", "Marker", "MaxItems"], |call| groups::get(call).boxed()),
@@ -62,14 +62,14 @@ pub const ACTIONS: &[Action] = &[
     ("GetPolicy", &["PolicyArn"], |call| policies::get(call).boxed()),
     ("GetPolicyVersion", &["PolicyArn", "VersionId"], |call| policy_versions::get(call).boxed()),
     ("GetRole", &["RoleName"], |call| roles::get(call).boxed()),
-    ("GetRolePolicy", &["RoleName", "PolicyName"], |call| policies::get_inline(call, Kind::Role, "RoleName").boxed()),
+    ("GetRolePolicy", &["RoleName", "PolicyName"], |call| policies::get_inline(call, IdentityKind::Role, "RoleName").boxed()),
     ("GetUser", &["UserName"], |call| users::get(call).boxed()),
     ("GetUserPolicy", &["UserName", "PolicyName"], |call| policies::get_of_user(call).boxed()),
     ("ListAccessKeys", &["UserName", "Marker", "MaxItems"], |call| keys::list(call).boxed()),
     ("ListAttachedGroupPolicies", &["GroupName", "PathPrefix", "Marker", "MaxItems"],
         |call| policies::list_attached_to_group(call).boxed()),
     ("ListAttachedRolePolicies", &["RoleName", "PathPrefix", "Marker", "MaxItems"],
-        |call| policies::list_attached(call, Kind::Role).boxed()),
+        |call| policies::list_attached(call, IdentityKind::Role).boxed()),
     ("ListAttachedUserPolicies", &["UserName", "PathPrefix", "Marker", "MaxItems"],
         |call| policies::list_attached_to_user(call).boxed()),
     ("ListEntitiesForPolicy", &["PolicyArn", "EntityFilter", "PathPrefix", "PolicyUsageFilter", "Marker", "MaxItems"],
@@ -84,7 +84,7 @@ pub const ACTIONS: &[Action] = &[
         |call| policies::list(call).boxed()),
     ("ListPolicyTags", &["PolicyArn", "Marker", "MaxItems"], |call| tags::list_of_policy(call).boxed()),
     ("ListPolicyVersions", &["PolicyArn", "Marker", "MaxItems"], |call| policy_versions::list(call).boxed()),
-    ("ListRolePolicies", &["RoleName", "Marker", "MaxItems"], |call| policies::list_inline(call, Kind::Role).boxed()),
+    ("ListRolePolicies", &["RoleName", "Marker", "MaxItems"], |call| policies::list_inline(call, IdentityKind::Role).boxed()),
     ("ListRoles", &["PathPrefix", "Marker", "MaxItems"], |call| roles::list(call).boxed()),
     ("ListRoleTags", &["RoleName", "Marker", "MaxItems"], |call| tags::list_of_role(call).boxed()),
     ("ListServiceSpecificCredentials", &["UserName", "Marker", "MaxItems"],
@@ -96,16 +96,16 @@ pub const ACTIONS: &[Action] = &[
     ("ListUserTags", &["UserName", "Marker", "MaxItems"], |call| tags::list_of_user(call).boxed()),
     ("ListVirtualMFADevices", &["Marker", "MaxItems"], |call| users::no_virtual_mfa_devices(call).boxed()),
     ("PutGroupPolicy", &["GroupName", "PolicyName", "PolicyDocument"], |call| policies::put_of_group(call).boxed()),
-    ("PutRolePolicy", &["RoleName", "PolicyName", "PolicyDocument"], |call| policies::put_inline(call, Kind::Role).boxed()),
+    ("PutRolePolicy", &["RoleName", "PolicyName", "PolicyDocument"], |call| policies::put_inline(call, IdentityKind::Role).boxed()),
     ("PutUserPolicy", &["UserName", "PolicyName", "PolicyDocument"], |call| policies::put_of_user(call).boxed()),
     ("RemoveUserFromGroup", &["GroupName", "UserName"], |call| groups::remove_user(call).boxed()),
     ("SetDefaultPolicyVersion", &["PolicyArn", "VersionId"], |call| policy_versions::set_default(call).boxed()),
     ("TagPolicy", &["PolicyArn", "Tags"], |call| tags::tag_policy(call).boxed()),
-    ("TagRole", &["RoleName", "Tags"], |call| tags::tag(call, Kind::Role).boxed()),
-    ("TagUser", &["UserName", "Tags"], |call| tags::tag(call, Kind::User).boxed()),
+    ("TagRole", &["RoleName", "Tags"], |call| tags::tag(call, IdentityKind::Role).boxed()),
+    ("TagUser", &["UserName", "Tags"], |call| tags::tag(call, IdentityKind::User).boxed()),
     ("UntagPolicy", &["PolicyArn", "TagKeys"], |call| tags::untag_policy(call).boxed()),
-    ("UntagRole", &["RoleName", "TagKeys"], |call| tags::untag(call, Kind::Role).boxed()),
-    ("UntagUser", &["UserName", "TagKeys"], |call| tags::untag(call, Kind::User).boxed()),
+    ("UntagRole", &["RoleName", "TagKeys"], |call| tags::untag(call, IdentityKind::Role).boxed()),
+    ("UntagUser", &["UserName", "TagKeys"], |call| tags::untag(call, IdentityKind::User).boxed()),
     ("UpdateAccessKey", &["UserName", "AccessKeyId", "Status"], |call| keys::update(call).boxed()),
     ("UpdateAssumeRolePolicy", &["RoleName", "PolicyDocument"], |call| roles::update_trust(call).boxed()),
     ("UpdateGroup", &["GroupName", "NewPath", "NewGroupName"], |call| groups::update(call).boxed()),
@@ -118,7 +118,7 @@ pub const ACTIONS: &[Action] = &[
 ///
 /// # Errors
 /// The error to send to the client.
-pub async fn run(action: &str, call: &QueryCall) -> Answered {
+pub async fn run(action: &str, call: &QueryRequest) -> IamResult {
     let (run, mut call) = call.select(ACTIONS, action)?;
     let resolved = use_stored_names(&mut call).await;
     let call = &call;
@@ -150,10 +150,10 @@ pub async fn run(action: &str, call: &QueryCall) -> Answered {
 
 /// Spells each name in the form as it is stored, so that policies and the audit log see one name for one thing. The handler
 /// reports what is missing, after it has checked the requester's permission.
-async fn use_stored_names(call: &mut QueryCall) -> Result<(), QueryError> {
+async fn use_stored_names(call: &mut QueryRequest) -> Result<(), QueryError> {
     let (catalog, account) = (call.service.catalog(), access::signer(call)?.owner.clone());
     let mut stored = Vec::new();
-    for kind in [Kind::User, Kind::Group, Kind::Role] {
+    for kind in [IdentityKind::User, IdentityKind::Group, IdentityKind::Role] {
         let parameter = access::name_of(kind);
         if let Some(name) = call.form.get(parameter) {
             stored.push((
@@ -185,7 +185,7 @@ async fn use_stored_names(call: &mut QueryCall) -> Result<(), QueryError> {
 }
 
 /// The target of a form, as the audit log names it.
-fn named(form: &Form) -> String {
+fn named(form: &QueryParameters) -> String {
     let fields = [
         ("AccessKeyId", ""),
         ("UserName", "user/"),
@@ -203,7 +203,7 @@ fn named(form: &Form) -> String {
 }
 
 /// The new value that a form sets, for the audit log.
-fn new_value(form: &Form) -> &str {
+fn new_value(form: &QueryParameters) -> &str {
     let fields = [
         "PolicyDocument",
         "AssumeRolePolicyDocument",
@@ -218,9 +218,9 @@ fn new_value(form: &Form) -> &str {
     values.next().unwrap_or_default()
 }
 
-fn note(call: &QueryCall, action: &str, what: &str, value: &str, code: &str) {
+fn note(call: &QueryRequest, action: &str, what: &str, value: &str, code: &str) {
     let key = call.key.as_deref();
-    Changed {
+    AuditEvent {
         by: key.map_or("", |key| &key.id),
         client: call.origin.address,
         request_id: &call.request_id,

@@ -4,10 +4,10 @@
 use super::access::{require, signer};
 use super::keys::no_such_key;
 use ringfort_catalog::{AccessKey, KEYS_MAX, KeyTerms, NewKey, Role};
-use crate::query_api::{QueryCall, QueryError};
+use crate::query_api::{QueryRequest, QueryError};
 
 /// Whether a standalone key asks about itself.
-pub(super) fn are_meant(call: &QueryCall) -> bool {
+pub(super) fn are_meant(call: &QueryRequest) -> bool {
     call.key.as_ref().is_some_and(|key| {
         key.terms.user.is_none()
             && key.session.is_none()
@@ -19,7 +19,7 @@ pub(super) fn are_meant(call: &QueryCall) -> bool {
 }
 
 /// The requester's own keys, if it may perform the action on them.
-pub(super) async fn list(call: &QueryCall) -> Result<Vec<AccessKey>, QueryError> {
+pub(super) async fn list(call: &QueryRequest) -> Result<Vec<AccessKey>, QueryError> {
     let own = signer(call)?;
     require(call, &own.arn(), &[])?;
     let mut keys = call.service.catalog().list_keys().await?;
@@ -33,7 +33,7 @@ pub(super) async fn list(call: &QueryCall) -> Result<Vec<AccessKey>, QueryError>
 }
 
 /// Creates a key with the requester's name, rights and rate limit.
-pub(super) async fn create(call: &QueryCall) -> Result<AccessKey, QueryError> {
+pub(super) async fn create(call: &QueryRequest) -> Result<AccessKey, QueryError> {
     if list(call).await?.len() >= KEYS_MAX {
         let why = format!("A user can have at most {KEYS_MAX} access keys");
         return Err(QueryError::new(409, "LimitExceeded", why));
@@ -50,7 +50,7 @@ pub(super) async fn create(call: &QueryCall) -> Result<AccessKey, QueryError> {
 
 /// The id in the form, which must be of one of the requester's own keys. `is_revoked`: that key will stop working, so another must
 /// remain.
-pub(super) async fn named(call: &QueryCall, is_revoked: bool) -> Result<&str, QueryError> {
+pub(super) async fn named(call: &QueryRequest, is_revoked: bool) -> Result<&str, QueryError> {
     let keys = list(call).await?;
     let id = call.form.require("AccessKeyId")?;
     if !keys.iter().any(|key| key.id == id) {

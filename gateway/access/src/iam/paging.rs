@@ -1,6 +1,6 @@
 //! Pagination with `MaxItems` and `Marker`.
 
-use crate::query_api::{Form, QueryError, Reply};
+use crate::query_api::{QueryParameters, QueryError, Reply};
 
 const ITEMS_MAX: u64 = 1000;
 const ITEMS: u64 = 100;
@@ -17,7 +17,7 @@ pub(super) struct Page<T> {
 /// # Errors
 /// `ValidationError`.
 pub(super) fn page<T>(
-    form: &Form,
+    form: &QueryParameters,
     mut items: Vec<T>,
     name: impl Fn(&T) -> &str,
 ) -> Result<Page<T>, QueryError> {
@@ -62,7 +62,7 @@ mod tests {
         let all = ["c", "a", "B", "d", "ä"];
         let (mut seen, mut marker) = (Vec::new(), String::new());
         loop {
-            let form = Form::parse(format!("MaxItems=2{marker}").as_bytes()).unwrap();
+            let form = QueryParameters::parse(format!("MaxItems=2{marker}").as_bytes()).unwrap();
             let page = page(&form, all.to_vec(), |it| it).unwrap();
             seen.extend(page.items);
             match page.marker {
@@ -72,7 +72,7 @@ mod tests {
         }
         assert_eq!(seen, ["B", "a", "c", "d", "ä"]);
         for wrong in ["MaxItems=0", "MaxItems=1001", "MaxItems=x", "Marker=x"] {
-            let form = Form::parse(wrong.as_bytes()).unwrap();
+            let form = QueryParameters::parse(wrong.as_bytes()).unwrap();
             assert!(page(&form, all.to_vec(), |it| it).is_err(), "{wrong}");
         }
     }

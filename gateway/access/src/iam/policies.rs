@@ -1,14 +1,14 @@
 //! Inline policies, managed policies and their attachments.
 
-use super::Answered;
+use super::IamResult;
 use super::access::{arn, require, require_new, signer, subject, whose};
 use super::paging::page;
 use super::{tags, write};
-use ringfort_catalog::{Identity, Kind, Link, ManagedPolicy, NewIdentity, aws_policies};
-use crate::query_api::{QueryCall, QueryError, Reply};
+use ringfort_catalog::{Identity, IdentityKind, IdentityRef, ManagedPolicy, NewIdentity, aws_policies};
+use crate::query_api::{QueryRequest, QueryError, Reply};
 
 /// The managed policy that the form names by its ARN, without checking the requester's permissions.
-async fn named(call: &QueryCall) -> Result<ManagedPolicy, QueryError> {
+async fn named(call: &QueryRequest) -> Result<ManagedPolicy, QueryError> {
     let (key, arn) = (signer(call)?, call.form.require("PolicyArn")?);
     let missing = || {
         let message = format!("Policy {arn} does not exist or is not attachable.");
@@ -24,7 +24,7 @@ async fn named(call: &QueryCall) -> Result<ManagedPolicy, QueryError> {
 }
 
 /// The same, if the requester may perform the action on it.
-pub(super) async fn policy(call: &QueryCall) -> Result<ManagedPolicy, QueryError> {
+pub(super) async fn policy(call: &QueryRequest) -> Result<ManagedPolicy, QueryError> {
     let found = named(call).await;
     let tags = found.as_ref().map_or(&[][..], |policy| &policy.tags);
     require(call, call.form.require("PolicyArn")?, tags)?;
@@ -32,7 +32,7 @@ pub(super) async fn policy(call: &QueryCall) -> Result<ManagedPolicy, QueryError
 }
 
 /// The same, for a change: AWS's policies cannot be changed.
-pub(super) async fn own_policy(call: &QueryCall) -> Result<ManagedPolicy, QueryError> {
+pub(super) async fn own_policy(call: &QueryRequest) -> Result<ManagedPolicy, QueryError> {
     let policy = policy(call).await?;
     match policy.account.is_empty() {
         true => Err(QueryError::denied("AWS managed policies cannot be changed")),
@@ -40,19 +40,19 @@ pub(super) async fn own_policy(call: &QueryCall) -> Result<ManagedPolicy, QueryE
     }
 }
 
-fn link_to(policy: &ManagedPolicy) -> Link {
-    Link {
+fn link_to(policy: &ManagedPolicy) -> IdentityRef {
+    IdentityRef {
         name: policy.name.clone(),
         id: policy.id.clone(),
     }
 }
 
-fn count(attached: &[Link], policy: &ManagedPolicy) -> usize {
+fn count(attached: &[IdentityRef], policy: &ManagedPolicy) -> usize {
     let link = link_to(policy);
     attached.iter().filter(|it| **it == link).count()
 }
 
-pub(super) async fn create(call: &QueryCall) -> Answered {
+pub(super) async fn create(call: &QueryRequest) -> IamResult {
     let (key, form) = (signer(call)?, &call.form);
     let name = form.require("PolicyName")?;
     let path = form.get("Path");
@@ -75,7 +75,7 @@ pub(super) async fn create(call: &QueryCall) -> Answered {
     Ok(reply)
 }
 
-pub(super) async fn get(call: &QueryCall) -> Answered {
+pub(super) async fn get(call: &QueryRequest) -> IamResult {
     let policy = policy(call).await?;
     let attached = call.service.catalog().attachments(&signer(call)?.owner);
     let attached = attached.await?;
@@ -87,7 +87,7 @@ pub(super) async fn get(call: &QueryCall) -> Answered {
     Ok(reply)
 }
 
-pub(super) async fn list(call: &QueryCall) -> Answered {
+pub(super) async fn list(call: &QueryRequest) -> IamResult {
     let (key, form) = (signer(call)?, &call.form);
     require(call, &arn(key, "policy/"), &[])?;
     let catalog = call.service.catalog();
@@ -119,7 +119,7 @@ pub(super) async fn list(call: &QueryCall) -> Answered {
     Ok(reply)
 }
 
-pub(super) async fn delete(call: &QueryCall) -> Answered {
+pub(super) async fn delete(call: &QueryRequest) -> IamResult {
     let policy = own_policy(call).await?;
     if policy.versions.len() > 1 {
         let why = "This policy has more than one version. Before you delete a policy, you must delete the policy's versions.";
@@ -140,7 +140,7 @@ const ENTITIES: [&str; 5] = [
 ];
 
 /// The users, groups and roles that a policy is attached to.
-pub(super) async fn list_entities(call: &QueryCall) -> Answered {
+pub(super) async fn list_entities(call: &QueryRequest) -> IamResult {
     let policy = policy(call).await?;
     let (key, link) = (signer(call)?, link_to(&policy));
     let filter = call.form.get("EntityFilter");
@@ -153,9 +153,9 @@ pub(super) async fn list_entities(call: &QueryCall) -> Answered {
     let prefix = call.form.get("PathPrefix").unwrap_or("/");
     let mut reply = Reply::default();
     for (kind, list, name, id) in [
-        (Kind::Group, "PolicyGroups", "GroupName", "GroupId"),
-        (Kind::User, "PolicyUsers", "UserName", "UserId"),
-        (Kind::Role, "PolicyRoles", "RoleName", "RoleId"),
+        (IdentityKind::Group, "PolicyGroups", "GroupName", "GroupId"),
+        (IdentityKind::User, "PolicyUsers", "UserName", "UserId"),
+        (IdentityKind::Role, "PolicyRoles", "RoleName", "RoleId"),
     ] {
         let mut holders = call.service.catalog().identities(&key.owner, kind).await?;
         let is_kind = filter.is_none_or(|filter| filter.eq_ignore_ascii_case(kind.name()));
@@ -171,15 +171,15 @@ pub(super) async fn list_entities(call: &QueryCall) -> Answered {
     Ok(reply)
 }
 
-pub(super) async fn attach_to_user(call: &QueryCall) -> Answered {
-    attach(call, Kind::User).await
+pub(super) async fn attach_to_user(call: &QueryRequest) -> IamResult {
+    attach(call, IdentityKind::User).await
 }
 
-pub(super) async fn attach_to_group(call: &QueryCall) -> Answered {
-    attach(call, Kind::Group).await
+pub(super) async fn attach_to_group(call: &QueryRequest) -> IamResult {
+    attach(call, IdentityKind::Group).await
 }
 
-pub(super) async fn attach(call: &QueryCall, kind: Kind) -> Answered {
+pub(super) async fn attach(call: &QueryRequest, kind: IdentityKind) -> IamResult {
     let holder = subject(call, kind).await?;
     let link = link_to(&named(call).await?);
     let catalog = call.service.catalog();
@@ -187,15 +187,15 @@ pub(super) async fn attach(call: &QueryCall, kind: Kind) -> Answered {
     Ok(Reply::default())
 }
 
-pub(super) async fn detach_from_user(call: &QueryCall) -> Answered {
-    detach(call, Kind::User).await
+pub(super) async fn detach_from_user(call: &QueryRequest) -> IamResult {
+    detach(call, IdentityKind::User).await
 }
 
-pub(super) async fn detach_from_group(call: &QueryCall) -> Answered {
-    detach(call, Kind::Group).await
+pub(super) async fn detach_from_group(call: &QueryRequest) -> IamResult {
+    detach(call, IdentityKind::Group).await
 }
 
-pub(super) async fn detach(call: &QueryCall, kind: Kind) -> Answered {
+pub(super) async fn detach(call: &QueryRequest, kind: IdentityKind) -> IamResult {
     let holder = subject(call, kind).await?;
     let link = link_to(&named(call).await?);
     let catalog = call.service.catalog();
@@ -203,15 +203,15 @@ pub(super) async fn detach(call: &QueryCall, kind: Kind) -> Answered {
     Ok(Reply::default())
 }
 
-pub(super) async fn list_attached_to_user(call: &QueryCall) -> Answered {
-    list_attached(call, Kind::User).await
+pub(super) async fn list_attached_to_user(call: &QueryRequest) -> IamResult {
+    list_attached(call, IdentityKind::User).await
 }
 
-pub(super) async fn list_attached_to_group(call: &QueryCall) -> Answered {
-    list_attached(call, Kind::Group).await
+pub(super) async fn list_attached_to_group(call: &QueryRequest) -> IamResult {
+    list_attached(call, IdentityKind::Group).await
 }
 
-pub(super) async fn list_attached(call: &QueryCall, kind: Kind) -> Answered {
+pub(super) async fn list_attached(call: &QueryRequest, kind: IdentityKind) -> IamResult {
     let holder = subject(call, kind).await?;
     let of_aws = aws_policies();
     let mut attached = Vec::new();
@@ -236,15 +236,15 @@ pub(super) async fn list_attached(call: &QueryCall, kind: Kind) -> Answered {
     Ok(reply)
 }
 
-pub(super) async fn put_of_user(call: &QueryCall) -> Answered {
-    put_inline(call, Kind::User).await
+pub(super) async fn put_of_user(call: &QueryRequest) -> IamResult {
+    put_inline(call, IdentityKind::User).await
 }
 
-pub(super) async fn put_of_group(call: &QueryCall) -> Answered {
-    put_inline(call, Kind::Group).await
+pub(super) async fn put_of_group(call: &QueryRequest) -> IamResult {
+    put_inline(call, IdentityKind::Group).await
 }
 
-pub(super) async fn put_inline(call: &QueryCall, kind: Kind) -> Answered {
+pub(super) async fn put_inline(call: &QueryRequest, kind: IdentityKind) -> IamResult {
     let holder = subject(call, kind).await?;
     let name = call.form.require("PolicyName")?;
     let document = call.form.require("PolicyDocument")?;
@@ -254,15 +254,15 @@ pub(super) async fn put_inline(call: &QueryCall, kind: Kind) -> Answered {
     Ok(Reply::default())
 }
 
-pub(super) async fn get_of_user(call: &QueryCall) -> Answered {
-    get_inline(call, Kind::User, "UserName").await
+pub(super) async fn get_of_user(call: &QueryRequest) -> IamResult {
+    get_inline(call, IdentityKind::User, "UserName").await
 }
 
-pub(super) async fn get_of_group(call: &QueryCall) -> Answered {
-    get_inline(call, Kind::Group, "GroupName").await
+pub(super) async fn get_of_group(call: &QueryRequest) -> IamResult {
+    get_inline(call, IdentityKind::Group, "GroupName").await
 }
 
-pub(super) async fn get_inline(call: &QueryCall, kind: Kind, element: &str) -> Answered {
+pub(super) async fn get_inline(call: &QueryRequest, kind: IdentityKind, element: &str) -> IamResult {
     let holder = subject(call, kind).await?;
     let name = call.form.require("PolicyName")?;
     let mut inline = holder.inline.iter();
@@ -279,15 +279,15 @@ pub(super) async fn get_inline(call: &QueryCall, kind: Kind, element: &str) -> A
     Ok(reply)
 }
 
-pub(super) async fn list_of_user(call: &QueryCall) -> Answered {
-    list_inline(call, Kind::User).await
+pub(super) async fn list_of_user(call: &QueryRequest) -> IamResult {
+    list_inline(call, IdentityKind::User).await
 }
 
-pub(super) async fn list_of_group(call: &QueryCall) -> Answered {
-    list_inline(call, Kind::Group).await
+pub(super) async fn list_of_group(call: &QueryRequest) -> IamResult {
+    list_inline(call, IdentityKind::Group).await
 }
 
-pub(super) async fn list_inline(call: &QueryCall, kind: Kind) -> Answered {
+pub(super) async fn list_inline(call: &QueryRequest, kind: IdentityKind) -> IamResult {
     let holder = subject(call, kind).await?;
     let names = holder.inline.into_iter().map(|(name, _)| name);
     let mut reply = Reply::default();
@@ -299,15 +299,15 @@ pub(super) async fn list_inline(call: &QueryCall, kind: Kind) -> Answered {
     Ok(reply)
 }
 
-pub(super) async fn delete_of_user(call: &QueryCall) -> Answered {
-    delete_inline(call, Kind::User).await
+pub(super) async fn delete_of_user(call: &QueryRequest) -> IamResult {
+    delete_inline(call, IdentityKind::User).await
 }
 
-pub(super) async fn delete_of_group(call: &QueryCall) -> Answered {
-    delete_inline(call, Kind::Group).await
+pub(super) async fn delete_of_group(call: &QueryRequest) -> IamResult {
+    delete_inline(call, IdentityKind::Group).await
 }
 
-pub(super) async fn delete_inline(call: &QueryCall, kind: Kind) -> Answered {
+pub(super) async fn delete_inline(call: &QueryRequest, kind: IdentityKind) -> IamResult {
     let holder = subject(call, kind).await?;
     let name = call.form.require("PolicyName")?;
     let catalog = call.service.catalog();

@@ -2,18 +2,18 @@
 
 use super::paging::page;
 use super::policies::{own_policy, policy};
-use super::{Answered, write};
-use crate::query_api::{QueryCall, QueryError, Reply};
+use super::{IamResult, write};
+use crate::query_api::{QueryRequest, QueryError, Reply};
 
 /// The number in the form, such as `v2`.
-fn number(call: &QueryCall) -> Result<u32, QueryError> {
+fn number(call: &QueryRequest) -> Result<u32, QueryError> {
     let text = call.form.require("VersionId")?;
     let number = text.strip_prefix('v').and_then(|it| it.parse().ok());
     number
         .ok_or_else(|| QueryError::invalid("VersionId must be v followed by a number, such as v1"))
 }
 
-pub(super) async fn create(call: &QueryCall) -> Answered {
+pub(super) async fn create(call: &QueryRequest) -> IamResult {
     let policy = own_policy(call).await?;
     let document = call.form.require("PolicyDocument")?;
     let is_default = call.form.get("SetAsDefault") == Some("true");
@@ -30,7 +30,7 @@ pub(super) async fn create(call: &QueryCall) -> Answered {
     Ok(reply)
 }
 
-pub(super) async fn get(call: &QueryCall) -> Answered {
+pub(super) async fn get(call: &QueryRequest) -> IamResult {
     let (policy, number) = (policy(call).await?, number(call)?);
     let version = policy.version(number).ok_or_else(|| {
         let message = format!("Policy {} version v{number} does not exist", policy.arn());
@@ -43,7 +43,7 @@ pub(super) async fn get(call: &QueryCall) -> Answered {
     Ok(reply)
 }
 
-pub(super) async fn list(call: &QueryCall) -> Answered {
+pub(super) async fn list(call: &QueryRequest) -> IamResult {
     let policy = policy(call).await?;
     let default = policy.default;
     // Pad the numbers, so that they sort correctly as strings.
@@ -58,7 +58,7 @@ pub(super) async fn list(call: &QueryCall) -> Answered {
     Ok(reply)
 }
 
-pub(super) async fn set_default(call: &QueryCall) -> Answered {
+pub(super) async fn set_default(call: &QueryRequest) -> IamResult {
     let (policy, number) = (own_policy(call).await?, number(call)?);
     let catalog = call.service.catalog();
     let set = catalog.set_default_version(&policy.account, &policy.name, number);
@@ -66,7 +66,7 @@ pub(super) async fn set_default(call: &QueryCall) -> Answered {
     Ok(Reply::default())
 }
 
-pub(super) async fn delete(call: &QueryCall) -> Answered {
+pub(super) async fn delete(call: &QueryRequest) -> IamResult {
     let (policy, number) = (own_policy(call).await?, number(call)?);
     let catalog = call.service.catalog();
     let deleted = catalog.delete_policy_version(&policy.account, &policy.name, number);

@@ -1,16 +1,16 @@
 //! Shows the OpenID Connect providers. They are settings of the gateway, so every account sees the same ones and none can change them.
 
-use super::Answered;
+use super::IamResult;
 use super::access::{arn, require, signer};
 use ringfort_catalog::AccessKey;
 use crate::oidc::Issuer;
-use crate::query_api::{QueryCall, QueryError, Reply};
+use crate::query_api::{QueryRequest, QueryError, Reply};
 
 fn arn_of(key: &AccessKey, issuer: &Issuer) -> String {
     arn(key, &format!("oidc-provider/{}", issuer.name()))
 }
 
-pub(super) async fn list(call: &QueryCall) -> Answered {
+pub(super) async fn list(call: &QueryRequest) -> IamResult {
     let key = signer(call)?;
     require(call, "*", &[])?;
     let mut reply = Reply::default();
@@ -24,7 +24,7 @@ pub(super) async fn list(call: &QueryCall) -> Answered {
     Ok(reply)
 }
 
-pub(super) async fn get(call: &QueryCall) -> Answered {
+pub(super) async fn get(call: &QueryRequest) -> IamResult {
     let (key, config) = (signer(call)?, &call.service);
     let wanted = call.form.require("OpenIDConnectProviderArn")?;
     require(call, wanted, &[])?;

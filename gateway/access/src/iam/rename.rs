@@ -1,13 +1,13 @@
 //! UpdateUser and UpdateGroup: change the name or the path.
 
-use super::Answered;
+use super::IamResult;
 use super::access::{arn, require, signer, subject, whose};
-use ringfort_catalog::Kind;
-use crate::query_api::{QueryCall, Reply};
+use ringfort_catalog::IdentityKind;
+use crate::query_api::{QueryRequest, Reply};
 
 /// Policies match on names and paths, so the requester needs the permission for both the old ARN and the new one. `new_name`: the
 /// parameter that holds the new name.
-pub(super) async fn update(call: &QueryCall, kind: Kind, new_name: &str) -> Answered {
+pub(super) async fn update(call: &QueryRequest, kind: IdentityKind, new_name: &str) -> IamResult {
     let catalog = call.service.catalog();
     let before = match subject(call, kind).await {
         // An earlier attempt may have renamed it and stopped before every gateway knew.

@@ -2,8 +2,8 @@
 
 use super::run;
 use ringfort_catalog::testing::OneNode;
-use ringfort_catalog::{AccessKey, KeyTerms, Kind, NewIdentity, NewKey, Role, RoleTerms};
-use crate::query_api::{Form, QueryCall, QueryError, Reply};
+use ringfort_catalog::{AccessKey, KeyTerms, IdentityKind, NewIdentity, NewKey, Role, RoleTerms};
+use crate::query_api::{QueryParameters, QueryRequest, QueryError, Reply};
 use crate::IdentityService;
 use std::sync::Arc;
 
@@ -20,12 +20,12 @@ pub(super) fn service() -> Arc<IdentityService> {
 
 /// The key of a new user with a policy of this statement.
 async fn key_of(service: &IdentityService, name: &str, statement: &str, terms: KeyTerms) -> AccessKey {
-    let (catalog, whose) = (service.catalog(), ("root", Kind::User, name));
+    let (catalog, whose) = (service.catalog(), ("root", IdentityKind::User, name));
     let new = NewIdentity {
         name: name.to_owned(),
         ..NewIdentity::default()
     };
-    let made = catalog.create_identity("root", Kind::User, new);
+    let made = catalog.create_identity("root", IdentityKind::User, new);
     made.await.unwrap();
     let own = document(statement);
     catalog.put_inline(whose, "own", &own).await.unwrap();
@@ -33,10 +33,10 @@ async fn key_of(service: &IdentityService, name: &str, statement: &str, terms: K
     made.await.unwrap()
 }
 
-pub(super) fn call(service: &Arc<IdentityService>, key: Arc<AccessKey>, form: &str) -> QueryCall {
-    QueryCall {
+pub(super) fn call(service: &Arc<IdentityService>, key: Arc<AccessKey>, form: &str) -> QueryRequest {
+    QueryRequest {
         service: Arc::clone(service),
-        form: Form::parse(form.as_bytes()).unwrap(),
+        form: QueryParameters::parse(form.as_bytes()).unwrap(),
         key: Some(key),
         headers: Default::default(),
         origin: Default::default(),
@@ -71,7 +71,7 @@ async fn who_may_rename_itself_may_not_take_any_name_or_path() {
         let form = format!("Action=UpdateUser&UserName=alice&{change}");
         assert_eq!(code(&service, &alice, &form).await, expected, "{change}");
     }
-    let users = service.catalog().identities("root", Kind::User).await;
+    let users = service.catalog().identities("root", IdentityKind::User).await;
     let users = users.unwrap();
     assert_eq!(
         (users[0].name.as_str(), users[0].path.as_str()),
@@ -99,7 +99,7 @@ async fn conditions_see_the_tags_that_are_removed() {
     let tags = ["owner", "Department"].map(|key| (key.to_owned(), "x".to_owned()));
     let set = service
         .catalog()
-        .set_tags(("root", Kind::User, "alice"), &tags, &[]);
+        .set_tags(("root", IdentityKind::User, "alice"), &tags, &[]);
     set.await.unwrap();
     let untag = "Action=UntagUser&UserName=alice&TagKeys.member.1";
     let tag = "Action=TagUser&UserName=alice&Tags.member.1.Value=y&Tags.member.1.Key";

@@ -1,16 +1,16 @@
 //! Roles. As with users, policies decide what their sessions may do.
 
-use super::Answered;
+use super::IamResult;
 use super::access::{arn, new_principal, require, signer, subject};
 use super::paging::page;
 use super::write;
-use ringfort_catalog::{Identity, Kind, RoleTerms};
-use crate::query_api::{Form, QueryCall, QueryError, Reply};
+use ringfort_catalog::{Identity, IdentityKind, RoleTerms};
+use crate::query_api::{QueryParameters, QueryRequest, QueryError, Reply};
 
-const KIND: Kind = Kind::Role;
+const KIND: IdentityKind = IdentityKind::Role;
 const SESSION_S: u32 = 3_600;
 
-pub(super) async fn create(call: &QueryCall) -> Answered {
+pub(super) async fn create(call: &QueryRequest) -> IamResult {
     let ((key, new), form) = (new_principal(call, KIND)?, &call.form);
     let terms = RoleTerms {
         trust: form.require("AssumeRolePolicyDocument")?.to_owned(),
@@ -22,11 +22,11 @@ pub(super) async fn create(call: &QueryCall) -> Answered {
     shown(&created.await?)
 }
 
-pub(super) async fn get(call: &QueryCall) -> Answered {
+pub(super) async fn get(call: &QueryRequest) -> IamResult {
     shown(&subject(call, KIND).await?)
 }
 
-fn shown(role: &Identity) -> Answered {
+fn shown(role: &Identity) -> IamResult {
     let terms = role.role_terms()?;
     let mut reply = Reply::default();
     reply.within("Role", |reply| {
@@ -45,7 +45,7 @@ fn write_role(reply: &mut Reply, role: &Identity, terms: &RoleTerms) {
     reply.text("MaxSessionDuration", &terms.session_max_s.to_string());
 }
 
-pub(super) async fn list(call: &QueryCall) -> Answered {
+pub(super) async fn list(call: &QueryRequest) -> IamResult {
     let key = signer(call)?;
     require(call, &arn(key, "role/"), &[])?;
     let prefix = call.form.get("PathPrefix").unwrap_or("/");
@@ -65,7 +65,7 @@ pub(super) async fn list(call: &QueryCall) -> Answered {
     Ok(reply)
 }
 
-pub(super) async fn update(call: &QueryCall) -> Answered {
+pub(super) async fn update(call: &QueryRequest) -> IamResult {
     let role = subject(call, KIND).await?;
     let (session_max_s, description) = (session_max(&call.form)?, call.form.get("Description"));
     call.service
@@ -75,7 +75,7 @@ pub(super) async fn update(call: &QueryCall) -> Answered {
     Ok(Reply::default())
 }
 
-pub(super) async fn update_description(call: &QueryCall) -> Answered {
+pub(super) async fn update_description(call: &QueryRequest) -> IamResult {
     let role = subject(call, KIND).await?;
     // An empty description removes the old one.
     let Some(description) = call.form.get("Description") else {
@@ -90,14 +90,14 @@ pub(super) async fn update_description(call: &QueryCall) -> Answered {
     )
 }
 
-pub(super) async fn update_trust(call: &QueryCall) -> Answered {
+pub(super) async fn update_trust(call: &QueryRequest) -> IamResult {
     let role = subject(call, KIND).await?;
     let trust = call.form.require("PolicyDocument")?;
     call.service.catalog().set_trust(&role, trust).await?;
     Ok(Reply::default())
 }
 
-pub(super) async fn delete(call: &QueryCall) -> Answered {
+pub(super) async fn delete(call: &QueryRequest) -> IamResult {
     let role = subject(call, KIND).await?;
     let catalog = call.service.catalog();
     let deleted = catalog.delete_identity(&role.account, KIND, &role.name);
@@ -106,7 +106,7 @@ pub(super) async fn delete(call: &QueryCall) -> Answered {
 }
 
 /// Ringfort has no instances, so it has no instance profiles. Tools that delete a role list them first.
-pub(super) async fn no_instance_profiles(call: &QueryCall) -> Answered {
+pub(super) async fn no_instance_profiles(call: &QueryRequest) -> IamResult {
     subject(call, KIND).await?;
     let mut reply = Reply::default();
     reply.list("InstanceProfiles", [(); 0], |_, ()| {});
@@ -114,7 +114,7 @@ pub(super) async fn no_instance_profiles(call: &QueryCall) -> Answered {
     Ok(reply)
 }
 
-fn session_max(form: &Form) -> Result<Option<u32>, QueryError> {
+fn session_max(form: &QueryParameters) -> Result<Option<u32>, QueryError> {
     let asked = form.number("MaxSessionDuration")?;
     // A value that overflows the type is too long for a session anyway.
     Ok(asked.map(|seconds| u32::try_from(seconds).unwrap_or(u32::MAX)))

@@ -1,17 +1,17 @@
 //! Tags of users, roles and managed policies.
 
-use super::Answered;
+use super::IamResult;
 use super::access::{subject, whose};
 use super::paging::page;
 use super::policies::own_policy;
-use ringfort_catalog::Kind;
-use crate::query_api::{Form, QueryCall, QueryError, Reply};
+use ringfort_catalog::IdentityKind;
+use crate::query_api::{QueryParameters, QueryRequest, QueryError, Reply};
 
 /// The tags in a form.
 ///
 /// # Errors
 /// `ValidationError` if one has no value.
-pub(super) fn of_form(form: &Form) -> Result<Vec<(String, String)>, QueryError> {
+pub(super) fn of_form(form: &QueryParameters) -> Result<Vec<(String, String)>, QueryError> {
     let (keys, values) = (
         form.list("Tags", Some("Key")),
         form.list("Tags", Some("Value")),
@@ -24,7 +24,7 @@ pub(super) fn of_form(form: &Form) -> Result<Vec<(String, String)>, QueryError> 
     Ok(owned.collect())
 }
 
-fn write_page(call: &QueryCall, tags: Vec<(String, String)>) -> Answered {
+fn write_page(call: &QueryRequest, tags: Vec<(String, String)>) -> IamResult {
     let mut reply = Reply::default();
     page(&call.form, tags, |(key, _)| key)?.write(&mut reply, "Tags", |reply, (key, value)| {
         reply.text("Key", &key).text("Value", &value);
@@ -32,27 +32,27 @@ fn write_page(call: &QueryCall, tags: Vec<(String, String)>) -> Answered {
     Ok(reply)
 }
 
-pub(super) async fn list_of_user(call: &QueryCall) -> Answered {
-    write_page(call, subject(call, Kind::User).await?.tags)
+pub(super) async fn list_of_user(call: &QueryRequest) -> IamResult {
+    write_page(call, subject(call, IdentityKind::User).await?.tags)
 }
 
-pub(super) async fn list_of_role(call: &QueryCall) -> Answered {
-    write_page(call, subject(call, Kind::Role).await?.tags)
+pub(super) async fn list_of_role(call: &QueryRequest) -> IamResult {
+    write_page(call, subject(call, IdentityKind::Role).await?.tags)
 }
 
-pub(super) async fn list_of_policy(call: &QueryCall) -> Answered {
+pub(super) async fn list_of_policy(call: &QueryRequest) -> IamResult {
     write_page(call, own_policy(call).await?.tags)
 }
 
 /// Tags a user or a role.
-pub(super) async fn tag(call: &QueryCall, kind: Kind) -> Answered {
+pub(super) async fn tag(call: &QueryRequest, kind: IdentityKind) -> IamResult {
     let holder = subject(call, kind).await?;
     let (catalog, new) = (call.service.catalog(), of_form(&call.form)?);
     catalog.set_tags(whose(&holder, kind), &new, &[]).await?;
     Ok(Reply::default())
 }
 
-pub(super) async fn untag(call: &QueryCall, kind: Kind) -> Answered {
+pub(super) async fn untag(call: &QueryRequest, kind: IdentityKind) -> IamResult {
     let holder = subject(call, kind).await?;
     let gone = call.form.list("TagKeys", None);
     let catalog = call.service.catalog();
@@ -60,7 +60,7 @@ pub(super) async fn untag(call: &QueryCall, kind: Kind) -> Answered {
     Ok(Reply::default())
 }
 
-pub(super) async fn tag_policy(call: &QueryCall) -> Answered {
+pub(super) async fn tag_policy(call: &QueryRequest) -> IamResult {
     let policy = own_policy(call).await?;
     let (catalog, new) = (call.service.catalog(), of_form(&call.form)?);
     let set = catalog.set_policy_tags(&policy.account, &policy.name, &new, &[]);
@@ -68,7 +68,7 @@ pub(super) async fn tag_policy(call: &QueryCall) -> Answered {
     Ok(Reply::default())
 }
 
-pub(super) async fn untag_policy(call: &QueryCall) -> Answered {
+pub(super) async fn untag_policy(call: &QueryRequest) -> IamResult {
     let policy = own_policy(call).await?;
     let gone = call.form.list("TagKeys", None);
     let catalog = call.service.catalog();

@@ -1,15 +1,15 @@
 //! Users.
 
-use super::Answered;
+use super::IamResult;
 use super::access::{arn, new_principal, require, signer, subject, user_or_self};
 use super::paging::page;
 use super::{own_keys, rename, write};
-use ringfort_catalog::{Kind, QUOTAS};
-use crate::query_api::{QueryCall, QueryError, Reply};
+use ringfort_catalog::{IdentityKind, QUOTAS};
+use crate::query_api::{QueryRequest, QueryError, Reply};
 
-const KIND: Kind = Kind::User;
+const KIND: IdentityKind = IdentityKind::User;
 
-pub(super) async fn create(call: &QueryCall) -> Answered {
+pub(super) async fn create(call: &QueryRequest) -> IamResult {
     let (key, new) = new_principal(call, KIND)?;
     let catalog = call.service.catalog();
     let user = catalog.create_identity(&key.owner, KIND, new).await?;
@@ -22,7 +22,7 @@ pub(super) async fn create(call: &QueryCall) -> Answered {
 }
 
 /// Without a name, describes the requester.
-pub(super) async fn get(call: &QueryCall) -> Answered {
+pub(super) async fn get(call: &QueryRequest) -> IamResult {
     let key = signer(call)?;
     let mut reply = Reply::default();
     // A key without a user is described as a user itself.
@@ -44,7 +44,7 @@ pub(super) async fn get(call: &QueryCall) -> Answered {
     Ok(reply)
 }
 
-pub(super) async fn list(call: &QueryCall) -> Answered {
+pub(super) async fn list(call: &QueryRequest) -> IamResult {
     let key = signer(call)?;
     require(call, &arn(key, "user/"), &[])?;
     let prefix = call.form.get("PathPrefix").unwrap_or("/");
@@ -57,11 +57,11 @@ pub(super) async fn list(call: &QueryCall) -> Answered {
     Ok(reply)
 }
 
-pub(super) async fn update(call: &QueryCall) -> Answered {
+pub(super) async fn update(call: &QueryRequest) -> IamResult {
     rename::update(call, KIND, "NewUserName").await
 }
 
-pub(super) async fn delete(call: &QueryCall) -> Answered {
+pub(super) async fn delete(call: &QueryRequest) -> IamResult {
     let user = subject(call, KIND).await?;
     let catalog = call.service.catalog();
     let deleted = catalog.delete_identity(&user.account, KIND, &user.name);
@@ -70,7 +70,7 @@ pub(super) async fn delete(call: &QueryCall) -> Answered {
 }
 
 /// An empty list of something that users cannot have here. Tools that delete a user ask for it first.
-pub(super) async fn none_of(call: &QueryCall, name: &'static str) -> Answered {
+pub(super) async fn none_of(call: &QueryRequest, name: &'static str) -> IamResult {
     user_or_self(call).await?;
     let mut reply = Reply::default();
     reply.list(name, [(); 0], |_, ()| {});
@@ -79,7 +79,7 @@ pub(super) async fn none_of(call: &QueryCall, name: &'static str) -> Answered {
 }
 
 /// Ringfort has no virtual MFA devices. Terraform lists them before it deletes a user.
-pub(super) async fn no_virtual_mfa_devices(call: &QueryCall) -> Answered {
+pub(super) async fn no_virtual_mfa_devices(call: &QueryRequest) -> IamResult {
     require(call, "*", &[])?;
     let mut reply = Reply::default();
     reply.list("VirtualMFADevices", [(); 0], |_, ()| {});
@@ -88,28 +88,28 @@ pub(super) async fn no_virtual_mfa_devices(call: &QueryCall) -> Answered {
 }
 
 /// Nobody signs in with a password.
-pub(super) async fn no_login_profile(call: &QueryCall) -> Answered {
+pub(super) async fn no_login_profile(call: &QueryRequest) -> IamResult {
     let user = subject(call, KIND).await?;
     let message = format!("Login Profile for User {} cannot be found.", user.name);
     Err(QueryError::new(404, "NoSuchEntity", message))
 }
 
-pub(super) async fn account_summary(call: &QueryCall) -> Answered {
+pub(super) async fn account_summary(call: &QueryRequest) -> IamResult {
     let key = signer(call)?;
     require(call, "*", &[])?;
     let (catalog, account) = (call.service.catalog(), &key.owner);
     let counts = [
         (
             "Users",
-            catalog.identities(account, Kind::User).await?.len(),
+            catalog.identities(account, IdentityKind::User).await?.len(),
         ),
         (
             "Groups",
-            catalog.identities(account, Kind::Group).await?.len(),
+            catalog.identities(account, IdentityKind::Group).await?.len(),
         ),
         (
             "Roles",
-            catalog.identities(account, Kind::Role).await?.len(),
+            catalog.identities(account, IdentityKind::Role).await?.len(),
         ),
         ("Providers", call.service.oidc_issuers.len()),
         ("MFADevices", 0),

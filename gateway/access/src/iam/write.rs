@@ -1,15 +1,15 @@
 //! Writes users, groups and policies as they appear in IAM's responses.
 
-use ringfort_catalog::{Identity, Kind, ManagedPolicy, PolicyVersion};
+use ringfort_catalog::{Identity, IdentityKind, ManagedPolicy, PolicyVersion};
 use crate::query_api::Reply;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 /// The contents of `User`, `Group` or `Role`.
-pub(super) fn identity(reply: &mut Reply, kind: Kind, identity: &Identity) {
+pub(super) fn identity(reply: &mut Reply, kind: IdentityKind, identity: &Identity) {
     let (name, id) = match kind {
-        Kind::User => ("UserName", "UserId"),
-        Kind::Group => ("GroupName", "GroupId"),
-        Kind::Role => ("RoleName", "RoleId"),
+        IdentityKind::User => ("UserName", "UserId"),
+        IdentityKind::Group => ("GroupName", "GroupId"),
+        IdentityKind::Role => ("RoleName", "RoleId"),
     };
     reply.text("Path", &identity.path);
     reply.text(name, &identity.name);

@@ -2,7 +2,7 @@
 //!
 //! The key decides which algorithm counts, never the token: RS256 for RSA keys, ES256 for those on P-256, and nothing else.
 
-use super::Refusal;
+use super::TokenError;
 use crate::oidc::Issuer;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -29,16 +29,16 @@ pub(super) struct ProviderKey {
 }
 
 /// What a token claims before anything is proven: good for finding its key, and for nothing else.
-pub(super) struct Hint {
+pub(super) struct UnverifiedClaims {
     pub(super) key_id: Option<String>,
     pub(super) issuer: String,
 }
 
-const MALFORMED: Refusal =
-    Refusal::Invalid("The ID Token provided is not a valid JWT signed with RS256 or ES256");
+const MALFORMED: TokenError =
+    TokenError::Invalid("The ID Token provided is not a valid JWT signed with RS256 or ES256");
 
 /// A token whose signature has not been checked (RFC 7515).
-struct Unverified<'a> {
+struct UnverifiedToken<'a> {
     algorithm: Algorithm,
     key_id: Option<String>,
     claims: Map<String, Value>,
@@ -46,8 +46,8 @@ struct Unverified<'a> {
     signature: &'a str,
 }
 
-impl<'a> Unverified<'a> {
-    fn read(token: &'a str) -> Result<Self, Refusal> {
+impl<'a> UnverifiedToken<'a> {
+    fn read(token: &'a str) -> Result<Self, TokenError> {
         /// Other fields are ignored, unless `crit` lists them.
         #[derive(Deserialize)]
         struct Header {
@@ -56,13 +56,13 @@ impl<'a> Unverified<'a> {
             crit: Option<Value>,
         }
         if token.len() > TOKEN_BYTES_MAX {
-            return Err(Refusal::Invalid("The ID Token provided is too long"));
+            return Err(TokenError::Invalid("The ID Token provided is too long"));
         }
         let (signed, signature) = token.rsplit_once('.').ok_or(MALFORMED)?;
         let (header, claims) = signed.split_once('.').ok_or(MALFORMED)?;
         let header: Header = decode_part(header)?;
         if header.crit.is_some() {
-            return Err(Refusal::Invalid(
+            return Err(TokenError::Invalid(
                 "The token's header requires an unsupported extension (crit)",
             ));
         }
@@ -76,14 +76,14 @@ impl<'a> Unverified<'a> {
     }
 }
 
-fn decode_part<T: DeserializeOwned>(part: &str) -> Result<T, Refusal> {
+fn decode_part<T: DeserializeOwned>(part: &str) -> Result<T, TokenError> {
     let json = URL_SAFE_NO_PAD.decode(part).map_err(|_| MALFORMED)?;
     serde_json::from_slice(&json).map_err(|_| MALFORMED)
 }
 
-impl Hint {
-    pub(super) fn read(token: &str) -> Result<Self, Refusal> {
-        let token = Unverified::read(token)?;
+impl UnverifiedClaims {
+    pub(super) fn read(token: &str) -> Result<Self, TokenError> {
+        let token = UnverifiedToken::read(token)?;
         let issuer = token
             .claims
             .get("iss")
@@ -126,8 +126,8 @@ fn read_key(value: Value) -> Option<ProviderKey> {
 }
 
 /// What a token says, if this key has signed it.
-pub(super) fn verify(token: &str, key: &ProviderKey) -> Result<Map<String, Value>, Refusal> {
-    let token = Unverified::read(token)?;
+pub(super) fn verify(token: &str, key: &ProviderKey) -> Result<Map<String, Value>, TokenError> {
+    let token = UnverifiedToken::read(token)?;
     match crypto::verify(
         token.signature,
         token.signed.as_bytes(),
@@ -145,7 +145,7 @@ pub(super) fn judge(
     issuer: &Issuer,
     audiences: &[String],
     now_s: u64,
-) -> Result<(), Refusal> {
+) -> Result<(), TokenError> {
     let text = |name: &str| claims.get(name).and_then(Value::as_str);
     let time = |name: &str| match claims.get(name) {
         None => Ok(None),
@@ -156,7 +156,7 @@ pub(super) fn judge(
         },
     };
     if !text("iss").is_some_and(|url| issuer.is(url)) {
-        return Err(Refusal::Invalid("Incorrect token issuer"));
+        return Err(TokenError::Invalid("Incorrect token issuer"));
     }
     let is_for_us = |value: &Value| {
         value
@@ -169,21 +169,21 @@ pub(super) fn judge(
         None => false,
     };
     if !is_for_us {
-        return Err(Refusal::Invalid("Incorrect token audience"));
+        return Err(TokenError::Invalid("Incorrect token audience"));
     }
     if text("sub").is_none_or(str::is_empty) {
-        return Err(Refusal::Invalid("The token has no subject"));
+        return Err(TokenError::Invalid("The token has no subject"));
     }
     let now = std::time::Duration::from_secs(now_s).as_secs_f64();
     let soon = std::time::Duration::from_secs(now_s + SKEW_S).as_secs_f64();
     match time("exp")? {
-        None => return Err(Refusal::Invalid("The token has no expiry")),
-        Some(expires) if expires <= now => return Err(Refusal::Expired),
+        None => return Err(TokenError::Invalid("The token has no expiry")),
+        Some(expires) if expires <= now => return Err(TokenError::Expired),
         Some(_) => {}
     }
     for name in ["nbf", "iat"] {
         if time(name)?.is_some_and(|begins| begins > soon) {
-            return Err(Refusal::Invalid("The token is not valid yet"));
+            return Err(TokenError::Invalid("The token is not valid yet"));
         }
     }
     Ok(())

@@ -40,7 +40,7 @@ fn claims() -> Value {
 }
 
 /// The outcome for a token whose claims are changed so.
-fn judged(change: impl Fn(&mut Value)) -> Result<(), Refusal> {
+fn judged(change: impl Fn(&mut Value)) -> Result<(), TokenError> {
     let signer = signer("k1");
     let mut claims = claims();
     change(&mut claims);
@@ -59,9 +59,9 @@ fn a_token_counts_for_its_audience_and_its_time() {
     assert_eq!(judged(|_| {}), Ok(()));
     assert_eq!(judged(|it| it["aud"] = json!(["x", "store"])), Ok(()));
     assert_eq!(judged(|it| it["nbf"] = json!(NOW_S + SKEW_S)), Ok(()));
-    assert_eq!(judged(|it| it["exp"] = json!(NOW_S)), Err(Refusal::Expired));
+    assert_eq!(judged(|it| it["exp"] = json!(NOW_S)), Err(TokenError::Expired));
     let invalid = |change: fn(&mut Value)| match judged(change) {
-        Err(Refusal::Invalid(why)) => why,
+        Err(TokenError::Invalid(why)) => why,
         other => panic!("{other:?}"),
     };
     assert!(invalid(|it| it["aud"] = json!("shop")).contains("audience"));
@@ -100,17 +100,17 @@ fn only_the_providers_key_signs_and_only_by_its_own_algorithm() {
             payload.split_once('.').unwrap().0
         ),
     ] {
-        assert!(Hint::read(&none).is_err() && verify(&none, &own.public()).is_err());
+        assert!(UnverifiedClaims::read(&none).is_err() && verify(&none, &own.public()).is_err());
     }
 }
 
 #[test]
 fn a_token_says_which_key_it_wants_and_no_more_than_fits() {
-    let hint = Hint::read(&signer("k1").sign(&claims())).unwrap();
+    let hint = UnverifiedClaims::read(&signer("k1").sign(&claims())).unwrap();
     assert_eq!(hint.key_id.as_deref(), Some("k1"));
     assert_eq!(hint.issuer, "https://idp.example");
     for wrong in ["", "a.b.c", "..", &"a".repeat(TOKEN_BYTES_MAX + 1)] {
-        assert!(Hint::read(wrong).is_err());
+        assert!(UnverifiedClaims::read(wrong).is_err());
     }
 }
 
@@ -150,7 +150,7 @@ fn fuzz_identity_tokens_and_provider_keys() {
     let signer = signer("k1");
     let (token, key) = (signer.sign(&claims()), signer.public());
     ringfort_fuzz::fuzz_text("JWTs", &[&token], |text| {
-        Hint::read(text)?;
+        UnverifiedClaims::read(text)?;
         verify(text, &key).map(|read| assert_eq!(Value::Object(read), claims()))
     });
     let issuer = "https://idp.example".parse().unwrap();

@@ -16,7 +16,7 @@ const ASKED_MAX: usize = 5;
 const SPAN: Duration = Duration::from_mins(1);
 
 #[derive(Default)]
-pub(super) struct Keys {
+pub(super) struct KeySetCache {
     known: Option<(Instant, Vec<ProviderKey>)>,
     /// When the provider was asked last.
     asked: VecDeque<Instant>,
@@ -24,14 +24,14 @@ pub(super) struct Keys {
     answered: Option<Instant>,
 }
 
-pub(super) enum Found {
+pub(super) enum KeyLookup {
     Fresh(ProviderKey),
     /// Valid only if the provider cannot be asked.
     Old(ProviderKey),
     Nothing,
 }
 
-impl Found {
+impl KeyLookup {
     pub(super) fn key(self) -> Option<ProviderKey> {
         match self {
             Self::Fresh(key) | Self::Old(key) => Some(key),
@@ -40,11 +40,11 @@ impl Found {
     }
 }
 
-impl Keys {
+impl KeySetCache {
     /// The key of this id; a token without one means the only key that there is.
-    pub(super) fn find(&self, id: Option<&str>, now: Instant) -> Found {
+    pub(super) fn find(&self, id: Option<&str>, now: Instant) -> KeyLookup {
         let Some((learned, keys)) = &self.known else {
-            return Found::Nothing;
+            return KeyLookup::Nothing;
         };
         let key = match (id, &keys[..]) {
             (Some(_), keys) => keys.iter().find(|key| key.id.as_deref() == id),
@@ -52,9 +52,9 @@ impl Keys {
             (None, _) => None,
         };
         match (key, now.saturating_duration_since(*learned)) {
-            (Some(key), age) if age < FRESH_FOR => Found::Fresh(key.clone()),
-            (Some(key), age) if age < GOOD_FOR => Found::Old(key.clone()),
-            _ => Found::Nothing,
+            (Some(key), age) if age < FRESH_FOR => KeyLookup::Fresh(key.clone()),
+            (Some(key), age) if age < GOOD_FOR => KeyLookup::Old(key.clone()),
+            _ => KeyLookup::Nothing,
         }
     }
 
@@ -103,24 +103,24 @@ mod tests {
 
     #[test]
     fn a_key_is_fresh_then_old_then_gone() {
-        let (mut keys, start) = (Keys::default(), Instant::now());
-        assert!(matches!(keys.find(Some("a"), start), Found::Nothing));
+        let (mut keys, start) = (KeySetCache::default(), Instant::now());
+        assert!(matches!(keys.find(Some("a"), start), KeyLookup::Nothing));
         keys.learn(vec![key("a"), key("b")], start);
         let after = |span| keys.find(Some("a"), start + span);
-        assert!(matches!(after(Duration::ZERO), Found::Fresh(_)));
-        assert!(matches!(after(FRESH_FOR), Found::Old(_)));
-        assert!(matches!(after(GOOD_FOR), Found::Nothing));
-        assert!(matches!(keys.find(Some("c"), start), Found::Nothing));
+        assert!(matches!(after(Duration::ZERO), KeyLookup::Fresh(_)));
+        assert!(matches!(after(FRESH_FOR), KeyLookup::Old(_)));
+        assert!(matches!(after(GOOD_FOR), KeyLookup::Nothing));
+        assert!(matches!(keys.find(Some("c"), start), KeyLookup::Nothing));
         // Which of two is meant, nobody can say.
-        assert!(matches!(keys.find(None, start), Found::Nothing));
+        assert!(matches!(keys.find(None, start), KeyLookup::Nothing));
         keys.learn(vec![key("c")], start);
-        assert!(matches!(keys.find(None, start), Found::Fresh(_)));
-        assert!(matches!(keys.find(Some("a"), start), Found::Nothing));
+        assert!(matches!(keys.find(None, start), KeyLookup::Fresh(_)));
+        assert!(matches!(keys.find(Some("a"), start), KeyLookup::Nothing));
     }
 
     #[test]
     fn a_provider_is_not_asked_more_often_than_so() {
-        let (mut keys, start) = (Keys::default(), Instant::now());
+        let (mut keys, start) = (KeySetCache::default(), Instant::now());
         let asked = (0..100).filter(|_| keys.may_ask(start)).count();
         assert_eq!(asked, ASKED_MAX);
         assert!(!keys.may_ask(start + SPAN - Duration::from_millis(1)));

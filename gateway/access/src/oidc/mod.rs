@@ -13,8 +13,8 @@ mod keys;
 pub mod testing;
 
 pub use issuer::Issuer;
-use jwt::{Hint, ProviderKey};
-use keys::{Found, Keys};
+use jwt::{UnverifiedClaims, ProviderKey};
+use keys::{KeyLookup, KeySetCache};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -24,7 +24,7 @@ const WAITING_MAX: usize = 64;
 
 /// A user whom a provider vouches for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Identity {
+pub struct WebIdentity {
     /// The provider's URL without the scheme.
     pub provider: String,
     /// Those of the token's audiences that the gateway accepts; at least one.
@@ -35,7 +35,7 @@ pub struct Identity {
 
 /// Why a token is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum TokenError {
     #[error("Token expired")]
     Expired,
     #[error(
@@ -54,7 +54,7 @@ pub struct Providers {
 
 struct Provider {
     issuer: Issuer,
-    keys: Mutex<Keys>,
+    keys: Mutex<KeySetCache>,
     /// Held while the provider is queried: other callers wait for the result.
     asking: tokio::sync::Mutex<()>,
     waiting: Semaphore,
@@ -71,18 +71,18 @@ impl Providers {
     /// Verifies a token and returns its identity.
     ///
     /// # Errors
-    /// See [`Refusal`].
-    pub(crate) async fn identify(&self, token: &str, now_ms: u64) -> Result<Identity, Refusal> {
+    /// See [`TokenError`].
+    pub(crate) async fn identify(&self, token: &str, now_ms: u64) -> Result<WebIdentity, TokenError> {
         // Clients send a token file as it is.
         let token = token.trim_start_matches('\u{feff}').trim();
-        let hint = Hint::read(token)?;
+        let hint = UnverifiedClaims::read(token)?;
         let mut providers = self.providers.iter();
         let provider = providers.find(|provider| provider.issuer.is(&hint.issuer));
-        let provider = provider.ok_or(Refusal::Invalid(
+        let provider = provider.ok_or(TokenError::Invalid(
             "No OpenIDConnect provider is configured for the issuer of the token",
         ))?;
         let key = provider.key(hint.key_id.as_deref()).await?;
-        let key = key.ok_or(Refusal::Invalid(
+        let key = key.ok_or(TokenError::Invalid(
             "The identity provider has no key with the token's kid",
         ))?;
         let claims = jwt::verify(token, &key)?;
@@ -92,7 +92,7 @@ impl Providers {
             .partition(|(name, _)| name == "aud");
         let mut audiences = self.audiences.clone();
         audiences.retain(|audience| named.iter().any(|(_, value)| value == audience));
-        Ok(Identity {
+        Ok(WebIdentity {
             provider: provider.issuer.name().to_owned(),
             audiences,
             claims,
@@ -111,27 +111,27 @@ impl Provider {
     }
 
     /// The key of this id; `None`: the provider has none.
-    async fn key(&self, id: Option<&str>) -> Result<Option<ProviderKey>, Refusal> {
+    async fn key(&self, id: Option<&str>) -> Result<Option<ProviderKey>, TokenError> {
         let came = Instant::now();
         let found = self.keys.lock().find(id, came);
         let (_waiting, _asking) = match found {
-            Found::Fresh(key) => return Ok(Some(key)),
+            KeyLookup::Fresh(key) => return Ok(Some(key)),
             // It counts while somebody else asks whether it still does.
-            Found::Old(key) => match self.asking.try_lock() {
+            KeyLookup::Old(key) => match self.asking.try_lock() {
                 Ok(asking) => (None, asking),
                 Err(_) => return Ok(Some(key)),
             },
-            Found::Nothing => {
+            KeyLookup::Nothing => {
                 let waiting = self.waiting.try_acquire();
-                let waiting = waiting.map_err(|_| Refusal::Unreachable)?;
+                let waiting = waiting.map_err(|_| TokenError::Unreachable)?;
                 (Some(waiting), self.asking.lock().await)
             }
         };
         // Whoever asked before may have learned it.
         let known = match self.keys.lock().find(id, Instant::now()) {
-            Found::Fresh(key) => return Ok(Some(key)),
-            Found::Old(key) => Some(key),
-            Found::Nothing => None,
+            KeyLookup::Fresh(key) => return Ok(Some(key)),
+            KeyLookup::Old(key) => Some(key),
+            KeyLookup::Nothing => None,
         };
         // One question answers all who had come before it, also if the provider does not.
         let (is_answered, began) = (self.keys.lock().is_answered_since(came), Instant::now());
@@ -153,10 +153,10 @@ impl Provider {
         }
     }
 
-    fn without_asking(&self, known: Option<ProviderKey>) -> Result<Option<ProviderKey>, Refusal> {
+    fn without_asking(&self, known: Option<ProviderKey>) -> Result<Option<ProviderKey>, TokenError> {
         match known.is_some() || self.keys.lock().are_known() {
             true => Ok(known),
-            false => Err(Refusal::Unreachable),
+            false => Err(TokenError::Unreachable),
         }
     }
 }
@@ -244,7 +244,7 @@ mod tests {
             assert!(login.now_or_never().is_none());
         }
         let refused = provider.key(Some("made-up")).now_or_never();
-        assert!(matches!(refused, Some(Err(Refusal::Unreachable))));
+        assert!(matches!(refused, Some(Err(TokenError::Unreachable))));
     }
 
     #[tokio::test(start_paused = true)]

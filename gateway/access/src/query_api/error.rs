@@ -1,8 +1,8 @@
 //! Errors as query APIs have them (<https://docs.aws.amazon.com/IAM/latest/APIReference/CommonErrors.html>).
 
-use super::form::Form;
+use super::form::QueryParameters;
 use ringfort_catalog::CatalogError;
-use ringfort_catalog::failure::{Failure, refusal};
+use ringfort_catalog::failure::{OperationError, refusal};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use std::borrow::Cow;
 
@@ -39,7 +39,7 @@ impl QueryError {
     }
 
     /// The service does not have the action that a form names.
-    pub fn no_such_action(form: &Form) -> Self {
+    pub fn no_such_action(form: &QueryParameters) -> Self {
         let action: String = form.get("Action").unwrap_or("").chars().take(64).collect();
         let message = format!("Ringfort has no action {action:?} here");
         Self::new(400, "InvalidAction", message)
@@ -79,7 +79,7 @@ impl From<CatalogError> for QueryError {
             CatalogError::Invalid(message) => Self::invalid(message),
             // Somebody else has deleted it meanwhile.
             gone @ CatalogError::NoSuchKey => Self::new(404, "NoSuchEntity", gone.to_string()),
-            other => refusal(&Failure::from(other)).into(),
+            other => refusal(&OperationError::from(other)).into(),
         }
     }
 }

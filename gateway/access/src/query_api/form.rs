@@ -10,9 +10,9 @@ const PARAMETERS_MAX: usize = 512;
 
 /// Parameters, decoded. None comes twice.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Form(Vec<(String, String)>);
+pub struct QueryParameters(Vec<(String, String)>);
 
-impl Form {
+impl QueryParameters {
     /// Reads a form.
     ///
     /// # Errors
@@ -42,7 +42,7 @@ impl Form {
     /// The form with only `Action` and these parameters. A list is named without its `.member.N`.
     ///
     /// # Errors
-    /// `ValidationError` for an entry that [`Form::list`] would miss.
+    /// `ValidationError` for an entry that [`QueryParameters::list`] would miss.
     pub(super) fn only(&self, names: &[&str]) -> Result<Self, QueryError> {
         let mut kept = self.clone();
         kept.0
@@ -132,10 +132,20 @@ fn decode(raw: &str) -> Option<String> {
 mod tests {
     use super::*;
 
+#[test]
+fn fuzz_query_api_forms() {
+    let example = "Action=TagUser&MaxItems=10&Tags.member.1.Key=a+%C3%A9&Tags.member.2.Key=b";
+    ringfort_fuzz::fuzz("IAM and STS forms", &[example], |input| {
+        let form = QueryParameters::parse(input)?;
+        let _ = form.list("Tags", Some("Key"));
+        form.number("MaxItems")
+    });
+}
+
     #[test]
     fn parameters_and_lists_are_decoded() {
         let raw = b"Action=TagUser&UserName=a%2Bb+c&Tags.member.1.Key=k&Tags.member.1.Value=&Tags.member.2.Key=l&MaxItems=7&Names.member.1=x";
-        let form = Form::parse(raw).unwrap();
+        let form = QueryParameters::parse(raw).unwrap();
         assert_eq!(form.get("UserName"), Some("a+b c"));
         assert_eq!(form.list("Tags", Some("Key")), ["k", "l"]);
         assert_eq!(form.list("Names", None), ["x"]);
@@ -147,7 +157,7 @@ mod tests {
 
     #[test]
     fn no_entry_of_a_list_is_dropped_silently() {
-        let only = |raw: &str| Form::parse(raw.as_bytes()).unwrap().only(&["L"]);
+        let only = |raw: &str| QueryParameters::parse(raw.as_bytes()).unwrap().only(&["L"]);
         let form = only("L.member.2=b&L.member.1=a&M.member.7=c").unwrap();
         assert_eq!(
             (form.list("L", None), form.count_in("M")),
@@ -172,10 +182,10 @@ mod tests {
             b"\xff=1",
             "a=1&".repeat(2).as_bytes(),
         ] {
-            assert!(Form::parse(wrong).is_err(), "{wrong:?}");
+            assert!(QueryParameters::parse(wrong).is_err(), "{wrong:?}");
         }
         let many: Vec<String> = (0..=PARAMETERS_MAX).map(|n| format!("p{n}=")).collect();
-        assert!(Form::parse(many.join("&").as_bytes()).is_err());
-        assert!(Form::parse(many[1..].join("&").as_bytes()).is_ok());
+        assert!(QueryParameters::parse(many.join("&").as_bytes()).is_err());
+        assert!(QueryParameters::parse(many[1..].join("&").as_bytes()).is_ok());
     }
 }

@@ -9,13 +9,13 @@ mod form;
 mod reply;
 
 pub use error::QueryError;
-pub use form::{FORM_BYTES_MAX, Form};
+pub use form::{FORM_BYTES_MAX, QueryParameters};
 pub use reply::{Reply, answer, refusal};
 
-use crate::authorization::Facts;
+use crate::authorization::RequestFacts;
 use ringfort_catalog::AccessKey;
 use ringfort_s3::origin::Origin;
-use ringfort_s3::sigv4::Signing;
+use ringfort_s3::sigv4::SignatureInfo;
 use crate::IdentityService;
 use futures_util::future::BoxFuture;
 use http::HeaderMap;
@@ -25,12 +25,12 @@ use std::sync::Arc;
 
 /// An action: AWS's name for it, the parameters that it takes, and its handler.
 pub type Action = (&'static str, &'static [&'static str], Handler);
-type Handler = for<'a> fn(&'a QueryCall) -> BoxFuture<'a, Result<Reply, QueryError>>;
+type Handler = for<'a> fn(&'a QueryRequest) -> BoxFuture<'a, Result<Reply, QueryError>>;
 
 /// A request whose form is read, and whose signature is right.
-pub struct QueryCall {
+pub struct QueryRequest {
     pub service: Arc<IdentityService>,
-    pub form: Form,
+    pub form: QueryParameters,
     /// Whose signature it has; `None`: nobody's, which only STS lets in, for some actions.
     pub key: Option<Arc<AccessKey>>,
     pub headers: HeaderMap,
@@ -38,7 +38,7 @@ pub struct QueryCall {
     pub request_id: String,
 }
 
-impl QueryCall {
+impl QueryRequest {
     /// The handler of the named action, and the call without the parameters and headers that this action does not take. Policies,
     /// the handler and the audit log all get this one result, so none of them can see a value that the others ignore.
     ///
@@ -96,10 +96,10 @@ impl QueryCall {
     }
 
     /// What policies can ask about it. `requester`: whoever is judged, if it has an access key.
-    pub fn facts<'a>(&'a self, requester: Option<&'a AccessKey>) -> Facts<'a> {
-        Facts {
+    pub fn facts<'a>(&'a self, requester: Option<&'a AccessKey>) -> RequestFacts<'a> {
+        RequestFacts {
             requester,
-            signing: Signing::default(),
+            signing: SignatureInfo::default(),
             is_presigned: false,
             is_form: false,
             headers: &self.headers,

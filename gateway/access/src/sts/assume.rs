@@ -2,11 +2,11 @@
 
 use super::session_arn;
 use super::session_policies::{POLICY_CHARS_MAX, SessionPolicies};
-use super::token::{Claims, RoleSource, Source, Trailer, fingerprint, seal};
-use ringfort_catalog::audit::{Changed, excerpt};
-use crate::authorization::identity::{Own, ask, caller, principal_of};
-use ringfort_catalog::{AccessKey, Identity, Kind, Role, read_role_arn};
-use crate::query_api::{Form, QueryCall, QueryError, Reply};
+use super::token::{Claims, RoleSource, SessionSource, Trailer, fingerprint, seal};
+use ringfort_catalog::audit::{AuditEvent, excerpt};
+use crate::authorization::identity::{IdentityDecision, ask, caller, principal_of};
+use ringfort_catalog::{AccessKey, Identity, IdentityKind, Role, read_role_arn};
+use crate::query_api::{QueryParameters, QueryRequest, QueryError, Reply};
 use ringfort_policy::{Grant, Request, SESSION_CLAIMS, Verdict, account_id};
 use std::ops::RangeInclusive;
 
@@ -40,14 +40,14 @@ pub(super) enum Requester<'a> {
 }
 
 /// The parameters that all ways of assuming a role share.
-pub(super) struct Wanted<'a> {
+pub(super) struct AssumeRoleParameters<'a> {
     pub(super) arn: &'a str,
     pub(super) session: &'a str,
     policies: SessionPolicies<'a>,
 }
 
-impl<'a> Wanted<'a> {
-    pub(super) fn read(form: &'a Form) -> Result<Self, QueryError> {
+impl<'a> AssumeRoleParameters<'a> {
+    pub(super) fn read(form: &'a QueryParameters) -> Result<Self, QueryError> {
         refuse_unsupported(form)?;
         let session = form.require("RoleSessionName")?;
         if !is_session_name(session) {
@@ -62,7 +62,7 @@ impl<'a> Wanted<'a> {
     }
 
     /// The role; `None`: there is none. A requester that may not assume it cannot tell the difference.
-    pub(super) async fn role(&self, call: &QueryCall) -> Result<Option<Identity>, QueryError> {
+    pub(super) async fn role(&self, call: &QueryRequest) -> Result<Option<Identity>, QueryError> {
         if read_role_arn(self.arn).is_none() {
             let why = format!("{:?} is not a role ARN", self.arn);
             return Err(QueryError::invalid(why));
@@ -74,7 +74,7 @@ impl<'a> Wanted<'a> {
     /// The credentials for a session of the role.
     pub(super) async fn issue(
         &self,
-        call: &QueryCall,
+        call: &QueryRequest,
         role: &Identity,
         most_s: u64,
         requester: Requester<'_>,
@@ -87,7 +87,7 @@ impl<'a> Wanted<'a> {
             }
             Requester::Person { provider, .. } => (None, Some(provider), false),
         };
-        let source = Source::Role(RoleSource {
+        let source = SessionSource::Role(RoleSource {
             account: role.account.clone(),
             name: role.name.clone(),
             id: role.id.clone(),
@@ -126,7 +126,7 @@ impl<'a> Wanted<'a> {
     }
 }
 
-fn refuse_unsupported(form: &Form) -> Result<(), QueryError> {
+fn refuse_unsupported(form: &QueryParameters) -> Result<(), QueryError> {
     let Some(name) = NOT_SUPPORTED.iter().find(|name| form.get(name).is_some()) else {
         return Ok(());
     };
@@ -142,7 +142,7 @@ fn is_session_name(name: &str) -> bool {
 }
 
 /// How long the credentials should last.
-fn duration(form: &Form, default_s: u64, allowed: RangeInclusive<u64>) -> Result<u64, QueryError> {
+fn duration(form: &QueryParameters, default_s: u64, allowed: RangeInclusive<u64>) -> Result<u64, QueryError> {
     let asked = form.number("DurationSeconds")?;
     let lasts_s = asked.unwrap_or(default_s.min(*allowed.end()));
     match allowed.contains(&lasts_s) {
@@ -157,9 +157,9 @@ fn duration(form: &Form, default_s: u64, allowed: RangeInclusive<u64>) -> Result
 
 /// `secret`: the secret of the access key or the role that the session comes from.
 async fn issue(
-    call: &QueryCall,
+    call: &QueryRequest,
     requester: Requester<'_>,
-    source: Source,
+    source: SessionSource,
     mut trailer: Trailer,
     secret: &[u8],
     lasts_s: u64,
@@ -215,7 +215,7 @@ fn end_of(key: &AccessKey) -> Option<u64> {
 }
 
 /// Records in the audit log who got these credentials: their later requests name only the new access key id.
-fn note(call: &QueryCall, requester: Requester<'_>, claims: &Claims) {
+fn note(call: &QueryRequest, requester: Requester<'_>, claims: &Claims) {
     let person;
     let (by, owner) = match requester {
         Requester::Key(key) => (key.id.as_str(), Some(key.owner.as_str())),
@@ -227,13 +227,13 @@ fn note(call: &QueryCall, requester: Requester<'_>, claims: &Claims) {
         }
     };
     let (account, value) = match &claims.source {
-        Source::Key(_) => ("", String::new()),
-        Source::Role(role) => {
+        SessionSource::Key(_) => ("", String::new()),
+        SessionSource::Role(role) => {
             let arn = session_arn(&account_id(&role.account), &role.name, &role.session);
             (role.account.as_str(), arn)
         }
     };
-    Changed {
+    AuditEvent {
         by,
         client: call.origin.address,
         request_id: &call.request_id,
@@ -241,17 +241,17 @@ fn note(call: &QueryCall, requester: Requester<'_>, claims: &Claims) {
         action: call.form.get("Action").unwrap_or_default(),
         what: &claims.access_key_id,
         value: &value,
-        ..Changed::default()
+        ..AuditEvent::default()
     }
     .write();
 }
 
 /// Gives the requester credentials for a role that trusts it.
-pub(super) async fn assume_role(call: &QueryCall, key: &AccessKey) -> Result<Reply, QueryError> {
+pub(super) async fn assume_role(call: &QueryRequest, key: &AccessKey) -> Result<Reply, QueryError> {
     if call.form.get("RoleArn").is_none() {
         return assume_no_role(call, key).await;
     }
-    let wanted = Wanted::read(&call.form)?;
+    let wanted = AssumeRoleParameters::read(&call.form)?;
     let denied = || {
         QueryError::denied(format!(
             "User: {} is not authorized to perform: sts:AssumeRole on resource: {}",
@@ -275,7 +275,7 @@ pub(super) async fn assume_role(call: &QueryCall, key: &AccessKey) -> Result<Rep
     let request = Request {
         caller: Some(caller(key)),
         action: "sts:AssumeRole",
-        resource: &role.arn(Kind::Role),
+        resource: &role.arn(IdentityKind::Role),
         context: &context,
     };
     let is_admin = key.role == Role::Admin && key.buckets.is_none();
@@ -296,20 +296,20 @@ pub(super) async fn assume_role(call: &QueryCall, key: &AccessKey) -> Result<Rep
 
 /// Within an account, a trust policy that covers the requester directly is enough. If it only trusts the account, or the role
 /// belongs to another account, the requester's own rights must allow it too: its policies, or an administrator's key.
-fn may_assume(trust: Verdict, own: Own, is_admin: bool, is_of_account: bool) -> bool {
+fn may_assume(trust: Verdict, own: IdentityDecision, is_admin: bool, is_of_account: bool) -> bool {
     let Verdict::Allowed(_, grant) = trust else {
         return false;
     };
     match own {
-        Own::Denied(_) | Own::Outside(_) => false,
-        Own::Allowed(_) => true,
-        Own::ByRole if is_admin => true,
-        Own::ByRole | Own::Silent => is_of_account && grant > Grant::Account,
+        IdentityDecision::Denied(_) | IdentityDecision::Outside(_) => false,
+        IdentityDecision::Allowed(_) => true,
+        IdentityDecision::ByRole if is_admin => true,
+        IdentityDecision::ByRole | IdentityDecision::Silent => is_of_account && grant > Grant::Account,
     }
 }
 
 /// AssumeRole as MinIO's clients send it: GetSessionToken with session policies. It needs no permission, but a policy can deny it.
-async fn assume_no_role(call: &QueryCall, key: &AccessKey) -> Result<Reply, QueryError> {
+async fn assume_no_role(call: &QueryRequest, key: &AccessKey) -> Result<Reply, QueryError> {
     refuse_unsupported(&call.form)?;
     let policies = SessionPolicies::read(&call.form)?;
     let request = Request {
@@ -318,7 +318,7 @@ async fn assume_no_role(call: &QueryCall, key: &AccessKey) -> Result<Reply, Quer
         resource: &key.arn(),
         context: &call.context(Some(key), &key.owner, &[]),
     };
-    if key.session.is_some() || matches!(ask(key, &request), Own::Denied(_)) {
+    if key.session.is_some() || matches!(ask(key, &request), IdentityDecision::Denied(_)) {
         return Err(QueryError::denied(format!(
             "User: {} is not authorized to perform: sts:AssumeRole without a RoleArn",
             key.arn()
@@ -334,13 +334,13 @@ async fn assume_no_role(call: &QueryCall, key: &AccessKey) -> Result<Reply, Quer
         ..Trailer::default()
     };
     let lasts_s = duration(&call.form, DEFAULT_S, LEAST_S..=PLAIN_MAX_S)?;
-    let (source, secret) = (Source::Key(key.id.clone()), key.secret.as_bytes());
+    let (source, secret) = (SessionSource::Key(key.id.clone()), key.secret.as_bytes());
     issue(call, Requester::Key(key), source, trailer, secret, lasts_s).await
 }
 
 /// Gives an access key temporary credentials with its own rights.
 pub(super) async fn get_session_token(
-    call: &QueryCall,
+    call: &QueryRequest,
     key: &AccessKey,
 ) -> Result<Reply, QueryError> {
     if key.session.is_some() {
@@ -355,7 +355,7 @@ pub(super) async fn get_session_token(
         return Err(QueryError::invalid("Ringfort has no MFA devices"));
     }
     let lasts_s = duration(&call.form, PLAIN_DEFAULT_S, LEAST_S..=PLAIN_MAX_S)?;
-    let (source, secret) = (Source::Key(key.id.clone()), key.secret.as_bytes());
+    let (source, secret) = (SessionSource::Key(key.id.clone()), key.secret.as_bytes());
     issue(
         call,
         Requester::Key(key),
@@ -371,31 +371,31 @@ pub(super) async fn get_session_token(
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
-    use crate::authorization::identity::Place;
+    use crate::authorization::identity::StatementPosition;
 
     #[test]
     fn a_role_is_assumed_by_whom_it_trusts_and_whose_account_allows_it() {
         let trusts = |grant| Verdict::Allowed(0, grant);
         let (account, named) = (trusts(Grant::Account), trusts(Grant::User));
-        let place = Place {
+        let place = StatementPosition {
             is_limit: false,
             policy: 0,
             statement: 0,
         };
-        let (allowed, denied) = (Own::Allowed(place), Own::Denied(place));
+        let (allowed, denied) = (IdentityDecision::Allowed(place), IdentityDecision::Denied(place));
         for (trust, own, is_admin, is_of_account, may) in [
-            (account, Own::ByRole, true, true, true),
-            (account, Own::ByRole, false, true, false),
-            (named, Own::ByRole, false, true, true),
-            (named, Own::ByRole, false, false, false),
-            (account, Own::ByRole, true, false, true),
+            (account, IdentityDecision::ByRole, true, true, true),
+            (account, IdentityDecision::ByRole, false, true, false),
+            (named, IdentityDecision::ByRole, false, true, true),
+            (named, IdentityDecision::ByRole, false, false, false),
+            (account, IdentityDecision::ByRole, true, false, true),
             (account, allowed, false, false, true),
-            (account, Own::Silent, false, true, false),
-            (named, Own::Silent, false, true, true),
-            (named, Own::Silent, false, false, false),
-            (named, Own::Outside(0), true, true, false),
+            (account, IdentityDecision::Silent, false, true, false),
+            (named, IdentityDecision::Silent, false, true, true),
+            (named, IdentityDecision::Silent, false, false, false),
+            (named, IdentityDecision::Outside(0), true, true, false),
             (named, denied, true, true, false),
-            (Verdict::Silent, Own::ByRole, true, true, false),
+            (Verdict::Silent, IdentityDecision::ByRole, true, true, false),
             (Verdict::Denied(0), allowed, true, true, false),
         ] {
             let found = may_assume(trust, own, is_admin, is_of_account);
@@ -406,7 +406,7 @@ mod tests {
     #[test]
     fn a_session_lasts_as_long_as_the_role_allows() {
         let read = |text: &str, most_s| {
-            let form = Form::parse(text.as_bytes()).unwrap();
+            let form = QueryParameters::parse(text.as_bytes()).unwrap();
             duration(&form, DEFAULT_S, LEAST_S..=most_s)
         };
         assert_eq!(read("", 7_200).unwrap(), 3_600);
@@ -421,8 +421,8 @@ mod tests {
     fn what_is_asked_for_is_checked_before_a_role_is_looked_up() {
         let code = |more: &str| {
             let text = format!("RoleArn=arn:aws:iam::a:role/r&{more}");
-            let form = Form::parse(text.as_bytes()).unwrap();
-            Wanted::read(&form).err().map(|error| error.code)
+            let form = QueryParameters::parse(text.as_bytes()).unwrap();
+            AssumeRoleParameters::read(&form).err().map(|error| error.code)
         };
         assert_eq!(code("RoleSessionName=ab"), None);
         assert_eq!(code("RoleSessionName=a"), Some("ValidationError"));

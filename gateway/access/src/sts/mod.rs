@@ -14,7 +14,7 @@ mod web_identity;
 pub use requester::signer;
 
 use ringfort_catalog::AccessKey;
-use crate::query_api::{Action, QueryCall, QueryError, Reply};
+use crate::query_api::{Action, QueryRequest, QueryError, Reply};
 use futures_util::FutureExt as _;
 use ringfort_policy::account_id;
 
@@ -36,12 +36,12 @@ pub const ACTIONS: &[Action] = &[
 ///
 /// # Errors
 /// The error to send to the client.
-pub async fn run(action: &str, call: &QueryCall) -> Result<Reply, QueryError> {
+pub async fn run(action: &str, call: &QueryRequest) -> Result<Reply, QueryError> {
     let (run, call) = call.select(ACTIONS, action)?;
     run(&call).await
 }
 
-fn signed(call: &QueryCall) -> Result<&AccessKey, QueryError> {
+fn signed(call: &QueryRequest) -> Result<&AccessKey, QueryError> {
     let why = "Request is missing Authentication Token";
     let missing = || QueryError::new(403, "MissingAuthenticationToken", why);
     call.key.as_deref().ok_or_else(missing)

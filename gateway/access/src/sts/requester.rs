@@ -1,8 +1,8 @@
 //! Resolves a request's credentials to an access key or a session.
 
-use super::token::{self, Claims, Opened, RoleSource, Source};
+use super::token::{self, Claims, VerifiedToken, RoleSource, SessionSource};
 use ringfort_catalog::{
-    AccessKey, Catalog, KeyTerms, Link, Principal, RateLimit, Role, Session, SessionRole,
+    AccessKey, Catalog, KeyTerms, IdentityRef, Principal, RateLimit, Role, Session, SessionRole,
     SessionSeed,
 };
 use ringfort_catalog::failure::refusal;
@@ -66,7 +66,7 @@ fn check_claims(id: &str, expires_ms: u64, key_id: &str, now_ms: u64) -> Result<
 async fn session(
     catalog: &Catalog,
     sealed_by: &[u8],
-    opened: Opened,
+    opened: VerifiedToken,
     key_id: &str,
     now_ms: u64,
 ) -> Result<AccessKey, S3Error> {
@@ -74,7 +74,7 @@ async fn session(
     check_claims(&claims.access_key_id, claims.expires_ms, key_id, now_ms)?;
     let trailer = &claims.trailer;
     let (mut parent, role, secret, starter, inline) = match &claims.source {
-        Source::Key(id) => {
+        SessionSource::Key(id) => {
             let starter = access_key(catalog, id, key_id).await?;
             let secret = opened.secret(sealed_by, starter.secret.as_bytes());
             (
@@ -85,7 +85,7 @@ async fn session(
                 &trailer.inline_policy,
             )
         }
-        Source::Role(source) => {
+        SessionSource::Role(source) => {
             let starter = match &source.key {
                 Some(id) => Some(access_key(catalog, id, key_id).await?),
                 None => None,
@@ -164,7 +164,7 @@ async fn of_role(
     starter: Option<&AccessKey>,
     claims: &Claims,
 ) -> Result<(AccessKey, SessionRole, SessionSeed), S3Error> {
-    let link = Link {
+    let link = IdentityRef {
         name: source.name,
         id: source.id,
     };
@@ -258,7 +258,7 @@ mod tests {
             access_key_id: "ASIA1".to_owned(),
             issued_ms: 0,
             expires_ms: 9_000,
-            source: Source::Key("RF1".to_owned()),
+            source: SessionSource::Key("RF1".to_owned()),
             trailer: token::Trailer::default(),
         };
         let mut key = access_key("RF1", "");

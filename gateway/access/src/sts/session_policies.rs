@@ -1,8 +1,8 @@
 //! The parameters `Policy` and `PolicyArns`, which restrict a session
 //! (<https://docs.aws.amazon.com/IAM/latest/UserGuide/access_policies.html#policies_session>).
 
-use ringfort_catalog::{Catalog, IdentityError, Link};
-use crate::query_api::{Form, QueryError};
+use ringfort_catalog::{Catalog, IdentityError, IdentityRef};
+use crate::query_api::{QueryParameters, QueryError};
 use ringfort_policy::Policy;
 
 pub(super) const POLICY_CHARS_MAX: usize = 2_048;
@@ -15,7 +15,7 @@ pub(super) struct SessionPolicies<'a> {
 }
 
 impl<'a> SessionPolicies<'a> {
-    pub(super) fn read(form: &'a Form) -> Result<Self, QueryError> {
+    pub(super) fn read(form: &'a QueryParameters) -> Result<Self, QueryError> {
         // An empty policy is an error: it must not grant all of the role's rights.
         let inline = form.get("Policy");
         if let Some(text) = inline {
@@ -42,13 +42,13 @@ impl<'a> SessionPolicies<'a> {
         &self,
         catalog: &Catalog,
         account: &str,
-    ) -> Result<Vec<Link>, QueryError> {
+    ) -> Result<Vec<IdentityRef>, QueryError> {
         catalog.check_document_levels(self.inline)?;
         let mut links = Vec::new();
         for arn in &self.arns {
             catalog.require_extended_policies("PolicyArns")?;
             match catalog.policy_by_arn(account, arn).await {
-                Ok(policy) => links.push(Link {
+                Ok(policy) => links.push(IdentityRef {
                     name: policy.name,
                     id: policy.id,
                 }),

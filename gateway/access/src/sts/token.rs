@@ -10,7 +10,7 @@
 //! secret = HMAC-SHA256(key, "ringfort session secret 1" | SHA-256(source's secret) | payload), its first 30 bytes in base64
 //! ```
 
-use ringfort_catalog::{AccessKey, Link};
+use ringfort_catalog::{AccessKey, IdentityRef};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use hmac::{Hmac, KeyInit as _, Mac as _};
@@ -35,7 +35,7 @@ pub(super) struct Claims {
     pub(super) issued_ms: u64,
     /// Milliseconds since 1970.
     pub(super) expires_ms: u64,
-    pub(super) source: Source,
+    pub(super) source: SessionSource,
     /// Follows the other claims in the payload. Releases before feature level 3 neither write nor read it.
     #[serde(skip)]
     pub(super) trailer: Trailer,
@@ -50,12 +50,12 @@ pub(super) struct Trailer {
     pub(super) provider_claims: Vec<(String, String)>,
     /// The policy of a session without a role.
     pub(super) inline_policy: Option<String>,
-    pub(super) managed_policies: Vec<Link>,
+    pub(super) managed_policies: Vec<IdentityRef>,
 }
 
 /// Where a session's rights come from.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Source {
+pub(super) enum SessionSource {
     /// From the access key that asked for it.
     Key(String),
     /// From a role.
@@ -81,12 +81,12 @@ pub(super) struct RoleSource {
 
 /// A token that this cluster has issued.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Opened {
+pub(super) struct VerifiedToken {
     pub(super) claims: Claims,
     payload: Vec<u8>,
 }
 
-impl Opened {
+impl VerifiedToken {
     /// The token's secret key. `source`: the secret of the access key or the role that the claims name.
     pub(super) fn secret(&self, key: &[u8], source: &[u8]) -> String {
         secret(key, source, &self.payload)
@@ -117,7 +117,7 @@ pub(super) fn fingerprint(key: &[u8], access_key: &AccessKey) -> [u8; 32] {
         .into()
 }
 
-/// The token and the secret key for these claims; `None`: they are too long. `source`: as for [`Opened::secret`].
+/// The token and the secret key for these claims; `None`: they are too long. `source`: as for [`VerifiedToken::secret`].
 pub(super) fn seal(key: &[u8], source: &[u8], claims: &Claims) -> Option<(String, String)> {
     let payload = postcard::to_allocvec(&(claims, &claims.trailer))
         .expect("serialising plain data to a vector does not fail");
@@ -129,7 +129,7 @@ pub(super) fn seal(key: &[u8], source: &[u8], claims: &Claims) -> Option<(String
 }
 
 /// Verifies and decodes a token; `None`: this cluster did not issue it.
-pub(super) fn open(key: &[u8], token: &str) -> Option<Opened> {
+pub(super) fn open(key: &[u8], token: &str) -> Option<VerifiedToken> {
     if token.len() > TOKEN_BYTES_MAX {
         return None;
     }
@@ -144,7 +144,7 @@ pub(super) fn open(key: &[u8], token: &str) -> Option<Opened> {
     if !trailer.is_empty() {
         claims.trailer = postcard::from_bytes(trailer).ok()?;
     }
-    Some(Opened {
+    Some(VerifiedToken {
         claims,
         payload: payload.to_vec(),
     })
@@ -164,7 +164,7 @@ mod tests {
                 key_fingerprint: Some([7; 32]),
                 ..Trailer::default()
             },
-            source: Source::Role(RoleSource {
+            source: SessionSource::Role(RoleSource {
                 account: "a".to_owned(),
                 name: "r".to_owned(),
                 id: "AROA1".to_owned(),

@@ -1,26 +1,26 @@
 //! AssumeRoleWithWebIdentity (<https://docs.aws.amazon.com/STS/latest/APIReference/API_AssumeRoleWithWebIdentity.html>): a caller
 //! with a token from an OpenID Connect provider needs no access key.
 
-use super::assume::{Requester, Wanted};
-use ringfort_catalog::Kind;
-use crate::oidc::{Identity, Refusal};
-use crate::query_api::{QueryCall, QueryError, Reply};
+use super::assume::{Requester, AssumeRoleParameters};
+use ringfort_catalog::IdentityKind;
+use crate::oidc::{WebIdentity, TokenError};
+use crate::query_api::{QueryRequest, QueryError, Reply};
 use ringfort_policy::{Caller, Grant, Request, Verdict, Who};
 
-impl From<Refusal> for QueryError {
-    fn from(refusal: Refusal) -> Self {
+impl From<TokenError> for QueryError {
+    fn from(refusal: TokenError) -> Self {
         let code = match &refusal {
-            Refusal::Expired => "ExpiredTokenException",
-            Refusal::Unreachable => "IDPCommunicationError",
-            Refusal::Invalid(_) => "InvalidIdentityToken",
+            TokenError::Expired => "ExpiredTokenException",
+            TokenError::Unreachable => "IDPCommunicationError",
+            TokenError::Invalid(_) => "InvalidIdentityToken",
         };
         Self::new(400, code, refusal.to_string())
     }
 }
 
 /// Issues credentials for a role to a caller that a provider vouches for, if the role trusts that caller.
-pub(super) async fn assume_role(call: &QueryCall) -> Result<Reply, QueryError> {
-    let wanted = Wanted::read(&call.form)?;
+pub(super) async fn assume_role(call: &QueryRequest) -> Result<Reply, QueryError> {
+    let wanted = AssumeRoleParameters::read(&call.form)?;
     if call.form.get("ProviderId").is_some() {
         return Err(QueryError::invalid(
             "ProviderId is for OAuth 2.0 access tokens; Ringfort takes OpenID Connect tokens, which need none",
@@ -28,7 +28,7 @@ pub(super) async fn assume_role(call: &QueryCall) -> Result<Reply, QueryError> {
     }
     let token = call.form.require("WebIdentityToken")?;
     let providers = &call.service.oidc_providers;
-    let Identity {
+    let WebIdentity {
         provider,
         audiences,
         claims,
@@ -51,7 +51,7 @@ pub(super) async fn assume_role(call: &QueryCall) -> Result<Reply, QueryError> {
                 id: None,
             }),
             action: "sts:AssumeRoleWithWebIdentity",
-            resource: &role.arn(Kind::Role),
+            resource: &role.arn(IdentityKind::Role),
             context: &context,
         });
         match verdict {

@@ -36,8 +36,8 @@ async fn create_role(catalog: &Catalog) -> Identity {
 }
 
 async fn is_trusted(catalog: &Catalog, name: &str) -> bool {
-    let user = catalog.identity("root", Kind::User, name).await.unwrap();
-    let role = catalog.identity("root", Kind::Role, "r").await.unwrap();
+    let user = catalog.identity("root", IdentityKind::User, name).await.unwrap();
+    let role = catalog.identity("root", IdentityKind::Role, "r").await.unwrap();
     let caller = Caller {
         account: "root",
         who: Who::User(name),
@@ -58,7 +58,7 @@ async fn the_next_user_of_a_name_is_trusted_only_once_the_policy_is_set_again() 
     make(&catalog, user("ann")).await;
     let role = create_role(&catalog).await;
     catalog
-        .purge_identity("root", Kind::User, "ann")
+        .purge_identity("root", IdentityKind::User, "ann")
         .await
         .unwrap();
     catalog
@@ -89,7 +89,7 @@ async fn a_policy_of_an_older_release_follows_a_rename() {
         Ok(())
     };
     catalog
-        .change_identity(("root", Kind::Role, "r"), unbind)
+        .change_identity(("root", IdentityKind::Role, "r"), unbind)
         .await
         .unwrap();
     catalog

@@ -2,9 +2,9 @@
 //!
 //! Standalone keys are bound by name: only an operator can name a key, and keys share a name so that they can be rotated.
 
-use super::change::Done;
+use super::change::IdentityResult;
 use super::error::IdentityError;
-use super::record::{Identity, Kind};
+use super::record::{Identity, IdentityKind};
 use super::rules::{check_name, name_bytes_max};
 use crate::access_keys::ROOT_ACCOUNT;
 use crate::record::{BINDINGS_TAG, RecordError, read_extension, write_extension};
@@ -57,14 +57,14 @@ impl Catalog {
         &self,
         mut policy: Policy,
         previous: Option<&Policy>,
-    ) -> Done<Policy> {
+    ) -> IdentityResult<Policy> {
         let malformed = IdentityError::MalformedPolicy;
         if let Some(why) = &policy.diagnostics.unsafe_statement {
             return Err(malformed(why.to_string()));
         }
         self.check_policy_level(&policy)
             .map_err(|why| malformed(why.to_string()))?;
-        let directory = Directory {
+        let directory = PrincipalResolver {
             catalog: self,
             accounts: OnceCell::new(),
             keys: OnceCell::new(),
@@ -83,8 +83,8 @@ impl Catalog {
             };
             let (kind, name) = match &principal {
                 PrincipalName::Account(_) => continue,
-                PrincipalName::User(_, name) => (Kind::User, name),
-                PrincipalName::Role(_, name) => (Kind::Role, name),
+                PrincipalName::User(_, name) => (IdentityKind::User, name),
+                PrincipalName::Role(_, name) => (IdentityKind::Role, name),
             };
             let arn = principal.arn();
             let earlier = previous.and_then(|policy| policy.bindings().get(&arn).cloned());
@@ -100,7 +100,7 @@ impl Catalog {
     }
 
     /// Binds a user in all policies that were stored without its id, so that they follow it through a rename.
-    pub(super) async fn bind_everywhere(&self, user: &Identity) -> Done<()> {
+    pub(super) async fn bind_everywhere(&self, user: &Identity) -> IdentityResult<()> {
         let mut buckets = self.buckets_named(self.bucket_names("", None));
         while let Some(bucket) = buckets.try_next().await? {
             if bucket
@@ -122,10 +122,10 @@ impl Catalog {
             Ok(())
         };
         for account in self.accounts_with_identities().await? {
-            for role in self.identities(&account, Kind::Role).await? {
+            for role in self.identities(&account, IdentityKind::Role).await? {
                 if with_user(&role.trust()?, user).is_some() {
                     match self
-                        .change_identity((&account, Kind::Role, &role.name), bind)
+                        .change_identity((&account, IdentityKind::Role, &role.name), bind)
                         .await
                     {
                         Ok(_) | Err(IdentityError::NoSuchEntity(_)) => {}
@@ -139,7 +139,7 @@ impl Catalog {
 }
 
 /// Finds the principals of one policy. Lists accounts and access keys only if it must, and at most once.
-struct Directory<'a> {
+struct PrincipalResolver<'a> {
     catalog: &'a Catalog,
     /// The names of the accounts that have identities, by number.
     accounts: OnceCell<HashMap<String, String>>,
@@ -147,7 +147,7 @@ struct Directory<'a> {
     keys: OnceCell<HashMap<String, Vec<AccessKey>>>,
 }
 
-impl Directory<'_> {
+impl PrincipalResolver<'_> {
     /// The name of the account that has this name or number.
     async fn account(&self, account: &str) -> Result<Option<&str>, CatalogError> {
         let number = account_id(account);
@@ -174,7 +174,7 @@ impl Directory<'_> {
     }
 
     /// The id to bind a name to; `None`: nobody has the name.
-    async fn id(&self, account: &str, kind: Kind, name: &str) -> Done<Option<String>> {
+    async fn id(&self, account: &str, kind: IdentityKind, name: &str) -> IdentityResult<Option<String>> {
         let mut found = None;
         if check_name(kind.name(), name, name_bytes_max(kind)).is_ok() {
             match self.catalog.identity(account, kind, name).await {
@@ -185,7 +185,7 @@ impl Directory<'_> {
                 Err(error) => return Err(error),
             }
         }
-        let is_key = kind == Kind::User
+        let is_key = kind == IdentityKind::User
             && self
                 .keys_of(account)
                 .await?

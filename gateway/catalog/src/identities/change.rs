@@ -3,7 +3,7 @@
 
 use super::error::IdentityError;
 use super::managed;
-use super::record::{Identity, Kind, Link, ManagedPolicy};
+use super::record::{Identity, IdentityKind, IdentityRef, ManagedPolicy};
 use super::rules::{
     LINKS_MAX, NewIdentity, check_document, check_inline, check_name, check_path, check_tags,
     is_same_tag, name_bytes_max,
@@ -15,7 +15,7 @@ use ringfort_types::manifest::Extensions;
 
 pub(super) const POLICY_NAME_BYTES_MAX: usize = 128;
 
-pub(super) type Done<T> = Result<T, IdentityError>;
+pub(super) type IdentityResult<T> = Result<T, IdentityError>;
 
 impl Catalog {
     pub(super) fn new_id(&self, begin: &str) -> String {
@@ -26,7 +26,7 @@ impl Catalog {
 
     /// Completes a change of rights by waiting until every gateway enforces it. Waits even if there was nothing to change: an
     /// earlier attempt may have made the change and stopped before this step.
-    pub(super) async fn settled<T>(&self, changed: Done<T>) -> Done<T> {
+    pub(super) async fn settled<T>(&self, changed: IdentityResult<T>) -> IdentityResult<T> {
         match &changed {
             Ok(_) | Err(IdentityError::NoSuchEntity(_) | IdentityError::LimitExceeded(_)) => {
                 self.settle_keys().await?;
@@ -43,9 +43,9 @@ impl Catalog {
     pub async fn create_identity(
         &self,
         account: &str,
-        kind: Kind,
+        kind: IdentityKind,
         new: NewIdentity,
-    ) -> Done<Identity> {
+    ) -> IdentityResult<Identity> {
         let identity = self.new_identity(account, kind, new)?;
         self.check_homonyms(account, kind, &identity.name).await?;
         self.insert_identity(kind, &identity).await?;
@@ -55,17 +55,17 @@ impl Catalog {
     pub(super) fn new_identity(
         &self,
         account: &str,
-        kind: Kind,
+        kind: IdentityKind,
         new: NewIdentity,
-    ) -> Done<Identity> {
+    ) -> IdentityResult<Identity> {
         check_name(kind.name(), &new.name, name_bytes_max(kind))?;
         let path = new.path.unwrap_or_else(|| "/".to_owned());
         check_path(&path)?;
         check_tags(&new.tags)?;
         let begin = match kind {
-            Kind::User => "AIDA",
-            Kind::Group => "AGPA",
-            Kind::Role => "AROA",
+            IdentityKind::User => "AIDA",
+            IdentityKind::Group => "AGPA",
+            IdentityKind::Role => "AROA",
         };
         Ok(Identity {
             account: account.to_owned(),
@@ -89,10 +89,10 @@ impl Catalog {
     /// `NoSuchEntity`, `Invalid`, `LimitExceeded`; or if the register could not be changed.
     pub async fn set_tags(
         &self,
-        whose: (&str, Kind, &str),
+        whose: (&str, IdentityKind, &str),
         new: &[(String, String)],
         gone: &[&str],
-    ) -> Done<()> {
+    ) -> IdentityResult<()> {
         let change = |identity: &mut Identity| change_tags(&mut identity.tags, new, gone);
         let changed = self.change_identity(whose, change).await;
         self.settled(changed).await.map(drop)
@@ -108,7 +108,7 @@ impl Catalog {
         name: &str,
         new: &[(String, String)],
         gone: &[&str],
-    ) -> Done<()> {
+    ) -> IdentityResult<()> {
         let change = |policy: &mut ManagedPolicy| change_tags(&mut policy.tags, new, gone);
         self.change_policy(account, name, change).await.map(drop)
     }
@@ -118,7 +118,7 @@ impl Catalog {
     /// # Errors
     /// If a register could not be read.
     pub async fn members(&self, group: &Identity) -> Result<Vec<Identity>, CatalogError> {
-        let mut users = self.identities(&group.account, Kind::User).await?;
+        let mut users = self.identities(&group.account, IdentityKind::User).await?;
         users.retain(|user| user.groups.iter().any(|link| link.id == group.id));
         Ok(users)
     }
@@ -133,9 +133,9 @@ impl Catalog {
         user: &str,
         group: &str,
         is_member: bool,
-    ) -> Done<()> {
-        let group = self.identity(account, Kind::Group, group).await?;
-        let whose = (account, Kind::User, user);
+    ) -> IdentityResult<()> {
+        let group = self.identity(account, IdentityKind::Group, group).await?;
+        let whose = (account, IdentityKind::User, user);
         let change = |user: &mut Identity| {
             user.groups.retain(|link| link.id != group.id);
             match is_member {
@@ -153,10 +153,10 @@ impl Catalog {
     /// `NoSuchEntity`, `MalformedPolicy`, `LimitExceeded`, `Invalid`; or if the register could not be changed.
     pub async fn put_inline(
         &self,
-        whose: (&str, Kind, &str),
+        whose: (&str, IdentityKind, &str),
         policy: &str,
         document: &str,
-    ) -> Done<()> {
+    ) -> IdentityResult<()> {
         check_name("policy", policy, POLICY_NAME_BYTES_MAX)?;
         check_document(document)?;
         self.check_document_levels([document])?;
@@ -175,7 +175,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchEntity`; or if the register could not be changed.
-    pub async fn delete_inline(&self, whose: (&str, Kind, &str), policy: &str) -> Done<()> {
+    pub async fn delete_inline(&self, whose: (&str, IdentityKind, &str), policy: &str) -> IdentityResult<()> {
         let change = |identity: &mut Identity| {
             let before = identity.inline.len();
             identity.inline.retain(|(name, _)| name != policy);
@@ -192,12 +192,12 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchEntity`; or if the register could not be read.
-    pub async fn link_to_policy(&self, account: &str, name: &str, is_of_aws: bool) -> Done<Link> {
+    pub async fn link_to_policy(&self, account: &str, name: &str, is_of_aws: bool) -> IdentityResult<IdentityRef> {
         if is_of_aws {
             return managed::link_to(name).ok_or_else(|| missing("policy of AWS", name));
         }
         let policy = self.managed_policy(account, name).await?;
-        Ok(Link {
+        Ok(IdentityRef {
             name: policy.name,
             id: policy.id,
         })
@@ -207,11 +207,11 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchEntity`, `LimitExceeded`; or if the register could not be changed.
-    pub async fn attach(&self, whose: (&str, Kind, &str), policy: &Link) -> Done<()> {
+    pub async fn attach(&self, whose: (&str, IdentityKind, &str), policy: &IdentityRef) -> IdentityResult<()> {
         let change = |identity: &mut Identity| {
             // Policies cannot be renamed, so any other with this name was deleted. AWS's may share a name with the account's.
             let is_gone =
-                |link: &Link| link.name == policy.name && link.is_of_aws() == policy.is_of_aws();
+                |link: &IdentityRef| link.name == policy.name && link.is_of_aws() == policy.is_of_aws();
             identity.attached.retain(|link| !is_gone(link));
             link_in(&mut identity.attached, &policy.name, &policy.id)
         };
@@ -223,7 +223,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchEntity` if it is not attached; or if the register could not be changed.
-    pub async fn detach(&self, whose: (&str, Kind, &str), policy: &Link) -> Done<()> {
+    pub async fn detach(&self, whose: (&str, IdentityKind, &str), policy: &IdentityRef) -> IdentityResult<()> {
         let change = |identity: &mut Identity| {
             let before = identity.attached.len();
             identity.attached.retain(|link| link != policy);
@@ -241,9 +241,9 @@ impl Catalog {
 }
 
 /// Adds a link.
-fn link_in(links: &mut Vec<Link>, name: &str, id: &str) -> Done<()> {
+fn link_in(links: &mut Vec<IdentityRef>, name: &str, id: &str) -> IdentityResult<()> {
     let (name, id) = (name.to_owned(), id.to_owned());
-    links.push(Link { name, id });
+    links.push(IdentityRef { name, id });
     links.sort_by(|a, b| (&a.name, &a.id).cmp(&(&b.name, &b.id)));
     match links.len() > LINKS_MAX {
         true => Err(IdentityError::LimitExceeded(format!(
@@ -257,7 +257,7 @@ fn change_tags(
     tags: &mut Vec<(String, String)>,
     new: &[(String, String)],
     gone: &[&str],
-) -> Done<()> {
+) -> IdentityResult<()> {
     check_tags(new)?;
     let is_new = |key: &str| new.iter().any(|(other, _)| is_same_tag(key, other));
     let is_gone = |key: &str| gone.iter().any(|other| is_same_tag(key, other));

@@ -1,23 +1,23 @@
 //! Deletes users and groups.
 
 use super::error::IdentityError;
-use super::record::{Identity, Kind};
+use super::record::{Identity, IdentityKind};
 use crate::access_keys::ATTEMPTS_MAX;
 use crate::{Catalog, CatalogError};
 
-type Done<T> = Result<T, IdentityError>;
+type IdentityResult<T> = Result<T, IdentityError>;
 
 impl Catalog {
     /// Deletes a user or a group that has no keys, groups, members or policies left.
     ///
     /// # Errors
     /// `NoSuchEntity`, `DeleteConflict`; or if the register could not be changed.
-    pub async fn delete_identity(&self, account: &str, kind: Kind, name: &str) -> Done<()> {
+    pub async fn delete_identity(&self, account: &str, kind: IdentityKind, name: &str) -> IdentityResult<()> {
         let deleted = self.remove_unused((account, kind, name)).await;
         self.settled(deleted).await
     }
 
-    async fn remove_unused(&self, whose: (&str, Kind, &str)) -> Done<()> {
+    async fn remove_unused(&self, whose: (&str, IdentityKind, &str)) -> IdentityResult<()> {
         let (account, kind, name) = whose;
         for _ in 0..ATTEMPTS_MAX {
             let identity = self.identity(account, kind, name).await?;
@@ -42,10 +42,10 @@ impl Catalog {
     /// behind, and no client could remove them.
     async fn still_has(
         &self,
-        kind: Kind,
+        kind: IdentityKind,
         identity: &Identity,
     ) -> Result<Option<&'static str>, CatalogError> {
-        if kind == Kind::Group && !self.members(identity).await?.is_empty() {
+        if kind == IdentityKind::Group && !self.members(identity).await?.is_empty() {
             return Ok(Some("remove users from group"));
         }
         for id in &identity.keys {
@@ -62,7 +62,7 @@ impl Catalog {
             }
         }
         for link in &identity.groups {
-            let group = self.identity_by(&identity.account, Kind::Group, link);
+            let group = self.identity_by(&identity.account, IdentityKind::Group, link);
             if group.await?.is_some() {
                 return Ok(Some("remove the user from all groups"));
             }
@@ -74,8 +74,8 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchEntity`; or if a register could not be changed, in which case the call should be repeated.
-    pub async fn purge_identity(&self, account: &str, kind: Kind, name: &str) -> Done<()> {
-        let removed = match kind == Kind::Group {
+    pub async fn purge_identity(&self, account: &str, kind: IdentityKind, name: &str) -> IdentityResult<()> {
+        let removed = match kind == IdentityKind::Group {
             true => self.remove_group(account, name).await,
             false => self.remove_with_keys((account, kind, name)).await,
         };
@@ -83,10 +83,10 @@ impl Catalog {
     }
 
     /// Removes the members first: an interrupted deletion can be repeated as long as the group exists.
-    async fn remove_group(&self, account: &str, name: &str) -> Done<()> {
-        let group = self.identity(account, Kind::Group, name).await?;
+    async fn remove_group(&self, account: &str, name: &str) -> IdentityResult<()> {
+        let group = self.identity(account, IdentityKind::Group, name).await?;
         for member in self.members(&group).await? {
-            let whose = (account, Kind::User, member.name.as_str());
+            let whose = (account, IdentityKind::User, member.name.as_str());
             let leave = |user: &mut Identity| {
                 user.groups.retain(|link| link.id != group.id);
                 Ok(())
@@ -96,12 +96,12 @@ impl Catalog {
                 Err(error) => return Err(error),
             }
         }
-        let whose = (account, Kind::Group, name);
+        let whose = (account, IdentityKind::Group, name);
         self.remove_identity(whose, |_| Ok(())).await.map(drop)
     }
 
     /// Removes the user first, so that it cannot get new keys meanwhile.
-    async fn remove_with_keys(&self, whose: (&str, Kind, &str)) -> Done<()> {
+    async fn remove_with_keys(&self, whose: (&str, IdentityKind, &str)) -> IdentityResult<()> {
         let (account, _, name) = whose;
         match self.remove_identity(whose, |_| Ok(())).await {
             Ok(gone) => {
@@ -130,7 +130,7 @@ impl Catalog {
                 continue;
             };
             // The keys of a renamed user may still carry its old name.
-            if self.identity_by(account, Kind::User, link).await?.is_none() {
+            if self.identity_by(account, IdentityKind::User, link).await?.is_none() {
                 self.forget_key(&key.id).await?;
             }
         }

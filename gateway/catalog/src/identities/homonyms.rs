@@ -1,7 +1,7 @@
 //! Access keys that belong to no user but share a name with one: policies see both as `user/NAME`.
 
 use super::error::IdentityError;
-use super::record::Kind;
+use super::record::IdentityKind;
 use super::rules::{check_name, name_bytes_max};
 use crate::access_keys::ROOT_ACCOUNT;
 use crate::key_rules::check_owner;
@@ -20,11 +20,11 @@ impl Catalog {
         };
         let account = key.owner.as_deref().unwrap_or(ROOT_ACCOUNT);
         check_owner(account)?;
-        if check_name("user", name, name_bytes_max(Kind::User)).is_err() {
+        if check_name("user", name, name_bytes_max(IdentityKind::User)).is_err() {
             // No user can have this name.
             return Ok(());
         }
-        match self.identity(account, Kind::User, name).await {
+        match self.identity(account, IdentityKind::User, name).await {
             // Policies tell a key from a user whose name is in another case.
             Ok(user) if user.name != name => Ok(()),
             Ok(_) => Err(IdentityError::AlreadyExists(format!(
@@ -42,10 +42,10 @@ impl Catalog {
     pub(super) async fn check_homonyms(
         &self,
         account: &str,
-        kind: Kind,
+        kind: IdentityKind,
         name: &str,
     ) -> Result<(), IdentityError> {
-        if kind != Kind::User {
+        if kind != IdentityKind::User {
             return Ok(());
         }
         let keys = self.list_keys().await?;

@@ -1,6 +1,6 @@
 //! The AWS managed policies that apply to Ringfort. Every account has them, and they never change.
 
-use super::record::{Link, ManagedPolicy, PolicyVersion};
+use super::record::{IdentityRef, ManagedPolicy, PolicyVersion};
 use ringfort_types::manifest::Extensions;
 
 /// The placeholder id in links to them.
@@ -62,23 +62,23 @@ pub fn aws_policies() -> Vec<ManagedPolicy> {
 }
 
 /// The link to the policy with this name.
-pub(super) fn link_to(name: &str) -> Option<Link> {
+pub(super) fn link_to(name: &str) -> Option<IdentityRef> {
     let mut policies = AWS_POLICIES.iter();
     let found = policies.find(|(known, _)| known.eq_ignore_ascii_case(name));
-    found.map(|(name, _)| Link {
+    found.map(|(name, _)| IdentityRef {
         name: (*name).to_owned(),
         id: ID.to_owned(),
     })
 }
 
 /// The document that a link points to, if it is one of these policies.
-pub(super) fn document_of(link: &Link) -> Option<&'static str> {
+pub(super) fn document_of(link: &IdentityRef) -> Option<&'static str> {
     let mut policies = AWS_POLICIES.iter();
     let found = policies.find(|(name, _)| link.id == ID && *name == link.name);
     found.map(|(_, document)| *document)
 }
 
-impl Link {
+impl IdentityRef {
     /// Whether it points to one of AWS's policies rather than one of the account's.
     #[must_use]
     pub fn is_of_aws(&self) -> bool {
@@ -101,7 +101,7 @@ mod tests {
         let arns: Vec<String> = aws_policies().iter().map(ManagedPolicy::arn).collect();
         assert_eq!(arns[1], "arn:aws:iam::aws:policy/AmazonS3FullAccess");
         assert_eq!(link_to("AmazonEC2FullAccess"), None);
-        let own = Link {
+        let own = IdentityRef {
             name: "IAMFullAccess".to_owned(),
             id: "ANPA".to_owned(),
         };

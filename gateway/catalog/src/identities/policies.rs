@@ -1,9 +1,9 @@
 //! Creates and deletes managed policies and their versions.
 
-use super::change::{Done, POLICY_NAME_BYTES_MAX};
+use super::change::{IdentityResult, POLICY_NAME_BYTES_MAX};
 use super::error::IdentityError;
 use super::managed::aws_policies;
-use super::record::{Kind, Link, ManagedPolicy, PolicyVersion};
+use super::record::{IdentityKind, IdentityRef, ManagedPolicy, PolicyVersion};
 use super::rules::{NewIdentity, VERSIONS_MAX, check_document, check_name, check_path, check_tags};
 use crate::{Catalog, CatalogError};
 use ringfort_policy::account_id;
@@ -14,7 +14,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `Invalid`, `NoSuchEntity`; or if the register could not be read.
-    pub async fn policy_by_arn(&self, account: &str, arn: &str) -> Done<ManagedPolicy> {
+    pub async fn policy_by_arn(&self, account: &str, arn: &str) -> IdentityResult<ManagedPolicy> {
         let Some((prefix, resource)) = arn
             .split_once(":policy/")
             .filter(|_| arn.starts_with("arn:"))
@@ -51,7 +51,7 @@ impl Catalog {
         new: NewIdentity,
         description: &str,
         document: &str,
-    ) -> Done<ManagedPolicy> {
+    ) -> IdentityResult<ManagedPolicy> {
         check_name("policy", &new.name, POLICY_NAME_BYTES_MAX)?;
         let path = new.path.unwrap_or_else(|| "/".to_owned());
         check_path(&path)?;
@@ -96,7 +96,7 @@ impl Catalog {
         document: &str,
         is_default: bool,
         makes_room: bool,
-    ) -> Done<ManagedPolicy> {
+    ) -> IdentityResult<ManagedPolicy> {
         check_document(document)?;
         self.check_document_levels([document])?;
         let now_ms = self.coordinator.environment().now_ms();
@@ -137,7 +137,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchEntity`; or if the register could not be changed.
-    pub async fn set_default_version(&self, account: &str, name: &str, number: u32) -> Done<()> {
+    pub async fn set_default_version(&self, account: &str, name: &str, number: u32) -> IdentityResult<()> {
         let change = |policy: &mut ManagedPolicy| {
             policy
                 .version(number)
@@ -153,7 +153,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchEntity`, `DeleteConflict`; or if the register could not be changed.
-    pub async fn delete_policy_version(&self, account: &str, name: &str, number: u32) -> Done<()> {
+    pub async fn delete_policy_version(&self, account: &str, name: &str, number: u32) -> IdentityResult<()> {
         let change = |policy: &mut ManagedPolicy| {
             policy
                 .version(number)
@@ -172,9 +172,9 @@ impl Catalog {
     ///
     /// # Errors
     /// If a register could not be read.
-    pub async fn attachments(&self, account: &str) -> Result<Vec<Link>, CatalogError> {
+    pub async fn attachments(&self, account: &str) -> Result<Vec<IdentityRef>, CatalogError> {
         let mut links = Vec::new();
-        for kind in [Kind::User, Kind::Group, Kind::Role] {
+        for kind in [IdentityKind::User, IdentityKind::Group, IdentityKind::Role] {
             for identity in self.identities(account, kind).await? {
                 links.extend(identity.attached);
             }
@@ -186,13 +186,13 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchEntity`, `DeleteConflict`; or if a register could not be read or changed.
-    pub async fn delete_policy(&self, account: &str, name: &str) -> Done<()> {
+    pub async fn delete_policy(&self, account: &str, name: &str) -> IdentityResult<()> {
         // It may have been attached concurrently, and so have been in effect for a moment.
         let deleted = self.remove_unattached(account, name).await;
         self.settled(deleted).await
     }
 
-    async fn remove_unattached(&self, account: &str, name: &str) -> Done<()> {
+    async fn remove_unattached(&self, account: &str, name: &str) -> IdentityResult<()> {
         let policy = self.managed_policy(account, name).await?;
         let attached = self.attachments(account).await?;
         if attached.iter().any(|link| link.id == policy.id) {

@@ -2,7 +2,7 @@
 
 use super::error::IdentityError;
 use super::managed;
-use super::record::{Identity, Kind, Link, ManagedPolicy};
+use super::record::{Identity, IdentityKind, IdentityRef, ManagedPolicy};
 use crate::access_keys::READS_AT_ONCE;
 use crate::record::RecordError;
 use crate::{AccessKey, Catalog, CatalogError, Role};
@@ -60,14 +60,14 @@ impl Catalog {
                 limits,
             },
             Some(link) => {
-                let Some(user) = self.identity_by(&key.owner, Kind::User, link).await? else {
+                let Some(user) = self.identity_by(&key.owner, IdentityKind::User, link).await? else {
                     return Ok(None);
                 };
                 key.role = Role::ByPolicy;
                 key.name.clone_from(&user.name);
                 Principal {
                     kind: "User",
-                    arn: user.arn(Kind::User),
+                    arn: user.arn(IdentityKind::User),
                     id: user.id.clone(),
                     policies: self.policies_of_user(&user).boxed().await?,
                     tags: user.tags,
@@ -83,14 +83,14 @@ impl Catalog {
     async fn policies_of_user(&self, user: &Identity) -> Result<Vec<NamedPolicy>, CatalogError> {
         let groups: Vec<Option<Identity>> = stream::iter(user.groups.clone())
             .map(|link| {
-                async move { self.identity_by(&user.account, Kind::Group, &link).await }.boxed()
+                async move { self.identity_by(&user.account, IdentityKind::Group, &link).await }.boxed()
             })
             .buffered(READS_AT_ONCE)
             .try_collect()
             .await?;
-        let mut policies = self.policies_of(Kind::User, user).await?;
+        let mut policies = self.policies_of(IdentityKind::User, user).await?;
         for group in groups.into_iter().flatten() {
-            policies.extend(self.policies_of(Kind::Group, &group).await?);
+            policies.extend(self.policies_of(IdentityKind::Group, &group).await?);
         }
         Ok(policies)
     }
@@ -98,7 +98,7 @@ impl Catalog {
     /// The inline and managed policies that a user or a group has directly. Deleted managed policies are skipped.
     pub(super) async fn policies_of(
         &self,
-        kind: Kind,
+        kind: IdentityKind,
         identity: &Identity,
     ) -> Result<Vec<NamedPolicy>, CatalogError> {
         let whose = format!("{} {}", kind.name(), identity.name);
@@ -106,7 +106,7 @@ impl Catalog {
         for (name, document) in &identity.inline {
             policies.push(self.named(format!("the policy {name:?} of {whose}"), document)?);
         }
-        let documents: Vec<(Link, Option<String>)> = stream::iter(identity.attached.clone())
+        let documents: Vec<(IdentityRef, Option<String>)> = stream::iter(identity.attached.clone())
             .map(|link| {
                 async move {
                     let document = self.document_of(&identity.account, &link).await?;
@@ -131,7 +131,7 @@ impl Catalog {
         &self,
         account: &str,
         inline: Option<&str>,
-        managed: &[Link],
+        managed: &[IdentityRef],
     ) -> Result<Option<NamedPolicy>, CatalogError> {
         let name = "the session's own policy".to_owned();
         if managed.is_empty() {
@@ -163,7 +163,7 @@ impl Catalog {
     pub async fn document_of(
         &self,
         account: &str,
-        link: &Link,
+        link: &IdentityRef,
     ) -> Result<Option<String>, CatalogError> {
         if link.is_of_aws() {
             return Ok(managed::document_of(link).map(str::to_owned));
@@ -179,7 +179,7 @@ impl Catalog {
     pub async fn policy_by(
         &self,
         account: &str,
-        link: &Link,
+        link: &IdentityRef,
     ) -> Result<Option<ManagedPolicy>, CatalogError> {
         match self.managed_policy(account, &link.name).await {
             Ok(policy) => Ok(Some(policy).filter(|policy| policy.id == link.id)),

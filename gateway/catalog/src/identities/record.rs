@@ -4,14 +4,14 @@ use crate::record::{
     BUCKET_OWNERS_TAG, KeyRecord, Record, RecordError, read_extension, records, write_extension,
 };
 use ringfort_policy::account_id;
-use ringfort_types::form::Form;
+use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::Extensions;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The kinds of identity that can have policies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum IdentityKind {
     /// Has access keys, and is in groups.
     User,
     /// Holds the policies that its users share.
@@ -20,7 +20,7 @@ pub enum Kind {
     Role,
 }
 
-impl Kind {
+impl IdentityKind {
     /// Its name in registers, ARNs and messages.
     #[must_use]
     pub const fn name(self) -> &'static str {
@@ -34,7 +34,7 @@ impl Kind {
 
 /// A reference by name and by an id that is never reused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Link {
+pub struct IdentityRef {
     /// Its name.
     pub name: String,
     /// Its id.
@@ -59,9 +59,9 @@ pub struct Identity {
     /// Its inline policies as name and document, sorted by name.
     pub inline: Vec<(String, String)>,
     /// Its attached managed policies, sorted by name.
-    pub attached: Vec<Link>,
+    pub attached: Vec<IdentityRef>,
     /// The groups that a user is in, sorted by name.
-    pub groups: Vec<Link>,
+    pub groups: Vec<IdentityRef>,
     /// The ids of a user's access keys, in order of creation. A listed key may not exist.
     pub keys: Vec<String>,
     /// Keys and values.
@@ -72,7 +72,7 @@ pub struct Identity {
 impl Identity {
     /// Its ARN.
     #[must_use]
-    pub fn arn(&self, kind: Kind) -> String {
+    pub fn arn(&self, kind: IdentityKind) -> String {
         arn(&self.account, kind.name(), &self.path, &self.name)
     }
 }
@@ -154,7 +154,7 @@ pub fn iam_arn(account: &str, resource: &str) -> String {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyTerms {
     /// The user that owns the key, whose policies decide what it may do. `None`: its role and its buckets decide.
-    pub user: Option<Link>,
+    pub user: Option<IdentityRef>,
     /// Whether it is disabled.
     pub is_inactive: bool,
     /// When it expires, in milliseconds since 1970; `None`: never.
@@ -192,7 +192,7 @@ impl KeyTerms {
         write_extension(extensions, BUCKET_OWNERS_TAG, self.bucket_owners.as_ref());
         write_extension(
             extensions,
-            Form::KEY_TERMS.tag(),
+            ExtensionTag::KEY_TERMS.tag(),
             (!self.are_plain()).then_some(self),
         );
     }
@@ -205,7 +205,7 @@ impl KeyRecord {
     /// If they cannot be decoded.
     pub(crate) fn terms(&self) -> Result<KeyTerms, RecordError> {
         let terms: Option<KeyTerms> =
-            read_extension(&self.extensions, Form::KEY_TERMS.tag(), "its terms")?;
+            read_extension(&self.extensions, ExtensionTag::KEY_TERMS.tag(), "its terms")?;
         Ok(KeyTerms {
             bucket_owners: read_extension(&self.extensions, BUCKET_OWNERS_TAG, "its buckets")?,
             ..terms.unwrap_or_default()
@@ -251,7 +251,7 @@ mod tests {
         let bytes = encode(&record);
         assert_eq!(bytes[0], 2);
         assert_eq!(decode::<KeyRecord>(&bytes).unwrap().terms().unwrap(), terms);
-        record.extensions = vec![(Form::KEY_TERMS.tag(), vec![7])];
+        record.extensions = vec![(ExtensionTag::KEY_TERMS.tag(), vec![7])];
         assert!(record.terms().is_err());
     }
 

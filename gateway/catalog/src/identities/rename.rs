@@ -5,12 +5,12 @@
 //! change is lost. Each attempt first raises [`Identity::renames`], by which it recognises its own copy.
 
 use super::error::IdentityError;
-use super::record::{Identity, Kind};
+use super::record::{Identity, IdentityKind};
 use super::rules::{check_name, check_path, name_bytes_max};
 use crate::access_keys::ATTEMPTS_MAX;
 use crate::{Catalog, CatalogError};
 
-type Done<T> = Result<T, IdentityError>;
+type IdentityResult<T> = Result<T, IdentityError>;
 
 impl Catalog {
     /// Renames a user or a group, and changes its path if one is given. Its keys, groups, members and policies are kept.
@@ -20,10 +20,10 @@ impl Catalog {
     /// call should be repeated.
     pub async fn rename_identity(
         &self,
-        whose: (&str, Kind, &str),
+        whose: (&str, IdentityKind, &str),
         name: &str,
         path: Option<&str>,
-    ) -> Done<()> {
+    ) -> IdentityResult<()> {
         let (account, kind, before) = whose;
         check_name(kind.name(), name, name_bytes_max(kind))?;
         path.map(check_path).transpose()?;
@@ -32,7 +32,7 @@ impl Catalog {
             Err(error) => return self.settled(Err(error)).await,
         };
         let before = current.name.as_str();
-        if name != before && kind == Kind::User {
+        if name != before && kind == IdentityKind::User {
             self.check_homonyms(account, kind, name).await?;
             self.bind_everywhere(&current).await?;
         }
@@ -58,9 +58,9 @@ impl Catalog {
     /// Moves a record to the register of its new name.
     async fn move_identity(
         &self,
-        whose: (&str, Kind, &str),
-        change: impl Fn(&mut Identity) -> Done<()> + Send + Sync,
-    ) -> Done<Identity> {
+        whose: (&str, IdentityKind, &str),
+        change: impl Fn(&mut Identity) -> IdentityResult<()> + Send + Sync,
+    ) -> IdentityResult<Identity> {
         let mut copy = None;
         let moved = self.copy_and_remove(whose, change, &mut copy).await;
         let is_off = matches!(
@@ -89,10 +89,10 @@ impl Catalog {
     /// `copy` is set to the last copy that was made.
     async fn copy_and_remove(
         &self,
-        whose: (&str, Kind, &str),
-        change: impl Fn(&mut Identity) -> Done<()> + Send + Sync,
+        whose: (&str, IdentityKind, &str),
+        change: impl Fn(&mut Identity) -> IdentityResult<()> + Send + Sync,
         copy: &mut Option<Identity>,
-    ) -> Done<Identity> {
+    ) -> IdentityResult<Identity> {
         for _ in 0..ATTEMPTS_MAX {
             let last = copy.as_ref().map(|copy| copy.renames);
             let begin = |identity: &mut Identity| match last {
@@ -123,7 +123,7 @@ impl Catalog {
     }
 
     /// Updates the name in keys and members. They match by id, but the right name lets them find it with one read.
-    async fn name_anew(&self, kind: Kind, renamed: &Identity) -> Done<()> {
+    async fn name_anew(&self, kind: IdentityKind, renamed: &Identity) -> IdentityResult<()> {
         let name = renamed.name.as_str();
         for id in &renamed.keys {
             if self.key_of(renamed, id).await?.is_none() {
@@ -141,7 +141,7 @@ impl Catalog {
                 Err(error) => return Err(error.into()),
             }
         }
-        if kind != Kind::Group {
+        if kind != IdentityKind::Group {
             return Ok(());
         }
         for member in self.members(renamed).await? {
@@ -152,7 +152,7 @@ impl Catalog {
                 }
                 Ok(())
             };
-            let whose = (member.account.as_str(), Kind::User, member.name.as_str());
+            let whose = (member.account.as_str(), IdentityKind::User, member.name.as_str());
             match self.change_identity(whose, change).await {
                 Ok(_) | Err(IdentityError::NoSuchEntity(_)) => {}
                 Err(error) => return Err(error),

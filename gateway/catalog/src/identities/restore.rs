@@ -1,7 +1,7 @@
 //! Restores users, groups and managed policies from a backup. Existing ones stay as they are.
 
 use super::error::IdentityError;
-use super::record::{Identity, Kind, ManagedPolicy};
+use super::record::{Identity, IdentityKind, ManagedPolicy};
 use super::store::{POLICY, register, taken};
 use crate::{Catalog, CatalogError};
 use std::collections::{HashMap, HashSet};
@@ -17,7 +17,7 @@ impl Catalog {
     /// `AlreadyExists` if another one has its name; or if the register could not be changed.
     pub async fn restore_identity(
         &self,
-        kind: Kind,
+        kind: IdentityKind,
         identity: &Identity,
         known: &mut KnownIds,
     ) -> Result<bool, IdentityError> {
@@ -32,7 +32,7 @@ impl Catalog {
             return Ok(false);
         }
         self.check_document_levels(identity.inline.iter().map(|(_, text)| text.as_str()))?;
-        if kind == Kind::Role {
+        if kind == IdentityKind::Role {
             self.check_policy_level(&identity.trust()?)?;
         }
         let register = register(account, kind.name(), name);
@@ -42,7 +42,7 @@ impl Catalog {
         Ok(true)
     }
 
-    async fn ids_of(&self, account: &str, kind: Kind) -> Result<HashSet<String>, CatalogError> {
+    async fn ids_of(&self, account: &str, kind: IdentityKind) -> Result<HashSet<String>, CatalogError> {
         let all = self.identities(account, kind).await?;
         Ok(all.into_iter().map(|identity| identity.id).collect())
     }

@@ -4,14 +4,14 @@ use super::bindings;
 use super::change::POLICY_NAME_BYTES_MAX;
 use super::error::IdentityError;
 use super::principal::Principal;
-use super::record::{Identity, Kind, Link};
+use super::record::{Identity, IdentityKind, IdentityRef};
 use super::rules::{NewIdentity, check_document, check_inline, check_name};
 use crate::access_keys::ROOT_ACCOUNT;
 use crate::key_rules::{check_owner, draw_id};
 use crate::record::RecordError;
 use crate::{Catalog, CatalogError};
 use ringfort_policy::{Policy, PrincipalName, account_id};
-use ringfort_types::form::Form;
+use ringfort_types::form::ExtensionTag;
 use serde::{Deserialize, Serialize};
 use std::ops::RangeInclusive;
 
@@ -58,7 +58,7 @@ fn parse_trust(document: &str) -> Result<Policy, IdentityError> {
 
 /// The part of a record that only roles have.
 #[derive(Serialize, Deserialize)]
-struct Stored {
+struct StoredRole {
     terms: RoleTerms,
     seed: SessionSeed,
 }
@@ -80,16 +80,16 @@ impl Identity {
         Ok(self.stored()?.seed)
     }
 
-    fn stored(&self) -> Result<Stored, CatalogError> {
-        let tag = Form::ROLE_TERMS.tag();
+    fn stored(&self) -> Result<StoredRole, CatalogError> {
+        let tag = ExtensionTag::ROLE_TERMS.tag();
         let noted = self.extensions.iter().find(|(known, _)| *known == tag);
         let read = noted.and_then(|(_, bytes)| postcard::from_bytes(bytes).ok());
         read.ok_or_else(|| self.malformed("its terms"))
     }
 
     /// Replaces the role's part of the record. Extensions written by later releases are kept.
-    fn store(&mut self, stored: &Stored) {
-        let tag = Form::ROLE_TERMS.tag();
+    fn store(&mut self, stored: &StoredRole) {
+        let tag = ExtensionTag::ROLE_TERMS.tag();
         let bytes = postcard::to_allocvec(stored)
             .expect("serialising plain data to a vector does not fail");
         self.extensions.retain(|(known, _)| *known != tag);
@@ -143,7 +143,7 @@ impl Catalog {
     ) -> Result<Identity, IdentityError> {
         terms.check()?;
         check_owner(account)?;
-        let mut role = self.new_identity(account, Kind::Role, new)?;
+        let mut role = self.new_identity(account, IdentityKind::Role, new)?;
         role.inline = policies;
         role.inline.sort();
         check_policies(&role)?;
@@ -158,9 +158,9 @@ impl Catalog {
         bindings::write(&mut role.extensions, &terms.trust, trust.bindings());
         let mut seed = SessionSeed::default();
         self.coordinator.environment().fill(&mut seed);
-        role.store(&Stored { terms, seed });
+        role.store(&StoredRole { terms, seed });
         self.check_account_id(account).await?;
-        self.insert_identity(Kind::Role, &role).await?;
+        self.insert_identity(IdentityKind::Role, &role).await?;
         Ok(role)
     }
 
@@ -179,7 +179,7 @@ impl Catalog {
             bindings::write(&mut role.extensions, document, trust.bindings());
             Ok(())
         };
-        self.change_identity((&role.account, Kind::Role, &role.name), change)
+        self.change_identity((&role.account, IdentityKind::Role, &role.name), change)
             .await
             .map(drop)
     }
@@ -205,7 +205,7 @@ impl Catalog {
             role.store(&stored);
             Ok(())
         };
-        self.change_identity((&role.account, Kind::Role, &role.name), change)
+        self.change_identity((&role.account, IdentityKind::Role, &role.name), change)
             .await
     }
 
@@ -235,7 +235,7 @@ impl Catalog {
         let Some(account) = account else {
             return Ok(None);
         };
-        match self.identity(&account, Kind::Role, name).await {
+        match self.identity(&account, IdentityKind::Role, name).await {
             Ok(role) => Ok(Some(role)),
             Err(IdentityError::Catalog(error)) => Err(error),
             Err(_) => Ok(None),
@@ -249,11 +249,11 @@ impl Catalog {
     pub async fn principal_of_session(
         &self,
         account: &str,
-        role: &Link,
+        role: &IdentityRef,
         session: &str,
     ) -> Result<Option<(Principal, SessionSeed)>, CatalogError> {
         // Roles cannot be renamed, so a deleted one costs a single read rather than a full listing.
-        let role = match self.identity(account, Kind::Role, &role.name).await {
+        let role = match self.identity(account, IdentityKind::Role, &role.name).await {
             Ok(found) if found.id == role.id => found,
             Err(IdentityError::Catalog(error)) => return Err(error),
             Ok(_) | Err(_) => return Ok(None),
@@ -261,9 +261,9 @@ impl Catalog {
         let seed = role.session_seed()?;
         let principal = Principal {
             kind: "AssumedRole",
-            arn: role.arn(Kind::Role),
+            arn: role.arn(IdentityKind::Role),
             id: format!("{}:{session}", role.id),
-            policies: self.policies_of(Kind::Role, &role).await?,
+            policies: self.policies_of(IdentityKind::Role, &role).await?,
             limits: Vec::new(),
             tags: role.tags,
         };
@@ -326,7 +326,7 @@ mod tests {
             tags: Vec::new(),
             extensions: Extensions::new(),
         };
-        role.store(&Stored {
+        role.store(&StoredRole {
             terms: terms(),
             seed: [7; 32],
         });

@@ -1,7 +1,7 @@
 //! Limits on the form and number of names, paths, tags and documents. They are IAM's or wider.
 
 use super::error::IdentityError;
-use super::record::{Identity, Kind};
+use super::record::{Identity, IdentityKind};
 use ringfort_policy::{POLICY_BYTES_MAX, Policy};
 
 /// A user or a group to create.
@@ -37,9 +37,9 @@ pub const QUOTAS: &[(&str, usize)] = &[
     ("GroupPolicySizeQuota", POLICY_BYTES_MAX),
     ("RolePolicySizeQuota", POLICY_BYTES_MAX),
     ("UserPolicySizeQuota", POLICY_BYTES_MAX),
-    ("GroupsQuota", count_max(Kind::Group)),
-    ("RolesQuota", count_max(Kind::Role)),
-    ("UsersQuota", count_max(Kind::User)),
+    ("GroupsQuota", count_max(IdentityKind::Group)),
+    ("RolesQuota", count_max(IdentityKind::Role)),
+    ("UsersQuota", count_max(IdentityKind::User)),
     ("GroupsPerUserQuota", LINKS_MAX),
     ("PoliciesQuota", POLICIES_MAX),
     ("VersionsPerPolicyQuota", VERSIONS_MAX),
@@ -56,19 +56,19 @@ pub(super) fn check_name(what: &str, name: &str, bytes_max: usize) -> Result<(),
     )))
 }
 
-pub(super) const fn name_bytes_max(kind: Kind) -> usize {
+pub(super) const fn name_bytes_max(kind: IdentityKind) -> usize {
     match kind {
-        Kind::User | Kind::Role => 64,
-        Kind::Group => 128,
+        IdentityKind::User | IdentityKind::Role => 64,
+        IdentityKind::Group => 128,
     }
 }
 
 /// How many identities of this kind an account can have.
-pub(super) const fn count_max(kind: Kind) -> usize {
+pub(super) const fn count_max(kind: IdentityKind) -> usize {
     match kind {
-        Kind::User => 5_000,
-        Kind::Group => 300,
-        Kind::Role => 1_000,
+        IdentityKind::User => 5_000,
+        IdentityKind::Group => 300,
+        IdentityKind::Role => 1_000,
     }
 }
 

@@ -1,15 +1,15 @@
 //! Stores users, groups and policies in registers: read, list, create, change by compare-and-set, and remove.
 
 use super::error::IdentityError;
-use super::record::{Identity, Kind, Link, ManagedPolicy};
+use super::record::{Identity, IdentityKind, IdentityRef, ManagedPolicy};
 use super::rules::{POLICIES_MAX, count_max};
 use crate::access_keys::{ATTEMPTS_MAX, NAMES_A_PAGE, READS_AT_ONCE};
 use crate::record::{self, Record};
-use crate::registers::{Found, Swap};
+use crate::registers::{RegisterValue, CasOutcome};
 use crate::{Catalog, CatalogError};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
-use ringfort_types::form::Form;
+use ringfort_types::form::ExtensionTag;
 
 const PREFIX: &str = "identity/";
 pub(super) const POLICY: &str = "policy";
@@ -41,7 +41,7 @@ pub(super) fn taken(kind: &str, name: &str) -> IdentityError {
 
 /// A record from a backup that can be restored.
 pub(crate) enum Entity {
-    Identity(Kind, Identity),
+    Identity(IdentityKind, Identity),
     Policy(ManagedPolicy),
 }
 
@@ -55,9 +55,9 @@ impl Entity {
         let identity = |kind| record::decode(value).map(|it| Self::Identity(kind, it));
         match kind {
             POLICY => Some(record::decode(value).map(Self::Policy)),
-            _ if kind == Kind::User.name() => Some(identity(Kind::User)),
-            _ if kind == Kind::Group.name() => Some(identity(Kind::Group)),
-            _ if kind == Kind::Role.name() => Some(identity(Kind::Role)),
+            _ if kind == IdentityKind::User.name() => Some(identity(IdentityKind::User)),
+            _ if kind == IdentityKind::Group.name() => Some(identity(IdentityKind::Group)),
+            _ if kind == IdentityKind::Role.name() => Some(identity(IdentityKind::Role)),
             _ => None,
         }
     }
@@ -68,7 +68,7 @@ impl Catalog {
     #[must_use]
     pub fn may_have_identities(&self) -> bool {
         let layout = self.coordinator.layout();
-        layout.is_some_and(|layout| Form::KEY_TERMS.may_be_written(&layout))
+        layout.is_some_and(|layout| ExtensionTag::KEY_TERMS.may_be_written(&layout))
     }
 
     pub(super) fn require_identities(&self) -> Result<(), IdentityError> {
@@ -86,11 +86,11 @@ impl Catalog {
     pub async fn identity(
         &self,
         account: &str,
-        kind: Kind,
+        kind: IdentityKind,
         name: &str,
     ) -> Result<Identity, IdentityError> {
         let register = register(account, kind.name(), name);
-        let found: Found<Identity> = self.registers.read(&register).await?;
+        let found: RegisterValue<Identity> = self.registers.read(&register).await?;
         found.record.ok_or_else(|| missing(kind.name(), name))
     }
 
@@ -101,8 +101,8 @@ impl Catalog {
     pub async fn identity_by(
         &self,
         account: &str,
-        kind: Kind,
-        link: &Link,
+        kind: IdentityKind,
+        link: &IdentityRef,
     ) -> Result<Option<Identity>, CatalogError> {
         match self.identity(account, kind, &link.name).await {
             Ok(identity) if identity.id == link.id => return Ok(Some(identity)),
@@ -131,7 +131,7 @@ impl Catalog {
     pub async fn identities(
         &self,
         account: &str,
-        kind: Kind,
+        kind: IdentityKind,
     ) -> Result<Vec<Identity>, CatalogError> {
         self.all(&folder(account, kind.name())).await
     }
@@ -146,7 +146,7 @@ impl Catalog {
         name: &str,
     ) -> Result<ManagedPolicy, IdentityError> {
         let register = register(account, POLICY, name);
-        let found: Found<ManagedPolicy> = self.registers.read(&register).await?;
+        let found: RegisterValue<ManagedPolicy> = self.registers.read(&register).await?;
         found.record.ok_or_else(|| missing(POLICY, name))
     }
 
@@ -170,7 +170,7 @@ impl Catalog {
                 .names(folder, after.as_deref(), NAMES_A_PAGE)
                 .await?;
             after = names.last().cloned();
-            let page: Vec<Found<T>> = stream::iter(names)
+            let page: Vec<RegisterValue<T>> = stream::iter(names)
                 .map(|register| async move { self.registers.read(&register).await }.boxed())
                 .buffered(READS_AT_ONCE)
                 .try_collect()
@@ -185,7 +185,7 @@ impl Catalog {
     /// Adds a user or a group, if its account has room for one more.
     pub(super) async fn insert_identity(
         &self,
-        kind: Kind,
+        kind: IdentityKind,
         identity: &Identity,
     ) -> Result<(), IdentityError> {
         self.check_room(&identity.account, kind.name(), count_max(kind))
@@ -227,20 +227,20 @@ impl Catalog {
     /// Writes a rename's copy to the register of the new name, replacing the copy of any earlier attempt.
     pub(super) async fn insert_copy(
         &self,
-        kind: Kind,
+        kind: IdentityKind,
         copy: &Identity,
     ) -> Result<(), IdentityError> {
         let (kind, name) = (kind.name(), copy.name.as_str());
         let register = register(&copy.account, kind, name);
         for _ in 0..ATTEMPTS_MAX {
-            let found: Found<Identity> = self.registers.read(&register).await?;
+            let found: RegisterValue<Identity> = self.registers.read(&register).await?;
             match &found.record {
                 Some(other) if other.id != copy.id => return Err(taken(kind, name)),
                 // A later attempt has taken over.
                 Some(other) if other.renames >= copy.renames => break,
                 Some(_) | None => {}
             }
-            if self.registers.swap(&register, &found, Some(copy)).await? == Swap::Done {
+            if self.registers.swap(&register, &found, Some(copy)).await? == CasOutcome::Done {
                 return Ok(());
             }
         }
@@ -255,11 +255,11 @@ impl Catalog {
     ) -> Result<(), IdentityError> {
         self.require_identities()?;
         for _ in 0..ATTEMPTS_MAX {
-            let found: Found<T> = self.registers.read(register).await?;
+            let found: RegisterValue<T> = self.registers.read(register).await?;
             if found.record.is_some() {
                 return Err(taken());
             }
-            if self.registers.swap(register, &found, Some(record)).await? == Swap::Done {
+            if self.registers.swap(register, &found, Some(record)).await? == CasOutcome::Done {
                 return Ok(());
             }
         }
@@ -269,12 +269,12 @@ impl Catalog {
     /// Changes a user or a group and returns the result. `change` may run several times, each time on the current record.
     pub(super) async fn change_identity(
         &self,
-        (account, kind, name): (&str, Kind, &str),
+        (account, kind, name): (&str, IdentityKind, &str),
         change: impl Fn(&mut Identity) -> Result<(), IdentityError> + Send + Sync,
     ) -> Result<Identity, IdentityError> {
         let missing = || missing(kind.name(), name);
         let register = register(account, kind.name(), name);
-        let change = |identity: &mut Identity| change(identity).map(|()| Fate::Stays);
+        let change = |identity: &mut Identity| change(identity).map(|()| UpdateAction::Stays);
         self.update(&register, missing, change).await
     }
 
@@ -286,19 +286,19 @@ impl Catalog {
     ) -> Result<ManagedPolicy, IdentityError> {
         let missing = || missing(POLICY, name);
         let register = register(account, POLICY, name);
-        let change = |policy: &mut ManagedPolicy| change(policy).map(|()| Fate::Stays);
+        let change = |policy: &mut ManagedPolicy| change(policy).map(|()| UpdateAction::Stays);
         self.update(&register, missing, change).await
     }
 
     /// Removes a user or a group, unless `check` rejects its current record. Returns the removed record.
     pub(super) async fn remove_identity(
         &self,
-        (account, kind, name): (&str, Kind, &str),
+        (account, kind, name): (&str, IdentityKind, &str),
         check: impl Fn(&Identity) -> Result<(), IdentityError> + Send + Sync,
     ) -> Result<Identity, IdentityError> {
         let missing = || missing(kind.name(), name);
         let register = register(account, kind.name(), name);
-        let change = |identity: &mut Identity| check(identity).map(|()| Fate::Goes);
+        let change = |identity: &mut Identity| check(identity).map(|()| UpdateAction::Goes);
         self.update(&register, missing, change).await
     }
 
@@ -310,7 +310,7 @@ impl Catalog {
     ) -> Result<ManagedPolicy, IdentityError> {
         let missing = || missing(POLICY, name);
         let register = register(account, POLICY, name);
-        let change = |policy: &mut ManagedPolicy| check(policy).map(|()| Fate::Goes);
+        let change = |policy: &mut ManagedPolicy| check(policy).map(|()| UpdateAction::Goes);
         self.update(&register, missing, change).await
     }
 
@@ -318,20 +318,20 @@ impl Catalog {
         &self,
         register: &str,
         missing: impl Fn() -> IdentityError + Send + Sync,
-        change: impl Fn(&mut T) -> Result<Fate, IdentityError> + Send + Sync,
+        change: impl Fn(&mut T) -> Result<UpdateAction, IdentityError> + Send + Sync,
     ) -> Result<T, IdentityError> {
         for _ in 0..ATTEMPTS_MAX {
-            let found: Found<T> = self.registers.read(register).await?;
+            let found: RegisterValue<T> = self.registers.read(register).await?;
             let Some(mut record) = found.record.clone() else {
                 return Err(missing());
             };
             let fate = change(&mut record)?;
             let next = match fate {
-                Fate::Stays if found.record.as_ref() == Some(&record) => return Ok(record),
-                Fate::Stays => Some(&record),
-                Fate::Goes => None,
+                UpdateAction::Stays if found.record.as_ref() == Some(&record) => return Ok(record),
+                UpdateAction::Stays => Some(&record),
+                UpdateAction::Goes => None,
             };
-            if self.registers.swap(register, &found, next).await? == Swap::Done {
+            if self.registers.swap(register, &found, next).await? == CasOutcome::Done {
                 return Ok(record);
             }
         }
@@ -340,7 +340,7 @@ impl Catalog {
 }
 
 /// Whether an update keeps or removes a record.
-enum Fate {
+enum UpdateAction {
     Stays,
     Goes,
 }

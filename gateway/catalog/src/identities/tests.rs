@@ -10,19 +10,19 @@ const EPOCH: &str = "epoch/access-keys";
 const ALL: &str = r#"{"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": "*", "Resource": "*"}]}"#;
 const NOTHING: &str = r#"{"Version": "2012-10-17", "Statement": [{"Effect": "Deny", "Action": "*", "Resource": "*"}]}"#;
 
-pub(super) fn user(name: &str) -> (&str, Kind, &str) {
-    (ACCOUNT, Kind::User, name)
+pub(super) fn user(name: &str) -> (&str, IdentityKind, &str) {
+    (ACCOUNT, IdentityKind::User, name)
 }
 
-fn group(name: &str) -> (&str, Kind, &str) {
-    (ACCOUNT, Kind::Group, name)
+fn group(name: &str) -> (&str, IdentityKind, &str) {
+    (ACCOUNT, IdentityKind::Group, name)
 }
 
 fn register_of(user: &str) -> String {
-    store::register(ACCOUNT, Kind::User.name(), user)
+    store::register(ACCOUNT, IdentityKind::User.name(), user)
 }
 
-pub(super) async fn make(catalog: &Catalog, (account, kind, name): (&str, Kind, &str)) -> Identity {
+pub(super) async fn make(catalog: &Catalog, (account, kind, name): (&str, IdentityKind, &str)) -> Identity {
     let new = NewIdentity {
         name: name.to_owned(),
         ..NewIdentity::default()
@@ -36,7 +36,7 @@ async fn make_key(catalog: &Catalog, user: &str) -> AccessKey {
     made.await.unwrap()
 }
 
-async fn names(catalog: &Catalog, kind: Kind) -> Vec<String> {
+async fn names(catalog: &Catalog, kind: IdentityKind) -> Vec<String> {
     let all = catalog.identities(ACCOUNT, kind).await.unwrap();
     all.into_iter().map(|identity| identity.name).collect()
 }
@@ -76,8 +76,8 @@ async fn a_rename_keeps_what_is_changed_meanwhile() {
         .await
         .unwrap();
     assert!(node.was_interrupted());
-    assert_eq!(names(&one, Kind::User).await, ["bob2"]);
-    let renamed = one.identity(ACCOUNT, Kind::User, "bob2").await.unwrap();
+    assert_eq!(names(&one, IdentityKind::User).await, ["bob2"]);
+    let renamed = one.identity(ACCOUNT, IdentityKind::User, "bob2").await.unwrap();
     assert_eq!(renamed.attached, []);
     assert_eq!((renamed.keys.len(), renamed.path.as_str()), (1, "/team/"));
     let key = one.stored_key(&renamed.keys[0]).await.unwrap().unwrap();
@@ -91,14 +91,14 @@ async fn a_user_that_is_deleted_while_it_is_renamed_stays_deleted() {
     make(&one, user("bob")).await;
     node.interrupt(&register_of("bob2"), async move {
         other
-            .purge_identity(ACCOUNT, Kind::User, "bob")
+            .purge_identity(ACCOUNT, IdentityKind::User, "bob")
             .await
             .unwrap();
     });
     let renamed = one.rename_identity(user("bob"), "bob2", None).await;
     assert!(matches!(renamed, Err(IdentityError::NoSuchEntity(_))));
     assert!(node.was_interrupted());
-    assert_eq!(names(&one, Kind::User).await, [""; 0]);
+    assert_eq!(names(&one, IdentityKind::User).await, [""; 0]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -123,7 +123,7 @@ async fn two_tries_of_one_rename_do_not_lose_the_user() {
         }
         let renamed = one.rename_identity(user("bob"), "bob2", None).await;
         assert!(renamed.is_err() && node.was_interrupted());
-        assert_eq!(names(&one, Kind::User).await, ["bob2"], "{is_late}");
+        assert_eq!(names(&one, IdentityKind::User).await, ["bob2"], "{is_late}");
     }
 }
 
@@ -136,9 +136,9 @@ async fn a_name_that_is_taken_changes_nothing() {
         let renamed = catalog.rename_identity(user("bob"), name, Some("/x/"));
         assert!(renamed.await.is_err(), "{name}");
     }
-    let bob = catalog.identity(ACCOUNT, Kind::User, "bob").await.unwrap();
+    let bob = catalog.identity(ACCOUNT, IdentityKind::User, "bob").await.unwrap();
     assert_eq!(bob.path, "/");
-    assert_eq!(names(&catalog, Kind::User).await, ["bob", "eve"]);
+    assert_eq!(names(&catalog, IdentityKind::User).await, ["bob", "eve"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -157,11 +157,11 @@ async fn a_deletion_that_was_cut_short_can_be_repeated() {
             EPOCH
         };
         node.hold(Some(held));
-        let purged = one.purge_identity(ACCOUNT, Kind::User, "bob").await;
+        let purged = one.purge_identity(ACCOUNT, IdentityKind::User, "bob").await;
         assert!(matches!(purged, Err(IdentityError::Catalog(_))));
         assert_eq!(policies_of(&other, &key).await, Some(0));
         node.hold(None);
-        let purged = one.purge_identity(ACCOUNT, Kind::User, "bob").await;
+        let purged = one.purge_identity(ACCOUNT, IdentityKind::User, "bob").await;
         assert!(matches!(purged, Err(IdentityError::NoSuchEntity(_))));
         assert_eq!(policies_of(&other, &key).await, None);
         assert_eq!(one.list_keys().await, Ok(Vec::new()));
@@ -217,7 +217,7 @@ async fn members_stay_in_a_group_that_is_renamed() {
         assert_eq!(renamed.is_err(), is_cut_short);
         node.hold(None);
         let alice = catalog
-            .identity(ACCOUNT, Kind::User, "alice")
+            .identity(ACCOUNT, IdentityKind::User, "alice")
             .await
             .unwrap();
         let mut links = alice.groups.iter().filter(|link| link.id == old.id);
@@ -225,15 +225,15 @@ async fn members_stay_in_a_group_that_is_renamed() {
         make(&catalog, group("ops")).await;
         add().await.unwrap();
         for name in [name, "ops"] {
-            let group = catalog.identity(ACCOUNT, Kind::Group, name).await.unwrap();
+            let group = catalog.identity(ACCOUNT, IdentityKind::Group, name).await.unwrap();
             let members = catalog.members(&group).await.unwrap();
             assert_eq!(members.len(), 1, "{name}");
         }
-        let purged = catalog.purge_identity(ACCOUNT, Kind::Group, "ops");
+        let purged = catalog.purge_identity(ACCOUNT, IdentityKind::Group, "ops");
         purged.await.unwrap();
     }
     let alice = catalog
-        .identity(ACCOUNT, Kind::User, "alice")
+        .identity(ACCOUNT, IdentityKind::User, "alice")
         .await
         .unwrap();
     assert_eq!(alice.groups.len(), 2);
@@ -250,12 +250,12 @@ async fn a_backup_brings_nothing_back_that_has_another_name_by_now() {
     let key = make_key(&catalog, "bob").await;
     let saved = [
         (
-            Kind::User,
-            catalog.identity(ACCOUNT, Kind::User, "bob").await.unwrap(),
+            IdentityKind::User,
+            catalog.identity(ACCOUNT, IdentityKind::User, "bob").await.unwrap(),
         ),
         (
-            Kind::Group,
-            catalog.identity(ACCOUNT, Kind::Group, "eng").await.unwrap(),
+            IdentityKind::Group,
+            catalog.identity(ACCOUNT, IdentityKind::Group, "eng").await.unwrap(),
         ),
     ];
     catalog
@@ -287,15 +287,15 @@ async fn a_backup_brings_nothing_back_that_has_another_name_by_now() {
             .unwrap();
     };
     restore().await;
-    assert_eq!(names(&catalog, Kind::User).await, ["bob2"]);
-    assert_eq!(names(&catalog, Kind::Group).await, ["eng2"]);
+    assert_eq!(names(&catalog, IdentityKind::User).await, ["bob2"]);
+    assert_eq!(names(&catalog, IdentityKind::Group).await, ["eng2"]);
     assert_eq!(policies_of(&catalog, &key).await, Some(0));
     // What is gone comes back.
-    for (kind, name) in [(Kind::User, "bob2"), (Kind::Group, "eng2")] {
+    for (kind, name) in [(IdentityKind::User, "bob2"), (IdentityKind::Group, "eng2")] {
         catalog.purge_identity(ACCOUNT, kind, name).await.unwrap();
     }
     restore().await;
-    assert_eq!(names(&catalog, Kind::User).await, ["bob"]);
+    assert_eq!(names(&catalog, IdentityKind::User).await, ["bob"]);
     assert_eq!(policies_of(&catalog, &key).await, Some(1));
 }
 
@@ -313,7 +313,7 @@ async fn what_a_user_had_and_is_gone_does_not_keep_it_from_being_deleted() {
     catalog.attach(user("bob"), &link).await.unwrap();
     let member = catalog.set_membership(ACCOUNT, "bob", "ops", true);
     member.await.unwrap();
-    let delete = || catalog.delete_identity(ACCOUNT, Kind::User, "bob");
+    let delete = || catalog.delete_identity(ACCOUNT, IdentityKind::User, "bob");
     assert!(matches!(
         delete().await,
         Err(IdentityError::DeleteConflict(_))
@@ -328,7 +328,7 @@ async fn what_a_user_had_and_is_gone_does_not_keep_it_from_being_deleted() {
     let removed = catalog.remove_identity(group("ops"), |_| Ok(()));
     removed.await.unwrap();
     delete().await.unwrap();
-    assert_eq!(names(&catalog, Kind::User).await, [""; 0]);
+    assert_eq!(names(&catalog, IdentityKind::User).await, [""; 0]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -340,7 +340,7 @@ async fn the_key_of_a_tag_is_one_whatever_its_case() {
         let catalog = &catalog;
         async move {
             catalog.set_tags(user("bob"), &new, gone).await.unwrap();
-            let bob = catalog.identity(ACCOUNT, Kind::User, "bob").await;
+            let bob = catalog.identity(ACCOUNT, IdentityKind::User, "bob").await;
             bob.unwrap().tags
         }
     };
@@ -354,14 +354,14 @@ async fn the_key_of_a_tag_is_one_whatever_its_case() {
 #[tokio::test(start_paused = true)]
 async fn an_account_has_room_for_so_many_groups() {
     let catalog = OneNode::default().catalog();
-    for number in 0..rules::count_max(Kind::Group) {
+    for number in 0..rules::count_max(IdentityKind::Group) {
         make(&catalog, group(&format!("g{number}"))).await;
     }
     let new = NewIdentity {
         name: "one-more".to_owned(),
         ..NewIdentity::default()
     };
-    let made = catalog.create_identity(ACCOUNT, Kind::Group, new).await;
+    let made = catalog.create_identity(ACCOUNT, IdentityKind::Group, new).await;
     assert!(matches!(made, Err(IdentityError::LimitExceeded(_))));
     make(&catalog, user("bob")).await;
 }

@@ -1,8 +1,8 @@
 //! Creates and revokes the access keys of users.
 
-use super::change::Done;
+use super::change::IdentityResult;
 use super::error::IdentityError;
-use super::record::{Identity, KeyTerms, Kind, Link};
+use super::record::{Identity, KeyTerms, IdentityKind, IdentityRef};
 use super::rules::KEYS_MAX;
 use crate::{AccessKey, Catalog, CatalogError, NewKey, Role};
 
@@ -17,7 +17,7 @@ impl Catalog {
         user: &str,
         mut new: NewKey,
         terms: KeyTerms,
-    ) -> Done<AccessKey> {
+    ) -> IdentityResult<AccessKey> {
         self.require_identities()?;
         let id = new.id.get_or_insert_with(|| self.new_id("RF1")).clone();
         let change = |user: &mut Identity| {
@@ -33,10 +33,10 @@ impl Catalog {
         };
         // List the key in the user's record first: a user without keys can be deleted at any time.
         let user = self
-            .change_identity((account, Kind::User, user), change)
+            .change_identity((account, IdentityKind::User, user), change)
             .await?;
         let terms = KeyTerms {
-            user: Some(Link {
+            user: Some(IdentityRef {
                 name: user.name.clone(),
                 id: user.id,
             }),
@@ -72,10 +72,10 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchKey`; or if a register could not be changed, in which case the call should be repeated.
-    pub async fn delete_any_key(&self, id: &str) -> Done<()> {
+    pub async fn delete_any_key(&self, id: &str) -> IdentityResult<()> {
         let key = self.stored_key(id).await?;
         let user = match key.as_ref().map(|key| (&key.owner, &key.terms.user)) {
-            Some((account, Some(link))) => self.identity_by(account, Kind::User, link).await?,
+            Some((account, Some(link))) => self.identity_by(account, IdentityKind::User, link).await?,
             _ => None,
         };
         match user {
@@ -88,7 +88,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If a register could not be changed, in which case the call should be repeated.
-    pub async fn delete_user_key(&self, user: &Identity, id: &str) -> Done<()> {
+    pub async fn delete_user_key(&self, user: &Identity, id: &str) -> IdentityResult<()> {
         match self.key_of(user, id).await? {
             Some(_) => self.delete_key(id).await?,
             // An earlier attempt may have stopped before this step.
@@ -98,7 +98,7 @@ impl Catalog {
             user.keys.retain(|known| known != id);
             Ok(())
         };
-        let whose = (user.account.as_str(), Kind::User, user.name.as_str());
+        let whose = (user.account.as_str(), IdentityKind::User, user.name.as_str());
         match self.change_identity(whose, change).await {
             Ok(_) | Err(IdentityError::NoSuchEntity(_)) => Ok(()),
             Err(error) => Err(error),

@@ -2,4 +2,4 @@
 
 mod survey;
 
-pub use survey::{Found, Page, Place, Survey, What};
+pub use survey::{ExpiryCandidate, Page, ScanCursor, ExpiryScan, ExpiryKind};

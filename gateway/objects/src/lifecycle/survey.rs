@@ -4,7 +4,7 @@ use ringfort_catalog::Bucket;
 use ringfort_coordinator::{
     AfterVersion, Coordinator, ListQuery, Listed, ListedVersion, ReadError, VersionQuery,
 };
-use ringfort_s3::lifecycle::{Behind, Day, Fate, Lifecycle, Rule, Subject};
+use ringfort_s3::lifecycle::{NoncurrentPosition, LifecycleDay, ScheduledExpiry, Lifecycle, Rule, RuleTarget};
 use ringfort_s3::versioning::Versioning;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -20,14 +20,14 @@ const READS_AT_ONCE: usize = 8;
 
 /// What a rule removes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum What {
+pub enum ExpiryKind {
     Object,
     OlderVersion,
     DeleteMarker,
     Upload,
 }
 
-impl What {
+impl ExpiryKind {
     /// The name in the admin API.
     pub const fn name(self) -> &'static str {
         match self {
@@ -41,9 +41,9 @@ impl What {
 
 /// Something that a rule will remove.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Found {
+pub struct ExpiryCandidate {
     pub key: ObjectKey,
-    pub what: What,
+    pub what: ExpiryKind,
     pub bytes: u64,
     pub at_ms: u64,
     pub rule: String,
@@ -51,15 +51,15 @@ pub struct Found {
 
 /// A survey's position. Objects come first, then uploads; each kind is scanned by the prefixes that the rules name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Place {
+pub struct ScanCursor {
     is_at_uploads: bool,
     prefix: usize,
     after: After,
     /// If within the versions of a key: resume after this one.
-    within: Option<(String, Ballot, Behind)>,
+    within: Option<(String, Ballot, NoncurrentPosition)>,
 }
 
-impl Place {
+impl ScanCursor {
     pub const START: Self = Self::at(false, 0);
 
     const fn at(is_at_uploads: bool, prefix: usize) -> Self {
@@ -72,11 +72,11 @@ impl Place {
     }
 
     /// Skips the rest of the current key if all its versions have been evaluated by now.
-    pub fn past(mut self, found: &[Found]) -> Self {
+    pub fn past(mut self, found: &[ExpiryCandidate]) -> Self {
         let within = self.within.as_ref().map(|(key, ..)| key.as_str());
-        let is_judged = |it: &Found| {
+        let is_judged = |it: &ExpiryCandidate| {
             Some(it.key.as_str()) == within
-                && matches!(it.what, What::OlderVersion | What::DeleteMarker)
+                && matches!(it.what, ExpiryKind::OlderVersion | ExpiryKind::DeleteMarker)
         };
         if let Some(found) = found.iter().find(|it| is_judged(it)) {
             // The prefix of the key's version rows.
@@ -102,7 +102,7 @@ impl Place {
         postcard::to_allocvec(self).expect("serialising plain data to a vector does not fail")
     }
 
-    /// Decodes what [`Place::encode`] wrote. Falls back to the start, which only costs time.
+    /// Decodes what [`ScanCursor::encode`] wrote. Falls back to the start, which only costs time.
     pub fn decode(bytes: &[u8]) -> Self {
         postcard::from_bytes(bytes).unwrap_or(Self::START)
     }
@@ -110,17 +110,17 @@ impl Place {
 
 /// A page of a survey.
 pub struct Page {
-    pub found: Vec<Found>,
+    pub found: Vec<ExpiryCandidate>,
     /// `None`: this was the last.
-    pub next: Option<Place>,
+    pub next: Option<ScanCursor>,
 }
 
 /// A survey of one bucket.
-pub struct Survey<'a> {
+pub struct ExpiryScan<'a> {
     pub coordinator: &'a Coordinator,
     pub bucket: &'a Bucket,
     pub lifecycle: &'a Lifecycle,
-    pub day: Day,
+    pub day: LifecycleDay,
     /// Report only what is removed by this time.
     pub until_ms: u64,
 }
@@ -132,12 +132,12 @@ struct Candidate {
     id: Option<Ballot>,
     made_ms: u64,
     size: Option<u64>,
-    behind: Option<Behind>,
+    behind: Option<NoncurrentPosition>,
 }
 
-impl Survey<'_> {
+impl ExpiryScan<'_> {
     /// The next page.
-    pub async fn page(&self, place: Place) -> Result<Page, ReadError> {
+    pub async fn page(&self, place: ScanCursor) -> Result<Page, ReadError> {
         let has_effect = |rule: &Rule| match place.is_at_uploads {
             true => rule.abort_days.is_some(),
             false => rule.expiration.is_some() || rule.older.is_some(),
@@ -146,10 +146,10 @@ impl Survey<'_> {
         let Some(prefix) = prefixes.get(place.prefix) else {
             return Ok(Page {
                 found: Vec::new(),
-                next: (!place.is_at_uploads).then_some(Place::at(true, 0)),
+                next: (!place.is_at_uploads).then_some(ScanCursor::at(true, 0)),
             });
         };
-        let behind_prefix = Place::at(place.is_at_uploads, place.prefix + 1);
+        let behind_prefix = ScanCursor::at(place.is_at_uploads, place.prefix + 1);
         let (found, next) = match (place.is_at_uploads, self.bucket.versioning) {
             (true, _) => self.uploads(prefix, &place).await?,
             (false, Versioning::Unversioned) => self.objects(prefix, &place).await?,
@@ -164,9 +164,9 @@ impl Survey<'_> {
     async fn list(
         &self,
         prefix: &str,
-        place: &Place,
+        place: &ScanCursor,
         what: ListWhat,
-    ) -> Result<(Vec<Listed>, Option<Place>), ReadError> {
+    ) -> Result<(Vec<Listed>, Option<ScanCursor>), ReadError> {
         let query = ListQuery {
             prefix: prefix.to_owned(),
             after: place.after.clone(),
@@ -181,7 +181,7 @@ impl Survey<'_> {
         let last = page.entries.last();
         let last = last.map(|last| After::Key(last.name().to_owned()));
         let next = page.next.or(last.filter(|_| page.is_truncated));
-        let next = next.map(|after| Place {
+        let next = next.map(|after| ScanCursor {
             after,
             ..place.clone()
         });
@@ -191,8 +191,8 @@ impl Survey<'_> {
     async fn uploads(
         &self,
         prefix: &str,
-        place: &Place,
-    ) -> Result<(Vec<Found>, Option<Place>), ReadError> {
+        place: &ScanCursor,
+    ) -> Result<(Vec<ExpiryCandidate>, Option<ScanCursor>), ReadError> {
         let (entries, next) = self.list(prefix, place, ListWhat::Uploads).await?;
         let mut found = Vec::new();
         for entry in entries {
@@ -206,7 +206,7 @@ impl Survey<'_> {
                 let fate = self
                     .lifecycle
                     .upload_expires(self.day, &key, upload.initiated_ms);
-                found.extend(self.tell(&parsed, What::Upload, 0, fate));
+                found.extend(self.tell(&parsed, ExpiryKind::Upload, 0, fate));
             }
         }
         Ok((found, next))
@@ -215,8 +215,8 @@ impl Survey<'_> {
     async fn objects(
         &self,
         prefix: &str,
-        place: &Place,
-    ) -> Result<(Vec<Found>, Option<Place>), ReadError> {
+        place: &ScanCursor,
+    ) -> Result<(Vec<ExpiryCandidate>, Option<ScanCursor>), ReadError> {
         let (entries, next) = self.list(prefix, place, ListWhat::Objects).await?;
         let candidates = entries.into_iter().filter_map(|entry| match entry {
             Listed::Object { key, summary } => Some(Candidate {
@@ -234,8 +234,8 @@ impl Survey<'_> {
     async fn versions(
         &self,
         prefix: &str,
-        place: &Place,
-    ) -> Result<(Vec<Found>, Option<Place>), ReadError> {
+        place: &ScanCursor,
+    ) -> Result<(Vec<ExpiryCandidate>, Option<ScanCursor>), ReadError> {
         let within = place.within.as_ref();
         let within = within
             .and_then(|(key, id, behind)| Some((ObjectKey::parse(key.as_str())?, *id, *behind)));
@@ -281,7 +281,7 @@ impl Survey<'_> {
             };
             let next = match at {
                 Some(at) => at.next(since_ms, true),
-                None => Behind::newest(since_ms),
+                None => NoncurrentPosition::newest(since_ms),
             };
             behind = Some(next);
             last = Some(version.id);
@@ -301,7 +301,7 @@ impl Survey<'_> {
             ));
         };
         self.drop_covered_markers(&mut candidates, last_id).await?;
-        let next = next.map(|(key, id)| Place {
+        let next = next.map(|(key, id)| ScanCursor {
             within: Some((key, id, behind)),
             ..place.clone()
         });
@@ -331,8 +331,8 @@ impl Survey<'_> {
         Ok(())
     }
 
-    async fn judge_all(&self, candidates: Vec<Candidate>) -> Result<Vec<Found>, ReadError> {
-        let found: Vec<Option<Found>> = stream::iter(candidates)
+    async fn judge_all(&self, candidates: Vec<Candidate>) -> Result<Vec<ExpiryCandidate>, ReadError> {
+        let found: Vec<Option<ExpiryCandidate>> = stream::iter(candidates)
             .map(|candidate| async move { self.judge(&candidate).await }.boxed())
             .buffered(READS_AT_ONCE)
             .try_collect()
@@ -341,7 +341,7 @@ impl Survey<'_> {
     }
 
     /// Reads the tags only if they affect the result.
-    async fn judge(&self, candidate: &Candidate) -> Result<Option<Found>, ReadError> {
+    async fn judge(&self, candidate: &Candidate) -> Result<Option<ExpiryCandidate>, ReadError> {
         let perhaps = self.found(candidate, None);
         let is_marker = candidate.size.is_none();
         if perhaps.is_none() || is_marker || !self.lifecycle.asks_for_tags(candidate.key.as_str()) {
@@ -362,23 +362,23 @@ impl Survey<'_> {
         Ok(head.and_then(|head| self.found(candidate, Some(&labels::tags(&head.extensions)))))
     }
 
-    fn found(&self, candidate: &Candidate, tags: Option<&Tags>) -> Option<Found> {
+    fn found(&self, candidate: &Candidate, tags: Option<&Tags>) -> Option<ExpiryCandidate> {
         let (key, made_ms) = (candidate.key.as_str(), candidate.made_ms);
         let subject = match candidate.size {
-            Some(size) => Subject { key, size, tags },
-            None => Subject::marker(key),
+            Some(size) => RuleTarget { key, size, tags },
+            None => RuleTarget::marker(key),
         };
         let (what, fate) = match (candidate.behind, candidate.size) {
             (Some(behind), _) => (
-                What::OlderVersion,
+                ExpiryKind::OlderVersion,
                 self.lifecycle.older_expires(self.day, subject, behind),
             ),
             (None, Some(_)) => (
-                What::Object,
+                ExpiryKind::Object,
                 self.lifecycle.object_expires(self.day, subject, made_ms),
             ),
             (None, None) => (
-                What::DeleteMarker,
+                ExpiryKind::DeleteMarker,
                 self.lifecycle.lone_marker_expires(self.day, key, made_ms),
             ),
         };
@@ -388,12 +388,12 @@ impl Survey<'_> {
     fn tell(
         &self,
         key: &ObjectKey,
-        what: What,
+        what: ExpiryKind,
         bytes: u64,
-        fate: Option<Fate<'_>>,
-    ) -> Option<Found> {
+        fate: Option<ScheduledExpiry<'_>>,
+    ) -> Option<ExpiryCandidate> {
         let fate = fate.filter(|fate| fate.at_ms <= self.until_ms)?;
-        Some(Found {
+        Some(ExpiryCandidate {
             key: key.clone(),
             what,
             bytes,
@@ -410,26 +410,26 @@ mod tests {
 
     #[test]
     fn a_survey_goes_on_behind_a_key_whose_versions_were_judged() {
-        let found = |key: &str, what| Found {
+        let found = |key: &str, what| ExpiryCandidate {
             key: ObjectKey::parse(key).unwrap(),
             what,
             bytes: 0,
             at_ms: 0,
             rule: String::new(),
         };
-        let within = Place {
-            within: Some(("k".to_owned(), Ballot::ZERO, Behind::newest(0))),
-            ..Place::START
+        let within = ScanCursor {
+            within: Some(("k".to_owned(), Ballot::ZERO, NoncurrentPosition::newest(0))),
+            ..ScanCursor::START
         };
-        let behind = Place {
+        let behind = ScanCursor {
             after: After::Prefix("k\0".to_owned()),
-            ..Place::START
+            ..ScanCursor::START
         };
-        let judged = [found("j", What::Object), found("k", What::OlderVersion)];
+        let judged = [found("j", ExpiryKind::Object), found("k", ExpiryKind::OlderVersion)];
         assert_eq!(within.clone().past(&judged), behind);
         // The versions of this key have not been evaluated yet.
-        let others = [found("j", What::OlderVersion), found("k", What::Object)];
+        let others = [found("j", ExpiryKind::OlderVersion), found("k", ExpiryKind::Object)];
         assert_eq!(within.clone().past(&others), within);
-        assert_eq!(Place::START.past(&judged), Place::START);
+        assert_eq!(ScanCursor::START.past(&judged), ScanCursor::START);
     }
 }

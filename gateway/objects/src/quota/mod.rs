@@ -82,7 +82,7 @@ struct Limit {
 }
 
 /// The room that one write reserves. Unless it is [kept](Room::keep_if), it is released on drop.
-pub struct Room {
+pub struct QuotaReservation {
     limits: Vec<Limit>,
     taken: Mutex<Growth>,
 }
@@ -98,7 +98,7 @@ impl Quotas {
     }
 
     /// The room for a write in a bucket.
-    pub async fn room(self: &Arc<Self>, bucket: &Bucket) -> Room {
+    pub async fn room(self: &Arc<Self>, bucket: &Bucket) -> QuotaReservation {
         let mut limits = Vec::new();
         if self.catalog.may_have_quotas() {
             let account = self.of_account(&bucket.owner).await;
@@ -124,14 +124,14 @@ impl Quotas {
             // Boxed: most writes have no quota, and need no room for this future.
             Box::pin(self.refresh(limit)).await;
         }
-        Room {
+        QuotaReservation {
             limits,
             taken: Mutex::default(),
         }
     }
 
     /// Like [`Quotas::room`], but first refreshes whatever may be stale. Used before refusing a write.
-    pub async fn room_now(self: &Arc<Self>, bucket: &Bucket) -> Room {
+    pub async fn room_now(self: &Arc<Self>, bucket: &Bucket) -> QuotaReservation {
         // If the lookup gets no answer, the known quota stands.
         drop(timeout(PATIENCE, self.look_up(&bucket.owner)).await);
         let room = self.room(bucket).await;
@@ -142,7 +142,7 @@ impl Quotas {
         room
     }
 
-    /// Notes a change for which no [`Room`] was taken: a deletion.
+    /// Notes a change for which no [`QuotaReservation`] was taken: a deletion.
     pub fn note(&self, bucket: &Bucket, change: Growth) {
         let held = self.held.lock();
         if held.is_empty() {
@@ -303,7 +303,7 @@ async fn usage_of(catalog: &Catalog, buckets: &[BucketRef]) -> Option<Usage> {
     Some(sum)
 }
 
-impl Room {
+impl QuotaReservation {
     /// Whether a write fits, as far as is known.
     pub fn has(&self, growth: Growth) -> bool {
         self.limits.iter().all(|limit| limit.fits(growth))
@@ -361,7 +361,7 @@ impl Room {
     }
 }
 
-impl Drop for Room {
+impl Drop for QuotaReservation {
     fn drop(&mut self) {
         self.give_back();
     }

@@ -6,7 +6,7 @@ use ringfort_types::access_list::{AccessList, Grantee, Permission};
 
 /// The requester.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Asker<'a> {
+pub enum AclRequester<'a> {
     /// A requester with an access key of this account.
     Account(&'a str),
     /// An anonymous requester.
@@ -65,20 +65,20 @@ pub fn is_by_object(name: &str) -> bool {
 
 /// The policy actions that a bucket's ACL grants.
 #[must_use]
-pub fn granted_by_bucket(list: &AccessList, asker: Asker<'_>) -> Vec<&'static str> {
+pub fn granted_by_bucket(list: &AccessList, asker: AclRequester<'_>) -> Vec<&'static str> {
     granted(&BY_BUCKET, list, asker)
 }
 
 /// The policy actions that an object's ACL grants.
 #[must_use]
-pub fn granted_by_object(list: &AccessList, asker: Asker<'_>) -> Vec<&'static str> {
+pub fn granted_by_object(list: &AccessList, asker: AclRequester<'_>) -> Vec<&'static str> {
     granted(&BY_OBJECT, list, asker)
 }
 
 fn granted(
     table: &[(Permission, &[&'static str])],
     list: &AccessList,
-    asker: Asker<'_>,
+    asker: AclRequester<'_>,
 ) -> Vec<&'static str> {
     let rows = table.iter();
     rows.filter(|(permission, _)| allows(list, asker, *permission))
@@ -87,17 +87,17 @@ fn granted(
 }
 
 /// Whether an ACL grants the requester a permission.
-fn allows(list: &AccessList, asker: Asker<'_>, permission: Permission) -> bool {
+fn allows(list: &AccessList, asker: AclRequester<'_>, permission: Permission) -> bool {
     // An owner can always read and change the ACL.
     let is_of_list = matches!(permission, Permission::ReadAcp | Permission::WriteAcp);
-    if is_of_list && asker == Asker::Account(&list.owner) {
+    if is_of_list && asker == AclRequester::Account(&list.owner) {
         return true;
     }
     list.grants().iter().any(|grant| {
         let is_enough = [permission, Permission::FullControl].contains(&grant.permission);
         let is_meant = match (&grant.grantee, asker) {
-            (Grantee::AllUsers, _) | (Grantee::AuthenticatedUsers, Asker::Account(_)) => true,
-            (Grantee::Account(account), Asker::Account(asker)) => account == asker,
+            (Grantee::AllUsers, _) | (Grantee::AuthenticatedUsers, AclRequester::Account(_)) => true,
+            (Grantee::Account(account), AclRequester::Account(asker)) => account == asker,
             _ => false,
         };
         is_enough && is_meant
@@ -134,9 +134,9 @@ mod tests {
             (Grantee::LogDelivery, false, false, false),
         ] {
             let askers = [
-                (Asker::Account("a"), account_a),
-                (Asker::Account("b"), account_b),
-                (Asker::Anybody, anybody),
+                (AclRequester::Account("a"), account_a),
+                (AclRequester::Account("b"), account_b),
+                (AclRequester::Anybody, anybody),
             ];
             for (granted, asked) in ALL.iter().flat_map(|one| ALL.map(|other| (*one, other))) {
                 let list = list(grantee.clone(), granted);
@@ -162,22 +162,22 @@ mod tests {
     #[test]
     fn an_owner_who_was_granted_nothing_can_still_change_that() {
         let list = AccessList::new("owner", Vec::new());
-        let may = ALL.map(|asked| allows(&list, Asker::Account("owner"), asked));
+        let may = ALL.map(|asked| allows(&list, AclRequester::Account("owner"), asked));
         assert_eq!(may, [false, false, true, true]);
-        assert!(!allows(&list, Asker::Anybody, Permission::WriteAcp));
+        assert!(!allows(&list, AclRequester::Anybody, Permission::WriteAcp));
     }
 
     #[test]
     fn a_permission_has_the_names_of_policies() {
         let full = list(Grantee::AllUsers, Permission::FullControl);
-        let by_bucket = granted_by_bucket(&full, Asker::Anybody);
+        let by_bucket = granted_by_bucket(&full, AclRequester::Anybody);
         assert!(by_bucket.contains(&"ListBucket") && by_bucket.contains(&"PutObject"));
         // Versions are their bucket owner's to remove, and so is the bucket.
         for other in ["DeleteObjectVersion", "DeleteBucket", "GetObject"] {
             assert!(!by_bucket.contains(&other), "{other}");
         }
         let read = list(Grantee::AllUsers, Permission::Read);
-        let by_object = granted_by_object(&read, Asker::Anybody);
+        let by_object = granted_by_object(&read, AclRequester::Anybody);
         assert!(by_object.contains(&"GetObject") && !by_object.contains(&"GetObjectAcl"));
         assert!(by_object.iter().all(|name| is_by_object(name)));
         assert!(!is_by_object("GetObjectTagging"));

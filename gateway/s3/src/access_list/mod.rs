@@ -29,16 +29,16 @@ const GRANTS_MAX: usize = 100;
 
 /// The list that a request asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Asked {
+pub enum RequestedAcl {
     /// A canned ACL.
-    Canned(Canned),
+    Canned(CannedAcl),
     /// These grants and no others.
     Grants(Vec<Grant>),
 }
 
 /// S3's canned lists (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/acl-overview.html#canned-acl>).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Canned {
+pub enum CannedAcl {
     /// Only the owner has access.
     Private,
     /// Everybody may read.
@@ -57,7 +57,7 @@ pub enum Canned {
     LogDeliveryWrite,
 }
 
-impl Canned {
+impl CannedAcl {
     const ALL: [Self; 8] = [
         Self::Private,
         Self::PublicRead,
@@ -115,7 +115,7 @@ impl Canned {
     }
 }
 
-impl Asked {
+impl RequestedAcl {
     /// What the headers ask for; `None`: nothing.
     ///
     /// # Errors
@@ -146,7 +146,7 @@ impl Asked {
                 "Specifying both Canned ACLs and Header Grants is not allowed",
             )),
             Some(name) => {
-                let canned = Canned::parse(name.to_str().unwrap_or("\u{fffd}"))?;
+                let canned = CannedAcl::parse(name.to_str().unwrap_or("\u{fffd}"))?;
                 Ok(Some(Self::Canned(canned)))
             }
             None => Ok(names_grants.then_some(Self::Grants(grants))),
@@ -158,7 +158,7 @@ impl Asked {
     pub fn is_owners_alone(&self, owner: &str) -> bool {
         match self {
             Self::Canned(canned) => {
-                matches!(canned, Canned::Private | Canned::BucketOwnerFullControl)
+                matches!(canned, CannedAcl::Private | CannedAcl::BucketOwnerFullControl)
             }
             Self::Grants(grants) => {
                 !grants.is_empty() && grants.iter().all(|grant| *grant == Grant::full(owner))
@@ -198,7 +198,7 @@ impl Asked {
         match self {
             Self::Canned(canned) => matches!(
                 canned,
-                Canned::PublicRead | Canned::PublicReadWrite | Canned::AuthenticatedRead
+                CannedAcl::PublicRead | CannedAcl::PublicReadWrite | CannedAcl::AuthenticatedRead
             ),
             Self::Grants(grants) => grants.iter().any(|grant| grant.grantee.is_public()),
         }
@@ -218,7 +218,7 @@ impl Asked {
 }
 
 /// The ACL in one line: a canned ACL's name, or grants such as `read:id=NAME`.
-impl fmt::Display for Asked {
+impl fmt::Display for RequestedAcl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let grants = match self {
             Self::Canned(canned) => return f.write_str(canned.name()),
@@ -256,14 +256,14 @@ pub fn grant_headers(
 /// The ACL of an object that `writer` puts into a bucket with ACLs enabled.
 ///
 /// # Errors
-/// As [`Asked::list`].
+/// As [`RequestedAcl::list`].
 pub fn of_new_object(
     ownership: Option<ObjectOwnership>,
-    asked: Option<&Asked>,
+    asked: Option<&RequestedAcl>,
     writer: &str,
     bucket_owner: &str,
 ) -> Result<AccessList, S3Error> {
-    let gives_all = asked == Some(&Asked::Canned(Canned::BucketOwnerFullControl));
+    let gives_all = asked == Some(&RequestedAcl::Canned(CannedAcl::BucketOwnerFullControl));
     match asked {
         _ if gives_all && ownership == Some(ObjectOwnership::BucketOwnerPreferred) => {
             Ok(AccessList::private(bucket_owner))

@@ -1,11 +1,11 @@
 use super::*;
 
-fn asked(lines: &[(&'static str, &str)]) -> Result<Option<Asked>, ErrorCode> {
+fn asked(lines: &[(&'static str, &str)]) -> Result<Option<RequestedAcl>, ErrorCode> {
     let mut headers = HeaderMap::new();
     for (name, value) in lines {
         headers.append(*name, value.parse().unwrap());
     }
-    Asked::from_headers(&headers).map_err(|error| error.code)
+    RequestedAcl::from_headers(&headers).map_err(|error| error.code)
 }
 
 fn grant(grantee: Grantee, permission: Permission) -> Grant {
@@ -22,7 +22,7 @@ fn account(name: &str) -> Grantee {
 #[test]
 fn headers_name_a_canned_list_or_grants() {
     assert_eq!(asked(&[("x-amz-meta-acl", "x")]), Ok(None));
-    let canned = Ok(Some(Asked::Canned(Canned::PublicRead)));
+    let canned = Ok(Some(RequestedAcl::Canned(CannedAcl::PublicRead)));
     assert_eq!(asked(&[("x-amz-acl", "public-read")]), canned);
     let users = "uri=http://acs.amazonaws.com/groups/global/AllUsers";
     let granted = asked(&[("x-amz-grant-read", &format!("id=\"a, b\" , {users}"))]);
@@ -30,7 +30,7 @@ fn headers_name_a_canned_list_or_grants() {
         grant(account("a, b"), Permission::Read),
         grant(Grantee::AllUsers, Permission::Read),
     ];
-    assert_eq!(granted, Ok(Some(Asked::Grants(grants))));
+    assert_eq!(granted, Ok(Some(RequestedAcl::Grants(grants))));
     let both = asked(&[
         ("x-amz-acl", "private"),
         ("x-amz-grant-full-control", "id=a"),
@@ -64,7 +64,7 @@ fn what_names_nobody_is_refused() {
 #[test]
 fn a_canned_list_gives_its_owner_all_and_others_what_its_name_says() {
     let others = |name: &str, owner: &str| {
-        let list = Asked::Canned(Canned::parse(name).unwrap()).list(owner, "bucket's");
+        let list = RequestedAcl::Canned(CannedAcl::parse(name).unwrap()).list(owner, "bucket's");
         let mut grants = list.unwrap().grants().to_vec();
         let full = grants.iter().position(|one| *one == Grant::full(owner));
         grants.remove(full.unwrap());
@@ -85,16 +85,16 @@ fn a_canned_list_gives_its_owner_all_and_others_what_its_name_says() {
     );
     assert_eq!(others("public-read-write", "me").len(), 2);
     assert_eq!(others("log-delivery-write", "me").len(), 2);
-    let images = Asked::Canned(Canned::AwsExecRead).list("me", "me");
+    let images = RequestedAcl::Canned(CannedAcl::AwsExecRead).list("me", "me");
     assert_eq!(images.unwrap_err().code, ErrorCode::NotImplemented);
 }
 
 #[test]
 fn only_the_owners_own_list_is_taken_where_lists_do_not_count() {
-    let canned = |canned| Asked::Canned(canned).is_owners_alone("me");
-    assert!(canned(Canned::Private) && canned(Canned::BucketOwnerFullControl));
-    assert!(!canned(Canned::PublicRead) && !canned(Canned::BucketOwnerRead));
-    let grants = |grants| Asked::Grants(grants).is_owners_alone("me");
+    let canned = |canned| RequestedAcl::Canned(canned).is_owners_alone("me");
+    assert!(canned(CannedAcl::Private) && canned(CannedAcl::BucketOwnerFullControl));
+    assert!(!canned(CannedAcl::PublicRead) && !canned(CannedAcl::BucketOwnerRead));
+    let grants = |grants| RequestedAcl::Grants(grants).is_owners_alone("me");
     assert!(grants(vec![Grant::full("me")]));
     assert!(!grants(Vec::new()));
     assert!(!grants(vec![Grant::full("me"), Grant::full("you")]));
@@ -107,13 +107,13 @@ fn whoever_writes_an_object_owns_it_unless_the_bucket_prefers_its_owner() {
         Some(ObjectOwnership::BucketOwnerPreferred),
         Some(ObjectOwnership::ObjectWriter),
     );
-    let gives_all = Asked::Canned(Canned::BucketOwnerFullControl);
+    let gives_all = RequestedAcl::Canned(CannedAcl::BucketOwnerFullControl);
     for (ownership, asked, owner) in [
         (preferred, None, "me"),
         (preferred, Some(&gives_all), "bucket's"),
         (writer, Some(&gives_all), "me"),
         (None, Some(&gives_all), "me"),
-        (preferred, Some(&Asked::Canned(Canned::Private)), "me"),
+        (preferred, Some(&RequestedAcl::Canned(CannedAcl::Private)), "me"),
     ] {
         let list = of_new_object(ownership, asked, "me", "bucket's").unwrap();
         assert_eq!(list.owner, owner, "{ownership:?} {asked:?}");
@@ -124,7 +124,7 @@ fn whoever_writes_an_object_owns_it_unless_the_bucket_prefers_its_owner() {
 fn a_list_has_at_most_100_grants() {
     let many = |count: usize| {
         let grants = (0..count).map(|n| Grant::full(&n.to_string()));
-        Asked::Grants(grants.collect()).list("me", "me")
+        RequestedAcl::Grants(grants.collect()).list("me", "me")
     };
     assert!(many(100).is_ok());
     assert_eq!(many(101).unwrap_err().code, ErrorCode::MalformedACLError);

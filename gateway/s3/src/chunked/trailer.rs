@@ -29,7 +29,7 @@ pub(super) struct TrailerSection {
 }
 
 /// A complete section.
-pub(super) struct Complete {
+pub(super) struct CompleteTrailer {
     pub(super) trailers: Trailers,
     pub(super) canonical: Vec<u8>,
     pub(super) signature: Option<[u8; 32]>,
@@ -53,7 +53,7 @@ impl TrailerSection {
     ///
     /// Some clients end a trailer line with a bare LF and put an empty line before the signature. S3 accepts both, and neither
     /// can change what is read.
-    pub(super) fn push(&mut self, byte: u8) -> Result<Option<Complete>, S3Error> {
+    pub(super) fn push(&mut self, byte: u8) -> Result<Option<CompleteTrailer>, S3Error> {
         self.bytes_seen += 1;
         if self.bytes_seen > SECTION_BYTES_MAX {
             return Err(malformed());
@@ -107,14 +107,14 @@ impl TrailerSection {
         Ok(())
     }
 
-    fn complete(&mut self) -> Result<Complete, S3Error> {
+    fn complete(&mut self) -> Result<CompleteTrailer, S3Error> {
         if self.announced.is_some() && self.checksum.is_none() {
             return Err(malformed());
         }
         if self.is_signed && self.announced.is_some() && self.signature.is_none() {
             return Err(S3Error::new(ErrorCode::SignatureDoesNotMatch));
         }
-        Ok(Complete {
+        Ok(CompleteTrailer {
             trailers: Trailers {
                 checksum: self.checksum.take(),
             },

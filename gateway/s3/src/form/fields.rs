@@ -4,7 +4,7 @@ use super::{malformed, missing};
 use crate::error::{ErrorCode, S3Error};
 use crate::headers::{METADATA_PREFIX, STORED};
 use crate::names::object_key;
-use crate::tags::{TAGGING, Tagged};
+use crate::tags::{TAGGING, TagTarget};
 use crate::xml::escape;
 use crate::xml::tagging::read_tagging;
 use crate::xml::write::DECLARATION;
@@ -42,13 +42,13 @@ const KEPT: [&str; 8] = [
 
 /// The fields that precede the file, with unique lower-case names.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Form {
+pub struct PostForm {
     fields: Vec<(String, String)>,
 }
 
 /// The answer that a browser gets for a stored file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Success {
+pub enum SuccessAction {
     /// A redirect to this URL.
     Redirect(String),
     /// 200 or 204.
@@ -57,7 +57,7 @@ pub enum Success {
     Document,
 }
 
-impl Form {
+impl PostForm {
     pub(super) fn new(sent: Vec<(String, String)>, file_name: &str) -> Result<Self, S3Error> {
         // Some browsers send the whole path.
         let file_name = file_name.rsplit(['/', '\\']).next().unwrap_or_default();
@@ -166,15 +166,15 @@ impl Form {
 
     /// The answer that the browser should get. An invalid address counts as absent, as on S3.
     #[must_use]
-    pub fn success(&self, bucket: &str, key: &str, etag: &str) -> Success {
+    pub fn success(&self, bucket: &str, key: &str, etag: &str) -> SuccessAction {
         let address = REDIRECTS.iter().find_map(|name| self.get(name));
         if let Some(address) = address.and_then(|address| redirect(address, bucket, key, etag)) {
-            return Success::Redirect(address);
+            return SuccessAction::Redirect(address);
         }
         match self.get("success_action_status").map(str::trim) {
-            Some("200") => Success::Empty(200),
-            Some("201") => Success::Document,
-            _ => Success::Empty(204),
+            Some("200") => SuccessAction::Empty(200),
+            Some("201") => SuccessAction::Document,
+            _ => SuccessAction::Empty(204),
         }
     }
 }
@@ -198,7 +198,7 @@ fn may_repeat(name: &str) -> bool {
 
 /// Converts a tagging document to the value of the tagging header.
 fn tagging(document: &str) -> Result<String, S3Error> {
-    let tags = read_tagging(document.as_bytes(), Tagged::Object)?;
+    let tags = read_tagging(document.as_bytes(), TagTarget::Object)?;
     let encoded = |text: &str| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
     let pairs = tags
         .iter()
@@ -256,9 +256,9 @@ pub fn write_posted(location: &str, bucket: &str, key: &str, etag: &str) -> Stri
 pub(super) mod tests {
     use super::*;
 
-    pub(in crate::form) fn form(fields: &[(&str, &str)]) -> Form {
+    pub(in crate::form) fn form(fields: &[(&str, &str)]) -> PostForm {
         let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
-        Form::new(fields.iter().map(owned).collect(), "f.txt").unwrap()
+        PostForm::new(fields.iter().map(owned).collect(), "f.txt").unwrap()
     }
 
     #[test]
@@ -326,7 +326,7 @@ pub(super) mod tests {
                 "http://a.test?y=1&bucket=bkt&key=a%20b&etag=%22e%22#z",
             ),
         ] {
-            assert_eq!(to(address), Success::Redirect(owed.to_owned()));
+            assert_eq!(to(address), SuccessAction::Redirect(owed.to_owned()));
         }
         for none in [
             "",
@@ -335,16 +335,16 @@ pub(super) mod tests {
             "https://a.test/\r\nx: y",
             "ftp://a.test",
         ] {
-            assert_eq!(to(none), Success::Empty(204), "{none}");
+            assert_eq!(to(none), SuccessAction::Empty(204), "{none}");
         }
         assert_eq!(
             told(&[("success_action_status", "200")]),
-            Success::Empty(200)
+            SuccessAction::Empty(200)
         );
-        assert_eq!(told(&[("success_action_status", "201")]), Success::Document);
+        assert_eq!(told(&[("success_action_status", "201")]), SuccessAction::Document);
         assert_eq!(
             told(&[("success_action_status", "404")]),
-            Success::Empty(204)
+            SuccessAction::Empty(204)
         );
     }
 
@@ -354,18 +354,18 @@ pub(super) mod tests {
             "redirect".to_owned(),
             "http://a.test/?f=${filename}".to_owned(),
         )];
-        let form = Form::new(fields, "my photo&#.jpg").unwrap();
+        let form = PostForm::new(fields, "my photo&#.jpg").unwrap();
         let location = "http://a.test/?f=my%20photo%26%23.jpg&bucket=b&key=k&etag=%22e%22";
         assert_eq!(
             form.success("b", "k", "e"),
-            Success::Redirect(location.to_owned())
+            SuccessAction::Redirect(location.to_owned())
         );
     }
 
     #[test]
     fn the_name_of_a_file_cannot_make_a_form_large() {
         let fields = vec![("a".to_owned(), FILE_NAME.repeat(900))];
-        let refused = Form::new(fields, &"x".repeat(9_000)).unwrap_err();
+        let refused = PostForm::new(fields, &"x".repeat(9_000)).unwrap_err();
         assert_eq!(refused.code, ErrorCode::MaxPostPreDataLengthExceededError);
     }
 }

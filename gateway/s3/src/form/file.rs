@@ -17,11 +17,11 @@ pub struct FileReader {
     /// delimiter does not follow.
     held: usize,
     /// What followed the delimiter; `None`: it has not arrived yet.
-    behind: Option<Behind>,
+    behind: Option<TrailingState>,
 }
 
 #[derive(Default)]
-struct Behind {
+struct TrailingState {
     /// A line end, or two hyphens.
     first: Vec<u8>,
     bytes: usize,
@@ -52,7 +52,7 @@ impl FileReader {
             let pairs = awaited.iter().zip(&input);
             let same = pairs.take_while(|(awaited, byte)| awaited == byte).count();
             if same == awaited.len() {
-                return self.behind.insert(Behind::default()).take(&input[same..]);
+                return self.behind.insert(TrailingState::default()).take(&input[same..]);
             }
             if same == input.len() {
                 self.held += same;
@@ -67,7 +67,7 @@ impl FileReader {
             if !input.is_empty() {
                 data.push(input);
             }
-            let first = self.behind.insert(Behind::default());
+            let first = self.behind.insert(TrailingState::default());
             return first.take(&behind[delimiter.len()..]);
         }
         let last = input.len().saturating_sub(delimiter.len() - 1);
@@ -96,7 +96,7 @@ impl FileReader {
     }
 }
 
-impl Behind {
+impl TrailingState {
     fn take(&mut self, input: &[u8]) -> Result<(), S3Error> {
         self.bytes += input.len();
         let missing = 2 - self.first.len();

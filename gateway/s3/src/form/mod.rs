@@ -10,9 +10,9 @@ mod policy;
 mod policy_syntax;
 mod reader;
 
-pub use fields::{Form, Success, encoded_key, write_posted};
+pub use fields::{PostForm, SuccessAction, encoded_key, write_posted};
 pub use file::{BEHIND_BYTES_MAX, FileReader};
-pub use policy::Policy;
+pub use policy::PostPolicy;
 pub use reader::{FormReader, boundary};
 
 use super::error::{ErrorCode, S3Error};

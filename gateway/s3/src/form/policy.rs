@@ -1,7 +1,7 @@
 //! The policy of a form: when it expires, and what the fields may be
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/sigv4-HTTPPOSTConstructPolicy.html>).
 
-use super::fields::Form;
+use super::fields::PostForm;
 use super::policy_syntax::to_strict_json;
 use crate::error::{ErrorCode, S3Error};
 use crate::sigv4::FileSize;
@@ -13,7 +13,7 @@ use serde_json::Value;
 
 /// A parsed policy.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Policy {
+pub struct PostPolicy {
     expires_ms: u64,
     conditions: Vec<Condition>,
     size: FileSize,
@@ -42,7 +42,7 @@ const FREE: [&str; 4] = ["awsaccesskeyid", "policy", "signature", "x-amz-signatu
 /// The field whose value `starts-with` treats as a comma-separated list.
 const LISTS: &str = "content-type";
 
-impl Policy {
+impl PostPolicy {
     /// Reads a policy from the form's base64 field.
     ///
     /// # Errors
@@ -117,7 +117,7 @@ impl Policy {
     ///
     /// # Errors
     /// `AccessDenied`, naming what is not allowed.
-    pub fn check(&self, form: &Form, bucket: &str, now_ms: u64) -> Result<FileSize, S3Error> {
+    pub fn check(&self, form: &PostForm, bucket: &str, now_ms: u64) -> Result<FileSize, S3Error> {
         if now_ms >= self.expires_ms {
             return Err(denied("Policy expired."));
         }
@@ -189,11 +189,11 @@ mod tests {
 
     const NOW_MS: u64 = 1_800_000_000_000;
 
-    fn read(document: &str) -> Result<Policy, ErrorCode> {
-        Policy::read(&BASE64.encode(document)).map_err(|error| error.code)
+    fn read(document: &str) -> Result<PostPolicy, ErrorCode> {
+        PostPolicy::read(&BASE64.encode(document)).map_err(|error| error.code)
     }
 
-    fn with(conditions: &str) -> Result<Policy, ErrorCode> {
+    fn with(conditions: &str) -> Result<PostPolicy, ErrorCode> {
         read(&format!(
             r#"{{"expiration": "2099-01-01T00:00:00.000Z", "conditions": [{conditions}]}}"#
         ))
@@ -237,7 +237,7 @@ mod tests {
             let owed = Err(ErrorCode::InvalidPolicyDocument);
             assert_eq!(with(condition), owed, "{condition}");
         }
-        assert!(Policy::read("%").is_err());
+        assert!(PostPolicy::read("%").is_err());
     }
 
     #[test]

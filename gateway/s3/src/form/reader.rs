@@ -1,6 +1,6 @@
 //! The front of a form's body: its fields, up to the first byte of the file (RFC 7578).
 
-use super::fields::Form;
+use super::fields::PostForm;
 use super::malformed;
 use super::parameters::parameters;
 use crate::error::{ErrorCode, S3Error};
@@ -58,12 +58,12 @@ pub struct FormReader {
     searched: usize,
     /// How many bytes have been parsed.
     taken: usize,
-    next: Next,
+    next: FormToken,
     fields: Vec<(String, String)>,
 }
 
 /// What the buffer begins with.
-enum Next {
+enum FormToken {
     /// The first delimiter.
     Start,
     /// A line end, or the two hyphens after the last part.
@@ -84,7 +84,7 @@ impl FormReader {
             buffer: BytesMut::from(&b"\r\n"[..]),
             searched: 0,
             taken: 0,
-            next: Next::Start,
+            next: FormToken::Start,
             fields: Vec::new(),
         }
     }
@@ -94,51 +94,51 @@ impl FormReader {
     /// # Errors
     /// `MalformedPOSTRequest`; `MaxPostPreDataLengthExceededError` for too much data before the file; `InvalidArgument` for a
     /// form without a file, or with a repeated field.
-    pub fn push(&mut self, input: &[u8]) -> Result<Option<(Form, Bytes)>, S3Error> {
+    pub fn push(&mut self, input: &[u8]) -> Result<Option<(PostForm, Bytes)>, S3Error> {
         self.buffer.extend_from_slice(input);
         loop {
             let step = match &mut self.next {
-                Next::Start if self.buffer.len() < self.delimiter.len() => None,
-                Next::Start if self.buffer.starts_with(&self.delimiter) => {
-                    Some((self.delimiter.len(), Next::Part))
+                FormToken::Start if self.buffer.len() < self.delimiter.len() => None,
+                FormToken::Start if self.buffer.starts_with(&self.delimiter) => {
+                    Some((self.delimiter.len(), FormToken::Part))
                 }
-                Next::Start => return Err(malformed()),
-                Next::Part => match self.buffer.get(..2) {
+                FormToken::Start => return Err(malformed()),
+                FormToken::Part => match self.buffer.get(..2) {
                     None => None,
-                    Some(b"\r\n") => Some((2, Next::Head)),
+                    Some(b"\r\n") => Some((2, FormToken::Head)),
                     Some(b"--") => return Err(no_file()),
                     Some(_) => return Err(malformed()),
                 },
-                Next::Head => match self.find(b"\r\n\r\n") {
+                FormToken::Head => match self.find(b"\r\n\r\n") {
                     None => None,
                     Some(end) => {
-                        let part = Part::read(&self.buffer[..end])?;
+                        let part = PartHeaders::read(&self.buffer[..end])?;
                         let len = end + 4;
                         if part.name.eq_ignore_ascii_case("file") {
                             self.buffer.advance(len);
                             self.check_size(self.taken + len)?;
                             let fields = std::mem::take(&mut self.fields);
-                            let form = Form::new(fields, &part.file_name)?;
+                            let form = PostForm::new(fields, &part.file_name)?;
                             return Ok(Some((form, self.buffer.split().freeze())));
                         }
-                        Some((len, Next::Value(part.name)))
+                        Some((len, FormToken::Value(part.name)))
                     }
                 },
-                Next::Value(name) => {
+                FormToken::Value(name) => {
                     let name = std::mem::take(name);
                     let delimiter = std::mem::take(&mut self.delimiter);
                     let found = self.find(&delimiter);
                     self.delimiter = delimiter;
                     match found {
                         None => {
-                            self.next = Next::Value(name);
+                            self.next = FormToken::Value(name);
                             None
                         }
                         Some(end) => {
                             let value = std::str::from_utf8(&self.buffer[..end]);
                             let value = value.map_err(|_| malformed())?.to_owned();
                             self.fields.push((name, value));
-                            Some((end + self.delimiter.len(), Next::Part))
+                            Some((end + self.delimiter.len(), FormToken::Part))
                         }
                     }
                 }
@@ -179,12 +179,12 @@ impl FormReader {
 }
 
 /// What the headers of a part say.
-struct Part {
+struct PartHeaders {
     name: String,
     file_name: String,
 }
 
-impl Part {
+impl PartHeaders {
     fn read(head: &[u8]) -> Result<Self, S3Error> {
         let head = std::str::from_utf8(head).map_err(|_| malformed())?;
         let disposition = head.split("\r\n").find_map(|line| {

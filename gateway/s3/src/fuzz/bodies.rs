@@ -4,7 +4,7 @@ use super::{NOW_MS, checked};
 use crate::checksum::ChecksumAlgorithm;
 use crate::chunked::{ChunkFraming, ChunkedDecoder};
 use crate::error::S3Error;
-use crate::form::{FileReader, Form, FormReader, Policy};
+use crate::form::{FileReader, PostForm, FormReader, PostPolicy};
 use crate::sigv4::{FormAuth, Verifier, sign_chunk, sign_trailer, streaming_signer};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
@@ -72,7 +72,7 @@ fn form_with(fields: &[(&str, &str)]) -> String {
     )
 }
 
-fn read_form(pieces: &[&[u8]]) -> Result<(Form, Vec<u8>), S3Error> {
+fn read_form(pieces: &[&[u8]]) -> Result<(PostForm, Vec<u8>), S3Error> {
     let (mut reader, mut pieces) = (FormReader::new("edge"), pieces.iter());
     let (form, start) = loop {
         let piece = pieces.next().ok_or_else(|| reader.refuse_end())?;
@@ -123,7 +123,7 @@ fn fuzz_form_policies() {
     let example = r#"{"expiration": "2030-01-01T00:00:00.000Z", "conditions": [{"bucket": "b"},
         ["starts-with", "$key", "up/"], ["eq", "$acl", "private"], ["content-length-range", 1, 100]]}"#;
     fuzz("POST policies", &[example], |input| {
-        let policy = checked(Policy::read(&BASE64_STANDARD.encode(input)))?;
+        let policy = checked(PostPolicy::read(&BASE64_STANDARD.encode(input)))?;
         checked(policy.check(&form, "b", NOW_MS))
     });
 }

@@ -2,10 +2,10 @@
 
 use super::{NOW_MS, checked};
 use crate::error::S3Error;
-use crate::lifecycle::{Day, Smallest, Subject};
+use crate::lifecycle::{LifecycleDay, TransitionMinimumSize, RuleTarget};
 use crate::object_lock::begin;
-use crate::tags::Tagged;
-use crate::website::Visit;
+use crate::tags::TagTarget;
+use crate::website::WebsiteRequest;
 use crate::xml::{
     access_control, cors, lifecycle, object_lock, ownership, public_access_block, read_complete,
     read_create_bucket, read_delete, read_setting, read_versioning, tagging, website,
@@ -38,7 +38,7 @@ fn fuzz_cors() {
 fn fuzz_tags() {
     let example = "<?xml version=\"1.0\"?><Tagging><TagSet><Tag><Key>team</Key><Value>a b</Value></Tag>\
         <Tag><Key>&#233;</Key><Value/></Tag></TagSet></Tagging>";
-    let read = |input: &[u8]| tagging::read_tagging(input, Tagged::Object);
+    let read = |input: &[u8]| tagging::read_tagging(input, TagTarget::Object);
     round_trip("tags", &[example], read, tagging::write_tagging);
 }
 
@@ -54,7 +54,7 @@ fn fuzz_websites() {
          </RedirectAllRequestsTo></WebsiteConfiguration>",
     ];
     round_trip("websites", &examples, website::read_website, |site| {
-        let visit = Visit {
+        let visit = WebsiteRequest {
             query: "a=b",
             protocol: "http",
             host: "site",
@@ -80,11 +80,11 @@ fn fuzz_lifecycle_rules() {
          <AbortIncompleteMultipartUpload><DaysAfterInitiation>7</DaysAfterInitiation></AbortIncompleteMultipartUpload></Rule>\
          </LifecycleConfiguration>",
     ];
-    let smallest = Smallest::from_name("varies_by_storage_class").unwrap();
+    let smallest = TransitionMinimumSize::from_name("varies_by_storage_class").unwrap();
     let read = |input: &[u8]| lifecycle::read_lifecycle(input, smallest, || "id".to_owned());
     round_trip("lifecycle rules", &examples, read, |rules| {
-        let day = Day::lasting(Duration::from_hours(24));
-        let _ = rules.object_expires(day, Subject::marker("logs/a"), NOW_MS);
+        let day = LifecycleDay::lasting(Duration::from_hours(24));
+        let _ = rules.object_expires(day, RuleTarget::marker("logs/a"), NOW_MS);
         let _ = rules.upload_expires(day, "logs/a", NOW_MS);
         lifecycle::write_lifecycle(rules)
     });

@@ -3,10 +3,9 @@
 use super::documents::CORS;
 use super::{NOW_MS, checked};
 use crate::origin::{Origin, Peer};
-use ringfort_access::query_api::Form;
 use crate::error::{ErrorCode, S3Error};
 use crate::etag::ETag;
-use crate::meaning::Meaning;
+use crate::meaning::ParsedRequest;
 use crate::sigv4::{self, Client, Verifier};
 use crate::{
     access_list, checksum_headers, condition, copy_source, cors, form, headers, host, object_lock,
@@ -64,7 +63,7 @@ fn check_signatures(name: &str, examples: &[String]) {
         }
         sigv4::session_token(&parts)?;
         verifier.verify(&sigv4::parse(&parts)?, &parts, secret, now)?;
-        let Meaning { routed, headers } = Meaning::of(&parts, &[])?;
+        let ParsedRequest { routed, headers } = ParsedRequest::of(&parts, &[])?;
         routed.operation.require_supported()?;
         let acl = headers.unwrap_or(parts.headers).remove("x-amz-acl");
         Ok((
@@ -122,8 +121,8 @@ fn fuzz_routes_and_parameters() {
         let parts = to_request(input)?;
         let name = parts.headers.get("host").and_then(|it| it.to_str().ok());
         let _ = checked(host::website_bucket(name.unwrap_or_default(), &domains));
-        let query = Meaning::of(&parts, &domains)?.routed.query;
-        paging::Listing::of_objects(&query)?;
+        let query = ParsedRequest::of(&parts, &domains)?.routed.query;
+        paging::ListSelection::of_objects(&query)?;
         paging::max_uploads(&query)?;
         paging::max_parts(&query)?;
         paging::max_buckets(&query)?;
@@ -165,7 +164,7 @@ fn fuzz_headers() {
         let _ = checked(condition::WriteCondition::parse(sent));
         let _ = form::boundary(sent);
         let _ = payload::body_length(sent, true);
-        let _ = xml::write_object::WantedAttributes::from_headers(sent);
+        let _ = xml::write_object::RequestedAttributes::from_headers(sent);
         let _ = unsupported::refuse_unsupported_headers(
             crate::operation::Operation::PutObject,
             sent,
@@ -178,7 +177,7 @@ fn fuzz_headers() {
         tags::from_headers(sent)?;
         tags::are_copied(sent)?;
         storage_class::from_headers(sent)?;
-        access_list::Asked::from_headers(sent)?;
+        access_list::RequestedAcl::from_headers(sent)?;
         ownership::ObjectOwnership::from_headers(sent)?;
         copy_source::CopySource::from_headers(sent)?;
         object_lock::from_headers(sent, NOW_MS)
@@ -228,7 +227,7 @@ fn fuzz_preflights() {
     let rules = xml::cors::read_cors(CORS.as_bytes()).unwrap();
     let example = "origin:https://a.example.com\naccess-control-request-method:PUT\naccess-control-request-headers:x-a, X-B";
     fuzz("preflights", &[example], |input| {
-        let asked = checked(cors::Asked::of_preflight(&to_headers(input)))?;
+        let asked = checked(cors::CorsRequest::of_preflight(&to_headers(input)))?;
         let mut answer = HeaderMap::new();
         checked(rules.allow(&asked, &mut answer)).map(|()| {
             let origin = answer["access-control-allow-origin"]
@@ -292,12 +291,3 @@ fn fuzz_listing_tokens_and_version_ids() {
     });
 }
 
-#[test]
-fn fuzz_query_api_forms() {
-    let example = "Action=TagUser&MaxItems=10&Tags.member.1.Key=a+%C3%A9&Tags.member.2.Key=b";
-    fuzz("IAM and STS forms", &[example], |input| {
-        let form = Form::parse(input)?;
-        let _ = form.list("Tags", Some("Key"));
-        form.number("MaxItems")
-    });
-}

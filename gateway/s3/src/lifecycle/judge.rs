@@ -7,11 +7,11 @@ use std::time::Duration;
 
 /// The day that rules count in. A 24-hour day begins at midnight UTC; only tests shorten it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Day {
+pub struct LifecycleDay {
     ms: u64,
 }
 
-impl Day {
+impl LifecycleDay {
     /// Days of this length.
     #[must_use]
     pub fn lasting(length: Duration) -> Self {
@@ -35,7 +35,7 @@ impl Day {
 
 /// What a rule can apply to.
 #[derive(Clone, Copy, Debug)]
-pub struct Subject<'a> {
+pub struct RuleTarget<'a> {
     /// Its key.
     pub key: &'a str,
     /// Its size in bytes; 0 for a delete marker.
@@ -44,7 +44,7 @@ pub struct Subject<'a> {
     pub tags: Option<&'a Tags>,
 }
 
-impl<'a> Subject<'a> {
+impl<'a> RuleTarget<'a> {
     /// A delete marker.
     #[must_use]
     pub fn marker(key: &'a str) -> Self {
@@ -59,14 +59,14 @@ impl<'a> Subject<'a> {
 
 /// An older version's position relative to the newer ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Behind {
+pub struct NoncurrentPosition {
     /// When its successor was created, which made this version noncurrent.
     pub since_ms: u64,
     /// How many noncurrent versions are newer than this one.
     pub newer: u32,
 }
 
-impl Behind {
+impl NoncurrentPosition {
     /// The position after the newest version, which was created at that time.
     #[must_use]
     pub const fn newest(made_ms: u64) -> Self {
@@ -88,7 +88,7 @@ impl Behind {
 
 /// When something expires, and by which rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Fate<'a> {
+pub struct ScheduledExpiry<'a> {
     /// Milliseconds since 1970.
     pub at_ms: u64,
     /// The rule.
@@ -96,7 +96,7 @@ pub struct Fate<'a> {
 }
 
 impl Filter {
-    fn covers(&self, subject: Subject<'_>) -> bool {
+    fn covers(&self, subject: RuleTarget<'_>) -> bool {
         let has = |tag| subject.tags.is_none_or(|tags| tags.contains(tag));
         self.covers_key(subject.key)
             && self.size_above.is_none_or(|size| subject.size > size)
@@ -113,7 +113,7 @@ impl Filter {
 impl Lifecycle {
     /// When an object that is the newest version of its key expires.
     #[must_use]
-    pub fn object_expires(&self, day: Day, object: Subject<'_>, made_ms: u64) -> Option<Fate<'_>> {
+    pub fn object_expires(&self, day: LifecycleDay, object: RuleTarget<'_>, made_ms: u64) -> Option<ScheduledExpiry<'_>> {
         self.earliest(|rule| match rule.expiration? {
             _ if !rule.filter.covers(object) => None,
             Expiration::Days(days) => Some(day.midnight_after(made_ms, days)),
@@ -124,9 +124,9 @@ impl Lifecycle {
 
     /// When a delete marker that is its key's only version is removed.
     #[must_use]
-    pub fn lone_marker_expires(&self, day: Day, key: &str, made_ms: u64) -> Option<Fate<'_>> {
+    pub fn lone_marker_expires(&self, day: LifecycleDay, key: &str, made_ms: u64) -> Option<ScheduledExpiry<'_>> {
         self.earliest(|rule| match rule.expiration? {
-            _ if !rule.filter.covers(Subject::marker(key)) => None,
+            _ if !rule.filter.covers(RuleTarget::marker(key)) => None,
             Expiration::Days(days) => Some(day.midnight_after(made_ms, days)),
             Expiration::From(time_ms) => Some(time_ms),
             Expiration::LoneMarker(is_removed) => is_removed.then_some(made_ms),
@@ -137,10 +137,10 @@ impl Lifecycle {
     #[must_use]
     pub fn older_expires(
         &self,
-        day: Day,
-        version: Subject<'_>,
-        behind: Behind,
-    ) -> Option<Fate<'_>> {
+        day: LifecycleDay,
+        version: RuleTarget<'_>,
+        behind: NoncurrentPosition,
+    ) -> Option<ScheduledExpiry<'_>> {
         self.earliest(|rule| {
             let expiration = rule.older?;
             let has_newer = expiration.newer.is_none_or(|newer| behind.newer >= newer);
@@ -151,7 +151,7 @@ impl Lifecycle {
 
     /// When an upload is aborted.
     #[must_use]
-    pub fn upload_expires(&self, day: Day, key: &str, initiated_ms: u64) -> Option<Fate<'_>> {
+    pub fn upload_expires(&self, day: LifecycleDay, key: &str, initiated_ms: u64) -> Option<ScheduledExpiry<'_>> {
         self.earliest(|rule| {
             let days = rule.abort_days?;
             (rule.filter.covers_key(key)).then(|| day.midnight_after(initiated_ms, days))
@@ -181,9 +181,9 @@ impl Lifecycle {
         self.rules.iter().filter(|rule| rule.is_enabled)
     }
 
-    fn earliest(&self, at_ms: impl Fn(&Rule) -> Option<u64>) -> Option<Fate<'_>> {
+    fn earliest(&self, at_ms: impl Fn(&Rule) -> Option<u64>) -> Option<ScheduledExpiry<'_>> {
         self.enabled()
-            .filter_map(|rule| at_ms(rule).map(|at_ms| Fate { at_ms, rule }))
+            .filter_map(|rule| at_ms(rule).map(|at_ms| ScheduledExpiry { at_ms, rule }))
             .min_by_key(|fate| fate.at_ms)
     }
 }

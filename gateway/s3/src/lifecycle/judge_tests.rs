@@ -1,10 +1,10 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
 
-use super::super::{FilterPlace, OlderExpiration};
+use super::super::{FilterPlace, NoncurrentExpiration};
 use super::*;
 use crate::time::parse_iso8601;
 
-const DAY: Day = Day { ms: 86_400_000 };
+const DAY: LifecycleDay = LifecycleDay { ms: 86_400_000 };
 
 fn at(text: &str) -> u64 {
     parse_iso8601(text).unwrap()
@@ -39,15 +39,15 @@ fn of(rules: Vec<Rule>) -> Lifecycle {
     }
 }
 
-fn object(key: &str) -> Subject<'_> {
-    Subject {
+fn object(key: &str) -> RuleTarget<'_> {
+    RuleTarget {
         key,
         size: 10,
         tags: None,
     }
 }
 
-fn told(fate: Option<Fate<'_>>) -> Option<(&str, u64)> {
+fn told(fate: Option<ScheduledExpiry<'_>>) -> Option<(&str, u64)> {
     fate.map(|fate| (fate.rule.id.as_str(), fate.at_ms))
 }
 
@@ -62,7 +62,7 @@ fn days_end_at_the_next_midnight() {
     ] {
         assert_eq!(DAY.midnight_after(at(made), days), at(expires), "{made}");
     }
-    assert_eq!(Day::lasting(Duration::ZERO).midnight_after(7, 1), 9);
+    assert_eq!(LifecycleDay::lasting(Duration::ZERO).midnight_after(7, 1), 9);
     assert_eq!(DAY.midnight_after(u64::MAX, u32::MAX), u64::MAX);
 }
 
@@ -101,17 +101,17 @@ fn a_filter_covers_what_meets_all_of_its_conditions() {
         size_below: Some(8),
     };
     let tags = vec![tag("a"), tag("b"), tag("c")];
-    let covers = |key, size, tags| filter.covers(Subject { key, size, tags });
+    let covers = |key, size, tags| filter.covers(RuleTarget { key, size, tags });
     assert!(covers("p/", 6, Some(&tags)) && covers("p/", 7, None));
     assert!(!covers("q/", 6, Some(&tags)));
     assert!(!covers("p/", 5, Some(&tags)) && !covers("p/", 8, Some(&tags)));
     assert!(!covers("p/", 6, Some(&vec![tag("a")])));
-    assert!(!filter.covers(Subject::marker("p/")));
+    assert!(!filter.covers(RuleTarget::marker("p/")));
     let small = Filter {
         size_below: Some(1),
         ..Filter::default()
     };
-    assert!(small.covers(Subject::marker("k")) && !small.covers(object("k")));
+    assert!(small.covers(RuleTarget::marker("k")) && !small.covers(object("k")));
 }
 
 #[test]
@@ -132,13 +132,13 @@ fn a_delete_marker_goes_when_it_is_all_there_is() {
 #[test]
 fn an_older_version_goes_by_its_age_as_such_and_by_how_many_are_newer() {
     let rules = of(vec![Rule {
-        older: Some(OlderExpiration {
+        older: Some(NoncurrentExpiration {
             days: 2,
             newer: Some(1),
         }),
         ..rule("r")
     }]);
-    let newest = Behind::newest(at("2026-01-05T01:00:00Z"));
+    let newest = NoncurrentPosition::newest(at("2026-01-05T01:00:00Z"));
     let expires = |behind| told(rules.older_expires(DAY, object("k"), behind));
     assert_eq!(expires(newest), None);
     let second = newest.next(at("2026-01-03T01:00:00Z"), true);
@@ -191,9 +191,9 @@ proptest::proptest! {
     /// Of versions that are all old enough, exactly as many stay as the rule says.
     #[test]
     fn as_many_older_versions_stay_as_the_rule_says(count in 0_u32..20, kept in 1_u32..10) {
-        let older = Some(OlderExpiration { days: 1, newer: Some(kept) });
+        let older = Some(NoncurrentExpiration { days: 1, newer: Some(kept) });
         let rules = of(vec![Rule { older, ..rule("r") }]);
-        let mut behind = Behind::newest(0);
+        let mut behind = NoncurrentPosition::newest(0);
         let mut stay = 0;
         for _ in 0..count {
             let stays = rules.older_expires(DAY, object("k"), behind).is_none();
@@ -211,7 +211,7 @@ proptest::proptest! {
         tagged.filter.tags = vec![tag.clone()];
         let rules = of(vec![tagged, expiring("s", "", Expiration::Days(3))]);
         let tags = if has { vec![tag] } else { Vec::new() };
-        let known = Subject { tags: Some(&tags), ..object("k") };
+        let known = RuleTarget { tags: Some(&tags), ..object("k") };
         let at_ms = |subject| rules.object_expires(DAY, subject, 0).unwrap().at_ms;
         proptest::prop_assert!(at_ms(object("k")) <= at_ms(known));
         proptest::prop_assert!(rules.asks_for_tags("k"));

@@ -5,7 +5,7 @@
 
 mod judge;
 
-pub use judge::{Behind, Day, Fate, Subject};
+pub use judge::{NoncurrentPosition, LifecycleDay, ScheduledExpiry, RuleTarget};
 
 use ringfort_types::labels::Tags;
 use serde::{Deserialize, Serialize};
@@ -18,12 +18,12 @@ pub struct Lifecycle {
     /// In the order of the document.
     pub rules: Vec<Rule>,
     /// Which objects are too small for transitions: only echoed, because there are no transitions.
-    pub smallest: Smallest,
+    pub smallest: TransitionMinimumSize,
 }
 
 /// Values of `x-amz-transition-default-minimum-object-size`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Smallest {
+pub enum TransitionMinimumSize {
     /// 128 KiB for every storage class.
     #[default]
     AllStorageClasses128K,
@@ -43,7 +43,7 @@ pub struct Rule {
     /// When the newest version of a key expires.
     pub expiration: Option<Expiration>,
     /// When older versions are removed.
-    pub older: Option<OlderExpiration>,
+    pub older: Option<NoncurrentExpiration>,
     /// An upload is aborted this many days after its creation.
     pub abort_days: Option<u32>,
 }
@@ -88,7 +88,7 @@ pub enum Expiration {
 
 /// A noncurrent version is removed once both conditions hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OlderExpiration {
+pub struct NoncurrentExpiration {
     /// It was replaced at least this many days ago.
     pub days: u32,
     /// At least this many noncurrent versions of the key are newer.
@@ -114,7 +114,7 @@ impl Lifecycle {
     }
 }
 
-impl Smallest {
+impl TransitionMinimumSize {
     /// The header that carries it, in requests and responses.
     pub const HEADER: &str = "x-amz-transition-default-minimum-object-size";
 

@@ -6,7 +6,7 @@ use crate::checksum::ChecksumAlgorithm;
 use crate::checksum_headers::RequestChecksums;
 use crate::chunked::{ChunkFraming, ChunkedDecoder, Trailers};
 use crate::error::{ErrorCode, S3Error};
-use crate::sigv4::{FileSize, PayloadMode, Verified};
+use crate::sigv4::{FileSize, PayloadMode, VerifiedRequest};
 use bytes::Bytes;
 use http::HeaderMap;
 
@@ -28,7 +28,7 @@ impl PayloadReader {
     /// # Errors
     /// What S3 answers to a body without a length, or with checksum headers that contradict themselves.
     pub fn new(
-        verified: &Verified,
+        verified: &VerifiedRequest,
         headers: &HeaderMap,
         default_checksum: Option<ChecksumAlgorithm>,
     ) -> Result<Self, S3Error> {
@@ -46,7 +46,7 @@ impl PayloadReader {
     /// # Errors
     /// What S3 answers to a body without a length, or with a malformed `Content-MD5`.
     pub fn for_document_about_an_object(
-        verified: &Verified,
+        verified: &VerifiedRequest,
         headers: &HeaderMap,
     ) -> Result<Self, S3Error> {
         verified.refuse_streaming()?;
@@ -59,7 +59,7 @@ impl PayloadReader {
     }
 
     fn with_checksums(
-        verified: &Verified,
+        verified: &VerifiedRequest,
         headers: &HeaderMap,
         checksums: RequestChecksums,
         default_checksum: Option<ChecksumAlgorithm>,

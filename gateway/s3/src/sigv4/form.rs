@@ -3,7 +3,7 @@
 use super::policy::verify_policy_signature;
 use super::request_time::RequestTime;
 use super::scope::Credential;
-use super::verify::{Signing, Verified, Verifier};
+use super::verify::{SignatureInfo, VerifiedRequest, Verifier};
 use super::{ALGORITHM, version_2};
 use crate::error::{ErrorCode, S3Error};
 
@@ -16,7 +16,7 @@ pub struct FormAuth {
     session_token: Option<String>,
     /// `None`: Signature Version 2.
     scope: Option<Credential>,
-    signing: Signing,
+    signing: SignatureInfo,
 }
 
 /// How many bytes a file may have. The length of a form's file is known only at its end.
@@ -71,7 +71,7 @@ impl FormAuth {
                 signature: needed("signature")?,
                 session_token,
                 scope: None,
-                signing: Signing::VERSION_2,
+                signing: SignatureInfo::VERSION_2,
             }));
         }
         let refused = |name: &'static str, why| {
@@ -98,7 +98,7 @@ impl FormAuth {
             signature: needed("x-amz-signature")?,
             session_token,
             scope: Some(scope),
-            signing: Signing::version_4(&time),
+            signing: SignatureInfo::version_4(&time),
         }))
     }
 
@@ -126,7 +126,7 @@ impl Verifier {
     ///
     /// # Errors
     /// `SignatureDoesNotMatch`; `InvalidArgument` for another region, `InvalidRequest` for a version that is not allowed.
-    pub fn verify_form(&self, auth: &FormAuth, secret: &str) -> Result<Verified, S3Error> {
+    pub fn verify_form(&self, auth: &FormAuth, secret: &str) -> Result<VerifiedRequest, S3Error> {
         match &auth.scope {
             Some(scope) => {
                 if scope.region != self.region() {
@@ -157,7 +157,7 @@ impl Verifier {
                 }
             }
         }
-        Ok(Verified::of_form(
+        Ok(VerifiedRequest::of_form(
             Some(auth.access_key_id.clone()),
             auth.signing,
         ))
@@ -166,8 +166,8 @@ impl Verifier {
 
 /// Admits an unsigned form, as far as the bucket owner allows.
 #[must_use]
-pub fn admit_anonymous_form() -> Verified {
-    Verified::of_form(None, Signing::default())
+pub fn admit_anonymous_form() -> VerifiedRequest {
+    VerifiedRequest::of_form(None, SignatureInfo::default())
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! AWS Signature Version 4, as S3 reads it: who signed this request, and for which body.
 //!
 //! Two steps, with the look-up of the secret between them: [`parse`] reads what the client claims, [`Verifier::verify`] verifies
-//! it. A [`Verified`] is created nowhere else, so a handler that has one needs no further check. Pure: the caller passes in the
+//! it. A [`VerifiedRequest`] is created nowhere else, so a handler that has one needs no further check. Pure: the caller passes in the
 //! time. Rules from <https://docs.aws.amazon.com/AmazonS3/latest/API/sig-v4-authenticating-requests.html>. [`version_2`]
 //! implements the previous version, which must be enabled explicitly. Signature Version 4A is refused. Permissions and the
 //! contents of a [`session_token`] are checked elsewhere.
@@ -33,7 +33,7 @@ pub use payload::PayloadMode;
 pub use policy::verify_policy_signature;
 pub use scope::Service;
 pub use session_token::session_token;
-pub use verify::{Signing, Verified, Verifier, admit_anonymous};
+pub use verify::{SignatureInfo, VerifiedRequest, Verifier, admit_anonymous};
 
 #[cfg(test)]
 pub(crate) use test_signer::{

@@ -41,18 +41,18 @@ impl AuthRequest {
 
 /// A claim made in the `Authorization` header.
 #[derive(Debug)]
-pub struct HeaderAuth(pub(super) Claim);
+pub struct HeaderAuth(pub(super) SignatureClaim);
 
 /// A claim made in the query, valid for a limited time.
 #[derive(Debug)]
 pub struct PresignedAuth {
-    pub(super) claim: Claim,
+    pub(super) claim: SignatureClaim,
     pub(super) expires_s: u32,
 }
 
 /// What header and query signatures have in common.
 #[derive(Debug)]
-pub(super) struct Claim {
+pub(super) struct SignatureClaim {
     pub(super) credential: Credential,
     pub(super) time: RequestTime,
     /// Sorted, without duplicates.
@@ -184,7 +184,7 @@ fn parse_header(
         )));
     }
     let payload = payload()?;
-    Ok(AuthRequest::Header(HeaderAuth(Claim {
+    Ok(AuthRequest::Header(HeaderAuth(SignatureClaim {
         credential,
         time,
         signed_headers,
@@ -277,7 +277,7 @@ fn parse_presigned(query: &Query, parts: &Parts) -> Result<PresignedAuth, S3Erro
         (None, None) => PayloadClaim::unsigned(),
     };
     Ok(PresignedAuth {
-        claim: Claim {
+        claim: SignatureClaim {
             credential,
             time,
             signed_headers,

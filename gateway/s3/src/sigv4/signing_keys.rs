@@ -1,6 +1,6 @@
 //! The keys that requests are signed with: one for each secret, day, region and service.
 
-use super::parse::Claim;
+use super::parse::SignatureClaim;
 use crate::sha256::Hmac;
 use aws_sigv4::sign::v4::generate_signing_key;
 use quick_cache::sync::Cache;
@@ -24,7 +24,7 @@ impl SigningKeys {
     }
 
     /// The key that the claim must be signed with.
-    pub(super) fn of(&self, secret: &str, claim: &Claim) -> Arc<SigningKey> {
+    pub(super) fn of(&self, secret: &str, claim: &SignatureClaim) -> Arc<SigningKey> {
         let (region, service) = (&claim.credential.region, claim.credential.service.name());
         let mut hasher = blake3::Hasher::new();
         for field in [claim.time.day(), region.as_str(), service, secret] {

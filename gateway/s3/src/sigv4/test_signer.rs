@@ -5,7 +5,7 @@ use super::chunk_signer::ChunkSigner;
 use super::parse::parse;
 use super::query::Query;
 use super::request_time::RequestTime;
-use super::verify::{Verified, Verifier};
+use super::verify::{VerifiedRequest, Verifier};
 use crate::error::S3Error;
 use aws_sigv4::sign::v4::{calculate_signature, generate_signing_key};
 use http::header::HeaderName;
@@ -180,11 +180,11 @@ impl Client {
 }
 
 /// Parses and verifies as the server does.
-pub(crate) fn verify(parts: &Parts) -> Result<Verified, S3Error> {
+pub(crate) fn verify(parts: &Parts) -> Result<VerifiedRequest, S3Error> {
     verify_at(parts, now())
 }
 
-pub(crate) fn verify_at(parts: &Parts, now: SystemTime) -> Result<Verified, S3Error> {
+pub(crate) fn verify_at(parts: &Parts, now: SystemTime) -> Result<VerifiedRequest, S3Error> {
     Verifier::new(REGION).verify(&parse(parts)?, parts, SECRET, now)
 }
 

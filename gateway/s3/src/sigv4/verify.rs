@@ -5,7 +5,7 @@ use super::canonical::{canonical_request, decode};
 use super::chunk_signer::{ChunkSigner, is_signature};
 use super::form::FileSize;
 use super::parse::{
-    AuthRequest, Claim, HeaderAuth, PresignedAuth, malformed_header, malformed_query,
+    AuthRequest, SignatureClaim, HeaderAuth, PresignedAuth, malformed_header, malformed_query,
     payload_header, use_version_4,
 };
 use super::payload::{PayloadKind, PayloadMode};
@@ -25,24 +25,24 @@ use time::OffsetDateTime;
 
 /// An authenticated or anonymous request. Invariants: only this file creates one; if it has an access key id, the signature was
 /// correct, covers `host` and every `x-amz-*` header, and is current.
-pub struct Verified {
+pub struct VerifiedRequest {
     access_key_id: Option<String>,
     payload: PayloadMode,
     signed_headers: Vec<HeaderName>,
     is_presigned: bool,
-    signing: Signing,
+    signing: SignatureInfo,
 }
 
 /// What a signature proves about itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Signing {
+pub struct SignatureInfo {
     /// Whether it is Signature Version 2.
     pub is_version_2: bool,
     /// When it was made, in seconds since 1970. URLs and forms of version 2 do not say.
     pub unix_s: Option<i64>,
 }
 
-impl Signing {
+impl SignatureInfo {
     pub(super) const VERSION_2: Self = Self {
         is_version_2: true,
         unix_s: None,
@@ -70,10 +70,10 @@ impl Signing {
     }
 }
 
-impl Verified {
+impl VerifiedRequest {
     /// The version and time of the signature.
     #[must_use]
-    pub const fn signing(&self) -> Signing {
+    pub const fn signing(&self) -> SignatureInfo {
         self.signing
     }
 
@@ -102,7 +102,7 @@ impl Verified {
     }
 
     /// The sender of a form. The signature covers the form's policy, which in turn covers every field.
-    pub(super) fn of_form(access_key_id: Option<String>, signing: Signing) -> Self {
+    pub(super) fn of_form(access_key_id: Option<String>, signing: SignatureInfo) -> Self {
         Self {
             access_key_id,
             signing,
@@ -186,12 +186,12 @@ impl Verifier {
         parts: &Parts,
         secret: &str,
         now_s: i64,
-    ) -> Result<Verified, S3Error> {
+    ) -> Result<VerifiedRequest, S3Error> {
         let unix_s = auth.check(parts, secret, now_s, self.version_2()?)?;
-        Ok(Verified {
-            signing: Signing {
+        Ok(VerifiedRequest {
+            signing: SignatureInfo {
                 unix_s,
-                ..Signing::VERSION_2
+                ..SignatureInfo::VERSION_2
             },
             access_key_id: Some(auth.access_key_id.clone()),
             is_presigned: auth.is_presigned(),
@@ -210,7 +210,7 @@ impl Verifier {
         parts: &Parts,
         secret: &str,
         now: SystemTime,
-    ) -> Result<Verified, S3Error> {
+    ) -> Result<VerifiedRequest, S3Error> {
         let now_s = OffsetDateTime::from(now).unix_timestamp();
         let (claim, is_presigned) = match auth {
             AuthRequest::Anonymous => return Err(S3Error::new(ErrorCode::AccessDenied)),
@@ -239,8 +239,8 @@ impl Verifier {
             let time = claim.time.basic().to_owned();
             ChunkSigner::new(signing_key, claim.credential.scope(), time, &signature)
         };
-        Ok(Verified {
-            signing: Signing::version_4(&claim.time),
+        Ok(VerifiedRequest {
+            signing: SignatureInfo::version_4(&claim.time),
             access_key_id: Some(claim.credential.access_key_id.clone()),
             payload: match claim.payload.kind {
                 PayloadKind::Hash(hash) => PayloadMode::Hash(hash),
@@ -257,7 +257,7 @@ impl Verifier {
     }
 
     /// SDKs read the region from the error and try again there.
-    fn check_region(&self, claim: &Claim, error: impl Fn(&str) -> S3Error) -> Result<(), S3Error> {
+    fn check_region(&self, claim: &SignatureClaim, error: impl Fn(&str) -> S3Error) -> Result<(), S3Error> {
         let region = &claim.credential.region;
         // The other services have no regions: clients send the region of AWS's endpoint.
         if *region == self.region || claim.credential.service != Service::S3 {
@@ -273,7 +273,7 @@ impl Verifier {
     /// Returns the signing key and the signature, which seed a chain of chunk signatures.
     fn check_signature(
         &self,
-        claim: &Claim,
+        claim: &SignatureClaim,
         parts: &Parts,
         is_presigned: bool,
         secret: &str,
@@ -376,7 +376,7 @@ fn with_spaces_for_tabs(headers: &HeaderMap) -> Option<HeaderMap> {
 /// # Errors
 /// `InvalidRequest` for signed chunks, which have no seed, and for chunks where no object is uploaded;
 /// `InvalidArgument` and `NotImplemented` as for a signed request.
-pub fn admit_anonymous(parts: &Parts) -> Result<Verified, S3Error> {
+pub fn admit_anonymous(parts: &Parts) -> Result<VerifiedRequest, S3Error> {
     let kind = payload_header(parts)?.map_or(PayloadKind::Unsigned, |claim| claim.kind);
     check_streaming(kind, &parts.method, true)?;
     let payload = match kind {
@@ -387,8 +387,8 @@ pub fn admit_anonymous(parts: &Parts) -> Result<Verified, S3Error> {
             return Err(no_seed_signature());
         }
     };
-    Ok(Verified {
-        signing: Signing::default(),
+    Ok(VerifiedRequest {
+        signing: SignatureInfo::default(),
         access_key_id: None,
         payload,
         signed_headers: Vec::new(),
@@ -396,7 +396,7 @@ pub fn admit_anonymous(parts: &Parts) -> Result<Verified, S3Error> {
     })
 }
 
-fn check_skew(claim: &Claim, now_s: i64) -> Result<(), S3Error> {
+fn check_skew(claim: &SignatureClaim, now_s: i64) -> Result<(), S3Error> {
     if claim.time.unix_s().abs_diff(now_s) <= MAX_SKEW_S.unsigned_abs() {
         return Ok(());
     }
@@ -409,7 +409,7 @@ fn check_skew(claim: &Claim, now_s: i64) -> Result<(), S3Error> {
         ))
 }
 
-fn check_lifetime(claim: &Claim, expires_s: u32, now_s: i64) -> Result<(), S3Error> {
+fn check_lifetime(claim: &SignatureClaim, expires_s: u32, now_s: i64) -> Result<(), S3Error> {
     let expiry_unix_s = claim.time.unix_s().saturating_add(i64::from(expires_s));
     if claim.time.unix_s() > now_s.saturating_add(MAX_SKEW_S) {
         return Err(

@@ -1,7 +1,7 @@
 //! Requests of <https://docs.aws.amazon.com/AmazonS3/latest/API/RESTAuthentication.html>, which gives their signatures.
 
 use super::super::parse::parse;
-use super::super::verify::{Verified, Verifier};
+use super::super::verify::{VerifiedRequest, Verifier};
 use super::*;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -17,7 +17,7 @@ fn request(method: &str, uri: &str, headers: &[(&'static str, &str)]) -> Parts {
     request.body(()).unwrap().into_parts().0
 }
 
-fn verify_at(parts: &Parts, now_s: u64) -> Result<Verified, ErrorCode> {
+fn verify_at(parts: &Parts, now_s: u64) -> Result<VerifiedRequest, ErrorCode> {
     let verifier = Verifier::new("us-east-1")
         .allowing_version_2(vec!["s3.us-west-1.amazonaws.com".to_owned()]);
     let now = UNIX_EPOCH + Duration::from_secs(now_s);

@@ -2,9 +2,9 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketAcl.html>).
 
 use super::OTHER_BYTES_MAX;
-use super::read::{Step, set_once, walk};
+use super::read::{ElementEvent, set_once, walk};
 use super::write::{Document, Owner};
-use crate::access_list::{Asked, grantee, group_uri};
+use crate::access_list::{RequestedAcl, grantee, group_uri};
 use crate::error::{ErrorCode, S3Error};
 use ringfort_types::access_list::{AccessList, Grant, Grantee, Permission};
 
@@ -21,15 +21,15 @@ const PERMISSIONS: [(Permission, &str); 5] = [
 ///
 /// # Errors
 /// `MalformedACLError`; `InvalidArgument`, `UnresolvableGrantByEmailAddress` for an invalid grantee.
-pub fn read_access_control(document: &[u8]) -> Result<(String, Asked), S3Error> {
+pub fn read_access_control(document: &[u8]) -> Result<(String, RequestedAcl), S3Error> {
     let malformed = || S3Error::new(ErrorCode::MalformedACLError);
     let (mut owner, mut list) = (None, None);
     let (mut named, mut permission) = (None, None);
     let mut grants = Vec::new();
     let mut nobody = None;
     let walked = walk(document, OTHER_BYTES_MAX, ROOT, |step| match step {
-        Step::Close(["Owner", "ID"], id) => set_once(&mut owner, id.trim().to_owned()),
-        Step::Close(
+        ElementEvent::Close(["Owner", "ID"], id) => set_once(&mut owner, id.trim().to_owned()),
+        ElementEvent::Close(
             [
                 "AccessControlList",
                 "Grant",
@@ -38,12 +38,12 @@ pub fn read_access_control(document: &[u8]) -> Result<(String, Asked), S3Error> 
             ],
             value,
         ) => set_once(&mut named, grantee(kind, value.trim())),
-        Step::Close(["AccessControlList", "Grant", "Permission"], name) => {
+        ElementEvent::Close(["AccessControlList", "Grant", "Permission"], name) => {
             let found = PERMISSIONS.iter().find(|(_, known)| *known == name.trim());
             let (found, _) = found.ok_or_else(malformed)?;
             set_once(&mut permission, *found)
         }
-        Step::Close(["AccessControlList", "Grant"], _) => {
+        ElementEvent::Close(["AccessControlList", "Grant"], _) => {
             match named.take().ok_or_else(malformed)? {
                 Ok(grantee) => grants.push(Grant {
                     grantee,
@@ -53,8 +53,8 @@ pub fn read_access_control(document: &[u8]) -> Result<(String, Asked), S3Error> 
             }
             Ok(())
         }
-        Step::Close(["AccessControlList"], _) => set_once(&mut list, ()),
-        Step::Open(_) | Step::Close(..) => Ok(()),
+        ElementEvent::Close(["AccessControlList"], _) => set_once(&mut list, ()),
+        ElementEvent::Open(_) | ElementEvent::Close(..) => Ok(()),
     });
     let owner = owner.filter(|id: &String| !id.is_empty());
     let Some((owner, ())) = owner.zip(list).filter(|_| walked.is_ok()) else {
@@ -62,7 +62,7 @@ pub fn read_access_control(document: &[u8]) -> Result<(String, Asked), S3Error> 
     };
     match nobody {
         Some(error) => Err(error),
-        None => Ok((owner, Asked::Grants(grants))),
+        None => Ok((owner, RequestedAcl::Grants(grants))),
     }
 }
 
@@ -105,11 +105,11 @@ pub fn write_access_control(list: &AccessList) -> String {
 mod tests {
     use super::super::write::tests::leaves;
     use super::*;
-    use crate::access_list::Canned;
+    use crate::access_list::CannedAcl;
 
     #[test]
     fn a_list_is_read_as_it_was_written() {
-        let canned = Asked::Canned(Canned::LogDeliveryWrite).list("a & b", "c");
+        let canned = RequestedAcl::Canned(CannedAcl::LogDeliveryWrite).list("a & b", "c");
         for list in [
             canned.unwrap(),
             AccessList::private("a"),
@@ -153,7 +153,7 @@ mod tests {
             "<Grantee><ID>me</ID></Grantee>",
             "<Permission>FULL_CONTROL</Permission>",
         );
-        let granted = Asked::Grants(vec![Grant::full("me")]);
+        let granted = RequestedAcl::Grants(vec![Grant::full("me")]);
         assert_eq!(grant(&format!("{me}{all}")), Ok(("me".to_owned(), granted)));
         for odd in [
             me.to_owned(),

@@ -2,7 +2,7 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketCors.html>).
 
 use super::OTHER_BYTES_MAX;
-use super::read::{Step, malformed, set_once, walk};
+use super::read::{ElementEvent, malformed, set_once, walk};
 use super::write::Document;
 use crate::cors::{Cors, CorsRule};
 use crate::error::{ErrorCode, S3Error};
@@ -22,8 +22,8 @@ pub fn read_cors(body: &[u8]) -> Result<Cors, S3Error> {
     }
     let (mut rules, mut rule) = (Vec::new(), CorsRule::default());
     walk(body, OTHER_BYTES_MAX, ROOT, |step| match step {
-        Step::Open(_) => Ok(()),
-        Step::Close(["CORSRule"], _) => {
+        ElementEvent::Open(_) => Ok(()),
+        ElementEvent::Close(["CORSRule"], _) => {
             let rule = std::mem::take(&mut rule);
             if rule.origins.is_empty() || rule.methods.is_empty() {
                 return Err(malformed());
@@ -31,8 +31,8 @@ pub fn read_cors(body: &[u8]) -> Result<Cors, S3Error> {
             rules.push(rule);
             Ok(())
         }
-        Step::Close(["CORSRule", name], text) => take(&mut rule, name, text.trim()),
-        Step::Close(..) => Err(malformed()),
+        ElementEvent::Close(["CORSRule", name], text) => take(&mut rule, name, text.trim()),
+        ElementEvent::Close(..) => Err(malformed()),
     })?;
     match rules.len() {
         0 => Err(malformed()),

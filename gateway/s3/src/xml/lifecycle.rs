@@ -1,11 +1,11 @@
 //! Reads and writes the document of lifecycle rules
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketLifecycleConfiguration.html>).
 
-use super::lifecycle_rule::Draft;
-use super::read::{Step, malformed, walk};
+use super::lifecycle_rule::RuleBuilder;
+use super::read::{ElementEvent, malformed, walk};
 use super::write::Document;
 use crate::error::{ErrorCode, S3Error};
-use crate::lifecycle::{Expiration, Filter, FilterPlace, Lifecycle, Rule, Smallest};
+use crate::lifecycle::{Expiration, Filter, FilterPlace, Lifecycle, Rule, TransitionMinimumSize};
 use std::collections::BTreeSet;
 
 const ROOT: &str = "LifecycleConfiguration";
@@ -19,27 +19,27 @@ const RULES_MAX: usize = 1_000;
 /// S3's error for a malformed document or invalid rules; `NotImplemented` for transitions.
 pub fn read_lifecycle(
     body: &[u8],
-    smallest: Smallest,
+    smallest: TransitionMinimumSize,
     mut new_id: impl FnMut() -> String,
 ) -> Result<Lifecycle, S3Error> {
     if body.is_empty() {
         return Err(ErrorCode::MissingRequestBodyError.into());
     }
-    let (mut rules, mut draft) = (Vec::new(), Draft::default());
+    let (mut rules, mut draft) = (Vec::new(), RuleBuilder::default());
     walk(body, LIFECYCLE_BYTES_MAX, ROOT, |step| match step {
-        Step::Open(_) => Ok(()),
-        Step::Close(["Rule"], _) => {
+        ElementEvent::Open(_) => Ok(()),
+        ElementEvent::Close(["Rule"], _) => {
             rules.push(std::mem::take(&mut draft));
             Ok(())
         }
-        Step::Close(["Rule", path @ ..], text) => draft.take(path, text),
-        Step::Close(..) => Err(malformed()),
+        ElementEvent::Close(["Rule", path @ ..], text) => draft.take(path, text),
+        ElementEvent::Close(..) => Err(malformed()),
     })?;
     if rules.is_empty() || rules.len() > RULES_MAX {
         return Err(malformed());
     }
     check_version(&rules)?;
-    let has_transitions = rules.iter().any(Draft::has_transition);
+    let has_transitions = rules.iter().any(RuleBuilder::has_transition);
     let rules = rules.into_iter().map(|draft| draft.finish(&mut new_id));
     let rules: Vec<Rule> = rules.collect::<Result<_, _>>()?;
     let mut ids = BTreeSet::new();
@@ -60,11 +60,11 @@ pub fn read_lifecycle(
 }
 
 /// Prefixes in the rules themselves belong to the first version of the API, and cannot be mixed with filters.
-fn check_version(rules: &[Draft]) -> Result<(), S3Error> {
-    if !rules.iter().any(Draft::has_filter) || !rules.iter().any(Draft::has_prefix) {
+fn check_version(rules: &[RuleBuilder]) -> Result<(), S3Error> {
+    if !rules.iter().any(RuleBuilder::has_filter) || !rules.iter().any(RuleBuilder::has_prefix) {
         return Ok(());
     }
-    let message = match rules.first().is_some_and(Draft::has_filter) {
+    let message = match rules.first().is_some_and(RuleBuilder::has_filter) {
         true => {
             "Base level prefix cannot be used in Lifecycle V2, prefixes are only supported in the Filter."
         }

@@ -3,9 +3,9 @@
 use super::read::{malformed, set_once};
 use super::tagging::TagList;
 use crate::error::{ErrorCode, S3Error};
-use crate::lifecycle::{Expiration, Filter, FilterPlace, OlderExpiration, Rule};
+use crate::lifecycle::{Expiration, Filter, FilterPlace, NoncurrentExpiration, Rule};
 use crate::storage_class;
-use crate::tags::{Tagged, to_set};
+use crate::tags::{TagTarget, to_set};
 use crate::time::parse_iso8601;
 use ringfort_types::labels::Tags;
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,7 +44,7 @@ const TRANSITION: [&str; 5] = [
 
 /// What the document says of a rule.
 #[derive(Default)]
-pub(super) struct Draft {
+pub(super) struct RuleBuilder {
     /// Text by its path below the rule.
     texts: BTreeMap<&'static str, String>,
     /// The conditions in `Filter`, and those in its `And`.
@@ -83,7 +83,7 @@ impl Conditions {
     }
 }
 
-impl Draft {
+impl RuleBuilder {
     /// Handles the end of an element inside the rule.
     pub(super) fn take(&mut self, path: &[&str], text: String) -> Result<(), S3Error> {
         match path {
@@ -218,7 +218,7 @@ impl Draft {
         }))
     }
 
-    fn older(&self) -> Result<Option<OlderExpiration>, S3Error> {
+    fn older(&self) -> Result<Option<NoncurrentExpiration>, S3Error> {
         const ACTION: &str = "NoncurrentVersionExpiration";
         const NEWER: &str = "NoncurrentVersionExpiration/NewerNoncurrentVersions";
         if !self.texts.contains_key(ACTION) {
@@ -226,7 +226,7 @@ impl Draft {
         }
         let newer = self.text(NEWER);
         let newer = newer.map(|newer| positive(newer, NEWER, ACTION));
-        Ok(Some(OlderExpiration {
+        Ok(Some(NoncurrentExpiration {
             days: self.days("NoncurrentVersionExpiration/NoncurrentDays", ACTION)?,
             newer: newer.transpose()?,
         }))
@@ -290,7 +290,7 @@ fn check_filter(filter: &Filter) -> Result<(), S3Error> {
 fn check_tags(tags: Tags) -> Result<Tags, S3Error> {
     let mut keys = BTreeSet::new();
     for tag in &tags {
-        to_set(Tagged::Object, vec![tag.clone()]).map_err(|error| S3Error {
+        to_set(TagTarget::Object, vec![tag.clone()]).map_err(|error| S3Error {
             code: ErrorCode::InvalidRequest,
             ..error
         })?;

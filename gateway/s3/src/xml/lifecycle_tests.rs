@@ -1,7 +1,7 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 use super::*;
-use crate::lifecycle::OlderExpiration;
+use crate::lifecycle::NoncurrentExpiration;
 
 const ONE_DAY: &str = "<Expiration><Days>1</Days></Expiration>";
 const STATUS: &str = "<Status>Enabled</Status>";
@@ -9,7 +9,7 @@ const STATUS: &str = "<Status>Enabled</Status>";
 fn read(rules: &str) -> Result<Lifecycle, S3Error> {
     let body = format!("<LifecycleConfiguration xmlns='u'>{rules}</LifecycleConfiguration>");
     let mut count = 0;
-    read_lifecycle(body.as_bytes(), Smallest::default(), || {
+    read_lifecycle(body.as_bytes(), TransitionMinimumSize::default(), || {
         count += 1;
         format!("new-{count}")
     })
@@ -77,7 +77,7 @@ fn a_document_without_ids_that_is_set_again_changes_nothing() {
     let again = |document: &str| {
         let (mut made, mut count) = (BTreeSet::new(), 0);
         let body = format!("<LifecycleConfiguration>{document}</LifecycleConfiguration>");
-        let read = read_lifecycle(body.as_bytes(), Smallest::default(), || {
+        let read = read_lifecycle(body.as_bytes(), TransitionMinimumSize::default(), || {
             count += 1;
             made.insert(format!("other-{count}"));
             format!("other-{count}")
@@ -162,7 +162,7 @@ fn days_are_positive_and_dates_are_midnights() {
         argument,
         "'NoncurrentDays' for NoncurrentVersionExpiration",
     );
-    let kept = OlderExpiration {
+    let kept = NoncurrentExpiration {
         days: 3,
         newer: None,
     };

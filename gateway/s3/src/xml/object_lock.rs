@@ -2,13 +2,13 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutObjectLockConfiguration.html>).
 
 use super::OTHER_BYTES_MAX;
-use super::read::{Step, malformed, set_once, walk};
+use super::read::{ElementEvent, malformed, set_once, walk};
 use super::write::Document;
 use crate::error::{ErrorCode, S3Error};
 use crate::object_lock::{hold_name, mode_name, parse_hold, parse_mode};
 use crate::time::{iso8601, parse_iso8601};
 use ringfort_ring::register::lock::{Mode, Retention};
-use ringfort_types::locks::{BucketLock, DefaultRetention, Period};
+use ringfort_types::locks::{BucketLock, DefaultRetention, RetentionPeriod};
 
 /// S3's own limits (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/object-lock-managing.html>).
 const DAYS_MAX: u32 = 36_500;
@@ -22,14 +22,14 @@ pub fn read_configuration(document: &[u8]) -> Result<BucketLock, S3Error> {
     let (mut enabled, mut rule, mut retention) = (None, None, None);
     let (mut mode, mut days, mut years) = (None, None, None);
     read(document, "ObjectLockConfiguration", |step| match step {
-        Step::Open(_) => Ok(()),
-        Step::Close(["ObjectLockEnabled"], text) => set_once(&mut enabled, text),
-        Step::Close(["Rule", "DefaultRetention", "Mode"], text) => set_once(&mut mode, text),
-        Step::Close(["Rule", "DefaultRetention", "Days"], text) => set_once(&mut days, text),
-        Step::Close(["Rule", "DefaultRetention", "Years"], text) => set_once(&mut years, text),
-        Step::Close(["Rule", "DefaultRetention"], _) => set_once(&mut retention, ()),
-        Step::Close(["Rule"], _) => set_once(&mut rule, ()),
-        Step::Close(..) => Err(malformed()),
+        ElementEvent::Open(_) => Ok(()),
+        ElementEvent::Close(["ObjectLockEnabled"], text) => set_once(&mut enabled, text),
+        ElementEvent::Close(["Rule", "DefaultRetention", "Mode"], text) => set_once(&mut mode, text),
+        ElementEvent::Close(["Rule", "DefaultRetention", "Days"], text) => set_once(&mut days, text),
+        ElementEvent::Close(["Rule", "DefaultRetention", "Years"], text) => set_once(&mut years, text),
+        ElementEvent::Close(["Rule", "DefaultRetention"], _) => set_once(&mut retention, ()),
+        ElementEvent::Close(["Rule"], _) => set_once(&mut rule, ()),
+        ElementEvent::Close(..) => Err(malformed()),
     })?;
     if enabled.as_deref().map(str::trim) != Some("Enabled") || rule != retention {
         return Err(malformed());
@@ -39,8 +39,8 @@ pub fn read_configuration(document: &[u8]) -> Result<BucketLock, S3Error> {
     }
     let mode = read_mode(mode)?;
     let period = match (days, years) {
-        (Some(days), None) => Period::Days(read_count(&days, DAYS_MAX)?),
-        (None, Some(years)) => Period::Years(read_count(&years, YEARS_MAX)?),
+        (Some(days), None) => RetentionPeriod::Days(read_count(&days, DAYS_MAX)?),
+        (None, Some(years)) => RetentionPeriod::Years(read_count(&years, YEARS_MAX)?),
         _ => return Err(malformed()),
     };
     Ok(BucketLock {
@@ -58,8 +58,8 @@ pub fn write_configuration(lock: &BucketLock) -> String {
         document.open("DefaultRetention");
         document.text("Mode", mode_name(default.mode));
         match default.period {
-            Period::Days(days) => document.value("Days", days),
-            Period::Years(years) => document.value("Years", years),
+            RetentionPeriod::Days(days) => document.value("Days", days),
+            RetentionPeriod::Years(years) => document.value("Years", years),
         }
         document.close("DefaultRetention");
         document.close("Rule");
@@ -74,10 +74,10 @@ pub fn write_configuration(lock: &BucketLock) -> String {
 pub fn read_retention(document: &[u8]) -> Result<Option<Retention>, S3Error> {
     let (mut mode, mut until) = (None, None);
     read(document, "Retention", |step| match step {
-        Step::Open(_) => Ok(()),
-        Step::Close(["Mode"], text) => set_once(&mut mode, text),
-        Step::Close(["RetainUntilDate"], text) => set_once(&mut until, text),
-        Step::Close(..) => Err(malformed()),
+        ElementEvent::Open(_) => Ok(()),
+        ElementEvent::Close(["Mode"], text) => set_once(&mut mode, text),
+        ElementEvent::Close(["RetainUntilDate"], text) => set_once(&mut until, text),
+        ElementEvent::Close(..) => Err(malformed()),
     })?;
     if mode.is_none() && until.is_none() {
         return Ok(None);
@@ -106,9 +106,9 @@ pub fn write_retention(retention: &Retention) -> String {
 pub fn read_legal_hold(document: &[u8]) -> Result<bool, S3Error> {
     let mut status = None;
     read(document, "LegalHold", |step| match step {
-        Step::Open(_) => Ok(()),
-        Step::Close(["Status"], text) => set_once(&mut status, text),
-        Step::Close(..) => Err(malformed()),
+        ElementEvent::Open(_) => Ok(()),
+        ElementEvent::Close(["Status"], text) => set_once(&mut status, text),
+        ElementEvent::Close(..) => Err(malformed()),
     })?;
     let status = status.and_then(|text| parse_hold(text.trim()));
     status.ok_or_else(malformed)
@@ -125,7 +125,7 @@ pub fn write_legal_hold(is_on: bool) -> String {
 fn read(
     document: &[u8],
     root: &str,
-    visit: impl FnMut(Step<'_>) -> Result<(), S3Error>,
+    visit: impl FnMut(ElementEvent<'_>) -> Result<(), S3Error>,
 ) -> Result<(), S3Error> {
     if document.is_empty() {
         return Err(ErrorCode::MissingRequestBodyError.into());
@@ -165,7 +165,7 @@ mod tests {
 
     #[test]
     fn a_configuration_comes_back_as_it_was_set() {
-        for period in [Period::Days(1), Period::Years(100)] {
+        for period in [RetentionPeriod::Days(1), RetentionPeriod::Years(100)] {
             let default = DefaultRetention {
                 mode: Mode::Governance,
                 period,

@@ -2,7 +2,7 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketOwnershipControls.html>).
 
 use super::OTHER_BYTES_MAX;
-use super::read::{Step, malformed, set_once, walk};
+use super::read::{ElementEvent, malformed, set_once, walk};
 use super::write::Document;
 use crate::error::{ErrorCode, S3Error};
 use crate::ownership::ObjectOwnership;
@@ -19,10 +19,10 @@ pub fn read_ownership(document: &[u8]) -> Result<ObjectOwnership, S3Error> {
     }
     let (mut rule, mut ownership) = (None, None);
     walk(document, OTHER_BYTES_MAX, ROOT, |step| match step {
-        Step::Open(_) => Ok(()),
-        Step::Close(["Rule", "ObjectOwnership"], text) => set_once(&mut ownership, text),
-        Step::Close(["Rule"], _) => set_once(&mut rule, ()),
-        Step::Close(..) => Err(malformed()),
+        ElementEvent::Open(_) => Ok(()),
+        ElementEvent::Close(["Rule", "ObjectOwnership"], text) => set_once(&mut ownership, text),
+        ElementEvent::Close(["Rule"], _) => set_once(&mut rule, ()),
+        ElementEvent::Close(..) => Err(malformed()),
     })?;
     let ownership = ownership.and_then(|name| ObjectOwnership::from_name(name.trim()));
     ownership.ok_or_else(malformed)

@@ -2,7 +2,7 @@
 //! GetPublicAccessBlock.
 
 use super::OTHER_BYTES_MAX;
-use super::read::{Step, malformed, set_once, walk};
+use super::read::{ElementEvent, malformed, set_once, walk};
 use super::write::Document;
 use crate::error::{ErrorCode, S3Error};
 use crate::public_access_block::PublicAccessBlock;
@@ -41,13 +41,13 @@ pub fn read_public_access_block(document: &[u8]) -> Result<PublicAccessBlock, S3
         OTHER_BYTES_MAX,
         "PublicAccessBlockConfiguration",
         |step| match step {
-            Step::Open(_) => Ok(()),
-            Step::Close([name], text) => {
+            ElementEvent::Open(_) => Ok(()),
+            ElementEvent::Close([name], text) => {
                 let index = NAMES.iter().position(|known| known == name);
                 let slot = index.and_then(|index| found.get_mut(index));
                 set_once(slot.ok_or_else(malformed)?, text)
             }
-            Step::Close(..) => Err(malformed()),
+            ElementEvent::Close(..) => Err(malformed()),
         },
     )?;
     let is_on = |text: Option<String>| match text.as_deref().map(str::trim) {

@@ -14,7 +14,7 @@ const NAME_BYTES_MAX: usize = 128;
 
 /// One end of an element, as the walk meets it. Paths leave out the root.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Step<'a> {
+pub(super) enum ElementEvent<'a> {
     /// The element begins.
     Open(&'a [&'a str]),
     /// The element ends; `text` is its content. Blank text around child elements is dropped.
@@ -31,14 +31,14 @@ pub(super) fn walk(
     body: &[u8],
     bytes_max: usize,
     root: &str,
-    mut visit: impl FnMut(Step<'_>) -> Result<(), S3Error>,
+    mut visit: impl FnMut(ElementEvent<'_>) -> Result<(), S3Error>,
 ) -> Result<(), S3Error> {
     if body.len() > bytes_max || body.contains(&0) {
         return Err(malformed());
     }
     let text = std::str::from_utf8(body).map_err(|_| malformed())?;
     let mut reader = Reader::from_str(text.strip_prefix('\u{feff}').unwrap_or(text));
-    let mut walk = Walk {
+    let mut walk = DocumentReader {
         root,
         path: Vec::new(),
         open: Vec::new(),
@@ -83,7 +83,7 @@ fn predefined_entity(name: &str) -> Option<char> {
     }
 }
 
-struct Walk<'r> {
+struct DocumentReader<'r> {
     root: &'r str,
     /// Names of the open elements below the root.
     path: Vec<String>,
@@ -93,11 +93,11 @@ struct Walk<'r> {
     is_done: bool,
 }
 
-impl Walk<'_> {
+impl DocumentReader<'_> {
     fn open(
         &mut self,
         start: &BytesStart<'_>,
-        visit: &mut impl FnMut(Step<'_>) -> Result<(), S3Error>,
+        visit: &mut impl FnMut(ElementEvent<'_>) -> Result<(), S3Error>,
     ) -> Result<(), S3Error> {
         let name = start.local_name().into_inner();
         if self.is_done || self.open.len() == DEPTH_MAX || name.len() > NAME_BYTES_MAX {
@@ -121,12 +121,12 @@ impl Walk<'_> {
         self.open.push(Default::default());
         self.path.push(name.to_owned());
         let path: Vec<&str> = self.path.iter().map(String::as_str).collect();
-        visit(Step::Open(&path))
+        visit(ElementEvent::Open(&path))
     }
 
     fn close(
         &mut self,
-        visit: &mut impl FnMut(Step<'_>) -> Result<(), S3Error>,
+        visit: &mut impl FnMut(ElementEvent<'_>) -> Result<(), S3Error>,
     ) -> Result<(), S3Error> {
         let (mut text, has_children) = self.open.pop().ok_or_else(malformed)?;
         if has_children {
@@ -144,7 +144,7 @@ impl Walk<'_> {
             };
         }
         let path: Vec<&str> = self.path.iter().map(String::as_str).collect();
-        visit(Step::Close(&path, text))?;
+        visit(ElementEvent::Close(&path, text))?;
         self.path.pop();
         Ok(())
     }
@@ -188,7 +188,7 @@ mod tests {
     fn leaves(body: &[u8]) -> Result<Vec<String>, ErrorCode> {
         let mut seen = Vec::new();
         walk(body, 1 << 20, "R", |step| {
-            if let Step::Close(path, text) = step {
+            if let ElementEvent::Close(path, text) = step {
                 seen.push(format!("{}={text}", path.join("/")));
             }
             Ok(())

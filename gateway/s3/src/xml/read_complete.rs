@@ -4,7 +4,7 @@
 //! The list is checked for form and order; the caller checks whether the parts exist.
 
 use super::COMPLETE_BYTES_MAX;
-use super::read::{Step, malformed, set_once, walk};
+use super::read::{ElementEvent, malformed, set_once, walk};
 use crate::checksum::{ChecksumAlgorithm, ChecksumValue};
 use crate::error::{ErrorCode, S3Error};
 
@@ -25,7 +25,7 @@ pub struct CompletePart {
 }
 
 #[derive(Default)]
-struct Draft {
+struct PartBuilder {
     number: Option<u16>,
     etag: Option<String>,
     checksum: Option<ChecksumValue>,
@@ -34,19 +34,19 @@ struct Draft {
 /// Reads the body: 1 to 10,000 parts in ascending order.
 pub fn read_complete(body: &[u8]) -> Result<Vec<CompletePart>, S3Error> {
     let mut parts: Vec<CompletePart> = Vec::new();
-    let mut draft = Draft::default();
+    let mut draft = PartBuilder::default();
     walk(
         body,
         COMPLETE_BYTES_MAX,
         "CompleteMultipartUpload",
         |step| match step {
-            Step::Open(["Part"]) if parts.len() == PARTS_MAX => Err(malformed()),
-            Step::Open(_) => Ok(()),
-            Step::Close(["Part", "PartNumber"], text) => {
+            ElementEvent::Open(["Part"]) if parts.len() == PARTS_MAX => Err(malformed()),
+            ElementEvent::Open(_) => Ok(()),
+            ElementEvent::Close(["Part", "PartNumber"], text) => {
                 set_once(&mut draft.number, part_number(text.trim())?)
             }
-            Step::Close(["Part", "ETag"], text) => set_once(&mut draft.etag, text),
-            Step::Close(["Part", name], text) => {
+            ElementEvent::Close(["Part", "ETag"], text) => set_once(&mut draft.etag, text),
+            ElementEvent::Close(["Part", name], text) => {
                 let algorithm = ChecksumAlgorithm::ALL
                     .into_iter()
                     .find(|known| known.element_name() == *name)
@@ -56,7 +56,7 @@ pub fn read_complete(body: &[u8]) -> Result<Vec<CompletePart>, S3Error> {
                 draft.checksum = Some(value.ok_or_else(|| odd_checksum(&text))?);
                 Ok(())
             }
-            Step::Close(["Part"], _) => {
+            ElementEvent::Close(["Part"], _) => {
                 let draft = std::mem::take(&mut draft);
                 let number = draft.number.ok_or_else(malformed)?;
                 let etag = etag(&draft.etag.ok_or_else(malformed)?, number)?;
@@ -70,7 +70,7 @@ pub fn read_complete(body: &[u8]) -> Result<Vec<CompletePart>, S3Error> {
                 });
                 Ok(())
             }
-            Step::Close(..) => Err(malformed()),
+            ElementEvent::Close(..) => Err(malformed()),
         },
     )?;
     if parts.is_empty() {

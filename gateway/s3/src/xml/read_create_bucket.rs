@@ -1,10 +1,10 @@
 //! The body of CreateBucket (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_CreateBucket.html>).
 
 use super::OTHER_BYTES_MAX;
-use super::read::{Step, malformed, set_once, walk};
+use super::read::{ElementEvent, malformed, set_once, walk};
 use super::tagging::TagList;
 use crate::error::{ErrorCode, S3Error};
-use crate::tags::{Tagged, to_set};
+use crate::tags::{TagTarget, to_set};
 use ringfort_types::labels::Tags;
 
 /// What a client asks for in a new bucket. An empty body asks for nothing.
@@ -29,19 +29,19 @@ pub fn read_create_bucket(body: &[u8]) -> Result<NewBucket, S3Error> {
         OTHER_BYTES_MAX,
         "CreateBucketConfiguration",
         |step| match step {
-            Step::Open(["Location" | "Bucket", ..]) => Err(ErrorCode::NotImplemented.into()),
-            Step::Open(_) => Ok(()),
-            Step::Close(["LocationConstraint"], text) => {
+            ElementEvent::Open(["Location" | "Bucket", ..]) => Err(ErrorCode::NotImplemented.into()),
+            ElementEvent::Open(_) => Ok(()),
+            ElementEvent::Close(["LocationConstraint"], text) => {
                 set_once(&mut location, text.trim().to_owned())
             }
-            Step::Close(["Tags"], _) => set_once(&mut tags, ()),
-            Step::Close(["Tags", inside @ ..], text) => list.close(inside, text),
-            Step::Close(..) => Err(malformed()),
+            ElementEvent::Close(["Tags"], _) => set_once(&mut tags, ()),
+            ElementEvent::Close(["Tags", inside @ ..], text) => list.close(inside, text),
+            ElementEvent::Close(..) => Err(malformed()),
         },
     )?;
     Ok(NewBucket {
         location: location.filter(|text| !text.is_empty()),
-        tags: to_set(Tagged::Bucket, list.tags)?,
+        tags: to_set(TagTarget::Bucket, list.tags)?,
     })
 }
 

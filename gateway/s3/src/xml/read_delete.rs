@@ -4,7 +4,7 @@
 //! condition, and an ignored condition deletes what the client wants kept.
 
 use super::DELETE_BYTES_MAX;
-use super::read::{Step, malformed, set_once, walk};
+use super::read::{ElementEvent, malformed, set_once, walk};
 use crate::error::{ErrorCode, S3Error};
 use crate::names::{self, VersionId};
 use crate::time;
@@ -58,7 +58,7 @@ impl DeleteEntry {
 }
 
 #[derive(Default)]
-struct Draft {
+struct EntryBuilder {
     key: Option<String>,
     version_id: Option<String>,
     etag: Option<String>,
@@ -73,20 +73,20 @@ pub fn read_delete(body: &[u8]) -> Result<DeleteRequest, S3Error> {
     }
     let mut quiet = None;
     let mut objects: Vec<DeleteEntry> = Vec::new();
-    let mut draft = Draft::default();
+    let mut draft = EntryBuilder::default();
     walk(body, DELETE_BYTES_MAX, "Delete", |step| match step {
-        Step::Open(["Object"]) if objects.len() == KEYS_MAX => Err(malformed()),
-        Step::Open(_) => Ok(()),
-        Step::Close(["Quiet"], text) => set_once(&mut quiet, boolean(&text)?),
-        Step::Close(["Object", "Key"], text) => set_once(&mut draft.key, text),
-        Step::Close(["Object", "VersionId"], text) => set_once(&mut draft.version_id, text),
-        Step::Close(["Object", "ETag"], text) => set_once(&mut draft.etag, text),
-        Step::Close(["Object", "LastModifiedTime"], text) => {
+        ElementEvent::Open(["Object"]) if objects.len() == KEYS_MAX => Err(malformed()),
+        ElementEvent::Open(_) => Ok(()),
+        ElementEvent::Close(["Quiet"], text) => set_once(&mut quiet, boolean(&text)?),
+        ElementEvent::Close(["Object", "Key"], text) => set_once(&mut draft.key, text),
+        ElementEvent::Close(["Object", "VersionId"], text) => set_once(&mut draft.version_id, text),
+        ElementEvent::Close(["Object", "ETag"], text) => set_once(&mut draft.etag, text),
+        ElementEvent::Close(["Object", "LastModifiedTime"], text) => {
             let time_ms = time::parse_http_date(&text).or_else(|| time::parse_iso8601(text.trim()));
             set_once(&mut draft.last_modified_ms, time_ms.ok_or_else(malformed)?)
         }
-        Step::Close(["Object", "Size"], text) => set_once(&mut draft.size_bytes, number(&text)?),
-        Step::Close(["Object"], _) => {
+        ElementEvent::Close(["Object", "Size"], text) => set_once(&mut draft.size_bytes, number(&text)?),
+        ElementEvent::Close(["Object"], _) => {
             let draft = std::mem::take(&mut draft);
             objects.push(DeleteEntry {
                 key: draft
@@ -100,7 +100,7 @@ pub fn read_delete(body: &[u8]) -> Result<DeleteRequest, S3Error> {
             });
             Ok(())
         }
-        Step::Close(..) => Err(malformed()),
+        ElementEvent::Close(..) => Err(malformed()),
     })?;
     if objects.is_empty() {
         return Err(malformed());

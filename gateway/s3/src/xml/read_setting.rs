@@ -1,7 +1,7 @@
 //! The body of a request that changes a bucket or object setting, compared with the current value.
 
 use super::OTHER_BYTES_MAX;
-use super::read::{Step, malformed, walk};
+use super::read::{ElementEvent, malformed, walk};
 use crate::error::{ErrorCode, S3Error};
 
 /// Whether the document is equivalent to one with this root and the content `inner`. The order of elements is ignored, and so is
@@ -21,7 +21,7 @@ pub fn is_same_setting(document: &[u8], root: &str, inner: &str) -> Result<bool,
 fn elements(document: &[u8], root: &str) -> Result<Vec<(String, String)>, S3Error> {
     let mut seen = Vec::new();
     walk(document, OTHER_BYTES_MAX, root, |step| {
-        if let Step::Close(path, text) = step {
+        if let ElementEvent::Close(path, text) = step {
             if seen.len() == ELEMENTS_MAX {
                 return Err(malformed());
             }

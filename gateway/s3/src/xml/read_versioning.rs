@@ -1,7 +1,7 @@
 //! The body of PutBucketVersioning (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketVersioning.html>).
 
 use super::OTHER_BYTES_MAX;
-use super::read::{Step, malformed, set_once, walk};
+use super::read::{ElementEvent, malformed, set_once, walk};
 use crate::error::{ErrorCode, S3Error};
 use crate::versioning::Versioning;
 
@@ -19,10 +19,10 @@ pub fn read_versioning(body: &[u8]) -> Result<Versioning, S3Error> {
         OTHER_BYTES_MAX,
         "VersioningConfiguration",
         |step| match step {
-            Step::Open(_) => Ok(()),
-            Step::Close(["Status"], text) => set_once(&mut status, text),
-            Step::Close(["MfaDelete"], text) => set_once(&mut mfa_delete, text),
-            Step::Close(..) => Err(malformed()),
+            ElementEvent::Open(_) => Ok(()),
+            ElementEvent::Close(["Status"], text) => set_once(&mut status, text),
+            ElementEvent::Close(["MfaDelete"], text) => set_once(&mut mfa_delete, text),
+            ElementEvent::Close(..) => Err(malformed()),
         },
     )?;
     match mfa_delete.as_deref().map(str::trim) {

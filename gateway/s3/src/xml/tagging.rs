@@ -2,10 +2,10 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutObjectTagging.html>).
 
 use super::OTHER_BYTES_MAX;
-use super::read::{Step, malformed, set_once, walk};
+use super::read::{ElementEvent, malformed, set_once, walk};
 use super::write::Document;
 use crate::error::{ErrorCode, S3Error};
-use crate::tags::{Tagged, to_set};
+use crate::tags::{TagTarget, to_set};
 use ringfort_types::labels::Tags;
 
 const ROOT: &str = "Tagging";
@@ -14,7 +14,7 @@ const ROOT: &str = "Tagging";
 ///
 /// # Errors
 /// `MissingRequestBodyError`, `MalformedXML`; as [`to_set`].
-pub fn read_tagging(document: &[u8], tagged: Tagged) -> Result<Tags, S3Error> {
+pub fn read_tagging(document: &[u8], tagged: TagTarget) -> Result<Tags, S3Error> {
     read_tags(document, ROOT, "TagSet", tagged)
 }
 
@@ -23,14 +23,14 @@ pub fn read_tagging(document: &[u8], tagged: Tagged) -> Result<Tags, S3Error> {
 /// # Errors
 /// As [`read_tagging`].
 pub fn read_resource_tags(document: &[u8]) -> Result<Tags, S3Error> {
-    read_tags(document, "TagResourceRequest", "Tags", Tagged::Bucket)
+    read_tags(document, "TagResourceRequest", "Tags", TagTarget::Bucket)
 }
 
 fn read_tags(
     document: &[u8],
     root: &'static str,
     element: &str,
-    tagged: Tagged,
+    tagged: TagTarget,
 ) -> Result<Tags, S3Error> {
     if document.is_empty() {
         return Err(ErrorCode::MissingRequestBodyError.into());
@@ -38,10 +38,10 @@ fn read_tags(
     let mut list = TagList::default();
     let mut set = None;
     walk(document, OTHER_BYTES_MAX, root, |step| match step {
-        Step::Open(_) => Ok(()),
-        Step::Close([name], _) if *name == element => set_once(&mut set, ()),
-        Step::Close([name, inside @ ..], text) if *name == element => list.close(inside, text),
-        Step::Close(..) => Err(malformed()),
+        ElementEvent::Open(_) => Ok(()),
+        ElementEvent::Close([name], _) if *name == element => set_once(&mut set, ()),
+        ElementEvent::Close([name, inside @ ..], text) if *name == element => list.close(inside, text),
+        ElementEvent::Close(..) => Err(malformed()),
     })?;
     set.ok_or_else(malformed)?;
     to_set(tagged, list.tags)
@@ -103,7 +103,7 @@ mod tests {
 
     fn read(inner: &str) -> Result<Tags, ErrorCode> {
         let document = format!("<Tagging xmlns='u'>{inner}</Tagging>");
-        read_tagging(document.as_bytes(), Tagged::Object).map_err(|error| error.code)
+        read_tagging(document.as_bytes(), TagTarget::Object).map_err(|error| error.code)
     }
 
     #[test]
@@ -115,7 +115,7 @@ mod tests {
         for tags in [tags, Vec::new()] {
             let written = write_tagging(&tags);
             assert_eq!(
-                read_tagging(written.as_bytes(), Tagged::Bucket).unwrap(),
+                read_tagging(written.as_bytes(), TagTarget::Bucket).unwrap(),
                 tags
             );
         }
@@ -140,7 +140,7 @@ mod tests {
             set("<Tag><Key></Key><Value>v</Value></Tag>"),
             Err(ErrorCode::InvalidTag)
         );
-        let empty = read_tagging(b"", Tagged::Object).unwrap_err();
+        let empty = read_tagging(b"", TagTarget::Object).unwrap_err();
         assert_eq!(empty.code, ErrorCode::MissingRequestBodyError);
     }
 }

@@ -2,17 +2,17 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketWebsite.html>).
 
 use super::OTHER_BYTES_MAX;
-use super::read::{Step, malformed, set_once, walk};
+use super::read::{ElementEvent, malformed, set_once, walk};
 use super::write::Document;
 use crate::error::{ErrorCode, S3Error};
-use crate::website::{NewKey, RoutingRule, Website};
+use crate::website::{KeyReplacement, RoutingRule, Website};
 
 const ROOT: &str = "WebsiteConfiguration";
 const RULES_MAX: usize = 50;
 
 /// A partially read rule.
 #[derive(Default)]
-struct Draft {
+struct RuleBuilder {
     rule: RoutingRule,
     prefix: Option<String>,
     key: Option<String>,
@@ -28,27 +28,27 @@ pub fn read_website(body: &[u8]) -> Result<Website, S3Error> {
         return Err(ErrorCode::MissingRequestBodyError.into());
     }
     let (mut index, mut error, mut host, mut protocol) = (None, None, None, None);
-    let (mut rules, mut draft) = (Vec::new(), Draft::default());
+    let (mut rules, mut draft) = (Vec::new(), RuleBuilder::default());
     walk(body, OTHER_BYTES_MAX, ROOT, |step| match step {
-        Step::Open(_) => Ok(()),
-        Step::Close(["IndexDocument", "Suffix"], text) => set_once(&mut index, text),
-        Step::Close(["ErrorDocument", "Key"], text) => set_once(&mut error, text),
-        Step::Close(["RedirectAllRequestsTo", "HostName"], text) => {
+        ElementEvent::Open(_) => Ok(()),
+        ElementEvent::Close(["IndexDocument", "Suffix"], text) => set_once(&mut index, text),
+        ElementEvent::Close(["ErrorDocument", "Key"], text) => set_once(&mut error, text),
+        ElementEvent::Close(["RedirectAllRequestsTo", "HostName"], text) => {
             set_once(&mut host, host_name(&text)?)
         }
-        Step::Close(["RedirectAllRequestsTo", "Protocol"], text) => {
+        ElementEvent::Close(["RedirectAllRequestsTo", "Protocol"], text) => {
             set_once(&mut protocol, protocol_name(&text)?)
         }
-        Step::Close(["RoutingRules", "RoutingRule"], _) => {
+        ElementEvent::Close(["RoutingRules", "RoutingRule"], _) => {
             rules.push(std::mem::take(&mut draft).finish()?);
             Ok(())
         }
-        Step::Close(["RoutingRules", "RoutingRule", path @ ..], text) => draft.take(path, text),
-        Step::Close(
+        ElementEvent::Close(["RoutingRules", "RoutingRule", path @ ..], text) => draft.take(path, text),
+        ElementEvent::Close(
             ["IndexDocument" | "ErrorDocument" | "RedirectAllRequestsTo" | "RoutingRules"],
             _,
         ) => Ok(()),
-        Step::Close(..) => Err(malformed()),
+        ElementEvent::Close(..) => Err(malformed()),
     })?;
     let is_here = index.is_some() || error.is_some() || !rules.is_empty();
     match (host, index) {
@@ -90,7 +90,7 @@ pub fn read_website(body: &[u8]) -> Result<Website, S3Error> {
     }
 }
 
-impl Draft {
+impl RuleBuilder {
     fn take(&mut self, path: &[&str], text: String) -> Result<(), S3Error> {
         match path {
             ["Condition"] if self.rule.key_prefix.is_none() && self.rule.error_status.is_none() => {
@@ -146,9 +146,9 @@ impl Draft {
                     "You can only define ReplaceKeyPrefix or ReplaceKey but not both.",
                 ));
             }
-            (Some(prefix), None) => NewKey::Prefix(prefix),
-            (None, Some(key)) => NewKey::Whole(key),
-            (None, None) => NewKey::Same,
+            (Some(prefix), None) => KeyReplacement::Prefix(prefix),
+            (None, Some(key)) => KeyReplacement::Whole(key),
+            (None, None) => KeyReplacement::Same,
         };
         Ok(self.rule)
     }
@@ -236,9 +236,9 @@ fn write_rule(document: &mut Document, rule: &RoutingRule) {
     document.optional("HostName", rule.host.as_deref());
     document.optional("Protocol", rule.protocol.as_deref());
     match &rule.key {
-        NewKey::Same => {}
-        NewKey::Prefix(prefix) => document.exact("ReplaceKeyPrefixWith", prefix),
-        NewKey::Whole(key) => document.exact("ReplaceKeyWith", key),
+        KeyReplacement::Same => {}
+        KeyReplacement::Prefix(prefix) => document.exact("ReplaceKeyPrefixWith", prefix),
+        KeyReplacement::Whole(key) => document.exact("ReplaceKeyWith", key),
     }
     if let Some(status) = rule.status {
         document.value("HttpRedirectCode", status);

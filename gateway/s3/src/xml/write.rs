@@ -218,11 +218,11 @@ pub(crate) mod tests {
         let mut last_open = 0;
         crate::xml::read::walk(xml.as_bytes(), usize::MAX, root, |step| {
             match step {
-                crate::xml::read::Step::Open(path) => last_open = path.len(),
-                crate::xml::read::Step::Close(path, text) if path.len() == last_open => {
+                crate::xml::read::ElementEvent::Open(path) => last_open = path.len(),
+                crate::xml::read::ElementEvent::Close(path, text) if path.len() == last_open => {
                     seen.push(format!("{}={text}", path.join("/")));
                 }
-                crate::xml::read::Step::Close(path, _) => last_open = path.len() + 1,
+                crate::xml::read::ElementEvent::Close(path, _) => last_open = path.len() + 1,
             }
             Ok(())
         })

@@ -72,7 +72,7 @@ pub fn delete_objects(outcomes: &[DeleteOutcome], is_quiet: bool) -> String {
 
 /// Which attributes were asked for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct WantedAttributes {
+pub struct RequestedAttributes {
     /// `ETag`.
     pub etag: bool,
     /// `Checksum`.
@@ -85,7 +85,7 @@ pub struct WantedAttributes {
     pub size: bool,
 }
 
-impl WantedAttributes {
+impl RequestedAttributes {
     /// Reads `x-amz-object-attributes`: at least one known name, several lines or commas. Unknown ones are refused.
     pub fn from_headers(headers: &http::HeaderMap) -> Result<Self, S3Error> {
         const NAME: &str = "x-amz-object-attributes";
@@ -166,7 +166,7 @@ pub struct ObjectAttributes {
 /// `GetObjectAttributesResponse`
 /// (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_GetObjectAttributes.html>).
 #[must_use]
-pub fn object_attributes(wanted: WantedAttributes, object: &ObjectAttributes) -> String {
+pub fn object_attributes(wanted: RequestedAttributes, object: &ObjectAttributes) -> String {
     let mut document = Document::new("GetObjectAttributesResponse");
     if wanted.etag {
         document.text("ETag", &object.etag);
@@ -292,7 +292,7 @@ mod tests {
             "x-amz-object-attributes",
             "ETag, ObjectSize".parse().unwrap(),
         );
-        let wanted = WantedAttributes::from_headers(&headers).unwrap();
+        let wanted = RequestedAttributes::from_headers(&headers).unwrap();
         assert_eq!(
             leaves(&object_attributes(wanted, &object)),
             ["ETag=e-1", "ObjectSize=5"]
@@ -301,7 +301,7 @@ mod tests {
             "x-amz-object-attributes",
             "Checksum,ObjectParts,StorageClass".parse().unwrap(),
         );
-        let wanted = WantedAttributes::from_headers(&headers).unwrap();
+        let wanted = RequestedAttributes::from_headers(&headers).unwrap();
         assert_eq!(
             leaves(&object_attributes(wanted, &object)),
             [
@@ -327,12 +327,12 @@ mod tests {
         let read = |value: &str| {
             let mut headers = http::HeaderMap::new();
             headers.append("x-amz-object-attributes", value.parse().unwrap());
-            WantedAttributes::from_headers(&headers).unwrap_err().code
+            RequestedAttributes::from_headers(&headers).unwrap_err().code
         };
         assert_eq!(read("Etag"), ErrorCode::InvalidArgument);
         assert_eq!(read("ETag,Colour"), ErrorCode::InvalidArgument);
         assert_eq!(read(""), ErrorCode::InvalidRequest);
-        let none = WantedAttributes::from_headers(&http::HeaderMap::new()).unwrap_err();
+        let none = RequestedAttributes::from_headers(&http::HeaderMap::new()).unwrap_err();
         assert_eq!(none.code, ErrorCode::InvalidRequest);
     }
 }

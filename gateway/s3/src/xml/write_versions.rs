@@ -7,18 +7,18 @@ use super::write_list::{ListedObject, USUAL_DETAILS_BYTES};
 
 /// One version of a page.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ShownVersion {
+pub struct VersionEntry {
     /// Its id, as clients name it.
     pub id: String,
     /// Whether it is the newest of its key.
     pub is_latest: bool,
     /// What it is.
-    pub what: Shown,
+    pub what: VersionEntryKind,
 }
 
 /// An object or a delete marker.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Shown {
+pub enum VersionEntryKind {
     /// An object.
     Object(ListedObject),
     /// A delete marker.
@@ -52,7 +52,7 @@ pub struct VersionsPage {
     /// Whether names are percent-encoded.
     pub encodes_url: bool,
     /// Sorted by key, then from newest to oldest.
-    pub versions: Vec<ShownVersion>,
+    pub versions: Vec<VersionEntry>,
     /// In byte order.
     pub common_prefixes: Vec<String>,
 }
@@ -89,27 +89,27 @@ pub fn list_versions(page: &VersionsPage) -> String {
     document.finish()
 }
 
-fn usual_bytes(version: &ShownVersion) -> usize {
+fn usual_bytes(version: &VersionEntry) -> usize {
     const ID_AND_LATEST_MARKUP_BYTES: usize = 49;
     let rest = match &version.what {
-        Shown::Object(object) => object.usual_bytes(),
-        Shown::Marker { key, .. } => USUAL_DETAILS_BYTES + key.len(),
+        VersionEntryKind::Object(object) => object.usual_bytes(),
+        VersionEntryKind::Marker { key, .. } => USUAL_DETAILS_BYTES + key.len(),
     };
     ID_AND_LATEST_MARKUP_BYTES + version.id.len() + rest
 }
 
-fn write_version(document: &mut Document, version: &ShownVersion, encodes_url: bool) {
+fn write_version(document: &mut Document, version: &VersionEntry, encodes_url: bool) {
     let (element, key) = match &version.what {
-        Shown::Object(object) => ("Version", &object.key),
-        Shown::Marker { key, .. } => ("DeleteMarker", key),
+        VersionEntryKind::Object(object) => ("Version", &object.key),
+        VersionEntryKind::Marker { key, .. } => ("DeleteMarker", key),
     };
     document.open(element);
     document.name("Key", key, encodes_url);
     document.text("VersionId", &version.id);
     document.value("IsLatest", version.is_latest);
     match &version.what {
-        Shown::Object(object) => object.write_details(document),
-        Shown::Marker {
+        VersionEntryKind::Object(object) => object.write_details(document),
+        VersionEntryKind::Marker {
             last_modified_ms,
             owner,
             ..
@@ -132,19 +132,19 @@ mod tests {
             id: "i".into(),
             display_name: "d".into(),
         };
-        let marker = ShownVersion {
+        let marker = VersionEntry {
             id: "v2".into(),
             is_latest: true,
-            what: Shown::Marker {
+            what: VersionEntryKind::Marker {
                 key: "a b".into(),
                 last_modified_ms: 2_000,
                 owner,
             },
         };
-        let object = ShownVersion {
+        let object = VersionEntry {
             id: "null".into(),
             is_latest: false,
-            what: Shown::Object(ListedObject {
+            what: VersionEntryKind::Object(ListedObject {
                 key: "a b".into(),
                 last_modified_ms: 1_000,
                 etag: "e".into(),

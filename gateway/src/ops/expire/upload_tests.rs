@@ -4,7 +4,7 @@ use super::*;
 use ringfort_catalog::Sharing;
 use ringfort_catalog::testing::{OneNode, layout};
 use ringfort_coordinator::CoordinatorOptions;
-use ringfort_s3::lifecycle::{Filter, Rule, Smallest};
+use ringfort_s3::lifecycle::{Filter, Rule, TransitionMinimumSize};
 use ringfort_s3::names::BucketName;
 use ringfort_s3::ownership::ObjectOwnership;
 use parking_lot::Mutex;
@@ -90,7 +90,7 @@ fn abort_after_a_day() -> Lifecycle {
             older: None,
             abort_days: Some(1),
         }],
-        smallest: Smallest::default(),
+        smallest: TransitionMinimumSize::default(),
     }
 }
 
@@ -119,7 +119,7 @@ async fn an_upload_that_stays_open_is_not_cleared() {
         coordinator: &coordinator,
         bucket: &bucket,
         lifecycle: &lifecycle,
-        day: Day::lasting(Duration::from_millis(DAY_MS)),
+        day: LifecycleDay::lasting(Duration::from_millis(DAY_MS)),
     };
     let row = expiry.row(ObjectKey::parse("k").unwrap());
     let open = |_: Seen<'_, KeyState>| Change::<KeyState, ()>::Write {

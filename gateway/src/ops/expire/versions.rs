@@ -6,9 +6,9 @@
 use super::{Expiry, is_due, is_removable};
 use ringfort_catalog::Removed;
 use ringfort_coordinator::{Edited, Missing, REMOVALS_MAX, VersionEdit, WriteError};
-use ringfort_catalog::failure::Failure;
+use ringfort_catalog::failure::OperationError;
 use crate::ops::ATTEMPTS_MAX;
-use ringfort_s3::lifecycle::{Behind, Fate, Subject};
+use ringfort_s3::lifecycle::{NoncurrentPosition, ScheduledExpiry, RuleTarget};
 use ringfort_s3::names::VersionId;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::versions::Version;
@@ -35,7 +35,7 @@ struct Listed {
 #[derive(Clone)]
 struct Position {
     newest: Listed,
-    behind: Behind,
+    behind: NoncurrentPosition,
     /// The nearest noncurrent versions above that stay: as many as any rule counts, and at least one.
     kept: VecDeque<Ballot>,
     kept_max: usize,
@@ -69,12 +69,12 @@ impl Position {
 struct Progress<'a> {
     examined: usize,
     position: Position,
-    expired: Vec<(Listed, Fate<'a>)>,
+    expired: Vec<(Listed, ScheduledExpiry<'a>)>,
 }
 
 impl Expiry<'_> {
     /// Removes a key's expired older versions, and a delete marker that is its only version.
-    pub(crate) async fn expire_versions(&self, key: &ObjectKey) -> Result<Removed, Failure> {
+    pub(crate) async fn expire_versions(&self, key: &ObjectKey) -> Result<Removed, OperationError> {
         let (mut removed, mut attempts) = (Removed::default(), 0);
         while attempts < ATTEMPTS_MAX {
             let before = removed.older_versions;
@@ -91,7 +91,7 @@ impl Expiry<'_> {
     }
 
     /// Returns `false` if it has to start over, because somebody removed a version that it relied on.
-    async fn walk_versions(&self, key: &ObjectKey, removed: &mut Removed) -> Result<bool, Failure> {
+    async fn walk_versions(&self, key: &ObjectKey, removed: &mut Removed) -> Result<bool, OperationError> {
         let (reference, row) = (self.bucket.reference, self.row(key.clone()));
         let read = self.coordinator.read::<KeyState>(reference, &row, false);
         let state = read.await?.state.unwrap_or_default();
@@ -131,13 +131,13 @@ impl Expiry<'_> {
                 size,
                 since_ms,
             },
-            behind: Behind::newest(since_ms),
+            behind: NoncurrentPosition::newest(since_ms),
             kept: VecDeque::new(),
             kept_max: counted.fold(1, u32::max) as usize,
         }
     }
 
-    async fn page_below(&self, key: &ObjectKey, id: Ballot) -> Result<Vec<Listed>, Failure> {
+    async fn page_below(&self, key: &ObjectKey, id: Ballot) -> Result<Vec<Listed>, OperationError> {
         let (coordinator, reference) = (self.coordinator, self.bucket.reference);
         let found = coordinator.older_versions(reference, key, id, VERSIONS_PER_PAGE);
         let mut page = Vec::new();
@@ -162,7 +162,7 @@ impl Expiry<'_> {
         mut page: &[Listed],
         position: &mut Position,
         removed: &mut Removed,
-    ) -> Result<bool, Failure> {
+    ) -> Result<bool, OperationError> {
         let (reference, row) = (self.bucket.reference, self.row(key.clone()));
         let mut batch_max = REMOVALS_MAX;
         while let Some((first, rest)) = page.split_first() {
@@ -206,8 +206,8 @@ impl Expiry<'_> {
         &self,
         key: &ObjectKey,
         listed: &Listed,
-        behind: Behind,
-    ) -> Result<bool, Failure> {
+        behind: NoncurrentPosition,
+    ) -> Result<bool, OperationError> {
         let now_ms = self.now_ms();
         let fate = self.fate_of_older(key, listed, None, behind);
         if fate.is_none_or(|fate| fate.at_ms > now_ms) {
@@ -268,18 +268,18 @@ impl Expiry<'_> {
         key: &ObjectKey,
         listed: &Listed,
         tags: Option<&Tags>,
-        behind: Behind,
-    ) -> Option<Fate<'_>> {
+        behind: NoncurrentPosition,
+    ) -> Option<ScheduledExpiry<'_>> {
         let key = key.as_str();
         let subject = match listed.size {
-            Some(size) => Subject { key, size, tags },
-            None => Subject::marker(key),
+            Some(size) => RuleTarget { key, size, tags },
+            None => RuleTarget::marker(key),
         };
         self.lifecycle.older_expires(self.day, subject, behind)
     }
 
     /// Removes a delete marker that has expired, if it is still the key's only version. Returns whether it did.
-    async fn expire_marker(&self, key: &ObjectKey, marker: Version) -> Result<bool, Failure> {
+    async fn expire_marker(&self, key: &ObjectKey, marker: Version) -> Result<bool, OperationError> {
         let fate = self
             .lifecycle
             .lone_marker_expires(self.day, key.as_str(), marker.made_ms);
@@ -302,7 +302,7 @@ impl Expiry<'_> {
         Ok(is_removed)
     }
 
-    fn note_version(&self, key: &ObjectKey, version: Version, fate: Fate<'_>) {
+    fn note_version(&self, key: &ObjectKey, version: Version, fate: ScheduledExpiry<'_>) {
         let version = format!("?versionId={}", VersionId::of(version).as_str());
         self.note("ExpireVersion", Some(&fate.rule.id), key, &version);
     }

@@ -84,13 +84,13 @@ impl Account {
 
     /// `form` begins with the action's name.
     async fn send(&self, key: Option<&Arc<AccessKey>>, form: &str, headers: HeaderMap) -> Outcome {
-        let form = Form::parse(format!("Action={form}").as_bytes()).map_err(|error| error.code)?;
+        let form = QueryParameters::parse(format!("Action={form}").as_bytes()).map_err(|error| error.code)?;
         let mut services = [Service::Iam, Service::Sts].into_iter();
         let (service, action) = services
             .find_map(|it| Some((it, action_of(it, &form)?)))
             .ok_or("InvalidAction")?;
-        let call = QueryCall {
-            gateway: Arc::clone(&self.gateway),
+        let call = QueryRequest {
+            service: Arc::clone(self.gateway.identities()),
             form,
             key: key.cloned(),
             headers,
@@ -143,7 +143,7 @@ impl Account {
             .unwrap()
             .extend(more.as_object().unwrap().clone());
         self.gateway
-            .oidc_providers()
+            .identities().oidc_providers
             .sign_for_test(&header, &claims)
     }
 }

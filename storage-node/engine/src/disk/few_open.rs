@@ -11,15 +11,15 @@ use std::sync::{Arc, Weak};
 
 /// The files of one disk that are opened on demand.
 #[derive(Debug)]
-pub struct FewOpen {
+pub struct FileHandleCache {
     disk: Arc<dyn Disk>,
     most: usize,
     /// The open files, in eviction order.
-    open: Mutex<VecDeque<Weak<Mutex<Slot>>>>,
+    open: Mutex<VecDeque<Weak<Mutex<HandleSlot>>>>,
 }
 
 #[derive(Debug, Default)]
-struct Slot {
+struct HandleSlot {
     file: Option<Arc<dyn DiskFile>>,
     was_read: bool,
     /// The file is about to be unlinked, so it could not be reopened.
@@ -27,13 +27,13 @@ struct Slot {
 }
 
 #[derive(Debug)]
-struct SeldomOpen {
+struct CachedFile {
     name: String,
-    slot: Arc<Mutex<Slot>>,
-    others: Arc<FewOpen>,
+    slot: Arc<Mutex<HandleSlot>>,
+    others: Arc<FileHandleCache>,
 }
 
-impl FewOpen {
+impl FileHandleCache {
     /// Keeps at most `most` of this disk's files open, but at least one.
     pub fn new(disk: Arc<dyn Disk>, most: usize) -> Arc<Self> {
         Arc::new(Self {
@@ -45,7 +45,7 @@ impl FewOpen {
 
     /// A handle to an existing file, which is opened on the first read.
     pub fn file(self: &Arc<Self>, name: String) -> Arc<dyn DiskFile> {
-        Arc::new(SeldomOpen {
+        Arc::new(CachedFile {
             name,
             slot: Arc::default(),
             others: Arc::clone(self),
@@ -57,7 +57,7 @@ impl FewOpen {
         self.close_down_to(0);
     }
 
-    fn note_opened(&self, slot: &Arc<Mutex<Slot>>) {
+    fn note_opened(&self, slot: &Arc<Mutex<HandleSlot>>) {
         self.open.lock().push_back(Arc::downgrade(slot));
         self.close_down_to(self.most);
     }
@@ -92,7 +92,7 @@ impl FewOpen {
     }
 }
 
-impl SeldomOpen {
+impl CachedFile {
     fn file(&self) -> io::Result<Arc<dyn DiskFile>> {
         let mut slot = self.slot.lock();
         if let Some(file) = slot.file.clone() {
@@ -121,7 +121,7 @@ fn is_read_only<T>() -> io::Result<T> {
     Err(io::Error::new(io::ErrorKind::Unsupported, why))
 }
 
-impl DiskFile for SeldomOpen {
+impl DiskFile for CachedFile {
     fn read_exact_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
         self.file()?.read_exact_at(offset, into)
     }
@@ -172,7 +172,7 @@ mod tests {
     /// Files that hold their own number, on a disk that lets `limit` of them be open.
     fn files(count: u8, most: usize, limit: usize) -> (SimulatedDisk, Vec<Arc<dyn DiskFile>>) {
         let disk = SimulatedDisk::new(1);
-        let few = FewOpen::new(Arc::new(disk.clone()), most);
+        let few = FileHandleCache::new(Arc::new(disk.clone()), most);
         let files = (0..count).map(|number| {
             let name = format!("f{number}");
             let file = disk.create(&name, 0).unwrap();

@@ -57,7 +57,7 @@ impl Random {
 }
 
 #[derive(Debug, Default)]
-struct Content {
+struct FileContent {
     /// What readers see.
     current: Vec<u8>,
     /// What a power loss leaves.
@@ -65,7 +65,7 @@ struct Content {
     dirty: BTreeSet<usize>,
 }
 
-impl Content {
+impl FileContent {
     fn write(&mut self, offset: usize, bytes: &[u8]) {
         let end = offset + bytes.len();
         if self.current.len() < end {
@@ -106,7 +106,7 @@ impl Content {
 
 /// What [`SimulatedDisk::refuse_next`] can refuse.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Call {
+pub enum DiskOperation {
     /// The sync of any file.
     SyncFile,
     /// The sync of the folder.
@@ -118,8 +118,8 @@ pub enum Call {
 type Inode = usize;
 
 #[derive(Debug, Default)]
-struct World {
-    inodes: BTreeMap<Inode, Content>,
+struct SimulatedState {
+    inodes: BTreeMap<Inode, FileContent>,
     names: BTreeMap<String, Inode>,
     synced_names: BTreeMap<String, Inode>,
     next_inode: Inode,
@@ -130,7 +130,7 @@ struct World {
     is_down: bool,
     failing_syncs: BTreeSet<String>,
     refused_writes: BTreeMap<String, io::ErrorKind>,
-    refused_calls: Vec<(Call, io::ErrorKind)>,
+    refused_calls: Vec<(DiskOperation, io::ErrorKind)>,
     failing_reads: BTreeMap<String, std::ops::Range<u64>>,
     fail_at: Option<u64>,
     reads_to_fail: u64,
@@ -149,7 +149,7 @@ fn power_loss() -> io::Error {
     io::Error::other("simulated power loss")
 }
 
-impl World {
+impl SimulatedState {
     /// Counts a mutating operation. Returns whether the power fails during it.
     fn begin(&mut self) -> io::Result<bool> {
         if self.is_down {
@@ -168,7 +168,7 @@ impl World {
     }
 
     /// Fails if this call is to be refused.
-    fn admit(&mut self, call: Call) -> io::Result<()> {
+    fn admit(&mut self, call: DiskOperation) -> io::Result<()> {
         let at = self.refused_calls.iter().position(|(it, _)| *it == call);
         match at {
             Some(at) => Err(self.refused_calls.remove(at).1.into()),
@@ -226,7 +226,7 @@ impl World {
 /// The disk. Clones are the same disk.
 #[derive(Clone, Debug, Default)]
 pub struct SimulatedDisk {
-    world: Arc<Mutex<World>>,
+    world: Arc<Mutex<SimulatedState>>,
 }
 
 impl SimulatedDisk {
@@ -316,7 +316,7 @@ impl SimulatedDisk {
     }
 
     /// This process's next `call` fails with `why`. Refusals of the same call queue up.
-    pub fn refuse_next(&self, call: Call, why: io::ErrorKind) {
+    pub fn refuse_next(&self, call: DiskOperation, why: io::ErrorKind) {
         self.world.lock().refused_calls.push((call, why));
     }
 
@@ -402,27 +402,27 @@ impl SimulatedDisk {
     pub fn copy_of_synced(&self) -> Self {
         let world = self.world.lock();
         let inodes = world.inodes.iter().map(|(inode, content)| {
-            let copy = Content {
+            let copy = FileContent {
                 current: content.synced.clone(),
                 synced: content.synced.clone(),
                 dirty: BTreeSet::new(),
             };
             (*inode, copy)
         });
-        let copy = World {
+        let copy = SimulatedState {
             inodes: inodes.collect(),
             names: world.synced_names.clone(),
             synced_names: world.synced_names.clone(),
             next_inode: world.next_inode,
             seed: world.seed,
-            ..World::default()
+            ..SimulatedState::default()
         };
         Self {
             world: Arc::new(Mutex::new(copy)),
         }
     }
 
-    fn damage(&self, name: &str, how: impl FnOnce(&mut Content) -> bool) -> bool {
+    fn damage(&self, name: &str, how: impl FnOnce(&mut FileContent) -> bool) -> bool {
         let mut world = self.world.lock();
         let Some(inode) = world.names.get(name).copied() else {
             return false;

@@ -17,7 +17,7 @@ use tokio::sync::watch;
 
 /// The time between two ticks.
 pub const TICK: Duration = Duration::from_secs(1);
-/// How many times longer than others a [`Call::Bulk`] may take.
+/// How many times longer than others a [`IoKind::Bulk`] may take.
 const BULK_FACTOR: u64 = 10;
 /// How often a thread that waits in place checks whether to give up.
 const CHECK_EVERY: Duration = Duration::from_millis(100);
@@ -28,7 +28,7 @@ thread_local! {
 
 /// The kinds of calls to a disk.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Call {
+pub enum IoKind {
     /// Reads a file.
     Read,
     /// Writes, syncs, or uses the folder.
@@ -39,7 +39,7 @@ pub enum Call {
 
 /// What the last tick found.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Condition {
+pub enum DiskCondition {
     Responsive,
     /// Reads may still work, as on a frozen file system.
     WritesHang,
@@ -48,7 +48,7 @@ pub enum Condition {
     Missing(String),
 }
 
-impl Condition {
+impl DiskCondition {
     /// Why the disk is unavailable, for an operator.
     pub fn reason(&self) -> Option<String> {
         match self {
@@ -65,7 +65,7 @@ impl Condition {
 pub struct Watchdog {
     limit_ticks: u64,
     state: Mutex<State>,
-    condition: watch::Sender<Condition>,
+    condition: watch::Sender<DiskCondition>,
     offloaded: AtomicUsize,
 }
 
@@ -73,7 +73,7 @@ pub struct Watchdog {
 struct State {
     now: u64,
     /// How many calls are unfinished, by the tick at which they are overdue.
-    calls: BTreeMap<(u64, Call), usize>,
+    calls: BTreeMap<(u64, IoKind), usize>,
     /// For how many ticks the write queue has not moved.
     stalled_ticks: u64,
     missing: Option<String>,
@@ -93,16 +93,16 @@ impl Watchdog {
         Arc::new(Self {
             limit_ticks: (hung_after.as_secs() / TICK.as_secs()).max(1),
             state: Mutex::default(),
-            condition: watch::Sender::new(Condition::Responsive),
+            condition: watch::Sender::new(DiskCondition::Responsive),
             offloaded: AtomicUsize::new(0),
         })
     }
 
     /// Makes a call to the disk on this thread.
-    pub fn watch<T>(&self, kind: Call, call: impl FnOnce() -> T) -> T {
+    pub fn watch<T>(&self, kind: IoKind, call: impl FnOnce() -> T) -> T {
         let allowed = match kind {
-            Call::Read | Call::Other => self.limit_ticks,
-            Call::Bulk => self.limit_ticks.saturating_mul(BULK_FACTOR),
+            IoKind::Read | IoKind::Other => self.limit_ticks,
+            IoKind::Bulk => self.limit_ticks.saturating_mul(BULK_FACTOR),
         };
         let mut state = self.state.lock();
         let key = (state.now.saturating_add(allowed), kind);
@@ -117,7 +117,7 @@ impl Watchdog {
     }
 
     /// Advances time, and returns the condition if it has changed.
-    pub fn tick(&self, is_queue_stalled: bool) -> Option<Condition> {
+    pub fn tick(&self, is_queue_stalled: bool) -> Option<DiskCondition> {
         let mut state = self.state.lock();
         state.now += 1;
         state.calls.retain(|_, count| *count > 0);
@@ -128,15 +128,15 @@ impl Watchdog {
         };
         let overdue = state.calls.keys().filter(|(due, _)| *due < state.now);
         let next = match overdue.map(|(_, kind)| *kind).min() {
-            Some(Call::Read) => Condition::ReadsHang,
-            Some(Call::Other | Call::Bulk) => Condition::WritesHang,
-            None if state.stalled_ticks > self.limit_ticks => Condition::WritesHang,
+            Some(IoKind::Read) => DiskCondition::ReadsHang,
+            Some(IoKind::Other | IoKind::Bulk) => DiskCondition::WritesHang,
+            None if state.stalled_ticks > self.limit_ticks => DiskCondition::WritesHang,
             None => state
                 .missing
                 .clone()
-                .map_or(Condition::Responsive, Condition::Missing),
+                .map_or(DiskCondition::Responsive, DiskCondition::Missing),
         };
-        let replace = |current: &mut Condition| std::mem::replace(current, next.clone()) != next;
+        let replace = |current: &mut DiskCondition| std::mem::replace(current, next.clone()) != next;
         self.condition.send_if_modified(replace).then_some(next)
     }
 
@@ -145,14 +145,14 @@ impl Watchdog {
         self.state.lock().missing = why;
     }
 
-    pub fn condition(&self) -> Condition {
+    pub fn condition(&self) -> DiskCondition {
         self.condition.borrow().clone()
     }
 
     /// Resolves, with the reason, when the disk is unavailable.
     pub(crate) async fn when_unavailable(&self) -> String {
         let mut conditions = self.condition.subscribe();
-        let found = conditions.wait_for(|it| *it != Condition::Responsive).await;
+        let found = conditions.wait_for(|it| *it != DiskCondition::Responsive).await;
         found.ok().and_then(|it| it.reason()).unwrap_or_default()
     }
 
@@ -173,7 +173,7 @@ impl Watchdog {
             return Ok(wait_in_place(work));
         }
         let abandoned = || io::Error::new(io::ErrorKind::TimedOut, "the disk hangs");
-        if self.condition() == Condition::ReadsHang {
+        if self.condition() == DiskCondition::ReadsHang {
             return Err(abandoned());
         }
         let (watchdog, (sender, result)) = (Arc::clone(self), mpsc::sync_channel(1));
@@ -183,13 +183,13 @@ impl Watchdog {
                 watchdog.offloaded.fetch_sub(1, Ordering::Relaxed);
             });
             // The receiver may have given up.
-            drop(sender.send(watchdog.watch(Call::Read, work)));
+            drop(sender.send(watchdog.watch(IoKind::Read, work)));
         });
         wait_in_place(|| {
             loop {
                 match result.recv_timeout(CHECK_EVERY) {
                     Ok(done) => return Ok(done),
-                    Err(RecvTimeoutError::Timeout) if self.condition() != Condition::ReadsHang => {}
+                    Err(RecvTimeoutError::Timeout) if self.condition() != DiskCondition::ReadsHang => {}
                     Err(_) => return Err(abandoned()),
                 }
             }
@@ -219,7 +219,7 @@ pub(crate) fn is_abandoned(error: &io::Error) -> bool {
 mod tests {
     use super::*;
 
-    fn first_change(watchdog: &Watchdog, is_stalled: bool) -> Option<(u32, Condition)> {
+    fn first_change(watchdog: &Watchdog, is_stalled: bool) -> Option<(u32, DiskCondition)> {
         (1..1_000).find_map(|ticks| Some((ticks, watchdog.tick(is_stalled)?)))
     }
 
@@ -227,19 +227,19 @@ mod tests {
     fn a_disk_hangs_from_the_limit_until_the_call_returns() {
         let watchdog = Watchdog::new(30 * TICK);
         for (kind, expected) in [
-            (Call::Read, (31, Condition::ReadsHang)),
-            (Call::Other, (31, Condition::WritesHang)),
-            (Call::Bulk, (301, Condition::WritesHang)),
+            (IoKind::Read, (31, DiskCondition::ReadsHang)),
+            (IoKind::Other, (31, DiskCondition::WritesHang)),
+            (IoKind::Bulk, (301, DiskCondition::WritesHang)),
         ] {
             assert_eq!(
                 watchdog.watch(kind, || first_change(&watchdog, false)),
                 Some(expected)
             );
-            assert_eq!(watchdog.tick(false), Some(Condition::Responsive));
+            assert_eq!(watchdog.tick(false), Some(DiskCondition::Responsive));
         }
         assert_eq!(
             first_change(&watchdog, true),
-            Some((31, Condition::WritesHang))
+            Some((31, DiskCondition::WritesHang))
         );
     }
 
@@ -248,7 +248,7 @@ mod tests {
         let watchdog = Watchdog::new(2 * TICK);
         for tick in 0..100 {
             assert_eq!(
-                watchdog.watch(Call::Read, || watchdog.tick(tick % 2 == 0)),
+                watchdog.watch(IoKind::Read, || watchdog.tick(tick % 2 == 0)),
                 None
             );
         }

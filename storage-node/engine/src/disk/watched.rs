@@ -1,15 +1,15 @@
 //! A disk whose every call is known to its [`Watchdog`].
 
-use super::watchdog::{Call, Watchdog, is_in_task};
+use super::watchdog::{IoKind, Watchdog, is_in_task};
 use super::{Disk, DiskFile};
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 
 #[derive(Debug)]
-pub struct WatchedDisk {
+pub(crate) struct WatchedDisk {
     pub disk: Arc<dyn Disk>,
     pub watchdog: Arc<Watchdog>,
-    /// The files whose syncs are [`Call::Bulk`].
+    /// The files whose syncs are [`IoKind::Bulk`].
     pub(crate) bulk_files: &'static [&'static str],
 }
 
@@ -17,12 +17,12 @@ pub struct WatchedDisk {
 struct WatchedFile {
     file: Arc<dyn DiskFile>,
     watchdog: Arc<Watchdog>,
-    sync: Call,
+    sync: IoKind,
 }
 
 impl WatchedDisk {
     fn watch<T>(&self, call: impl FnOnce() -> T) -> T {
-        self.watchdog.watch(Call::Other, call)
+        self.watchdog.watch(IoKind::Other, call)
     }
 
     fn file(&self, name: &str, file: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
@@ -30,7 +30,7 @@ impl WatchedDisk {
         Arc::new(WatchedFile {
             file,
             watchdog: Arc::clone(&self.watchdog),
-            sync: if is_bulk { Call::Bulk } else { Call::Other },
+            sync: if is_bulk { IoKind::Bulk } else { IoKind::Other },
         })
     }
 }
@@ -71,7 +71,7 @@ impl Disk for WatchedDisk {
 
 impl WatchedFile {
     fn watch<T>(&self, call: impl FnOnce() -> T) -> T {
-        self.watchdog.watch(Call::Other, call)
+        self.watchdog.watch(IoKind::Other, call)
     }
 }
 
@@ -79,7 +79,7 @@ impl DiskFile for WatchedFile {
     fn read_exact_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
         if !is_in_task() {
             let read = || self.file.read_exact_at(offset, into);
-            return self.watchdog.watch(Call::Read, read);
+            return self.watchdog.watch(IoKind::Read, read);
         }
         let (file, mut bytes) = (Arc::clone(&self.file), vec![0; into.len()]);
         let read = move || file.read_exact_at(offset, &mut bytes).map(|()| bytes);
@@ -105,7 +105,7 @@ impl DiskFile for WatchedFile {
 
     fn len(&self) -> io::Result<u64> {
         if !is_in_task() {
-            return self.watchdog.watch(Call::Read, || self.file.len());
+            return self.watchdog.watch(IoKind::Read, || self.file.len());
         }
         let file = Arc::clone(&self.file);
         self.watchdog.offload(move || file.len())?

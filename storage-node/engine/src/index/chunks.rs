@@ -7,7 +7,7 @@
 
 use super::{IndexError, doubt, get_location, open_value, put_location, seal_value};
 use crate::segment::location::Location;
-use crate::segment::record_format::{Fields, put_owner};
+use crate::segment::record_format::{FieldReader, put_owner};
 use ringfort_ring::id::{Epoch, PartitionId};
 use ringfort_types::id::ChunkId;
 use ringfort_types::manifest::ChunkOwner;
@@ -39,7 +39,7 @@ impl ChunkEntry {
     }
 
     pub(super) fn decode(id: &[u8], sealed: &[u8]) -> Result<Self, IndexError> {
-        let mut from = Fields(open_value(id, sealed)?);
+        let mut from = FieldReader(open_value(id, sealed)?);
         let mut read = || {
             Some(Self {
                 partition: PartitionId(from.u32()?),

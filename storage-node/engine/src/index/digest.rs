@@ -96,7 +96,7 @@ impl Digests {
 }
 
 /// The leaf of a row, by its index key.
-pub fn leaf(table: RowTable, key: &[u8]) -> usize {
+pub(crate) fn leaf(table: RowTable, key: &[u8]) -> usize {
     row_leaf(&tagged(table, key))
 }
 

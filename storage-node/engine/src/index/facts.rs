@@ -9,7 +9,7 @@
 
 use super::{IndexError, doubt, get_location, open_value, put_location, seal_value};
 use crate::segment::location::{Location, Position};
-use crate::segment::record_format::{FactKey, Fields};
+use crate::segment::record_format::{FactKey, FieldReader};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{DiskId, PartitionId};
 use ringfort_types::id::BucketId;
@@ -35,7 +35,7 @@ pub struct SegmentEntry {
 
 /// The number of entries in each table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Counts {
+pub struct TableCounts {
     pub objects: u64,
     pub parts: u64,
     pub chunks: u64,
@@ -48,7 +48,7 @@ pub struct CheckpointFacts {
     /// Every record before it is in the index, and synced.
     pub position: Position,
     pub(crate) next_sequence: u64,
-    pub counts: Counts,
+    pub counts: TableCounts,
     /// A rebuild is unfinished.
     pub(crate) is_rebuilding: bool,
 }
@@ -74,7 +74,7 @@ pub(super) fn encode_fact_key(key: FactKey) -> Vec<u8> {
 }
 
 pub(super) fn decode_fact_key(bytes: &[u8]) -> Result<FactKey, IndexError> {
-    let mut from = Fields(bytes);
+    let mut from = FieldReader(bytes);
     let mut read = || {
         let [kind] = from.array()?;
         if kind == 8 {
@@ -102,7 +102,7 @@ impl FactEntry {
     }
 
     pub(super) fn decode(key: &[u8], sealed: &[u8]) -> Result<Self, IndexError> {
-        let mut from = Fields(open_value(key, sealed)?);
+        let mut from = FieldReader(open_value(key, sealed)?);
         let mut read = || {
             Some(Self {
                 value: Ballot::from_bytes(from.array()?),
@@ -124,7 +124,7 @@ impl SegmentEntry {
     }
 
     pub(super) fn decode(key: &[u8], sealed: &[u8]) -> Result<Self, IndexError> {
-        let mut from = Fields(open_value(key, sealed)?);
+        let mut from = FieldReader(open_value(key, sealed)?);
         let mut read = || {
             Some(Self {
                 end: from.u64()?,
@@ -157,7 +157,7 @@ impl CheckpointFacts {
     }
 
     pub(super) fn decode(key: &[u8], sealed: &[u8]) -> Result<Self, IndexError> {
-        let mut from = Fields(open_value(key, sealed)?);
+        let mut from = FieldReader(open_value(key, sealed)?);
         let mut read = || {
             if from.u32()? != VERSION {
                 return None;
@@ -169,7 +169,7 @@ impl CheckpointFacts {
                     offset: from.u64()?,
                 },
                 next_sequence: from.u64()?,
-                counts: Counts {
+                counts: TableCounts {
                     objects: from.u64()?,
                     parts: from.u64()?,
                     chunks: from.u64()?,

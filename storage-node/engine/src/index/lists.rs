@@ -18,7 +18,7 @@ use super::digest::leaf;
 use super::rows::{RowEntry, RowTable, glance};
 use super::tables::{BARE, CHECKPOINT, CHUNKS, LEAVES, META, UPLOADS, of_rows};
 use super::{IndexError, doubt, open_value, seal_value};
-use crate::segment::record_format::Fields;
+use crate::segment::record_format::FieldReader;
 use redb::{ReadableTable, ReadableTableMetadata, WriteTransaction};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::PartitionId;
@@ -36,17 +36,17 @@ type Table<'t> = redb::Table<'t, &'static [u8], &'static [u8]>;
 
 /// What is listed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Kind {
+pub enum ListKind {
     Object = 0,
     Part = 1,
     Chunk = 2,
 }
 
-impl Kind {
+impl ListKind {
     const ALL: [Self; 3] = [Self::Object, Self::Part, Self::Chunk];
 }
 
-impl From<RowTable> for Kind {
+impl From<RowTable> for ListKind {
     fn from(table: RowTable) -> Self {
         match table {
             RowTable::Objects => Self::Object,
@@ -60,18 +60,18 @@ impl From<RowTable> for Kind {
 pub struct Leaf {
     pub partition: PartitionId,
     pub leaf: u8,
-    pub kind: Kind,
+    pub kind: ListKind,
 }
 
 impl Leaf {
     const PREFIX_LEN: usize = 6;
 
     /// The leaf that a partition's key belongs to.
-    pub fn of(kind: Kind, key: &[u8], partition: PartitionId) -> Self {
+    pub fn of(kind: ListKind, key: &[u8], partition: PartitionId) -> Self {
         let leaf = match kind {
-            Kind::Object => leaf(RowTable::Objects, key),
-            Kind::Part => leaf(RowTable::Parts, key),
-            Kind::Chunk => key.try_into().map_or(0, |id| chunk_term(id).leaf),
+            ListKind::Object => leaf(RowTable::Objects, key),
+            ListKind::Part => leaf(RowTable::Parts, key),
+            ListKind::Chunk => key.try_into().map_or(0, |id| chunk_term(id).leaf),
         };
         Self {
             partition,
@@ -81,10 +81,10 @@ impl Leaf {
     }
 
     fn of_entry(key: &[u8]) -> Option<Self> {
-        let mut from = Fields(key);
+        let mut from = FieldReader(key);
         let partition = PartitionId(u32::from_be_bytes(from.array()?));
         let [leaf, kind] = from.array()?;
-        let kind = *Kind::ALL.get(usize::from(kind))?;
+        let kind = *ListKind::ALL.get(usize::from(kind))?;
         Some(Self {
             partition,
             leaf,
@@ -110,7 +110,7 @@ pub(super) fn decode(key: &[u8], sealed: &[u8]) -> Result<(Vec<u8>, Ballot), Ind
     let value = open_value(key, sealed)?;
     let ballot = match value.is_empty() {
         true => Some(Ballot::ZERO),
-        false => Fields(value).array().map(Ballot::from_bytes),
+        false => FieldReader(value).array().map(Ballot::from_bytes),
     };
     let own = key.get(Leaf::PREFIX_LEN..);
     own.map(<[u8]>::to_vec)
@@ -120,7 +120,7 @@ pub(super) fn decode(key: &[u8], sealed: &[u8]) -> Result<(Vec<u8>, Ballot), Ind
 
 /// An entry, together with its leaf.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Listed {
+pub struct LeafEntry {
     pub leaf: Leaf,
     /// The key in its own table.
     pub key: Vec<u8>,
@@ -128,7 +128,7 @@ pub struct Listed {
     pub ballot: Ballot,
 }
 
-impl Listed {
+impl LeafEntry {
     pub(super) fn decode(key: &[u8], sealed: &[u8]) -> Result<Self, IndexError> {
         let leaf = Leaf::of_entry(key).ok_or_else(|| doubt("an entry belongs to no leaf"))?;
         let (key, ballot) = decode(key, sealed)?;
@@ -152,18 +152,18 @@ pub fn is_bare(state: &[u8]) -> bool {
 
 /// How far the lists have been built.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Progress {
+pub(super) struct BuildProgress {
     /// The checkpoint that they were written with. Empty if there is none yet.
     checkpoint: Vec<u8>,
     /// The table being listed and its last listed key. `None` once everything is listed.
-    reached: Option<(Kind, Vec<u8>)>,
+    reached: Option<(ListKind, Vec<u8>)>,
 }
 
-impl Progress {
+impl BuildProgress {
     fn nothing() -> Self {
         Self {
             checkpoint: Vec::new(),
-            reached: Some((Kind::Object, Vec::new())),
+            reached: Some((ListKind::Object, Vec::new())),
         }
     }
 
@@ -192,13 +192,13 @@ impl Progress {
 
     /// `None` if this release does not understand the format. The lists are then rebuilt.
     fn decode(sealed: &[u8]) -> Option<Self> {
-        let mut from = Fields(open_value(PROGRESS, sealed).ok()?);
+        let mut from = FieldReader(open_value(PROGRESS, sealed).ok()?);
         let [version, kind] = from.array()?;
         let len = usize::from(u16::from_le_bytes(from.array()?));
         let (checkpoint, last) = from.0.split_at_checked(len)?;
         let reached = match kind {
             3 => None,
-            _ => Some((*Kind::ALL.get(usize::from(kind))?, last.to_vec())),
+            _ => Some((*ListKind::ALL.get(usize::from(kind))?, last.to_vec())),
         };
         (version == VERSION).then(|| Self {
             checkpoint: checkpoint.to_vec(),
@@ -208,29 +208,29 @@ impl Progress {
 }
 
 /// The lists, during a write transaction.
-pub(super) struct Lists<'t> {
+pub(super) struct ListWriter<'t> {
     leaves: Table<'t>,
     /// Entries to be added to `leaves`. Rows come in key order, which scatters them over all leaves; sorted first,
     /// they read and write each page once.
     added: Vec<(Vec<u8>, Vec<u8>)>,
     bare: Table<'t>,
     uploads: Table<'t>,
-    progress: Progress,
+    progress: BuildProgress,
 }
 
-impl<'t> Lists<'t> {
+impl<'t> ListWriter<'t> {
     /// `None` if the lists are stale, because a checkpoint was written without them.
     pub(super) fn open(transaction: &'t WriteTransaction) -> Result<Option<Self>, redb::Error> {
         let checkpoint = get(&transaction.open_table(META)?, CHECKPOINT)?;
         let said = get(&transaction.open_table(LEAVES)?, PROGRESS)?;
         let progress = match (&said, &checkpoint) {
             // The index is new.
-            (None, None) => Some(Progress {
+            (None, None) => Some(BuildProgress {
                 checkpoint: Vec::new(),
                 reached: None,
             }),
             (Some(said), Some(checkpoint)) => {
-                Progress::decode(said).filter(|it| it.checkpoint == *checkpoint)
+                BuildProgress::decode(said).filter(|it| it.checkpoint == *checkpoint)
             }
             _ => None,
         };
@@ -238,7 +238,7 @@ impl<'t> Lists<'t> {
         progress.map(open).transpose()
     }
 
-    fn open_at(transaction: &'t WriteTransaction, progress: Progress) -> Result<Self, redb::Error> {
+    fn open_at(transaction: &'t WriteTransaction, progress: BuildProgress) -> Result<Self, redb::Error> {
         Ok(Self {
             leaves: transaction.open_table(LEAVES)?,
             added: Vec::new(),
@@ -343,14 +343,14 @@ impl<'t> Lists<'t> {
             return Ok(());
         }
         if let Some(partition) = old {
-            let entry = Leaf::of(Kind::Chunk, &id.0, partition).key(&id.0);
+            let entry = Leaf::of(ListKind::Chunk, &id.0, partition).key(&id.0);
             self.leaves.remove(&entry[..])?;
         }
         new.map_or(Ok(()), |partition| self.list_chunk(&id.0, partition))
     }
 
     fn list_chunk(&mut self, id: &[u8], partition: PartitionId) -> Result<(), redb::Error> {
-        let entry = Leaf::of(Kind::Chunk, id, partition).key(id);
+        let entry = Leaf::of(ListKind::Chunk, id, partition).key(id);
         let value = seal_value(&entry, Vec::new());
         self.leaves.insert(&entry[..], &value[..])?;
         Ok(())
@@ -380,22 +380,22 @@ impl<'t> Lists<'t> {
         let mut lists = match Self::open(transaction)? {
             Some(lists) => lists,
             None if Self::clear(transaction, entries)? => return Ok(true),
-            None => Self::open_at(transaction, Progress::nothing())?,
+            None => Self::open_at(transaction, BuildProgress::nothing())?,
         };
         if !has_room {
             return Ok(false);
         }
         if let Some((kind, after)) = lists.progress.reached.take() {
             let last = match kind {
-                Kind::Object => lists.add_rows(transaction, RowTable::Objects, &after, entries)?,
-                Kind::Part => lists.add_rows(transaction, RowTable::Parts, &after, entries)?,
-                Kind::Chunk => lists.add_chunks(transaction, &after, entries)?,
+                ListKind::Object => lists.add_rows(transaction, RowTable::Objects, &after, entries)?,
+                ListKind::Part => lists.add_rows(transaction, RowTable::Parts, &after, entries)?,
+                ListKind::Chunk => lists.add_chunks(transaction, &after, entries)?,
             };
             lists.progress.reached = match (last, kind) {
                 (Some(last), kind) => Some((kind, last)),
-                (None, Kind::Object) => Some((Kind::Part, Vec::new())),
-                (None, Kind::Part) => Some((Kind::Chunk, Vec::new())),
-                (None, Kind::Chunk) => None,
+                (None, ListKind::Object) => Some((ListKind::Part, Vec::new())),
+                (None, ListKind::Part) => Some((ListKind::Chunk, Vec::new())),
+                (None, ListKind::Chunk) => None,
             };
         }
         let has_more = lists.progress.reached.is_some();
@@ -456,7 +456,7 @@ impl<'t> Lists<'t> {
 
 /// The partition that a row's or chunk's value begins with.
 fn partition_of(value: &[u8]) -> Option<PartitionId> {
-    Fields(value).u32().map(PartitionId)
+    FieldReader(value).u32().map(PartitionId)
 }
 
 fn get(
@@ -491,10 +491,10 @@ mod tests {
         }
         let is_whole = || {
             let said = get(&transaction.open_table(LEAVES).unwrap(), PROGRESS).unwrap();
-            Progress::is_whole(said.as_deref(), Some(b"c"))
+            BuildProgress::is_whole(said.as_deref(), Some(b"c"))
         };
         assert!(!is_whole());
-        while Lists::go_on(&transaction, 10, true).unwrap() {}
+        while ListWriter::go_on(&transaction, 10, true).unwrap() {}
         assert!(is_whole());
         assert!(transaction.open_table(UPLOADS).unwrap().is_empty().unwrap());
     }

@@ -3,17 +3,17 @@
 //! The segments are the source of truth, not the index. Anything that looks wrong is a [`Doubt`], which leads to a rebuild of the
 //! index from the segments alone.
 
-pub mod chunks;
-pub mod digest;
-pub mod facts;
-pub mod lists;
+pub(crate) mod chunks;
+pub(crate) mod digest;
+pub(crate) mod facts;
+pub(crate) mod lists;
 mod open_tables;
 mod redb_file;
 mod redb_handle;
 pub(crate) mod redb_index;
 mod redb_snapshot;
 mod renewal;
-pub mod rows;
+pub(crate) mod rows;
 pub(crate) mod table;
 mod tables;
 
@@ -21,11 +21,11 @@ mod tables;
 mod model;
 
 use super::segment::location::{Location, Position};
-use super::segment::record_format::{FactKey, Fields};
+use super::segment::record_format::{FactKey, FieldReader};
 use chunks::ChunkEntry;
 use digest::Digest;
 use facts::{CheckpointFacts, FactEntry, SegmentEntry};
-use lists::{Leaf, Listed};
+use lists::{Leaf, LeafEntry};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::PartitionId;
 use ringfort_types::id::ChunkId;
@@ -51,13 +51,13 @@ pub enum IndexError {
 /// How many attempts are made when errors are transient.
 pub(crate) const TRIES: u32 = 8;
 /// Bytes of entries that are copied in one piece.
-pub const PIECE_BYTES: usize = 4 << 20;
+pub(crate) const PIECE_BYTES: usize = 4 << 20;
 
 /// Entries that are [listed](lists) in one piece.
 pub(crate) const LISTED_AT_ONCE: usize = 20_000;
 
 /// A range of rows in key order.
-pub type RowRange<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
+pub(crate) type RowRange<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 
 /// The [lists] that hold copies of object rows.
 #[derive(Clone, Copy, Debug)]
@@ -98,7 +98,7 @@ pub trait Snapshot: Send {
         limit: usize,
     ) -> Result<Vec<(Vec<u8>, RowEntry)>, IndexError>;
     /// The entries of all leaves, starting after `after`.
-    fn listed(&self, after: Option<&Listed>, limit: usize) -> Result<Vec<Listed>, IndexError>;
+    fn listed(&self, after: Option<&LeafEntry>, limit: usize) -> Result<Vec<LeafEntry>, IndexError>;
     fn facts(&self) -> Result<Vec<(FactKey, FactEntry)>, IndexError>;
     fn segments(&self) -> Result<BTreeMap<u64, SegmentEntry>, IndexError>;
     fn digests(&self) -> Result<Vec<(PartitionId, Digest)>, IndexError>;
@@ -110,8 +110,8 @@ pub trait Snapshot: Send {
 
 /// Everything that one checkpoint writes.
 #[derive(Debug)]
-pub struct Changes<'a> {
-    pub(crate) table: &'a table::Table,
+pub struct IndexBatch<'a> {
+    pub(crate) table: &'a table::Memtable,
     pub facts: Vec<(FactKey, FactEntry)>,
     /// The updated digests of the partitions that the table touches.
     pub digests: Vec<(PartitionId, Digest)>,
@@ -135,7 +135,7 @@ pub trait Index: Send + Sync + Debug {
     /// The newest snapshot as it is on disk, bypassing the index's cache.
     fn reread(&self) -> Result<Box<dyn Snapshot>, IndexError>;
     /// Writes atomically and durably. Blocks; for the checkpoint thread only.
-    fn write(&self, changes: &Changes<'_>) -> Result<(), IndexError>;
+    fn write(&self, changes: &IndexBatch<'_>) -> Result<(), IndexError>;
     /// Rebuilds about `entries` entries of stale lists. If the disk has no room, only removes the old ones. Returns whether there
     /// is more to do. Blocks, and delays checkpoints for one piece.
     fn list_on(&self, entries: usize, has_room: bool) -> Result<bool, IndexError>;
@@ -155,7 +155,7 @@ fn put_location(to: &mut Vec<u8>, location: &Location) {
     to.extend_from_slice(&location.payload_len.to_le_bytes());
 }
 
-fn get_location(from: &mut Fields<'_>) -> Option<Location> {
+fn get_location(from: &mut FieldReader<'_>) -> Option<Location> {
     Some(Location {
         position: Position {
             segment: from.u64()?,
@@ -184,6 +184,6 @@ fn open_value<'a>(key: &[u8], sealed: &'a [u8]) -> Result<&'a [u8], IndexError> 
         .ok_or_else(|| doubt("a value does not match its checksum"))
 }
 
-pub fn doubt(why: &str) -> IndexError {
+pub(crate) fn doubt(why: &str) -> IndexError {
     IndexError::Doubt(why.to_owned())
 }

@@ -5,12 +5,12 @@
 
 #![allow(clippy::unwrap_used, reason = "test code")]
 
-use super::facts::{CheckpointFacts, Counts, SegmentEntry};
-use super::lists::{Kind, Leaf, may_hold_garbage};
+use super::facts::{CheckpointFacts, TableCounts, SegmentEntry};
+use super::lists::{ListKind, Leaf, may_hold_garbage};
 use super::redb_index::RedbIndex;
 use super::rows::{RowEntry, RowTable};
-use super::table::Table;
-use super::{Changes, Index, IndexError, RowList, Snapshot};
+use super::table::Memtable;
+use super::{IndexBatch, Index, IndexError, RowList, Snapshot};
 use crate::disk::Disk;
 use crate::disk::simulated::{Random, SimulatedDisk};
 use crate::segment::location::{Location, Position};
@@ -69,10 +69,10 @@ fn check_lists(snapshot: &dyn Snapshot, rows: &[(Vec<u8>, RowEntry)]) -> Result<
         let leaf = Leaf {
             partition: PartitionId(1),
             leaf,
-            kind: Kind::Object,
+            kind: ListKind::Object,
         };
         for (key, _) in snapshot.leaf(leaf, all, usize::MAX)? {
-            assert_eq!(Leaf::of(Kind::Object, &key, leaf.partition), leaf);
+            assert_eq!(Leaf::of(ListKind::Object, &key, leaf.partition), leaf);
             listed.insert(key);
         }
     }
@@ -114,7 +114,7 @@ struct Run {
     said: Said,
     /// What it is to say next, and what has changed for that.
     wanted: Said,
-    table: Table,
+    table: Memtable,
     held: Vec<(Box<dyn Snapshot>, Said)>,
 }
 
@@ -141,7 +141,7 @@ impl Run {
             index,
             said: Said::default(),
             wanted: Said::default(),
-            table: Table::default(),
+            table: Memtable::default(),
             held: Vec::new(),
         }
     }
@@ -196,13 +196,13 @@ impl Run {
 
     fn checkpoint_by(
         &mut self,
-        write: impl FnOnce(&RedbIndex, &mut Changes<'_>) -> Result<(), IndexError>,
+        write: impl FnOnce(&RedbIndex, &mut IndexBatch<'_>) -> Result<(), IndexError>,
         happened: &mut Happened,
     ) -> bool {
         self.wanted.checkpoint = self.said.checkpoint + 1;
         let segments = (0..self.wanted.checkpoint.min(3))
             .map(|number| (number, Some(SegmentEntry::default())));
-        let mut changes = Changes {
+        let mut changes = IndexBatch {
             table: &self.table,
             facts: Vec::new(),
             digests: Vec::new(),
@@ -211,7 +211,7 @@ impl Run {
                 disk_id: DiskId([1; 16]),
                 position: Position::default(),
                 next_sequence: self.wanted.checkpoint,
-                counts: Counts::default(),
+                counts: TableCounts::default(),
                 is_rebuilding: false,
             },
             with_lists: true,
@@ -220,7 +220,7 @@ impl Run {
         if written.is_ok() {
             happened.checkpoints += 1;
             self.said = self.wanted.clone();
-            self.table = Table::default();
+            self.table = Memtable::default();
         } else {
             happened.failed += 1;
         }
@@ -356,8 +356,8 @@ fn lists_that_another_release_left_behind_are_made_anew() {
         let rows = snapshot.rows(RowTable::Objects, all, usize::MAX).unwrap();
         check_lists(&*snapshot, &rows).unwrap()
     };
-    let this = |index: &RedbIndex, changes: &mut Changes<'_>| index.write(changes);
-    let first = |index: &RedbIndex, changes: &mut Changes<'_>| {
+    let this = |index: &RedbIndex, changes: &mut IndexBatch<'_>| index.write(changes);
+    let first = |index: &RedbIndex, changes: &mut IndexBatch<'_>| {
         index.handle_to_write().unwrap().write_to_copy(changes)
     };
     run.change();

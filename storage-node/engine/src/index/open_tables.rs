@@ -2,7 +2,7 @@
 
 use super::IndexError;
 use super::chunks::ChunkEntry;
-use super::redb_handle::{Handle, fenced};
+use super::redb_handle::{DatabaseHandle, fenced};
 use super::redb_snapshot::{ReadTable, look_up};
 use super::rows::{RowEntry, RowTable};
 use super::tables::{self, Definition};
@@ -20,7 +20,7 @@ pub(super) struct OpenTables {
 impl OpenTables {
     pub(super) fn row(
         &self,
-        handle: &Arc<Handle>,
+        handle: &Arc<DatabaseHandle>,
         table: RowTable,
         key: &[u8],
     ) -> Result<Option<RowEntry>, IndexError> {
@@ -33,7 +33,7 @@ impl OpenTables {
 
     pub(super) fn chunk(
         &self,
-        handle: &Arc<Handle>,
+        handle: &Arc<DatabaseHandle>,
         id: ChunkId,
     ) -> Result<Option<ChunkEntry>, IndexError> {
         get(
@@ -47,7 +47,7 @@ impl OpenTables {
 }
 
 fn get<T>(
-    handle: &Arc<Handle>,
+    handle: &Arc<DatabaseHandle>,
     open: &OnceLock<Option<ReadTable>>,
     definition: Definition,
     key: &[u8],

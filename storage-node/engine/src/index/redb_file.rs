@@ -28,7 +28,7 @@ const BLOCK_LEN: usize = DATA_LEN + TRAILER_LEN;
 
 /// What redb may do to a file.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Access {
+pub(super) enum AccessMode {
     Nothing,
     Reads,
     Writes,
@@ -36,9 +36,9 @@ pub(super) enum Access {
 
 /// One redb instance's hold on a file. Its opener ends it here, and learns more about a failed call than redb reports.
 #[derive(Debug)]
-pub(super) struct Hold {
+pub(super) struct FileLease {
     /// Never held during a call, so that nobody waits here for a hung disk.
-    calls: Mutex<Calls>,
+    calls: Mutex<ActiveCalls>,
     finished: Condvar,
     has_failed: AtomicBool,
     is_full: AtomicBool,
@@ -46,16 +46,16 @@ pub(super) struct Hold {
 }
 
 #[derive(Debug)]
-struct Calls {
-    access: Access,
+struct ActiveCalls {
+    access: AccessMode,
     /// The access that each call in progress needs.
-    running: Vec<Access>,
+    running: Vec<AccessMode>,
 }
 
 /// A call in progress.
-struct Entered<'a>(&'a Hold, Access);
+struct CallGuard<'a>(&'a FileLease, AccessMode);
 
-impl Drop for Entered<'_> {
+impl Drop for CallGuard<'_> {
     fn drop(&mut self) {
         let mut calls = self.0.calls.lock();
         if let Some(at) = calls.running.iter().position(|needs| *needs == self.1) {
@@ -65,11 +65,11 @@ impl Drop for Entered<'_> {
     }
 }
 
-impl Default for Hold {
+impl Default for FileLease {
     fn default() -> Self {
         Self {
-            calls: Mutex::new(Calls {
-                access: Access::Writes,
+            calls: Mutex::new(ActiveCalls {
+                access: AccessMode::Writes,
                 running: Vec::new(),
             }),
             finished: Condvar::new(),
@@ -80,16 +80,16 @@ impl Default for Hold {
     }
 }
 
-impl Hold {
+impl FileLease {
     /// Restricts redb's access. On return, calls that need more have finished and another redb instance may use the file.
-    pub(super) fn limit(&self, to: Access) {
+    pub(super) fn limit(&self, to: AccessMode) {
         let mut calls = self.calls.lock();
         calls.access = to.min(calls.access);
-        let exceeds = |calls: &mut Calls| calls.running.iter().any(|needs| *needs > to);
+        let exceeds = |calls: &mut ActiveCalls| calls.running.iter().any(|needs| *needs > to);
         self.finished.wait_while(&mut calls, exceeds);
     }
 
-    pub(super) fn access(&self) -> Access {
+    pub(super) fn access(&self) -> AccessMode {
         self.calls.lock().access
     }
 
@@ -106,13 +106,13 @@ impl Hold {
         self.is_sync_failed.load(Ordering::SeqCst)
     }
 
-    fn enter(&self, wanted: Access) -> io::Result<Entered<'_>> {
+    fn enter(&self, wanted: AccessMode) -> io::Result<CallGuard<'_>> {
         let mut calls = self.calls.lock();
         if calls.access < wanted {
             return Err(io::Error::other("the index was reopened"));
         }
         calls.running.push(wanted);
-        Ok(Entered(self, wanted))
+        Ok(CallGuard(self, wanted))
     }
 
     fn note<T>(&self, result: io::Result<T>) -> io::Result<T> {
@@ -129,7 +129,7 @@ impl Hold {
 #[derive(Debug)]
 pub(super) struct RedbFile {
     pub(super) file: Arc<dyn DiskFile>,
-    pub(super) hold: Arc<Hold>,
+    pub(super) hold: Arc<FileLease>,
 }
 
 fn trailer(number: u64, data: &[u8]) -> [u8; TRAILER_LEN] {
@@ -255,13 +255,13 @@ impl RedbFile {
 
 impl StorageBackend for RedbFile {
     fn len(&self) -> io::Result<u64> {
-        let _access = self.hold.enter(Access::Reads)?;
+        let _access = self.hold.enter(AccessMode::Reads)?;
         let len = self.hold.note(self.file.len())?;
         Ok(len / BLOCK_LEN as u64 * DATA_LEN as u64)
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        let _access = self.hold.enter(Access::Reads)?;
+        let _access = self.hold.enter(AccessMode::Reads)?;
         let (first, count, skip) = blocks_of(offset, out.len())?;
         let bytes = self.hold.note(self.read_blocks(first, count))?;
         out.copy_from_slice(&bytes[skip..skip + out.len()]);
@@ -269,7 +269,7 @@ impl StorageBackend for RedbFile {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        let _access = self.hold.enter(Access::Writes)?;
+        let _access = self.hold.enter(AccessMode::Writes)?;
         if !len.is_multiple_of(DATA_LEN as u64) {
             let what = "redb's file has whole pages only";
             return Err(io::Error::new(io::ErrorKind::Unsupported, what));
@@ -279,7 +279,7 @@ impl StorageBackend for RedbFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        let _access = self.hold.enter(Access::Writes)?;
+        let _access = self.hold.enter(AccessMode::Writes)?;
         let result = self.file.sync();
         if result.is_err() {
             self.hold.is_sync_failed.store(true, Ordering::SeqCst);
@@ -288,7 +288,7 @@ impl StorageBackend for RedbFile {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        let _access = self.hold.enter(Access::Writes)?;
+        let _access = self.hold.enter(AccessMode::Writes)?;
         self.hold.note(self.write_range(offset, data))
     }
 }
@@ -329,7 +329,7 @@ impl StorageBackend for RedbFileReread {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        let _access = self.file.hold.enter(Access::Reads)?;
+        let _access = self.file.hold.enter(AccessMode::Reads)?;
         let (first, count, skip) = blocks_of(offset, out.len())?;
         let bytes = self.read_blocks(first, count)?;
         out.copy_from_slice(&bytes[skip..skip + out.len()]);
@@ -346,7 +346,7 @@ impl StorageBackend for RedbFileReread {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        let _access = self.file.hold.enter(Access::Writes)?;
+        let _access = self.file.hold.enter(AccessMode::Writes)?;
         let (first, count, skip) = blocks_of(offset, data.len())?;
         let is_aligned = skip == 0 && data.len().is_multiple_of(DATA_LEN);
         let mut bytes = match is_aligned {

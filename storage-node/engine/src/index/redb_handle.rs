@@ -6,13 +6,13 @@
 
 use super::digest;
 use super::facts::encode_fact_key;
-use super::lists::Lists;
+use super::lists::ListWriter;
 use super::open_tables::OpenTables;
-use super::redb_file::{Access, Hold, RedbFile, RedbFileReread, is_damage, is_header_whole};
+use super::redb_file::{AccessMode, FileLease, RedbFile, RedbFileReread, is_damage, is_header_whole};
 use super::redb_snapshot::RedbSnapshot;
 use super::rows::RowTable;
 use super::tables::{self, CHECKPOINT, Definition};
-use super::{Changes, IndexError, LISTED_AT_ONCE, doubt};
+use super::{IndexBatch, IndexError, LISTED_AT_ONCE, doubt};
 use crate::disk::DiskFile;
 use parking_lot::RwLock;
 use redb::{Database, DatabaseError, ReadableDatabase, StorageBackend, WriteTransaction};
@@ -48,19 +48,19 @@ pub(super) fn failed<E: Into<redb::Error>>(what: &str) -> impl Fn(E) -> IndexErr
     }
 }
 
-pub(super) struct Handle {
+pub(super) struct DatabaseHandle {
     /// `None` during a commit, and replaced after it. Dropped before the database.
     open_tables: RwLock<Option<Arc<OpenTables>>>,
     database: Database,
     file: Arc<dyn DiskFile>,
-    hold: Arc<Hold>,
+    hold: Arc<FileLease>,
     leaves_no_trace: bool,
 }
 
-impl Handle {
+impl DatabaseHandle {
     /// Opens a file, initialising it if it is empty.
     pub(super) fn open(file: Arc<dyn DiskFile>, cache_bytes: usize) -> Result<Self, IndexError> {
-        let hold = Arc::<Hold>::default();
+        let hold = Arc::<FileLease>::default();
         let backend = RedbFile {
             file: Arc::clone(&file),
             hold: Arc::clone(&hold),
@@ -79,7 +79,7 @@ impl Handle {
 
     /// Opens the same file again with an empty cache. There must be no concurrent writes.
     pub(super) fn reread(&self, cache_bytes: usize) -> Result<Self, IndexError> {
-        let hold = Arc::<Hold>::default();
+        let hold = Arc::<FileLease>::default();
         let is_whole = is_header_whole(&*self.file).map_err(failed("read its header"))?;
         if !is_whole {
             return Err(doubt("the header of its file does not match its checksum"));
@@ -116,13 +116,13 @@ impl Handle {
     }
 
     /// Writes a checkpoint atomically.
-    pub(super) fn write(&self, changes: &Changes<'_>) -> Result<(), IndexError> {
+    pub(super) fn write(&self, changes: &IndexBatch<'_>) -> Result<(), IndexError> {
         self.commit("checkpoint", |transaction| {
             let lists = match changes.with_lists {
-                true => Lists::open(transaction)?,
+                true => ListWriter::open(transaction)?,
                 false => {
                     // Free their space in the file for the primary tables.
-                    Lists::clear(transaction, LISTED_AT_ONCE)?;
+                    ListWriter::clear(transaction, LISTED_AT_ONCE)?;
                     None
                 }
             };
@@ -131,16 +131,16 @@ impl Handle {
     }
 
     /// Writes a checkpoint without lists, as the first release does. A copy's lists are built once it is complete.
-    pub(super) fn write_to_copy(&self, changes: &Changes<'_>) -> Result<(), IndexError> {
+    pub(super) fn write_to_copy(&self, changes: &IndexBatch<'_>) -> Result<(), IndexError> {
         self.commit("checkpoint", |transaction| {
             write_changes(transaction, changes, None)
         })
     }
 
-    /// See [`Lists::go_on`].
+    /// See [`ListWriter::go_on`].
     pub(super) fn list_on(&self, entries: usize, has_room: bool) -> Result<bool, IndexError> {
         self.commit("list its entries", |transaction| {
-            Lists::go_on(transaction, entries, has_room)
+            ListWriter::go_on(transaction, entries, has_room)
         })
     }
 
@@ -182,17 +182,17 @@ impl Handle {
 
     /// Closes this handle for all its users, so that the file can be reopened.
     pub(super) fn end(&self) {
-        self.hold.limit(Access::Nothing);
+        self.hold.limit(AccessMode::Nothing);
     }
 
     /// Lets readers continue but stops all writes, even those on drop.
     pub(super) fn end_writes(&self) {
-        self.hold.limit(Access::Reads);
+        self.hold.limit(AccessMode::Reads);
     }
 
     /// Whether another instance may have overwritten what this one reads.
     pub(super) fn is_over(&self) -> bool {
-        self.hold.access() == Access::Nothing
+        self.hold.access() == AccessMode::Nothing
     }
 
     pub(super) fn has_failed(&self) -> bool {
@@ -204,9 +204,9 @@ impl Handle {
     }
 }
 
-impl Drop for Handle {
+impl Drop for DatabaseHandle {
     fn drop(&mut self) {
-        if self.leaves_no_trace || self.hold.access() < Access::Writes {
+        if self.leaves_no_trace || self.hold.access() < AccessMode::Writes {
             // Skip redb's cleanup, which nobody needs.
             self.end();
         }
@@ -219,7 +219,7 @@ fn open(backend: impl StorageBackend, cache_bytes: usize) -> Result<Database, Da
         .create_with_backend(backend)
 }
 
-fn judge<E: Into<redb::Error>>(hold: &Hold, what: &str, error: E) -> IndexError {
+fn judge<E: Into<redb::Error>>(hold: &FileLease, what: &str, error: E) -> IndexError {
     if hold.is_sync_failed() {
         IndexError::Sync(format!("redb cannot {what}: {}", error.into()))
     } else if hold.is_full() {
@@ -231,8 +231,8 @@ fn judge<E: Into<redb::Error>>(hold: &Hold, what: &str, error: E) -> IndexError 
 
 fn write_changes(
     transaction: &WriteTransaction,
-    changes: &Changes<'_>,
-    mut lists: Option<Lists<'_>>,
+    changes: &IndexBatch<'_>,
+    mut lists: Option<ListWriter<'_>>,
 ) -> Result<(), redb::Error> {
     for table in [RowTable::Objects, RowTable::Parts] {
         let mut rows = transaction.open_table(tables::of_rows(table))?;

@@ -1,11 +1,11 @@
 //! The index on disk: redb's file, reopened whenever redb gives up on it, and copied to a new file while in use.
 
 use super::chunks::ChunkEntry;
-use super::redb_handle::{Handle, failed};
+use super::redb_handle::{DatabaseHandle, failed};
 use super::redb_snapshot::RedbSnapshot;
-use super::renewal::Renewal;
+use super::renewal::IndexRewrite;
 use super::rows::{RowEntry, RowTable};
-use super::{Changes, Index, IndexError, Snapshot};
+use super::{IndexBatch, Index, IndexError, Snapshot};
 use crate::disk::{Disk, DiskFile};
 use parking_lot::{Mutex, RwLock};
 use ringfort_types::id::ChunkId;
@@ -19,14 +19,14 @@ pub(crate) const RENEWED_NAME: &str = "index-renewed";
 /// The open index file.
 ///
 /// Lock order: `writing`, `renewal`, `handle`.
-pub struct RedbIndex {
+pub(crate) struct RedbIndex {
     disk: Arc<dyn Disk>,
     cache_bytes: usize,
     /// Held while writing or opening the file.
     writing: Mutex<()>,
-    renewal: Mutex<Option<Renewal>>,
+    renewal: Mutex<Option<IndexRewrite>>,
     /// `None` after a failed call, until the file is reopened.
-    handle: RwLock<Option<Arc<Handle>>>,
+    handle: RwLock<Option<Arc<DatabaseHandle>>>,
 }
 
 impl std::fmt::Debug for RedbIndex {
@@ -37,7 +37,7 @@ impl std::fmt::Debug for RedbIndex {
 
 impl RedbIndex {
     /// Opens the file, or creates an empty one.
-    pub fn open(disk: Arc<dyn Disk>, cache_bytes: usize) -> Result<Self, IndexError> {
+    pub(crate) fn open(disk: Arc<dyn Disk>, cache_bytes: usize) -> Result<Self, IndexError> {
         let index = Self {
             disk,
             cache_bytes,
@@ -61,23 +61,23 @@ impl RedbIndex {
     }
 
     /// The handle, reopening the file if necessary. The caller must hold `writing`.
-    pub(super) fn handle_to_write(&self) -> Result<Arc<Handle>, IndexError> {
+    pub(super) fn handle_to_write(&self) -> Result<Arc<DatabaseHandle>, IndexError> {
         if let Some(handle) = &*self.handle.read() {
             return Ok(Arc::clone(handle));
         }
         let file = self.open_file().map_err(failed("open its file"))?;
-        let handle = Arc::new(Handle::open(file, self.cache_bytes)?);
+        let handle = Arc::new(DatabaseHandle::open(file, self.cache_bytes)?);
         *self.handle.write() = Some(Arc::clone(&handle));
         Ok(handle)
     }
 
     /// Discards a handle after a failed call. The caller must hold `writing`.
-    fn give_up(&self, handle: &Handle) {
+    fn give_up(&self, handle: &DatabaseHandle) {
         handle.end();
         *self.handle.write() = None;
     }
 
-    fn handle_to_read(&self) -> Result<Arc<Handle>, IndexError> {
+    fn handle_to_read(&self) -> Result<Arc<DatabaseHandle>, IndexError> {
         let handle = self.handle.read().clone();
         let closed = || IndexError::Transient("the index must be reopened".to_owned());
         handle.ok_or_else(closed)
@@ -87,7 +87,7 @@ impl RedbIndex {
         self.handle_to_read()?.begin_read()
     }
 
-    fn begin_renewal(&self) -> Result<Renewal, IndexError> {
+    fn begin_renewal(&self) -> Result<IndexRewrite, IndexError> {
         self.remove_renewed()
             .map_err(failed("remove an unfinished copy"))?;
         let handle = self.handle.read().clone();
@@ -102,7 +102,7 @@ impl RedbIndex {
             }
             failed("make a copy")(error)
         })?;
-        Renewal::begin(file, self.cache_bytes)
+        IndexRewrite::begin(file, self.cache_bytes)
     }
 
     fn remove_renewed(&self) -> io::Result<()> {
@@ -113,7 +113,7 @@ impl RedbIndex {
     }
 
     /// Replaces the file with a complete copy. The caller must hold `writing`, so that the copy has every checkpoint.
-    fn replace_by(&self, renewed: Handle) -> Result<(), IndexError> {
+    fn replace_by(&self, renewed: DatabaseHandle) -> Result<(), IndexError> {
         self.disk
             .rename(RENEWED_NAME, INDEX_NAME)
             .map_err(failed("put the copy in place"))?;
@@ -144,7 +144,7 @@ impl Index for RedbIndex {
     }
 
     fn revive(&self) -> Result<(), IndexError> {
-        let is_well = |handle: &Arc<Handle>| !handle.has_failed();
+        let is_well = |handle: &Arc<DatabaseHandle>| !handle.has_failed();
         if self.handle.read().as_ref().is_some_and(is_well) {
             return Ok(());
         }
@@ -169,7 +169,7 @@ impl Index for RedbIndex {
         Ok(Box::new(reread.begin_read()?.holding(held)))
     }
 
-    fn write(&self, changes: &Changes<'_>) -> Result<(), IndexError> {
+    fn write(&self, changes: &IndexBatch<'_>) -> Result<(), IndexError> {
         let _writing = self.writing.lock();
         let handle = self.handle_to_write()?;
         let written = handle.write(changes);
@@ -213,7 +213,7 @@ impl Index for RedbIndex {
             other => return other,
         }
         let _writing = self.writing.lock();
-        let whole = self.renewal.lock().take().map(Renewal::finish);
+        let whole = self.renewal.lock().take().map(IndexRewrite::finish);
         match whole {
             Some(renewed) => self.replace_by(renewed?).map(|()| false),
             None => Ok(true),

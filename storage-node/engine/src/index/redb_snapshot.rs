@@ -3,8 +3,8 @@
 use super::chunks::ChunkEntry;
 use super::digest::Digest;
 use super::facts::{CheckpointFacts, FactEntry, SegmentEntry, decode_fact_key};
-use super::lists::{self, Leaf, Listed, PROGRESS, Progress};
-use super::redb_handle::{Handle, failed, fenced};
+use super::lists::{self, Leaf, LeafEntry, PROGRESS, BuildProgress};
+use super::redb_handle::{DatabaseHandle, failed, fenced};
 use super::rows::{RowEntry, RowTable};
 use super::tables::{self, CHECKPOINT, Definition};
 use super::{IndexError, RowList, RowRange, Snapshot, doubt, open_value};
@@ -20,7 +20,7 @@ use std::sync::Arc;
 /// A redb read transaction. It keeps its handle alive, because dropping a database ends all its reads.
 pub(super) struct RedbSnapshot {
     transaction: ReadTransaction,
-    handle: Arc<Handle>,
+    handle: Arc<DatabaseHandle>,
     /// The same snapshot in the writing instance. Holding it keeps its pages from being overwritten.
     held: Option<Box<Self>>,
 }
@@ -48,7 +48,7 @@ pub(super) fn look_up<T>(
 }
 
 impl RedbSnapshot {
-    pub(super) fn new(transaction: ReadTransaction, handle: Arc<Handle>) -> Self {
+    pub(super) fn new(transaction: ReadTransaction, handle: Arc<DatabaseHandle>) -> Self {
         Self {
             transaction,
             handle,
@@ -181,7 +181,7 @@ impl Snapshot for RedbSnapshot {
         let raw = |_: &[u8], value: &[u8]| Ok(value.to_vec());
         let checkpoint = self.get(tables::META, CHECKPOINT, raw)?;
         let said = self.get(tables::LEAVES, PROGRESS, raw)?;
-        Ok(Progress::is_whole(said.as_deref(), checkpoint.as_deref()))
+        Ok(BuildProgress::is_whole(said.as_deref(), checkpoint.as_deref()))
     }
 
     fn leaf(
@@ -222,10 +222,10 @@ impl Snapshot for RedbSnapshot {
         })
     }
 
-    fn listed(&self, after: Option<&Listed>, limit: usize) -> Result<Vec<Listed>, IndexError> {
+    fn listed(&self, after: Option<&LeafEntry>, limit: usize) -> Result<Vec<LeafEntry>, IndexError> {
         let after = after.map_or(PROGRESS.to_vec(), |last| last.leaf.key(&last.key));
         let behind = (Bound::Excluded(&after[..]), Bound::Unbounded);
-        let read = |key: &[u8], value: &[u8]| Ok((Listed::decode(key, value)?, ()));
+        let read = |key: &[u8], value: &[u8]| Ok((LeafEntry::decode(key, value)?, ()));
         let listed = self.range(tables::LEAVES, behind, limit, read)?;
         Ok(listed.into_iter().map(|(entry, ())| entry).collect())
     }

@@ -3,15 +3,15 @@
 //! Each piece is read from its own snapshot. Every checkpoint since the copy began is also written to the copy, after the piece
 //! in flight. So copied data never lags the last checkpoint for long, and the finished copy equals the index.
 
-use super::redb_handle::Handle;
+use super::redb_handle::DatabaseHandle;
 use super::redb_snapshot::RedbSnapshot;
 use super::tables::{self, Definition};
-use super::{Changes, IndexError, PIECE_BYTES, TRIES};
+use super::{IndexBatch, IndexError, PIECE_BYTES, TRIES};
 use crate::disk::DiskFile;
 use std::sync::Arc;
 
-pub(super) struct Renewal {
-    to: Handle,
+pub(super) struct IndexRewrite {
+    to: DatabaseHandle,
     /// The tables still to be copied, starting with the current one.
     tables: &'static [Definition],
     /// The last key copied from the current table.
@@ -22,11 +22,11 @@ pub(super) struct Renewal {
     reads_failed: u32,
 }
 
-impl Renewal {
+impl IndexRewrite {
     /// Starts a copy in an empty file.
     pub(super) fn begin(file: Arc<dyn DiskFile>, cache_bytes: usize) -> Result<Self, IndexError> {
         Ok(Self {
-            to: Handle::open(file, cache_bytes).map_err(of_the_copy)?,
+            to: DatabaseHandle::open(file, cache_bytes).map_err(of_the_copy)?,
             tables: &tables::ALL,
             after: None,
             failure: None,
@@ -57,7 +57,7 @@ impl Renewal {
     }
 
     /// Applies a checkpoint to the copy, after it was written to the index.
-    pub(super) fn take_in(&mut self, changes: &Changes<'_>) {
+    pub(super) fn take_in(&mut self, changes: &IndexBatch<'_>) {
         if self.failure.is_none() {
             self.note(self.to.write_to_copy(changes));
         }
@@ -77,7 +77,7 @@ impl Renewal {
     }
 
     /// Returns the finished copy.
-    pub(super) fn finish(self) -> Result<Handle, IndexError> {
+    pub(super) fn finish(self) -> Result<DatabaseHandle, IndexError> {
         self.check()?;
         Ok(self.to)
     }

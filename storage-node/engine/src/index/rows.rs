@@ -8,7 +8,7 @@
 
 use super::{IndexError, LOCATION_LEN, doubt, get_location, open_value, put_location, seal_value};
 use crate::segment::location::Location;
-use crate::segment::record_format::Fields;
+use crate::segment::record_format::FieldReader;
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{Epoch, PartitionId};
@@ -50,7 +50,7 @@ impl RowEntry {
     }
 
     pub(super) fn decode(key: &[u8], sealed: &[u8]) -> Result<Self, IndexError> {
-        let mut from = Fields(open_value(key, sealed)?);
+        let mut from = FieldReader(open_value(key, sealed)?);
         let mut read = || {
             Some(Self {
                 partition: PartitionId(from.u32()?),
@@ -68,7 +68,7 @@ impl RowEntry {
 /// The partition, ballot and state in a row's value, without verifying its checksum.
 pub(super) fn glance(sealed: &[u8]) -> Option<(PartitionId, Ballot, &[u8])> {
     let (value, _) = sealed.split_last_chunk::<4>()?;
-    let mut from = Fields(value);
+    let mut from = FieldReader(value);
     let partition = PartitionId(from.u32()?);
     from.u64()?;
     let ballot = Ballot::from_bytes(from.array()?);
@@ -128,7 +128,7 @@ pub(crate) fn into_object(mut bytes: Vec<u8>) -> Option<ObjectKey> {
 
 /// Decodes a table's key into a register. `None` if it is invalid.
 pub(crate) fn row_key(table: RowTable, bytes: &[u8]) -> Option<RowKey> {
-    let mut from = Fields(bytes);
+    let mut from = FieldReader(bytes);
     let bucket = BucketId(from.array()?);
     let text = |bytes: &[u8]| ObjectKey::parse(std::str::from_utf8(bytes).ok()?);
     Some(match table {
@@ -136,7 +136,7 @@ pub(crate) fn row_key(table: RowTable, bytes: &[u8]) -> Option<RowKey> {
         RowTable::Parts => {
             let len = usize::from(u16::from_be_bytes(from.array()?));
             let (key, rest) = from.0.split_at_checked(len)?;
-            let mut from = Fields(rest);
+            let mut from = FieldReader(rest);
             let upload = UploadId(from.array()?);
             RowKey::part(
                 bucket,

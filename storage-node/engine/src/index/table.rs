@@ -12,7 +12,7 @@ const ENTRY_BYTES: usize = 200;
 
 /// The changes. `None` means removed, and hides the entry in the index file.
 #[derive(Clone, Debug, Default)]
-pub struct Table {
+pub(crate) struct Memtable {
     pub objects: BTreeMap<Vec<u8>, Option<RowEntry>>,
     pub parts: BTreeMap<Vec<u8>, Option<RowEntry>>,
     pub chunks: BTreeMap<ChunkId, Option<ChunkEntry>>,
@@ -24,8 +24,8 @@ pub struct Table {
     bytes: usize,
 }
 
-impl Table {
-    pub fn rows(&self, table: RowTable) -> &BTreeMap<Vec<u8>, Option<RowEntry>> {
+impl Memtable {
+    pub(crate) fn rows(&self, table: RowTable) -> &BTreeMap<Vec<u8>, Option<RowEntry>> {
         match table {
             RowTable::Objects => &self.objects,
             RowTable::Parts => &self.parts,
@@ -74,12 +74,12 @@ impl Table {
     }
 
     /// The number of changed keys.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.objects.len() + self.parts.len() + self.chunks.len() + self.facts.len()
     }
 
     /// Approximate memory use.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 }

@@ -4,11 +4,11 @@
 //! bytes may have been such records, and nothing identifies them. So every row that is in an older segment but not in the index
 //! is removed again. Chunks are skipped: one that comes back is garbage that names its owner, which is how it is found.
 
-use super::{InFlight, Reclaimer};
+use super::{InFlight, Compactor};
 use crate::recovery::io_failure;
 use crate::segment::location::Position;
 use crate::segment::record_format::Entry;
-use crate::segment::scan::{Found, Record, Scanner};
+use crate::segment::scan::{ScanItem, Record, Scanner};
 use crate::types::EngineError;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 /// Rows looked up in one step.
 const ROWS_A_PIECE: usize = 10_000;
 
-impl Reclaimer {
+impl Compactor {
     /// Scans at most one of the segments before `victim`, starting at `from`. Later segments hold nothing that was removed before
     /// they began. Returns where to resume, or `None` at the end.
     pub(super) fn repeat_removals(
@@ -40,7 +40,7 @@ impl Reclaimer {
         let mut in_flight = InFlight::default();
         let mut rows = 0;
         while let Some(found) = scanner.next().map_err(cannot())? {
-            let Found::Record(record) = found else {
+            let ScanItem::Record(record) = found else {
                 continue;
             };
             self.remove_if_gone(&record, &mut in_flight)?;

@@ -12,7 +12,7 @@ use super::super::index::redb_index::{INDEX_NAME, RedbIndex};
 use super::super::index::{Index, IndexError};
 use super::super::segment::file::segment_number;
 use super::super::types::{EngineError, EngineOptions};
-use super::{Opening, lost};
+use super::{Recovery, lost};
 use crate::disk::Disk;
 use crate::disk::watchdog::Watchdog;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,7 +30,7 @@ pub(super) fn give_up_what_is_gone(
         return Ok(missing);
     };
     tracing::error!(segments = ?missing, "segment files are missing: this disk gives up its partitions and copies them again");
-    let doubt = match Opening::begin(disk, watchdog, options, names, None)? {
+    let doubt = match Recovery::begin(disk, watchdog, options, names, None)? {
         Ok(mut opening) => {
             opening.gives_up_all = true;
             match opening.finish() {
@@ -69,9 +69,9 @@ fn find(disk: &Arc<dyn Disk>, options: &EngineOptions, names: &[String]) -> Vec<
     expected.difference(&there).copied().collect()
 }
 
-type Listed = (BTreeMap<u64, SegmentEntry>, Option<CheckpointFacts>);
+type IndexedRecord = (BTreeMap<u64, SegmentEntry>, Option<CheckpointFacts>);
 
-fn read(disk: &Arc<dyn Disk>, options: &EngineOptions) -> Result<Listed, IndexError> {
+fn read(disk: &Arc<dyn Disk>, options: &EngineOptions) -> Result<IndexedRecord, IndexError> {
     let index = RedbIndex::open(Arc::clone(disk), options.index_cache_bytes)?;
     let snapshot = index.snapshot()?;
     Ok((snapshot.segments()?, snapshot.checkpoint()?))

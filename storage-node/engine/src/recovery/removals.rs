@@ -10,9 +10,9 @@ use super::super::index::rows::{RowTable, index_key};
 use super::super::segment::file::SegmentFile;
 use super::super::segment::location::Position;
 use super::super::segment::record_format::Entry;
-use super::super::segment::scan::{Found, Record};
+use super::super::segment::scan::{ScanItem, Record};
 use super::super::types::EngineError;
-use super::{Opening, io_failure};
+use super::{Recovery, io_failure};
 use ringfort_types::id::{ChunkId, RowKey};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -68,7 +68,7 @@ const BITS: u128 = 1 << 26;
 
 /// Keys that log order alone does not decide, plus false positives.
 #[derive(Debug, Default)]
-pub(super) struct Contested {
+pub(super) struct ContestedKeys {
     bits: Vec<u64>,
 }
 
@@ -89,7 +89,7 @@ fn place(print: u128) -> (usize, u64) {
     (word, 1 << (bit % 64))
 }
 
-impl Contested {
+impl ContestedKeys {
     pub(super) fn note(&mut self, key: &RowKey) {
         if self.bits.is_empty() {
             self.bits = vec![0; usize::try_from(BITS / 64).unwrap_or(0)];
@@ -106,14 +106,14 @@ impl Contested {
 
 /// The removals of contested keys in one range of fingerprints, narrowed to fit the memory limit.
 #[derive(Debug)]
-struct Part {
+struct RemovalRange {
     from: u128,
     to: u128,
     removed_at: HashMap<u128, u64>,
     most: usize,
 }
 
-impl Part {
+impl RemovalRange {
     fn note(&mut self, print: u128, sequence: u64) {
         if !(self.from..=self.to).contains(&print) {
             return;
@@ -141,7 +141,7 @@ pub(super) struct Log<'a> {
     pub(super) bad: &'a HashSet<Position>,
 }
 
-impl Opening {
+impl Recovery {
     /// Decides contested rows again, now that all their removals are known.
     pub(super) fn decide_contested(&mut self, log: &Log<'_>) -> Result<(), EngineError> {
         let contested = std::mem::take(&mut self.contested);
@@ -150,7 +150,7 @@ impl Opening {
         }
         let mut from = Some(0);
         while let Some(first) = from {
-            let mut part = Part {
+            let mut part = RemovalRange {
                 from: first,
                 to: u128::MAX,
                 removed_at: HashMap::new(),
@@ -196,7 +196,7 @@ impl Opening {
         for segment in log.segments {
             let mut scanner = self.scanner(segment, false)?;
             while let Some(found) = scanner.next().map_err(io_failure("replay a segment"))? {
-                let Found::Record(record) = found else {
+                let ScanItem::Record(record) = found else {
                     continue;
                 };
                 let at = record.location.position;
@@ -219,7 +219,7 @@ mod tests {
         let mut remembered = Vec::new();
         let mut from = Some(0);
         while let Some(first) = from {
-            let mut part = Part {
+            let mut part = RemovalRange {
                 from: first,
                 to: u128::MAX,
                 removed_at: HashMap::new(),

@@ -2,26 +2,26 @@
 
 use super::super::index::facts::SegmentEntry;
 use super::super::index::rows::{RowTable, row_key};
-use super::super::queue::{Item, Origin};
+use super::super::queue::{QueuedRecord, RecordSource};
 use super::super::segment::location::Position;
 use super::super::segment::record_format::{Entry, FactKey, number};
 use super::super::store::Store;
-use super::super::types::{Caching, EngineError, Held, Rot};
-use super::survey::Survey;
-use super::{Opening, partition_facts};
+use super::super::types::{CachePolicy, EngineError, CorruptContent, CorruptRange};
+use super::survey::LogSummary;
+use super::{Recovery, partition_facts};
 use ringfort_ring::id::PartitionId;
 use std::collections::HashMap;
 use std::ops::Bound;
 
-impl Opening {
+impl Recovery {
     /// Reports what the records with corrupt payloads held.
-    pub(super) fn name_rot(&mut self, survey: &Survey) -> Result<(), EngineError> {
+    pub(super) fn name_rot(&mut self, survey: &LogSummary) -> Result<(), EngineError> {
         for record in &survey.bad_payloads {
             let at = record.location.position;
             if at >= survey.known {
                 continue;
             }
-            let mut held = Held::Superseded;
+            let mut held = CorruptContent::Superseded;
             if !self.removals.have_removed(record) {
                 match &record.entry {
                     Entry::Row {
@@ -33,7 +33,7 @@ impl Opening {
                         let newest = self.store.row_of(key)?;
                         if newest.is_none_or(|newest| newest.ballot < *ballot) {
                             self.report.lost_partitions.insert(*partition);
-                            held = Held::Row {
+                            held = CorruptContent::Row {
                                 partition: *partition,
                                 key: key.clone(),
                                 ballot: *ballot,
@@ -42,7 +42,7 @@ impl Opening {
                     }
                     Entry::Chunk { id, partition, .. } if self.store.chunk(*id)?.is_none() => {
                         self.report.lost_chunks.push(*id);
-                        held = Held::Chunk {
+                        held = CorruptContent::Chunk {
                             partition: *partition,
                             id: *id,
                         };
@@ -50,7 +50,7 @@ impl Opening {
                     _ => {}
                 }
             }
-            self.report.rot.push(Rot {
+            self.report.rot.push(CorruptRange {
                 segment: at.segment,
                 offset: at.offset,
                 len_bytes: record.location.record_len(),
@@ -62,7 +62,7 @@ impl Opening {
 
     /// Uses the index to report what the missing segments held. Returns their facts, which the index still has, so that they can
     /// be rewritten.
-    pub(super) fn name_missing(&mut self) -> Result<Vec<Item>, EngineError> {
+    pub(super) fn name_missing(&mut self) -> Result<Vec<QueuedRecord>, EngineError> {
         const PAGE: usize = 10_000;
         let missing: HashMap<u64, SegmentEntry> = self.missing.drain(..).collect();
         if missing.is_empty() {
@@ -81,11 +81,11 @@ impl Opening {
                         continue;
                     };
                     self.report.lost_partitions.insert(row.partition);
-                    self.report.rot.push(Rot {
+                    self.report.rot.push(CorruptRange {
                         segment: row.location.position.segment,
                         offset: row.location.position.offset,
                         len_bytes: row.location.record_len(),
-                        held: Held::Row {
+                        held: CorruptContent::Row {
                             partition: row.partition,
                             key,
                             ballot: row.ballot,
@@ -104,11 +104,11 @@ impl Opening {
                     continue;
                 }
                 self.report.lost_chunks.push(id);
-                self.report.rot.push(Rot {
+                self.report.rot.push(CorruptRange {
                     segment: chunk.location.position.segment,
                     offset: chunk.location.position.offset,
                     len_bytes: chunk.location.record_len(),
-                    held: Held::Chunk {
+                    held: CorruptContent::Chunk {
                         partition: chunk.partition,
                         id,
                     },
@@ -124,7 +124,7 @@ impl Opening {
         let anew = gone.map(|(key, fact)| {
             // Write them as copies of the missing records, whose values stay in effect throughout.
             let from = fact.location;
-            fact_item(*key, fact.value, Origin::Copied { sequence, from })
+            fact_item(*key, fact.value, RecordSource::Copied { sequence, from })
         });
         Ok(anew.collect())
     }
@@ -141,11 +141,11 @@ impl Opening {
     }
 
     /// The records that end this disk's identity in the partitions where it lost state.
-    pub(super) fn identities_ended(&self) -> Vec<Item> {
+    pub(super) fn identities_ended(&self) -> Vec<QueuedRecord> {
         let lost = self.report.lost_partitions.iter().map(|partition| {
             let joined = self.store.fact(FactKey::Joined(*partition)).time.0;
             let key = FactKey::Lost(*partition);
-            fact_item(key, lost_value(joined), Origin::Submitted)
+            fact_item(key, lost_value(joined), RecordSource::Submitted)
         });
         lost.collect()
     }
@@ -156,13 +156,13 @@ fn lost_value(joined: u64) -> ringfort_ring::ballot::Ballot {
     number(joined.saturating_add(1))
 }
 
-fn fact_item(key: FactKey, value: ringfort_ring::ballot::Ballot, origin: Origin) -> Item {
-    Item {
+fn fact_item(key: FactKey, value: ringfort_ring::ballot::Ballot, origin: RecordSource) -> QueuedRecord {
+    QueuedRecord {
         entry: Entry::Fact { key, value },
         first: bytes::Bytes::new(),
         second: bytes::Bytes::new(),
         origin,
-        caching: Caching::Keep,
+        caching: CachePolicy::Keep,
         done: None,
     }
 }

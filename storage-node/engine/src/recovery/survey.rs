@@ -3,15 +3,15 @@
 use super::super::segment::file::{HEADER_LEN, SegmentFile};
 use super::super::segment::location::Position;
 use super::super::segment::record_format::COMMIT_ALIGN;
-use super::super::segment::scan::{Found, Record, Scanner};
+use super::super::segment::scan::{ScanItem, Record, Scanner};
 use super::super::types::EngineError;
-use super::{Opening, io_failure, lost};
+use super::{Recovery, io_failure, lost};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// What the first pass found.
 #[derive(Debug, Default)]
-pub(super) struct Survey {
+pub(super) struct LogSummary {
     pub(super) known: Position,
     /// Where each segment's records end, and whether it is sealed.
     pub(super) ends: BTreeMap<u64, (u64, bool)>,
@@ -21,25 +21,25 @@ pub(super) struct Survey {
     pub(super) bad_payloads: Vec<Record>,
 }
 
-impl Opening {
-    pub(super) fn survey(&self, segments: &[Arc<SegmentFile>]) -> Result<Survey, EngineError> {
-        let mut survey = Survey {
+impl Recovery {
+    pub(super) fn survey(&self, segments: &[Arc<SegmentFile>]) -> Result<LogSummary, EngineError> {
+        let mut survey = LogSummary {
             known: *self.store.synced.lock(),
-            ..Survey::default()
+            ..LogSummary::default()
         };
         for (done, segment) in segments.iter().enumerate() {
             self.log_progress("checking its segments", done, segments.len());
             let mut scanner = self.scanner(segment, true)?;
             while let Some(found) = scanner.next().map_err(io_failure("scan a segment"))? {
                 match found {
-                    Found::Record(record) => {
+                    ScanItem::Record(record) => {
                         survey.known = survey.known.max(record.head.synced);
                         if !record.is_payload_good {
                             survey.bad_payloads.push(*record);
                         }
                     }
-                    Found::Bad { from, to } => survey.bad.push((segment.number, from, to)),
-                    Found::End { at, is_sealed } => {
+                    ScanItem::Bad { from, to } => survey.bad.push((segment.number, from, to)),
+                    ScanItem::End { at, is_sealed } => {
                         survey.ends.insert(segment.number, (at, is_sealed));
                     }
                 }
@@ -65,7 +65,7 @@ impl Opening {
     pub(super) fn judge(
         &mut self,
         segments: &[Arc<SegmentFile>],
-        survey: &Survey,
+        survey: &LogSummary,
     ) -> Result<Option<Position>, EngineError> {
         let known = survey.known;
         let place = |segment: u64, offset: u64| format!("segment {segment:016x} offset {offset}");

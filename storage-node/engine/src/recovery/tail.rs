@@ -5,23 +5,23 @@
 //! The copy comes first because hardware may corrupt the sector that it is writing, including acknowledged data. Only a disk with
 //! no space for a copy goes without one.
 
-use super::super::queue::{Item, Origin};
+use super::super::queue::{QueuedRecord, RecordSource};
 use super::super::segment::file::SegmentFile;
 use super::super::segment::location::Location;
 use super::super::segment::reader::read_payload;
 use super::super::segment::record_format;
 use super::super::segment::scan::Record;
 use super::super::segment::writer::Writer;
-use super::super::store::Durable;
-use super::super::types::{Caching, EngineError};
-use super::{Opening, io_failure};
+use super::super::store::DurableRecord;
+use super::super::types::{CachePolicy, EngineError};
+use super::{Recovery, io_failure};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::io::{self, IoSlice};
 
 /// One record of the tail.
-pub(super) struct Tail {
+pub(super) struct TailRecord {
     at: Location,
     entry: record_format::Entry,
     sequence: u64,
@@ -30,7 +30,7 @@ pub(super) struct Tail {
     payload: Bytes,
 }
 
-impl Tail {
+impl TailRecord {
     pub(super) fn read(
         segment: &SegmentFile,
         at: Location,
@@ -47,29 +47,29 @@ impl Tail {
         })
     }
 
-    fn item(&self) -> Item {
-        Item {
+    fn item(&self) -> QueuedRecord {
+        QueuedRecord {
             entry: self.entry.clone(),
             first: self.payload.clone(),
             second: Bytes::new(),
-            origin: Origin::Recovered {
+            origin: RecordSource::Recovered {
                 sequence: self.sequence,
             },
-            caching: Caching::Keep,
+            caching: CachePolicy::Keep,
             done: None,
         }
     }
 }
 
-impl Opening {
+impl Recovery {
     /// Makes the tail durable and applies it, along with the facts that recovery must record.
     pub(super) fn settle(
         &self,
-        tail: &[Tail],
-        facts: Vec<Item>,
+        tail: &[TailRecord],
+        facts: Vec<QueuedRecord>,
         writer: &mut Writer,
     ) -> Result<(), EngineError> {
-        let mut items: Vec<Item> = tail.iter().map(Tail::item).collect();
+        let mut items: Vec<QueuedRecord> = tail.iter().map(TailRecord::item).collect();
         match writer.begin(items.iter().chain(&facts)) {
             Err(EngineError::Full) => {
                 tracing::warn!(disk = %self.store.disk_id, "no space to copy the log's tail: rewriting it in place");
@@ -94,7 +94,7 @@ impl Opening {
 
     /// Makes the tail durable in place. After a failed sync, pages are marked clean, so the page cache may show data that is not
     /// on disk and never will be. A power loss would then leave an unidentifiable hole in the log, even if there are copies.
-    fn rewrite_in_place(&self, tail: &[Tail]) -> Result<(), EngineError> {
+    fn rewrite_in_place(&self, tail: &[TailRecord]) -> Result<(), EngineError> {
         let mut written = BTreeMap::new();
         for record in tail {
             let cannot = || io_failure("rewrite the log's tail");
@@ -117,9 +117,9 @@ impl Opening {
         Ok(())
     }
 
-    fn apply_in_place(&self, tail: &[Tail]) -> Result<(), EngineError> {
+    fn apply_in_place(&self, tail: &[TailRecord]) -> Result<(), EngineError> {
         for record in tail {
-            self.store.apply(&Durable {
+            self.store.apply(&DurableRecord {
                 entry: &record.entry,
                 sequence: record.sequence,
                 location: record.at,

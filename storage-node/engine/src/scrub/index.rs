@@ -7,8 +7,8 @@
 
 use crate::disk::watchdog::in_task;
 use crate::index::digest::{Digest, term};
-use crate::index::facts::Counts;
-use crate::index::lists::{Kind, Listed, may_hold_garbage};
+use crate::index::facts::TableCounts;
+use crate::index::lists::{ListKind, LeafEntry, may_hold_garbage};
 use crate::index::rows::RowTable;
 use crate::index::{IndexError, PIECE_BYTES, RowList, Snapshot, TRIES, doubt};
 use crate::types::EngineError;
@@ -28,10 +28,10 @@ const PAGE: usize = 4_000;
 const ENTRY_BYTES: usize = 100;
 
 /// A walk through one whole snapshot of the index.
-struct Walk {
+struct IndexScan {
     snapshot: Box<dyn Snapshot>,
     stage: Stage,
-    counts: Counts,
+    counts: TableCounts,
     digests: HashMap<PartitionId, Digest>,
     /// The sums of rows that hold no object, minus those that are listed as such.
     bare: Leaves,
@@ -45,12 +45,12 @@ enum Stage {
     Rows(RowTable, Option<Vec<u8>>),
     Chunks(Option<ChunkId>),
     Rest,
-    Lists(Option<Listed>),
+    Lists(Option<LeafEntry>),
     ListedRows(RowList, Option<Vec<u8>>),
     Done,
 }
 
-impl Walk {
+impl IndexScan {
     /// Advances by one page.
     fn step(&mut self) -> Result<(), IndexError> {
         self.bytes = 0;
@@ -137,14 +137,14 @@ impl Walk {
     }
 
     /// Checks that the leaves match the tables, by comparing sums.
-    fn lists(&mut self, after: Option<Listed>) -> Result<Stage, IndexError> {
+    fn lists(&mut self, after: Option<LeafEntry>) -> Result<Stage, IndexError> {
         let mut page = self.snapshot.listed(after.as_ref(), PAGE)?;
-        for Listed { leaf, key, ballot } in &page {
+        for LeafEntry { leaf, key, ballot } in &page {
             let digest = self.digests.entry(leaf.partition).or_default();
             match leaf.kind {
-                Kind::Object => digest.rows.add(term(RowTable::Objects, key, *ballot)),
-                Kind::Part => digest.rows.add(term(RowTable::Parts, key, *ballot)),
-                Kind::Chunk => {
+                ListKind::Object => digest.rows.add(term(RowTable::Objects, key, *ballot)),
+                ListKind::Part => digest.rows.add(term(RowTable::Parts, key, *ballot)),
+                ListKind::Chunk => {
                     let id = key[..]
                         .try_into()
                         .map_err(|_| doubt("a chunk's key is not valid"))?;
@@ -204,9 +204,9 @@ impl Walk {
 }
 
 /// A copy in progress; abandoned if nobody continues it.
-struct Renewing<'a>(&'a Inner);
+struct RewriteInProgress<'a>(&'a Inner);
 
-impl Drop for Renewing<'_> {
+impl Drop for RewriteInProgress<'_> {
     fn drop(&mut self) {
         let store = &self.0.store;
         let index = Arc::clone(&store.index);
@@ -278,7 +278,7 @@ impl Engine {
     /// `Corrupt` if it does not read back: the old one stays, and nothing is closed yet ([`Engine::doubt_index`]).
     /// `Full` if there is no room for a copy. `Io` if the disk does not respond. `WritesClosed`.
     pub async fn renew_index(&self, bytes_per_s: Option<u64>) -> Result<(), EngineError> {
-        let _renewing = Renewing(&self.inner);
+        let _renewing = RewriteInProgress(&self.inner);
         let copy_on = |inner: &Inner| {
             inner.store.gate.check()?;
             inner.store.index.renew_on().map_err(|error| match error {
@@ -302,11 +302,11 @@ impl Engine {
 }
 
 impl Inner {
-    fn begin_walk(&self) -> Result<Walk, IndexError> {
-        Ok(Walk {
+    fn begin_walk(&self) -> Result<IndexScan, IndexError> {
+        Ok(IndexScan {
             snapshot: self.store.index.reread()?,
             stage: Stage::Rows(RowTable::Objects, None),
-            counts: Counts::default(),
+            counts: TableCounts::default(),
             digests: HashMap::new(),
             bare: Leaves::default(),
             uploads: Leaves::default(),

@@ -1,12 +1,12 @@
 //! Finds the live records in given ranges of the log.
 
-use super::{BadPlace, Rotten, RottenRecord, reads_back};
+use super::{CorruptLocation, Corruption, CorruptRecord, reads_back};
 use crate::index::doubt;
 use crate::index::rows::{RowTable, row_key};
 use crate::segment::location::Location;
 use crate::segment::record_format::FactKey;
 use crate::store::Store;
-use crate::types::{EngineError, Held, Rot};
+use crate::types::{EngineError, CorruptContent, CorruptRange};
 use crate::{Engine, Inner};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::PartitionId;
@@ -18,14 +18,14 @@ const PAGE: usize = 4_000;
 
 /// A record that the index points at.
 #[derive(Clone, Debug)]
-pub struct LiveRecord {
-    rotten: Rotten,
-    held: Held,
+pub(crate) struct LiveRecord {
+    rotten: Corruption,
+    held: CorruptContent,
 }
 
 impl LiveRecord {
-    pub(crate) fn as_rot(&self) -> Rot {
-        Rot {
+    pub(crate) fn as_rot(&self) -> CorruptRange {
+        CorruptRange {
             segment: self.rotten.at.position.segment,
             offset: self.rotten.at.position.offset,
             len_bytes: self.rotten.at.record_len(),
@@ -39,7 +39,7 @@ impl Engine {
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
-    pub async fn live_in(&self, places: Vec<BadPlace>) -> Result<Vec<Rotten>, EngineError> {
+    pub async fn live_in(&self, places: Vec<CorruptLocation>) -> Result<Vec<Corruption>, EngineError> {
         self.blocking(move |inner| {
             let is_in = |at: &Location| {
                 let state = inner.store.state.read();
@@ -62,7 +62,7 @@ impl Engine {
 
 impl Inner {
     /// Whether a record is both live and corrupt.
-    fn is_rotten(&self, rotten: &Rotten) -> Result<bool, EngineError> {
+    fn is_rotten(&self, rotten: &Corruption) -> Result<bool, EngineError> {
         if self.location_now(rotten)? != Some(rotten.at) {
             return Ok(false);
         }
@@ -95,7 +95,7 @@ pub(crate) fn live_records(
                 };
                 let has_body = u64::from(row.location.payload_len) > row.state.len() as u64;
                 let held = held_row(row.partition, &key, row.ballot);
-                let record = RottenRecord::Row {
+                let record = CorruptRecord::Row {
                     partition: row.partition,
                     key,
                     has_body,
@@ -111,11 +111,11 @@ pub(crate) fn live_records(
         after = Some(*last);
         for (id, chunk) in page {
             if is_in(&chunk.location) {
-                let held = Held::Chunk {
+                let held = CorruptContent::Chunk {
                     partition: chunk.partition,
                     id,
                 };
-                found.push(live(RottenRecord::Chunk { id }, chunk.location, None, held));
+                found.push(live(CorruptRecord::Chunk { id }, chunk.location, None, held));
             }
         }
     }
@@ -127,27 +127,27 @@ pub(crate) fn live_records(
     for (key, location) in facts {
         if is_in(&location) {
             found.push(live(
-                RottenRecord::Fact,
+                CorruptRecord::Fact,
                 location,
                 Some(key),
-                Held::Superseded,
+                CorruptContent::Superseded,
             ));
         }
     }
     Ok(found)
 }
 
-fn held_row(partition: PartitionId, key: &RowKey, ballot: Ballot) -> Held {
-    Held::Row {
+fn held_row(partition: PartitionId, key: &RowKey, ballot: Ballot) -> CorruptContent {
+    CorruptContent::Row {
         partition,
         key: key.clone(),
         ballot,
     }
 }
 
-fn live(record: RottenRecord, at: Location, fact: Option<FactKey>, held: Held) -> LiveRecord {
+fn live(record: CorruptRecord, at: Location, fact: Option<FactKey>, held: CorruptContent) -> LiveRecord {
     LiveRecord {
-        rotten: Rotten { record, at, fact },
+        rotten: Corruption { record, at, fact },
         held,
     }
 }

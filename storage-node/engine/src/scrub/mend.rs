@@ -1,9 +1,9 @@
 //! What a disk can do about rot without another replica: rewrite a record, and abandon a segment.
 
-use super::{Rotten, RottenRecord};
-use crate::queue::{Item, Origin};
+use super::{Corruption, CorruptRecord};
+use crate::queue::{QueuedRecord, RecordSource};
 use crate::segment::record_format::Entry;
-use crate::types::{Caching, EngineError};
+use crate::types::{CachePolicy, EngineError};
 use crate::{Commit, Engine};
 use bytes::Bytes;
 use tokio::sync::oneshot;
@@ -14,16 +14,16 @@ impl Engine {
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
-    pub fn restate(&self, rotten: &Rotten) -> Result<Option<Commit>, EngineError> {
+    pub fn restate(&self, rotten: &Corruption) -> Result<Option<Commit>, EngineError> {
         let store = &self.inner.store;
         let (entry, state, sequence) = match (&rotten.record, rotten.fact) {
-            (RottenRecord::Fact, Some(key)) => {
+            (CorruptRecord::Fact, Some(key)) => {
                 let value = store.fact(key);
                 let sequence = store.state.read().next_sequence.saturating_sub(1);
                 (Entry::Fact { key, value }, Bytes::new(), sequence)
             }
             (
-                RottenRecord::Row {
+                CorruptRecord::Row {
                     key,
                     has_body: false,
                     ..
@@ -52,15 +52,15 @@ impl Engine {
         };
         let (sender, done) = oneshot::channel();
         // Queue it like a compaction copy, so that the writer accepts it only if the original is still live.
-        self.inner.queue.push(Item {
+        self.inner.queue.push(QueuedRecord {
             entry,
             first: state,
             second: Bytes::new(),
-            origin: Origin::Copied {
+            origin: RecordSource::Copied {
                 sequence,
                 from: rotten.at,
             },
-            caching: Caching::Keep,
+            caching: CachePolicy::Keep,
             done: Some(sender),
         });
         Ok(Some(Commit { done }))
@@ -88,12 +88,12 @@ impl Engine {
             return Ok(());
         }
         let (sender, done) = oneshot::channel();
-        self.inner.queue.push(Item {
+        self.inner.queue.push(QueuedRecord {
             entry: Entry::Seal,
             first: Bytes::new(),
             second: Bytes::new(),
-            origin: Origin::Submitted,
-            caching: Caching::Keep,
+            origin: RecordSource::Submitted,
+            caching: CachePolicy::Keep,
             done: Some(sender),
         });
         if self.inner.store.options.is_driven_by_caller {

@@ -16,8 +16,8 @@
 //! Numbers rise and are never reused.
 
 use super::location::Position;
-use super::record_format::Fields;
-use crate::disk::few_open::FewOpen;
+use super::record_format::FieldReader;
+use crate::disk::few_open::FileHandleCache;
 use crate::disk::{Disk, DiskFile, sync_failed};
 use ringfort_ring::id::{ClusterId, DiskId};
 use std::io::{self, IoSlice};
@@ -121,7 +121,7 @@ impl SegmentFile {
 
     /// A segment below a checkpoint, which has the header's data: the file is not touched until it is read.
     pub fn listed(
-        files: &Arc<FewOpen>,
+        files: &Arc<FileHandleCache>,
         (disk_id, cluster): (DiskId, ClusterId),
         number: u64,
         first_sequence: u64,
@@ -141,7 +141,7 @@ impl SegmentFile {
     }
 
     /// The same segment with a read-only handle.
-    pub(crate) fn to_read(&self, files: &Arc<FewOpen>) -> Self {
+    pub(crate) fn to_read(&self, files: &Arc<FileHandleCache>) -> Self {
         self.with(files.file(segment_name(self.number)))
     }
 
@@ -177,7 +177,7 @@ fn read_header(
     if crc != crc32c::crc32c(said).to_le_bytes() {
         return None;
     }
-    let mut from = Fields(said);
+    let mut from = FieldReader(said);
     let is_ours = from.array()? == MAGIC
         && from.u32()? == VERSION
         && from.array()? == disk_id.0

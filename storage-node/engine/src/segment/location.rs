@@ -26,11 +26,11 @@ pub struct Location {
 /// Where a row's inline body is, if it has one. Holds the segment file open.
 #[derive(Clone, Debug, Default)]
 pub struct BodyLocation {
-    pub at: Option<BodyAt>,
+    pub at: Option<BodyExtent>,
 }
 
 #[derive(Clone, Debug)]
-pub struct BodyAt {
+pub struct BodyExtent {
     /// `None` if the file was missing at startup.
     pub segment: Option<Arc<SegmentFile>>,
     pub record: Location,

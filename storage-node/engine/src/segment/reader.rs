@@ -2,7 +2,7 @@
 
 use super::location::Location;
 use super::record_format::{
-    Entry, FRAME_LEN, HEAD_LEN, Head, frame_count, frame_sum, head_crc, named_crc,
+    Entry, FRAME_LEN, HEAD_LEN, RecordHeader, frame_count, frame_sum, head_crc, named_crc,
 };
 use crate::disk::DiskFile;
 use crate::types::EngineError;
@@ -58,10 +58,10 @@ fn judge_front<'a>(
     salt: &[u8; 16],
     location: &Location,
     front: &'a [u8],
-) -> Option<(Head, &'a [u8], &'a [u8])> {
+) -> Option<(RecordHeader, &'a [u8], &'a [u8])> {
     let (head_bytes, meta) = front.split_first_chunk::<HEAD_LEN>()?;
     let meta = meta.get(..to_usize(location.meta_len))?;
-    let head = Head::decode(head_bytes)?;
+    let head = RecordHeader::decode(head_bytes)?;
     let is_ours = head.meta_len() == location.meta_len
         && head.payload_len == location.payload_len
         && head_crc(salt, head_bytes, meta) == named_crc(head_bytes);

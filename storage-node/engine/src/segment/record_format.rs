@@ -37,7 +37,7 @@
 
 mod entry;
 
-pub use entry::{Entry, FactKey, number, split};
+pub(crate) use entry::{Entry, FactKey, number, split};
 
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
@@ -68,7 +68,7 @@ const CRC_AT: usize = HEAD_LEN - 4;
 
 /// The fixed head, decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Head {
+pub struct RecordHeader {
     pub kind: u8,
     pub version: u8,
     pub(crate) is_copy: bool,
@@ -78,10 +78,10 @@ pub struct Head {
     pub synced: Position,
 }
 
-impl Head {
+impl RecordHeader {
     /// Decodes a head. `None` if the magic or a length is invalid. Does not verify the checksum.
     pub fn decode(bytes: &[u8; HEAD_LEN]) -> Option<Self> {
-        let mut from = Fields(bytes);
+        let mut from = FieldReader(bytes);
         if from.array::<4>()? != MAGIC {
             return None;
         }
@@ -238,7 +238,7 @@ impl Entry {
 
     /// Decodes the fields of a record of this kind. `None` if they are invalid.
     pub fn decode(kind: u8, fields: &[u8]) -> Option<Self> {
-        let mut from = Fields(fields);
+        let mut from = FieldReader(fields);
         let from = &mut from;
         Some(match kind {
             1 => Self::Row {
@@ -292,20 +292,20 @@ impl Entry {
 
 /// A record ready to be written: everything before the payload.
 #[derive(Debug)]
-pub struct Encoded {
+pub(crate) struct EncodedRecord {
     pub front: Vec<u8>,
     pub(crate) meta_len: u32,
     pub(crate) payload_len: u32,
 }
 
 /// Encodes everything before the payload.
-pub fn encode(
+pub(crate) fn encode(
     salt: &[u8; 16],
     entry: &Entry,
     fields: &[u8],
     (sequence, is_copy, synced): (u64, bool, Position),
     (first, second): (&[u8], &[u8]),
-) -> Option<Encoded> {
+) -> Option<EncodedRecord> {
     let payload_len = u32::try_from(first.len().checked_add(second.len())?).ok()?;
     let fields_len = u32::try_from(fields.len()).ok()?;
     let mut head = [0; HEAD_LEN];
@@ -327,7 +327,7 @@ pub fn encode(
     }
     let crc = head_crc(salt, &head, &front[HEAD_LEN..]);
     front[CRC_AT..HEAD_LEN].copy_from_slice(&crc.to_le_bytes());
-    Some(Encoded {
+    Some(EncodedRecord {
         meta_len: u32::try_from(front.len() - HEAD_LEN).ok()?,
         payload_len,
         front,
@@ -383,20 +383,20 @@ pub(crate) fn put_owner(to: &mut Vec<u8>, owner: &ChunkOwner) {
 }
 
 /// Reads fields from the front; every reader answers `None` if bytes run out.
-pub struct Fields<'a>(pub(crate) &'a [u8]);
+pub(crate) struct FieldReader<'a>(pub(crate) &'a [u8]);
 
-impl Fields<'_> {
+impl FieldReader<'_> {
     pub(crate) fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
         let (array, rest) = self.0.split_first_chunk()?;
         self.0 = rest;
         Some(*array)
     }
 
-    pub fn u32(&mut self) -> Option<u32> {
+    pub(crate) fn u32(&mut self) -> Option<u32> {
         Some(u32::from_le_bytes(self.array()?))
     }
 
-    pub fn u64(&mut self) -> Option<u64> {
+    pub(crate) fn u64(&mut self) -> Option<u64> {
         Some(u64::from_le_bytes(self.array()?))
     }
 
@@ -421,7 +421,7 @@ impl Fields<'_> {
         Some(RowKey { bucket, key, part })
     }
 
-    pub fn owner(&mut self) -> Option<ChunkOwner> {
+    pub(crate) fn owner(&mut self) -> Option<ChunkOwner> {
         let tag = self.array::<1>()?;
         Some(ChunkOwner {
             bucket: BucketId(self.array()?),

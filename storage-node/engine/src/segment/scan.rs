@@ -3,7 +3,7 @@
 use super::file::{HEADER_LEN, SegmentFile};
 use super::location::{Location, Position};
 use super::record_format::{
-    COMMIT_ALIGN, Entry, FRAME_LEN, HEAD_LEN, Head, MAGIC, RECORD_ALIGN, frame_sum, head_crc,
+    COMMIT_ALIGN, Entry, FRAME_LEN, HEAD_LEN, RecordHeader, MAGIC, RECORD_ALIGN, frame_sum, head_crc,
     is_known_version, named_crc,
 };
 use bytes::Bytes;
@@ -19,7 +19,7 @@ const UNREADABLE: u8 = 0xee;
 #[derive(Clone, Debug)]
 pub struct Record {
     pub(crate) location: Location,
-    pub head: Head,
+    pub head: RecordHeader,
     pub entry: Entry,
     /// Whether every frame of the payload reads back; `true` where the scan does not verify.
     pub(crate) is_payload_good: bool,
@@ -31,7 +31,7 @@ pub struct Record {
 
 /// One item that a scan finds.
 #[derive(Debug)]
-pub enum Found {
+pub enum ScanItem {
     Record(Box<Record>),
     /// Bytes that are neither a record nor unwritten. They extend to the next record or the end of the data.
     Bad {
@@ -55,7 +55,7 @@ pub struct Scanner<'a> {
     hashes_chunks: bool,
     window: Vec<u8>,
     window_at: u64,
-    pending: Option<Found>,
+    pending: Option<ScanItem>,
     is_done: bool,
 }
 
@@ -100,9 +100,9 @@ impl<'a> Scanner<'a> {
     }
 
     /// The next item, or `None` after the end.
-    pub fn next(&mut self) -> io::Result<Option<Found>> {
+    pub fn next(&mut self) -> io::Result<Option<ScanItem>> {
         if let Some(found) = self.pending.take() {
-            self.is_done = matches!(found, Found::End { .. });
+            self.is_done = matches!(found, ScanItem::End { .. });
             return Ok(Some(found));
         }
         if self.is_done {
@@ -130,10 +130,10 @@ impl<'a> Scanner<'a> {
                 }
                 self.is_done = false;
                 self.pending = Some(found);
-                Ok(Some(Found::Bad { from, to }))
+                Ok(Some(ScanItem::Bad { from, to }))
             }
             None => {
-                let end = Found::End {
+                let end = ScanItem::End {
                     at: end_of_last,
                     is_sealed: false,
                 };
@@ -142,22 +142,22 @@ impl<'a> Scanner<'a> {
                     return Ok(Some(end));
                 };
                 self.pending = Some(end);
-                Ok(Some(Found::Bad { from, to }))
+                Ok(Some(ScanItem::Bad { from, to }))
             }
         }
     }
 
-    fn step_over(&mut self, record: Record) -> Found {
+    fn step_over(&mut self, record: Record) -> ScanItem {
         let end = record.location.position.offset + record.location.record_len();
         if matches!(record.entry, Entry::Seal) {
             self.is_done = true;
-            return Found::End {
+            return ScanItem::End {
                 at: end,
                 is_sealed: true,
             };
         }
         self.offset = end;
-        Found::Record(Box::new(record))
+        ScanItem::Record(Box::new(record))
     }
 
     fn find_record(&mut self, from: u64) -> io::Result<Option<Record>> {
@@ -193,7 +193,7 @@ impl<'a> Scanner<'a> {
         }
         let mut head_bytes = [0; HEAD_LEN];
         head_bytes.copy_from_slice(self.bytes(offset, HEAD_LEN)?);
-        let Some(head) = Head::decode(&head_bytes) else {
+        let Some(head) = RecordHeader::decode(&head_bytes) else {
             return Ok(None);
         };
         let meta_len = head.meta_len();

@@ -8,19 +8,19 @@ mod recover;
 mod roll;
 mod write;
 
-pub use roll::write_seal;
+pub(crate) use roll::write_seal;
 
 use super::file::SegmentFile;
 use super::location::{Location, Position};
 use super::record_format::{
-    COMMIT_ALIGN, Encoded, Entry, HEAD_LEN, encode, frame_count, record_len,
+    COMMIT_ALIGN, EncodedRecord, Entry, HEAD_LEN, encode, frame_count, record_len,
 };
-use super::zeros::ZerosAhead;
+use super::zeros::Preallocation;
 use crate::disk::{is_transient, sync_failed};
 use crate::checkpoint::Checkpointer;
 use crate::index::rows::index_key;
-use crate::queue::{Item, Origin, Queue, Wake};
-use crate::store::{Durable, Store};
+use crate::queue::{QueuedRecord, RecordSource, WriteQueue, Wakeup};
+use crate::store::{DurableRecord, Store};
 use crate::types::EngineError;
 use bytes::Bytes;
 use ringfort_wire::glance::{mentions_uploads, overrides_rows};
@@ -42,14 +42,14 @@ const SEAL_ROOM: u64 = 2 * COMMIT_ALIGN;
 #[derive(Debug)]
 pub struct Writer {
     store: Arc<Store>,
-    queue: Arc<Queue>,
+    queue: Arc<WriteQueue>,
     checkpointer: Arc<Checkpointer>,
     segment: Option<Arc<SegmentFile>>,
     /// Where the next commit begins.
     offset: u64,
     /// The end of the segment's preallocated space.
     room_end: u64,
-    zeros: ZerosAhead,
+    zeros: Preallocation,
     next_sequence: u64,
     is_recovering: bool,
     /// Set while recovery re-appends records: the lowest sequence number among them.
@@ -59,9 +59,9 @@ pub struct Writer {
 
 /// A record in the commit being built.
 #[derive(Debug)]
-struct Prepared {
-    item: Item,
-    encoded: Encoded,
+struct PendingRecord {
+    item: QueuedRecord,
+    encoded: EncodedRecord,
     sequence: u64,
     location: Location,
 }
@@ -70,7 +70,7 @@ impl Writer {
     /// Creates a writer without a segment. Its first commit creates one after all existing segments.
     pub fn new(
         store: Arc<Store>,
-        queue: Arc<Queue>,
+        queue: Arc<WriteQueue>,
         checkpointer: Arc<Checkpointer>,
     ) -> Self {
         let next_sequence = store.state.read().next_sequence.max(1);
@@ -82,7 +82,7 @@ impl Writer {
             segment: None,
             offset: 0,
             room_end: 0,
-            zeros: ZerosAhead::default(),
+            zeros: Preallocation::default(),
             next_sequence,
             is_recovering: true,
             lowest_recovered: None,
@@ -95,11 +95,11 @@ impl Writer {
         loop {
             let is_anchored = self.store.anchored();
             match self.queue.wait((!is_anchored).then_some(QUIET_AFTER)) {
-                Wake::Work => {
+                Wakeup::Work => {
                     self.step();
                 }
-                Wake::Quiet => self.write_anchor(),
-                Wake::Stop => {
+                Wakeup::Quiet => self.write_anchor(),
+                Wakeup::Stop => {
                     self.write_anchor();
                     return;
                 }
@@ -148,7 +148,7 @@ impl Writer {
         true
     }
 
-    fn item_len(&self, item: &Item) -> u64 {
+    fn item_len(&self, item: &QueuedRecord) -> u64 {
         // The key length bounds the fields. This upper bound is only used to check that the item fits.
         let payload_len = u32::try_from(item.payload_len()).unwrap_or(u32::MAX);
         let key_len = 1024 + 256;
@@ -156,10 +156,10 @@ impl Writer {
     }
 
     /// Dequeues as much as fits in one commit, keeping the items that are admitted.
-    fn gather(&mut self, first: Item) -> Vec<Prepared> {
+    fn gather(&mut self, first: QueuedRecord) -> Vec<PendingRecord> {
         let start = self.offset;
         let limit = (self.room_end - SEAL_ROOM).min(start + self.store.options.commit_bytes);
-        let mut commit: Vec<Prepared> = Vec::new();
+        let mut commit: Vec<PendingRecord> = Vec::new();
         let (mut rows, mut chunks) = (HashSet::new(), HashSet::new());
         let mut at = start;
         let mut next = Some(first);
@@ -194,7 +194,7 @@ impl Writer {
                     _ => true,
                 };
                 // Copies are also checked against the applied state, so a copy may only follow another copy.
-                let is_copy = |item: &Item| matches!(item.origin, Origin::Copied { .. });
+                let is_copy = |item: &QueuedRecord| matches!(item.origin, RecordSource::Copied { .. });
                 let is_in_turn = !is_copy(item) || commit.last().is_none_or(|it| is_copy(&it.item));
                 is_settled && is_in_turn && at + self.item_len(item) <= limit
             });
@@ -203,16 +203,16 @@ impl Writer {
     }
 
     /// Whether an item is to be written: an error refuses it, `false` means that there is nothing to do.
-    fn admit(&self, item: &Item) -> Result<bool, EngineError> {
+    fn admit(&self, item: &QueuedRecord) -> Result<bool, EngineError> {
         match (&item.origin, &item.entry) {
-            (Origin::Recovered { .. }, _) => Ok(true),
-            (Origin::Copied { from, .. }, entry) => self.still_counts(entry, from),
-            (Origin::Submitted, Entry::DropRow { key, ballot }) => {
+            (RecordSource::Recovered { .. }, _) => Ok(true),
+            (RecordSource::Copied { from, .. }, entry) => self.still_counts(entry, from),
+            (RecordSource::Submitted, Entry::DropRow { key, ballot }) => {
                 let row = self.store.row_of(key)?;
                 Ok(row.is_some_and(|row| row.ballot == *ballot))
             }
-            (Origin::Submitted, Entry::Fact { key, value }) => Ok(self.store.fact(*key) < *value),
-            (Origin::Submitted, Entry::Chunk { .. } | Entry::Row { .. }) => {
+            (RecordSource::Submitted, Entry::Fact { key, value }) => Ok(self.store.fact(*key) < *value),
+            (RecordSource::Submitted, Entry::Chunk { .. } | Entry::Row { .. }) => {
                 let free = self.store.counters.free_bytes.load(Ordering::Relaxed);
                 let wants_room = matches!(item.entry, Entry::Chunk { .. })
                     || !item.second.is_empty()
@@ -231,14 +231,14 @@ impl Writer {
                 }
                 Ok(true)
             }
-            (Origin::Submitted, Entry::DeleteChunk { id }) => Ok(self.store.chunk(*id)?.is_some()),
-            (Origin::Submitted, Entry::Seal) => Ok(false),
+            (RecordSource::Submitted, Entry::DeleteChunk { id }) => Ok(self.store.chunk(*id)?.is_some()),
+            (RecordSource::Submitted, Entry::Seal) => Ok(false),
         }
     }
 
     /// Whether a row may record the removal of a version or the end of an upload, and `free` suffices for a delete. Such a row
     /// carries the key's current body along. If that body grows, it must leave room for compaction.
-    fn is_deletion_with_room(&self, item: &Item, free: u64) -> Result<bool, EngineError> {
+    fn is_deletion_with_room(&self, item: &QueuedRecord, free: u64) -> Result<bool, EngineError> {
         let Entry::Row { key, .. } = &item.entry else {
             return Ok(false);
         };
@@ -282,13 +282,13 @@ impl Writer {
         clippy::result_large_err,
         reason = "the item goes back whole, to be tried in the next segment"
     )]
-    fn prepare(&mut self, item: Item, offset: u64, synced: Position) -> Result<Prepared, Item> {
+    fn prepare(&mut self, item: QueuedRecord, offset: u64, synced: Position) -> Result<PendingRecord, QueuedRecord> {
         let Some(segment) = &self.segment else {
             return Err(item);
         };
         let (sequence, is_copy) = match item.origin {
-            Origin::Submitted => (self.next_sequence, false),
-            Origin::Copied { sequence, .. } | Origin::Recovered { sequence } => (sequence, true),
+            RecordSource::Submitted => (self.next_sequence, false),
+            RecordSource::Copied { sequence, .. } | RecordSource::Recovered { sequence } => (sequence, true),
         };
         let fields = item.entry.encode_fields();
         let Some(encoded) = encode(
@@ -301,7 +301,7 @@ impl Writer {
             return Err(item);
         };
         self.next_sequence = self.next_sequence.max(sequence + 1);
-        Ok(Prepared {
+        Ok(PendingRecord {
             location: Location {
                 position: Position {
                     segment: segment.number,
@@ -317,7 +317,7 @@ impl Writer {
     }
 
     /// Writes, syncs and applies a commit, then notifies its submitters.
-    fn commit(&mut self, commit: Vec<Prepared>) {
+    fn commit(&mut self, commit: Vec<PendingRecord>) {
         let Some(segment) = self.segment.clone().filter(|_| !commit.is_empty()) else {
             return;
         };
@@ -384,7 +384,7 @@ impl Writer {
         }
     }
 
-    fn apply(&self, prepared: &Prepared) -> Result<(), EngineError> {
+    fn apply(&self, prepared: &PendingRecord) -> Result<(), EngineError> {
         // The state is long-lived. Copy it so that it does not pin the whole network buffer, body included.
         let state = Bytes::copy_from_slice(match prepared.item.entry {
             Entry::Row { state_len, .. } => {
@@ -393,7 +393,7 @@ impl Writer {
             }
             _ => &[],
         });
-        let applied = self.store.apply(&Durable {
+        let applied = self.store.apply(&DurableRecord {
             entry: &prepared.item.entry,
             sequence: prepared.sequence,
             location: prepared.location,
@@ -444,7 +444,7 @@ impl Writer {
     }
 }
 
-fn finish_all(commit: Vec<Prepared>, result: &Result<(), EngineError>) {
+fn finish_all(commit: Vec<PendingRecord>, result: &Result<(), EngineError>) {
     for prepared in commit {
         prepared.item.finish(result.clone());
     }

@@ -11,12 +11,12 @@ const AHEAD_BYTES: usize = 256 << 10;
 
 /// Tracks the commits of one segment.
 #[derive(Debug, Default)]
-pub(super) struct ZerosAhead {
+pub(super) struct Preallocation {
     written_to: u64,
     small_commits: u32,
 }
 
-impl ZerosAhead {
+impl Preallocation {
     /// How many zeros to write after the commit from `start` to `end`, in a segment that ends at `room_end`.
     pub(super) fn behind(&mut self, start: u64, end: u64, room_end: u64) -> usize {
         self.small_commits = match end - start {
@@ -38,7 +38,7 @@ mod tests {
 
     /// The numbers of the commits that get zeros.
     fn with_zeros(sizes: impl IntoIterator<Item = u64>, room_end: u64) -> Vec<usize> {
-        let (mut zeros, mut end) = (ZerosAhead::default(), 0);
+        let (mut zeros, mut end) = (Preallocation::default(), 0);
         let commits = sizes.into_iter().enumerate().filter_map(|(number, size)| {
             end += size;
             (zeros.behind(end - size, end, room_end) > 0).then_some(number)

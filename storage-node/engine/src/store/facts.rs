@@ -9,12 +9,12 @@ use ringfort_types::id::BucketId;
 use std::collections::HashMap;
 
 /// What a fact belongs to.
-enum Subject {
+enum FactScope {
     Partition(PartitionId),
     Bucket(BucketId),
 }
 
-impl Subject {
+impl FactScope {
     fn of(key: FactKey) -> Self {
         match key {
             FactKey::Floor(partition)
@@ -28,29 +28,29 @@ impl Subject {
     }
 }
 
-type Held = Vec<(FactKey, FactEntry)>;
+type StoredFact = Vec<(FactKey, FactEntry)>;
 
 /// The newest fact of each key.
 #[derive(Debug, Default)]
 pub struct Facts {
-    partitions: PartitionMap<Held>,
-    buckets: HashMap<BucketId, Held>,
+    partitions: PartitionMap<StoredFact>,
+    buckets: HashMap<BucketId, StoredFact>,
 }
 
 impl Facts {
     pub fn get(&self, key: &FactKey) -> Option<&FactEntry> {
-        let held = match Subject::of(*key) {
-            Subject::Partition(partition) => self.partitions.get(&partition),
-            Subject::Bucket(bucket) => self.buckets.get(&bucket),
+        let held = match FactScope::of(*key) {
+            FactScope::Partition(partition) => self.partitions.get(&partition),
+            FactScope::Bucket(bucket) => self.buckets.get(&bucket),
         };
         let (_, fact) = held?.iter().find(|(of, _)| of == key)?;
         Some(fact)
     }
 
     pub fn insert(&mut self, key: FactKey, fact: FactEntry) {
-        let held = match Subject::of(key) {
-            Subject::Partition(partition) => self.partitions.entry(partition).or_default(),
-            Subject::Bucket(bucket) => self.buckets.entry(bucket).or_default(),
+        let held = match FactScope::of(key) {
+            FactScope::Partition(partition) => self.partitions.entry(partition).or_default(),
+            FactScope::Bucket(bucket) => self.buckets.entry(bucket).or_default(),
         };
         held.retain(|(of, _)| *of != key);
         // Most subjects have one fact or two.

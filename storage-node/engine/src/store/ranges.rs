@@ -22,13 +22,13 @@ impl Store {
         to: Bound<Vec<u8>>,
         limit: usize,
     ) -> Result<Vec<(Vec<u8>, RowEntry)>, EngineError> {
-        self.rows_of(Which::All(table), from, to, limit)
+        self.rows_of(RowFilter::All(table), from, to, limit)
     }
 
     /// Like [`Self::rows`], for the rows that `which` selects.
     pub(crate) fn rows_of(
         &self,
-        which: Which,
+        which: RowFilter,
         from: Bound<Vec<u8>>,
         to: Bound<Vec<u8>>,
         limit: usize,
@@ -57,16 +57,16 @@ impl Store {
                 let asked = want + hiding.count();
                 let snapshot = snapshot?;
                 let below = match which {
-                    Which::All(table) => snapshot.rows(table, range, asked)?,
-                    Which::Bare => snapshot.listed_rows(RowList::Bare, range, asked)?,
-                    Which::MaybeUploads if snapshot.has_lists()? => {
+                    RowFilter::All(table) => snapshot.rows(table, range, asked)?,
+                    RowFilter::Bare => snapshot.listed_rows(RowList::Bare, range, asked)?,
+                    RowFilter::MaybeUploads if snapshot.has_lists()? => {
                         snapshot.listed_rows(RowList::Uploads, range, asked)?
                     }
-                    Which::MaybeUploads => snapshot.rows(RowTable::Objects, range, asked)?,
+                    RowFilter::MaybeUploads => snapshot.rows(RowTable::Objects, range, asked)?,
                 };
                 Ok((changes, below, asked))
             })?;
-            if changes.is_empty() && found.is_empty() && which != Which::Bare {
+            if changes.is_empty() && found.is_empty() && which != RowFilter::Bare {
                 return Ok(below);
             }
             let is_cut = changes.len() == want;
@@ -153,7 +153,7 @@ impl Store {
 
 /// A selection of rows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Which {
+pub(crate) enum RowFilter {
     All(RowTable),
     /// Object rows that [may hold garbage](may_hold_garbage).
     Bare,
@@ -162,7 +162,7 @@ pub enum Which {
     MaybeUploads,
 }
 
-impl Which {
+impl RowFilter {
     fn table(self) -> RowTable {
         match self {
             Self::All(table) => table,
@@ -233,7 +233,7 @@ pub(crate) fn changes_in(
     copied
 }
 
-pub fn as_slice(bound: &Bound<Vec<u8>>) -> Bound<&[u8]> {
+pub(crate) fn as_slice(bound: &Bound<Vec<u8>>) -> Bound<&[u8]> {
     match bound {
         Bound::Included(key) => Bound::Included(key),
         Bound::Excluded(key) => Bound::Excluded(key),

@@ -3,7 +3,7 @@ use crate::support::*;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::register::versions::Versions;
-use ringfort_engine::disk::simulated::{Call, SimulatedDisk};
+use ringfort_engine::disk::simulated::{DiskOperation, SimulatedDisk};
 use ringfort_engine::{Engine, EngineError, EngineOptions, Mutation};
 use ringfort_types::id::RowKey;
 use ringfort_types::manifest::KeyState;
@@ -121,13 +121,13 @@ fn a_failed_sync_of_the_anchor_closes_too() {
 /// Some file systems find out only at the sync that they have no room. Nothing depends on a new segment yet.
 #[test]
 fn no_room_at_the_sync_of_a_new_segment_leaves_the_disk_open() {
-    let cases: [(&[Call], bool); 5] = [
+    let cases: [(&[DiskOperation], bool); 5] = [
         // A smaller segment takes the row.
-        (&[Call::SyncFile], true),
-        (&[Call::SyncFolder], true),
-        (&[Call::SyncFile, Call::SyncFile], false),
-        (&[Call::SyncFolder, Call::SyncFolder], false),
-        (&[Call::SyncFile, Call::Remove], false),
+        (&[DiskOperation::SyncFile], true),
+        (&[DiskOperation::SyncFolder], true),
+        (&[DiskOperation::SyncFile, DiskOperation::SyncFile], false),
+        (&[DiskOperation::SyncFolder, DiskOperation::SyncFolder], false),
+        (&[DiskOperation::SyncFile, DiskOperation::Remove], false),
     ];
     for (refused, is_taken) in cases {
         let disk = SimulatedDisk::new(1);

@@ -1,8 +1,8 @@
 //! Compaction keeps everything that counts, and room really comes back.
 use crate::scrub::{leave, mend, scrub};
 use crate::support::*;
-use ringfort_engine::disk::simulated::{Call, Random, SimulatedDisk};
-use ringfort_engine::{Engine, Held, Mutation, Rot};
+use ringfort_engine::disk::simulated::{DiskOperation, Random, SimulatedDisk};
+use ringfort_engine::{Engine, CorruptContent, Mutation, CorruptRange};
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
@@ -179,7 +179,7 @@ fn a_live_record_beside_removals_that_were_written_again_keeps_its_segment() {
         segments(&disk).contains(&file),
         "a live row is gone with its segment"
     );
-    let is_it = |rot: &Rot| matches!(&rot.held, Held::Row { key, .. } if *key == object("rotten"));
+    let is_it = |rot: &CorruptRange| matches!(&rot.held, CorruptContent::Row { key, .. } if *key == object("rotten"));
     assert!(rot.iter().any(is_it), "{rot:?}");
     let row = read_row(&engine, &object("rotten")).unwrap();
     assert!(now(engine.body(&row)).is_err());
@@ -243,7 +243,7 @@ fn remove_in_the_next_segment(engine: &Engine, name: &str) {
 #[test]
 fn a_segment_that_fails_to_go_keeps_the_removals_of_its_rows() {
     const PIECES: usize = 10;
-    for (call, times) in [(Call::Remove, 1), (Call::SyncFolder, PIECES)] {
+    for (call, times) in [(DiskOperation::Remove, 1), (DiskOperation::SyncFolder, PIECES)] {
         for seed in 0..32 {
             let disk = SimulatedDisk::new(seed);
             let engine = create(&disk, options());
@@ -266,7 +266,7 @@ fn a_segment_that_fails_to_go_keeps_the_removals_of_its_rows() {
 
 #[test]
 fn a_segment_that_fails_to_go_goes_later_and_is_copied_once() {
-    for call in [Call::Remove, Call::SyncFolder] {
+    for call in [DiskOperation::Remove, DiskOperation::SyncFolder] {
         let disk = SimulatedDisk::new(1);
         let engine = create(&disk, options());
         // The chunk keeps its segment, so the removal has to be copied on.

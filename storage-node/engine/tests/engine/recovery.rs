@@ -4,7 +4,7 @@ use crate::support::*;
 use ringfort_ring::id::PartitionId;
 use ringfort_engine::disk::Disk;
 use ringfort_engine::disk::simulated::SimulatedDisk;
-use ringfort_engine::{Engine, EngineError, EngineOptions, Held, Mutation};
+use ringfort_engine::{Engine, EngineError, EngineOptions, CorruptContent, Mutation};
 
 fn is_lost(result: Result<impl Sized, EngineError>) -> bool {
     matches!(result, Err(EngineError::Corrupt { .. }))
@@ -94,7 +94,7 @@ fn the_same_bytes_below_it_are_rot_and_end_the_partition() {
         report
             .rot
             .iter()
-            .any(|rot| matches!(&rot.held, Held::Row { key, .. } if *key == object("b")))
+            .any(|rot| matches!(&rot.held, CorruptContent::Row { key, .. } if *key == object("b")))
     );
     assert!(engine.partition(PartitionId(5)).is_lost());
     assert!(read_row(&engine, &object("a")).is_some());
@@ -141,7 +141,7 @@ fn a_rotten_superseded_row_means_nothing() {
     }
     let (_, report) = open(&disk, options());
     assert_eq!(report.rot.len(), 2);
-    assert!(report.rot.iter().all(|rot| rot.held == Held::Superseded));
+    assert!(report.rot.iter().all(|rot| rot.held == CorruptContent::Superseded));
     assert!(report.lost_partitions.is_empty() && report.lost_chunks.is_empty());
 }
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Epoch, Generation, PartitionId};
 use ringfort_engine::disk::simulated::{Random, SimulatedDisk};
-use ringfort_engine::scrub::{Rotten, RottenRecord, ScrubCursor};
+use ringfort_engine::scrub::{Corruption, CorruptRecord, ScrubCursor};
 use ringfort_engine::{Engine, EngineError, Mutation};
 use ringfort_types::id::ChunkId;
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default)]
 pub(crate) struct Found {
     records: u64,
-    pub(crate) rotten: Vec<Rotten>,
+    pub(crate) rotten: Vec<Corruption>,
     /// Places that hold nothing which counts.
     places: u64,
     /// Segments with bytes that are no record.
@@ -27,7 +27,7 @@ impl Found {
 
     fn rows(&self) -> Vec<String> {
         let rows = self.rotten.iter().filter_map(|it| match &it.record {
-            RottenRecord::Row { key, .. } => Some(key.key.as_str().to_owned()),
+            CorruptRecord::Row { key, .. } => Some(key.key.as_str().to_owned()),
             _ => None,
         });
         rows.collect()
@@ -35,14 +35,14 @@ impl Found {
 
     fn chunks(&self) -> Vec<ChunkId> {
         let chunks = self.rotten.iter().filter_map(|it| match &it.record {
-            RottenRecord::Chunk { id } => Some(*id),
+            CorruptRecord::Chunk { id } => Some(*id),
             _ => None,
         });
         chunks.collect()
     }
 
     fn facts(&self) -> usize {
-        let is_fact = |it: &&Rotten| it.record == RottenRecord::Fact;
+        let is_fact = |it: &&Corruption| it.record == CorruptRecord::Fact;
         self.rotten.iter().filter(is_fact).count()
     }
 }
@@ -192,14 +192,14 @@ pub(crate) fn check_whole(engine: &Engine, written: &BTreeMap<u64, Mutation>) {
 }
 
 /// What other replicas would give: the same record once more.
-pub(crate) fn mend(engine: &Engine, written: &BTreeMap<u64, Mutation>, rotten: &Rotten) {
+pub(crate) fn mend(engine: &Engine, written: &BTreeMap<u64, Mutation>, rotten: &Corruption) {
     if let Some(mut commit) = engine.restate(rotten).unwrap() {
         while engine.step() {}
         commit.now().unwrap().unwrap();
     } else {
         let is_it = |mutation: &&Mutation| match (mutation, &rotten.record) {
-            (Mutation::Row { key, .. }, RottenRecord::Row { key: wanted, .. }) => key == wanted,
-            (Mutation::Chunk { id, .. }, RottenRecord::Chunk { id: wanted }) => id == wanted,
+            (Mutation::Row { key, .. }, CorruptRecord::Row { key: wanted, .. }) => key == wanted,
+            (Mutation::Chunk { id, .. }, CorruptRecord::Chunk { id: wanted }) => id == wanted,
             _ => false,
         };
         let mutation = written.values().find(is_it).unwrap();
@@ -454,7 +454,7 @@ fn a_pass_beside_writes_and_compaction_finds_the_rot_and_nothing_else() {
             drop(now(engine.compact_once(4_000)).unwrap());
         }
         rotten.extend(now(engine.live_in(Vec::new())).unwrap());
-        let wanted = RottenRecord::Chunk { id: chunk_id(12) };
+        let wanted = CorruptRecord::Chunk { id: chunk_id(12) };
         assert!(rotten.iter().all(|it| it.record == wanted), "{rotten:?}");
         assert!(!rotten.is_empty(), "seed {seed}");
         for rotten in &rotten {

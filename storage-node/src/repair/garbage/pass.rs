@@ -5,7 +5,7 @@ use super::rules::{Kind, has_turn, is_first, kind_of};
 use super::tombstones::{Dropped, Tombstones, collect_partition, raise_floor};
 use super::undated::RaisedFloors;
 use super::{GarbagePace, GarbageReport};
-use ringfort_engine::walk::{Place, WalkedRow};
+use ringfort_engine::walk::{ScanCursor, WalkedRow};
 use crate::replica::DiskReplica;
 use ringfort_coordinator::{BucketRef, Coordinator, ReadError};
 use ringfort_ring::ballot::Ballot;
@@ -118,9 +118,9 @@ impl Memory {
 
 enum Stage {
     /// Rows from here on.
-    Rows(Option<Place>),
+    Rows(Option<ScanCursor>),
     /// Drop the gathered tombstones, then resume the rows from here, if any are left.
-    Tombstones(Option<Place>),
+    Tombstones(Option<ScanCursor>),
     Chunks(Option<ChunkId>),
     Done,
 }
@@ -225,7 +225,7 @@ impl Pass<'_> {
         })
     }
 
-    async fn step_rows(&mut self, after: Option<Place>) {
+    async fn step_rows(&mut self, after: Option<ScanCursor>) {
         let gathered_max = self.collector.pace.tombstones_at_once;
         let examine = ROWS_A_STEP.min(gathered_max);
         let walked = match self.disk.walk_rows(after, examine, &self.suspicious).await {

@@ -10,7 +10,7 @@ mod seats;
 mod stays;
 
 use super::*;
-use ringfort_engine::{Caching, Mutation};
+use ringfort_engine::{CachePolicy, Mutation};
 use crate::repair::Leaver;
 use crate::repair::testing::{Cluster, node_id};
 use bytes::Bytes;
@@ -434,7 +434,7 @@ async fn store_on_the_first(
         owner,
     };
     let reply = disk
-        .store_chunk(request.clone(), data, Caching::Keep)
+        .store_chunk(request.clone(), data, CachePolicy::Keep)
         .await
         .unwrap();
     assert_eq!(reply, StoreChunkReply::Stored);

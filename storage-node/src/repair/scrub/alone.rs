@@ -2,7 +2,7 @@
 //! A node whose disk holds something that no other has.
 
 use super::ScrubPace;
-use ringfort_engine::{Caching, EngineOptions, Mutation};
+use ringfort_engine::{CachePolicy, EngineOptions, Mutation};
 use crate::node::{Node, NodeConfig};
 use crate::repair::join::tests::rot_nines;
 use crate::repair::testing::rot_head_of_sevens;
@@ -52,7 +52,7 @@ async fn store_chunk(node: &Node, byte: u8) -> ChunkId {
             owner: BodyOwner::Operation(operation),
         },
     };
-    let stored = node.disks_open()[0].store_chunk(request, data, Caching::Keep);
+    let stored = node.disks_open()[0].store_chunk(request, data, CachePolicy::Keep);
     assert_eq!(stored.await.unwrap(), StoreChunkReply::Stored);
     id
 }

@@ -3,7 +3,7 @@
 //! Ordered passes come before scheduled ones; a scheduled pass yields to another disk's order and resumes later. State that must
 //! survive a restart ([`Kept`]) is stored on the disk itself.
 
-use ringfort_engine::scrub::{Rotten, ScrubCursor};
+use ringfort_engine::scrub::{Corruption, ScrubCursor};
 use ringfort_ring::id::DiskId;
 use ringfort_wire::message::{DiskScrub, ScrubCounts, ScrubPass};
 use serde::{Deserialize, Serialize};
@@ -26,7 +26,7 @@ pub(crate) struct UnderWay {
     pub(crate) bad_segments: Vec<(u64, u64)>,
     /// Damage that is not repaired yet. A restart forgets it, so the position is not saved while there is any.
     #[serde(skip)]
-    pub(crate) open: Vec<Rotten>,
+    pub(crate) open: Vec<Corruption>,
 }
 
 impl UnderWay {

@@ -9,7 +9,7 @@
 //! count, and one unreadable key is better than a partition that loses a vote.
 
 use ringfort_engine::EngineError;
-use ringfort_engine::scrub::{Rotten, RottenRecord};
+use ringfort_engine::scrub::{Corruption, CorruptRecord};
 use crate::replica::DiskReplica;
 use futures_util::stream::{self, StreamExt};
 use ringfort_coordinator::Coordinator;
@@ -21,21 +21,21 @@ const ROWS_AT_ONCE: usize = 8;
 /// The damage to repair on one disk.
 #[derive(Debug, Default)]
 pub(super) struct Mending {
-    open: Vec<Rotten>,
+    open: Vec<Corruption>,
 }
 
 impl Mending {
     /// Resumes with what an interrupted pass left unrepaired.
-    pub(super) fn of(open: Vec<Rotten>) -> Self {
+    pub(super) fn of(open: Vec<Corruption>) -> Self {
         Self { open }
     }
 
-    pub(super) fn into_open(self) -> Vec<Rotten> {
+    pub(super) fn into_open(self) -> Vec<Corruption> {
         self.open
     }
 
     /// Adds and counts the damaged records that are not known yet, and returns whether there were any.
-    pub(super) fn take_in(&mut self, found: Vec<Rotten>, counts: &mut ScrubCounts) -> bool {
+    pub(super) fn take_in(&mut self, found: Vec<Corruption>, counts: &mut ScrubCounts) -> bool {
         let mut is_news = false;
         for rotten in found {
             if self.open.contains(&rotten) {
@@ -43,15 +43,15 @@ impl Mending {
             }
             is_news = true;
             match &rotten.record {
-                RottenRecord::Row { partition, key, .. } => {
+                CorruptRecord::Row { partition, key, .. } => {
                     counts.rotten_rows += 1;
                     tracing::warn!(%partition, bucket = %key.bucket, key = %key.key, "a row's record is damaged");
                 }
-                RottenRecord::Chunk { id } => {
+                CorruptRecord::Chunk { id } => {
                     counts.rotten_chunks += 1;
                     tracing::warn!(chunk = %id, "a chunk is damaged");
                 }
-                RottenRecord::Fact => {
+                CorruptRecord::Fact => {
                     counts.rotten_facts += 1;
                     tracing::warn!("the record of a floor, bound, epoch or generation is damaged");
                 }
@@ -66,10 +66,10 @@ impl Mending {
     }
 
     /// The damaged chunks that no other replica has; waiting for them is pointless.
-    pub(super) fn hopeless(&self, disk: &DiskReplica) -> Vec<&Rotten> {
-        let is_hopeless = |rotten: &&Rotten| match &rotten.record {
-            RottenRecord::Chunk { id } => disk.is_nowhere_else(*id),
-            RottenRecord::Row { .. } | RottenRecord::Fact => false,
+    pub(super) fn hopeless(&self, disk: &DiskReplica) -> Vec<&Corruption> {
+        let is_hopeless = |rotten: &&Corruption| match &rotten.record {
+            CorruptRecord::Chunk { id } => disk.is_nowhere_else(*id),
+            CorruptRecord::Row { .. } | CorruptRecord::Fact => false,
         };
         self.open.iter().filter(is_hopeless).collect()
     }
@@ -94,10 +94,10 @@ impl Mending {
                 continue;
             }
             match &rotten.record {
-                RottenRecord::Chunk { id } => disk.note_rotten_chunk(*id),
-                RottenRecord::Row { partition, key, .. } => rows.push((*partition, key.clone())),
+                CorruptRecord::Chunk { id } => disk.note_rotten_chunk(*id),
+                CorruptRecord::Row { partition, key, .. } => rows.push((*partition, key.clone())),
                 // Its value is no longer in memory, so it is no longer needed.
-                RottenRecord::Fact => {}
+                CorruptRecord::Fact => {}
             }
         }
         stream::iter(rows)

@@ -1,7 +1,7 @@
 //! Which chunks a replica keeps, misses and names.
 
 use super::*;
-use ringfort_engine::Caching;
+use ringfort_engine::CachePolicy;
 
 fn chunk_of(id: u8, data: &Payload) -> ringfort_types::manifest::ChunkRef {
     ringfort_types::manifest::ChunkRef {
@@ -37,7 +37,7 @@ async fn the_chunks_that_a_stored_list_names_are_missed_too() {
                 owner: owner.clone(),
             },
             data,
-            Caching::Keep,
+            CachePolicy::Keep,
         )
     };
     store(stored, list).await.unwrap();
@@ -88,7 +88,7 @@ async fn a_slow_disk_names_its_chunks_in_small_pieces() {
             },
         };
         rig.replica
-            .store_chunk(request, data, Caching::Keep)
+            .store_chunk(request, data, CachePolicy::Keep)
             .await
             .unwrap();
     }
@@ -142,13 +142,13 @@ async fn a_chunk_is_kept_only_if_it_is_what_it_is_named() {
     let other = Payload::from_static(b"chunk of bytez");
     let error = rig
         .replica
-        .store_chunk(request.clone(), other, Caching::Keep)
+        .store_chunk(request.clone(), other, CachePolicy::Keep)
         .await
         .unwrap_err();
     assert_eq!(error.code, NodeErrorCode::DigestMismatch);
     let stored = rig
         .replica
-        .store_chunk(request, data.clone(), Caching::Keep)
+        .store_chunk(request, data.clone(), CachePolicy::Keep)
         .await
         .unwrap();
     assert_eq!(stored, StoreChunkReply::Stored);

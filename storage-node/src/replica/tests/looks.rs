@@ -9,8 +9,8 @@ async fn a_row_that_was_found_is_not_taken_for_a_newer_one() {
     let rig = Rig::new().await;
     let engine = rig.replica.engine();
     let now = |found: &FoundRow| match engine.row_now(found) {
-        RowNow::Is(row) => Some(row.map(|row| row.ballot)),
-        RowNow::Unknown => None,
+        RowLookup::Is(row) => Some(row.map(|row| row.ballot)),
+        RowLookup::Unknown => None,
     };
     let nothing = engine.find_row(&row("k")).unwrap();
     assert_eq!(now(&nothing), Some(None));

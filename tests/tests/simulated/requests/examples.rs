@@ -1,7 +1,7 @@
 //! A valid request for every operation. The match is exhaustive, so a new operation does not compile without one.
 
 use super::client::{Client, Request, element, request};
-use ringfort_s3::configuration::{Configuration, Owner};
+use ringfort_s3::configuration::{Configuration, SettingScope};
 use ringfort_s3::operation::Operation::{self, *};
 use ringfort_s3::query::Query;
 
@@ -71,8 +71,8 @@ pub(super) fn example(operation: Operation, name: &str, upload: &str) -> Request
     let upload = |method: &str, query: &str| object(method, query).parameter("uploadId", upload);
     let control = |method: &str| request(&format!("{method} /v20180820/tags/arn:aws:s3:::{name}")).header("x-amz-account-id", "root");
     let setting = |method: &str, setting: &Configuration| match setting.of {
-        Owner::Bucket => bucket(method, setting.sub_resource),
-        Owner::Object => object(method, setting.sub_resource),
+        SettingScope::Bucket => bucket(method, setting.sub_resource),
+        SettingScope::Object => object(method, setting.sub_resource),
     };
     let tagging = format!("<Tagging><TagSet>{TAG}</TagSet></Tagging>");
     let acl = "<AccessControlPolicy><Owner><ID>root</ID></Owner><AccessControlList/></AccessControlPolicy>";

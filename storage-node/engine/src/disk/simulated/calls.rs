@@ -1,6 +1,6 @@
 //! The simulated disk's implementations of `Disk` and `DiskFile`.
 
-use super::{BLOCK_LEN, Call, Content, Inode, SimulatedDisk, World, power_loss};
+use super::{BLOCK_LEN, DiskOperation, FileContent, Inode, SimulatedDisk, SimulatedState, power_loss};
 use crate::disk::{Disk, DiskFile};
 use std::io::{self, IoSlice};
 use std::sync::Arc;
@@ -40,9 +40,9 @@ impl Disk for SimulatedDisk {
         world.take_handle()?;
         let inode = world.next_inode;
         world.next_inode += 1;
-        let content = Content {
+        let content = FileContent {
             current: vec![0; len],
-            ..Content::default()
+            ..FileContent::default()
         };
         world.inodes.insert(inode, content);
         world.names.insert(name.to_owned(), inode);
@@ -78,7 +78,7 @@ impl Disk for SimulatedDisk {
         if world.fails() {
             return Err(io_error());
         }
-        world.admit(Call::Remove)?;
+        world.admit(DiskOperation::Remove)?;
         world.names.remove(name).ok_or(io::ErrorKind::NotFound)?;
         if is_last { Err(power_loss()) } else { Ok(()) }
     }
@@ -102,7 +102,7 @@ impl Disk for SimulatedDisk {
         if world.fails() {
             return Err(io_error());
         }
-        world.admit(Call::SyncFolder)?;
+        world.admit(DiskOperation::SyncFolder)?;
         world.synced_names = world.names.clone();
         Ok(())
     }
@@ -128,7 +128,7 @@ struct SimulatedFile {
 }
 
 impl SimulatedFile {
-    fn with<T>(&self, run: impl FnOnce(&mut World, Inode) -> io::Result<T>) -> io::Result<T> {
+    fn with<T>(&self, run: impl FnOnce(&mut SimulatedState, Inode) -> io::Result<T>) -> io::Result<T> {
         let mut world = self.disk.world.lock();
         if world.life != self.life || world.is_down {
             return Err(power_loss());
@@ -146,7 +146,7 @@ impl Drop for SimulatedFile {
     }
 }
 
-fn content(world: &mut World, inode: Inode) -> io::Result<&mut Content> {
+fn content(world: &mut SimulatedState, inode: Inode) -> io::Result<&mut FileContent> {
     let content = world.inodes.get_mut(&inode);
     content.ok_or_else(|| io::ErrorKind::NotFound.into())
 }
@@ -227,7 +227,7 @@ impl DiskFile for SimulatedFile {
                     .any(|begins| self.name.starts_with(begins.as_str()));
             let synced = match fails {
                 true => Err(io_error()),
-                false => world.admit(Call::SyncFile),
+                false => world.admit(DiskOperation::SyncFile),
             };
             let content = content(world, inode)?;
             if let Err(error) = synced {

@@ -53,7 +53,7 @@ pub enum Entry {
 }
 
 /// A number as a fact's value.
-pub fn number(value: u64) -> Ballot {
+pub(crate) fn number(value: u64) -> Ballot {
     Ballot {
         time: Timestamp(value),
         incarnation: Incarnation::default(),
@@ -61,7 +61,7 @@ pub fn number(value: u64) -> Ballot {
 }
 
 /// A mutation as an entry and its payload's two pieces; `None` if a length does not fit the format.
-pub fn split(mutation: Mutation) -> Option<(Entry, Bytes, Bytes)> {
+pub(crate) fn split(mutation: Mutation) -> Option<(Entry, Bytes, Bytes)> {
     let fact = |key, value| (Entry::Fact { key, value }, Bytes::new(), Bytes::new());
     Some(match mutation {
         Mutation::Row {

@@ -1,7 +1,7 @@
 //! Re-appends what recovery found, before the disk accepts any other write.
 
 use super::Writer;
-use crate::queue::{Item, Origin};
+use crate::queue::{QueuedRecord, RecordSource};
 use crate::segment::location::Position;
 use crate::segment::record_format::COMMIT_ALIGN;
 use crate::types::EngineError;
@@ -11,11 +11,11 @@ impl Writer {
     /// Starts a segment large enough for everything that recovery will append. On `Full`, nothing was written.
     pub fn begin<'i>(
         &mut self,
-        items: impl Iterator<Item = &'i Item> + Clone,
+        items: impl Iterator<Item = &'i QueuedRecord> + Clone,
     ) -> Result<(), EngineError> {
         let recovered = items.clone().filter_map(|item| match item.origin {
-            Origin::Recovered { sequence } => Some(sequence),
-            Origin::Submitted | Origin::Copied { .. } => None,
+            RecordSource::Recovered { sequence } => Some(sequence),
+            RecordSource::Submitted | RecordSource::Copied { .. } => None,
         });
         self.lowest_recovered = recovered.min();
         // Records that were applied in place have already used their sequence numbers.
@@ -28,7 +28,7 @@ impl Writer {
     /// Appends what recovery found above the known-synced position, and recovery's own records, before anything else. If any of
     /// it fails, the disk does not open. No record marks it as synced until the end, so after a crash in between it is all
     /// appended again.
-    pub fn recover(&mut self, items: Vec<Item>) -> Result<(), EngineError> {
+    pub fn recover(&mut self, items: Vec<QueuedRecord>) -> Result<(), EngineError> {
         let mut commits = Vec::with_capacity(items.len());
         for mut item in items {
             let (done, commit) = oneshot::channel();

@@ -6,7 +6,7 @@ use crate::recovery::io_failure;
 use crate::segment::file::{HEADER_LEN, SegmentFile, segment_name};
 use crate::segment::location::Position;
 use crate::segment::record_format::{Entry, encode, record_len};
-use crate::segment::zeros::ZerosAhead;
+use crate::segment::zeros::Preallocation;
 use crate::store::SegmentState;
 use crate::types::{EngineError, EngineOptions};
 use std::io::{self, IoSlice};
@@ -99,7 +99,7 @@ impl Writer {
         self.segment = Some(made);
         self.offset = begin.offset;
         self.room_end = room_end;
-        self.zeros = ZerosAhead::default();
+        self.zeros = Preallocation::default();
         Ok(())
     }
 

@@ -1,9 +1,9 @@
 //! Lays out a commit's records and writes them, in order and in few system calls.
 
-use super::Prepared;
+use super::PendingRecord;
 use crate::segment::file::SegmentFile;
 use crate::segment::record_format::HEAD_LEN;
-use crate::types::Caching;
+use crate::types::CachePolicy;
 use std::io::{self, IoSlice};
 use std::ops::Range;
 
@@ -11,7 +11,7 @@ use std::ops::Range;
 const COPY_BELOW: usize = 2 << 10;
 
 /// Either a range of the commit's own buffer, or borrowed bytes.
-enum Piece<'a> {
+enum WriteSlice<'a> {
     Own(Range<usize>),
     Theirs(&'a [u8]),
 }
@@ -19,7 +19,7 @@ enum Piece<'a> {
 /// Writes the records, followed by `zeros` zero bytes.
 pub(super) fn write_commit(
     segment: &SegmentFile,
-    commit: &[Prepared],
+    commit: &[PendingRecord],
     zeros: usize,
 ) -> io::Result<()> {
     let mut runs = commit
@@ -32,12 +32,12 @@ pub(super) fn write_commit(
 }
 
 /// Writes adjacent records that have the same caching mode.
-fn write_run(segment: &SegmentFile, run: &[Prepared], zeros: usize) -> io::Result<()> {
+fn write_run(segment: &SegmentFile, run: &[PendingRecord], zeros: usize) -> io::Result<()> {
     let Some(first) = run.first() else {
         return Ok(());
     };
     let mut own: Vec<u8> = Vec::new();
-    let mut pieces: Vec<Piece<'_>> = Vec::new();
+    let mut pieces: Vec<WriteSlice<'_>> = Vec::new();
     let mut own_from = 0;
     for prepared in run {
         own.extend_from_slice(&prepared.encoded.front);
@@ -45,9 +45,9 @@ fn write_run(segment: &SegmentFile, run: &[Prepared], zeros: usize) -> io::Resul
             if payload.len() < COPY_BELOW {
                 own.extend_from_slice(payload);
             } else {
-                pieces.push(Piece::Own(own_from..own.len()));
+                pieces.push(WriteSlice::Own(own_from..own.len()));
                 own_from = own.len();
-                pieces.push(Piece::Theirs(payload));
+                pieces.push(WriteSlice::Theirs(payload));
             }
         }
         let written = (HEAD_LEN as u64)
@@ -57,18 +57,18 @@ fn write_run(segment: &SegmentFile, run: &[Prepared], zeros: usize) -> io::Resul
         own.resize(own.len() + usize::try_from(padding).unwrap_or(0), 0);
     }
     let zeros = vec![0; zeros];
-    pieces.extend([Piece::Own(own_from..own.len()), Piece::Theirs(&zeros)]);
+    pieces.extend([WriteSlice::Own(own_from..own.len()), WriteSlice::Theirs(&zeros)]);
     let slices: Vec<IoSlice<'_>> = pieces
         .iter()
         .map(|piece| match piece {
-            Piece::Own(range) => IoSlice::new(&own[range.clone()]),
-            Piece::Theirs(bytes) => IoSlice::new(bytes),
+            WriteSlice::Own(range) => IoSlice::new(&own[range.clone()]),
+            WriteSlice::Theirs(bytes) => IoSlice::new(bytes),
         })
         .filter(|slice| !slice.is_empty())
         .collect();
     let start = first.location.position.offset;
     match first.item.caching {
-        Caching::Keep => segment.file.write_all_at(start, &slices),
-        Caching::Bypass => segment.file.write_uncached_at(start, &slices),
+        CachePolicy::Keep => segment.file.write_all_at(start, &slices),
+        CachePolicy::Bypass => segment.file.write_uncached_at(start, &slices),
     }
 }

@@ -11,7 +11,7 @@ async fn an_unnamed_chunk_is_copied_too() {
     let layout = cluster.take_in(2, joint()).await;
     // The epoch in which it was acknowledged is over.
     let late = disk
-        .store_chunk(request, Bytes::from(vec![9; 5_000]), Caching::Keep)
+        .store_chunk(request, Bytes::from(vec![9; 5_000]), CachePolicy::Keep)
         .await
         .unwrap();
     assert!(matches!(late, StoreChunkReply::Refused(_)), "{late:?}");
@@ -35,7 +35,7 @@ async fn a_chunk_that_is_there_is_not_acknowledged_in_an_epoch_that_has_passed_m
         assert!(version < 1_000, "the digest is never awaited");
         let stored = cluster
             .disk(0)
-            .store_chunk(request, data.clone(), Caching::Keep);
+            .store_chunk(request, data.clone(), CachePolicy::Keep);
         let mut stored = std::pin::pin!(stored);
         // Its digest is computed on another thread, and mostly is not there yet.
         let begun = futures_util::poll!(&mut stored);
