@@ -4,9 +4,9 @@
 use crate::failure::Failure;
 use crate::folder;
 use crate::folder::RootKey;
-use ringfort_control::file::{self, Secrecy};
 use ringfort_catalog::audit::AuditEvent;
 use ringfort_catalog::{Catalog, CatalogError, NewKey, Role};
+use ringfort_control::file::{self, Secrecy};
 use ringfort_coordinator::WriteError;
 use std::path::Path;
 use std::time::Duration;

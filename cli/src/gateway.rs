@@ -21,9 +21,9 @@ use clap::Args;
 use ringfort_control::file::Secrecy;
 use ringfort_control::follow::{FollowPace, follow_layout};
 use ringfort_control::layout_store::LayoutStore;
+use ringfort_coordinator::{Coordinator, CoordinatorOptions};
 use ringfort_gateway::Gateway;
 use ringfort_gateway::config::GatewayConfig;
-use ringfort_coordinator::{Coordinator, CoordinatorOptions};
 use ringfort_wire::client::ClientOptions;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::join::Applicant;
@@ -247,7 +247,9 @@ pub(crate) async fn run(flags: GatewayArgs) -> Result<ExitCode, Failure> {
             gateway.config().lifecycle_day,
             admin_token::access(membership.admin_token_hash()?, Some(&identity)),
             None,
-            Some(ringfort_admin_server::by_the_control_set(Arc::clone(gateway.coordinator()))),
+            Some(ringfort_admin_server::by_the_control_set(Arc::clone(
+                gateway.coordinator(),
+            ))),
         ),
         metrics,
         gateway_ready(&gateway),

@@ -29,22 +29,22 @@ use crate::storage::{StorageSettings, open_node};
 use crate::tls::{self, Tls};
 use clap::{Args, Subcommand};
 use ringfort_admin::message::TokenRole;
+use ringfort_admin_server::JoinTokens;
+use ringfort_catalog::Catalog;
 use ringfort_control::admission::{Admission, ClaimToken, IsClaimed};
 use ringfort_control::authority::{Authority, TOKEN_VALID_FOR};
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_control::token::JoinToken;
-use ringfort_admin_server::{JoinTokens};
-use ringfort_catalog::Catalog;
-use ringfort_gateway::config::GatewayConfig;
 use ringfort_coordinator::{Coordinator, CoordinatorOptions};
+use ringfort_gateway::config::GatewayConfig;
 use ringfort_storage_node::assembly::{Admitting, Assembly, OpenNode, Options, Others, Started};
 use ringfort_storage_node::node::Node;
+use ringfort_types::id::Payload;
 use ringfort_wire::authority::{self, Authority as CertificateAuthority};
 use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::client::ClientOptions;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::foreign::ForeignCalls;
-use ringfort_types::id::Payload;
 use ringfort_wire::join::Applicant;
 use ringfort_wire::message::{PingRequest, Request, Response, Role};
 use ringfort_wire::server::{ServerOptions, serve};
@@ -103,7 +103,12 @@ pub(crate) async fn run(flags: NodeArgs) -> Result<ExitCode, Failure> {
         let id = member::own_id(&data, &environment)?;
         let settings = NodeSettings::new(&args, &data, id)?;
         let token = folder::admin_token(&data, &environment)?;
-        cluster::become_member(&data, id, &settings, ringfort_admin_server::hash_token(&token))?;
+        cluster::become_member(
+            &data,
+            id,
+            &settings,
+            ringfort_admin_server::hash_token(&token),
+        )?;
     }
     let membership = member::load(&data, Role::Node)?;
     let token = member::token(
@@ -335,9 +340,14 @@ async fn serve_until_told(running: Running) -> Result<ExitCode, Failure> {
             defaults.lifecycle_day,
             access.clone(),
             join_tokens,
-            Some(ringfort_admin_server::by_the_control_set(Arc::clone(&coordinator))),
+            Some(ringfort_admin_server::by_the_control_set(Arc::clone(
+                &coordinator,
+            ))),
         )
-        .merge(ringfort_admin_server::recovery_router(access, Arc::new(recoverer)))
+        .merge(ringfort_admin_server::recovery_router(
+            access,
+            Arc::new(recoverer),
+        ))
         .layer(for_doctor),
         metrics,
         node_ready(&node, &coordinator, &is_draining, &owes_key),

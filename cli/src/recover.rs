@@ -8,10 +8,10 @@ use clap::Args;
 use ringfort_admin::recovery::{
     RecoveryDone, RecoveryEntry, RecoveryHistory, RecoveryPlan, RecoveryRequest, SurvivorCount,
 };
-use ringfort_control::recover::{Outlook, Recoverer, Wanted};
-use ringfort_control::recovery::RecoveryStore;
 use ringfort_admin_server::Recover;
 use ringfort_catalog::Catalog;
+use ringfort_control::recover::{Outlook, Recoverer, Wanted};
+use ringfort_control::recovery::RecoveryStore;
 use ringfort_ring::id::{NodeId, PartitionId};
 use ringfort_ring::layout::Layout;
 use ringfort_ring::placement::partition_of_shard;

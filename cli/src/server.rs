@@ -41,9 +41,9 @@ use keys::first_access_key;
 pub(crate) use made::disks_of;
 use network::Network;
 use ringfort_control::layout_store::LayoutStore;
+use ringfort_coordinator::{Coordinator, CoordinatorOptions};
 use ringfort_gateway::Gateway;
 use ringfort_gateway::config::GatewayConfig;
-use ringfort_coordinator::{Coordinator, CoordinatorOptions};
 use ringfort_s3::names::BucketName;
 use ringfort_storage_node::assembly::{Assembly, Options};
 use ringfort_storage_node::node::Node;
@@ -293,7 +293,9 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
             gateway.config().lifecycle_day,
             access,
             join_tokens,
-            Some(ringfort_admin_server::by_the_control_set(Arc::clone(gateway.coordinator()))),
+            Some(ringfort_admin_server::by_the_control_set(Arc::clone(
+                gateway.coordinator(),
+            ))),
         )
         .merge(recovery)
         .layer(axum::Extension(foreign)),

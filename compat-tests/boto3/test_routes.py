@@ -192,6 +192,8 @@ def test_every_route_has_an_entry():
     operations = between(source("gateway/s3/src/operation.rs"), "\noperations! {", "}").split()
     settings = between(source("gateway/s3/src/configuration.rs"), "static TABLE", "\n];")
     operations += re.findall(r'(?:\(\s*"[\w-]+",\s*|_by\()"(\w+)"', settings)
+    for row in re.findall(r'operations: \[(".*?)\]', source("gateway/s3/src/settings.rs")):
+        operations += re.findall(r"\w+", row)
     assert {row[0] for row in S3} == set(operations)
     assert set(STS) == set(re.findall(r'\("(\w+)", &', between(source("gateway/access/src/sts/mod.rs"), "const ACTIONS", "];")))
     code = "".join(path.read_text() for folder in ("gateway/src", "admin/server/src", "cli/src") for path in (ROOT / folder).rglob("*.rs"))

@@ -13,11 +13,11 @@ use crate::plane::{ControlError, ControlPlane};
 use crate::token::JoinToken;
 use ringfort_ring::id::NodeId;
 use ringfort_ring::layout::Layout;
+use ringfort_types::id::Payload;
 use ringfort_wire::authority::{Authority, TOKEN_HALF, request_key_digest};
 use ringfort_wire::blocking::wait_in_place;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
-use ringfort_types::id::Payload;
 use ringfort_wire::join::SecretDigest;
 use ringfort_wire::message::{
     FetchAuthorityReply, FetchAuthorityRequest, JoinReply, JoinRequest, Role,

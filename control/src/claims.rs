@@ -13,8 +13,8 @@ use ringfort_ring::control::place;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{DiskId, Era, NodeId};
 use ringfort_ring::quorum::majority;
-use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_types::id::Payload;
+use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{
     ClaimAnswer, ClaimDisksReply, DiskClaim, SeenHorizonsReply, SeenHorizonsRequest,
 };

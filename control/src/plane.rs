@@ -15,9 +15,9 @@ use ringfort_ring::control::{Proposer, Step, place};
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Incarnation, NodeId};
 use ringfort_ring::layout::Layout;
+use ringfort_types::id::Payload;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::error::CallError;
-use ringfort_types::id::Payload;
 use ringfort_wire::message::{
     Call, ControlAcceptReply, ControlAcceptRequest, ControlPrepareReply, ControlPrepareRequest,
 };

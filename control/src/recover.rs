@@ -14,9 +14,9 @@ use ringfort_ring::control::place;
 use ringfort_ring::id::{DiskId, Era, NodeId};
 use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding};
 use ringfort_ring::recover::{Fate, Loss, Recovery, recover};
+use ringfort_types::id::Payload;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::error::CallError;
-use ringfort_types::id::Payload;
 use ringfort_wire::message::{
     Call, NoteRecoveryRequest, OfferLayoutRequest, RecoveryAccount, TakeRecoveryReply,
     TakeRecoveryRequest,

@@ -15,8 +15,8 @@ use crate::recovery::RecoveryStore;
 use bytes::Bytes;
 use ringfort_ring::control::place;
 use ringfort_ring::layout::Layout;
-use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_types::id::Payload;
+use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{
     ChangeLayoutReply, ControlAcceptReply, ControlPrepareReply, ControlStandingReply, JoinReply,
     JoinRequest, NoteRecoveryReply, OfferLayoutReply, OfferLayoutRequest, ReleasesReply, Request,

@@ -4,9 +4,9 @@
 use super::{Coordinator, ReadError, StoredBody, WriteError};
 use bytes::{Bytes, BytesMut};
 use ringfort_ring::class::{self, ClassName};
-use ringfort_wire::blocking::digest;
 use ringfort_types::id::ChunkId;
 use ringfort_types::manifest::{BodyList, BodyPlace, ChunkOwner, ChunkRef};
+use ringfort_wire::blocking::digest;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;

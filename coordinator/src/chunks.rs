@@ -15,9 +15,9 @@ use ringfort_ring::id::NodeId;
 use ringfort_ring::placement::read_rank;
 use ringfort_ring::quorum::{Replica, Tally, Verdict};
 use ringfort_ring::register::acceptor::Reason;
+use ringfort_types::manifest::{ChunkOwner, ChunkRef};
 use ringfort_wire::blocking::digest;
 use ringfort_wire::error::{CallError, NodeErrorCode};
-use ringfort_types::manifest::{ChunkOwner, ChunkRef};
 use ringfort_wire::message::{
     DeleteChunksRequest, FetchChunkReply, FetchChunkRequest, StoreChunkReply, StoreChunkRequest,
 };

@@ -57,9 +57,9 @@ use ringfort_ring::change::{UNCHANGED, is_for_newer_releases};
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::NodeId;
 use ringfort_ring::layout::Layout;
+use ringfort_types::id::{InvocationDigest, OperationId};
 use ringfort_wire::environment::Environment;
 use ringfort_wire::error::{CallError, NodeErrorCode};
-use ringfort_types::id::{InvocationDigest, OperationId};
 use ringfort_wire::message::{
     Call, ChangeLayoutReply, ChangeLayoutRequest, GarbageStatusReply, GarbageStatusRequest,
     NodeStatusReply, NodeStatusRequest,

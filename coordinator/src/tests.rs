@@ -22,12 +22,12 @@ use futures_util::StreamExt as _;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{DiskId, Generation};
 use ringfort_ring::layout::Layout as RingLayout;
-use ringfort_wire::environment::{OsEntropy, WallClock};
-use ringfort_wire::error::NodeError;
 use ringfort_types::id::{BucketId, ChunkId, ObjectKey, RowKey, UploadId};
 use ringfort_types::manifest::{
     BodyList, BodyOwner, BodyPlace, ChunkOwner, ChunkRef, KeyState, ObjectHead,
 };
+use ringfort_wire::environment::{OsEntropy, WallClock};
+use ringfort_wire::error::NodeError;
 use ringfort_wire::message::{After, ListEntry, ListReply, ListWhat, Request, Response};
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
@@ -154,7 +154,7 @@ fn head(seen: &Seen<'_, KeyState>, owner: OperationId, len: usize) -> ObjectHead
         checksums: Vec::new(),
         part_count: 0,
         body: BodyPlace::Inline,
-        extensions: Vec::new(),
+        extensions: Default::default(),
     }
 }
 

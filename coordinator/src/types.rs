@@ -134,7 +134,7 @@ impl RegisterState for KeyState {
         let is_new_head = self.head.is_some() && version(self) != before.and_then(version);
         let uploads_before = before.map_or(0, |before| before.uploads.len());
         let labels = |state: &KeyState| {
-            let extensions = state.head.iter().flat_map(|head| &head.extensions);
+            let extensions = state.head.iter().flat_map(|head| head.extensions.iter());
             extensions.map(|(_, bytes)| bytes.len()).sum::<usize>()
         };
         is_new_head

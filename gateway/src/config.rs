@@ -1,6 +1,5 @@
 //! The gateway's settings: plain values, each with its unit and effect.
 
-
 use ringfort_access::oidc::Issuer;
 
 use ringfort_s3::origin::Network;

@@ -1,12 +1,12 @@
 //! The names and descriptions of the gateway's metrics. No other file spells a name.
 
-use ringfort_objects::metrics::QUOTA_EXCEEDED;
-use ringfort_s3::operation::Operation;
 use metrics::{
     Counter, Gauge, Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram,
     gauge, histogram,
 };
 use parking_lot::RwLock;
+use ringfort_objects::metrics::QUOTA_EXCEEDED;
+use ringfort_s3::operation::Operation;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -122,9 +122,9 @@ fn begin_at_zero() {
     }
     let kinds = ["object", "older-version", "delete-marker", "upload"];
     lifecycle_removed(kinds.map(|what| (what, 0)), 0);
-    for operation in Operation::SERVED {
+    for operation in Operation::served() {
         let name = operation.name();
-        for status in STATUSES_OF_ALL.iter().chain(statuses_of(*operation)) {
+        for status in STATUSES_OF_ALL.iter().chain(statuses_of(operation)) {
             requests(name, *status).increment(0);
         }
         counter!(BYTES_RECEIVED, "operation" => name).increment(0);

@@ -5,12 +5,12 @@
 //!
 //! Without a limit, a request only checks a flag.
 
-use ringfort_catalog::{AccessKey, Bucket, RateLimit};
 use crate::metrics;
+use parking_lot::Mutex;
+use ringfort_catalog::{AccessKey, Bucket, RateLimit};
+use ringfort_ring::rate::{Meter, Rate, Turn};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::operation::Operation;
-use parking_lot::Mutex;
-use ringfort_ring::rate::{Meter, Rate, Turn};
 use ringfort_types::id::BucketId;
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,9 +1,9 @@
 //! Rate limits under a clock that stands still until all wait for it.
 
 use super::*;
+use futures_util::FutureExt as _;
 use ringfort_catalog::testing::{bucket, key};
 use ringfort_catalog::{Role, Session};
-use futures_util::FutureExt as _;
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -1,12 +1,12 @@
 //! What the requests of a gateway share.
 
-use ringfort_catalog::Catalog;
 use crate::config::GatewayConfig;
-use ringfort_coordinator::Coordinator;
 use crate::exchange::WorkRegistry;
-use ringfort_access::IdentityService;
-use ringfort_objects::quota::Quotas;
 use crate::rate_limits::RateLimits;
+use ringfort_access::IdentityService;
+use ringfort_catalog::Catalog;
+use ringfort_coordinator::Coordinator;
+use ringfort_objects::quota::Quotas;
 use ringfort_s3::sigv4::Verifier;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, watch};
@@ -43,7 +43,11 @@ impl Gateway {
         Arc::new(Self {
             quotas: Quotas::new(catalog.clone()),
             rate_limits: Arc::new(RateLimits::new(config.requests_max)),
-identities: IdentityService::new(catalog.clone(), &config.oidc_issuers, &config.oidc_audiences),
+            identities: IdentityService::new(
+                catalog.clone(),
+                &config.oidc_issuers,
+                &config.oidc_audiences,
+            ),
             catalog,
             verifier,
             requests: Arc::new(Semaphore::new(config.requests_max)),
@@ -64,7 +68,7 @@ identities: IdentityService::new(catalog.clone(), &config.oidc_issuers, &config.
             catalog: self.catalog.clone(),
             quotas: Arc::clone(&self.quotas),
             rate_limits: Arc::clone(&self.rate_limits),
-identities: Arc::clone(&self.identities),
+            identities: Arc::clone(&self.identities),
             config: GatewayConfig {
                 base_domains: domains,
                 is_website: true,

@@ -6,9 +6,9 @@
 //! under a mount point. A disk that others depend on is never given up silently. For what happens to the layout when a disk is
 //! new, see `entries`.
 
-use ringfort_engine::disk::os::{NEW_DISK, NOT_OF_A_DISK, OsDisk};
-use ringfort_engine::Engine;
 use ringfort_control::file;
+use ringfort_engine::Engine;
+use ringfort_engine::disk::os::{NEW_DISK, NOT_OF_A_DISK, OsDisk};
 use ringfort_ring::class::ClassName;
 use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout};

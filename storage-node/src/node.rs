@@ -6,9 +6,6 @@ mod monitor;
 mod rounds;
 mod upkeep;
 
-use ringfort_engine::disk::Disk;
-use ringfort_engine::disk::os::OsDisk;
-use ringfort_engine::{Engine, EngineError, EngineOptions};
 use crate::repair::{
     Board, GarbagePace, GarbageTotals, JoinPace, JoinTotals, ScrubPace, SweepBoard, SweepPace,
     SweepTotals, kept_on,
@@ -18,6 +15,9 @@ use disks::{Disks, OnOpen, Slot};
 use parking_lot::Mutex;
 use ringfort_control::conductor::ConductorView;
 use ringfort_coordinator::Coordinator;
+use ringfort_engine::disk::Disk;
+use ringfort_engine::disk::os::OsDisk;
+use ringfort_engine::{Engine, EngineError, EngineOptions};
 use ringfort_ring::id::{ClusterId, DiskId, NodeId};
 use ringfort_ring::layout::Layout;
 use ringfort_wire::environment::Environment;

@@ -10,11 +10,11 @@
 
 use ringfort_ring::id::{ClusterId, Epoch, NodeId, PartitionId};
 use ringfort_ring::quorum::Replica;
+use ringfort_types::id::{ChunkId, Payload};
 use ringfort_wire::authority::Authority;
 use ringfort_wire::client::{ClientOptions, TcpTransport};
 use ringfort_wire::environment::Environment;
 use ringfort_wire::error::NodeError;
-use ringfort_types::id::{ChunkId, Payload};
 use ringfort_wire::identity::{Identity, NodeKey};
 use ringfort_wire::message::{
     FetchChunkReply, FetchChunkRequest, PingReply, PingRequest, Request, Response, Role,

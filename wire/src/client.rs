@@ -14,7 +14,6 @@ pub(crate) use connection::{broken, read_welcome, say_hello, too_long, unreachab
 use crate::environment::Environment;
 use crate::error::CallError;
 use crate::hello::CurrentEra;
-use ringfort_types::id::{BucketId, Payload};
 use crate::identity::{Identity, Name};
 use crate::link::Liveness;
 use crate::message::{Request, Response, Role};
@@ -25,6 +24,7 @@ use connection::{Answer, Connection, ConnectionOptions, node_of};
 use parking_lot::RwLock;
 use ringfort_ring::id::{ClusterId, Era, NodeId};
 use ringfort_ring::layout::Layout;
+use ringfort_types::id::{BucketId, Payload};
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
 use slot::{Dial, Slot};

@@ -1,24 +1,24 @@
 //! Fuzzing of what other processes send. The target for messages is in `message/tests.rs`, beside the samples that it uses.
 #![allow(clippy::unwrap_used, reason = "test code")]
 
-use ringfort_types::access_list::{AccessList, access_list, set_access_list};
 use crate::authority::{Authority, request_key_digest};
 use crate::frame::{
     Frame, FrameType, HEADER_BYTES, Header, Label, PAYLOAD_MAX_BYTES, Sums, body_max,
 };
 use crate::glance::object_summary;
 use crate::hello::{Hello, Welcome, judge};
-use ringfort_types::id::UploadId;
 use crate::identity::{Name, NodeKey};
 use crate::join::JoinToken;
-use ringfort_types::manifest::{BodyList, BodyOwner, BodyPlace, KeyState, ObjectHead, PartState};
 use crate::message::{Role, decode, encode};
-use ringfort_types::{labels, locks};
 use bytes::Bytes;
 use ringfort_fuzz::{fuzz, fuzz_text};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{ClusterId, Era, NodeId};
 use ringfort_ring::level::Level;
+use ringfort_types::access_list::{AccessList, access_list, set_access_list};
+use ringfort_types::id::UploadId;
+use ringfort_types::manifest::{BodyList, BodyOwner, BodyPlace, KeyState, ObjectHead, PartState};
+use ringfort_types::{labels, locks};
 
 const CLUSTER: ClusterId = ClusterId([1; 16]);
 const NODE: NodeId = NodeId([2; 16]);
@@ -53,7 +53,7 @@ fn fuzz_greetings() {
         sender: NODE,
         role: Role::Gateway,
         lane: 1,
-        extensions: vec![(1, vec![1, 1, 1])],
+        extensions: vec![(1, vec![1, 1, 1])].into(),
     };
     fuzz("greetings", &[encode(&hello)], |input| {
         let _ = decode::<Welcome>(input);
@@ -82,7 +82,7 @@ fn fuzz_joining() {
 /// Listings have a decoder of their own, which must agree with the full one.
 #[test]
 fn fuzz_key_states() {
-    let mut extensions = Vec::new();
+    let mut extensions = Default::default();
     labels::set_tags(&mut extensions, &vec![("a".to_owned(), "b".to_owned())]);
     set_access_list(&mut extensions, &AccessList::private("guests"), "root");
     let head = ObjectHead {

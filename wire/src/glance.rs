@@ -1,10 +1,10 @@
 //! What a listing shows of a key, read without building the rest of its state.
 
-use ringfort_types::form::{ExtensionTag, check_version, level_of};
-use ringfort_types::manifest::{ChecksumKind, DecodeError, EndedUpload, OpenUpload};
 use crate::message::ObjectSummary;
 use ringfort_ring::register::operations::RecentOperations;
 use ringfort_ring::register::versions::Versions;
+use ringfort_types::form::{ExtensionTag, check_version, level_of};
+use ringfort_types::manifest::{ChecksumKind, DecodeError, EndedUpload, OpenUpload};
 use serde::Deserialize;
 
 /// Bytes of a random id.
@@ -54,7 +54,8 @@ fn find_overrides(state: &[u8]) -> Result<bool, DecodeError> {
     fields.each(|it| {
         let (tag, value): (u16, &[u8]) = it.read()?;
         is_found |= tag == ExtensionTag::OVERRIDES.tag()
-            || (tag == ExtensionTag::VERSIONS.tag() && Fields(value).read::<Versions>()?.removed.is_some());
+            || (tag == ExtensionTag::VERSIONS.tag()
+                && Fields(value).read::<Versions>()?.removed.is_some());
         Ok(())
     })?;
     Ok(is_found)
@@ -214,12 +215,12 @@ impl<'a> Fields<'a> {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
+    use ringfort_ring::ballot::Ballot;
     use ringfort_types::id::{ChunkId, OperationId, UploadId};
     use ringfort_types::labels::set_storage_class;
     use ringfort_types::manifest::{
         BodyList, BodyOwner, BodyPlace, ChunkRef, KeyState, ObjectHead, PartSummary, StoredChecksum,
     };
-    use ringfort_ring::ballot::Ballot;
 
     #[test]
     fn a_glance_says_what_the_whole_state_says() {
@@ -257,7 +258,7 @@ mod tests {
                         born: ringfort_ring::hlc::Timestamp(1 << 50),
                     }),
                 ] {
-                    let mut extensions = Vec::new();
+                    let mut extensions = Default::default();
                     if let Some(class) = class {
                         set_storage_class(&mut extensions, class);
                     }

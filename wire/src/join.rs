@@ -9,7 +9,6 @@ use crate::client::{broken, connect, read_welcome, say_hello, too_long, unreacha
 use crate::error::CallError;
 use crate::frame::{Frame, FrameType, Label};
 use crate::hello::{CurrentEra, Hello, PROTOCOLS};
-use ringfort_types::id::Payload;
 use crate::identity::{Identity, IdentityError, NodeKey};
 use crate::link::{FrameReader, Liveness, write_one};
 use crate::message::{self, JoinReply, JoinRequest, Request, Response, Role};
@@ -17,6 +16,7 @@ use crate::release::Release;
 use crate::tls::{self, TlsError};
 use crate::transport::Lane;
 use ringfort_ring::id::{ClusterId, DiskId, NodeId};
+use ringfort_types::id::Payload;
 use rustls_pki_types::CertificateDer;
 use sha2::{Digest as _, Sha256};
 use std::fmt;

@@ -2,11 +2,11 @@
 //! and others are not.
 
 use crate::error::CallError;
-use ringfort_types::id::Payload;
 use crate::message::{Request, Response};
 use crate::transport::{BoxFuture, Done, Lane, Peer, Service, Transport};
 use parking_lot::RwLock;
 use ringfort_ring::id::NodeId;
+use ringfort_types::id::Payload;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,11 +1,11 @@
 //! How a request reaches a node: over a socket, or, within one process, by a function call.
 
 use crate::error::{CallError, NodeError, NodeErrorCode};
-use ringfort_types::id::Payload;
 use crate::identity::Name;
 use crate::message::{Call, Request, Response};
 use crate::release::Release;
 use ringfort_ring::id::NodeId;
+use ringfort_types::id::Payload;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;

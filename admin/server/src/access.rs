@@ -2,11 +2,11 @@
 //! stands in for it, so that the cluster can be managed after the machine with the token is lost.
 
 use super::problem::ProblemAnswer;
-use ringfort_tls::slots::Slot;
 use axum::extract::{Request, State};
 use axum::http::header::AUTHORIZATION;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use ringfort_tls::slots::Slot;
 use ringfort_wire::authority::is_signed_admin_token;
 use sha2::{Digest, Sha256};
 use std::sync::Arc;

@@ -3,12 +3,6 @@
 use super::origin::AdminPeer;
 use super::problem::{Body, ProblemAnswer};
 use super::{Context, quotas, rate_limits};
-use ringfort_catalog::{
-    Bucket, Catalog, CatalogError, CreateOutcome, IdentityError, KeyTerms, IdentityKind, KnownIds, NewKey,
-    RateLimit, BackupEntry, BucketBackup,
-};
-use ringfort_s3::names::BucketName;
-use ringfort_s3::versioning::Versioning;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -18,10 +12,16 @@ use ringfort_admin::backup::{
     ObjectPage, PageRequest, RegisterPage, RestoreRequest, Restored, SavedLayout, SavedObject,
     SavedRegister,
 };
+use ringfort_catalog::{
+    BackupEntry, Bucket, BucketBackup, Catalog, CatalogError, CreateOutcome, IdentityError,
+    IdentityKind, KeyTerms, KnownIds, NewKey, RateLimit,
+};
 use ringfort_coordinator::{
     AfterVersion, BucketRef, Coordinator, ListQuery, ListedVersion, ReadError, VersionQuery,
 };
 use ringfort_ring::ballot::Ballot;
+use ringfort_s3::names::BucketName;
+use ringfort_s3::versioning::Versioning;
 use ringfort_types::id::{ObjectKey, RowKey};
 use ringfort_types::manifest::KeyState;
 use ringfort_wire::message::{After, ListWhat};

@@ -4,12 +4,12 @@ use super::Context;
 use super::problem::ProblemAnswer;
 use super::quotas::{self, usage_of};
 use super::rate_limits;
-use ringfort_catalog::{Bucket, CatalogError};
-use ringfort_s3::names::BucketName;
 use axum::Json;
 use axum::extract::{Path, State};
 use ringfort_admin::message::{BucketInfo, BucketList};
 use ringfort_admin::quota::UsageInfo;
+use ringfort_catalog::{Bucket, CatalogError};
+use ringfort_s3::names::BucketName;
 
 pub(super) async fn list(
     State(context): State<Context>,

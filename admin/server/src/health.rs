@@ -3,7 +3,6 @@
 use super::Context;
 use super::bad_disks::bad_disks;
 use super::status;
-use ringfort_coordinator::Coordinator;
 use axum::Json;
 use axum::extract::{Extension, State};
 use ringfort_admin::doctor::{diagnose, foreign_caller};
@@ -13,6 +12,7 @@ use ringfort_admin::health::{
 };
 use ringfort_admin::layout::standing_name;
 use ringfort_admin::message::{ClusterStatus, NodeState};
+use ringfort_coordinator::Coordinator;
 use ringfort_ring::change::{LayoutChange, apply};
 use ringfort_ring::id::NodeId;
 use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout, NodeEntry, NodeStanding};

@@ -3,12 +3,14 @@
 use super::Context;
 use super::origin::AdminPeer;
 use super::problem::{Body, ProblemAnswer};
-use ringfort_catalog::{Catalog, Identity, IdentityError, IdentityKind, IdentityRef, ManagedPolicy, NewIdentity};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use ringfort_admin::identity::{
     Holder, IdentityChange, IdentityChanged, IdentityInfo, IdentityList, InlinePolicy, PolicyInfo,
+};
+use ringfort_catalog::{
+    Catalog, Identity, IdentityError, IdentityKind, IdentityRef, ManagedPolicy, NewIdentity,
 };
 use ringfort_policy::account_id;
 use std::collections::HashMap;
@@ -48,13 +50,20 @@ pub(super) async fn list(
         account_id: account_id(&account),
         account,
         users: users.into_iter().map(to_info(IdentityKind::User)).collect(),
-        groups: groups.into_iter().map(to_info(IdentityKind::Group)).collect(),
+        groups: groups
+            .into_iter()
+            .map(to_info(IdentityKind::Group))
+            .collect(),
         policies: policies.into_iter().map(policy_info).collect(),
     }))
 }
 
 /// `groups`: the names of all groups, by id.
-fn to_info(kind: IdentityKind, identity: Identity, groups: &HashMap<String, String>) -> IdentityInfo {
+fn to_info(
+    kind: IdentityKind,
+    identity: Identity,
+    groups: &HashMap<String, String>,
+) -> IdentityInfo {
     let its_groups = identity.groups.iter();
     let attached = identity.attached.iter();
     let inline = identity.inline.iter();
@@ -127,7 +136,9 @@ async fn make(
             ("CreateUser", format!("created user {name}"))
         }
         IdentityChange::DeleteUser { name } => {
-            catalog.purge_identity(account, IdentityKind::User, name).await?;
+            catalog
+                .purge_identity(account, IdentityKind::User, name)
+                .await?;
             (
                 "DeleteUser",
                 format!("deleted user {name} and its access keys"),
@@ -139,7 +150,9 @@ async fn make(
             ("CreateGroup", format!("created group {name}"))
         }
         IdentityChange::DeleteGroup { name } => {
-            catalog.purge_identity(account, IdentityKind::Group, name).await?;
+            catalog
+                .purge_identity(account, IdentityKind::Group, name)
+                .await?;
             ("DeleteGroup", format!("deleted group {name}"))
         }
         IdentityChange::AddToGroup { user, group } => {
@@ -229,7 +242,11 @@ fn holder(holder: &Holder) -> (IdentityKind, &str) {
 }
 
 /// The account's policy with this name, or else AWS's.
-async fn link_to(catalog: &Catalog, account: &str, name: &str) -> Result<IdentityRef, IdentityError> {
+async fn link_to(
+    catalog: &Catalog,
+    account: &str,
+    name: &str,
+) -> Result<IdentityRef, IdentityError> {
     match catalog.link_to_policy(account, name, false).await {
         Err(IdentityError::NoSuchEntity(why)) => {
             let of_aws = catalog.link_to_policy(account, name, true).await;

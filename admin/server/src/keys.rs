@@ -4,12 +4,12 @@ use super::Context;
 use super::origin::AdminPeer;
 use super::problem::{Body, ProblemAnswer};
 use super::rate_limits;
-use ringfort_catalog::{AccessKey, Catalog, CatalogError, KeyTerms, NewKey, Role};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use ringfort_admin::identity::KeyStatus;
 use ringfort_admin::message::{CreateKey, CreatedKey, Deleted, KeyInfo, KeyList, KeyRole};
+use ringfort_catalog::{AccessKey, Catalog, CatalogError, KeyTerms, NewKey, Role};
 use ringfort_policy::Policy;
 
 pub(super) async fn create(

@@ -2,12 +2,12 @@
 
 use super::Context;
 use super::problem::{Body, ProblemAnswer};
-use ringfort_coordinator::Coordinator;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use ringfort_admin::change::{ChangeRequest, short_id};
 use ringfort_admin::layout::{Changed, LayoutPlan, LayoutState, NODE_BYTES_PER_S};
+use ringfort_coordinator::Coordinator;
 use ringfort_ring::change::{LayoutChange, apply};
 use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding};

@@ -32,8 +32,6 @@ pub use origin::AdminPeer;
 pub use recovery::{Recover, recovery_router};
 pub use tokens::{IssueToken, JoinTokens, RevokeJoinToken};
 
-use ringfort_catalog::Catalog;
-use ringfort_coordinator::Coordinator;
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::http::Uri;
@@ -57,6 +55,8 @@ use ringfort_admin::rate_limit::RATE_LIMIT_PATH;
 use ringfort_admin::recovery::RECOVERY_PATH;
 use ringfort_admin::role::ROLES_PATH;
 use ringfort_admin::verify::VERIFY_PATH;
+use ringfort_catalog::Catalog;
+use ringfort_coordinator::Coordinator;
 use std::sync::Arc;
 use std::time::Duration;
 

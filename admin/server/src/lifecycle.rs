@@ -2,15 +2,15 @@
 
 use super::Context;
 use super::problem::{Body, ProblemAnswer};
-use ringfort_catalog::{Bucket, CatalogError};
-use ringfort_objects::lifecycle::{ExpiryCandidate, ScanCursor, ExpiryScan, ExpiryKind};
-use ringfort_s3::lifecycle::{LifecycleDay, Expiration, Rule};
-use ringfort_s3::names::BucketName;
 use axum::Json;
 use axum::extract::{Path, State};
 use ringfort_admin::lifecycle::{
     LifecycleRule, LifecycleRules, PreviewGroup, PreviewPage, PreviewRequest,
 };
+use ringfort_catalog::{Bucket, CatalogError};
+use ringfort_objects::lifecycle::{ExpiryCandidate, ExpiryKind, ExpiryScan, ScanCursor};
+use ringfort_s3::lifecycle::{Expiration, LifecycleDay, Rule};
+use ringfort_s3::names::BucketName;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

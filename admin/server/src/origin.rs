@@ -1,11 +1,11 @@
 //! Where a request to the admin API comes from, for the audit log.
 
-use ringfort_catalog::audit::{AuditEvent, shortened};
 use axum::extract::{FromRequestParts, Request};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::middleware::Next;
 use axum::response::Response;
+use ringfort_catalog::audit::{AuditEvent, shortened};
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
 

@@ -2,19 +2,19 @@
 
 use super::Context;
 use super::problem::{Body, ProblemAnswer};
-use ringfort_access::authorization::identity::{self, IdentityDecision, StatementPosition};
-use ringfort_access::authorization::{
-    AccessList, AccessRequest, Decision, RequestFacts, Permission, decide, granted, request_to,
-};
-use ringfort_catalog::{AccessKey, Bucket, CatalogError, NamedPolicy};
-use ringfort_s3::access_list::allows::is_by_object;
-use ringfort_s3::names::BucketName;
-use ringfort_s3::sigv4::SignatureInfo;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
+use ringfort_access::authorization::identity::{self, IdentityDecision, StatementPosition};
+use ringfort_access::authorization::{
+    AccessList, AccessRequest, Decision, Permission, RequestFacts, decide, granted, request_to,
+};
 use ringfort_admin::policy::{ExplainRequest, ExplainedStatement, Explanation};
+use ringfort_catalog::{AccessKey, Bucket, CatalogError, NamedPolicy};
 use ringfort_policy::{Effect, Request, Statement, Verdict};
+use ringfort_s3::access_list::allows::is_by_object;
+use ringfort_s3::names::BucketName;
+use ringfort_s3::sigv4::SignatureInfo;
 
 pub(super) async fn explain(
     State(context): State<Context>,

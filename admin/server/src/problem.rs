@@ -1,12 +1,12 @@
 //! A refusal of the admin API: status, code, sentence.
 
-use ringfort_catalog::CatalogError;
-use ringfort_coordinator::WriteError;
 use axum::Json;
 use axum::extract::{FromRequest, Request};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use ringfort_admin::message::Problem;
+use ringfort_catalog::CatalogError;
+use ringfort_coordinator::WriteError;
 use serde::de::DeserializeOwned;
 
 #[derive(Debug)]

@@ -3,13 +3,14 @@
 use super::Context;
 use super::origin::AdminPeer;
 use super::problem::{Body, ProblemAnswer};
-use ringfort_catalog::{Catalog, CatalogError, Quota};
-use ringfort_coordinator::{BucketRef, Coordinator};
-use ringfort_s3::names::BucketName;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use ringfort_admin::quota::{AccountInfo, AccountList, QuotaInfo, UsageInfo};
+use ringfort_catalog::{Catalog, CatalogError, Quota};
+use ringfort_coordinator::{BucketRef, Coordinator};
+use ringfort_s3::names::BucketName;
+use ringfort_types::form::ExtensionTag;
 use ringfort_wire::message::Usage;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -110,7 +111,7 @@ pub(super) async fn usage_of(
 
 /// Why quotas are not available yet, if they are not.
 pub(super) fn why_none(catalog: &Catalog) -> Option<&'static str> {
-    let may_be = catalog.may_have_quotas();
+    let may_be = catalog.supports(ExtensionTag::QUOTA);
     (!may_be).then_some("quotas need feature level 1: ringfort layout apply --level 1")
 }
 

@@ -4,12 +4,13 @@ use super::Context;
 use super::origin::AdminPeer;
 use super::problem::{Body, ProblemAnswer};
 use super::quotas::in_words;
-use ringfort_catalog::{Catalog, CatalogError, RateLimit};
-use ringfort_s3::names::BucketName;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use ringfort_admin::rate_limit::RateLimitInfo;
+use ringfort_catalog::{Catalog, CatalogError, RateLimit};
+use ringfort_s3::names::BucketName;
+use ringfort_types::form::ExtensionTag;
 
 pub(super) async fn set_of_bucket(
     State(context): State<Context>,
@@ -45,7 +46,7 @@ pub(super) async fn set_of_key(
 
 /// Why rate limits are not available yet, if they are not.
 pub(super) fn why_none(catalog: &Catalog) -> Option<&'static str> {
-    let may_be = catalog.may_have_rate_limits();
+    let may_be = catalog.supports(ExtensionTag::RATE_LIMIT);
     (!may_be).then_some("rate limits need feature level 1: ringfort layout apply --level 1")
 }
 

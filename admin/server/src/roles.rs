@@ -3,12 +3,12 @@
 use super::Context;
 use super::origin::AdminPeer;
 use super::problem::{Body, ProblemAnswer};
-use ringfort_catalog::{Identity, IdentityKind, IdentityRef, NewIdentity, RoleTerms};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use ringfort_admin::message::Deleted;
 use ringfort_admin::role::{RoleInfo, RoleList, RolePolicy};
+use ringfort_catalog::{Identity, IdentityKind, IdentityRef, NewIdentity, RoleTerms};
 
 const KIND: IdentityKind = IdentityKind::Role;
 

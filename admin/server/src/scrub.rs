@@ -2,7 +2,6 @@
 
 use super::Context;
 use super::problem::{Body, ProblemAnswer};
-use ringfort_coordinator::Coordinator;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -10,6 +9,7 @@ use ringfort_admin::message::{
     DiskScrubState, NodeScrubState, ScrubPassState, ScrubStarted, ScrubState, StartScrub,
     StartedPass,
 };
+use ringfort_coordinator::Coordinator;
 use ringfort_wire::message::{DiskScrub, ScrubPass, ScrubStatusRequest, StartScrubRequest};
 use std::collections::BTreeMap;
 

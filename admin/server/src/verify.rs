@@ -2,11 +2,11 @@
 
 use super::Context;
 use super::problem::{Body, ProblemAnswer};
-use ringfort_objects::verify::{VerifyError, verify_page};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use ringfort_admin::verify::{VerifyPage, VerifyRequest};
+use ringfort_objects::verify::{VerifyError, verify_page};
 use std::time::Duration;
 
 /// A page starts no more reads after this long.

@@ -112,9 +112,9 @@ pub(crate) fn remembered_disks(data: &Path) -> Result<Vec<PathBuf>, Failure> {
 #[allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "test code")]
 mod tests {
     use super::*;
-    use ringfort_ring::id::{ClusterId, DiskId};
     use ringfort_engine::disk::os::OsDisk;
     use ringfort_engine::{Engine, EngineOptions};
+    use ringfort_ring::id::{ClusterId, DiskId};
     use std::sync::Arc;
 
     #[test]

@@ -1,8 +1,8 @@
 //! The bucket of `--bucket`: created before S3 opens, or as soon as there is a quorum.
 
 use crate::first_key::ROOT_ACCOUNT;
-use ringfort_gateway::Gateway;
 use ringfort_catalog::{CreateOutcome, Sharing};
+use ringfort_gateway::Gateway;
 use ringfort_s3::names::BucketName;
 use ringfort_types::labels::Tags;
 use std::sync::Arc;

@@ -9,8 +9,8 @@ use ringfort_control::acceptor::ControlAcceptor;
 use ringfort_control::file::{self, FileError, Secrecy};
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_control::mirror::{LayoutCopy, Mirror, Target, Vote, is_majority};
-use ringfort_ring::id::NodeId;
 use ringfort_engine::disk::os::NEW_DISK;
+use ringfort_ring::id::NodeId;
 use std::path::{Path, PathBuf};
 
 const MADE: &str = "server.json";

@@ -9,9 +9,9 @@ use crate::node::{NodeArgs, absolute, advertised, choose_disks, remembered_path}
 use crate::{folder, probe};
 use ringfort_control::file::{self, Secrecy};
 use ringfort_control::layout_store::look_at_layout;
+use ringfort_engine::disk::os::{NEW_DISK, NOT_OF_A_DISK};
 use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_ring::layout::{DiskEntry, Layout};
-use ringfort_engine::disk::os::{NEW_DISK, NOT_OF_A_DISK};
 use ringfort_storage_node::folders::{FoldersError, counted_on};
 use std::collections::BTreeSet;
 use std::ffi::OsString;

@@ -4,8 +4,8 @@ use super::*;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::Shard;
 use ringfort_ring::level::Level;
-use ringfort_wire::glance::mentions_uploads;
 use ringfort_types::manifest::{EndedUpload, OpenUpload, UploadEnd};
+use ringfort_wire::glance::mentions_uploads;
 use ringfort_wire::message::{
     CompareListReply, ListRequest, ReadReply, SPARSE_LISTING, UploadSummary,
 };
@@ -95,7 +95,7 @@ fn open_upload() -> OpenUpload {
         headers: Vec::new(),
         metadata: Vec::new(),
         checksum: None,
-        extensions: Vec::new(),
+        extensions: Default::default(),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::oidc::{Issuer, Providers};
 use quick_cache::sync::Cache;
-use ringfort_catalog::{AccessKey, Catalog, CacheGeneration};
+use ringfort_catalog::{AccessKey, CacheGeneration, Catalog};
 use std::sync::Arc;
 
 /// How many sessions a gateway caches.

@@ -1,4 +1,4 @@
-//! A bucket's policy and its public access block, in its record. Each change raises the generation: once it is done, the old
+//! A bucket's policy, in its record. Each change raises the generation: once it is done, the old
 //! settings admit nobody.
 
 use super::Catalog;
@@ -6,8 +6,7 @@ use super::bucket_register::{raising, register_name};
 use super::buckets::Bucket;
 use super::error::CatalogError;
 use super::identities::{Identity, bindings};
-use super::record::{BINDINGS_TAG, BucketRecord, RecordError};
-use ringfort_s3::public_access_block::PublicAccessBlock;
+use super::record::{BucketRecord, RecordError};
 use ringfort_policy::Policy;
 use ringfort_types::form::ExtensionTag;
 
@@ -27,7 +26,7 @@ impl BucketRecord {
     /// If it cannot be decoded.
     pub(super) fn policy(&self) -> Result<Option<BucketPolicy>, RecordError> {
         let malformed = |why: String| RecordError::Malformed(format!("its policy: {why}"));
-        let Some(bytes) = self.extension(ExtensionTag::BUCKET_POLICY) else {
+        let Some(bytes) = self.extensions.bytes(ExtensionTag::BUCKET_POLICY) else {
             return Ok(None);
         };
         let text = String::from_utf8(bytes.to_vec()).map_err(|why| malformed(why.to_string()))?;
@@ -43,49 +42,17 @@ impl BucketRecord {
             Some(policy) => {
                 bindings::write(&mut self.extensions, &policy.text, policy.rules.bindings())
             }
-            None => self.extensions.retain(|(tag, _)| *tag != BINDINGS_TAG),
+            None => self.extensions.set(bindings::BINDINGS, None),
         }
-        self.with_extension(
+        self.extensions.set_bytes(
             ExtensionTag::BUCKET_POLICY,
             policy.map(|policy| policy.text.as_bytes().to_vec()),
-        )
-    }
-
-    /// The public access block; `None`: there is none.
-    ///
-    /// # Errors
-    /// If it holds a value that no release writes.
-    pub(super) fn access_block(&self) -> Result<Option<PublicAccessBlock>, RecordError> {
-        let block = self.extension(ExtensionTag::PUBLIC_ACCESS_BLOCK).map(|bytes| {
-            let [bits] = bytes[..] else { return None };
-            PublicAccessBlock::from_bits(bits)
-        });
-        let unknown = || RecordError::Malformed("its public access block is unknown".to_owned());
-        block.map(|block| block.ok_or_else(unknown)).transpose()
-    }
-
-    fn extension(&self, form: ExtensionTag) -> Option<&[u8]> {
-        let mut extensions = self.extensions.iter();
-        let noted = extensions.find(|(tag, _)| *tag == form.tag());
-        noted.map(|(_, bytes)| bytes.as_slice())
-    }
-
-    fn with_extension(mut self, form: ExtensionTag, bytes: Option<Vec<u8>>) -> Self {
-        self.extensions.retain(|(tag, _)| *tag != form.tag());
-        self.extensions
-            .extend(bytes.map(|bytes| (form.tag(), bytes)));
+        );
         self
     }
 }
 
 impl Catalog {
-    /// Whether policies may be stored, that is, whether every process in the cluster can read them.
-    #[must_use]
-    pub fn may_have_policies(&self) -> bool {
-        let layout = self.coordinator.layout();
-        layout.is_some_and(|layout| ExtensionTag::BUCKET_POLICY.may_be_written(&layout))
-    }
-
     /// Replaces a bucket's policy with one that has already been validated; `None` removes it.
     ///
     /// # Errors
@@ -123,24 +90,6 @@ impl Catalog {
                 policy.rules.bind(bindings::with_user(&policy.rules, user)?);
                 Some(raising(record).with_policy(Some(&policy)))
             }))
-        })
-        .await
-    }
-
-    /// Replaces the public access block of a bucket; `None`: removes it.
-    ///
-    /// # Errors
-    /// As [`Catalog::set_policy`].
-    pub async fn set_access_block(
-        &self,
-        bucket: &Bucket,
-        block: Option<PublicAccessBlock>,
-    ) -> Result<(), CatalogError> {
-        let bytes = block.map(|block| vec![block.bits()]);
-        let form = ExtensionTag::PUBLIC_ACCESS_BLOCK;
-        self.change_rules(bucket, |record| {
-            let is_same = record.extension(form) == bytes.as_deref();
-            Ok((!is_same).then(|| raising(record).with_extension(form, bytes.clone())))
         })
         .await
     }

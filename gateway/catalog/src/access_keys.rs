@@ -6,7 +6,7 @@ use super::identities::{KeyTerms, Principal, iam_arn};
 use super::key_rules::check_id;
 use super::rate_limit::RateLimit;
 use super::record::KeyRecord;
-use super::registers::{RegisterValue, CasOutcome};
+use super::registers::{CasOutcome, RegisterValue};
 use super::role::Role;
 use super::session::Session;
 use futures_util::FutureExt as _;
@@ -226,7 +226,9 @@ impl Catalog {
         for _ in 0..ATTEMPTS_MAX {
             let found: RegisterValue<KeyRecord> = self.registers.read(&register).await?;
             let was_there = found.record.is_some();
-            if was_there && self.registers.swap(&register, &found, None).await? == CasOutcome::Changed {
+            if was_there
+                && self.registers.swap(&register, &found, None).await? == CasOutcome::Changed
+            {
                 continue;
             }
             // Even if the key is already gone: an earlier attempt may have stopped before this step.

@@ -21,6 +21,12 @@ pub(super) struct SingleFlight {
 }
 
 impl Catalog {
+    /// The cached bucket, however stale.
+    #[must_use]
+    pub fn remembered_bucket(&self, name: &BucketName) -> Option<Arc<Bucket>> {
+        self.live.get(name)
+    }
+
     /// The bucket with this name, from the cache if possible. Safe only for callers that go on to send the bucket's generation to
     /// storage nodes.
     ///
@@ -107,8 +113,8 @@ mod tests {
     use super::super::Sharing;
     use super::super::testing::OneNode;
     use super::*;
-    use ringfort_s3::ownership::ObjectOwnership;
     use futures_util::future::{join, join_all};
+    use ringfort_s3::ownership::ObjectOwnership;
 
     #[tokio::test(start_paused = true)]
     async fn a_crowd_shares_reads_and_keeps_the_cached_bucket_meanwhile() {

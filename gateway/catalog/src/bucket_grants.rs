@@ -3,8 +3,8 @@
 use super::access_keys::to_key;
 use super::record::{self, KeyRecord};
 use super::{AccessKey, Bucket, Catalog, CatalogError};
-use ringfort_s3::names::BucketName;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use ringfort_s3::names::BucketName;
 use std::collections::BTreeMap;
 
 impl AccessKey {
@@ -69,9 +69,9 @@ impl Catalog {
 
 #[cfg(test)]
 mod tests {
-    use crate::testing::{bucket, key};
     use crate::testing::OneNode;
-    use crate::{NewKey, Role, BackupEntry};
+    use crate::testing::{bucket, key};
+    use crate::{BackupEntry, NewKey, Role};
 
     #[tokio::test(start_paused = true)]
     async fn a_listed_name_does_not_reach_its_next_owner_even_after_a_restore() {

@@ -8,10 +8,10 @@ use super::Catalog;
 use super::buckets::ATTEMPTS_MAX;
 use super::error::CatalogError;
 use super::record::{BucketPhase, BucketRecord};
-use super::registers::{RegisterValue, CasOutcome};
+use super::registers::{CasOutcome, RegisterValue};
 use ringfort_coordinator::{BucketRef, ReadError, WriteError};
-use ringfort_s3::names::BucketName;
 use ringfort_ring::id::{Era, Generation};
+use ringfort_s3::names::BucketName;
 use ringfort_types::catalog::{GENERATIONS_OF_AN_ERA, first_generation};
 
 /// The result of trying to advance a register by one step.
@@ -228,7 +228,7 @@ mod tests {
             shard_count: 16,
             generation: Generation(4),
             phase: BucketPhase::Live,
-            extensions: vec![(1, vec![2])],
+            extensions: vec![(1, vec![2])].into(),
         }
     }
 

@@ -3,7 +3,7 @@
 
 use super::buckets::{ATTEMPTS_MAX, Bucket};
 use super::record::BucketRecord;
-use super::registers::{RegisterValue, CasOutcome};
+use super::registers::{CasOutcome, RegisterValue};
 use super::{Catalog, CatalogError, bucket_register};
 use ringfort_types::labels::{self, Tags};
 

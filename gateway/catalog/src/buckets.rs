@@ -6,18 +6,18 @@ use super::bucket_register::{self, StepOutcome};
 use super::error::CatalogError;
 use super::quota::Quota;
 use super::rate_limit::RateLimit;
-use super::record::{BucketPhase, BucketRecord};
-use super::registers::{RegisterValue, CasOutcome};
+use super::record::{BucketPhase, BucketRecord, RecordError, read_extension};
+use super::registers::{CasOutcome, RegisterValue};
+use super::settings::LIFECYCLE;
 use super::sharing::Sharing;
+use futures_util::FutureExt as _;
+use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use ringfort_coordinator::BucketRef;
-use ringfort_s3::cors::Cors;
 use ringfort_s3::lifecycle::Lifecycle;
 use ringfort_s3::names::BucketName;
 use ringfort_s3::public_access_block::PublicAccessBlock;
+use ringfort_s3::settings::BucketSettings;
 use ringfort_s3::versioning::Versioning;
-use ringfort_s3::website::Website;
-use futures_util::FutureExt as _;
-use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use ringfort_types::catalog::first_generation;
 use ringfort_types::id::BucketId;
 use ringfort_types::labels::{self, Tags};
@@ -56,10 +56,8 @@ pub struct Bucket {
     pub versioning: Versioning,
     /// Its lifecycle rules, if any.
     pub lifecycle: Option<Arc<Lifecycle>>,
-    /// Its CORS rules, if any.
-    pub cors: Option<Arc<Cors>>,
-    /// Its website configuration, if any.
-    pub website: Option<Arc<Website>>,
+    /// Its CORS rules, its website, and the other settings of that table.
+    pub settings: BucketSettings,
     /// Its object lock, if it has one.
     pub lock: Option<BucketLock>,
     /// How much it may hold.
@@ -68,10 +66,20 @@ pub struct Bucket {
     pub rate_limit: RateLimit,
     /// Its policy, if it has one.
     pub policy: Option<Arc<BucketPolicy>>,
-    /// Its public access block, if it has one.
-    pub access_block: Option<PublicAccessBlock>,
     /// Who else may use it.
     pub sharing: Sharing,
+}
+
+impl Bucket {
+    /// What its public access block forbids: nothing if it has none.
+    #[must_use]
+    pub fn access_block(&self) -> PublicAccessBlock {
+        self.settings
+            .access_block
+            .as_deref()
+            .copied()
+            .unwrap_or_default()
+    }
 }
 
 /// The outcome of creating a bucket.
@@ -260,7 +268,7 @@ impl Catalog {
             // The id is new: no node holds another generation of it, so none needs raising.
             generation: first_generation(self.era()),
             phase: BucketPhase::Live,
-            extensions: Vec::new(),
+            extensions: Default::default(),
         }
     }
 }
@@ -277,14 +285,18 @@ pub(super) fn to_bucket(name: &BucketName, record: &BucketRecord) -> Result<Buck
         region: record.region.clone(),
         created_ms: record.created_ms,
         versioning: record.versioning().map_err(corrupt)?,
-        lifecycle: record.lifecycle().map_err(corrupt)?.map(Arc::new),
-        cors: record.cors().map_err(corrupt)?.map(Arc::new),
-        website: record.website().map_err(corrupt)?.map(Arc::new),
+        lifecycle: read_extension(&record.extensions, LIFECYCLE, "its lifecycle rules")
+            .map_err(corrupt)?
+            .map(Arc::new),
+        settings: BucketSettings::decode(&record.extensions).map_err(|(setting, error)| {
+            corrupt(RecordError::Malformed(format!(
+                "its setting {setting:?}: {error}"
+            )))
+        })?,
         lock: record.lock().map_err(corrupt)?,
         quota: record.quota().map_err(corrupt)?,
         rate_limit: record.rate_limit().map_err(corrupt)?,
         policy: record.policy().map_err(corrupt)?.map(Arc::new),
-        access_block: record.access_block().map_err(corrupt)?,
         sharing: record.sharing().map_err(corrupt)?,
     })
 }

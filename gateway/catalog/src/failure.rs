@@ -191,7 +191,8 @@ mod tests {
 
     #[test]
     fn what_replicas_said_stays_in_the_log() {
-        let failure = OperationError::from(ReadError::Corrupt("node 10.0.0.7 disk /data".to_owned()));
+        let failure =
+            OperationError::from(ReadError::Corrupt("node 10.0.0.7 disk /data".to_owned()));
         assert!(
             !refusal(&failure)
                 .to_xml("/b/k", "r", "h")

@@ -3,7 +3,7 @@
 use super::Catalog;
 use super::error::CatalogError;
 use super::record::JoinRecord;
-use super::registers::{RegisterValue, CasOutcome};
+use super::registers::{CasOutcome, RegisterValue};
 
 const PREFIX: &str = "join/";
 const ATTEMPTS_MAX: usize = 8;
@@ -31,7 +31,7 @@ impl Catalog {
                 id,
                 key_digest,
                 used_ms: self.coordinator.environment().now_ms(),
-                extensions: Vec::new(),
+                extensions: Default::default(),
             };
             // Read again either way: the register decides.
             let (CasOutcome::Done | CasOutcome::Changed) = self

@@ -3,9 +3,9 @@
 use super::Catalog;
 use super::access_keys::{ATTEMPTS_MAX, AccessKey, register_name, to_key};
 use super::error::CatalogError;
-use super::key_cache::{HOLDS_FOR, ClockReading};
+use super::key_cache::{ClockReading, HOLDS_FOR};
 use super::record::{EpochRecord, KeyRecord};
-use super::registers::{RegisterValue, CasOutcome};
+use super::registers::{CasOutcome, RegisterValue};
 use futures_util::FutureExt as _;
 use ringfort_wire::link::Pulse;
 use std::sync::Arc;
@@ -106,7 +106,7 @@ impl Catalog {
             let found: RegisterValue<EpochRecord> = self.registers.read(EPOCH).await?;
             let mut record = found.record.clone().unwrap_or(EpochRecord {
                 epoch: 0,
-                extensions: Vec::new(),
+                extensions: Default::default(),
             });
             record.epoch = record.epoch.wrapping_add(1);
             if self.registers.swap(EPOCH, &found, Some(&record)).await? == CasOutcome::Done {

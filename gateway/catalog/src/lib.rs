@@ -7,6 +7,7 @@
 mod access;
 mod access_keys;
 mod accounts;
+pub mod audit;
 mod bucket_cache;
 mod bucket_grants;
 mod bucket_register;
@@ -14,14 +15,12 @@ mod bucket_tags;
 mod buckets;
 mod emptiness;
 mod error;
-pub mod audit;
 pub mod failure;
 mod identities;
 mod join_tokens;
 mod key_cache;
 mod key_lookup;
 mod key_rules;
-mod lifecycle;
 mod lifecycle_jobs;
 mod object_lock;
 mod quota;
@@ -31,21 +30,21 @@ mod registers;
 mod role;
 mod saved;
 mod session;
+mod settings;
 mod sharing;
 mod strangers;
 #[allow(clippy::unwrap_used, reason = "test code")]
 pub mod testing;
 mod token_key;
 mod versioning;
-mod web;
 
 pub use access::BucketPolicy;
 pub use access_keys::{AccessKey, NewKey};
 pub use buckets::{Bucket, BucketNames, CreateOutcome};
 pub use error::CatalogError;
 pub use identities::{
-    Identity, IdentityError, KeyTerms, IdentityKind, KnownIds, IdentityRef, ManagedPolicy, NamedPolicy,
-    NewIdentity, PolicyVersion, Principal, RoleTerms, aws_policies,
+    Identity, IdentityError, IdentityKind, IdentityRef, KeyTerms, KnownIds, ManagedPolicy,
+    NamedPolicy, NewIdentity, PolicyVersion, Principal, RoleTerms, aws_policies,
 };
 pub use identities::{KEYS_MAX, QUOTAS, SessionSeed, iam_arn, read_role_arn};
 pub use lifecycle_jobs::{Claimant, Job, Removed};
@@ -56,14 +55,14 @@ pub use saved::{BackupEntry, BucketBackup};
 pub use session::{Session, SessionRole};
 pub use sharing::Sharing;
 
-use ringfort_coordinator::Coordinator;
-use ringfort_s3::names::BucketName;
-use key_cache::KeyCache;
 pub use key_cache::CacheGeneration;
+use key_cache::KeyCache;
 use quick_cache::sync::Cache;
 use registers::Registers;
+use ringfort_coordinator::Coordinator;
 use ringfort_policy::Policy;
 use ringfort_ring::id::Generation;
+use ringfort_s3::names::BucketName;
 use ringfort_types::id::BucketId;
 use ringfort_wire::message::After;
 use std::sync::Arc;

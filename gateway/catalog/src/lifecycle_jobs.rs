@@ -6,7 +6,7 @@ use super::Catalog;
 use super::buckets::Bucket;
 use super::error::CatalogError;
 use super::record::Record;
-use super::registers::{RegisterValue, CasOutcome};
+use super::registers::{CasOutcome, RegisterValue};
 use ringfort_ring::id::Generation;
 use ringfort_types::id::BucketId;
 use ringfort_types::manifest::Extensions;
@@ -153,7 +153,7 @@ impl JobRecord {
             is_done: false,
             place: Vec::new(),
             removed: Removed::default(),
-            extensions: vec![digest.clone()],
+            extensions: vec![digest.clone()].into(),
         };
         let Some(known) = known else {
             return Some(fresh);

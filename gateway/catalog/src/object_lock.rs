@@ -5,7 +5,6 @@ use super::buckets::Bucket;
 use super::record::{BucketRecord, RecordError};
 use super::{Catalog, CatalogError, bucket_register};
 use ringfort_s3::versioning::Versioning;
-use ringfort_types::form::ExtensionTag;
 use ringfort_types::locks::{self, BucketLock};
 
 impl BucketRecord {
@@ -27,14 +26,6 @@ impl BucketRecord {
 }
 
 impl Catalog {
-    /// Whether locks may be stored, that is, whether every process in the cluster can read them.
-    #[must_use]
-    pub fn may_have_locks(&self) -> bool {
-        let layout = self.coordinator.layout();
-        self.may_have_versions()
-            && layout.is_some_and(|layout| ExtensionTag::BUCKET_LOCK.may_be_written(&layout))
-    }
-
     /// Enables object lock on a bucket, or changes its default for new versions.
     ///
     /// # Errors

@@ -4,17 +4,18 @@
 //! quota every few seconds.
 
 use super::Catalog;
-use super::bucket_register::raising;
 use super::buckets::{ATTEMPTS_MAX, Bucket};
 use super::error::CatalogError;
 use super::key_rules::check_owner;
-use super::record::{BucketRecord, Record, RecordError};
-use super::registers::{RegisterValue, CasOutcome};
+use super::record::{BucketRecord, Record, RecordError, read_extension};
+use super::registers::{CasOutcome, RegisterValue};
+use ringfort_types::extensions::{Extension, encode};
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::Extensions;
 use serde::{Deserialize, Serialize};
 
-const FORM: ExtensionTag = ExtensionTag::QUOTA;
+const QUOTA: Extension<Quota> = Extension::new(ExtensionTag::QUOTA);
+
 const PREFIX: &str = "account/";
 const NAMES_A_PAGE: usize = 1000;
 
@@ -55,33 +56,11 @@ impl BucketRecord {
     /// # Errors
     /// If it cannot be decoded.
     pub(super) fn quota(&self) -> Result<Quota, RecordError> {
-        let noted = self.extensions.iter().find(|(tag, _)| *tag == FORM.tag());
-        let quota = noted.map(|(_, bytes)| postcard::from_bytes(bytes));
-        let quota = quota.transpose();
-        quota
-            .map(Option::unwrap_or_default)
-            .map_err(|error| RecordError::Malformed(format!("its quota: {error}")))
-    }
-
-    fn with_quota(mut self, quota: Quota) -> Self {
-        self.extensions.retain(|(tag, _)| *tag != FORM.tag());
-        if !quota.is_none() {
-            let bytes = postcard::to_allocvec(&quota)
-                .expect("serialising plain data to a vector does not fail");
-            self.extensions.push((FORM.tag(), bytes));
-        }
-        self
+        Ok(read_extension(&self.extensions, QUOTA, "its quota")?.unwrap_or_default())
     }
 }
 
 impl Catalog {
-    /// Whether quotas may be set, that is, whether every process in the cluster enforces them.
-    #[must_use]
-    pub fn may_have_quotas(&self) -> bool {
-        let layout = self.coordinator.layout();
-        layout.is_some_and(|layout| FORM.may_be_written(&layout))
-    }
-
     /// Replaces a bucket's quota.
     ///
     /// # Errors
@@ -92,11 +71,8 @@ impl Catalog {
         bucket: &Bucket,
         quota: Quota,
     ) -> Result<(), CatalogError> {
-        self.change_rules(bucket, |record| {
-            let is_same = record.quota().is_ok_and(|there| there == quota);
-            Ok((!is_same).then(|| raising(record).with_quota(quota)))
-        })
-        .await
+        let encoded = (!quota.is_none()).then(|| encode(&quota));
+        self.set_setting(bucket, ExtensionTag::QUOTA, encoded).await
     }
 
     /// An account's quota, read fresh from its register.
@@ -104,7 +80,8 @@ impl Catalog {
     /// # Errors
     /// If the register could not be read.
     pub async fn account_quota(&self, account: &str) -> Result<Quota, CatalogError> {
-        let found: RegisterValue<AccountRecord> = self.registers.read(&register_of(account)).await?;
+        let found: RegisterValue<AccountRecord> =
+            self.registers.read(&register_of(account)).await?;
         Ok(found.record.map(|record| record.quota).unwrap_or_default())
     }
 
@@ -124,7 +101,7 @@ impl Catalog {
             let next = (!quota.is_none()).then(|| AccountRecord {
                 name: account.to_owned(),
                 quota,
-                extensions: Vec::new(),
+                extensions: Extensions::new(),
             });
             if self
                 .registers

@@ -5,16 +5,16 @@
 
 use super::Catalog;
 use super::access_keys::{ATTEMPTS_MAX, register_name};
-use super::bucket_register::raising;
 use super::buckets::Bucket;
 use super::error::CatalogError;
-use super::record::{BucketRecord, KeyRecord, RecordError};
-use super::registers::{RegisterValue, CasOutcome};
+use super::record::{BucketRecord, KeyRecord, RecordError, read_extension};
+use super::registers::{CasOutcome, RegisterValue};
+use ringfort_types::extensions::{Extension, encode};
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::Extensions;
 use serde::{Deserialize, Serialize};
 
-const FORM: ExtensionTag = ExtensionTag::RATE_LIMIT;
+const RATE_LIMIT: Extension<RateLimit> = Extension::new(ExtensionTag::RATE_LIMIT);
 
 /// Limits per second, for each gateway.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,19 +51,11 @@ impl RateLimit {
     }
 
     fn read(extensions: &Extensions) -> Result<Self, RecordError> {
-        let noted = extensions.iter().find(|(tag, _)| *tag == FORM.tag());
-        let limit = noted.map(|(_, bytes)| postcard::from_bytes(bytes));
-        let limit = limit.transpose().map(Option::unwrap_or_default);
-        limit.map_err(|error| RecordError::Malformed(format!("its rate limit: {error}")))
+        Ok(read_extension(extensions, RATE_LIMIT, "its rate limit")?.unwrap_or_default())
     }
 
     pub(super) fn write(self, extensions: &mut Extensions) {
-        extensions.retain(|(tag, _)| *tag != FORM.tag());
-        if !self.is_none() {
-            let bytes = postcard::to_allocvec(&self)
-                .expect("serialising plain data to a vector does not fail");
-            extensions.push((FORM.tag(), bytes));
-        }
+        extensions.set(RATE_LIMIT, (!self.is_none()).then_some(&self));
     }
 }
 
@@ -88,13 +80,6 @@ impl KeyRecord {
 }
 
 impl Catalog {
-    /// Whether rate limits may be set, that is, whether every process in the cluster enforces them.
-    #[must_use]
-    pub fn may_have_rate_limits(&self) -> bool {
-        let layout = self.coordinator.layout();
-        layout.is_some_and(|layout| FORM.may_be_written(&layout))
-    }
-
     /// Replaces a bucket's rate limit.
     ///
     /// # Errors
@@ -106,15 +91,9 @@ impl Catalog {
         limit: RateLimit,
     ) -> Result<(), CatalogError> {
         limit.check()?;
-        self.change_rules(bucket, |record| {
-            let is_same = record.rate_limit().is_ok_and(|there| there == limit);
-            Ok((!is_same).then(|| {
-                let mut next = raising(record);
-                limit.write(&mut next.extensions);
-                next
-            }))
-        })
-        .await
+        let encoded = (!limit.is_none()).then(|| encode(&limit));
+        self.set_setting(bucket, ExtensionTag::RATE_LIMIT, encoded)
+            .await
     }
 
     /// Replaces an access key's rate limit. Returns the key's account.
@@ -150,7 +129,7 @@ mod tests {
 
     #[test]
     fn a_limit_reads_back_and_leaves_other_extensions_alone() {
-        let mut extensions = vec![(4, vec![1])];
+        let mut extensions = Extensions::from(vec![(4, vec![1])]);
         assert_eq!(RateLimit::read(&extensions), Ok(RateLimit::default()));
         let limit = RateLimit {
             requests: Some(100),
@@ -161,10 +140,10 @@ mod tests {
         assert_eq!(RateLimit::read(&extensions), Ok(limit));
         // These bytes are stored.
         let stored = vec![1, 100, 1, 0x80, 0x80, 0x80, 0x19];
-        assert_eq!(extensions, [(4, vec![1]), (0x0147, stored)]);
+        assert_eq!(*extensions, [(4, vec![1]), (0x0147, stored)]);
         RateLimit::default().write(&mut extensions);
-        assert_eq!(extensions, [(4, vec![1])]);
-        assert!(RateLimit::read(&vec![(0x0147, vec![7])]).is_err());
+        assert_eq!(*extensions, [(4, vec![1])]);
+        assert!(RateLimit::read(&vec![(0x0147, vec![7])].into()).is_err());
     }
 
     #[test]

@@ -1,19 +1,15 @@
 //! The bytes of a catalog record: one version byte and a postcard body.
 //!
 //! Fields added by later releases (versioning, policy, quota) are stored in each record's `extensions`. A field that readers must
-//! not skip is a [`ExtensionTag`], which raises the version byte, as in a key's state.
+//! not skip has an [`ExtensionTag`] with a level, which raises the version byte, as in a key's state.
 
 use super::role::Role;
 use ringfort_ring::id::Generation;
+use ringfort_types::extensions::Extension;
 use ringfort_types::form::{ExtensionTag, check_forms, check_version, version_of};
 use ringfort_types::id::BucketId;
 use ringfort_types::manifest::{DecodeError, Extensions};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-
-/// The extension with the ids of a policy's principals. A release that skips it matches them by name.
-pub(super) const BINDINGS_TAG: u16 = 50;
-/// The extension with the owners of an access key's buckets. A release that skips it matches them by name.
-pub(super) const BUCKET_OWNERS_TAG: u16 = 51;
 
 /// Why bytes cannot be decoded as a record.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -126,31 +122,15 @@ records!(
     JoinRecord
 );
 
-/// Decodes the extension with this tag, if there is one. `what` names it in the error.
+/// Decodes an extension, if it is present. `what` names it in the error.
 pub(super) fn read_extension<T: DeserializeOwned>(
     extensions: &Extensions,
-    tag: u16,
+    key: Extension<T>,
     what: &str,
 ) -> Result<Option<T>, RecordError> {
-    let found = extensions.iter().find(|(known, _)| *known == tag);
-    let read = found
-        .map(|(_, bytes)| postcard::from_bytes(bytes))
-        .transpose();
-    read.map_err(|error| RecordError::Malformed(format!("{what}: {error}")))
-}
-
-/// Replaces the extension with this tag; `None` removes it.
-pub(super) fn write_extension(
-    extensions: &mut Extensions,
-    tag: u16,
-    value: Option<impl Serialize>,
-) {
-    extensions.retain(|(known, _)| *known != tag);
-    if let Some(value) = value {
-        let bytes = postcard::to_allocvec(&value)
-            .expect("serialising plain data to a vector does not fail");
-        extensions.push((tag, bytes));
-    }
+    extensions
+        .get(key)
+        .map_err(|error| RecordError::Malformed(format!("{what}: {error}")))
 }
 
 pub(super) fn encode<T: Record>(record: &T) -> Vec<u8> {
@@ -183,7 +163,7 @@ mod tests {
             shard_count: 16,
             generation: Generation(3),
             phase: BucketPhase::Deleting,
-            extensions: vec![(4, vec![1])],
+            extensions: vec![(4, vec![1])].into(),
         };
         let mut bytes = encode(&record);
         assert_eq!(decode::<BucketRecord>(&bytes).unwrap(), record);
@@ -196,7 +176,7 @@ mod tests {
         );
         assert_eq!(decode::<BucketRecord>(&[]), Err(RecordError::Empty));
         // A bucket setting that readers must not skip, such as a lock.
-        record.extensions = vec![(0x01ff, vec![1])];
+        record.extensions = vec![(0x01ff, vec![1])].into();
         let bytes = encode(&record);
         assert_eq!(bytes[0], 2);
         assert_eq!(
@@ -210,7 +190,7 @@ mod tests {
     fn an_epoch_record_has_these_bytes() {
         let record = EpochRecord {
             epoch: 300,
-            extensions: Vec::new(),
+            extensions: Extensions::new(),
         };
         assert_eq!(encode(&record), [1, 0xac, 0x02, 0]);
     }

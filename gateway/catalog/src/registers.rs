@@ -5,10 +5,10 @@
 
 use super::error::CatalogError;
 use super::record::{self, Record};
+use bytes::Bytes;
 use ringfort_coordinator::{
     BucketRef, Change, Coordinator, InlineBody, ListQuery, Listed, Proposed, WriteError,
 };
-use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
 use ringfort_types::id::{ObjectKey, RowKey};
 use ringfort_types::manifest::{BodyOwner, BodyPlace, KeyState, ObjectHead};
@@ -53,7 +53,10 @@ impl Registers {
     }
 
     /// A linearizable read.
-    pub(super) async fn read<T: Record>(&self, name: &str) -> Result<RegisterValue<T>, CatalogError> {
+    pub(super) async fn read<T: Record>(
+        &self,
+        name: &str,
+    ) -> Result<RegisterValue<T>, CatalogError> {
         let Some((version, body)) = self.read_raw(name).await? else {
             return Ok(RegisterValue {
                 version: None,
@@ -198,6 +201,6 @@ fn head(body: &Bytes, version: Ballot, owner: BodyOwner, now_ms: u64) -> ObjectH
         checksums: Vec::new(),
         part_count: 0,
         body: BodyPlace::Inline,
-        extensions: Vec::new(),
+        extensions: Default::default(),
     }
 }

@@ -1,15 +1,15 @@
 //! The system bucket's registers as stored in a backup, and what another cluster can restore from them.
 
 use super::buckets::to_bucket;
-use super::identities::{Entity, Identity, KeyTerms, IdentityKind, ManagedPolicy};
+use super::identities::{Entity, Identity, IdentityKind, KeyTerms, ManagedPolicy};
 use super::quota::{self, Quota};
 use super::record::{self, BucketRecord, KeyRecord};
 use super::{BucketPolicy, Catalog, CatalogError, CreateOutcome, NewKey, RateLimit};
-use ringfort_s3::names::BucketName;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::level::Level;
+use ringfort_s3::names::BucketName;
 use ringfort_types::form::version_of;
 use ringfort_types::manifest::Extensions;
 use std::sync::Arc;
@@ -94,7 +94,10 @@ impl Catalog {
     ///
     /// # Errors
     /// `Invalid` if the cluster cannot store its settings yet; or if the register could not be read or changed.
-    pub async fn restore_bucket(&self, saved: &BucketBackup) -> Result<CreateOutcome, CatalogError> {
+    pub async fn restore_bucket(
+        &self,
+        saved: &BucketBackup,
+    ) -> Result<CreateOutcome, CatalogError> {
         let level = Level(version_of([&saved.settings]) - 1);
         if self
             .coordinator
@@ -166,14 +169,16 @@ mod tests {
             settings: vec![
                 (ExtensionTag::BUCKET_POLICY.tag(), policy.into()),
                 (ExtensionTag::PUBLIC_ACCESS_BLOCK.tag(), vec![1]),
-            ],
+            ]
+            .into(),
         };
         let node = OneNode::default();
         node.catalog().restore_bucket(&saved).await.unwrap();
-        let Ok(CreateOutcome::AlreadyYours(bucket)) = node.catalog().restore_bucket(&saved).await else {
+        let Ok(CreateOutcome::AlreadyYours(bucket)) = node.catalog().restore_bucket(&saved).await
+        else {
             panic!("the bucket exists by now");
         };
-        assert!(bucket.policy.is_some() && bucket.access_block.is_some());
+        assert!(bucket.policy.is_some() && bucket.settings.access_block.is_some());
         assert_eq!(node.count("Accept"), 1);
     }
 }

@@ -56,9 +56,7 @@ impl BucketRecord {
     /// # Errors
     /// If it holds a value that no release writes.
     pub(super) fn sharing(&self) -> Result<Sharing, RecordError> {
-        let tag = ExtensionTag::OBJECT_OWNERSHIP.tag();
-        let noted = self.extensions.iter().find(|(other, _)| *other == tag);
-        let ownership = match noted.map(|(_, bytes)| bytes.as_slice()) {
+        let ownership = match self.extensions.bytes(ExtensionTag::OBJECT_OWNERSHIP) {
             None => Some(ObjectOwnership::BucketOwnerEnforced),
             Some([1]) => Some(ObjectOwnership::BucketOwnerPreferred),
             Some([2]) => Some(ObjectOwnership::ObjectWriter),
@@ -77,8 +75,6 @@ impl BucketRecord {
     }
 
     pub(super) fn with_sharing(mut self, sharing: &Sharing) -> Self {
-        let tag = ExtensionTag::OBJECT_OWNERSHIP.tag();
-        self.extensions.retain(|(other, _)| *other != tag);
         let noted = match sharing.ownership {
             Some(ObjectOwnership::BucketOwnerEnforced) => None,
             Some(ObjectOwnership::BucketOwnerPreferred) => Some(1),
@@ -86,7 +82,7 @@ impl BucketRecord {
             None => Some(3),
         };
         self.extensions
-            .extend(noted.map(|noted| (tag, vec![noted])));
+            .set_bytes(ExtensionTag::OBJECT_OWNERSHIP, noted.map(|byte| vec![byte]));
         set_access_list(&mut self.extensions, &sharing.list, &self.owner);
         self
     }
@@ -165,7 +161,7 @@ mod tests {
             shard_count: 16,
             generation: Generation(4),
             phase: BucketPhase::Live,
-            extensions: Vec::new(),
+            extensions: Extensions::new(),
         };
         let new = Sharing::new(ObjectOwnership::BucketOwnerEnforced, "a");
         assert_eq!(record.sharing().unwrap(), new);

@@ -63,9 +63,9 @@ mod tests {
     use ringfort_coordinator::{Coordinator, CoordinatorOptions};
     use ringfort_ring::id::NodeId;
     use ringfort_ring::level::Level;
+    use ringfort_types::id::Payload;
     use ringfort_wire::environment::Environment;
     use ringfort_wire::error::CallError;
-    use ringfort_types::id::Payload;
     use ringfort_wire::message::{Request, Response};
     use ringfort_wire::transport::{BoxFuture, Lane, Transport};
     use std::sync::Arc;

@@ -6,20 +6,20 @@ mod fixtures;
 pub use fixtures::{bucket, key, with_policies};
 
 use super::Catalog;
-use ringfort_coordinator::{Coordinator, CoordinatorOptions};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
+use ringfort_coordinator::{Coordinator, CoordinatorOptions};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{ClusterId, DiskId, Epoch, Generation, NodeId, PartitionId};
 use ringfort_ring::layout::{DiskEntry, Layout, Member, Members, NodeEntry, Row};
 use ringfort_ring::level::Level;
 use ringfort_ring::register::acceptor::{self, Accepting, Guard, Slot};
-use ringfort_wire::environment::Environment;
-use ringfort_wire::error::{CallError, NodeError, NodeErrorCode};
 use ringfort_types::id::{Payload, RowKey};
 use ringfort_types::manifest::KeyState;
+use ringfort_wire::environment::Environment;
+use ringfort_wire::error::{CallError, NodeError, NodeErrorCode};
 use ringfort_wire::message::{
     AcceptReply, After, DiskUsage, ListEntry, ListReply, ListRequest, ObjectSummary, PingReply,
     PrepareReply, ReadReply, Request, Response, Usage, UsageReply, UsageRequest,
@@ -97,11 +97,7 @@ impl OneNode {
     }
 
     /// Does this once, just before the register gets its next value.
-    pub fn interrupt(
-        &self,
-        register: &str,
-        what: impl Future<Output = ()> + Send + 'static,
-    ) {
+    pub fn interrupt(&self, register: &str, what: impl Future<Output = ()> + Send + 'static) {
         *self.0.interruption.lock() = Some(Interruption {
             register: register.to_owned(),
             is_after_read: false,
@@ -110,11 +106,7 @@ impl OneNode {
     }
 
     /// Does this once, as soon as the register was read.
-    pub fn after_read(
-        &self,
-        register: &str,
-        what: impl Future<Output = ()> + Send + 'static,
-    ) {
+    pub fn after_read(&self, register: &str, what: impl Future<Output = ()> + Send + 'static) {
         *self.0.interruption.lock() = Some(Interruption {
             register: register.to_owned(),
             is_after_read: true,

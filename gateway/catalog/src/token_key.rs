@@ -4,7 +4,7 @@ use super::Catalog;
 use super::error::CatalogError;
 use super::key_cache::CacheGeneration;
 use super::record::SecretRecord;
-use super::registers::{RegisterValue, CasOutcome};
+use super::registers::{CasOutcome, RegisterValue};
 use std::sync::{Arc, OnceLock};
 
 const LISTINGS: &str = "secret/list-tokens";
@@ -57,7 +57,7 @@ impl Catalog {
             self.coordinator.environment().fill(&mut secret);
             let record = SecretRecord {
                 secret,
-                extensions: Vec::new(),
+                extensions: Default::default(),
             };
             // Read again either way: the register holds the key, whoever wrote it.
             let (CasOutcome::Done | CasOutcome::Changed) =

@@ -9,4 +9,3 @@ pub const QUOTA_EXCEEDED: &str = "ringfort_quota_exceeded_total";
 pub(crate) fn quota_exceeded(whose: &'static str) {
     counter!(QUOTA_EXCEEDED, "of" => whose).increment(1);
 }
-

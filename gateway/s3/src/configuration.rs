@@ -99,7 +99,9 @@ impl Configuration {
     /// `NotImplemented` for any other setting, `MalformedXML` for an invalid document.
     pub fn check_same(&self, document: &[u8]) -> Result<(), S3Error> {
         match self.absence {
-            UnsetResponse::Document(root, inner) if is_same_setting(document, root, inner)? => Ok(()),
+            UnsetResponse::Document(root, inner) if is_same_setting(document, root, inner)? => {
+                Ok(())
+            }
             _ => Err(not_implemented(self.sub_resource)),
         }
     }

@@ -276,7 +276,10 @@ mod tests {
             let mut request = HeaderMap::new();
             request.insert(ORIGIN, origin.parse().unwrap());
             let mut answer = HeaderMap::new();
-            cors.tell(&CorsRequest::of(&Method::GET, &request).unwrap(), &mut answer);
+            cors.tell(
+                &CorsRequest::of(&Method::GET, &request).unwrap(),
+                &mut answer,
+            );
             answer
         };
         assert!(tell("https://a.test").contains_key(ACCESS_CONTROL_ALLOW_ORIGIN));

@@ -32,6 +32,7 @@ pub mod query;
 pub mod query_headers;
 pub mod range;
 pub mod route;
+pub mod settings;
 mod sha256;
 pub mod sigv4;
 pub mod silent_headers;

@@ -150,7 +150,9 @@ pub fn write_headers(lock: &Lock, headers: &mut HeaderMap) {
 #[must_use]
 pub fn begin(default: &DefaultRetention, made_ms: u64) -> Retention {
     let until_ms = match default.period {
-        RetentionPeriod::Days(days) => made_ms.saturating_add(u64::from(days).saturating_mul(DAY_MS)),
+        RetentionPeriod::Days(days) => {
+            made_ms.saturating_add(u64::from(days).saturating_mul(DAY_MS))
+        }
         RetentionPeriod::Years(years) => years_after(made_ms, u64::from(years)),
     };
     Retention {

@@ -4,6 +4,7 @@
 
 use super::configuration::Configuration;
 use super::error::{ErrorCode, S3Error};
+use super::settings::Setting;
 
 macro_rules! operations {
     ($($name:ident)+) => {
@@ -11,6 +12,12 @@ macro_rules! operations {
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         pub enum Operation {
             $(#[doc = concat!("AWS's `", stringify!($name), "`.")] $name,)+
+            /// Reads a bucket setting.
+            GetSetting(Setting),
+            /// Replaces a bucket setting.
+            PutSetting(Setting),
+            /// Removes a bucket setting.
+            DeleteSetting(Setting),
             /// A read of a setting that Ringfort does not support.
             GetConfiguration(&'static Configuration),
             /// A write of such a setting, which may only restate the current value.
@@ -26,13 +33,19 @@ macro_rules! operations {
 
         impl Operation {
             /// Every operation except those on unsupported settings and features.
-            pub const SERVED: &'static [Self] = &[$(Self::$name),+];
+            pub fn served() -> impl Iterator<Item = Self> {
+                let of_setting = |&it| [Self::GetSetting(it), Self::PutSetting(it), Self::DeleteSetting(it)];
+                [$(Self::$name),+].into_iter().chain(Setting::ALL.iter().flat_map(of_setting))
+            }
 
             /// AWS's name, for logs and metrics.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self {
                     $(Self::$name => stringify!($name),)+
+                    Self::GetSetting(setting) => setting.spec().operations[0],
+                    Self::PutSetting(setting) => setting.spec().operations[1],
+                    Self::DeleteSetting(setting) => setting.spec().operations[2],
                     Self::GetConfiguration(configuration) => configuration.operation,
                     Self::PutConfiguration(configuration) => match configuration.put {
                         Some(name) => name,
@@ -60,12 +73,6 @@ operations! {
     GetBucketLifecycleConfiguration
     PutBucketLifecycleConfiguration
     DeleteBucketLifecycle
-    GetBucketCors
-    PutBucketCors
-    DeleteBucketCors
-    GetBucketWebsite
-    PutBucketWebsite
-    DeleteBucketWebsite
     GetObjectLockConfiguration
     PutObjectLockConfiguration
     GetBucketOwnershipControls
@@ -77,9 +84,6 @@ operations! {
     PutBucketPolicy
     DeleteBucketPolicy
     GetBucketPolicyStatus
-    GetPublicAccessBlock
-    PutPublicAccessBlock
-    DeletePublicAccessBlock
     GetBucketTagging
     PutBucketTagging
     DeleteBucketTagging
@@ -130,8 +134,6 @@ impl Operation {
                 | Self::PutBucketVersioning
                 | Self::PutBucketPolicy
                 | Self::DeleteBucketPolicy
-                | Self::PutPublicAccessBlock
-                | Self::DeletePublicAccessBlock
                 | Self::PutObjectLockConfiguration
                 | Self::PutObjectRetention
                 | Self::PutObjectLegalHold
@@ -142,10 +144,6 @@ impl Operation {
                 | Self::UntagResource
                 | Self::PutBucketLifecycleConfiguration
                 | Self::DeleteBucketLifecycle
-                | Self::PutBucketCors
-                | Self::DeleteBucketCors
-                | Self::PutBucketWebsite
-                | Self::DeleteBucketWebsite
                 | Self::PutObjectTagging
                 | Self::DeleteObjectTagging
                 | Self::DeleteObjects
@@ -158,6 +156,8 @@ impl Operation {
                 | Self::UploadPartCopy
                 | Self::CompleteMultipartUpload
                 | Self::AbortMultipartUpload
+                | Self::PutSetting(_)
+                | Self::DeleteSetting(_)
                 | Self::PutConfiguration(_)
                 | Self::DeleteConfiguration(_)
         )
@@ -256,16 +256,14 @@ impl Operation {
             | Self::PutBucketOwnershipControls
             | Self::PutBucketVersioning
             | Self::PutBucketPolicy
-            | Self::PutPublicAccessBlock
             | Self::PutObjectLockConfiguration
             | Self::PutObjectRetention
             | Self::PutObjectLegalHold
             | Self::PutObjectAcl
             | Self::PutBucketTagging
-            | Self::PutBucketCors
-            | Self::PutBucketWebsite
             | Self::PutObjectTagging
             | Self::TagResource
+            | Self::PutSetting(_)
             | Self::PutConfiguration(_) => super::xml::OTHER_BYTES_MAX,
             _ => 0,
         }

@@ -42,11 +42,7 @@ impl Origin {
     /// # Errors
     /// `X-Forwarded-For` and `Forwarded` name different clients. A proxy that writes one of them passes on what a client
     /// has written into the other, and nobody can tell which is which.
-    pub fn of(
-        peer: Peer,
-        headers: &HeaderMap,
-        trusted: &[Network],
-    ) -> Result<Self, S3Error> {
+    pub fn of(peer: Peer, headers: &HeaderMap, trusted: &[Network]) -> Result<Self, S3Error> {
         let own = Self::without_headers(peer);
         let is_trusted =
             |address: &IpAddr| trusted.iter().any(|network| network.contains(*address));

@@ -4,7 +4,7 @@
 //! Promises: a field is set only if the operation acts on it, so a stray header or parameter influences no decision; a header
 //! that has one value is refused if it comes with two.
 
-use super::access_list::{RequestedAcl, CANNED, takes_list};
+use super::access_list::{CANNED, RequestedAcl, takes_list};
 use super::condition::WriteCondition;
 use super::control::tag_keys;
 use super::copy_source::CopySource;
@@ -81,7 +81,11 @@ impl Parameters {
     ///
     /// # Errors
     /// S3's error for the first invalid value.
-    pub fn parse(routed: &RoutedRequest, headers: &HeaderMap, now_ms: u64) -> Result<Self, S3Error> {
+    pub fn parse(
+        routed: &RoutedRequest,
+        headers: &HeaderMap,
+        now_ms: u64,
+    ) -> Result<Self, S3Error> {
         refuse_contradictions(headers)?;
         let (operation, query) = (routed.operation, &routed.query);
         let mut parsed = Self::default();

@@ -1,8 +1,11 @@
 //! The public access block of a bucket
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/access-control-block-public-access.html>).
 
+use serde::{Deserialize, Serialize};
+
 /// What is blocked, whatever policies and access lists say.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "u8", try_from = "u8")]
 pub struct PublicAccessBlock {
     /// Setting a public ACL is refused.
     pub block_acls: bool,
@@ -15,27 +18,6 @@ pub struct PublicAccessBlock {
 }
 
 impl PublicAccessBlock {
-    /// The stored form: one bit per setting.
-    #[must_use]
-    pub fn bits(self) -> u8 {
-        let all = self.all().into_iter().enumerate();
-        all.fold(0, |bits, (index, is_on)| bits | u8::from(is_on) << index)
-    }
-
-    /// Reads the stored form; `None` if unknown bits are set.
-    #[must_use]
-    pub const fn from_bits(bits: u8) -> Option<Self> {
-        if bits > 0b1111 {
-            return None;
-        }
-        Some(Self {
-            block_acls: bits & 1 != 0,
-            ignore_acls: bits & 2 != 0,
-            block_policy: bits & 4 != 0,
-            restrict: bits & 8 != 0,
-        })
-    }
-
     /// All four, in the order above.
     #[must_use]
     pub const fn all(self) -> [bool; 4] {
@@ -48,6 +30,30 @@ impl PublicAccessBlock {
     }
 }
 
+/// The stored form: one bit per setting.
+impl From<PublicAccessBlock> for u8 {
+    fn from(block: PublicAccessBlock) -> Self {
+        let all = block.all().into_iter().enumerate();
+        all.fold(0, |bits, (index, is_on)| bits | Self::from(is_on) << index)
+    }
+}
+
+impl TryFrom<u8> for PublicAccessBlock {
+    type Error = &'static str;
+
+    fn try_from(bits: u8) -> Result<Self, Self::Error> {
+        if bits > 0b1111 {
+            return Err("unknown bits are set");
+        }
+        Ok(Self {
+            block_acls: bits & 1 != 0,
+            ignore_acls: bits & 2 != 0,
+            block_policy: bits & 4 != 0,
+            restrict: bits & 8 != 0,
+        })
+    }
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
@@ -56,8 +62,11 @@ mod tests {
     #[test]
     fn stored_bits_read_back() {
         for bits in 0..16 {
-            assert_eq!(PublicAccessBlock::from_bits(bits).unwrap().bits(), bits);
+            assert_eq!(
+                ringfort_types::extensions::encode(&PublicAccessBlock::try_from(bits).unwrap()),
+                [bits]
+            );
         }
-        assert_eq!(PublicAccessBlock::from_bits(16), None);
+        assert!(PublicAccessBlock::try_from(16).is_err());
     }
 }

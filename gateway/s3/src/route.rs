@@ -12,6 +12,7 @@ use super::host::{UnknownHost, bucket_label, is_upload, lists_objects};
 use super::names::{self, BucketName, VersionId};
 use super::operation::Operation;
 use super::query::{Query, TARGET_BYTES_MAX};
+use super::settings::Setting;
 use super::sub_resource::{has_unknown_sub_resource, not_served, sub_resource};
 use http::header::{ALLOW, HOST};
 use http::request::Parts;
@@ -217,13 +218,13 @@ fn allowed(resource: &str) -> &'static str {
         "MULTI_OBJECT_DELETE" => "POST",
         "ACL" | "LEGAL_HOLD" | "OBJECT_LOCK" | "RETENTION" | "VERSIONING" => "GET, PUT",
         "POLICY_STATUS" => "GET",
-        "TAGGING"
-        | "LIFECYCLE"
-        | "CORS"
-        | "WEBSITE"
-        | "POLICY"
-        | "PUBLIC_ACCESS_BLOCK"
-        | "OWNERSHIP_CONTROLS" => "GET, PUT, DELETE",
+        "TAGGING" | "LIFECYCLE" | "POLICY" | "OWNERSHIP_CONTROLS" => "GET, PUT, DELETE",
+        _ if Setting::ALL
+            .iter()
+            .any(|it| it.spec().resource_type == resource) =>
+        {
+            "GET, PUT, DELETE"
+        }
         "UPLOAD" => "GET, PUT, POST, DELETE",
         "OBJECT" => "GET, HEAD, PUT, DELETE",
         _ => "GET, HEAD, PUT, POST, DELETE",
@@ -261,8 +262,18 @@ fn bucket_operation(method: &Method, query: &Query) -> Result<Operation, S3Error
     let Some(name) = sub_resource(query)? else {
         return plain_bucket_operation(method, query);
     };
-    if let Some(operation) = configured(method, SettingScope::Bucket, name).or_else(|| not_served(name)) {
+    if let Some(operation) =
+        configured(method, SettingScope::Bucket, name).or_else(|| not_served(name))
+    {
         return Ok(operation);
+    }
+    if let Some(setting) = Setting::find(name) {
+        return match method.as_str() {
+            "GET" => Ok(Operation::GetSetting(setting)),
+            "PUT" => Ok(Operation::PutSetting(setting)),
+            "DELETE" => Ok(Operation::DeleteSetting(setting)),
+            _ => Err(method_not_allowed(method, setting.spec().resource_type)),
+        };
     }
     match (name, method.as_str()) {
         ("acl", "GET") => Ok(Operation::GetBucketAcl),
@@ -271,9 +282,6 @@ fn bucket_operation(method: &Method, query: &Query) -> Result<Operation, S3Error
         ("policy", "PUT") => Ok(Operation::PutBucketPolicy),
         ("policy", "DELETE") => Ok(Operation::DeleteBucketPolicy),
         ("policyStatus", "GET") => Ok(Operation::GetBucketPolicyStatus),
-        ("publicAccessBlock", "GET") => Ok(Operation::GetPublicAccessBlock),
-        ("publicAccessBlock", "PUT") => Ok(Operation::PutPublicAccessBlock),
-        ("publicAccessBlock", "DELETE") => Ok(Operation::DeletePublicAccessBlock),
         ("ownershipControls", "GET") => Ok(Operation::GetBucketOwnershipControls),
         ("ownershipControls", "PUT") => Ok(Operation::PutBucketOwnershipControls),
         ("ownershipControls", "DELETE") => Ok(Operation::DeleteBucketOwnershipControls),
@@ -283,12 +291,6 @@ fn bucket_operation(method: &Method, query: &Query) -> Result<Operation, S3Error
         ("lifecycle", "GET") => Ok(Operation::GetBucketLifecycleConfiguration),
         ("lifecycle", "PUT") => Ok(Operation::PutBucketLifecycleConfiguration),
         ("lifecycle", "DELETE") => Ok(Operation::DeleteBucketLifecycle),
-        ("cors", "GET") => Ok(Operation::GetBucketCors),
-        ("cors", "PUT") => Ok(Operation::PutBucketCors),
-        ("cors", "DELETE") => Ok(Operation::DeleteBucketCors),
-        ("website", "GET") => Ok(Operation::GetBucketWebsite),
-        ("website", "PUT") => Ok(Operation::PutBucketWebsite),
-        ("website", "DELETE") => Ok(Operation::DeleteBucketWebsite),
         ("versioning", "GET") => Ok(Operation::GetBucketVersioning),
         ("versioning", "PUT") => Ok(Operation::PutBucketVersioning),
         ("object-lock", "GET") => Ok(Operation::GetObjectLockConfiguration),
@@ -327,9 +329,9 @@ fn plain_bucket_operation(method: &Method, query: &Query) -> Result<Operation, S
 fn object_operation(method: &Method, query: &Query, is_copy: bool) -> Result<Operation, S3Error> {
     require_known_method(method, "OBJECT")?;
     let name = sub_resource(query)?;
-    if let Some(operation) =
-        name.and_then(|name| configured(method, SettingScope::Object, name).or_else(|| not_served(name)))
-    {
+    if let Some(operation) = name.and_then(|name| {
+        configured(method, SettingScope::Object, name).or_else(|| not_served(name))
+    }) {
         return Ok(operation);
     }
     let has_part = query.has("partNumber");
@@ -392,7 +394,6 @@ fn name_upper(name: &str) -> &'static str {
     match name {
         "acl" => "ACL",
         "attributes" => "ATTRIBUTES",
-        "cors" => "CORS",
         "delete" => "MULTI_OBJECT_DELETE",
         "legal-hold" => "LEGAL_HOLD",
         "lifecycle" => "LIFECYCLE",
@@ -402,13 +403,11 @@ fn name_upper(name: &str) -> &'static str {
         "part" | "uploads" | "uploadId" => "UPLOAD",
         "policy" => "POLICY",
         "policyStatus" => "POLICY_STATUS",
-        "publicAccessBlock" => "PUBLIC_ACCESS_BLOCK",
         "retention" => "RETENTION",
         "tagging" => "TAGGING",
         "versioning" => "VERSIONING",
         "versions" => "VERSIONS",
-        "website" => "WEBSITE",
-        _ => "OBJECT",
+        _ => Setting::find(name).map_or("OBJECT", |setting| setting.spec().resource_type),
     }
 }
 

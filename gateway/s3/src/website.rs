@@ -148,7 +148,11 @@ impl Website {
     }
 }
 
-fn redirect(rules: &[RoutingRule], visit: WebsiteRequest<'_>, status: Option<u16>) -> Option<Redirect> {
+fn redirect(
+    rules: &[RoutingRule],
+    visit: WebsiteRequest<'_>,
+    status: Option<u16>,
+) -> Option<Redirect> {
     let rule = rules.iter().find(|rule| {
         let prefix = rule.key_prefix.as_deref().unwrap_or_default();
         rule.error_status == status && visit.key.starts_with(prefix)
@@ -247,7 +251,10 @@ mod tests {
             ("docs/", "docs/index.html"),
             ("docs", "docs"),
         ] {
-            assert_eq!(site.begin(visit(key)), WebsiteAction::Object(owed.to_owned()));
+            assert_eq!(
+                site.begin(visit(key)),
+                WebsiteAction::Object(owed.to_owned())
+            );
         }
         let folder = site.folder(visit("a b")).unwrap();
         assert_eq!(folder, ("a b/index.html".to_owned(), to(302, "/a%20b/")));
@@ -275,7 +282,10 @@ mod tests {
             begun,
             WebsiteAction::Redirect(to(301, "http://a.test:80/documents/a"))
         );
-        assert_eq!(site.begin(visit("x")), WebsiteAction::Object("x".to_owned()));
+        assert_eq!(
+            site.begin(visit("x")),
+            WebsiteAction::Object("x".to_owned())
+        );
         assert_eq!(
             site.instead_of(visit("x"), 404),
             Some(to(302, "https://b.test/gone"))

@@ -1,10 +1,10 @@
 //! The answer that an operation returns for an S3 request.
 
 use super::lasting::KeepAliveBody;
-use ringfort_coordinator::BodyStream;
 use bytes::Bytes;
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderValue};
+use ringfort_coordinator::BodyStream;
 
 /// An answer to an S3 request.
 pub(crate) type Response = http::Response<ResponseBody>;

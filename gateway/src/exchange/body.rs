@@ -1,18 +1,18 @@
 //! A request's body: read with a timeout, verified off the async threads, stored with backpressure.
 
-use ringfort_catalog::failure::OperationError;
 use super::form::FormFile;
 use crate::config::GatewayConfig;
-use ringfort_coordinator::{BodyStream, BodyWriter};
 use crate::rate_limits::Pace;
-use ringfort_s3::checksum::ChecksumAlgorithm;
-use ringfort_s3::checksum_headers::RequestChecksums;
-use ringfort_s3::error::{ErrorCode, S3Error};
-use ringfort_s3::payload::{BodyDigests, BodyExpectation, BodyVerifier, PayloadReader};
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt as _;
 use http_body_util::BodyExt as _;
 use hyper::body::Body as _;
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::{BodyStream, BodyWriter};
+use ringfort_s3::checksum::ChecksumAlgorithm;
+use ringfort_s3::checksum_headers::RequestChecksums;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::payload::{BodyDigests, BodyExpectation, BodyVerifier, PayloadReader};
 use ringfort_wire::blocking::spawn_blocking;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

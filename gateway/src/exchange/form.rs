@@ -1,9 +1,9 @@
 //! The body of an HTML form: first its fields, then its file, which is read like any other body.
 
 use super::body::Incoming;
-use ringfort_s3::error::S3Error;
-use ringfort_s3::form::{FileReader, PostForm, FormReader};
 use bytes::Bytes;
+use ringfort_s3::error::S3Error;
+use ringfort_s3::form::{FileReader, FormReader, PostForm};
 use std::collections::VecDeque;
 
 /// The part of a form's file that has arrived so far.

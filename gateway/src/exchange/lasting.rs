@@ -4,11 +4,11 @@
 //! <https://docs.aws.amazon.com/AmazonS3/latest/API/API_CompleteMultipartUpload.html>). The XML declaration is sent first,
 //! because nothing may precede it.
 
-use ringfort_s3::error::ErrorCode;
-use ringfort_s3::xml::write::DECLARATION;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use ringfort_s3::error::ErrorCode;
+use ringfort_s3::xml::write::DECLARATION;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;

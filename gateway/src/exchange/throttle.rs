@@ -1,11 +1,11 @@
 //! Slows an answer's body down to the rate limits of its request.
 
 use super::{Response, ResponseBody};
-use ringfort_coordinator::BodyStream;
 use crate::rate_limits::Pace;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream;
+use ringfort_coordinator::BodyStream;
 
 /// The most that is sent at once, so that a throttled answer never pauses for long.
 const PIECE_BYTES: usize = 64 * 1024;
@@ -54,12 +54,12 @@ fn split(mut bytes: Bytes) -> impl Iterator<Item = Bytes> {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
-    use ringfort_catalog::testing::{bucket, key};
-    use ringfort_catalog::Role;
     use crate::exchange::empty;
     use crate::rate_limits::RateLimits;
-    use ringfort_s3::operation::Operation;
     use http::StatusCode;
+    use ringfort_catalog::Role;
+    use ringfort_catalog::testing::{bucket, key};
+    use ringfort_s3::operation::Operation;
     use tokio::time::Instant;
 
     #[tokio::test(start_paused = true)]

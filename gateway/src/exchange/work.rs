@@ -1,13 +1,13 @@
 //! Work that may take minutes: it runs as its own task, which an SDK's retry of the same call joins.
 
-use ringfort_catalog::failure::{OperationError};
 use super::{Response, ResponseBody};
 use crate::metrics;
-use ringfort_s3::error::{ErrorCode, S3Error};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use http::HeaderMap;
 use parking_lot::Mutex;
+use ringfort_catalog::failure::OperationError;
+use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_types::id::InvocationDigest;
 use std::collections::HashMap;
 use std::panic::AssertUnwindSafe;

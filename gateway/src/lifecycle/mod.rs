@@ -4,19 +4,18 @@
 //! - [`expire`](crate::ops::Expiry) checks each finding again and removes it;
 //! - [the catalog](ringfort_catalog::Job) records who has the job and its progress, so that another gateway can resume it.
 
-
-use ringfort_objects::lifecycle::{ExpiryCandidate, ScanCursor, ExpiryScan, ExpiryKind};
-use ringfort_catalog::{Bucket, CatalogError, Claimant, Job, Removed};
-use ringfort_coordinator::{ReadError, WriteError};
-use ringfort_catalog::failure::OperationError;
 use crate::metrics;
 use crate::ops::Expiry;
-use ringfort_s3::error::ErrorCode;
-use ringfort_s3::lifecycle::{LifecycleDay, Lifecycle};
-use ringfort_s3::names::BucketName;
 use crate::state::Gateway;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::{Bucket, CatalogError, Claimant, Job, Removed};
+use ringfort_coordinator::{ReadError, WriteError};
+use ringfort_objects::lifecycle::{ExpiryCandidate, ExpiryKind, ExpiryScan, ScanCursor};
+use ringfort_s3::error::ErrorCode;
+use ringfort_s3::lifecycle::{Lifecycle, LifecycleDay};
+use ringfort_s3::names::BucketName;
 use ringfort_types::id::ObjectKey;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -335,9 +334,9 @@ mod tests {
     use super::*;
     use ringfort_catalog::Sharing;
     use ringfort_coordinator::BucketRef;
+    use ringfort_ring::id::Generation;
     use ringfort_s3::ownership::ObjectOwnership;
     use ringfort_s3::versioning::Versioning;
-    use ringfort_ring::id::Generation;
     use ringfort_types::id::BucketId;
 
     #[test]
@@ -357,13 +356,11 @@ mod tests {
                 created_ms: 0,
                 versioning: Versioning::Unversioned,
                 lifecycle: lifecycle.map(Arc::new),
-                cors: None,
-                website: None,
+                settings: Default::default(),
                 lock: None,
                 quota: Default::default(),
                 rate_limit: Default::default(),
                 policy: None,
-                access_block: None,
                 sharing: Sharing::new(ObjectOwnership::default(), ""),
             };
             (Ok(Some(Arc::new(bucket))), name(text))

@@ -4,11 +4,11 @@ use super::RequestContext;
 use super::end_upload::clear_parts;
 use super::invocation::Invocation;
 use super::uploads::{self, find_open, no_such_upload};
-use ringfort_catalog::Bucket;
-use ringfort_coordinator::{Change, Proposed, Seen};
-use ringfort_catalog::failure::{OperationError};
 use crate::exchange::{Response, empty};
 use http::StatusCode;
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::{Change, Proposed, Seen};
 use ringfort_types::manifest::{EndedUpload, KeyState, UploadEnd};
 use std::collections::HashSet;
 

@@ -7,17 +7,17 @@
 use super::RequestContext;
 use super::invocation::Invocation;
 use super::relabel::relabel;
-use ringfort_catalog::{AccessKey, Bucket};
-use ringfort_catalog::failure::{OperationError};
 use crate::exchange::{Response, empty, xml};
-use ringfort_s3::access_list::{RequestedAcl, CANNED, CannedAcl, no_access_list, of_new_object};
+use bytes::Bytes;
+use http::StatusCode;
+use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::{AccessKey, Bucket};
+use ringfort_s3::access_list::{CANNED, CannedAcl, RequestedAcl, no_access_list, of_new_object};
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::names::VersionId;
 use ringfort_s3::operation::Operation;
 use ringfort_s3::xml::access_control::{read_access_control, write_access_control};
-use bytes::Bytes;
-use http::StatusCode;
 use ringfort_types::access_list::{AccessList, set_access_list};
 use ringfort_types::manifest::{Extensions, ObjectHead};
 
@@ -27,7 +27,10 @@ pub(super) fn get_bucket_acl(bucket: &Bucket) -> Response {
 }
 
 /// Shows who may use an object.
-pub(super) async fn get_object_acl(call: &RequestContext, bucket: &Bucket) -> Result<Response, OperationError> {
+pub(super) async fn get_object_acl(
+    call: &RequestContext,
+    bucket: &Bucket,
+) -> Result<Response, OperationError> {
     let found = call.find(bucket, false).await?;
     let list = bucket.list_of(&found.head.extensions);
     Ok(xml(write_access_control(&list)))
@@ -80,7 +83,10 @@ pub(super) async fn put_object_acl(
 }
 
 /// The list that a request asks for, and the owner if it names one.
-fn asked(in_headers: Option<&RequestedAcl>, document: &Bytes) -> Result<(Option<String>, RequestedAcl), S3Error> {
+fn asked(
+    in_headers: Option<&RequestedAcl>,
+    document: &Bytes,
+) -> Result<(Option<String>, RequestedAcl), S3Error> {
     match (in_headers.cloned(), document.is_empty()) {
         (Some(asked), true) => Ok((None, asked)),
         (Some(_), false) => Err(ErrorCode::UnexpectedContent.into()),
@@ -107,7 +113,7 @@ fn check_owners_alone(
 
 /// The bucket's public access block may forbid public ACLs.
 pub(super) fn refuse_public(bucket: &Bucket, asked: &RequestedAcl) -> Result<(), S3Error> {
-    let is_blocked = bucket.access_block.is_some_and(|block| block.block_acls);
+    let is_blocked = bucket.access_block().block_acls;
     match is_blocked && asked.is_public() {
         true => Err(ErrorCode::AccessDenied.into()),
         false => Ok(()),
@@ -144,7 +150,11 @@ impl RequestContext {
     }
 
     /// Refuses an ACL that the bucket does not allow, or that names an unknown grantee.
-    async fn check_asked(&self, bucket: &Bucket, asked: &RequestedAcl) -> Result<(), OperationError> {
+    async fn check_asked(
+        &self,
+        bucket: &Bucket,
+        asked: &RequestedAcl,
+    ) -> Result<(), OperationError> {
         refuse_public(bucket, asked)?;
         self.check_accounts(asked, &bucket.owner).await
     }
@@ -180,7 +190,9 @@ impl RequestContext {
                 Box::pin(self.check_asked(bucket, asked)).await
             }
             // From another account, `private` asks to keep the bucket's owner out, which needs ACLs.
-            Some(RequestedAcl::Canned(CannedAcl::Private)) if self.key.as_deref().is_some_and(is_guest) => {
+            Some(RequestedAcl::Canned(CannedAcl::Private))
+                if self.key.as_deref().is_some_and(is_guest) =>
+            {
                 Err(no_access_list(self.routed.operation).into())
             }
             Some(_) | None => Ok(()),

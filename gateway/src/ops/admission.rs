@@ -4,13 +4,13 @@
 //! through [`RequestContext::retry_with`], and operations need not care.
 
 use super::{ATTEMPTS_MAX, RequestContext, answers_from_catalog};
+use crate::rate_limits::Pace;
+use futures_util::FutureExt as _;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
-use crate::rate_limits::Pace;
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::operation::Operation;
 use ringfort_s3::unsupported::check_expected_owner;
-use futures_util::FutureExt as _;
 use std::sync::Arc;
 
 /// The request's bucket, once the request is allowed and within the bucket's rate limit.
@@ -72,13 +72,19 @@ impl RequestContext {
             Err(OperationError::Refused(error)) if error.code == ErrorCode::AccessDenied => {
                 Err(error.into())
             }
-            Err(OperationError::Refused(_)) => Ok(self.authorize(bucket, &self.target()).await.is_ok()),
+            Err(OperationError::Refused(_)) => {
+                Ok(self.authorize(bucket, &self.target()).await.is_ok())
+            }
             Err(failure) => Err(failure),
         }
     }
 
     /// Counts the request against the bucket's rate limit.
-    pub(super) async fn charge(&self, bucket: &Bucket, pace: &mut Pace) -> Result<(), OperationError> {
+    pub(super) async fn charge(
+        &self,
+        bucket: &Bucket,
+        pace: &mut Pace,
+    ) -> Result<(), OperationError> {
         let limits = self.gateway.rate_limits();
         let entered = limits.enter_bucket(pace, bucket, self.routed.operation);
         if entered.is_err() {
@@ -99,7 +105,11 @@ impl RequestContext {
     }
 
     /// The failure if it stands, or `BucketChanged` if it may be due to a stale bucket.
-    pub(super) async fn confirm_failure(&self, bucket: &Bucket, failure: OperationError) -> OperationError {
+    pub(super) async fn confirm_failure(
+        &self,
+        bucket: &Bucket,
+        failure: OperationError,
+    ) -> OperationError {
         if answers_from_catalog(self.routed.operation) || !may_be_stale(&failure) {
             return failure;
         }

@@ -4,13 +4,15 @@
 
 use super::RequestContext;
 use super::versions::find_version;
+use futures_util::FutureExt as _;
 use ringfort_access::authorization::identity::{self, IdentityDecision};
 use ringfort_access::authorization::{
-    AccessList, AccessRequest, Decision, RequestFacts, Permission, add_condition, add_parameters,
+    AccessList, AccessRequest, Decision, Permission, RequestFacts, add_condition, add_parameters,
     add_request_tags, decide, needed, request_to,
 };
-use ringfort_catalog::{AccessKey, Bucket, Role};
 use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::{AccessKey, Bucket, Role};
+use ringfort_policy::{Context, Verdict};
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::names::{BucketName, VersionId};
@@ -18,8 +20,6 @@ use ringfort_s3::operation::Operation;
 use ringfort_s3::parameters::Parameters;
 use ringfort_s3::sigv4::PayloadMode;
 use ringfort_s3::unsupported::check_expected_owner;
-use futures_util::FutureExt as _;
-use ringfort_policy::{Context, Verdict};
 use ringfort_types::id::ObjectKey;
 use ringfort_types::labels::tags;
 use ringfort_types::manifest::ObjectHead;
@@ -296,7 +296,12 @@ impl RequestContext {
     }
 
     /// What the requester's policies say about an action outside any bucket: on all buckets of its account, or on a new bucket.
-    pub(super) fn ask_in_account(&self, key: &AccessKey, action: &str, bucket: &str) -> IdentityDecision {
+    pub(super) fn ask_in_account(
+        &self,
+        key: &AccessKey,
+        action: &str,
+        bucket: &str,
+    ) -> IdentityDecision {
         if !self.has_policies() {
             return IdentityDecision::ByRole;
         }
@@ -438,7 +443,10 @@ impl RequestContext {
     }
 
     /// The bucket that has this name now.
-    pub(super) async fn reload_bucket(&self, name: &BucketName) -> Result<Arc<Bucket>, OperationError> {
+    pub(super) async fn reload_bucket(
+        &self,
+        name: &BucketName,
+    ) -> Result<Arc<Bucket>, OperationError> {
         self.reload_bucket_for(name, &self.target()).await
     }
 

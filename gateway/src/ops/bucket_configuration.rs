@@ -1,13 +1,13 @@
 //! GetBucketLocation, and the settings that are fixed for every bucket.
 
 use super::RequestContext;
-use ringfort_catalog::Bucket;
-use ringfort_catalog::failure::{OperationError};
 use crate::exchange::{Response, empty, xml};
-use ringfort_s3::configuration::{Configuration, SettingScope};
-use ringfort_s3::xml::write_bucket::location;
 use bytes::Bytes;
 use http::StatusCode;
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
+use ringfort_s3::configuration::{Configuration, SettingScope};
+use ringfort_s3::xml::write_bucket::location;
 
 /// <https://docs.aws.amazon.com/AmazonS3/latest/API/API_GetBucketLocation.html>
 pub(super) fn get_bucket_location(bucket: &Bucket) -> Response {
@@ -58,7 +58,11 @@ pub(super) async fn delete_configuration(
 }
 
 /// The bucket has already been checked; an object must exist.
-async fn require(call: &RequestContext, bucket: &Bucket, of: SettingScope) -> Result<(), OperationError> {
+async fn require(
+    call: &RequestContext,
+    bucket: &Bucket,
+    of: SettingScope,
+) -> Result<(), OperationError> {
     if of == SettingScope::Bucket {
         return Ok(());
     }

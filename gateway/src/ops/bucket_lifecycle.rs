@@ -2,14 +2,14 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketLifecycleConfiguration.html>) and DeleteBucketLifecycle.
 
 use super::{RequestContext, put_header};
-use ringfort_catalog::Bucket;
-use ringfort_catalog::failure::{OperationError};
 use crate::exchange::{Response, empty, xml};
+use bytes::Bytes;
+use http::{HeaderMap, StatusCode};
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::lifecycle::TransitionMinimumSize;
 use ringfort_s3::xml::lifecycle::{read_lifecycle, write_lifecycle};
-use bytes::Bytes;
-use http::{HeaderMap, StatusCode};
 use ringfort_types::form::ExtensionTag;
 use std::collections::BTreeSet;
 
@@ -92,12 +92,18 @@ mod tests {
             headers.insert(TransitionMinimumSize::HEADER, value.parse().unwrap());
             smallest_of(&headers).map_err(|error| error.code)
         };
-        assert_eq!(smallest_of(&HeaderMap::new()).unwrap(), TransitionMinimumSize::default());
+        assert_eq!(
+            smallest_of(&HeaderMap::new()).unwrap(),
+            TransitionMinimumSize::default()
+        );
         assert_eq!(
             read("varies_by_storage_class"),
             Ok(TransitionMinimumSize::VariesByStorageClass)
         );
-        assert_eq!(read("all_storage_classes_128K"), Ok(TransitionMinimumSize::default()));
+        assert_eq!(
+            read("all_storage_classes_128K"),
+            Ok(TransitionMinimumSize::default())
+        );
         assert_eq!(read("none"), Err(ErrorCode::InvalidRequest));
     }
 }

@@ -3,13 +3,14 @@
 
 use super::RequestContext;
 use super::note_change::lock_in_words;
-use ringfort_catalog::{Bucket, Catalog};
-use ringfort_catalog::failure::{OperationError};
 use crate::exchange::{Response, empty, xml};
-use ringfort_s3::error::{ErrorCode, S3Error};
-use ringfort_s3::xml::object_lock::{read_configuration, write_configuration};
 use bytes::Bytes;
 use http::StatusCode;
+use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::{Bucket, Catalog};
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::xml::object_lock::{read_configuration, write_configuration};
+use ringfort_types::form::ExtensionTag;
 
 /// Shows a bucket's object lock settings for new versions.
 pub(super) fn get_object_lock_configuration(bucket: &Bucket) -> Result<Response, OperationError> {
@@ -36,7 +37,7 @@ pub(super) async fn put_object_lock_configuration(
 
 /// Refuses locks until the cluster can store them.
 pub(super) fn require_locks(catalog: &Catalog) -> Result<(), S3Error> {
-    match catalog.may_have_locks() {
+    match catalog.supports(ExtensionTag::BUCKET_LOCK) {
         true => Ok(()),
         false => Err(S3Error::with_message(
             ErrorCode::NotImplemented,

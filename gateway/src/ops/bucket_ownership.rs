@@ -5,16 +5,16 @@
 use super::RequestContext;
 use super::access_control::refuse_public;
 use super::authorize::Target;
-use ringfort_catalog::{Bucket, Sharing};
-use ringfort_catalog::failure::{OperationError};
 use crate::exchange::{Response, empty, xml};
+use bytes::Bytes;
+use http::StatusCode;
+use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::{Bucket, Sharing};
 use ringfort_s3::access_list::no_access_list;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::operation::Operation;
 use ringfort_s3::ownership::{OBJECT_OWNERSHIP, ObjectOwnership};
 use ringfort_s3::xml::ownership::{read_ownership, write_ownership};
-use bytes::Bytes;
-use http::StatusCode;
 use ringfort_types::form::ExtensionTag;
 
 /// Shows who owns the bucket's objects.

@@ -1,21 +1,16 @@
 //! GetBucketPolicy, PutBucketPolicy
-//! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketPolicy.html>), DeleteBucketPolicy, GetBucketPolicyStatus, and
-//! the corresponding operations on the public access block
-//! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutPublicAccessBlock.html>).
+//! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketPolicy.html>), DeleteBucketPolicy and GetBucketPolicyStatus.
 
 use super::RequestContext;
-use ringfort_catalog::{Bucket, BucketPolicy, IdentityError};
-use ringfort_catalog::failure::{OperationError};
 use crate::exchange::{Response, ResponseBody, empty, xml};
-use ringfort_s3::error::{ErrorCode, S3Error};
-use ringfort_s3::xml::public_access_block::{
-    blocked, read_public_access_block, write_public_access_block,
-};
-use ringfort_s3::xml::write_bucket::policy_status;
 use bytes::Bytes;
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderValue};
+use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::{Bucket, BucketPolicy, IdentityError};
 use ringfort_policy::Policy;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::xml::write_bucket::policy_status;
 use ringfort_types::form::ExtensionTag;
 
 /// Shows the policy as it was set.
@@ -43,7 +38,7 @@ pub(super) async fn put_bucket_policy(
         .map_err(|error| malformed(format!("The policy is not UTF-8: {error}")))?;
     let policy = Policy::parse(text, bucket.name.as_str())
         .map_err(|error| malformed(format!("The policy is not valid. {error}")))?;
-    let block = bucket.access_block.unwrap_or_default();
+    let block = bucket.access_block();
     if block.block_policy && policy.is_public() {
         return Err(S3Error::with_message(
             ErrorCode::AccessDenied,
@@ -69,7 +64,10 @@ pub(super) async fn put_bucket_policy(
 }
 
 /// Removes the policy. Succeeds even if there is none.
-pub(super) async fn delete_bucket_policy(call: &RequestContext, bucket: &Bucket) -> Result<Response, OperationError> {
+pub(super) async fn delete_bucket_policy(
+    call: &RequestContext,
+    bucket: &Bucket,
+) -> Result<Response, OperationError> {
     call.gateway.catalog().set_policy(bucket, None).await?;
     call.note_change(bucket, "none");
     Ok(empty(StatusCode::NO_CONTENT))
@@ -78,48 +76,9 @@ pub(super) async fn delete_bucket_policy(call: &RequestContext, bucket: &Bucket)
 /// Says whether the bucket's policy or its ACL makes anything public.
 pub(super) fn get_bucket_policy_status(bucket: &Bucket) -> Response {
     let policy = bucket.policy.as_ref();
-    let ignores_acls = bucket.access_block.is_some_and(|block| block.ignore_acls);
+    let ignores_acls = bucket.access_block().ignore_acls;
     let by_acl = !ignores_acls && bucket.sharing.list.is_public();
     xml(policy_status(
         by_acl || policy.is_some_and(|it| it.rules.is_public()),
     ))
-}
-
-/// Shows the public access block.
-pub(super) fn get_public_access_block(bucket: &Bucket) -> Result<Response, OperationError> {
-    match bucket.access_block {
-        Some(block) => Ok(xml(write_public_access_block(block))),
-        None => Err(
-            S3Error::new(ErrorCode::NoSuchPublicAccessBlockConfiguration)
-                .with_extra("BucketName", bucket.name.as_str())
-                .into(),
-        ),
-    }
-}
-
-/// Replaces the public access block.
-pub(super) async fn put_public_access_block(
-    call: &RequestContext,
-    bucket: &Bucket,
-    document: &Bytes,
-) -> Result<Response, OperationError> {
-    let block = read_public_access_block(document)?;
-    call.require_form(ExtensionTag::PUBLIC_ACCESS_BLOCK, "publicAccessBlock")?;
-    let catalog = call.gateway.catalog();
-    catalog.set_access_block(bucket, Some(block)).await?;
-    call.note_change(bucket, &blocked(block));
-    Ok(empty(StatusCode::OK))
-}
-
-/// Removes the public access block. Succeeds even if there is none.
-pub(super) async fn delete_public_access_block(
-    call: &RequestContext,
-    bucket: &Bucket,
-) -> Result<Response, OperationError> {
-    call.gateway
-        .catalog()
-        .set_access_block(bucket, None)
-        .await?;
-    call.note_change(bucket, "none");
-    Ok(empty(StatusCode::NO_CONTENT))
 }

@@ -2,18 +2,21 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketTagging.html>) and DeleteBucketTagging.
 
 use super::RequestContext;
-use ringfort_catalog::Bucket;
-use ringfort_catalog::failure::{OperationError};
 use crate::exchange::{Response, empty, xml};
+use bytes::Bytes;
+use http::StatusCode;
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::tags::TagTarget;
 use ringfort_s3::xml::tagging::{read_tagging, write_tagging};
-use bytes::Bytes;
-use http::StatusCode;
 use ringfort_types::labels::Tags;
 
 /// Shows the tags. Unlike for an object, having none is an error.
-pub(super) async fn get_bucket_tagging(call: &RequestContext, bucket: &Bucket) -> Result<Response, OperationError> {
+pub(super) async fn get_bucket_tagging(
+    call: &RequestContext,
+    bucket: &Bucket,
+) -> Result<Response, OperationError> {
     let tags = call.gateway.catalog().bucket_tags(bucket).await?;
     if tags.is_empty() {
         let refused = S3Error::new(ErrorCode::NoSuchTagSet);
@@ -36,11 +39,18 @@ pub(super) async fn put_bucket_tagging(
 }
 
 /// Removes all tags. Succeeds even if there are none.
-pub(super) async fn delete_bucket_tagging(call: &RequestContext, bucket: &Bucket) -> Result<Response, OperationError> {
+pub(super) async fn delete_bucket_tagging(
+    call: &RequestContext,
+    bucket: &Bucket,
+) -> Result<Response, OperationError> {
     set(call, bucket, &Tags::new()).await
 }
 
-async fn set(call: &RequestContext, bucket: &Bucket, tags: &Tags) -> Result<Response, OperationError> {
+async fn set(
+    call: &RequestContext,
+    bucket: &Bucket,
+    tags: &Tags,
+) -> Result<Response, OperationError> {
     let catalog = call.gateway.catalog();
     catalog.set_bucket_tags(bucket, tags).await?;
     Ok(empty(StatusCode::NO_CONTENT))

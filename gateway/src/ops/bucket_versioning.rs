@@ -2,14 +2,15 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketVersioning.html>).
 
 use super::RequestContext;
-use ringfort_catalog::Bucket;
-use ringfort_catalog::failure::{OperationError};
 use crate::exchange::{Response, empty, xml};
+use bytes::Bytes;
+use http::StatusCode;
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::xml::read_versioning::read_versioning;
 use ringfort_s3::xml::write_bucket::versioning;
-use bytes::Bytes;
-use http::StatusCode;
+use ringfort_types::form::ExtensionTag;
 
 /// Says whether objects have versions.
 pub(super) fn get_bucket_versioning(bucket: &Bucket) -> Response {
@@ -24,7 +25,7 @@ pub(super) async fn put_bucket_versioning(
 ) -> Result<Response, OperationError> {
     let versioning = read_versioning(document)?;
     let catalog = call.gateway.catalog();
-    if !catalog.may_have_versions() {
+    if !catalog.supports(ExtensionTag::BUCKET_VERSIONING) {
         return Err(S3Error::with_message(
             ErrorCode::NotImplemented,
             "Versioning needs feature level 1: raise the cluster's level with `ringfort layout apply --level 1`",

@@ -1,8 +1,8 @@
 //! Converts checksums between their stored, computed and response forms.
 
+use http::HeaderMap;
 use ringfort_s3::checksum::{ChecksumAlgorithm, ChecksumType, ChecksumValue};
 use ringfort_s3::xml::write::Checksums;
-use http::HeaderMap;
 use ringfort_types::manifest::{ChecksumKind, OpenUpload, StoredChecksum};
 
 pub(super) const fn to_kind(algorithm: ChecksumAlgorithm) -> ChecksumKind {

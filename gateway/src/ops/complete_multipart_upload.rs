@@ -13,20 +13,20 @@ use super::store_object::{Placed, WriteReceipt, check_condition};
 use super::uploads::{self, find_ended, find_open, no_such_upload};
 use super::versions::{delete_gone, made, newest_ms, put_in_front, put_made_version};
 use super::{RequestContext, checksums};
-use ringfort_catalog::Bucket;
-use ringfort_coordinator::{Change, InlineBody, Proposed, Seen, WriteError};
-use ringfort_catalog::failure::{OperationError};
 use crate::exchange::{Response, xml};
+use bytes::Bytes;
+use http::HeaderMap;
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::{Change, InlineBody, Proposed, Seen, WriteError};
 use ringfort_objects::quota::{Growth, growth_of};
+use ringfort_ring::ballot::Ballot;
 use ringfort_s3::checksum::ChecksumAlgorithm;
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::host::address;
 use ringfort_s3::xml::read_complete::{CompletePart, read_complete};
 use ringfort_s3::xml::write_multipart::complete_multipart_upload as write_completed;
-use bytes::Bytes;
-use http::HeaderMap;
-use ringfort_ring::ballot::Ballot;
 use ringfort_types::id::UploadId;
 use ringfort_types::labels;
 use ringfort_types::manifest::{
@@ -190,7 +190,11 @@ enum No {
 
 impl Completion {
     /// Returns the answer for the client.
-    async fn propose(self, call: &RequestContext, bucket: &Bucket) -> Result<Placed, OperationError> {
+    async fn propose(
+        self,
+        call: &RequestContext,
+        bucket: &Bucket,
+    ) -> Result<Placed, OperationError> {
         let coordinator = call.coordinator();
         let key = call.object_key()?;
         let owner = super::upload_part::chunk_owner(call, bucket, self.id)?;
@@ -326,7 +330,11 @@ impl Completion {
     }
 }
 
-fn respond(call: &RequestContext, bucket: &Bucket, placed: &Placed) -> Result<Response, OperationError> {
+fn respond(
+    call: &RequestContext,
+    bucket: &Bucket,
+    placed: &Placed,
+) -> Result<Response, OperationError> {
     let receipt = &placed.receipt;
     let key = call.object_key()?;
     let is_secure = call.origin.is_secure;

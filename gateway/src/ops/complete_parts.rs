@@ -216,7 +216,7 @@ mod tests {
             headers: Vec::new(),
             metadata: Vec::new(),
             checksum,
-            extensions: Vec::new(),
+            extensions: Default::default(),
         }
     }
 
@@ -236,7 +236,7 @@ mod tests {
                     len: 1,
                     blake3: [0; 32],
                 }],
-                extensions: Vec::new(),
+                extensions: Default::default(),
             },
             replaced: Vec::new(),
         }

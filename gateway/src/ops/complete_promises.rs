@@ -2,10 +2,10 @@
 
 use super::checksums;
 use super::complete_parts::Assembled;
+use http::HeaderMap;
 use ringfort_s3::checksum::{ChecksumAlgorithm, ChecksumType};
 use ringfort_s3::checksum_headers::multipart_checksum_type;
 use ringfort_s3::error::{ErrorCode, S3Error};
-use http::HeaderMap;
 use ringfort_types::manifest::OpenUpload;
 
 /// Refuses a checksum type other than the one the upload began with.
@@ -137,7 +137,7 @@ mod tests {
                 headers: Vec::new(),
                 metadata: Vec::new(),
                 checksum,
-                extensions: Vec::new(),
+                extensions: Default::default(),
             };
             let mut headers = HeaderMap::new();
             headers.insert("x-amz-checksum-type", kind.parse().unwrap());

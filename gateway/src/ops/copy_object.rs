@@ -8,9 +8,9 @@ use super::expiration::put_expiration;
 use super::store_object::{Draft, ObjectWrite, Placed};
 use super::versions::put_made_version;
 use super::{RequestContext, checksums};
+use crate::exchange::{Copied, Response, pump, xml};
 use ringfort_catalog::Bucket;
-use ringfort_catalog::failure::{OperationError};
-use crate::exchange::{Response, Copied, pump, xml};
+use ringfort_catalog::failure::OperationError;
 use ringfort_s3::checksum::ChecksumAlgorithm;
 use ringfort_s3::checksum_headers::asked_algorithm;
 use ringfort_s3::error::ErrorCode;
@@ -25,7 +25,10 @@ use ringfort_types::manifest::{ObjectHead, StoredChecksum};
 use std::sync::Arc;
 
 /// Reads the source, stores a copy, then makes that the object.
-pub(super) async fn copy_object(call: &RequestContext, bucket: &Arc<Bucket>) -> Result<Response, OperationError> {
+pub(super) async fn copy_object(
+    call: &RequestContext,
+    bucket: &Arc<Bucket>,
+) -> Result<Response, OperationError> {
     let named = call
         .parameters
         .copy_source

@@ -3,17 +3,17 @@
 use super::bucket_lock::require_locks;
 use super::head_bucket::BUCKET_ARN;
 use super::{RequestContext, put_header};
-use ringfort_access::authorization::identity::{self, IdentityDecision};
-use ringfort_catalog::{AccessKey, CreateOutcome, Role};
-use ringfort_catalog::failure::{OperationError};
 use crate::exchange::{Response, empty};
-use ringfort_s3::access_list::{RequestedAcl, CannedAcl};
+use http::StatusCode;
+use ringfort_access::authorization::identity::{self, IdentityDecision};
+use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::{AccessKey, CreateOutcome, Role};
+use ringfort_s3::access_list::{CannedAcl, RequestedAcl};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::ownership::ObjectOwnership;
 use ringfort_s3::parameters::Parameters;
 use ringfort_s3::unsupported::check_namespace;
 use ringfort_s3::xml::read_create_bucket::check_location;
-use http::StatusCode;
 use ringfort_types::locks::BucketLock;
 
 /// In this region S3 answers a second creation by the same owner with 200, elsewhere with 409.
@@ -23,7 +23,10 @@ const SET_OWNERSHIP: &str = "s3:PutBucketOwnershipControls";
 
 /// The actions that the parameters need, besides `s3:CreateBucket`.
 fn asked_by(parameters: &Parameters) -> impl Iterator<Item = &'static str> {
-    let is_private = matches!(parameters.acl, None | Some(RequestedAcl::Canned(CannedAcl::Private)));
+    let is_private = matches!(
+        parameters.acl,
+        None | Some(RequestedAcl::Canned(CannedAcl::Private))
+    );
     let actions = [
         (!is_private, "s3:PutBucketAcl"),
         (parameters.ownership.is_some(), SET_OWNERSHIP),
@@ -52,9 +55,13 @@ fn enables_acls(call: &RequestContext) -> bool {
 fn may(call: &RequestContext, key: &AccessKey, action: &str, name: &str) -> bool {
     match call.ask_in_account(key, action, name) {
         IdentityDecision::Allowed(_) => true,
-        IdentityDecision::ByRole if action == SET_OWNERSHIP && enables_acls(call) => key.role == Role::Admin,
+        IdentityDecision::ByRole if action == SET_OWNERSHIP && enables_acls(call) => {
+            key.role == Role::Admin
+        }
         IdentityDecision::ByRole => identity::may_create(key, name),
-        IdentityDecision::Denied(_) | IdentityDecision::Silent | IdentityDecision::Outside(_) => false,
+        IdentityDecision::Denied(_) | IdentityDecision::Silent | IdentityDecision::Outside(_) => {
+            false
+        }
     }
 }
 
@@ -125,9 +132,9 @@ pub(super) async fn create_bucket(call: &RequestContext) -> Result<Response, Ope
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
+    use http::{HeaderMap, Method};
     use ringfort_s3::object_lock::BUCKET_LOCK;
     use ringfort_s3::route::route;
-    use http::{HeaderMap, Method};
 
     #[test]
     fn what_is_the_case_anyway_needs_no_permission() {

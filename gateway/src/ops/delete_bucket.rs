@@ -1,15 +1,18 @@
 //! DeleteBucket (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_DeleteBucket.html>).
 
 use super::RequestContext;
-use ringfort_catalog::{Bucket, CatalogError};
-use ringfort_catalog::failure::{OperationError};
 use crate::exchange::{Response, empty};
+use http::StatusCode;
+use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::{Bucket, CatalogError};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::versioning::Versioning;
-use http::StatusCode;
 
 /// Removes the bucket if it holds no object. Safe under concurrent writes.
-pub(super) async fn delete_bucket(call: &RequestContext, bucket: &Bucket) -> Result<Response, OperationError> {
+pub(super) async fn delete_bucket(
+    call: &RequestContext,
+    bucket: &Bucket,
+) -> Result<Response, OperationError> {
     match call.gateway.catalog().delete_bucket(bucket).await {
         Ok(()) => Ok(empty(StatusCode::NO_CONTENT)),
         Err(CatalogError::BucketNotEmpty) => Err(not_empty(bucket).into()),

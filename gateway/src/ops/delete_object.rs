@@ -5,23 +5,26 @@ use super::invocation::Invocation;
 use super::store_object::check_condition;
 use super::versions::{delete_gone, made, put_in_front, put_is_marker, put_version_id};
 use super::{ATTEMPTS_MAX, RequestContext, uploads};
-use ringfort_catalog::Bucket;
-use ringfort_coordinator::{Change, InlineBody, Proposed, Seen, WriteError};
-use ringfort_catalog::failure::{OperationError};
 use crate::exchange::{Response, empty};
+use http::StatusCode;
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::{Change, InlineBody, Proposed, Seen, WriteError};
 use ringfort_objects::quota;
+use ringfort_ring::ballot::Ballot;
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::names::VersionId;
 use ringfort_s3::versioning::Versioning;
-use http::StatusCode;
-use ringfort_ring::ballot::Ballot;
 use ringfort_types::id::{InvocationDigest, ObjectKey, RowKey};
 use ringfort_types::manifest::KeyState;
 use std::sync::Arc;
 
 /// Removes the object. Succeeds even if it does not exist.
-pub(super) async fn delete_object(call: &RequestContext, bucket: &Arc<Bucket>) -> Result<Response, OperationError> {
+pub(super) async fn delete_object(
+    call: &RequestContext,
+    bucket: &Arc<Bucket>,
+) -> Result<Response, OperationError> {
     let condition = call.parameters.condition.clone();
     let key = call.object_key()?;
     let version = call.routed.version.as_ref();

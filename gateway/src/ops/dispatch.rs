@@ -1,21 +1,21 @@
 //! Calls the function that carries out an operation on a bucket or an object.
 
 use super::{
-    RequestContext, abort_multipart_upload, access_control, bucket_configuration, bucket_cors,
-    bucket_lifecycle, bucket_lock, bucket_ownership, bucket_policy, bucket_tagging,
-    bucket_versioning, bucket_website, complete_multipart_upload, copy_object,
-    create_multipart_upload, delete_bucket, delete_object, delete_objects, get_object,
-    get_object_attributes, get_part, head_bucket, list_multipart_uploads, list_object_versions,
-    list_objects, list_parts, object_lock, object_tagging, resource_tags, upload_part_copy,
+    RequestContext, abort_multipart_upload, access_control, bucket_configuration, bucket_lifecycle,
+    bucket_lock, bucket_ownership, bucket_policy, bucket_settings, bucket_tagging,
+    bucket_versioning, complete_multipart_upload, copy_object, create_multipart_upload,
+    delete_bucket, delete_object, delete_objects, get_object, get_object_attributes, get_part,
+    head_bucket, list_multipart_uploads, list_object_versions, list_objects, list_parts,
+    object_lock, object_tagging, resource_tags, upload_part_copy,
 };
-use ringfort_catalog::Bucket;
-use ringfort_catalog::failure::{OperationError};
-use crate::exchange::{Response};
-use ringfort_s3::error::ErrorCode;
-use ringfort_s3::operation::Operation;
+use crate::exchange::Response;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, ready};
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
+use ringfort_s3::error::ErrorCode;
+use ringfort_s3::operation::Operation;
 use std::sync::Arc;
 
 /// The operations on a bucket or an object that stream no body.
@@ -83,16 +83,11 @@ pub(super) fn act<'a>(
         Operation::DeleteBucketLifecycle => {
             bucket_lifecycle::delete_bucket_lifecycle(call, bucket).boxed()
         }
-        Operation::GetBucketCors => ready(bucket_cors::get_bucket_cors(bucket)).boxed(),
-        Operation::PutBucketCors => bucket_cors::put_bucket_cors(call, bucket, document).boxed(),
-        Operation::DeleteBucketCors => bucket_cors::delete_bucket_cors(call, bucket).boxed(),
-        Operation::GetBucketWebsite => ready(bucket_website::get_bucket_website(bucket)).boxed(),
-        Operation::PutBucketWebsite => {
-            bucket_website::put_bucket_website(call, bucket, document).boxed()
+        Operation::GetSetting(setting) => ready(bucket_settings::get(bucket, setting)).boxed(),
+        Operation::PutSetting(setting) => {
+            bucket_settings::put(call, bucket, setting, document).boxed()
         }
-        Operation::DeleteBucketWebsite => {
-            bucket_website::delete_bucket_website(call, bucket).boxed()
-        }
+        Operation::DeleteSetting(setting) => bucket_settings::delete(call, bucket, setting).boxed(),
         Operation::GetBucketPolicy => ready(bucket_policy::get_bucket_policy(bucket)).boxed(),
         Operation::PutBucketPolicy => {
             bucket_policy::put_bucket_policy(call, bucket, document).boxed()
@@ -100,15 +95,6 @@ pub(super) fn act<'a>(
         Operation::DeleteBucketPolicy => bucket_policy::delete_bucket_policy(call, bucket).boxed(),
         Operation::GetBucketPolicyStatus => {
             ready(Ok(bucket_policy::get_bucket_policy_status(bucket))).boxed()
-        }
-        Operation::GetPublicAccessBlock => {
-            ready(bucket_policy::get_public_access_block(bucket)).boxed()
-        }
-        Operation::PutPublicAccessBlock => {
-            bucket_policy::put_public_access_block(call, bucket, document).boxed()
-        }
-        Operation::DeletePublicAccessBlock => {
-            bucket_policy::delete_public_access_block(call, bucket).boxed()
         }
         Operation::ListObjects => list_objects::list_objects(call, bucket).boxed(),
         Operation::ListObjectsV2 => list_objects::list_objects_v2(call, bucket).boxed(),

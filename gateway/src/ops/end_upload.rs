@@ -1,12 +1,12 @@
 //! Cleans up after an ended upload.
 
 use super::RequestContext;
+use futures_util::stream::{self, StreamExt as _};
 use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{
     BucketRef, Change, Coordinator, InlineBody, ListedPart, ReadError, Seen, UploadRef,
 };
-use ringfort_catalog::failure::OperationError;
-use futures_util::stream::{self, StreamExt as _};
 use ringfort_types::id::{ChunkId, ObjectKey, RowKey, UploadId};
 use ringfort_types::manifest::{ChunkRef, PartState};
 use std::collections::HashSet;
@@ -55,7 +55,12 @@ async fn parts_of(
 /// Deletes the chunks of the ended upload's parts, including replaced ones, except those that its object uses, and clears the
 /// parts' registers. Runs in the background once the end is chosen. Rereads the parts, because one may have been replaced while
 /// the end was in flight. Failures are left to orphan collection: the remains are garbage by DESIGN 4.12, and harmless.
-pub(super) fn clear_parts(call: &RequestContext, bucket: &Bucket, id: UploadId, used: HashSet<ChunkId>) {
+pub(super) fn clear_parts(
+    call: &RequestContext,
+    bucket: &Bucket,
+    id: UploadId,
+    used: HashSet<ChunkId>,
+) {
     if let Ok(key) = call.object_key() {
         clear_parts_of(call.coordinator(), bucket.reference, key, id, used);
     }
@@ -143,7 +148,7 @@ mod tests {
                 md5: [0; 16],
                 checksums: Vec::new(),
                 chunks,
-                extensions: Vec::new(),
+                extensions: Default::default(),
             },
             replaced,
         };

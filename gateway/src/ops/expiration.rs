@@ -1,11 +1,11 @@
 //! The headers that say when lifecycle rules remove an object or an upload.
 
 use super::{RequestContext, put_header};
-use ringfort_catalog::Bucket;
-use ringfort_s3::lifecycle::{LifecycleDay, ScheduledExpiry, RuleTarget};
-use ringfort_s3::time::http_date;
 use http::HeaderMap;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use ringfort_catalog::Bucket;
+use ringfort_s3::lifecycle::{LifecycleDay, RuleTarget, ScheduledExpiry};
+use ringfort_s3::time::http_date;
 use ringfort_types::labels;
 use ringfort_types::manifest::Extensions;
 

@@ -6,10 +6,13 @@
 use super::expiration::put_expiration;
 use super::object_answer::{modified, write_checksums, write_not_modified, write_object};
 use super::{RequestContext, checksums, put_header};
-use ringfort_catalog::Bucket;
-use ringfort_coordinator::BodyStream;
-use ringfort_catalog::failure::{OperationError};
 use crate::exchange::{Response, ResponseBody, empty};
+use futures_util::{StreamExt as _, stream};
+use http::header::{CONTENT_LENGTH, HeaderValue, RANGE};
+use http::{HeaderMap, StatusCode};
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::BodyStream;
 use ringfort_s3::condition::{ReadCondition, ReadVerdict, evaluate_read, failed, range_counts};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::etag::ETag;
@@ -17,9 +20,6 @@ use ringfort_s3::headers::ResponseOverrides;
 use ringfort_s3::operation::Operation;
 use ringfort_s3::paging::part_number;
 use ringfort_s3::range::{Extent, resolve_range};
-use futures_util::{StreamExt as _, stream};
-use http::header::{CONTENT_LENGTH, HeaderValue, RANGE};
-use http::{HeaderMap, StatusCode};
 use ringfort_types::manifest::{ObjectHead, PartSummary, StoredChecksum};
 use std::ops::Range;
 
@@ -40,7 +40,10 @@ struct Selected {
 }
 
 /// Returns the object, or the result of its conditions.
-pub(super) async fn get_object(call: &RequestContext, bucket: &Bucket) -> Result<Response, OperationError> {
+pub(super) async fn get_object(
+    call: &RequestContext,
+    bucket: &Bucket,
+) -> Result<Response, OperationError> {
     let is_get = call.routed.operation == Operation::GetObject;
     let overrides = ResponseOverrides::from_query(&call.routed.query)?;
     overrides.refuse_if_anonymous(call.key.is_none())?;
@@ -262,7 +265,7 @@ mod tests {
             }],
             part_count: 0,
             body: BodyPlace::Inline,
-            extensions: Vec::new(),
+            extensions: Default::default(),
         }
     }
 

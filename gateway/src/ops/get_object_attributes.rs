@@ -1,21 +1,24 @@
 //! GetObjectAttributes (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_GetObjectAttributes.html>).
 
 use super::{RequestContext, checksums, put_header};
-use ringfort_catalog::Bucket;
-use ringfort_catalog::failure::{OperationError};
 use crate::exchange::{Response, xml};
+use http::HeaderMap;
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
 use ringfort_s3::error::S3Error;
 use ringfort_s3::paging::PAGE_MAX;
 use ringfort_s3::time::http_date;
 use ringfort_s3::xml::write_object::{
     AttributesPart, AttributesParts, ObjectAttributes, RequestedAttributes, object_attributes,
 };
-use http::HeaderMap;
 use ringfort_types::labels;
 use ringfort_types::manifest::{ObjectHead, PartSummary};
 
 /// Shows the requested attributes of the object, without its body.
-pub(super) async fn get_object_attributes(call: &RequestContext, bucket: &Bucket) -> Result<Response, OperationError> {
+pub(super) async fn get_object_attributes(
+    call: &RequestContext,
+    bucket: &Bucket,
+) -> Result<Response, OperationError> {
     let wanted = RequestedAttributes::from_headers(call.headers())?;
     let parts_max = number(call.headers(), "x-amz-max-parts")?
         .unwrap_or(PAGE_MAX)

@@ -6,19 +6,19 @@ use super::object_answer::write_checksums;
 use super::upload_part::require_number;
 use super::uploads::{find_open, no_such_upload};
 use super::{ATTEMPTS_MAX, RequestContext, put_header};
-use ringfort_catalog::Bucket;
-use ringfort_catalog::failure::{OperationError};
 use crate::exchange::{Response, ResponseBody};
-use ringfort_s3::error::ErrorCode;
-use ringfort_s3::etag::ETag;
-use ringfort_s3::headers::DEFAULT_CONTENT_TYPE;
-use ringfort_s3::range::{Extent, resolve_range};
 use bytes::Bytes;
 use http::StatusCode;
 use http::header::{
     ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, HeaderValue, RANGE,
 };
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
 use ringfort_ring::ballot::Ballot;
+use ringfort_s3::error::ErrorCode;
+use ringfort_s3::etag::ETag;
+use ringfort_s3::headers::DEFAULT_CONTENT_TYPE;
+use ringfort_s3::range::{Extent, resolve_range};
 use ringfort_types::id::{RowKey, UploadId};
 use ringfort_types::manifest::{
     BodyList, BodyOwner, BodyPlace, KeyState, ObjectHead, PartHead, PartState, StoredChecksum,
@@ -37,7 +37,10 @@ struct Part {
 }
 
 /// Returns all or a range of the part.
-pub(super) async fn get_part(call: &RequestContext, bucket: &Bucket) -> Result<Response, OperationError> {
+pub(super) async fn get_part(
+    call: &RequestContext,
+    bucket: &Bucket,
+) -> Result<Response, OperationError> {
     let part = find(call, bucket).await?;
     let size = part.bytes.end - part.bytes.start;
     let range = call.headers().get(RANGE).map(HeaderValue::as_bytes);
@@ -154,14 +157,18 @@ fn uploaded(part: PartHead, id: UploadId) -> Part {
                 chunks: part.chunks,
                 parts: Vec::new(),
             }),
-            extensions: Vec::new(),
+            extensions: Default::default(),
         },
         etag: Some(etag),
     }
 }
 
 /// A part of the object that the upload has become.
-async fn completed(call: &RequestContext, head: ObjectHead, number: u16) -> Result<Part, OperationError> {
+async fn completed(
+    call: &RequestContext,
+    head: ObjectHead,
+    number: u16,
+) -> Result<Part, OperationError> {
     let list = call.coordinator().body_list(&head.body).await?;
     let mut start = 0_u64;
     for part in list.parts {

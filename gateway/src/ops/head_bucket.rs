@@ -1,9 +1,9 @@
 //! HeadBucket (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_HeadBucket.html>).
 
 use super::put_header;
-use ringfort_catalog::Bucket;
 use crate::exchange::{Response, empty};
 use http::StatusCode;
+use ringfort_catalog::Bucket;
 
 /// Names the bucket as policies do.
 pub(super) const BUCKET_ARN: &str = "x-amz-bucket-arn";

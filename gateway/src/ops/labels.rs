@@ -5,11 +5,11 @@
 use super::RequestContext;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
+use ringfort_ring::level::Level;
 use ringfort_s3::checksum_headers::newer_algorithm;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::storage_class::{STANDARD, STORAGE_CLASS};
 use ringfort_s3::tags::TAGGING;
-use ringfort_ring::level::Level;
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::labels::{self, Tags};
 use ringfort_types::manifest::Extensions;

@@ -10,15 +10,15 @@
 
 use super::invocation::Invocation;
 use super::{RequestContext, act_on, client_error};
-use ringfort_catalog::Bucket;
 use crate::exchange::{
-    Response, ResponseBody, JUDGED_WITHIN, KeepAliveBody, MOMENT, Made, Waiting, caught, xml,
+    JUDGED_WITHIN, KeepAliveBody, MOMENT, Made, Response, ResponseBody, Waiting, caught, xml,
 };
+use bytes::Bytes;
+use http::HeaderValue;
+use ringfort_catalog::Bucket;
 use ringfort_s3::error::S3Error;
 use ringfort_s3::operation::Operation;
 use ringfort_s3::versioning::Versioning;
-use bytes::Bytes;
-use http::HeaderValue;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -104,8 +104,8 @@ fn answer_meanwhile(
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
-    use ringfort_catalog::failure::{OperationError};
     use crate::exchange::{Work, WorkRegistry};
+    use ringfort_catalog::failure::OperationError;
     use ringfort_s3::error::ErrorCode;
 
     #[test]

@@ -1,16 +1,16 @@
 //! ListBuckets (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListBuckets.html>).
 
 use super::{RequestContext, owner};
-use ringfort_access::authorization::identity::{self, IdentityDecision};
-use ringfort_catalog::{AccessKey, Bucket, BucketNames};
-use ringfort_catalog::failure::{OperationError};
 use crate::exchange::{Response, xml};
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use ringfort_access::authorization::identity::{self, IdentityDecision};
+use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::{AccessKey, Bucket, BucketNames};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::names::BucketName;
 use ringfort_s3::paging::{BUCKETS_PAGE_MAX, max_buckets};
 use ringfort_s3::token;
 use ringfort_s3::xml::write_bucket::{ListBuckets, ListedBucket, list_buckets as write_buckets};
-use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 
 /// Any of these makes the answer paginated, and adds the region of every bucket.
 const PAGED: [&str; 4] = [

@@ -5,10 +5,10 @@
 
 use super::list_position::after_marker;
 use super::{RequestContext, checksums, owner};
-use ringfort_catalog::Bucket;
-use ringfort_coordinator::{ListQuery, Listed, ReadError};
-use ringfort_catalog::failure::{OperationError};
 use crate::exchange::{Response, xml};
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::{ListQuery, Listed, ReadError};
 use ringfort_s3::error::S3Error;
 use ringfort_s3::paging::{encodes_url, max_uploads};
 use ringfort_s3::xml::write_multipart::{

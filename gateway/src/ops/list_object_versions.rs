@@ -3,21 +3,26 @@
 use super::list_objects::listed;
 use super::list_position::after_marker;
 use super::{RequestContext, owner};
-use ringfort_catalog::Bucket;
-use ringfort_coordinator::{AfterVersion, ListQuery, Listed, ListedVersion, VersionQuery};
-use ringfort_catalog::failure::{OperationError};
 use crate::exchange::{Response, xml};
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::{AfterVersion, ListQuery, Listed, ListedVersion, VersionQuery};
 use ringfort_s3::error::S3Error;
 use ringfort_s3::names::VersionId;
 use ringfort_s3::paging::encodes_url;
 use ringfort_s3::versioning::{Versioning, id_text, stored_id};
-use ringfort_s3::xml::write_versions::{VersionEntryKind, VersionEntry, VersionsPage, list_versions};
+use ringfort_s3::xml::write_versions::{
+    VersionEntry, VersionEntryKind, VersionsPage, list_versions,
+};
 use ringfort_types::id::{ObjectKey, RowKey};
 use ringfort_types::manifest::KeyState;
 use ringfort_wire::message::{After, ListWhat};
 
 /// Every version of every key.
-pub(super) async fn list_object_versions(call: &RequestContext, bucket: &Bucket) -> Result<Response, OperationError> {
+pub(super) async fn list_object_versions(
+    call: &RequestContext,
+    bucket: &Bucket,
+) -> Result<Response, OperationError> {
     let query = &call.routed.query;
     let version_id_marker = query.get("version-id-marker");
     let mut page = VersionsPage {
@@ -111,7 +116,9 @@ async fn add_versions(
                 id: VersionId::of(version).as_str().to_owned(),
                 is_latest,
                 what: match object {
-                    Some((summary, _)) => VersionEntryKind::Object(listed(key, summary, &bucket.owner, true)),
+                    Some((summary, _)) => {
+                        VersionEntryKind::Object(listed(key, summary, &bucket.owner, true))
+                    }
                     None => VersionEntryKind::Marker {
                         key,
                         last_modified_ms: version.made_ms,
@@ -187,8 +194,8 @@ fn after_versions_of(after: After) -> AfterVersion {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
-    use ringfort_s3::error::ErrorCode;
     use ringfort_ring::ballot::Ballot;
+    use ringfort_s3::error::ErrorCode;
 
     #[test]
     fn a_version_marker_is_an_id_and_comes_with_a_key() {

@@ -2,10 +2,10 @@
 
 use super::list_position::{after_key, after_marker, from_payload, to_payload};
 use super::{RequestContext, checksums, owner};
-use ringfort_catalog::Bucket;
-use ringfort_coordinator::{ListQuery, Listed};
-use ringfort_catalog::failure::{OperationError};
 use crate::exchange::{Response, xml};
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::{ListQuery, Listed};
 use ringfort_s3::paging::{encodes_url, fetches_owner};
 use ringfort_s3::token;
 use ringfort_s3::xml::write_list::{
@@ -14,7 +14,10 @@ use ringfort_s3::xml::write_list::{
 use ringfort_wire::message::{After, ListWhat, ObjectSummary};
 
 /// Version 1: from `marker`.
-pub(super) async fn list_objects(call: &RequestContext, bucket: &Bucket) -> Result<Response, OperationError> {
+pub(super) async fn list_objects(
+    call: &RequestContext,
+    bucket: &Bucket,
+) -> Result<Response, OperationError> {
     let asked = Asked::parse(call, true)?;
     let marker = call.routed.query.get("marker").unwrap_or("");
     let after = after_marker(marker, &asked.prefix, asked.delimiter.as_deref());
@@ -25,7 +28,10 @@ pub(super) async fn list_objects(call: &RequestContext, bucket: &Bucket) -> Resu
 }
 
 /// Version 2: from a token, or from `start-after`.
-pub(super) async fn list_objects_v2(call: &RequestContext, bucket: &Bucket) -> Result<Response, OperationError> {
+pub(super) async fn list_objects_v2(
+    call: &RequestContext,
+    bucket: &Bucket,
+) -> Result<Response, OperationError> {
     let query = &call.routed.query;
     let asked = Asked::parse(call, fetches_owner(query))?;
     let scope = format!("objects of {}", bucket.reference.id);

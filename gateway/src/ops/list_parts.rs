@@ -1,17 +1,20 @@
 //! ListParts (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListParts.html>).
 
 use super::{RequestContext, checksums, owner};
-use ringfort_catalog::Bucket;
-use ringfort_coordinator::UploadRef;
-use ringfort_catalog::failure::{OperationError};
 use crate::exchange::{Response, xml};
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::UploadRef;
 use ringfort_s3::etag::ETag;
 use ringfort_s3::paging::{encodes_url, max_parts, part_number_marker};
 use ringfort_s3::xml::write_multipart::{ListParts, ListedPart, list_parts as write_parts};
 use ringfort_types::labels;
 
 /// Shows the parts of an open upload.
-pub(super) async fn list_parts(call: &RequestContext, bucket: &Bucket) -> Result<Response, OperationError> {
+pub(super) async fn list_parts(
+    call: &RequestContext,
+    bucket: &Bucket,
+) -> Result<Response, OperationError> {
     let query = &call.routed.query;
     let parts_max = max_parts(query)?;
     let marker = part_number_marker(query)?;

@@ -8,14 +8,13 @@ mod access_control;
 mod admission;
 mod authorize;
 mod bucket_configuration;
-mod bucket_cors;
 mod bucket_lifecycle;
 mod bucket_lock;
 mod bucket_ownership;
 mod bucket_policy;
+mod bucket_settings;
 mod bucket_tagging;
 mod bucket_versioning;
-mod bucket_website;
 mod checksums;
 mod complete_multipart_upload;
 mod complete_parts;
@@ -63,20 +62,8 @@ mod versions;
 
 pub(crate) use expire::Expiry;
 
-use ringfort_catalog::{AccessKey, Bucket};
-use ringfort_coordinator::Coordinator;
-use ringfort_catalog::failure::{OperationError, refusal};
-use crate::exchange::{Response, Incoming, Work, throttle};
-use ringfort_s3::origin::Origin;
+use crate::exchange::{Incoming, Response, Work, throttle};
 use crate::rate_limits::Pace;
-use ringfort_s3::error::{ErrorCode, S3Error};
-use ringfort_s3::host::UnknownHost;
-use ringfort_s3::operation::Operation;
-use ringfort_s3::parameters::Parameters;
-use ringfort_s3::payload::PayloadReader;
-use ringfort_s3::route::RoutedRequest;
-use ringfort_s3::sigv4::VerifiedRequest;
-use ringfort_s3::xml::write::Owner;
 use crate::state::Gateway;
 use admission::authorized_bucket;
 use bytes::Bytes;
@@ -85,6 +72,18 @@ use http::header::{CONTENT_LENGTH, HOST, HeaderValue, IntoHeaderName};
 use http::request::Parts;
 use http::{HeaderMap, Method};
 use parking_lot::Mutex;
+use ringfort_catalog::failure::{OperationError, refusal};
+use ringfort_catalog::{AccessKey, Bucket};
+use ringfort_coordinator::Coordinator;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::host::UnknownHost;
+use ringfort_s3::operation::Operation;
+use ringfort_s3::origin::Origin;
+use ringfort_s3::parameters::Parameters;
+use ringfort_s3::payload::PayloadReader;
+use ringfort_s3::route::RoutedRequest;
+use ringfort_s3::sigv4::VerifiedRequest;
+use ringfort_s3::xml::write::Owner;
 use ringfort_types::id::{ObjectKey, RowKey};
 use ringfort_types::labels::Tags;
 use std::sync::{Arc, LazyLock};
@@ -243,19 +242,13 @@ fn answers_from_catalog(operation: Operation) -> bool {
             | Operation::GetBucketLifecycleConfiguration
             | Operation::PutBucketLifecycleConfiguration
             | Operation::DeleteBucketLifecycle
-            | Operation::GetBucketCors
-            | Operation::PutBucketCors
-            | Operation::DeleteBucketCors
-            | Operation::GetBucketWebsite
-            | Operation::PutBucketWebsite
-            | Operation::DeleteBucketWebsite
+            | Operation::GetSetting(_)
+            | Operation::PutSetting(_)
+            | Operation::DeleteSetting(_)
             | Operation::GetBucketPolicy
             | Operation::PutBucketPolicy
             | Operation::DeleteBucketPolicy
             | Operation::GetBucketPolicyStatus
-            | Operation::GetPublicAccessBlock
-            | Operation::PutPublicAccessBlock
-            | Operation::DeletePublicAccessBlock
             | Operation::GetConfiguration(_)
             | Operation::PutConfiguration(_)
             | Operation::DeleteConfiguration(_)
@@ -266,7 +259,10 @@ fn answers_from_catalog(operation: Operation) -> bool {
 ///
 /// # Errors
 /// The error for the client.
-pub(crate) async fn run(mut call: RequestContext, mut incoming: Incoming) -> Result<Response, S3Error> {
+pub(crate) async fn run(
+    mut call: RequestContext,
+    mut incoming: Incoming,
+) -> Result<Response, S3Error> {
     let mut pace = Pace::default();
     if let Some(key) = &call.key {
         let limits = call.gateway.rate_limits();
@@ -380,7 +376,11 @@ async fn upload(
 }
 
 /// Acts on the current bucket, reloading it if it changes meanwhile.
-async fn act_on(call: &RequestContext, mut bucket: Arc<Bucket>, document: &Bytes) -> Result<Response, OperationError> {
+async fn act_on(
+    call: &RequestContext,
+    mut bucket: Arc<Bucket>,
+    document: &Bytes,
+) -> Result<Response, OperationError> {
     for _ in 0..ATTEMPTS_MAX {
         let mut failure = match dispatch::act(call, &bucket, document).await {
             Ok(answer) => return Ok(answer),

@@ -1,14 +1,14 @@
 //! Records in the audit log the changes that S3 requests make to permissions and locks, and the entries of DeleteObjects.
 
 use super::RequestContext;
-use ringfort_catalog::audit::{AuditEvent, object_name, shortened};
 use ringfort_catalog::Bucket;
+use ringfort_catalog::audit::{AuditEvent, object_name, shortened};
+use ringfort_ring::register::lock::Retention;
 use ringfort_s3::error::S3Error;
 use ringfort_s3::names::VersionId;
 use ringfort_s3::object_lock::mode_name;
 use ringfort_s3::time::iso8601;
 use ringfort_s3::xml::read_delete::DeleteEntry;
-use ringfort_ring::register::lock::Retention;
 use ringfort_types::id::ObjectKey;
 use ringfort_types::locks::{BucketLock, RetentionPeriod};
 

@@ -1,6 +1,8 @@
 //! The headers that describe an object in answers to GET and HEAD.
 
 use super::{RequestContext, checksums, put_header};
+use http::header::{ACCEPT_RANGES, CACHE_CONTROL, ETAG, EXPIRES, HeaderValue, LAST_MODIFIED};
+use http::{HeaderMap, HeaderName};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_s3::etag::ETag;
@@ -9,8 +11,6 @@ use ringfort_s3::object_lock;
 use ringfort_s3::operation::Operation;
 use ringfort_s3::storage_class::STORAGE_CLASS;
 use ringfort_s3::time::http_date;
-use http::header::{ACCEPT_RANGES, CACHE_CONTROL, ETAG, EXPIRES, HeaderValue, LAST_MODIFIED};
-use http::{HeaderMap, HeaderName};
 use ringfort_types::labels;
 use ringfort_types::locks::lock;
 use ringfort_types::manifest::{ObjectHead, StoredChecksum};

@@ -6,9 +6,12 @@ use super::RequestContext;
 use super::invocation::Invocation;
 use super::note_change::retention_in_words;
 use super::relabel::relabel;
-use ringfort_catalog::Bucket;
-use ringfort_catalog::failure::{OperationError};
 use crate::exchange::{Response, empty, xml};
+use bytes::Bytes;
+use http::StatusCode;
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
+use ringfort_ring::register::lock::Lock;
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::names::VersionId;
@@ -17,14 +20,14 @@ use ringfort_s3::object_lock::{
 };
 use ringfort_s3::operation::Operation;
 use ringfort_s3::xml::object_lock::{write_legal_hold, write_retention};
-use bytes::Bytes;
-use http::StatusCode;
-use ringfort_ring::register::lock::Lock;
 use ringfort_types::locks::{lock, set_lock};
 use ringfort_types::manifest::{Extensions, ObjectHead};
 
 /// Shows until when a version is retained.
-pub(super) async fn get_object_retention(call: &RequestContext, bucket: &Bucket) -> Result<Response, OperationError> {
+pub(super) async fn get_object_retention(
+    call: &RequestContext,
+    bucket: &Bucket,
+) -> Result<Response, OperationError> {
     show(call, bucket, |lock| {
         lock.retention.as_ref().map(write_retention)
     })
@@ -32,7 +35,10 @@ pub(super) async fn get_object_retention(call: &RequestContext, bucket: &Bucket)
 }
 
 /// Shows whether a legal hold is on.
-pub(super) async fn get_object_legal_hold(call: &RequestContext, bucket: &Bucket) -> Result<Response, OperationError> {
+pub(super) async fn get_object_legal_hold(
+    call: &RequestContext,
+    bucket: &Bucket,
+) -> Result<Response, OperationError> {
     show(call, bucket, |lock| lock.legal_hold.map(write_legal_hold)).await
 }
 

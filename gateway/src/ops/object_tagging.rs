@@ -5,18 +5,21 @@ use super::RequestContext;
 use super::invocation::Invocation;
 use super::relabel::relabel;
 use super::versions::put_version_id;
-use ringfort_catalog::Bucket;
-use ringfort_catalog::failure::{OperationError};
 use crate::exchange::{Response, empty, xml};
+use http::StatusCode;
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
 use ringfort_s3::names::VersionId;
 use ringfort_s3::versioning::Versioning;
 use ringfort_s3::xml::tagging::write_tagging;
-use http::StatusCode;
 use ringfort_types::labels::{self, Tags};
 use ringfort_types::manifest::ObjectHead;
 
 /// Shows the tags of an object, even if it has none.
-pub(super) async fn get_object_tagging(call: &RequestContext, bucket: &Bucket) -> Result<Response, OperationError> {
+pub(super) async fn get_object_tagging(
+    call: &RequestContext,
+    bucket: &Bucket,
+) -> Result<Response, OperationError> {
     let found = call.find(bucket, false).await?;
     let mut answer = xml(write_tagging(&labels::tags(&found.head.extensions)));
     call.put_found_version(bucket, &found, answer.headers_mut());
@@ -24,14 +27,20 @@ pub(super) async fn get_object_tagging(call: &RequestContext, bucket: &Bucket) -
 }
 
 /// Replaces all tags of an object.
-pub(super) async fn put_object_tagging(call: &RequestContext, bucket: &Bucket) -> Result<Response, OperationError> {
+pub(super) async fn put_object_tagging(
+    call: &RequestContext,
+    bucket: &Bucket,
+) -> Result<Response, OperationError> {
     let tags = &call.parameters.tags;
     call.require_tags(tags)?;
     set(call, bucket, tags, StatusCode::OK).await
 }
 
 /// Removes all tags of an object. Succeeds even if there are none.
-pub(super) async fn delete_object_tagging(call: &RequestContext, bucket: &Bucket) -> Result<Response, OperationError> {
+pub(super) async fn delete_object_tagging(
+    call: &RequestContext,
+    bucket: &Bucket,
+) -> Result<Response, OperationError> {
     set(call, bucket, &Tags::new(), StatusCode::NO_CONTENT).await
 }
 

@@ -3,18 +3,18 @@
 use super::expiration::put_expiration;
 use super::store_object::{Draft, ObjectWrite, Placed};
 use super::versions::put_made_version;
-use super::{RequestContext, PUT_BYTES_MAX, checksums, put_header};
+use super::{PUT_BYTES_MAX, RequestContext, checksums, put_header};
+use crate::exchange::{Incoming, Response, empty, pump};
+use http::StatusCode;
+use http::header::ETAG;
 use ringfort_catalog::Bucket;
-use ringfort_catalog::failure::{OperationError};
-use crate::exchange::{Response, Incoming, empty, pump};
+use ringfort_catalog::failure::OperationError;
 use ringfort_s3::checksum::ChecksumAlgorithm;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::etag::ETag;
 use ringfort_s3::headers::ObjectHeaders;
 use ringfort_s3::payload::PayloadReader;
 use ringfort_s3::sigv4::PayloadMode;
-use http::StatusCode;
-use http::header::ETAG;
 use std::sync::Arc;
 
 /// How many bytes a form may have besides its file.

@@ -6,13 +6,13 @@ use super::store_object::check_condition;
 use super::versions::refuse_missing;
 use super::{RequestContext, no_such_key};
 use ringfort_catalog::Bucket;
-use ringfort_coordinator::Edited;
 use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::Edited;
+use ringfort_ring::register::versions::Version;
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::error::S3Error;
 use ringfort_s3::names::VersionId;
 use ringfort_s3::object_lock::refuse_held;
-use ringfort_ring::register::versions::Version;
 use ringfort_types::id::{InvocationDigest, ObjectKey};
 use ringfort_types::manifest::{KeyState, ObjectHead};
 
@@ -61,7 +61,9 @@ pub(super) async fn relabel(
     match edited.await {
         Ok(Edited::Done(result)) => Ok(result?),
         Ok(Edited::Repeated(answer)) => Ok(VersionId::parse(&String::from_utf8_lossy(&answer))?),
-        Err(error) if *condition != WriteCondition::None => Err(OperationError::of_conditional(error)),
+        Err(error) if *condition != WriteCondition::None => {
+            Err(OperationError::of_conditional(error))
+        }
         Err(error) => Err(error.into()),
     }
 }

@@ -2,25 +2,31 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_control_TagResource.html>), on the tags that GetBucketTagging shows.
 
 use super::RequestContext;
-use ringfort_catalog::Bucket;
-use ringfort_catalog::failure::{OperationError};
 use crate::exchange::{Response, empty, xml};
+use http::StatusCode;
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
 use ringfort_s3::control::ACCOUNT_ID;
 use ringfort_s3::tags::{TagTarget, to_set};
 use ringfort_s3::unsupported::check_named_owner;
 use ringfort_s3::xml::tagging::write_resource_tags;
-use http::StatusCode;
 use ringfort_types::labels::Tags;
 
 /// Shows the tags, even if there are none.
-pub(super) async fn list_tags(call: &RequestContext, bucket: &Bucket) -> Result<Response, OperationError> {
+pub(super) async fn list_tags(
+    call: &RequestContext,
+    bucket: &Bucket,
+) -> Result<Response, OperationError> {
     check_named_owner(call.headers(), ACCOUNT_ID, &bucket.owner)?;
     let tags = call.gateway.catalog().bucket_tags(bucket).await?;
     Ok(xml(write_resource_tags(&tags)))
 }
 
 /// Sets or removes the tags that the request names, and keeps all others.
-pub(super) async fn change_tags(call: &RequestContext, bucket: &Bucket) -> Result<Response, OperationError> {
+pub(super) async fn change_tags(
+    call: &RequestContext,
+    bucket: &Bucket,
+) -> Result<Response, OperationError> {
     check_named_owner(call.headers(), ACCOUNT_ID, &bucket.owner)?;
     let (set, removed) = (&call.parameters.bucket_tags, &call.parameters.removed_tags);
     call.require_tags(set)?;

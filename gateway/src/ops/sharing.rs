@@ -9,10 +9,10 @@ use super::versions::{Found, find_version};
 use ringfort_access::authorization::granted;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
+use ringfort_policy::Context;
 use ringfort_s3::access_list::allows::is_by_object;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::operation::Operation;
-use ringfort_policy::Context;
 use ringfort_types::access_list::AccessList;
 use std::borrow::Cow;
 

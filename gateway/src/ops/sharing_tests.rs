@@ -1,15 +1,15 @@
 //! Reads are judged by the object that they answer.
 
 use super::*;
-use ringfort_catalog::testing::bucket;
+use crate::config::GatewayConfig;
+use crate::state::Gateway;
 use ringfort_catalog::BucketPolicy;
 use ringfort_catalog::testing::OneNode;
-use crate::config::GatewayConfig;
+use ringfort_catalog::testing::bucket;
 use ringfort_coordinator::{Change, Coordinator, InlineBody, Proposed};
+use ringfort_policy::Policy;
 use ringfort_s3::meaning::ParsedRequest;
 use ringfort_s3::sigv4::admit_anonymous;
-use crate::state::Gateway;
-use ringfort_policy::Policy;
 use ringfort_types::id::{ObjectKey, RowKey};
 use ringfort_types::labels::set_tags;
 use ringfort_types::manifest::{BodyOwner, BodyPlace, KeyState, ObjectHead};
@@ -46,7 +46,7 @@ fn get(gateway: &Arc<Gateway>, uri: &str) -> RequestContext {
 async fn put(coordinator: Arc<Coordinator>, bucket: Bucket, level: &'static str) {
     let row = RowKey::object(bucket.reference.id, ObjectKey::parse("k").unwrap());
     let operation = coordinator.operation(None);
-    let mut extensions = Vec::new();
+    let mut extensions = Default::default();
     let tags = [("level".to_owned(), level.to_owned())];
     set_tags(&mut extensions, &tags.into_iter().collect());
     let written =

@@ -4,21 +4,21 @@ use super::invocation::Invocation;
 use super::object_lock::retained;
 use super::versions::{delete_gone, made, newest_ms, put_in_front};
 use super::{RequestContext, uploads};
+use bytes::Bytes;
+use http::HeaderMap;
 use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{
     Body, BodyWriter, Change, InlineBody, OperationContext, PlacedBody, Proposed, Seen, StoredBody,
     WriteError,
 };
-use ringfort_catalog::failure::OperationError;
 use ringfort_objects::quota::{Growth, growth_of};
+use ringfort_ring::ballot::Ballot;
 use ringfort_s3::condition::{WriteCondition, WriteVerdict, evaluate_write, failed};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::etag::ETag;
 use ringfort_s3::headers::ObjectHeaders;
 use ringfort_s3::names::VersionId;
-use bytes::Bytes;
-use http::HeaderMap;
-use ringfort_ring::ballot::Ballot;
 use ringfort_types::id::{ObjectKey, RowKey};
 use ringfort_types::labels::storage_class;
 use ringfort_types::manifest::{
@@ -86,7 +86,10 @@ pub(super) struct ObjectWrite<'a> {
 
 impl<'a> ObjectWrite<'a> {
     /// Begins a write of the request's key.
-    pub(super) fn begin(call: &'a RequestContext, bucket: &Arc<Bucket>) -> Result<Self, OperationError> {
+    pub(super) fn begin(
+        call: &'a RequestContext,
+        bucket: &Arc<Bucket>,
+    ) -> Result<Self, OperationError> {
         Ok(Self {
             call,
             bucket: Arc::clone(bucket),
@@ -199,7 +202,11 @@ impl<'a> ObjectWrite<'a> {
     }
 
     /// Makes the body the object of the key, if the condition holds.
-    pub(super) async fn store(mut self, draft: Draft, mut body: Body) -> Result<Placed, OperationError> {
+    pub(super) async fn store(
+        mut self,
+        draft: Draft,
+        mut body: Body,
+    ) -> Result<Placed, OperationError> {
         let (mut place, inline) = self.place(&body).await?;
         let fresh = self.call.coordinator().operation(self.invocation(&draft));
         // The identity is as old as the chunks, but the deadline starts only now that they are all stored.

@@ -9,23 +9,25 @@ use super::authorize::Target;
 use super::uploads::{find_ended, find_open};
 use ringfort_access::authorization::identity::principal_of;
 use ringfort_access::authorization::{AccessList, Decision, NEW_OBJECT_KEYS, add_parameters};
-use ringfort_catalog::{AccessKey, Bucket};
 use ringfort_catalog::failure::OperationError;
-use ringfort_s3::access_list::{RequestedAcl, CannedAcl};
+use ringfort_catalog::{AccessKey, Bucket};
+use ringfort_policy::Context;
+use ringfort_s3::access_list::{CannedAcl, RequestedAcl};
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::headers::REDIRECT;
 use ringfort_s3::operation::Operation;
 use ringfort_s3::parameters::Parameters;
 use ringfort_s3::storage_class::{self, STANDARD};
-use ringfort_policy::Context;
 use ringfort_types::access_list::Grant;
+use ringfort_types::extensions::Extension;
+use ringfort_types::form::ExtensionTag;
 use ringfort_types::labels;
 use ringfort_types::locks::lock;
 use ringfort_types::manifest::{KeyState, OpenUpload};
 use serde::{Deserialize, Serialize};
 
-/// The tag of an [`Initiation`] in an upload's extensions. It is below 256, so older releases keep it without reading it.
-const INITIATION_TAG: u16 = 40;
+/// Older releases keep this extension of an upload without reading it.
+const INITIATION: Extension<Initiation> = Extension::new(ExtensionTag::optional(40));
 
 /// What authorization needs to know about the request that started an upload, and cannot tell from the upload's labels.
 #[derive(Default, Serialize, Deserialize)]
@@ -39,11 +41,7 @@ struct Initiation {
 impl Initiation {
     /// `None`: an older release started the upload.
     fn of(upload: &OpenUpload) -> Option<Self> {
-        let (_, bytes) = upload
-            .extensions
-            .iter()
-            .find(|(tag, _)| *tag == INITIATION_TAG)?;
-        postcard::from_bytes(bytes).ok()
+        upload.extensions.get(INITIATION).ok()?
     }
 }
 
@@ -72,9 +70,7 @@ pub(super) fn record_initiation(upload: &mut OpenUpload, key: &AccessKey, parame
         grants,
         names_standard_class: parameters.storage_class == Some(STANDARD),
     };
-    let bytes = postcard::to_allocvec(&initiation)
-        .expect("serialising plain data to a vector does not fail");
-    upload.extensions.push((INITIATION_TAG, bytes));
+    upload.extensions.set(INITIATION, Some(&initiation));
 }
 
 /// The parameters that the upload was started with.
@@ -87,7 +83,10 @@ fn parameters_of(upload: &OpenUpload) -> Parameters {
         .and_then(|name| storage_class::parse(name).ok()?);
     let redirect = upload.headers.iter().find(|(name, _)| name == REDIRECT);
     Parameters {
-        acl: Some(canned.map_or(RequestedAcl::Grants(initiation.grants), RequestedAcl::Canned)),
+        acl: Some(canned.map_or(
+            RequestedAcl::Grants(initiation.grants),
+            RequestedAcl::Canned,
+        )),
         storage_class: class.or(initiation.names_standard_class.then_some(STANDARD)),
         tags: labels::tags(&upload.extensions),
         lock: lock(&upload.extensions),

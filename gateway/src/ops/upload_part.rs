@@ -5,17 +5,17 @@
 use super::put_object::check_size;
 use super::uploads::no_such_upload;
 use super::{ATTEMPTS_MAX, RequestContext, checksums, put_header};
+use crate::exchange::{Incoming, Response, empty, pump};
+use http::StatusCode;
 use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Body, Change, InlineBody, Proposed, Seen, StoredBody, WriteError};
-use ringfort_catalog::failure::{OperationError};
-use crate::exchange::{Response, Incoming, empty, pump};
 use ringfort_objects::quota::{Growth, QuotaReservation};
 use ringfort_s3::checksum::ChecksumAlgorithm;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::etag::ETag;
 use ringfort_s3::paging::part_number;
 use ringfort_s3::payload::{BodyDigests, PayloadReader};
-use http::StatusCode;
 use ringfort_types::id::{RowKey, UploadId};
 use ringfort_types::labels::storage_class;
 use ringfort_types::manifest::{
@@ -116,7 +116,11 @@ fn check_algorithm(upload: &OpenUpload, sent: Option<ChecksumAlgorithm>) -> Resu
 }
 
 /// Refuses a part of `size` bytes that exceeds a quota, before it is read.
-pub(super) async fn check_room(call: &RequestContext, bucket: &Bucket, size: u64) -> Result<(), OperationError> {
+pub(super) async fn check_room(
+    call: &RequestContext,
+    bucket: &Bucket,
+    size: u64,
+) -> Result<(), OperationError> {
     let growth = Growth::of_bytes(size);
     call.check_room(bucket, growth, std::future::ready(Some(growth)))
         .await
@@ -155,7 +159,7 @@ pub(super) async fn store_part(
             .map(checksums::to_stored)
             .collect::<Vec<StoredChecksum>>(),
         chunks,
-        extensions: Vec::new(),
+        extensions: Default::default(),
     };
     let operation = call.coordinator().operation(None);
     // From here on an Accept that names the chunks may be sent.

@@ -3,9 +3,9 @@
 use super::copy_source::{Source, put_source_version};
 use super::upload_part::{algorithm_of, check_room, chunk_owner, require_number, store_part};
 use super::{RequestContext, checksums};
+use crate::exchange::{Copied, Response, pump, xml};
 use ringfort_catalog::Bucket;
-use ringfort_catalog::failure::{OperationError};
-use crate::exchange::{Response, Copied, pump, xml};
+use ringfort_catalog::failure::OperationError;
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::etag::ETag;
 use ringfort_s3::range::CopyRange;
@@ -14,7 +14,10 @@ use ringfort_types::labels::storage_class;
 use std::sync::Arc;
 
 /// Stores a range of another object as one part.
-pub(super) async fn upload_part_copy(call: &RequestContext, bucket: &Arc<Bucket>) -> Result<Response, OperationError> {
+pub(super) async fn upload_part_copy(
+    call: &RequestContext,
+    bucket: &Arc<Bucket>,
+) -> Result<Response, OperationError> {
     let number = require_number(call)?;
     let named = call
         .parameters

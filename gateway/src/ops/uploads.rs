@@ -2,8 +2,8 @@
 
 use super::RequestContext;
 use ringfort_catalog::Bucket;
-use ringfort_coordinator::InlineBody;
 use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::InlineBody;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_types::id::UploadId;
 use ringfort_types::manifest::{EndedUpload, KeyState, OpenUpload};
@@ -103,7 +103,7 @@ mod tests {
             headers: vec![("content-type".to_owned(), "binary/octet-stream".to_owned())],
             metadata: vec![("m".to_owned(), "v".repeat(metadata_bytes))],
             checksum: None,
-            extensions: Vec::new(),
+            extensions: Default::default(),
         }
     }
 

@@ -4,18 +4,20 @@
 //! states, bodies and chunks.
 
 use super::{ATTEMPTS_MAX, RequestContext, no_such_key, put_header};
+use bytes::Bytes;
+use http::header::{ALLOW, HeaderMap, HeaderName, LAST_MODIFIED};
 use ringfort_catalog::Bucket;
-use ringfort_coordinator::{Change, Coordinator, InlineBody, RegisterState as _, Seen, behind_rows};
 use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::{
+    Change, Coordinator, InlineBody, RegisterState as _, Seen, behind_rows,
+};
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::register::versions::Version;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::names::VersionId;
 use ringfort_s3::operation::Operation;
 use ringfort_s3::time::http_date;
 use ringfort_s3::versioning::{Versioning, id_text};
-use bytes::Bytes;
-use http::header::{ALLOW, HeaderMap, HeaderName, LAST_MODIFIED};
-use ringfort_ring::ballot::Ballot;
-use ringfort_ring::register::versions::Version;
 use ringfort_types::id::{ObjectKey, RowKey};
 use ringfort_types::manifest::{KeyState, ObjectHead};
 use std::sync::Arc;
@@ -36,7 +38,11 @@ pub(super) struct Found {
 
 impl RequestContext {
     /// The object that the request names, by a linearizable read: the newest version, or the one asked for.
-    pub(super) async fn find(&self, bucket: &Bucket, wants_body: bool) -> Result<Found, OperationError> {
+    pub(super) async fn find(
+        &self,
+        bucket: &Bucket,
+        wants_body: bool,
+    ) -> Result<Found, OperationError> {
         let (key, version) = (self.object_key()?, self.routed.version.as_ref());
         let found = find_version(self, bucket, key, version, wants_body).await;
         self.check_found(bucket, found).await

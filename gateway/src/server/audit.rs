@@ -3,12 +3,12 @@
 //! Client-supplied text is logged as a string value: the log format quotes it once, so a line feed or an escape sequence cannot
 //! break out. Headers, queries and bodies are never logged as sent: they carry signatures and secrets.
 
+use http::Method;
 use ringfort_catalog::audit::{object_name, shortened};
-use ringfort_s3::origin::Origin;
 use ringfort_s3::names::{BucketName, VersionId};
+use ringfort_s3::origin::Origin;
 use ringfort_s3::parameters::Parameters;
 use ringfort_s3::route::RoutedRequest;
-use http::Method;
 use ringfort_types::id::ObjectKey;
 use std::borrow::Cow;
 use std::net::{IpAddr, SocketAddr};

@@ -1,17 +1,17 @@
 //! Requests that web pages make through a browser: preflights are answered, and each answer says whether the page may read it.
 
-use ringfort_catalog::CatalogError;
-use ringfort_catalog::failure::{refusal};
 use crate::exchange::{Response, empty};
+use crate::state::Gateway;
+use http::header::HOST;
+use http::request::Parts;
+use http::{Method, StatusCode};
+use ringfort_catalog::CatalogError;
+use ringfort_catalog::failure::refusal;
 use ringfort_s3::cors::{CorsRequest, put_vary};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::host::website_bucket;
 use ringfort_s3::names::BucketName;
 use ringfort_s3::route::bucket_of;
-use crate::state::Gateway;
-use http::header::HOST;
-use http::request::Parts;
-use http::{Method, StatusCode};
 
 /// Answers a CORS preflight request. Browsers send it without credentials.
 ///
@@ -27,7 +27,7 @@ pub(super) async fn preflight(gateway: &Gateway, parts: &Parts) -> Result<Respon
     let bucket = found
         .map_err(|error| refusal(&error.into()))?
         .ok_or_else(|| refused("CORSResponse: Bucket not found"))?;
-    let cors = bucket.cors.as_ref().ok_or_else(not_enabled)?;
+    let cors = bucket.settings.cors.as_ref().ok_or_else(not_enabled)?;
     let mut answer = empty(StatusCode::OK);
     cors.allow(&asked, answer.headers_mut())?;
     Ok(answer)
@@ -83,7 +83,10 @@ impl Page {
                 None
             }
         };
-        let Some(cors) = bucket.as_ref().and_then(|bucket| bucket.cors.as_ref()) else {
+        let Some(cors) = bucket
+            .as_ref()
+            .and_then(|bucket| bucket.settings.cors.as_ref())
+        else {
             return;
         };
         match &self.asked {

@@ -5,9 +5,9 @@
 use super::*;
 use crate::config::GatewayConfig;
 use ringfort_coordinator::{Coordinator, CoordinatorOptions};
+use ringfort_types::id::Payload;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::error::CallError;
-use ringfort_types::id::Payload;
 use ringfort_wire::message::{Request, Response};
 use ringfort_wire::transport::{BoxFuture, Lane, Transport};
 use tokio::io::DuplexStream;

@@ -3,8 +3,13 @@
 
 use super::audit::Audit;
 use super::guard::ConnectionState;
-use crate::exchange::{Response, ResponseBody, Incoming};
+use crate::exchange::{Incoming, Response, ResponseBody};
 use crate::ops;
+use crate::state::Gateway;
+use http::header::{CONTENT_TYPE, ETAG, HeaderValue, LOCATION};
+use http::request::Parts;
+use http::{HeaderMap, StatusCode};
+use ringfort_access::sts;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::form::{
     BEHIND_BYTES_MAX, PostForm, PostPolicy, SuccessAction, boundary, encoded_key, write_posted,
@@ -16,11 +21,6 @@ use ringfort_s3::query::Query;
 use ringfort_s3::route::{RoutedRequest, bucket_of};
 use ringfort_s3::sigv4::{self, AuthRequest, FileSize, FormAuth, VerifiedRequest};
 use ringfort_s3::unsupported::refuse_unsupported_headers;
-use crate::state::Gateway;
-use ringfort_access::sts;
-use http::header::{CONTENT_TYPE, ETAG, HeaderValue, LOCATION};
-use http::request::Parts;
-use http::{HeaderMap, StatusCode};
 use std::sync::Arc;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -123,7 +123,12 @@ fn with_size(
 }
 
 /// The answer to the browser once the file is stored.
-fn told(form: &PostForm, address: &str, (bucket, key): (&str, &str), mut stored: Response) -> Response {
+fn told(
+    form: &PostForm,
+    address: &str,
+    (bucket, key): (&str, &str),
+    mut stored: Response,
+) -> Response {
     let text = |headers: &HeaderMap| {
         Some(
             headers

@@ -5,11 +5,11 @@
 //! or not at all; body bytes are counted and forwarded as they arrive. Pure: no IO, no time.
 //! RFC 9112; the tests name rows of `docs/HOSTILE-REQUESTS.md`.
 
-use ringfort_s3::error::{ErrorCode, S3Error};
-use ringfort_s3::query::TARGET_BYTES_MAX;
 use bytes::{Buf as _, Bytes, BytesMut};
 use http::header::ALLOW;
 use memchr::memmem::Finder;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::query::TARGET_BYTES_MAX;
 use std::sync::LazyLock;
 
 /// The raw header section: names, values and line endings. S3's limit of 8 KB applies after parsing; this is a little higher, to

@@ -5,10 +5,10 @@
 
 use super::connection::{self, Client, LINGER_MAX};
 use crate::metrics;
-use ringfort_s3::origin::Peer;
-use ringfort_s3::error::{ErrorCode, S3Error};
-use ringfort_tls::slots::Slot;
 use crate::state::Gateway;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::origin::Peer;
+use ringfort_tls::slots::Slot;
 use ringfort_tls::{Acceptor, Greeted, refuse_http};
 use std::net::SocketAddr;
 use std::sync::Arc;

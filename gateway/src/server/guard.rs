@@ -7,10 +7,10 @@
 
 use super::framing::{Broken, Framing};
 use crate::config::GatewayConfig;
-use ringfort_s3::error::{ErrorCode, S3Error};
-use ringfort_tls::slots::{Busy, Slot};
 use bytes::{Buf as _, BytesMut};
 use parking_lot::Mutex;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_tls::slots::{Busy, Slot};
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;

@@ -20,9 +20,9 @@ mod request;
 mod website;
 
 use crate::lifecycle::apply_rules;
-use ringfort_tls::slots::Slots;
 use crate::state::Gateway;
 use ringfort_tls::Acceptor;
+use ringfort_tls::slots::Slots;
 use ringfort_wire::transport::BoxFuture;
 use std::net::SocketAddr;
 use std::sync::Arc;

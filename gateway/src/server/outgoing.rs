@@ -151,10 +151,10 @@ impl Drop for Outgoing {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
-    use ringfort_coordinator::{BodyStream, ReadError};
     use crate::server::guard::ConnectionState;
     use futures_util::stream;
     use http_body_util::BodyExt as _;
+    use ringfort_coordinator::{BodyStream, ReadError};
 
     fn outgoing(pieces: Vec<Result<Bytes, ReadError>>, left: u64) -> Outgoing {
         let stream: BodyStream = Box::pin(stream::iter(pieces));

@@ -3,16 +3,17 @@
 use super::audit::Audit;
 use super::guard::ConnectionState;
 use super::request::prove;
-use crate::exchange::{ResponseBody, Response, Incoming};
-use ringfort_access::iam;
-use ringfort_access::query_api::{self, FORM_BYTES_MAX, QueryParameters, QueryRequest, QueryError, Reply};
-use ringfort_s3::route::bucket_of;
-use ringfort_s3::sigv4::{self, Service};
+use crate::exchange::{Incoming, Response, ResponseBody};
 use crate::state::Gateway;
-use ringfort_access::sts;
 use http::Method;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::request::Parts;
+use ringfort_access::dispatch::{action_of, dispatch};
+use ringfort_access::query_api::{
+    self, FORM_BYTES_MAX, QueryError, QueryParameters, QueryRequest, Reply,
+};
+use ringfort_s3::route::bucket_of;
+use ringfort_s3::sigv4::{self, Service};
 use sha2::{Digest as _, Sha256};
 use std::sync::Arc;
 
@@ -106,36 +107,32 @@ async fn run(
     Ok((action, reply))
 }
 
-/// The actions of a service, by AWS's names.
-const fn actions(service: Service) -> &'static [query_api::Action] {
-    match service {
-        Service::Iam => iam::ACTIONS,
-        Service::Sts => sts::ACTIONS,
-        Service::S3 => &[],
-    }
-}
-
-/// The name of the action that a form asks for, if the service has it.
-fn action_of(service: Service, form: &QueryParameters) -> Option<&'static str> {
-    let asked = form.get("Action")?;
-    let mut actions = actions(service).iter().map(|(name, ..)| *name);
-    actions.find(|action| *action == asked)
-}
-
-/// Passes the call to its service. `action` comes from [`action_of`].
-async fn dispatch(
-    service: Service,
-    action: &'static str,
-    call: &QueryRequest,
-) -> Result<Reply, QueryError> {
-    match service {
-        Service::Iam => iam::run(action, call).await,
-        Service::Sts => sts::run(action, call).await,
-        Service::S3 => Err(QueryError::no_such_action(&call.form)),
-    }
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
-#[path = "query_tests/mod.rs"]
-mod tests;
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parameters_in_the_url_go_to_sts_unless_the_request_is_for_s3() {
+        for (method, host, target, is_sts) in [
+            ("GET", "s3.test", "/?Version=1&Action=A", true),
+            ("POST", "s3.test", "/?Action=A", true),
+            ("PUT", "s3.test", "/?Action=A", false),
+            ("GET", "s3.test", "/", false),
+            ("GET", "s3.test", "/?Action=A&X-Amz-Credential=c", false),
+            ("GET", "s3.test", "/photos?Action=A", false),
+            ("GET", "photos.s3.test", "/?Action=A", false),
+        ] {
+            let request = http::Request::builder()
+                .method(method)
+                .uri(target)
+                .header("host", host);
+            let (parts, ()) = request.body(()).unwrap().into_parts();
+            assert_eq!(
+                service_of(&parts, &["s3.test".to_owned()]).is_some(),
+                is_sts,
+                "{method} {host}{target}"
+            );
+        }
+    }
+}

@@ -9,25 +9,25 @@ use super::guard::{ConnectionState, REFUSAL_HEADER};
 use super::health::health;
 use super::outgoing::{Held, Outgoing};
 use super::{query, website};
-use ringfort_catalog::AccessKey;
-use crate::exchange::{Response, ResponseBody, Incoming, Progress, caught};
+use crate::exchange::{Incoming, Progress, Response, ResponseBody, caught};
 use crate::metrics::{self, InFlight};
 use crate::ops;
-use ringfort_s3::origin::{Origin, Peer};
-use ringfort_s3::control;
-use ringfort_s3::error::{ErrorCode, S3Error};
-use ringfort_s3::headers::check_section_size;
-use ringfort_s3::meaning::ParsedRequest;
-use ringfort_s3::operation::Operation;
-use ringfort_s3::sigv4::{self, AuthRequest, VerifiedRequest};
-use ringfort_s3::unsupported::refuse_unsupported_headers;
 use crate::state::Gateway;
-use ringfort_access::sts;
 use futures_util::FutureExt as _;
 use http::header::{CONNECTION, CONTENT_TYPE, EXPECT, HeaderName, HeaderValue, SERVER};
 use http::request::Parts;
 use http::{Method, Request, StatusCode, Version};
 use http_body::Body as _;
+use ringfort_access::sts;
+use ringfort_catalog::AccessKey;
+use ringfort_s3::control;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::headers::check_section_size;
+use ringfort_s3::meaning::ParsedRequest;
+use ringfort_s3::operation::Operation;
+use ringfort_s3::origin::{Origin, Peer};
+use ringfort_s3::sigv4::{self, AuthRequest, VerifiedRequest};
+use ringfort_s3::unsupported::refuse_unsupported_headers;
 use ringfort_wire::unstoppable::Unstoppable;
 use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;
@@ -294,7 +294,12 @@ pub(super) async fn prove(
 ) -> Result<(VerifiedRequest, Arc<AccessKey>), S3Error> {
     gateway.verifier.check_allowed(auth)?;
     let (id, token) = (auth.access_key_id(), sigv4::session_token(parts)?);
-    let key = sts::signer(gateway.identities(), id.unwrap_or_default(), token.as_deref()).await?;
+    let key = sts::signer(
+        gateway.identities(),
+        id.unwrap_or_default(),
+        token.as_deref(),
+    )
+    .await?;
     let now = UNIX_EPOCH + Duration::from_millis(gateway.coordinator().environment().now_ms());
     let verified = gateway.verifier.verify(auth, parts, &key.secret, now);
     audit.note_key(&key.id, verified.is_ok());

@@ -3,24 +3,24 @@
 //! Guarantee: a visitor sees what an anonymous GetObject of the same key would return, and no more.
 
 use super::audit::Audit;
-use ringfort_catalog::failure::{refusal};
 use crate::exchange::{Response, ResponseBody, empty};
 use crate::ops;
-use ringfort_s3::origin::Origin;
+use crate::state::Gateway;
+use http::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, HOST, HeaderValue, LOCATION};
+use http::request::Parts;
+use http::{HeaderMap, Method, StatusCode};
+use ringfort_catalog::failure::refusal;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::headers::REDIRECT;
 use ringfort_s3::host::website_bucket;
 use ringfort_s3::names::{BucketName, decode_text, object_key};
 use ringfort_s3::operation::Operation;
+use ringfort_s3::origin::Origin;
 use ringfort_s3::query::Query;
 use ringfort_s3::route::RoutedRequest;
 use ringfort_s3::sigv4::admit_anonymous;
-use ringfort_s3::website::{WebsiteAction, Redirect, WebsiteRequest, Website};
+use ringfort_s3::website::{Redirect, Website, WebsiteAction, WebsiteRequest};
 use ringfort_s3::xml::escape;
-use crate::state::Gateway;
-use http::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, HOST, HeaderValue, LOCATION};
-use http::request::Parts;
-use http::{HeaderMap, Method, StatusCode};
 use std::sync::Arc;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -94,11 +94,13 @@ impl Visitor<'_> {
         // The cached bucket may be stale; it is trusted only once a storage node has confirmed it.
         let mut kept = catalog.remembered_bucket(&name);
         for _ in 0..ATTEMPTS_MAX {
-            if let Some(website) = kept.as_ref().and_then(|bucket| bucket.website.clone())
+            if let Some(website) = kept
+                .as_ref()
+                .and_then(|bucket| bucket.settings.website.clone())
                 && let Some(answer) = self.show(&name, &website, visit).await?
             {
                 let now = catalog.remembered_bucket(&name);
-                let now = now.and_then(|bucket| bucket.website.clone());
+                let now = now.and_then(|bucket| bucket.settings.website.clone());
                 if now.as_ref() == Some(&website) {
                     return Ok(answer);
                 }
@@ -107,7 +109,7 @@ impl Visitor<'_> {
             let bucket = found
                 .map_err(|error| refusal(&error.into()))?
                 .ok_or(ErrorCode::NoSuchBucket)?;
-            let website = bucket.website.clone();
+            let website = bucket.settings.website.clone();
             let website = website.ok_or(ErrorCode::NoSuchWebsiteConfiguration)?;
             if let WebsiteAction::Redirect(to) = website.begin(visit) {
                 return Ok(sent_to(&to));

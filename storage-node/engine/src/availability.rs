@@ -16,10 +16,7 @@ impl Engine {
     }
 
     /// Awaits `work`, but drops it when the disk is unavailable, and returns the reason instead.
-    pub async fn while_available<T>(
-        &self,
-        work: impl Future<Output = T>,
-    ) -> Result<T, String> {
+    pub async fn while_available<T>(&self, work: impl Future<Output = T>) -> Result<T, String> {
         tokio::select! {
             biased;
             done = work => Ok(done),

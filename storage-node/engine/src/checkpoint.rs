@@ -217,7 +217,8 @@ impl Checkpointer {
             // The older table never reached the file. Merge the newer one into it, so that it matches the current position and
             // counts.
             let newer = std::mem::take(&mut state.active);
-            let mut whole = Arc::try_unwrap(frozen).unwrap_or_else(|shared| Memtable::clone(&shared));
+            let mut whole =
+                Arc::try_unwrap(frozen).unwrap_or_else(|shared| Memtable::clone(&shared));
             whole.absorb(newer);
             state.active = whole;
         }

@@ -2,7 +2,7 @@
 
 use super::EngineError;
 use super::compare::LeafMasks;
-use super::index::lists::{ListKind, Leaf};
+use super::index::lists::{Leaf, ListKind};
 use super::index::rows::RowTable;
 use super::index::{IndexError, Snapshot};
 use super::store::{Store, as_slice, changes_in, chunk_changes_in};
@@ -152,7 +152,11 @@ fn row_changes(
         .collect()
 }
 
-fn chunk_changes(state: &super::store::State, from: &Bound<Vec<u8>>, examine: usize) -> PendingChanges {
+fn chunk_changes(
+    state: &super::store::State,
+    from: &Bound<Vec<u8>>,
+    examine: usize,
+) -> PendingChanges {
     let id = |key: &Vec<u8>| ChunkId(key[..].try_into().unwrap_or([u8::MAX; 16]));
     let from = from.as_ref().map(id);
     let changes = chunk_changes_in(state, from, examine).into_iter();

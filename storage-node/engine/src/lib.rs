@@ -10,11 +10,11 @@ mod checkpoint;
 pub mod compare;
 pub mod disk;
 mod index;
-pub mod partition_map;
 mod leaves;
 mod limits;
 mod lookup;
 mod open;
+pub mod partition_map;
 mod queue;
 mod read;
 mod reclaim;
@@ -26,7 +26,6 @@ mod segments;
 mod size;
 mod store;
 mod sync_times;
-#[cfg(test)]
 pub mod testing;
 mod tombstone_runs;
 mod types;
@@ -62,8 +61,8 @@ pub use segment::location::BodyLocation;
 pub use sync_times::SyncTimes;
 pub use types::CachePolicy;
 pub use types::{
-    ChunkFacts, ChunkOwner, CompactReport, EngineError, EngineOptions, EngineStats, CorruptContent, Mutation,
-    PartitionFacts, RecoveryReport, CorruptRange, StoredRow,
+    ChunkFacts, ChunkOwner, CompactReport, CorruptContent, CorruptRange, EngineError,
+    EngineOptions, EngineStats, Mutation, PartitionFacts, RecoveryReport, StoredRow,
 };
 
 /// The engine of one disk. Cheap to clone. Dropping the last clone writes what is queued and releases the folder, which blocks

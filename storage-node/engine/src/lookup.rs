@@ -60,8 +60,12 @@ impl Engine {
     pub fn row_now(&self, found: &FoundRow) -> RowLookup {
         let (seen, checkpoints) = self.inner.store.row_in_memory(&found.at);
         match seen {
-            RowSource::InMemory(row) => RowLookup::Is(row.map(|(row, segment)| stored(row, segment))),
-            RowSource::Below if checkpoints == found.checkpoints => RowLookup::Is(found.row.clone()),
+            RowSource::InMemory(row) => {
+                RowLookup::Is(row.map(|(row, segment)| stored(row, segment)))
+            }
+            RowSource::Below if checkpoints == found.checkpoints => {
+                RowLookup::Is(found.row.clone())
+            }
             RowSource::Below => RowLookup::Unknown,
         }
     }

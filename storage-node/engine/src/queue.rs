@@ -82,7 +82,9 @@ impl WriteQueue {
             waiting.bytes += item.payload_len();
             match item.origin {
                 RecordSource::Copied { .. } => waiting.copies.push_back(item),
-                RecordSource::Submitted | RecordSource::Recovered { .. } => waiting.submitted.push_back(item),
+                RecordSource::Submitted | RecordSource::Recovered { .. } => {
+                    waiting.submitted.push_back(item)
+                }
             }
         }
         drop(waiting);

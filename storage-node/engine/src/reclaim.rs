@@ -18,9 +18,11 @@ use super::segment::file::{HEADER_LEN, SegmentFile, segment_name};
 use super::segment::location::{Location, Position};
 use super::segment::reader::read_payload;
 use super::segment::record_format::Entry;
-use super::segment::scan::{ScanItem, Record, Scanner};
+use super::segment::scan::{Record, ScanItem, Scanner};
 use super::store::{SegmentState, State, Store};
-use super::types::{CachePolicy, CompactReport, EngineError, EngineOptions, CorruptContent, CorruptRange};
+use super::types::{
+    CachePolicy, CompactReport, CorruptContent, CorruptRange, EngineError, EngineOptions,
+};
 use crate::disk::Disk;
 use bytes::Bytes;
 use parking_lot::Mutex;

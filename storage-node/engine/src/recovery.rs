@@ -30,7 +30,7 @@ use super::queue::WriteQueue;
 use super::segment::file::{HEADER_LEN, SegmentFile, segment_name, segment_number};
 use super::segment::location::Position;
 use super::segment::record_format::{COMMIT_ALIGN, Entry, FactKey, record_len};
-use super::segment::scan::{ScanItem, Record};
+use super::segment::scan::{Record, ScanItem};
 use super::segment::writer::{Writer, write_seal};
 use super::segments::Segments;
 use super::store::{ApplyOutcome, DOUBT_NAME, DurableRecord, Facts, SegmentState, State, Store};

@@ -21,7 +21,7 @@ use super::segment::file::{HEADER_LEN, SegmentFile};
 use super::segment::location::{Location, Position};
 use super::segment::reader::{read_meta, read_payload};
 use super::segment::record_format::{Entry, FactKey};
-use super::segment::scan::{ScanItem, Record, Scanner};
+use super::segment::scan::{Record, ScanItem, Scanner};
 use super::types::EngineError;
 use super::{Engine, Inner};
 use ringfort_ring::id::PartitionId;
@@ -262,7 +262,11 @@ impl Inner {
     }
 
     /// Reports a scanned record as rotten only if the index points at it and a second read confirms the damage.
-    fn judge(&self, file: &SegmentFile, record: &Record) -> Result<Option<Corruption>, EngineError> {
+    fn judge(
+        &self,
+        file: &SegmentFile,
+        record: &Record,
+    ) -> Result<Option<Corruption>, EngineError> {
         let is_other_chunk = match &record.entry {
             Entry::Chunk { blake3, .. } => record.blake3.is_some_and(|sum| sum != *blake3),
             _ => false,

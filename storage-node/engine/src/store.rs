@@ -13,7 +13,7 @@ pub(crate) use ranges::{RowFilter, as_slice, changes_in, chunk_changes_in};
 use super::anchor::Anchor;
 use super::index::chunks::ChunkEntry;
 use super::index::digest::Digests;
-use super::index::facts::{TableCounts, FactEntry};
+use super::index::facts::{FactEntry, TableCounts};
 use super::index::rows::{RowEntry, RowTable, index_key};
 use super::index::table::Memtable;
 use super::index::{Index, IndexError, TRIES};
@@ -289,10 +289,7 @@ impl Store {
     }
 
     /// Reads the index. Any failed call, by any caller, ends all reads in progress; the next snapshot has the same data.
-    pub fn reading<T>(
-        &self,
-        read: impl Fn() -> Result<T, IndexError>,
-    ) -> Result<T, EngineError> {
+    pub fn reading<T>(&self, read: impl Fn() -> Result<T, IndexError>) -> Result<T, EngineError> {
         let mut result = read();
         for _ in 1..TRIES {
             if !matches!(result, Err(IndexError::Transient(_))) {

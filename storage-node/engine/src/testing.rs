@@ -1,4 +1,4 @@
-//! What tests beside the engine's code share.
+//! Fixtures for the tests of the engine and the node.
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 use super::{ChunkOwner, Engine, EngineOptions, Mutation};
@@ -11,16 +11,16 @@ use ringfort_types::id::{BucketId, ChunkId, ObjectKey, RowKey, UploadId};
 use ringfort_types::manifest::BodyOwner;
 use std::sync::Arc;
 
-pub(super) const BUCKET: BucketId = BucketId([7; 16]);
+pub const BUCKET: BucketId = BucketId([7; 16]);
 /// Rows go round these.
-pub(super) const PARTITIONS: u32 = 16;
+pub const PARTITIONS: u32 = 16;
 
 /// An engine that its caller drives, in small segments; each read of its index goes to the disk.
-pub(super) fn create(disk: &SimulatedDisk) -> Engine {
+pub fn create(disk: &SimulatedDisk) -> Engine {
     create_with_reserve(disk, 0)
 }
 
-pub(super) fn create_with_reserve(disk: &SimulatedDisk, reserve_bytes: u64) -> Engine {
+pub fn create_with_reserve(disk: &SimulatedDisk, reserve_bytes: u64) -> Engine {
     let options = EngineOptions {
         segment_bytes: 24 << 10,
         reserve_bytes,
@@ -32,13 +32,13 @@ pub(super) fn create_with_reserve(disk: &SimulatedDisk, reserve_bytes: u64) -> E
     Engine::create(Arc::new(disk.clone()), ids.0, ids.1, options).unwrap()
 }
 
-pub(super) fn key(number: u32) -> RowKey {
+pub fn key(number: u32) -> RowKey {
     let name = format!("photos/{number:08}.jpg");
     RowKey::object(BUCKET, ObjectKey::parse(name).unwrap())
 }
 
 /// Writes mutations in one go.
-pub(super) fn write(engine: &Engine, mutations: impl IntoIterator<Item = Mutation>) {
+pub fn write(engine: &Engine, mutations: impl IntoIterator<Item = Mutation>) {
     let commits: Vec<_> = mutations.into_iter().map(|it| engine.submit(it)).collect();
     while engine.step() {}
     for mut commit in commits {
@@ -47,7 +47,7 @@ pub(super) fn write(engine: &Engine, mutations: impl IntoIterator<Item = Mutatio
 }
 
 /// A row that names an object, or none.
-pub(crate) fn row(number: u32, time: u64, names_object: bool) -> Mutation {
+pub fn row(number: u32, time: u64, names_object: bool) -> Mutation {
     Mutation::Row {
         partition: PartitionId(number % PARTITIONS),
         epoch: Epoch(1),
@@ -58,11 +58,11 @@ pub(crate) fn row(number: u32, time: u64, names_object: bool) -> Mutation {
     }
 }
 
-pub(super) fn write_rows(engine: &Engine, numbers: std::ops::Range<u32>) {
+pub fn write_rows(engine: &Engine, numbers: std::ops::Range<u32>) {
     write(engine, numbers.map(|number| row(number, 1, true)));
 }
 
-pub(crate) fn chunk(number: u32) -> Mutation {
+pub fn chunk(number: u32) -> Mutation {
     let partition = PartitionId(number % PARTITIONS);
     let mut id = [0; 16];
     id[..4].copy_from_slice(&number.wrapping_mul(0x9e37_79b9).to_be_bytes());

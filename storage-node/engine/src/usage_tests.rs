@@ -1,8 +1,8 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 use super::*;
-use crate::disk::simulated::{Random, SimulatedDisk};
 use crate::Mutation;
+use crate::disk::simulated::{Random, SimulatedDisk};
 use crate::testing::{BUCKET, create, write};
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -34,7 +34,7 @@ fn head(version: u64, size: u64) -> Option<Box<ObjectHead>> {
         checksums: Vec::new(),
         part_count: 0,
         body: BodyPlace::Inline,
-        extensions: Vec::new(),
+        extensions: Default::default(),
     }))
 }
 
@@ -50,7 +50,7 @@ fn open(number: u64) -> OpenUpload {
         headers: Vec::new(),
         metadata: Vec::new(),
         checksum: None,
-        extensions: Vec::new(),
+        extensions: Default::default(),
     }
 }
 
@@ -99,7 +99,7 @@ impl Model {
                         md5: [0; 16],
                         checksums: Vec::new(),
                         chunks: Vec::new(),
-                        extensions: Vec::new(),
+                        extensions: Default::default(),
                     }),
                     ..PartState::default()
                 };

@@ -4,13 +4,13 @@
 //! all of them, because it is about to announce its disks. Caller-driven disks are opened one at a time, on the caller's thread.
 
 use super::{NodeConfig, NodeStartError, OpenDisk};
-use ringfort_engine::disk::os::NEW_DISK;
-use ringfort_engine::disk::watchdog::{IoKind, DiskCondition, Watchdog};
-use ringfort_engine::{Engine, EngineError, RecoveryReport};
 use crate::folders::{Held, forget_new_disk, look_into};
 use crate::replica::DiskReplica;
 use crate::replica::start::Start;
 use parking_lot::Mutex;
+use ringfort_engine::disk::os::NEW_DISK;
+use ringfort_engine::disk::watchdog::{DiskCondition, IoKind, Watchdog};
+use ringfort_engine::{Engine, EngineError, RecoveryReport};
 use ringfort_ring::id::{BootId, DiskId};
 use ringfort_ring::layout::Layout;
 use ringfort_wire::blocking::spawn_blocking;
@@ -316,7 +316,10 @@ impl Opener {
     /// Refuses a folder that may be the bare mount point of a disk.
     fn check_returned(&self, slot: &Slot) -> Result<(), NodeStartError> {
         let layout = self.layouts.borrow().clone();
-        let why = match slot.watchdog.watch(IoKind::Read, || look_into(&slot.folder)) {
+        let why = match slot
+            .watchdog
+            .watch(IoKind::Read, || look_into(&slot.folder))
+        {
             Held::Disk(id) if layout.is_some_and(|it| it.disk(id).is_some()) => return Ok(()),
             // Opening it says what is wrong.
             Held::Unknown => return Ok(()),

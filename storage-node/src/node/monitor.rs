@@ -4,8 +4,8 @@
 
 use super::Node;
 use super::disks::Slot;
-use ringfort_engine::disk::watchdog::TICK;
 use futures_util::future::join_all;
+use ringfort_engine::disk::watchdog::TICK;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;

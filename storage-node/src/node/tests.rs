@@ -3,12 +3,12 @@
 mod hung_disks;
 
 use super::*;
-use ringfort_engine::disk::DiskFile;
-use ringfort_engine::disk::simulated::SimulatedDisk;
 use crate::repair::{GarbagePace, JoinPace, ScrubPace, SweepPace};
 use crate::replica::tests::layout;
 use parking_lot::Condvar;
 use ringfort_coordinator::CoordinatorOptions;
+use ringfort_engine::disk::DiskFile;
+use ringfort_engine::disk::simulated::SimulatedDisk;
 use ringfort_ring::id::{Epoch, PartitionId};
 use ringfort_ring::layout::{DiskEntry, Member, Members, Row};
 use ringfort_types::id::Payload;

@@ -6,9 +6,9 @@
 mod homes;
 
 use super::join::Joiner;
-use ringfort_engine::EngineError;
 use crate::replica::DiskReplica;
 use homes::Homes;
+use ringfort_engine::EngineError;
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::layout::Layout;
 use std::collections::BTreeMap;

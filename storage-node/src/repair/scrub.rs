@@ -10,13 +10,13 @@ mod alone;
 mod board;
 mod mend;
 
-use ringfort_engine::scrub::{CorruptLocation, Corruption, ScrubCursor};
-use ringfort_engine::{Engine, EngineError};
 use crate::replica::DiskReplica;
 use board::{Going, Kept, Next, UnderWay};
 use mend::{Mending, describe_unmended};
 use parking_lot::Mutex;
 use ringfort_coordinator::Coordinator;
+use ringfort_engine::scrub::{CorruptLocation, Corruption, ScrubCursor};
+use ringfort_engine::{Engine, EngineError};
 use ringfort_ring::id::DiskId;
 use ringfort_wire::environment::Environment;
 use std::collections::BTreeSet;

@@ -19,9 +19,9 @@ use ringfort_ring::id::{DiskId, NodeId, PartitionId};
 use ringfort_ring::layout::Layout;
 use ringfort_ring::merkle::Leaves;
 use ringfort_ring::quorum::Replica;
+use ringfort_types::id::Payload;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::error::{CallError, NodeErrorCode};
-use ringfort_types::id::Payload;
 use ringfort_wire::message::{
     Call, ChangeCountsReply, ChangeCountsRequest, DigestsRequest, LeafSet, PartitionDigest,
 };

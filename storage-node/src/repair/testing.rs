@@ -2,10 +2,10 @@
 //! Real nodes of one disk each in one process, for the tests of repair.
 
 use super::{GarbagePace, JoinPace, ScrubPace, SweepPace};
-use ringfort_engine::EngineOptions;
 use crate::node::{Node, NodeConfig};
 use crate::replica::DiskReplica;
 use ringfort_coordinator::{Coordinator, CoordinatorOptions};
+use ringfort_engine::EngineOptions;
 use ringfort_ring::id::{ClusterId, NodeId};
 use ringfort_ring::layout::{DiskEntry, Layout, NodeEntry, Row};
 use ringfort_wire::blocking::spawn_blocking;

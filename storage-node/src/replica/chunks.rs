@@ -2,10 +2,10 @@
 
 use super::{DiskReplica, check_epoch, node_error};
 use ringfort_engine::{CachePolicy, EngineError, Mutation};
-use ringfort_wire::blocking::digest;
-use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_types::id::{BucketId, Payload};
 use ringfort_types::manifest::ChunkRef;
+use ringfort_wire::blocking::digest;
+use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{
     FetchChunkReply, FetchChunkRequest, StoreChunkReply, StoreChunkRequest,
 };

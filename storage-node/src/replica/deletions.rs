@@ -2,8 +2,8 @@
 //!
 //! Kept only in memory: a chunk forgotten in a crash is garbage that names its owner, which is how it is found.
 
-use ringfort_engine::{Engine, Mutation};
 use parking_lot::Mutex;
+use ringfort_engine::{Engine, Mutation};
 use ringfort_types::id::ChunkId;
 use std::collections::BTreeMap;
 use std::time::Duration;

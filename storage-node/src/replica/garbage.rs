@@ -3,19 +3,19 @@
 
 use super::slots::Shard;
 use super::{DiskReplica, check_epoch, node_error, stale_epoch};
+use parking_lot::MutexGuard;
 use ringfort_engine::compare::ScanBatch;
 use ringfort_engine::walk::{ScanCursor, WalkedRow};
 use ringfort_engine::{Commit, Mutation, StoredRow};
-use parking_lot::MutexGuard;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::{Clock, Timestamp};
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::register::acceptor::{Guard, Reason, Refusal};
 use ringfort_ring::register::bound;
 use ringfort_ring::register::collect::Holding;
-use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_types::id::{BucketId, ChunkId, RowKey};
 use ringfort_types::manifest::{BodyOwner, ChunkOwner, ChunkRef, KeyState};
+use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{
     DropRowsReply, DropRowsRequest, PrepareBoundRequest, PrepareReply, RaiseFloorReply,
     RaiseFloorRequest, SurveyTombstonesReply, SurveyTombstonesRequest, TOMBSTONES_MAX,

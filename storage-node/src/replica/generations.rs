@@ -4,8 +4,8 @@
 //! durable. The log is ordered: once the generation's record is durable, every Accept admitted before it is durable too, or has
 //! failed.
 
-use ringfort_engine::{Commit, Engine, EngineError, Mutation};
 use parking_lot::{RwLock, RwLockReadGuard};
+use ringfort_engine::{Commit, Engine, EngineError, Mutation};
 use ringfort_ring::id::Generation;
 use ringfort_types::id::BucketId;
 use std::collections::HashMap;

@@ -1,7 +1,7 @@
 //! Keeps the promise horizon ahead of need (DESIGN 4.2): one fsync covers a second of promises.
 
-use ringfort_engine::{Engine, EngineError};
 use parking_lot::Mutex;
+use ringfort_engine::{Engine, EngineError};
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::register::horizon::Horizon;
 use std::sync::Arc;

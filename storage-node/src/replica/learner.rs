@@ -5,17 +5,17 @@
 //! "synced" is recorded last of all.
 
 use super::{DiskReplica, node_error};
+use futures_util::future::try_join_all;
 use ringfort_engine::compare::{LeafMasks, ScanBatch};
 use ringfort_engine::{EngineError, Mutation, PartitionFacts};
-use futures_util::future::try_join_all;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Epoch, Era, Generation, PartitionId};
 use ringfort_ring::layout::{DiskStanding, Layout, Member, Members as RowMembers};
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::recover::{begins_empty, is_recovered};
-use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_types::id::{BucketId, ChunkId, Payload, RowKey};
+use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{
     FetchRowsReply, FetchRowsRequest, FetchedRow, SyncFactsReply, SyncFactsRequest,
 };

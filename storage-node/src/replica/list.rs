@@ -8,10 +8,10 @@ use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Generation, Shard};
 use ringfort_ring::placement;
 use ringfort_ring::register::acceptor::{self, Reason, Refusal, Slot};
-use ringfort_wire::error::{NodeError, NodeErrorCode};
-use ringfort_wire::glance::{mentions_uploads, object_summary};
 use ringfort_types::id::{BucketId, ObjectKey};
 use ringfort_types::manifest::{DecodeError, KeyState};
+use ringfort_wire::error::{NodeError, NodeErrorCode};
+use ringfort_wire::glance::{mentions_uploads, object_summary};
 use ringfort_wire::message::{
     After, ListEntry, ListReply, ListRequest, ListWhat, ObjectSummary, RaiseRequest,
     SPARSE_LISTING, ShardClaim, UploadSummary, common_prefix,

@@ -5,16 +5,16 @@
 //! so answers in the new epoch include all of that, durably. A sync that read while an Accept of the old epoch was still queued
 //! would miss it.
 
-use ringfort_engine::{Commit, Engine, EngineError, Mutation, PartitionFacts};
-use ringfort_engine::partition_map::PartitionMap;
 use parking_lot::{RwLock, RwLockReadGuard};
+use ringfort_engine::partition_map::PartitionMap;
+use ringfort_engine::{Commit, Engine, EngineError, Mutation, PartitionFacts};
 use ringfort_ring::class::ChunkPlacement;
 use ringfort_ring::id::{DiskId, Epoch, Era, PartitionId};
 use ringfort_ring::layout::{DiskStanding, Layout, Members as RowMembers};
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::recover::may_begin_alone;
-use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_types::id::ChunkId;
+use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::SyncStatusReply;
 use std::time::Duration;
 use tokio::sync::{Mutex, Notify, watch};

@@ -3,8 +3,8 @@
 
 use super::DiskReplica;
 use super::chunks::verify;
-use ringfort_engine::Mutation;
 use parking_lot::Mutex;
+use ringfort_engine::Mutation;
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::layout::Layout;
 use ringfort_ring::merkle::chunk_term;

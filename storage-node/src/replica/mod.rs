@@ -23,21 +23,21 @@ pub(crate) mod start;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use ringfort_engine::{Engine, EngineError, CorruptContent, Mutation, RecoveryReport};
 use generations::Generations;
 use horizon::{HorizonKeeper, cover_bad_slot};
 use lines::Lines;
 use members::Members;
 use missing::MissingChunks;
+use ringfort_engine::{CorruptContent, Engine, EngineError, Mutation, RecoveryReport};
 use ringfort_ring::control::place;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{DiskId, Epoch, Generation, PartitionId};
 use ringfort_ring::layout::Layout;
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::acceptor::{Guard, Reason, Refusal};
+use ringfort_types::id::{BucketId, ChunkId};
 use ringfort_wire::environment::Environment;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
-use ringfort_types::id::{BucketId, ChunkId};
 use ringfort_wire::message::{DiskClaim, DiskStatus, SyncStatusReply};
 use slots::Slots;
 use start::{Start, StartStanding};

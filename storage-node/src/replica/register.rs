@@ -6,10 +6,10 @@ use ringfort_engine::{Commit, EngineError, FoundRow, Mutation, Permit, RowLookup
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::level::Level;
 use ringfort_ring::register::acceptor::{self, Accepting};
-use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_types::form::level_of;
 use ringfort_types::id::{Payload, RowKey};
 use ringfort_types::manifest::KeyState;
+use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{
     AcceptReply, AcceptRequest, PrepareReply, PrepareRequest, ReadReply, ReadRequest,
 };

@@ -3,8 +3,8 @@
 //! Forgetting a promise can only raise it: a dropped entry leaves its ballot in a high-water mark that applies to every register
 //! without an entry. So memory is bounded, and a forgotten promise costs a refusal at worst.
 
-use ringfort_engine::EngineError;
 use parking_lot::{Mutex, MutexGuard};
+use ringfort_engine::EngineError;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::acceptor::Slot;
 use ringfort_types::id::RowKey;

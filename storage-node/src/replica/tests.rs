@@ -13,18 +13,18 @@ mod looks;
 mod register;
 
 use super::*;
+use futures_util::poll;
 use ringfort_engine::disk::Disk;
 use ringfort_engine::disk::simulated::SimulatedDisk;
 use ringfort_engine::{EngineOptions, FoundRow, RowLookup};
-use futures_util::poll;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{ClusterId, Epoch, Incarnation, NodeId, Shard};
 use ringfort_ring::layout::{DiskEntry, Member, Members as RowMembers, NodeEntry, Row};
 use ringfort_ring::register::acceptor::Claim;
-use ringfort_wire::environment::{OsEntropy, WallClock};
 use ringfort_types::id::{ObjectKey, Payload, RowKey};
 use ringfort_types::manifest::{BodyOwner, BodyPlace, KeyState, ObjectHead};
+use ringfort_wire::environment::{OsEntropy, WallClock};
 use ringfort_wire::message::*;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -224,7 +224,7 @@ fn state(version: Ballot, len: usize) -> bytes::Bytes {
             checksums: Vec::new(),
             part_count: 0,
             body: BodyPlace::Inline,
-            extensions: Vec::new(),
+            extensions: Default::default(),
         })),
         ..KeyState::default()
     }

@@ -2,8 +2,8 @@
 
 use ringfort_ring::layout::Layout;
 use ringfort_ring::level::Level;
-use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_types::form::level_of;
+use ringfort_wire::error::{NodeError, NodeErrorCode};
 
 /// Accepts a state only if its format may be stored now.
 pub(super) fn admit(layout: Option<&Layout>, state: &[u8]) -> Result<(), NodeError> {
@@ -31,7 +31,7 @@ mod tests {
     #[test]
     fn a_form_waits_for_its_feature_level() {
         let later = KeyState {
-            extensions: vec![(ExtensionTag::new(Level(1), 7).tag(), vec![1])],
+            extensions: vec![(ExtensionTag::new(Level(1), 7).tag(), vec![1])].into(),
             ..KeyState::default()
         };
         let mut layout = layout(DiskId::from_u128(1));

@@ -4,13 +4,13 @@ mod forms;
 mod health;
 mod usage;
 
-use ringfort_engine::CachePolicy;
 use crate::node::Node;
 use crate::replica::{DiskReplica, compare_list, list};
+use ringfort_engine::CachePolicy;
 use ringfort_ring::id::DiskId;
 use ringfort_ring::placement::read_rank;
-use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_types::id::Payload;
+use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{
     AcceptRequest, DeleteChunksReply, DeleteChunksRequest, DigestsReply, GarbageStatusReply,
     GetLayoutReply, LeafSet, NodeStatusReply, NoteChunksReply, PingReply, PrepareRequest,

@@ -10,9 +10,9 @@ use crate::clients::register::Mix;
 use crate::random::{Random, mix};
 use ringfort_control::conductor::ConductorSettings;
 use ringfort_coordinator::CoordinatorOptions;
+use ringfort_engine::EngineOptions;
 use ringfort_ring::level::Level;
 use ringfort_ring::liveness::LivenessSettings;
-use ringfort_engine::EngineOptions;
 use ringfort_storage_node::repair::{GarbagePace, JoinPace, ScrubPace, SweepPace};
 use std::time::Duration;
 

@@ -7,7 +7,6 @@ use super::calls::{Calls, Next};
 use crate::error::{CallError, NodeError, NodeErrorCode};
 use crate::frame::{Frame, FrameError, FrameType, Header, Label, Sums};
 use crate::hello::{CurrentEra, Hello, PROTOCOLS, REPORTS_TIMEOUTS, UNENCRYPTED, Welcome};
-use ringfort_types::id::Payload;
 use crate::identity::Name;
 use crate::link::{
     FrameReader, LinkError, Liveness, Outbox, Outgoing, Progress, write_frames, write_one,
@@ -20,6 +19,7 @@ use crate::transport::{Lane, Outcome};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use ringfort_ring::id::{ClusterId, NodeId};
+use ringfort_types::id::Payload;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};

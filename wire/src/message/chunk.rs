@@ -1,10 +1,10 @@
 //! Storing, fetching and deleting chunks.
 
-use ringfort_types::id::ChunkId;
-use ringfort_types::manifest::{ChunkOwner, ChunkRef};
 use ringfort_ring::id::{Epoch, PartitionId};
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::acceptor::Refusal;
+use ringfort_types::id::ChunkId;
+use ringfort_types::manifest::{ChunkOwner, ChunkRef};
 use serde::{Deserialize, Serialize};
 
 /// Store a chunk; the payload is its bytes.

@@ -1,10 +1,10 @@
 //! Comparing a listing: one replica has shown its rows, and others say whether they hold the same.
 
 use super::{After, ListEntry, ListRequest};
-use ringfort_types::id::ObjectKey;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::Shard;
 use ringfort_ring::register::acceptor::Refusal;
+use ringfort_types::id::ObjectKey;
 use serde::{Deserialize, Serialize};
 
 /// Check whether this replica would have listed the same rows. Requires feature level 1.

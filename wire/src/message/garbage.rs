@@ -3,13 +3,13 @@
 //! Every message names the epoch of its partition's row: what is learnt in one epoch is not acted on in another.
 
 use super::register::PrepareRequest;
-use ringfort_types::id::RowKey;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Epoch, PartitionId};
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::acceptor::Refusal;
 use ringfort_ring::register::collect::Holding;
+use ringfort_types::id::RowKey;
 use serde::{Deserialize, Serialize};
 
 /// The most rows in one message about tombstones: keys of 1,024 bytes fill a quarter of a frame.

@@ -2,12 +2,12 @@
 
 use super::summary::{self, ObjectSummary, UploadSummary};
 use super::versions::VersionsSummary;
-use ringfort_types::id::{BucketId, ObjectKey};
-use ringfort_types::manifest::BodyOwner;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{Epoch, Generation, PartitionId, Shard};
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::acceptor::Refusal;
+use ringfort_types::id::{BucketId, ObjectKey};
+use ringfort_types::manifest::BodyOwner;
 use serde::{Deserialize, Serialize};
 
 /// One shard of the bucket on one replica of the node asked.

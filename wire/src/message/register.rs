@@ -1,11 +1,11 @@
 //! Requests to one register of one replica.
 
-use ringfort_types::id::{BucketId, RowKey};
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{Epoch, Generation, PartitionId};
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::acceptor::{Claim, Refusal};
+use ringfort_types::id::{BucketId, RowKey};
 use serde::{Deserialize, Serialize};
 
 /// Promise a ballot, and show what is accepted.

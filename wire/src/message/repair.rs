@@ -3,12 +3,12 @@
 //! A partition's rows and chunks are summed up in the leaves of a small tree ([`ringfort_ring::merkle::LEAVES`] for each). Disks
 //! that differ in a leaf scan their rows in key order, listing only those in the differing leaves.
 
-use ringfort_types::id::{ChunkId, RowKey};
-use ringfort_types::manifest::{ChunkOwner, ChunkRef};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{BootId, DiskId, Epoch, NodeId, PartitionId};
 use ringfort_ring::quorum::Replica;
+use ringfort_types::id::{ChunkId, RowKey};
+use ringfort_types::manifest::{ChunkOwner, ChunkRef};
 use serde::{Deserialize, Serialize};
 
 /// The number of stripes. It is part of the protocol.

@@ -188,8 +188,8 @@ impl From<SentUpload> for UploadSummary {
 mod tests {
     use super::super::{ListEntry, decode, encode};
     use super::*;
-    use ringfort_types::id::ObjectKey;
     use ringfort_ring::ballot::Ballot;
+    use ringfort_types::id::ObjectKey;
 
     fn entry(
         class: Option<&str>,

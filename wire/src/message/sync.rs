@@ -3,12 +3,12 @@
 //! Answered only by a replica that votes, in exactly the epoch named: an answer from another epoch would leave out what
 //! was admitted in between.
 
-use ringfort_types::id::{BucketId, RowKey};
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Epoch, Generation, PartitionId};
 use ringfort_ring::quorum::Replica;
+use ringfort_types::id::{BucketId, RowKey};
 use serde::{Deserialize, Serialize};
 
 /// What must a new member of these partitions adopt?

@@ -7,8 +7,6 @@ mod sizes;
 
 use super::*;
 use crate::error::NodeErrorCode;
-use ringfort_types::id::{BucketId, ChunkId, ObjectKey, OperationId, RowKey, UploadId};
-use ringfort_types::manifest::{BodyOwner, ChecksumKind, ChunkOwner, ChunkRef};
 use crate::release::Release;
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -22,6 +20,8 @@ use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::acceptor::{Claim, Reason, Refusal};
 use ringfort_ring::register::collect::Holding;
 use ringfort_ring::register::versions::{Version, Versions};
+use ringfort_types::id::{BucketId, ChunkId, ObjectKey, OperationId, RowKey, UploadId};
+use ringfort_types::manifest::{BodyOwner, ChecksumKind, ChunkOwner, ChunkRef};
 
 /// What messages are filled with.
 #[derive(Clone, Debug)]

@@ -1,7 +1,7 @@
 //! How much buckets hold, as each disk counts it.
 
-use ringfort_types::id::BucketId;
 use ringfort_ring::id::{DiskId, PartitionId};
+use ringfort_types::id::BucketId;
 use serde::{Deserialize, Serialize};
 
 /// How much do these buckets hold?

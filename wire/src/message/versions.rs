@@ -4,10 +4,10 @@
 //! No process receives one that it cannot read, because overrides need [a feature level](ringfort_types::form::Form::OVERRIDES).
 
 use super::summary::{self, ObjectSummary};
-use ringfort_types::manifest::{BodyOwner, KeyState};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::overrides::Overrides;
 use ringfort_ring::register::versions::{Version, Versions};
+use ringfort_types::manifest::{BodyOwner, KeyState};
 use serde::{Deserialize, Serialize};
 
 /// What decides how the rows of a key are listed.

@@ -3,11 +3,11 @@
 use super::{Shared, Stream, error_frame, expect, finish, refuse, unavailable};
 use crate::error::{NodeError, NodeErrorCode};
 use crate::frame::{Frame, FrameType, Label};
-use ringfort_types::id::Payload;
 use crate::link::{FrameReader, LinkError, write_one};
 use crate::message::Request;
 use crate::transport::Peer;
 use futures_util::FutureExt as _;
+use ringfort_types::id::Payload;
 use std::panic::AssertUnwindSafe;
 use tokio::io::{ReadHalf, WriteHalf};
 

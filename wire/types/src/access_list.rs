@@ -1,9 +1,11 @@
 //! How the access control lists of objects, uploads and buckets are stored. Anything private to the bucket's owner has none.
 
+use crate::extensions::Extension;
 use crate::form::ExtensionTag;
-use crate::locks::{read, write};
 use crate::manifest::{DecodeError, Extensions};
 use serde::{Deserialize, Serialize};
+
+const ACCESS_LIST: Extension<AccessList> = Extension::new(ExtensionTag::ACCESS_LIST);
 
 /// Who owns something, and who else may use it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -114,13 +116,13 @@ impl Grantee {
 /// # Errors
 /// If it cannot be decoded. The list in a key's state was already validated with the state.
 pub fn access_list(extensions: &Extensions) -> Result<Option<AccessList>, DecodeError> {
-    read(extensions, ExtensionTag::ACCESS_LIST)
+    extensions.get(ACCESS_LIST)
 }
 
 /// Sets the list. One that is private to the bucket's owner is not stored.
 pub fn set_access_list(extensions: &mut Extensions, list: &AccessList, bucket_owner: &str) {
     let is_needed = *list != AccessList::private(bucket_owner);
-    write(extensions, ExtensionTag::ACCESS_LIST, is_needed.then_some(list));
+    extensions.set(ACCESS_LIST, is_needed.then_some(list));
 }
 
 #[cfg(test)]
@@ -137,7 +139,7 @@ mod tests {
         let list = AccessList::new("a", vec![Grant::full("a"), read_by_all.clone()]);
         assert_eq!(list.grants()[0], read_by_all);
         assert!(list.is_public() && !AccessList::private("a").is_public());
-        let mut extensions = vec![(7, vec![1])];
+        let mut extensions = Extensions::from(vec![(7, vec![1])]);
         set_access_list(&mut extensions, &list, "a");
         assert_eq!(
             extensions[1],
@@ -145,7 +147,7 @@ mod tests {
         );
         assert_eq!(access_list(&extensions).unwrap(), Some(list));
         set_access_list(&mut extensions, &AccessList::private("a"), "a");
-        assert_eq!(extensions, [(7, vec![1])]);
+        assert_eq!(*extensions, [(7, vec![1])]);
         assert_eq!(access_list(&extensions).unwrap(), None);
         // Another account's object in the bucket, and one that nobody is granted anything of.
         for list in [AccessList::private("b"), AccessList::new("a", Vec::new())] {
@@ -156,6 +158,6 @@ mod tests {
 
     #[test]
     fn a_list_that_cannot_be_read_is_no_private_one() {
-        assert!(access_list(&vec![(ExtensionTag::ACCESS_LIST.tag(), vec![9])]).is_err());
+        assert!(access_list(&vec![(ExtensionTag::ACCESS_LIST.tag(), vec![9])].into()).is_err());
     }
 }

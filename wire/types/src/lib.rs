@@ -2,6 +2,7 @@
 
 pub mod access_list;
 pub mod catalog;
+pub mod extensions;
 pub mod form;
 pub mod id;
 pub mod labels;

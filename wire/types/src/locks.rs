@@ -1,11 +1,16 @@
 //! How object lock is stored: the retention and the legal hold of a version, the default of a bucket, and the time that a value
 //! has to wait for. `ring` decides what they allow ([`ringfort_ring::register::lock`]).
 
+use crate::extensions::Extension;
 use crate::form::ExtensionTag;
-use crate::labels::{find, set};
 use crate::manifest::{DecodeError, Extensions, KeyState};
-use ringfort_ring::register::lock::{Held, Lock, Mode};
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use ringfort_ring::register::lock::{Held, Lock, Mode, Retention};
+use serde::{Deserialize, Serialize};
+
+const RETENTION: Extension<Retention> = Extension::new(ExtensionTag::RETENTION);
+const LEGAL_HOLD: Extension<bool> = Extension::new(ExtensionTag::LEGAL_HOLD);
+const BUCKET_LOCK: Extension<BucketLock> = Extension::new(ExtensionTag::BUCKET_LOCK);
+const NOT_BEFORE: Extension<u64> = Extension::new(ExtensionTag::NOT_BEFORE);
 
 /// The object lock of a bucket that has one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,15 +47,15 @@ pub fn lock(extensions: &Extensions) -> Lock {
 /// As [`lock`], for a state that has not been validated yet.
 pub(crate) fn read_lock(extensions: &Extensions) -> Result<Lock, DecodeError> {
     Ok(Lock {
-        retention: read(extensions, ExtensionTag::RETENTION)?,
-        legal_hold: read(extensions, ExtensionTag::LEGAL_HOLD)?,
+        retention: extensions.get(RETENTION)?,
+        legal_hold: extensions.get(LEGAL_HOLD)?,
     })
 }
 
 /// Records a version's lock.
 pub fn set_lock(extensions: &mut Extensions, lock: &Lock) {
-    write(extensions, ExtensionTag::RETENTION, lock.retention.as_ref());
-    write(extensions, ExtensionTag::LEGAL_HOLD, lock.legal_hold.as_ref());
+    extensions.set(RETENTION, lock.retention.as_ref());
+    extensions.set(LEGAL_HOLD, lock.legal_hold.as_ref());
 }
 
 /// The object lock of a bucket, from the extensions of its record; `None`: it has none.
@@ -58,19 +63,19 @@ pub fn set_lock(extensions: &mut Extensions, lock: &Lock) {
 /// # Errors
 /// If it cannot be decoded.
 pub fn bucket_lock(extensions: &Extensions) -> Result<Option<BucketLock>, DecodeError> {
-    read(extensions, ExtensionTag::BUCKET_LOCK)
+    extensions.get(BUCKET_LOCK)
 }
 
 /// Records a bucket's object lock. It can never be removed.
 pub fn set_bucket_lock(extensions: &mut Extensions, lock: &BucketLock) {
-    write(extensions, ExtensionTag::BUCKET_LOCK, Some(lock));
+    extensions.set(BUCKET_LOCK, Some(lock));
 }
 
 impl KeyState {
     /// The time before which no replica accepts this state, by its own clock; 0 if there is no such time.
     #[must_use]
     pub fn not_before_ms(&self) -> u64 {
-        let noted = read(&self.extensions, ExtensionTag::NOT_BEFORE);
+        let noted = self.extensions.get(NOT_BEFORE);
         noted.ok().flatten().unwrap_or(0)
     }
 
@@ -78,13 +83,13 @@ impl KeyState {
     pub fn wait_until(&mut self, time_ms: u64) {
         let latest = self.not_before_ms().max(time_ms);
         let noted = (latest > 0).then_some(latest);
-        write(&mut self.extensions, ExtensionTag::NOT_BEFORE, noted.as_ref());
+        self.extensions.set(NOT_BEFORE, noted.as_ref());
     }
 
     /// Clears the time that replicas had to wait for, once the state is chosen. Later writes need not wait for it, even if the
     /// clocks that let it pass were wrong.
     pub fn end_wait(&mut self) {
-        write::<u64>(&mut self.extensions, ExtensionTag::NOT_BEFORE, None);
+        self.extensions.set(NOT_BEFORE, None);
     }
 
     /// Checks this state against the lock on the newest version in `before`, which it replaces. A change that is allowed only
@@ -108,24 +113,6 @@ impl KeyState {
         };
         self.wait_until(time_ms);
         Ok(())
-    }
-}
-
-pub fn read<T: DeserializeOwned>(
-    extensions: &Extensions,
-    form: ExtensionTag,
-) -> Result<Option<T>, DecodeError> {
-    let noted = find(extensions, form).map(postcard::from_bytes);
-    noted.transpose().map_err(DecodeError::Malformed)
-}
-
-pub fn write<T: Serialize>(extensions: &mut Extensions, form: ExtensionTag, value: Option<&T>) {
-    let bytes = value.map(|value| {
-        postcard::to_allocvec(value).expect("serialising plain data to a vector does not fail")
-    });
-    match bytes {
-        Some(bytes) => set(extensions, form, bytes),
-        None => extensions.retain(|(tag, _)| *tag != form.tag()),
     }
 }
 

@@ -79,11 +79,11 @@ fn locks_have_these_bytes() {
     set_lock(&mut extensions, &lock);
     assert_eq!(
         extensions,
-        [(0x0105, vec![1, 0xac, 0x02]), (0x0106, vec![1])]
+        vec![(0x0105, vec![1, 0xac, 0x02]), (0x0106, vec![1])].into()
     );
     assert_eq!(super::lock(&extensions), lock);
     set_lock(&mut extensions, &Lock::default());
-    assert_eq!(extensions, []);
+    assert_eq!(*extensions, []);
 
     let default = DefaultRetention {
         mode: Mode::Governance,
@@ -93,13 +93,13 @@ fn locks_have_these_bytes() {
         default: Some(default),
     };
     set_bucket_lock(&mut extensions, &of_bucket);
-    assert_eq!(extensions, [(0x0107, vec![1, 0, 1, 7])]);
+    assert_eq!(*extensions, [(0x0107, vec![1, 0, 1, 7])]);
     assert_eq!(bucket_lock(&extensions), Ok(Some(of_bucket)));
     assert_eq!(bucket_lock(&Extensions::new()), Ok(None));
 
     let mut state = KeyState::default();
     state.wait_until(300);
-    assert_eq!(state.extensions, [(0x0109, vec![0xac, 0x02])]);
+    assert_eq!(*state.extensions, [(0x0109, vec![0xac, 0x02])]);
 }
 
 /// Nobody may take a version whose lock cannot be read for one that has none.
@@ -108,7 +108,7 @@ fn a_state_whose_lock_does_not_read_back_is_none() {
     let mut state = key(1, &compliance(END));
     assert_eq!(KeyState::decode(&state.encode()), Ok(state.clone()));
     if let Some(head) = &mut state.head {
-        head.extensions = vec![(ExtensionTag::RETENTION.tag(), vec![9])];
+        head.extensions = vec![(ExtensionTag::RETENTION.tag(), vec![9])].into();
     }
     assert!(matches!(
         KeyState::decode(&state.encode()),
@@ -143,9 +143,7 @@ fn what_time_has_unlocked_waits_for_it_until_it_is_chosen() {
     assert_eq!(removed.not_before_ms(), END);
 
     let mut behind = removed.clone();
-    behind
-        .extensions
-        .retain(|(tag, _)| *tag != ExtensionTag::NOT_BEFORE.tag());
+    behind.extensions.set(NOT_BEFORE, None);
     assert_eq!(behind.keep_lock(&removed, END), Ok(()));
     assert_eq!(behind.not_before_ms(), END);
 
@@ -154,5 +152,5 @@ fn what_time_has_unlocked_waits_for_it_until_it_is_chosen() {
     let mut tidy = removed.clone();
     tidy.set_versions(removed.versions().tidy().next);
     assert_eq!(tidy.keep_lock(&removed, END), Ok(()));
-    assert_eq!(tidy.extensions, []);
+    assert_eq!(*tidy.extensions, []);
 }

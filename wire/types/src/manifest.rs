@@ -5,6 +5,8 @@
 //! raises the version byte (see [`crate::form`]).
 
 use crate::access_list::access_list;
+use crate::extensions::Extension;
+pub use crate::extensions::Extensions;
 use crate::form::{ExtensionTag, check_forms, check_version, version_of};
 use crate::id::{BucketId, ChunkId, ObjectKey, OperationId, UploadId};
 use crate::locks::read_lock;
@@ -13,6 +15,9 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::register::operations::RecentOperations;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+/// The tag of the extension that names replaced chunks.
+const REPLACED: Extension<Vec<ChunkRef>> = Extension::new(ExtensionTag::optional(1));
 
 /// Why a state cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -30,9 +35,6 @@ pub enum DecodeError {
     #[error("malformed: {0}")]
     Malformed(postcard::Error),
 }
-
-/// Fields added by later releases, as tag and bytes. A release copies unknown tags below 256 unchanged.
-pub type Extensions = Vec<(u16, Vec<u8>)>;
 
 /// The value of one key's register.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
@@ -323,7 +325,10 @@ fn encode<T: Serialize + HasExtensions>(value: &T) -> Bytes {
     Bytes::from(bytes)
 }
 
-fn decode<T: DeserializeOwned + HasExtensions>(bytes: &[u8], known: &[ExtensionTag]) -> Result<T, DecodeError> {
+fn decode<T: DeserializeOwned + HasExtensions>(
+    bytes: &[u8],
+    known: &[ExtensionTag],
+) -> Result<T, DecodeError> {
     let (version, body) = bytes.split_first().ok_or(DecodeError::Empty)?;
     check_version(*version)?;
     let value: T = postcard::from_bytes(body).map_err(DecodeError::Malformed)?;
@@ -378,8 +383,6 @@ impl KeyState {
 }
 
 impl PartState {
-    /// The tag of the extension that names replaced chunks.
-    const REPLACED: u16 = 1;
     /// The most replaced chunks to remember. Any more are left to orphan collection.
     const REPLACED_MAX: usize = 8_192;
 
@@ -389,12 +392,10 @@ impl PartState {
         let mut replaced = self.replaced();
         replaced.extend(before.unwrap_or_default());
         replaced.truncate(Self::REPLACED_MAX);
-        self.extensions.retain(|(tag, _)| *tag != Self::REPLACED);
-        if !replaced.is_empty() {
-            let bytes = postcard::to_allocvec(&replaced)
-                .expect("serialising plain data to a vector does not fail");
-            self.extensions.push((Self::REPLACED, bytes));
-        }
+        self.extensions.set(
+            REPLACED,
+            Some(&replaced).filter(|chunks| !chunks.is_empty()),
+        );
     }
 
     /// Whether replacing the part would leave more chunks behind than the state can name.
@@ -420,12 +421,10 @@ impl PartState {
     /// The chunks of the parts that this one has replaced.
     #[must_use]
     pub fn replaced(&self) -> Vec<ChunkRef> {
-        let named = self
-            .extensions
-            .iter()
-            .find(|(tag, _)| *tag == Self::REPLACED);
-        named
-            .and_then(|(_, bytes)| postcard::from_bytes(bytes).ok())
+        self.extensions
+            .get(REPLACED)
+            .ok()
+            .flatten()
             .unwrap_or_default()
     }
 
@@ -438,7 +437,7 @@ impl PartState {
     /// Leaves nothing but the operations: the part's upload has ended.
     pub fn clear(&mut self) {
         self.part = None;
-        self.extensions.retain(|(tag, _)| *tag != Self::REPLACED);
+        self.extensions.set(REPLACED, None);
     }
 }
 

@@ -18,7 +18,7 @@ fn a_state_with_a_later_form_is_refused_by_whoever_does_not_know_it() {
         headers: Vec::new(),
         metadata: Vec::new(),
         checksum: None,
-        extensions: Vec::new(),
+        extensions: Extensions::new(),
     };
     let head = ObjectHead {
         version: Ballot::ZERO,
@@ -31,12 +31,12 @@ fn a_state_with_a_later_form_is_refused_by_whoever_does_not_know_it() {
         checksums: Vec::new(),
         part_count: 0,
         body: BodyPlace::Inline,
-        extensions: Vec::new(),
+        extensions: Extensions::new(),
     };
     let plain = KeyState {
         head: Some(Box::new(head)),
         uploads: vec![upload],
-        extensions: vec![(0xff, vec![1])],
+        extensions: vec![(0xff, vec![1])].into(),
         ..KeyState::default()
     };
     assert_eq!(plain.encode()[0], 1);
@@ -49,14 +49,14 @@ fn a_state_with_a_later_form_is_refused_by_whoever_does_not_know_it() {
     ];
     for place in places {
         let mut state = plain.clone();
-        *place(&mut state) = later();
+        *place(&mut state) = later().into();
         let bytes = state.encode();
         assert_eq!((bytes[0], level_of(&bytes)), (2, Some(Level(1))));
         assert_eq!(KeyState::decode(&bytes), Err(DecodeError::Form(0x01ff)));
         assert_eq!(decode::<KeyState>(&bytes, &[FORM]), Ok(state));
     }
     let part = PartState {
-        extensions: later(),
+        extensions: later().into(),
         ..PartState::default()
     };
     assert_eq!(part.encode()[0], 2);
@@ -79,10 +79,10 @@ fn a_part_remembers_the_chunks_that_it_replaced() {
         md5: [0; 16],
         checksums: Vec::new(),
         chunks: vec![chunk(n)],
-        extensions: Vec::new(),
+        extensions: Extensions::new(),
     };
     let mut state = PartState {
-        extensions: vec![(9, vec![1])],
+        extensions: vec![(9, vec![1])].into(),
         ..PartState::default()
     };
     state.replace(part(1));
@@ -94,7 +94,7 @@ fn a_part_remembers_the_chunks_that_it_replaced() {
     assert_eq!(state.part, Some(part(3)));
     state.clear();
     assert_eq!((state.replaced(), state.part.clone()), (Vec::new(), None));
-    assert_eq!(state.extensions, [(9, vec![1])]);
+    assert_eq!(*state.extensions, [(9, vec![1])]);
     state.replace(PartHead {
         chunks: vec![chunk(4); PartState::REPLACED_MAX + 2],
         ..part(4)
@@ -120,7 +120,7 @@ fn a_row_goes_only_when_nothing_is_left_to_tell() {
     assert!(old.is_collectable(NOW_MS));
     assert!(!old.is_collectable(NOW_MS - 1));
     let carrying = KeyState {
-        extensions: vec![(9, vec![])],
+        extensions: vec![(9, vec![])].into(),
         ..KeyState::default()
     };
     assert!(!carrying.is_collectable(NOW_MS));
@@ -132,7 +132,7 @@ fn a_row_goes_only_when_nothing_is_left_to_tell() {
             headers: Vec::new(),
             metadata: Vec::new(),
             checksum: None,
-            extensions: Vec::new(),
+            extensions: Extensions::new(),
         }],
         ..KeyState::default()
     };
@@ -146,7 +146,7 @@ fn a_row_goes_only_when_nothing_is_left_to_tell() {
         md5: [0; 16],
         checksums: Vec::new(),
         chunks: Vec::new(),
-        extensions: Vec::new(),
+        extensions: Extensions::new(),
     });
     assert!(!part.is_collectable());
     part.clear();
@@ -161,7 +161,7 @@ fn a_state_reads_back_and_a_newer_version_is_named() {
             ended_ms: 7,
             how: UploadEnd::Aborted,
         }],
-        extensions: vec![(9, vec![1, 2])],
+        extensions: vec![(9, vec![1, 2])].into(),
         ..KeyState::default()
     };
     let bytes = state.encode();

@@ -1,10 +1,12 @@
 //! How a key's state stores its [`Overrides`], and how readers combine them with the rows of older versions.
 
+use crate::extensions::Extension;
 use crate::form::ExtensionTag;
-use crate::locks::{read, write};
 use crate::manifest::{DecodeError, KeyState, ObjectHead};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::overrides::Overrides;
+
+const OVERRIDES: Extension<Overrides<ObjectHead>> = Extension::new(ExtensionTag::OVERRIDES);
 
 impl KeyState {
     /// The changes to older versions that their rows may not show yet. An amended head has the same inline body as its row.
@@ -15,14 +17,16 @@ impl KeyState {
     }
 
     pub(crate) fn read_overrides(&self) -> Result<Overrides<ObjectHead>, DecodeError> {
-        read(&self.extensions, ExtensionTag::OVERRIDES).map(Option::unwrap_or_default)
+        self.extensions
+            .get(OVERRIDES)
+            .map(Option::unwrap_or_default)
     }
 
     /// Records the overrides that still apply. Call it after [`KeyState::set_versions`].
     pub fn set_overrides(&mut self, mut overrides: Overrides<ObjectHead>) {
         overrides.prune(&self.versions());
         let stored = Some(&overrides).filter(|overrides| !overrides.is_empty());
-        write(&mut self.extensions, ExtensionTag::OVERRIDES, stored);
+        self.extensions.set(OVERRIDES, stored);
     }
 
     /// Whether the row of a version counts: it is older than the newest, and was not removed.

@@ -7,6 +7,7 @@
 //! An older version is a state like a key's, in a separate register: its row. The row's key is the object's key, a NUL (which no
 //! key contains) and the version's id. So rows follow their key in the index, newest first, and are in the same shard.
 
+use crate::extensions::Extension;
 use crate::form::ExtensionTag;
 use crate::id::ObjectKey;
 use crate::manifest::{DecodeError, KeyState};
@@ -14,10 +15,12 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::versions::{Version, Versions};
 use serde::{Deserialize, Serialize};
 
+const VERSIONS: Extension<Versions> = Extension::new(ExtensionTag::VERSIONS);
+
 /// Separates a key from a version's id.
 const SEPARATOR: char = '\0';
 /// The tag of the extension that holds a version's id and its [`Predecessor`]. Readers may ignore it.
-const PREDECESSOR: u16 = 1;
+const PREDECESSOR: Extension<(Ballot, Predecessor)> = Extension::new(ExtensionTag::optional(1));
 
 /// What a version knows about the versions before it. Ids only grow, so this stays true whatever is written or removed later.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -41,14 +44,10 @@ impl KeyState {
     /// Records the versions. Set `head` first. A key that has such a record keeps it for as long as it has versions, because it
     /// tells others that there may be rows.
     pub fn set_versions(&mut self, versions: Versions) {
-        let tag = ExtensionTag::VERSIONS.tag();
-        let had_note = self.extensions.iter().any(|(other, _)| *other == tag);
-        self.extensions.retain(|(other, _)| *other != tag);
-        if versions != self.plain_versions() || (had_note && !versions.is_empty()) {
-            let bytes = postcard::to_allocvec(&versions)
-                .expect("serialising plain data to a vector does not fail");
-            self.extensions.push((tag, bytes));
-        }
+        let had_note = self.extensions.bytes(ExtensionTag::VERSIONS).is_some();
+        let is_needed = versions != self.plain_versions() || (had_note && !versions.is_empty());
+        self.extensions
+            .set(VERSIONS, is_needed.then_some(&versions));
         if versions.newest.is_none() {
             // Any extension would keep the tombstone from being collected.
             self.set_predecessor(None);
@@ -58,23 +57,16 @@ impl KeyState {
     /// The predecessor of the version that this state holds, if it was recorded.
     #[must_use]
     pub fn predecessor(&self) -> Option<Predecessor> {
-        let (_, bytes) = self
-            .extensions
-            .iter()
-            .find(|(tag, _)| *tag == PREDECESSOR)?;
-        let (of, predecessor): (Ballot, Predecessor) = postcard::from_bytes(bytes).ok()?;
+        let (of, predecessor) = self.extensions.get(PREDECESSOR).ok()??;
         // A process that does not know the extension copies it to the next version.
         (self.versions().newest?.id == of).then_some(predecessor)
     }
 
     /// Records the predecessor of the version that this state holds. Call it after [`KeyState::set_versions`].
     pub fn set_predecessor(&mut self, predecessor: Option<Predecessor>) {
-        self.extensions.retain(|(tag, _)| *tag != PREDECESSOR);
-        if let Some((newest, predecessor)) = self.versions().newest.zip(predecessor) {
-            let bytes = postcard::to_allocvec(&(newest.id, predecessor))
-                .expect("serialising plain data to a vector does not fail");
-            self.extensions.push((PREDECESSOR, bytes));
-        }
+        let newest = self.versions().newest.map(|newest| newest.id);
+        self.extensions
+            .set(PREDECESSOR, newest.zip(predecessor).as_ref());
     }
 
     /// The predecessor of a version that is written over this state. A null version inherits it from the one that it replaces.
@@ -108,10 +100,7 @@ impl KeyState {
 
     /// The recorded versions. They must decode: nothing may be built on a state whose versions are unknown.
     pub(crate) fn noted_versions(&self) -> Result<Option<Versions>, DecodeError> {
-        let tag = ExtensionTag::VERSIONS.tag();
-        let noted = self.extensions.iter().find(|(other, _)| *other == tag);
-        let read = noted.map(|(_, bytes)| postcard::from_bytes(bytes));
-        read.transpose().map_err(DecodeError::Malformed)
+        self.extensions.get(VERSIONS)
     }
 
     /// The versions implied by a state that records none.

@@ -28,7 +28,7 @@ fn state(version: Ballot) -> KeyState {
             checksums: Vec::new(),
             part_count: 0,
             body: BodyPlace::Inline,
-            extensions: Vec::new(),
+            extensions: Default::default(),
         })),
         ..KeyState::default()
     }
@@ -88,7 +88,9 @@ fn what_is_said_of_versions_reads_back_and_older_releases_refuse_it() {
 #[test]
 fn a_state_whose_versions_do_not_read_back_is_refused() {
     let mut garbled = state(at(9));
-    garbled.extensions.push((ExtensionTag::VERSIONS.tag(), vec![9]));
+    garbled
+        .extensions
+        .set_bytes(ExtensionTag::VERSIONS, Some(vec![9]));
     let read = KeyState::decode(&garbled.encode());
     assert!(matches!(read, Err(DecodeError::Malformed(_))));
 }

@@ -3,11 +3,11 @@
 
 use super::identity::{caller, principal_of};
 use super::permission::Permission;
+use http::{HeaderMap, HeaderValue};
 use ringfort_catalog::{AccessKey, Bucket};
+use ringfort_policy::{Context, Request};
 use ringfort_s3::sigv4::SignatureInfo;
 use ringfort_s3::time::iso8601;
-use http::{HeaderMap, HeaderValue};
-use ringfort_policy::{Context, Request};
 use std::borrow::Cow;
 use std::net::IpAddr;
 

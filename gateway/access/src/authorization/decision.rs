@@ -91,7 +91,9 @@ pub fn decide(asked: &AccessRequest<'_>) -> Decision {
         let consent = match asked.own {
             IdentityDecision::Denied(place) => return Decision::DeniedByOwn(place),
             IdentityDecision::Outside(limit) => return Decision::OutsideLimit(limit),
-            IdentityDecision::Allowed(place) if key.owner == owner => return Decision::AllowedByOwn(place),
+            IdentityDecision::Allowed(place) if key.owner == owner => {
+                return Decision::AllowedByOwn(place);
+            }
             IdentityDecision::Allowed(_) => GrantScope::WithOwner,
             IdentityDecision::Silent => GrantScope::None,
             IdentityDecision::ByRole => identity::consent(key, level, bucket, owner),
@@ -126,8 +128,9 @@ pub fn decide(asked: &AccessRequest<'_>) -> Decision {
 
 /// Whether this is a request about the bucket's policy, from a key that can always change it.
 fn undoes_policy(key: &AccessKey, asked: &AccessRequest<'_>) -> bool {
-    let is_owners =
-        key.owner == asked.bucket.owner && key.buckets.is_none() && asked.own == IdentityDecision::ByRole;
+    let is_owners = key.owner == asked.bucket.owner
+        && key.buckets.is_none()
+        && asked.own == IdentityDecision::ByRole;
     let names = ["GetBucketPolicy", "PutBucketPolicy", "DeleteBucketPolicy"];
     is_owners && key.role == Role::Admin && names.contains(&asked.permission.name)
 }
@@ -135,11 +138,12 @@ fn undoes_policy(key: &AccessKey, asked: &AccessRequest<'_>) -> bool {
 /// Whether it shows or changes who may use a bucket.
 fn says_who_may(permission: Permission) -> bool {
     let is_bypass = permission.name == "BypassGovernanceRetention";
-    permission.name == "GetBucketPolicy" || permission.level == AccessLevel::Administer && !is_bypass
+    permission.name == "GetBucketPolicy"
+        || permission.level == AccessLevel::Administer && !is_bypass
 }
 
 fn is_restricted(bucket: &Bucket) -> bool {
-    let block = bucket.access_block.unwrap_or_default();
+    let block = bucket.access_block();
     let policy = bucket.policy.as_ref();
     block.restrict && policy.is_some_and(|policy| policy.rules.is_public())
 }
@@ -147,11 +151,11 @@ fn is_restricted(bucket: &Bucket) -> bool {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
-    use ringfort_catalog::testing::{bucket, key};
     use super::*;
     use ringfort_catalog::BucketPolicy;
-    use ringfort_s3::public_access_block::PublicAccessBlock;
+    use ringfort_catalog::testing::{bucket, key};
     use ringfort_policy::Policy;
+    use ringfort_s3::public_access_block::PublicAccessBlock;
     use std::sync::Arc;
 
     const GET: Permission = Permission {
@@ -284,7 +288,10 @@ mod tests {
                 },
             })
         };
-        let (allowed, denied) = (IdentityDecision::Allowed(place), IdentityDecision::Denied(place));
+        let (allowed, denied) = (
+            IdentityDecision::Allowed(place),
+            IdentityDecision::Denied(place),
+        );
         let (silent, silence) = (IdentityDecision::Silent, Verdict::Silent);
         let (by_own, by_bucket) = (Decision::AllowedByOwn(place), Decision::AllowedByPolicy(3));
         // In the owner's account, either is enough. A grant to the whole account still needs the user's own policies.
@@ -296,7 +303,11 @@ mod tests {
             (silent, BY_EVERYONE, by_bucket),
             (denied, BY_USER, Decision::DeniedByOwn(place)),
             (allowed, Verdict::Denied(2), Decision::DeniedByPolicy(2)),
-            (IdentityDecision::Outside(4), BY_USER, Decision::OutsideLimit(4)),
+            (
+                IdentityDecision::Outside(4),
+                BY_USER,
+                Decision::OutsideLimit(4),
+            ),
         ] {
             assert_eq!(
                 decided("b", own, policy, &[]),
@@ -310,7 +321,11 @@ mod tests {
             (allowed, BY_ACCOUNT, by_bucket),
             (silent, BY_USER, Decision::NotAllowed),
             (denied, BY_USER, Decision::DeniedByOwn(place)),
-            (IdentityDecision::Outside(4), BY_USER, Decision::OutsideLimit(4)),
+            (
+                IdentityDecision::Outside(4),
+                BY_USER,
+                Decision::OutsideLimit(4),
+            ),
         ] {
             assert_eq!(
                 decided("a", own, policy, &[]),
@@ -349,10 +364,13 @@ mod tests {
             rules: Policy::parse(text, "theirs").unwrap(),
         }));
         let mut decided = |requester: Option<&AccessKey>, restrict| {
-            bucket.access_block = Some(PublicAccessBlock {
-                restrict,
-                ..PublicAccessBlock::default()
-            });
+            bucket.settings.access_block = Some(
+                PublicAccessBlock {
+                    restrict,
+                    ..PublicAccessBlock::default()
+                }
+                .into(),
+            );
             decide(&AccessRequest {
                 requester,
                 permission: GET,

@@ -11,7 +11,7 @@ pub fn granted(
     is_of_object: bool,
     requester: Option<&AccessKey>,
 ) -> Vec<&'static str> {
-    let ignores_public = bucket.access_block.is_some_and(|block| block.ignore_acls);
+    let ignores_public = bucket.access_block().ignore_acls;
     let list = match ignores_public && list.is_public() {
         true => &list.without_public(),
         false => list,

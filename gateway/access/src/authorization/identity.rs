@@ -109,7 +109,12 @@ pub fn ask(key: &AccessKey, request: &Request<'_>) -> IdentityDecision {
 }
 
 /// What a key's own rights say about something in this bucket that `owner` owns.
-pub(crate) fn consent(key: &AccessKey, level: AccessLevel, bucket: &Bucket, owner: &str) -> GrantScope {
+pub(crate) fn consent(
+    key: &AccessKey,
+    level: AccessLevel,
+    bucket: &Bucket,
+    owner: &str,
+) -> GrantScope {
     if !allows_level(key.role, level) || key.list_excludes(bucket.name.as_str()) {
         GrantScope::None
     } else if key.owner == owner || key.list_grants(bucket) {
@@ -136,7 +141,9 @@ const fn allows_level(role: Role, level: AccessLevel) -> bool {
     match level {
         _ if matches!(role, Role::ByPolicy) => false,
         AccessLevel::Read => true,
-        AccessLevel::Write | AccessLevel::ManageBucket => matches!(role, Role::Admin | Role::ReadWrite),
+        AccessLevel::Write | AccessLevel::ManageBucket => {
+            matches!(role, Role::Admin | Role::ReadWrite)
+        }
         AccessLevel::Administer => matches!(role, Role::Admin),
     }
 }
@@ -192,13 +199,19 @@ mod tests {
             IdentityDecision::Denied(place(true, 1))
         );
         // A policy that only denies allows nothing.
-        assert_eq!(own(&reader, "GetObject", "b/k"), IdentityDecision::Outside(1));
+        assert_eq!(
+            own(&reader, "GetObject", "b/k"),
+            IdentityDecision::Outside(1)
+        );
         let narrowed = with_policies("a", &[ALL], &[READ]);
         assert_eq!(
             own(&narrowed, "GetObject", "b/k"),
             IdentityDecision::Allowed(place(false, 0))
         );
-        assert_eq!(own(&narrowed, "PutObject", "b/k"), IdentityDecision::Outside(0));
+        assert_eq!(
+            own(&narrowed, "PutObject", "b/k"),
+            IdentityDecision::Outside(0)
+        );
         // A limit grants nothing by itself.
         let nobody = with_policies("a", &[], &[ALL]);
         assert_eq!(own(&nobody, "GetObject", "b/k"), IdentityDecision::Silent);
@@ -207,16 +220,29 @@ mod tests {
             ..with_policies("a", &[], &[READ])
         };
         assert_eq!(own(&service, "GetObject", "b/k"), IdentityDecision::ByRole);
-        assert_eq!(own(&service, "PutObject", "b/k"), IdentityDecision::Outside(0));
-        assert_eq!(own(&key("a", Role::Admin, None), "X", "b"), IdentityDecision::ByRole);
-        assert_eq!(own(&key("a", Role::ByPolicy, None), "X", "b"), IdentityDecision::Silent);
+        assert_eq!(
+            own(&service, "PutObject", "b/k"),
+            IdentityDecision::Outside(0)
+        );
+        assert_eq!(
+            own(&key("a", Role::Admin, None), "X", "b"),
+            IdentityDecision::ByRole
+        );
+        assert_eq!(
+            own(&key("a", Role::ByPolicy, None), "X", "b"),
+            IdentityDecision::Silent
+        );
     }
 
     #[test]
     fn a_key_is_good_for_its_accounts_buckets_and_asks_the_owners_of_others() {
         for role in [Role::Admin, Role::ReadWrite] {
             let key = key("a", role, None);
-            for level in [AccessLevel::Read, AccessLevel::Write, AccessLevel::ManageBucket] {
+            for level in [
+                AccessLevel::Read,
+                AccessLevel::Write,
+                AccessLevel::ManageBucket,
+            ] {
                 assert_eq!(
                     consent(&key, level, &bucket("mine", "a"), "a"),
                     GrantScope::Full
@@ -260,8 +286,8 @@ mod tests {
             (Role::Admin, 4),
         ] {
             let key = key("a", role, None);
-            let may =
-                all.map(|level| consent(&key, level, &bucket("mine", "a"), "a") == GrantScope::Full);
+            let may = all
+                .map(|level| consent(&key, level, &bucket("mine", "a"), "a") == GrantScope::Full);
             assert_eq!(may.iter().filter(|may| **may).count(), allowed, "{role:?}");
             assert!(may[..allowed].iter().all(|may| *may), "{role:?}");
             assert_eq!(may_create(&key, "new"), allowed > 1);

@@ -4,6 +4,8 @@
 use ringfort_s3::configuration::Configuration;
 use ringfort_s3::operation::Operation;
 use ringfort_s3::parameters::Parameters;
+use ringfort_s3::settings::Setting;
+use std::slice::from_ref;
 
 /// One of S3's permissions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,8 +19,8 @@ impl Permission {
     /// The permission with this name, such as `s3:GetObject`, if any operation needs it.
     pub fn find(name: &str) -> Option<Self> {
         let name = name.strip_prefix("s3:")?;
-        let operations = Operation::SERVED.iter().flat_map(|operation| {
-            let of = |names_version| needed(*operation, names_version, &Parameters::default());
+        let operations = Operation::served().flat_map(|operation| {
+            let of = |names_version| needed(operation, names_version, &Parameters::default());
             of(false).into_iter().chain(of(true))
         });
         let mut all = operations.chain([BYPASS]);
@@ -62,6 +64,14 @@ const fn versioned(
     }
 }
 
+const fn level_to_change(setting: Setting) -> AccessLevel {
+    if setting.spec().controls_access {
+        AccessLevel::Administer
+    } else {
+        AccessLevel::ManageBucket
+    }
+}
+
 /// What an operation itself needs. The match is exhaustive: a new operation does not compile without its row.
 #[rustfmt::skip]
 const fn table(operation: Operation) -> OperationPermissions {
@@ -77,11 +87,9 @@ const fn table(operation: Operation) -> OperationPermissions {
         Operation::GetBucketLifecycleConfiguration => row(Read, &["GetLifecycleConfiguration"]),
         Operation::PutBucketLifecycleConfiguration | Operation::DeleteBucketLifecycle =>
             row(ManageBucket, &["PutLifecycleConfiguration"]),
-        Operation::GetBucketCors => row(Read, &["GetBucketCORS"]),
-        Operation::PutBucketCors | Operation::DeleteBucketCors => row(ManageBucket, &["PutBucketCORS"]),
-        Operation::GetBucketWebsite => row(Read, &["GetBucketWebsite"]),
-        Operation::PutBucketWebsite => row(ManageBucket, &["PutBucketWebsite"]),
-        Operation::DeleteBucketWebsite => row(ManageBucket, &["DeleteBucketWebsite"]),
+        Operation::GetSetting(setting) => row(Read, from_ref(&setting.spec().actions[0])),
+        Operation::PutSetting(setting) => row(level_to_change(setting), from_ref(&setting.spec().actions[1])),
+        Operation::DeleteSetting(setting) => row(level_to_change(setting), from_ref(&setting.spec().actions[2])),
         Operation::GetObjectLockConfiguration => row(Read, &["GetBucketObjectLockConfiguration"]),
         Operation::PutObjectLockConfiguration => row(ManageBucket, &["PutBucketObjectLockConfiguration"]),
         Operation::GetBucketOwnershipControls => row(Read, &["GetBucketOwnershipControls"]),
@@ -93,9 +101,6 @@ const fn table(operation: Operation) -> OperationPermissions {
         Operation::PutBucketPolicy => row(Administer, &["PutBucketPolicy"]),
         Operation::DeleteBucketPolicy => row(Administer, &["DeleteBucketPolicy"]),
         Operation::GetBucketPolicyStatus => row(Read, &["GetBucketPolicyStatus"]),
-        Operation::GetPublicAccessBlock => row(Read, &["GetBucketPublicAccessBlock"]),
-        Operation::PutPublicAccessBlock | Operation::DeletePublicAccessBlock =>
-            row(Administer, &["PutBucketPublicAccessBlock"]),
         Operation::GetBucketTagging => row(Read, &["GetBucketTagging"]),
         Operation::PutBucketTagging | Operation::DeleteBucketTagging => row(ManageBucket, &["PutBucketTagging"]),
         Operation::ListTagsForResource => row(Read, &["ListTagsForResource"]),
@@ -144,7 +149,9 @@ pub fn needed(
     parameters: &Parameters,
 ) -> Vec<Permission> {
     let row = match operation {
-        Operation::GetConfiguration(setting) => return vec![of_setting(setting, AccessLevel::Read)],
+        Operation::GetConfiguration(setting) => {
+            return vec![of_setting(setting, AccessLevel::Read)];
+        }
         Operation::PutConfiguration(setting) | Operation::DeleteConfiguration(setting) => {
             let is_object = setting.of == ringfort_s3::configuration::SettingScope::Object;
             let level = if is_object {
@@ -201,7 +208,11 @@ fn of_setting(setting: &Configuration, level: AccessLevel) -> Permission {
             (setting.operation, write.unwrap_or(setting.operation))
         }
     };
-    let name = if level == AccessLevel::Read { read } else { write };
+    let name = if level == AccessLevel::Read {
+        read
+    } else {
+        write
+    };
     Permission { name, level }
 }
 
@@ -233,9 +244,9 @@ mod tests {
 
     #[test]
     fn every_operation_needs_something_and_writes_need_more_than_to_read() {
-        for operation in Operation::SERVED {
+        for operation in Operation::served() {
             for names_version in [false, true] {
-                let needed = needed(*operation, names_version, &Parameters::default());
+                let needed = needed(operation, names_version, &Parameters::default());
                 assert!(!needed.is_empty(), "{operation:?}");
                 let reads = needed.iter().all(|it| it.level == AccessLevel::Read);
                 assert_eq!(reads, !operation.is_write(), "{operation:?}");

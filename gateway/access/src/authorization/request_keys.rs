@@ -1,6 +1,8 @@
 //! The condition keys that describe what an S3 request asks for. Their values come from the parsed request, so every spelling of
 //! a request gets the same decision. A policy may use any of the usual spellings of a value.
 
+use ringfort_policy::Context;
+use ringfort_ring::register::lock::Lock;
 use ringfort_s3::access_list::{RequestedAcl, grant_headers};
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::copy_source::CopySource;
@@ -11,8 +13,6 @@ use ringfort_s3::object_lock::{hold_name, mode_name};
 use ringfort_s3::ownership::ObjectOwnership;
 use ringfort_s3::parameters::Parameters;
 use ringfort_s3::time::iso8601;
-use ringfort_policy::Context;
-use ringfort_ring::register::lock::Lock;
 use ringfort_types::access_list::Grant;
 use ringfort_types::labels::Tags;
 use std::collections::BTreeSet;

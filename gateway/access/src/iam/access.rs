@@ -2,8 +2,8 @@
 
 use super::tags;
 use crate::authorization::identity::{IdentityDecision, ask};
+use crate::query_api::{QueryError, QueryParameters, QueryRequest};
 use ringfort_catalog::{AccessKey, Identity, IdentityKind, NewIdentity, Role, iam_arn};
-use crate::query_api::{QueryParameters, QueryRequest, QueryError};
 use ringfort_policy::{Context, Request};
 
 /// The access key that signed the request.
@@ -82,7 +82,9 @@ fn require_action(
     let is_allowed = match own {
         IdentityDecision::Allowed(_) => true,
         IdentityDecision::ByRole => key.role == Role::Admin && key.buckets.is_none(),
-        IdentityDecision::Denied(_) | IdentityDecision::Silent | IdentityDecision::Outside(_) => false,
+        IdentityDecision::Denied(_) | IdentityDecision::Silent | IdentityDecision::Outside(_) => {
+            false
+        }
     };
     if is_allowed && key.is_limited() && !is_read(action) {
         return Err(QueryError::denied(format!(
@@ -163,7 +165,10 @@ pub(super) fn new_principal(
 ///
 /// # Errors
 /// `AccessDenied`, whether it exists or not; `NoSuchEntity`; or if its register could not be read.
-pub(super) async fn subject(call: &QueryRequest, kind: IdentityKind) -> Result<Identity, QueryError> {
+pub(super) async fn subject(
+    call: &QueryRequest,
+    kind: IdentityKind,
+) -> Result<Identity, QueryError> {
     named(call, kind, call.form.require(name_of(kind))?).await
 }
 

@@ -4,8 +4,8 @@ use super::IamResult;
 use super::access::{arn, require, signer, subject};
 use super::paging::page;
 use super::{rename, write};
-use ringfort_catalog::{IdentityKind, NewIdentity};
 use crate::query_api::{QueryRequest, Reply};
+use ringfort_catalog::{IdentityKind, NewIdentity};
 
 const KIND: IdentityKind = IdentityKind::Group;
 

@@ -3,8 +3,8 @@
 use super::access::user_or_self;
 use super::paging::page;
 use super::{IamResult, note, own_keys};
+use crate::query_api::{QueryError, QueryRequest, Reply};
 use ringfort_catalog::{AccessKey, Identity, KeyTerms, NewKey, Role};
-use crate::query_api::{QueryRequest, QueryError, Reply};
 
 const fn status(key: &AccessKey) -> &'static str {
     match key.terms.is_inactive {

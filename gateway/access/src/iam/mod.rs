@@ -20,10 +20,10 @@ mod tags;
 mod users;
 mod write;
 
+use crate::query_api::{Action, QueryError, QueryParameters, QueryRequest, Reply};
+use futures_util::FutureExt as _;
 use ringfort_catalog::audit::{AuditEvent, excerpt};
 use ringfort_catalog::{AccessKey, IdentityError, IdentityKind};
-use crate::query_api::{Action, QueryParameters, QueryRequest, QueryError, Reply};
-use futures_util::FutureExt as _;
 
 type IamResult = Result<Reply, QueryError>;
 
@@ -255,8 +255,7 @@ mod tests {
     #[tokio::test]
     async fn the_audit_line_shows_only_what_the_action_takes() {
         let form = "RoleName=r&AssumeRolePolicyDocument=real&PolicyDocument=stray&UserName=stray";
-        let key =
-            ringfort_catalog::testing::key("root", ringfort_catalog::Role::Admin, None);
+        let key = ringfort_catalog::testing::key("root", ringfort_catalog::Role::Admin, None);
         let call = request_tests::call(&request_tests::service(), key.into(), form);
         let (_, call) = call.select(ACTIONS, "CreateRole").unwrap();
         assert_eq!(

@@ -3,8 +3,8 @@
 
 use super::access::{require, signer};
 use super::keys::no_such_key;
+use crate::query_api::{QueryError, QueryRequest};
 use ringfort_catalog::{AccessKey, KEYS_MAX, KeyTerms, NewKey, Role};
-use crate::query_api::{QueryRequest, QueryError};
 
 /// Whether a standalone key asks about itself.
 pub(super) fn are_meant(call: &QueryRequest) -> bool {

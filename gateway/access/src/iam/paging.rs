@@ -1,6 +1,6 @@
 //! Pagination with `MaxItems` and `Marker`.
 
-use crate::query_api::{QueryParameters, QueryError, Reply};
+use crate::query_api::{QueryError, QueryParameters, Reply};
 
 const ITEMS_MAX: u64 = 1000;
 const ITEMS: u64 = 100;

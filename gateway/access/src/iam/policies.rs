@@ -4,8 +4,10 @@ use super::IamResult;
 use super::access::{arn, require, require_new, signer, subject, whose};
 use super::paging::page;
 use super::{tags, write};
-use ringfort_catalog::{Identity, IdentityKind, IdentityRef, ManagedPolicy, NewIdentity, aws_policies};
-use crate::query_api::{QueryRequest, QueryError, Reply};
+use crate::query_api::{QueryError, QueryRequest, Reply};
+use ringfort_catalog::{
+    Identity, IdentityKind, IdentityRef, ManagedPolicy, NewIdentity, aws_policies,
+};
 
 /// The managed policy that the form names by its ARN, without checking the requester's permissions.
 async fn named(call: &QueryRequest) -> Result<ManagedPolicy, QueryError> {
@@ -262,7 +264,11 @@ pub(super) async fn get_of_group(call: &QueryRequest) -> IamResult {
     get_inline(call, IdentityKind::Group, "GroupName").await
 }
 
-pub(super) async fn get_inline(call: &QueryRequest, kind: IdentityKind, element: &str) -> IamResult {
+pub(super) async fn get_inline(
+    call: &QueryRequest,
+    kind: IdentityKind,
+    element: &str,
+) -> IamResult {
     let holder = subject(call, kind).await?;
     let name = call.form.require("PolicyName")?;
     let mut inline = holder.inline.iter();

@@ -3,7 +3,7 @@
 use super::paging::page;
 use super::policies::{own_policy, policy};
 use super::{IamResult, write};
-use crate::query_api::{QueryRequest, QueryError, Reply};
+use crate::query_api::{QueryError, QueryRequest, Reply};
 
 /// The number in the form, such as `v2`.
 fn number(call: &QueryRequest) -> Result<u32, QueryError> {

@@ -2,9 +2,9 @@
 
 use super::IamResult;
 use super::access::{arn, require, signer};
-use ringfort_catalog::AccessKey;
 use crate::oidc::Issuer;
-use crate::query_api::{QueryRequest, QueryError, Reply};
+use crate::query_api::{QueryError, QueryRequest, Reply};
+use ringfort_catalog::AccessKey;
 
 fn arn_of(key: &AccessKey, issuer: &Issuer) -> String {
     arn(key, &format!("oidc-provider/{}", issuer.name()))

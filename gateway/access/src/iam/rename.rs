@@ -2,8 +2,8 @@
 
 use super::IamResult;
 use super::access::{arn, require, signer, subject, whose};
-use ringfort_catalog::IdentityKind;
 use crate::query_api::{QueryRequest, Reply};
+use ringfort_catalog::IdentityKind;
 
 /// Policies match on names and paths, so the requester needs the permission for both the old ARN and the new one. `new_name`: the
 /// parameter that holds the new name.

@@ -1,10 +1,10 @@
 //! What requests to the IAM API may do.
 
 use super::run;
-use ringfort_catalog::testing::OneNode;
-use ringfort_catalog::{AccessKey, KeyTerms, IdentityKind, NewIdentity, NewKey, Role, RoleTerms};
-use crate::query_api::{QueryParameters, QueryRequest, QueryError, Reply};
 use crate::IdentityService;
+use crate::query_api::{QueryError, QueryParameters, QueryRequest, Reply};
+use ringfort_catalog::testing::OneNode;
+use ringfort_catalog::{AccessKey, IdentityKind, KeyTerms, NewIdentity, NewKey, Role, RoleTerms};
 use std::sync::Arc;
 
 const ALL: &str = r#"{"Effect": "Allow", "Action": "*", "Resource": "*"}"#;
@@ -19,7 +19,12 @@ pub(super) fn service() -> Arc<IdentityService> {
 }
 
 /// The key of a new user with a policy of this statement.
-async fn key_of(service: &IdentityService, name: &str, statement: &str, terms: KeyTerms) -> AccessKey {
+async fn key_of(
+    service: &IdentityService,
+    name: &str,
+    statement: &str,
+    terms: KeyTerms,
+) -> AccessKey {
     let (catalog, whose) = (service.catalog(), ("root", IdentityKind::User, name));
     let new = NewIdentity {
         name: name.to_owned(),
@@ -33,7 +38,11 @@ async fn key_of(service: &IdentityService, name: &str, statement: &str, terms: K
     made.await.unwrap()
 }
 
-pub(super) fn call(service: &Arc<IdentityService>, key: Arc<AccessKey>, form: &str) -> QueryRequest {
+pub(super) fn call(
+    service: &Arc<IdentityService>,
+    key: Arc<AccessKey>,
+    form: &str,
+) -> QueryRequest {
     QueryRequest {
         service: Arc::clone(service),
         form: QueryParameters::parse(form.as_bytes()).unwrap(),
@@ -45,7 +54,11 @@ pub(super) fn call(service: &Arc<IdentityService>, key: Arc<AccessKey>, form: &s
 }
 
 /// What the IAM API answers to this form, signed with the key.
-async fn ask(service: &Arc<IdentityService>, key: &AccessKey, form: &str) -> Result<Reply, QueryError> {
+async fn ask(
+    service: &Arc<IdentityService>,
+    key: &AccessKey,
+    form: &str,
+) -> Result<Reply, QueryError> {
     let key = service.catalog().access_key(&key.id).await.unwrap();
     let call = call(service, key.unwrap(), form);
     run(call.form.get("Action").unwrap(), &call).await
@@ -71,7 +84,10 @@ async fn who_may_rename_itself_may_not_take_any_name_or_path() {
         let form = format!("Action=UpdateUser&UserName=alice&{change}");
         assert_eq!(code(&service, &alice, &form).await, expected, "{change}");
     }
-    let users = service.catalog().identities("root", IdentityKind::User).await;
+    let users = service
+        .catalog()
+        .identities("root", IdentityKind::User)
+        .await;
     let users = users.unwrap();
     assert_eq!(
         (users[0].name.as_str(), users[0].path.as_str()),

@@ -4,8 +4,8 @@ use super::IamResult;
 use super::access::{arn, new_principal, require, signer, subject};
 use super::paging::page;
 use super::write;
+use crate::query_api::{QueryError, QueryParameters, QueryRequest, Reply};
 use ringfort_catalog::{Identity, IdentityKind, RoleTerms};
-use crate::query_api::{QueryParameters, QueryRequest, QueryError, Reply};
 
 const KIND: IdentityKind = IdentityKind::Role;
 const SESSION_S: u32 = 3_600;

@@ -4,8 +4,8 @@ use super::IamResult;
 use super::access::{subject, whose};
 use super::paging::page;
 use super::policies::own_policy;
+use crate::query_api::{QueryError, QueryParameters, QueryRequest, Reply};
 use ringfort_catalog::IdentityKind;
-use crate::query_api::{QueryParameters, QueryRequest, QueryError, Reply};
 
 /// The tags in a form.
 ///

@@ -4,8 +4,8 @@ use super::IamResult;
 use super::access::{arn, new_principal, require, signer, subject, user_or_self};
 use super::paging::page;
 use super::{own_keys, rename, write};
+use crate::query_api::{QueryError, QueryRequest, Reply};
 use ringfort_catalog::{IdentityKind, QUOTAS};
-use crate::query_api::{QueryRequest, QueryError, Reply};
 
 const KIND: IdentityKind = IdentityKind::User;
 
@@ -105,7 +105,10 @@ pub(super) async fn account_summary(call: &QueryRequest) -> IamResult {
         ),
         (
             "Groups",
-            catalog.identities(account, IdentityKind::Group).await?.len(),
+            catalog
+                .identities(account, IdentityKind::Group)
+                .await?
+                .len(),
         ),
         (
             "Roles",

@@ -1,8 +1,8 @@
 //! Writes users, groups and policies as they appear in IAM's responses.
 
-use ringfort_catalog::{Identity, IdentityKind, ManagedPolicy, PolicyVersion};
 use crate::query_api::Reply;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use ringfort_catalog::{Identity, IdentityKind, ManagedPolicy, PolicyVersion};
 
 /// The contents of `User`, `Group` or `Role`.
 pub(super) fn identity(reply: &mut Reply, kind: IdentityKind, identity: &Identity) {

@@ -59,7 +59,10 @@ fn a_token_counts_for_its_audience_and_its_time() {
     assert_eq!(judged(|_| {}), Ok(()));
     assert_eq!(judged(|it| it["aud"] = json!(["x", "store"])), Ok(()));
     assert_eq!(judged(|it| it["nbf"] = json!(NOW_S + SKEW_S)), Ok(()));
-    assert_eq!(judged(|it| it["exp"] = json!(NOW_S)), Err(TokenError::Expired));
+    assert_eq!(
+        judged(|it| it["exp"] = json!(NOW_S)),
+        Err(TokenError::Expired)
+    );
     let invalid = |change: fn(&mut Value)| match judged(change) {
         Err(TokenError::Invalid(why)) => why,
         other => panic!("{other:?}"),

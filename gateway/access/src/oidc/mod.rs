@@ -10,10 +10,10 @@ mod jwt;
 mod keys;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
-pub mod testing;
+mod testing;
 
 pub use issuer::Issuer;
-use jwt::{UnverifiedClaims, ProviderKey};
+use jwt::{ProviderKey, UnverifiedClaims};
 use keys::{KeyLookup, KeySetCache};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -72,7 +72,11 @@ impl Providers {
     ///
     /// # Errors
     /// See [`TokenError`].
-    pub(crate) async fn identify(&self, token: &str, now_ms: u64) -> Result<WebIdentity, TokenError> {
+    pub(crate) async fn identify(
+        &self,
+        token: &str,
+        now_ms: u64,
+    ) -> Result<WebIdentity, TokenError> {
         // Clients send a token file as it is.
         let token = token.trim_start_matches('\u{feff}').trim();
         let hint = UnverifiedClaims::read(token)?;
@@ -153,7 +157,10 @@ impl Provider {
         }
     }
 
-    fn without_asking(&self, known: Option<ProviderKey>) -> Result<Option<ProviderKey>, TokenError> {
+    fn without_asking(
+        &self,
+        known: Option<ProviderKey>,
+    ) -> Result<Option<ProviderKey>, TokenError> {
         match known.is_some() || self.keys.lock().are_known() {
             true => Ok(known),
             false => Err(TokenError::Unreachable),

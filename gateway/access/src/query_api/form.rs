@@ -132,15 +132,15 @@ fn decode(raw: &str) -> Option<String> {
 mod tests {
     use super::*;
 
-#[test]
-fn fuzz_query_api_forms() {
-    let example = "Action=TagUser&MaxItems=10&Tags.member.1.Key=a+%C3%A9&Tags.member.2.Key=b";
-    ringfort_fuzz::fuzz("IAM and STS forms", &[example], |input| {
-        let form = QueryParameters::parse(input)?;
-        let _ = form.list("Tags", Some("Key"));
-        form.number("MaxItems")
-    });
-}
+    #[test]
+    fn fuzz_query_api_forms() {
+        let example = "Action=TagUser&MaxItems=10&Tags.member.1.Key=a+%C3%A9&Tags.member.2.Key=b";
+        ringfort_fuzz::fuzz("IAM and STS forms", &[example], |input| {
+            let form = QueryParameters::parse(input)?;
+            let _ = form.list("Tags", Some("Key"));
+            form.number("MaxItems")
+        });
+    }
 
     #[test]
     fn parameters_and_lists_are_decoded() {

@@ -12,15 +12,15 @@ pub use error::QueryError;
 pub use form::{FORM_BYTES_MAX, QueryParameters};
 pub use reply::{Reply, answer, refusal};
 
-use crate::authorization::RequestFacts;
-use ringfort_catalog::AccessKey;
-use ringfort_s3::origin::Origin;
-use ringfort_s3::sigv4::SignatureInfo;
 use crate::IdentityService;
+use crate::authorization::RequestFacts;
 use futures_util::future::BoxFuture;
 use http::HeaderMap;
 use http::header::{REFERER, USER_AGENT};
+use ringfort_catalog::AccessKey;
 use ringfort_policy::Context;
+use ringfort_s3::origin::Origin;
+use ringfort_s3::sigv4::SignatureInfo;
 use std::sync::Arc;
 
 /// An action: AWS's name for it, the parameters that it takes, and its handler.
@@ -44,11 +44,7 @@ impl QueryRequest {
     ///
     /// # Errors
     /// `InvalidAction`, or `ValidationError`.
-    pub fn select(
-        &self,
-        actions: &[Action],
-        name: &str,
-    ) -> Result<(Handler, Self), QueryError> {
+    pub fn select(&self, actions: &[Action], name: &str) -> Result<(Handler, Self), QueryError> {
         let found = actions.iter().find(|(known, ..)| *known == name);
         let (_, parameters, handler) =
             found.ok_or_else(|| QueryError::no_such_action(&self.form))?;

@@ -1,11 +1,11 @@
 //! Answers as query APIs write them: `<ActionResponse><ActionResult>…`, or `<ErrorResponse>`.
 
 use super::error::QueryError;
+use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
+use http::{Response, StatusCode};
 use ringfort_s3::sigv4::Service;
 use ringfort_s3::time::iso8601;
 use ringfort_s3::xml::escape::push_text;
-use http::{Response, StatusCode};
-use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 
 /// What an action answers: the inside of its result. Most that change something answer nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -3,10 +3,10 @@
 use super::session_arn;
 use super::session_policies::{POLICY_CHARS_MAX, SessionPolicies};
 use super::token::{Claims, RoleSource, SessionSource, Trailer, fingerprint, seal};
-use ringfort_catalog::audit::{AuditEvent, excerpt};
 use crate::authorization::identity::{IdentityDecision, ask, caller, principal_of};
+use crate::query_api::{QueryError, QueryParameters, QueryRequest, Reply};
+use ringfort_catalog::audit::{AuditEvent, excerpt};
 use ringfort_catalog::{AccessKey, Identity, IdentityKind, Role, read_role_arn};
-use crate::query_api::{QueryParameters, QueryRequest, QueryError, Reply};
 use ringfort_policy::{Grant, Request, SESSION_CLAIMS, Verdict, account_id};
 use std::ops::RangeInclusive;
 
@@ -142,7 +142,11 @@ fn is_session_name(name: &str) -> bool {
 }
 
 /// How long the credentials should last.
-fn duration(form: &QueryParameters, default_s: u64, allowed: RangeInclusive<u64>) -> Result<u64, QueryError> {
+fn duration(
+    form: &QueryParameters,
+    default_s: u64,
+    allowed: RangeInclusive<u64>,
+) -> Result<u64, QueryError> {
     let asked = form.number("DurationSeconds")?;
     let lasts_s = asked.unwrap_or(default_s.min(*allowed.end()));
     match allowed.contains(&lasts_s) {
@@ -304,7 +308,9 @@ fn may_assume(trust: Verdict, own: IdentityDecision, is_admin: bool, is_of_accou
         IdentityDecision::Denied(_) | IdentityDecision::Outside(_) => false,
         IdentityDecision::Allowed(_) => true,
         IdentityDecision::ByRole if is_admin => true,
-        IdentityDecision::ByRole | IdentityDecision::Silent => is_of_account && grant > Grant::Account,
+        IdentityDecision::ByRole | IdentityDecision::Silent => {
+            is_of_account && grant > Grant::Account
+        }
     }
 }
 
@@ -382,7 +388,10 @@ mod tests {
             policy: 0,
             statement: 0,
         };
-        let (allowed, denied) = (IdentityDecision::Allowed(place), IdentityDecision::Denied(place));
+        let (allowed, denied) = (
+            IdentityDecision::Allowed(place),
+            IdentityDecision::Denied(place),
+        );
         for (trust, own, is_admin, is_of_account, may) in [
             (account, IdentityDecision::ByRole, true, true, true),
             (account, IdentityDecision::ByRole, false, true, false),
@@ -422,7 +431,9 @@ mod tests {
         let code = |more: &str| {
             let text = format!("RoleArn=arn:aws:iam::a:role/r&{more}");
             let form = QueryParameters::parse(text.as_bytes()).unwrap();
-            AssumeRoleParameters::read(&form).err().map(|error| error.code)
+            AssumeRoleParameters::read(&form)
+                .err()
+                .map(|error| error.code)
         };
         assert_eq!(code("RoleSessionName=ab"), None);
         assert_eq!(code("RoleSessionName=a"), Some("ValidationError"));

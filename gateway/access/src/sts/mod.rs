@@ -13,9 +13,9 @@ mod web_identity;
 
 pub use requester::signer;
 
-use ringfort_catalog::AccessKey;
-use crate::query_api::{Action, QueryRequest, QueryError, Reply};
+use crate::query_api::{Action, QueryError, QueryRequest, Reply};
 use futures_util::FutureExt as _;
+use ringfort_catalog::AccessKey;
 use ringfort_policy::account_id;
 
 /// Every action. Handlers and policies see only the parameters that are listed here.

@@ -1,13 +1,13 @@
 //! Resolves a request's credentials to an access key or a session.
 
-use super::token::{self, Claims, VerifiedToken, RoleSource, SessionSource};
+use super::token::{self, Claims, RoleSource, SessionSource, VerifiedToken};
+use crate::IdentityService;
+use ringfort_catalog::failure::refusal;
 use ringfort_catalog::{
-    AccessKey, Catalog, KeyTerms, IdentityRef, Principal, RateLimit, Role, Session, SessionRole,
+    AccessKey, Catalog, IdentityRef, KeyTerms, Principal, RateLimit, Role, Session, SessionRole,
     SessionSeed,
 };
-use ringfort_catalog::failure::refusal;
 use ringfort_s3::error::{ErrorCode, S3Error};
-use crate::IdentityService;
 use std::sync::Arc;
 
 /// How far the clock of the gateway that created a key may be ahead of one that issued a token. Deleting a key takes longer.

@@ -1,8 +1,8 @@
 //! The parameters `Policy` and `PolicyArns`, which restrict a session
 //! (<https://docs.aws.amazon.com/IAM/latest/UserGuide/access_policies.html#policies_session>).
 
+use crate::query_api::{QueryError, QueryParameters};
 use ringfort_catalog::{Catalog, IdentityError, IdentityRef};
-use crate::query_api::{QueryParameters, QueryError};
 use ringfort_policy::Policy;
 
 pub(super) const POLICY_CHARS_MAX: usize = 2_048;

@@ -10,10 +10,10 @@
 //! secret = HMAC-SHA256(key, "ringfort session secret 1" | SHA-256(source's secret) | payload), its first 30 bytes in base64
 //! ```
 
-use ringfort_catalog::{AccessKey, IdentityRef};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use hmac::{Hmac, KeyInit as _, Mac as _};
+use ringfort_catalog::{AccessKey, IdentityRef};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 

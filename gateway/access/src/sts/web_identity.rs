@@ -1,10 +1,10 @@
 //! AssumeRoleWithWebIdentity (<https://docs.aws.amazon.com/STS/latest/APIReference/API_AssumeRoleWithWebIdentity.html>): a caller
 //! with a token from an OpenID Connect provider needs no access key.
 
-use super::assume::{Requester, AssumeRoleParameters};
+use super::assume::{AssumeRoleParameters, Requester};
+use crate::oidc::{TokenError, WebIdentity};
+use crate::query_api::{QueryError, QueryRequest, Reply};
 use ringfort_catalog::IdentityKind;
-use crate::oidc::{WebIdentity, TokenError};
-use crate::query_api::{QueryRequest, QueryError, Reply};
 use ringfort_policy::{Caller, Grant, Request, Verdict, Who};
 
 impl From<TokenError> for QueryError {

@@ -2,7 +2,7 @@
 
 use super::tests::{make, user};
 use super::*;
-use crate::record::BINDINGS_TAG;
+use crate::identities::bindings::BINDINGS;
 use crate::testing::{OneNode, layout};
 use crate::{Catalog, NewKey, Role};
 use ringfort_coordinator::{Coordinator, CoordinatorOptions};
@@ -36,8 +36,14 @@ async fn create_role(catalog: &Catalog) -> Identity {
 }
 
 async fn is_trusted(catalog: &Catalog, name: &str) -> bool {
-    let user = catalog.identity("root", IdentityKind::User, name).await.unwrap();
-    let role = catalog.identity("root", IdentityKind::Role, "r").await.unwrap();
+    let user = catalog
+        .identity("root", IdentityKind::User, name)
+        .await
+        .unwrap();
+    let role = catalog
+        .identity("root", IdentityKind::Role, "r")
+        .await
+        .unwrap();
     let caller = Caller {
         account: "root",
         who: Who::User(name),
@@ -85,7 +91,7 @@ async fn a_policy_of_an_older_release_follows_a_rename() {
     make(&catalog, user("ann")).await;
     create_role(&catalog).await;
     let unbind = |role: &mut Identity| {
-        role.extensions.retain(|(tag, _)| *tag != BINDINGS_TAG);
+        role.extensions.set(BINDINGS, None);
         Ok(())
     };
     catalog

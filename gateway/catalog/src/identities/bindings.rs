@@ -7,29 +7,31 @@ use super::error::IdentityError;
 use super::record::{Identity, IdentityKind};
 use super::rules::{check_name, name_bytes_max};
 use crate::access_keys::ROOT_ACCOUNT;
-use crate::record::{BINDINGS_TAG, RecordError, read_extension, write_extension};
+use crate::record::{RecordError, read_extension};
 use crate::{AccessKey, Catalog, CatalogError};
 use futures_util::TryStreamExt as _;
 use ringfort_policy::{Bindings, Policy, PrincipalName, account_id};
+use ringfort_types::extensions::Extension;
+use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::Extensions;
 use std::collections::HashMap;
 use tokio::sync::OnceCell;
 
+/// The ids of a policy's principals, with the hash of its text. A release that skips this matches them by name.
+pub(crate) const BINDINGS: Extension<([u8; 32], Bindings)> =
+    Extension::new(ExtensionTag::optional(50));
+
 /// The bindings that were stored for this document. An older release can replace a document and leave its bindings behind.
-pub(crate) fn read(
-    extensions: &Extensions,
-    document: &str,
-) -> Result<Bindings, RecordError> {
-    let stored: Option<([u8; 32], Bindings)> =
-        read_extension(extensions, BINDINGS_TAG, "its principals")?;
+pub(crate) fn read(extensions: &Extensions, document: &str) -> Result<Bindings, RecordError> {
+    let stored = read_extension(extensions, BINDINGS, "its principals")?;
     let current = stored.filter(|(hash, _)| *hash == hash_of(document));
     Ok(current.map(|(_, bindings)| bindings).unwrap_or_default())
 }
 
 /// Replaces the stored bindings.
 pub(crate) fn write(extensions: &mut Extensions, document: &str, bindings: &Bindings) {
-    let stored = (!bindings.is_empty()).then(|| (hash_of(document), bindings));
-    write_extension(extensions, BINDINGS_TAG, stored);
+    let stored = (!bindings.is_empty()).then(|| (hash_of(document), bindings.clone()));
+    extensions.set(BINDINGS, stored.as_ref());
 }
 
 fn hash_of(document: &str) -> [u8; 32] {
@@ -174,7 +176,12 @@ impl PrincipalResolver<'_> {
     }
 
     /// The id to bind a name to; `None`: nobody has the name.
-    async fn id(&self, account: &str, kind: IdentityKind, name: &str) -> IdentityResult<Option<String>> {
+    async fn id(
+        &self,
+        account: &str,
+        kind: IdentityKind,
+        name: &str,
+    ) -> IdentityResult<Option<String>> {
         let mut found = None;
         if check_name(kind.name(), name, name_bytes_max(kind)).is_ok() {
             match self.catalog.identity(account, kind, name).await {

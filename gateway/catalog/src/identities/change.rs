@@ -175,7 +175,11 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchEntity`; or if the register could not be changed.
-    pub async fn delete_inline(&self, whose: (&str, IdentityKind, &str), policy: &str) -> IdentityResult<()> {
+    pub async fn delete_inline(
+        &self,
+        whose: (&str, IdentityKind, &str),
+        policy: &str,
+    ) -> IdentityResult<()> {
         let change = |identity: &mut Identity| {
             let before = identity.inline.len();
             identity.inline.retain(|(name, _)| name != policy);
@@ -192,7 +196,12 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchEntity`; or if the register could not be read.
-    pub async fn link_to_policy(&self, account: &str, name: &str, is_of_aws: bool) -> IdentityResult<IdentityRef> {
+    pub async fn link_to_policy(
+        &self,
+        account: &str,
+        name: &str,
+        is_of_aws: bool,
+    ) -> IdentityResult<IdentityRef> {
         if is_of_aws {
             return managed::link_to(name).ok_or_else(|| missing("policy of AWS", name));
         }
@@ -207,11 +216,16 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchEntity`, `LimitExceeded`; or if the register could not be changed.
-    pub async fn attach(&self, whose: (&str, IdentityKind, &str), policy: &IdentityRef) -> IdentityResult<()> {
+    pub async fn attach(
+        &self,
+        whose: (&str, IdentityKind, &str),
+        policy: &IdentityRef,
+    ) -> IdentityResult<()> {
         let change = |identity: &mut Identity| {
             // Policies cannot be renamed, so any other with this name was deleted. AWS's may share a name with the account's.
-            let is_gone =
-                |link: &IdentityRef| link.name == policy.name && link.is_of_aws() == policy.is_of_aws();
+            let is_gone = |link: &IdentityRef| {
+                link.name == policy.name && link.is_of_aws() == policy.is_of_aws()
+            };
             identity.attached.retain(|link| !is_gone(link));
             link_in(&mut identity.attached, &policy.name, &policy.id)
         };
@@ -223,7 +237,11 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchEntity` if it is not attached; or if the register could not be changed.
-    pub async fn detach(&self, whose: (&str, IdentityKind, &str), policy: &IdentityRef) -> IdentityResult<()> {
+    pub async fn detach(
+        &self,
+        whose: (&str, IdentityKind, &str),
+        policy: &IdentityRef,
+    ) -> IdentityResult<()> {
         let change = |identity: &mut Identity| {
             let before = identity.attached.len();
             identity.attached.retain(|link| link != policy);

@@ -12,7 +12,12 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchEntity`, `DeleteConflict`; or if the register could not be changed.
-    pub async fn delete_identity(&self, account: &str, kind: IdentityKind, name: &str) -> IdentityResult<()> {
+    pub async fn delete_identity(
+        &self,
+        account: &str,
+        kind: IdentityKind,
+        name: &str,
+    ) -> IdentityResult<()> {
         let deleted = self.remove_unused((account, kind, name)).await;
         self.settled(deleted).await
     }
@@ -74,7 +79,12 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchEntity`; or if a register could not be changed, in which case the call should be repeated.
-    pub async fn purge_identity(&self, account: &str, kind: IdentityKind, name: &str) -> IdentityResult<()> {
+    pub async fn purge_identity(
+        &self,
+        account: &str,
+        kind: IdentityKind,
+        name: &str,
+    ) -> IdentityResult<()> {
         let removed = match kind == IdentityKind::Group {
             true => self.remove_group(account, name).await,
             false => self.remove_with_keys((account, kind, name)).await,
@@ -130,7 +140,11 @@ impl Catalog {
                 continue;
             };
             // The keys of a renamed user may still carry its old name.
-            if self.identity_by(account, IdentityKind::User, link).await?.is_none() {
+            if self
+                .identity_by(account, IdentityKind::User, link)
+                .await?
+                .is_none()
+            {
                 self.forget_key(&key.id).await?;
             }
         }

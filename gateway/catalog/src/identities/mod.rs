@@ -32,7 +32,7 @@ pub use error::IdentityError;
 pub use managed::aws_policies;
 pub use principal::{NamedPolicy, Principal};
 pub use record::iam_arn;
-pub use record::{Identity, KeyTerms, IdentityKind, IdentityRef, ManagedPolicy, PolicyVersion};
+pub use record::{Identity, IdentityKind, IdentityRef, KeyTerms, ManagedPolicy, PolicyVersion};
 pub use restore::KnownIds;
 pub use role::RoleTerms;
 pub use role::{SessionSeed, read_role_arn};

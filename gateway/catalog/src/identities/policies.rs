@@ -137,7 +137,12 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchEntity`; or if the register could not be changed.
-    pub async fn set_default_version(&self, account: &str, name: &str, number: u32) -> IdentityResult<()> {
+    pub async fn set_default_version(
+        &self,
+        account: &str,
+        name: &str,
+        number: u32,
+    ) -> IdentityResult<()> {
         let change = |policy: &mut ManagedPolicy| {
             policy
                 .version(number)
@@ -153,7 +158,12 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchEntity`, `DeleteConflict`; or if the register could not be changed.
-    pub async fn delete_policy_version(&self, account: &str, name: &str, number: u32) -> IdentityResult<()> {
+    pub async fn delete_policy_version(
+        &self,
+        account: &str,
+        name: &str,
+        number: u32,
+    ) -> IdentityResult<()> {
         let change = |policy: &mut ManagedPolicy| {
             policy
                 .version(number)

@@ -60,7 +60,10 @@ impl Catalog {
                 limits,
             },
             Some(link) => {
-                let Some(user) = self.identity_by(&key.owner, IdentityKind::User, link).await? else {
+                let Some(user) = self
+                    .identity_by(&key.owner, IdentityKind::User, link)
+                    .await?
+                else {
                     return Ok(None);
                 };
                 key.role = Role::ByPolicy;
@@ -83,7 +86,11 @@ impl Catalog {
     async fn policies_of_user(&self, user: &Identity) -> Result<Vec<NamedPolicy>, CatalogError> {
         let groups: Vec<Option<Identity>> = stream::iter(user.groups.clone())
             .map(|link| {
-                async move { self.identity_by(&user.account, IdentityKind::Group, &link).await }.boxed()
+                async move {
+                    self.identity_by(&user.account, IdentityKind::Group, &link)
+                        .await
+                }
+                .boxed()
             })
             .buffered(READS_AT_ONCE)
             .try_collect()

@@ -1,13 +1,17 @@
 //! The stored form of users, groups and managed policies, and of the access key fields added after the first release.
 
-use crate::record::{
-    BUCKET_OWNERS_TAG, KeyRecord, Record, RecordError, read_extension, records, write_extension,
-};
+use crate::record::{KeyRecord, Record, RecordError, read_extension, records};
 use ringfort_policy::account_id;
+use ringfort_types::extensions::Extension;
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::Extensions;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+
+const KEY_TERMS: Extension<KeyTerms> = Extension::new(ExtensionTag::KEY_TERMS);
+/// The owners of an access key's buckets. A release that skips this matches them by name.
+const BUCKET_OWNERS: Extension<BTreeMap<String, String>> =
+    Extension::new(ExtensionTag::optional(51));
 
 /// The kinds of identity that can have policies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -189,12 +193,8 @@ impl KeyTerms {
     }
 
     fn write_to(&self, extensions: &mut Extensions) {
-        write_extension(extensions, BUCKET_OWNERS_TAG, self.bucket_owners.as_ref());
-        write_extension(
-            extensions,
-            ExtensionTag::KEY_TERMS.tag(),
-            (!self.are_plain()).then_some(self),
-        );
+        extensions.set(BUCKET_OWNERS, self.bucket_owners.as_ref());
+        extensions.set(KEY_TERMS, (!self.are_plain()).then_some(self));
     }
 }
 
@@ -204,10 +204,9 @@ impl KeyRecord {
     /// # Errors
     /// If they cannot be decoded.
     pub(crate) fn terms(&self) -> Result<KeyTerms, RecordError> {
-        let terms: Option<KeyTerms> =
-            read_extension(&self.extensions, ExtensionTag::KEY_TERMS.tag(), "its terms")?;
+        let terms: Option<KeyTerms> = read_extension(&self.extensions, KEY_TERMS, "its terms")?;
         Ok(KeyTerms {
-            bucket_owners: read_extension(&self.extensions, BUCKET_OWNERS_TAG, "its buckets")?,
+            bucket_owners: read_extension(&self.extensions, BUCKET_OWNERS, "its buckets")?,
             ..terms.unwrap_or_default()
         })
     }
@@ -251,7 +250,7 @@ mod tests {
         let bytes = encode(&record);
         assert_eq!(bytes[0], 2);
         assert_eq!(decode::<KeyRecord>(&bytes).unwrap().terms().unwrap(), terms);
-        record.extensions = vec![(ExtensionTag::KEY_TERMS.tag(), vec![7])];
+        record.extensions = vec![(ExtensionTag::KEY_TERMS.tag(), vec![7])].into();
         assert!(record.terms().is_err());
     }
 

@@ -152,7 +152,11 @@ impl Catalog {
                 }
                 Ok(())
             };
-            let whose = (member.account.as_str(), IdentityKind::User, member.name.as_str());
+            let whose = (
+                member.account.as_str(),
+                IdentityKind::User,
+                member.name.as_str(),
+            );
             match self.change_identity(whose, change).await {
                 Ok(_) | Err(IdentityError::NoSuchEntity(_)) => {}
                 Err(error) => return Err(error),

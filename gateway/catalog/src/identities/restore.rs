@@ -42,7 +42,11 @@ impl Catalog {
         Ok(true)
     }
 
-    async fn ids_of(&self, account: &str, kind: IdentityKind) -> Result<HashSet<String>, CatalogError> {
+    async fn ids_of(
+        &self,
+        account: &str,
+        kind: IdentityKind,
+    ) -> Result<HashSet<String>, CatalogError> {
         let all = self.identities(account, kind).await?;
         Ok(all.into_iter().map(|identity| identity.id).collect())
     }

@@ -11,9 +11,12 @@ use crate::key_rules::{check_owner, draw_id};
 use crate::record::RecordError;
 use crate::{Catalog, CatalogError};
 use ringfort_policy::{Policy, PrincipalName, account_id};
+use ringfort_types::extensions::Extension;
 use ringfort_types::form::ExtensionTag;
 use serde::{Deserialize, Serialize};
 use std::ops::RangeInclusive;
+
+const ROLE_TERMS: Extension<StoredRole> = Extension::new(ExtensionTag::ROLE_TERMS);
 
 /// The range that a role's session limit must be in, as in IAM.
 const SESSION_S: RangeInclusive<u32> = 3_600..=43_200;
@@ -81,19 +84,13 @@ impl Identity {
     }
 
     fn stored(&self) -> Result<StoredRole, CatalogError> {
-        let tag = ExtensionTag::ROLE_TERMS.tag();
-        let noted = self.extensions.iter().find(|(known, _)| *known == tag);
-        let read = noted.and_then(|(_, bytes)| postcard::from_bytes(bytes).ok());
-        read.ok_or_else(|| self.malformed("its terms"))
+        let stored = self.extensions.get(ROLE_TERMS).ok().flatten();
+        stored.ok_or_else(|| self.malformed("its terms"))
     }
 
     /// Replaces the role's part of the record. Extensions written by later releases are kept.
     fn store(&mut self, stored: &StoredRole) {
-        let tag = ExtensionTag::ROLE_TERMS.tag();
-        let bytes = postcard::to_allocvec(stored)
-            .expect("serialising plain data to a vector does not fail");
-        self.extensions.retain(|(known, _)| *known != tag);
-        self.extensions.push((tag, bytes));
+        self.extensions.set(ROLE_TERMS, Some(stored));
     }
 
     /// Who may assume the role.
@@ -339,7 +336,7 @@ mod tests {
         assert_eq!(role.role_terms().unwrap(), terms());
         assert_eq!(role.session_seed().unwrap(), [7; 32]);
         assert_eq!(role.trust().unwrap().statements.len(), 1);
-        role.extensions.clear();
+        role.extensions.set(ROLE_TERMS, None);
         assert!(role.role_terms().is_err());
     }
 
@@ -347,7 +344,9 @@ mod tests {
     fn a_change_of_the_terms_keeps_what_a_later_release_has_noted() {
         let mut role = role(&[]);
         let later = (u16::MAX, vec![1, 2, 3]);
-        role.extensions.insert(0, later.clone());
+        role.extensions = [std::slice::from_ref(&later), &role.extensions]
+            .concat()
+            .into();
         let mut stored = role.stored().unwrap();
         stored.terms.session_max_s = 7_200;
         role.store(&stored);

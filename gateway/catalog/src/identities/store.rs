@@ -5,7 +5,7 @@ use super::record::{Identity, IdentityKind, IdentityRef, ManagedPolicy};
 use super::rules::{POLICIES_MAX, count_max};
 use crate::access_keys::{ATTEMPTS_MAX, NAMES_A_PAGE, READS_AT_ONCE};
 use crate::record::{self, Record};
-use crate::registers::{RegisterValue, CasOutcome};
+use crate::registers::{CasOutcome, RegisterValue};
 use crate::{Catalog, CatalogError};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -47,10 +47,7 @@ pub(crate) enum Entity {
 
 impl Entity {
     /// Decodes a register; `None`: it holds none of these.
-    pub(crate) fn read(
-        name: &str,
-        value: &[u8],
-    ) -> Option<Result<Self, record::RecordError>> {
+    pub(crate) fn read(name: &str, value: &[u8]) -> Option<Result<Self, record::RecordError>> {
         let kind = name.strip_prefix(PREFIX)?.split('/').nth(1)?;
         let identity = |kind| record::decode(value).map(|it| Self::Identity(kind, it));
         match kind {
@@ -117,9 +114,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If the registers could not be listed.
-    pub(crate) async fn accounts_with_identities(
-        &self,
-    ) -> Result<Vec<String>, CatalogError> {
+    pub(crate) async fn accounts_with_identities(&self) -> Result<Vec<String>, CatalogError> {
         let folders = self.registers.folders(PREFIX).await?;
         Ok(folders.iter().filter_map(|it| account_of(it)).collect())
     }

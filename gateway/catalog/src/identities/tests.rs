@@ -22,7 +22,10 @@ fn register_of(user: &str) -> String {
     store::register(ACCOUNT, IdentityKind::User.name(), user)
 }
 
-pub(super) async fn make(catalog: &Catalog, (account, kind, name): (&str, IdentityKind, &str)) -> Identity {
+pub(super) async fn make(
+    catalog: &Catalog,
+    (account, kind, name): (&str, IdentityKind, &str),
+) -> Identity {
     let new = NewIdentity {
         name: name.to_owned(),
         ..NewIdentity::default()
@@ -77,7 +80,10 @@ async fn a_rename_keeps_what_is_changed_meanwhile() {
         .unwrap();
     assert!(node.was_interrupted());
     assert_eq!(names(&one, IdentityKind::User).await, ["bob2"]);
-    let renamed = one.identity(ACCOUNT, IdentityKind::User, "bob2").await.unwrap();
+    let renamed = one
+        .identity(ACCOUNT, IdentityKind::User, "bob2")
+        .await
+        .unwrap();
     assert_eq!(renamed.attached, []);
     assert_eq!((renamed.keys.len(), renamed.path.as_str()), (1, "/team/"));
     let key = one.stored_key(&renamed.keys[0]).await.unwrap().unwrap();
@@ -136,7 +142,10 @@ async fn a_name_that_is_taken_changes_nothing() {
         let renamed = catalog.rename_identity(user("bob"), name, Some("/x/"));
         assert!(renamed.await.is_err(), "{name}");
     }
-    let bob = catalog.identity(ACCOUNT, IdentityKind::User, "bob").await.unwrap();
+    let bob = catalog
+        .identity(ACCOUNT, IdentityKind::User, "bob")
+        .await
+        .unwrap();
     assert_eq!(bob.path, "/");
     assert_eq!(names(&catalog, IdentityKind::User).await, ["bob", "eve"]);
 }
@@ -225,7 +234,10 @@ async fn members_stay_in_a_group_that_is_renamed() {
         make(&catalog, group("ops")).await;
         add().await.unwrap();
         for name in [name, "ops"] {
-            let group = catalog.identity(ACCOUNT, IdentityKind::Group, name).await.unwrap();
+            let group = catalog
+                .identity(ACCOUNT, IdentityKind::Group, name)
+                .await
+                .unwrap();
             let members = catalog.members(&group).await.unwrap();
             assert_eq!(members.len(), 1, "{name}");
         }
@@ -251,11 +263,17 @@ async fn a_backup_brings_nothing_back_that_has_another_name_by_now() {
     let saved = [
         (
             IdentityKind::User,
-            catalog.identity(ACCOUNT, IdentityKind::User, "bob").await.unwrap(),
+            catalog
+                .identity(ACCOUNT, IdentityKind::User, "bob")
+                .await
+                .unwrap(),
         ),
         (
             IdentityKind::Group,
-            catalog.identity(ACCOUNT, IdentityKind::Group, "eng").await.unwrap(),
+            catalog
+                .identity(ACCOUNT, IdentityKind::Group, "eng")
+                .await
+                .unwrap(),
         ),
     ];
     catalog
@@ -361,7 +379,9 @@ async fn an_account_has_room_for_so_many_groups() {
         name: "one-more".to_owned(),
         ..NewIdentity::default()
     };
-    let made = catalog.create_identity(ACCOUNT, IdentityKind::Group, new).await;
+    let made = catalog
+        .create_identity(ACCOUNT, IdentityKind::Group, new)
+        .await;
     assert!(matches!(made, Err(IdentityError::LimitExceeded(_))));
     make(&catalog, user("bob")).await;
 }

@@ -2,7 +2,7 @@
 
 use super::change::IdentityResult;
 use super::error::IdentityError;
-use super::record::{Identity, KeyTerms, IdentityKind, IdentityRef};
+use super::record::{Identity, IdentityKind, IdentityRef, KeyTerms};
 use super::rules::KEYS_MAX;
 use crate::{AccessKey, Catalog, CatalogError, NewKey, Role};
 
@@ -75,7 +75,9 @@ impl Catalog {
     pub async fn delete_any_key(&self, id: &str) -> IdentityResult<()> {
         let key = self.stored_key(id).await?;
         let user = match key.as_ref().map(|key| (&key.owner, &key.terms.user)) {
-            Some((account, Some(link))) => self.identity_by(account, IdentityKind::User, link).await?,
+            Some((account, Some(link))) => {
+                self.identity_by(account, IdentityKind::User, link).await?
+            }
             _ => None,
         };
         match user {
@@ -98,7 +100,11 @@ impl Catalog {
             user.keys.retain(|known| known != id);
             Ok(())
         };
-        let whose = (user.account.as_str(), IdentityKind::User, user.name.as_str());
+        let whose = (
+            user.account.as_str(),
+            IdentityKind::User,
+            user.name.as_str(),
+        );
         match self.change_identity(whose, change).await {
             Ok(_) | Err(IdentityError::NoSuchEntity(_)) => Ok(()),
             Err(error) => Err(error),

@@ -1,12 +1,12 @@
 //! Keys and buckets for tests.
 
-    use crate::{AccessKey, Bucket, NamedPolicy, Principal, Role};
-    use ringfort_coordinator::BucketRef;
-    use ringfort_s3::names::BucketName;
-    use ringfort_s3::ownership::ObjectOwnership;
-    use ringfort_s3::versioning::Versioning;
-    use ringfort_policy::Policy;
-    use std::sync::Arc;
+use crate::{AccessKey, Bucket, NamedPolicy, Principal, Role};
+use ringfort_coordinator::BucketRef;
+use ringfort_policy::Policy;
+use ringfort_s3::names::BucketName;
+use ringfort_s3::ownership::ObjectOwnership;
+use ringfort_s3::versioning::Versioning;
+use std::sync::Arc;
 
 /// An access key with this role.
 pub fn key(owner: &str, role: Role, buckets: Option<&[&str]>) -> AccessKey {
@@ -60,14 +60,11 @@ pub fn bucket(name: &str, owner: &str) -> Bucket {
         created_ms: 0,
         versioning: Versioning::Unversioned,
         lifecycle: None,
-        cors: None,
-        website: None,
+        settings: Default::default(),
         lock: None,
         quota: Default::default(),
         rate_limit: Default::default(),
         policy: None,
-        access_block: None,
         sharing: crate::Sharing::new(ObjectOwnership::default(), owner),
     }
 }
-

@@ -2,4 +2,4 @@
 
 mod survey;
 
-pub use survey::{ExpiryCandidate, Page, ScanCursor, ExpiryScan, ExpiryKind};
+pub use survey::{ExpiryCandidate, ExpiryKind, ExpiryScan, Page, ScanCursor};

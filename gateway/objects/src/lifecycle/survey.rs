@@ -1,14 +1,16 @@
 //! Scans a bucket page by page and reports what the rules will remove, and when.
 
+use futures_util::FutureExt as _;
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_catalog::Bucket;
 use ringfort_coordinator::{
     AfterVersion, Coordinator, ListQuery, Listed, ListedVersion, ReadError, VersionQuery,
 };
-use ringfort_s3::lifecycle::{NoncurrentPosition, LifecycleDay, ScheduledExpiry, Lifecycle, Rule, RuleTarget};
-use ringfort_s3::versioning::Versioning;
-use futures_util::FutureExt as _;
-use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_ring::ballot::Ballot;
+use ringfort_s3::lifecycle::{
+    Lifecycle, LifecycleDay, NoncurrentPosition, Rule, RuleTarget, ScheduledExpiry,
+};
+use ringfort_s3::versioning::Versioning;
 use ringfort_types::id::{ObjectKey, RowKey};
 use ringfort_types::labels::{self, Tags};
 use ringfort_types::manifest::KeyState;
@@ -331,7 +333,10 @@ impl ExpiryScan<'_> {
         Ok(())
     }
 
-    async fn judge_all(&self, candidates: Vec<Candidate>) -> Result<Vec<ExpiryCandidate>, ReadError> {
+    async fn judge_all(
+        &self,
+        candidates: Vec<Candidate>,
+    ) -> Result<Vec<ExpiryCandidate>, ReadError> {
         let found: Vec<Option<ExpiryCandidate>> = stream::iter(candidates)
             .map(|candidate| async move { self.judge(&candidate).await }.boxed())
             .buffered(READS_AT_ONCE)
@@ -425,10 +430,16 @@ mod tests {
             after: After::Prefix("k\0".to_owned()),
             ..ScanCursor::START
         };
-        let judged = [found("j", ExpiryKind::Object), found("k", ExpiryKind::OlderVersion)];
+        let judged = [
+            found("j", ExpiryKind::Object),
+            found("k", ExpiryKind::OlderVersion),
+        ];
         assert_eq!(within.clone().past(&judged), behind);
         // The versions of this key have not been evaluated yet.
-        let others = [found("j", ExpiryKind::OlderVersion), found("k", ExpiryKind::Object)];
+        let others = [
+            found("j", ExpiryKind::OlderVersion),
+            found("k", ExpiryKind::Object),
+        ];
         assert_eq!(within.clone().past(&others), within);
         assert_eq!(ScanCursor::START.past(&judged), ScanCursor::START);
     }

@@ -8,13 +8,14 @@ mod ledger;
 
 pub use ledger::Growth;
 
-use ringfort_catalog::{Bucket, Catalog, CatalogError, Quota};
-use ringfort_coordinator::{BucketRef, Proposed, WriteError};
 use crate::metrics;
-use ringfort_s3::error::{ErrorCode, S3Error};
-use ringfort_s3::versioning::Versioning;
 use ledger::Ledger;
 use parking_lot::Mutex;
+use ringfort_catalog::{Bucket, Catalog, CatalogError, Quota};
+use ringfort_coordinator::{BucketRef, Proposed, WriteError};
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::versioning::Versioning;
+use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::BucketId;
 use ringfort_types::manifest::KeyState;
 use ringfort_wire::message::Usage;
@@ -100,7 +101,7 @@ impl Quotas {
     /// The room for a write in a bucket.
     pub async fn room(self: &Arc<Self>, bucket: &Bucket) -> QuotaReservation {
         let mut limits = Vec::new();
-        if self.catalog.may_have_quotas() {
+        if self.catalog.supports(ExtensionTag::QUOTA) {
             let account = self.of_account(&bucket.owner).await;
             let of_bucket = Holder::Bucket(bucket.reference.id);
             let of_account = Holder::Account(bucket.owner.clone());

@@ -6,15 +6,15 @@
 
 mod version;
 
-use ringfort_catalog::{Catalog, CatalogError};
-use ringfort_coordinator::{AfterVersion, ListedVersion, ReadError, VersionQuery};
-use ringfort_s3::names::{BucketName, VersionId};
 use futures_util::TryStreamExt as _;
 use futures_util::future::join_all;
 use ringfort_admin::verify::{
     UncheckedBucket, UnreadableVersion, VerifyPage, VerifyReport, VerifyRequest,
 };
+use ringfort_catalog::{Catalog, CatalogError};
+use ringfort_coordinator::{AfterVersion, ListedVersion, ReadError, VersionQuery};
 use ringfort_ring::ballot::Ballot;
+use ringfort_s3::names::{BucketName, VersionId};
 use ringfort_types::id::ObjectKey;
 use ringfort_wire::message::After;
 use serde::{Deserialize, Serialize};

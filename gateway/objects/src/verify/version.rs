@@ -1,8 +1,8 @@
 //! Reads one version back. A failure counts only if the version is still there afterwards, because a deletion takes its chunks
 //! with it.
 
-use ringfort_coordinator::{BucketRef, Coordinator, ReadError};
 use futures_util::future::try_join_all;
+use ringfort_coordinator::{BucketRef, Coordinator, ReadError};
 use ringfort_ring::register::versions::Version;
 use ringfort_types::id::{ObjectKey, RowKey};
 use ringfort_types::manifest::{BodyPlace, ChunkRef, KeyState};

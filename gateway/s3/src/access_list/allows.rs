@@ -96,7 +96,9 @@ fn allows(list: &AccessList, asker: AclRequester<'_>, permission: Permission) ->
     list.grants().iter().any(|grant| {
         let is_enough = [permission, Permission::FullControl].contains(&grant.permission);
         let is_meant = match (&grant.grantee, asker) {
-            (Grantee::AllUsers, _) | (Grantee::AuthenticatedUsers, AclRequester::Account(_)) => true,
+            (Grantee::AllUsers, _) | (Grantee::AuthenticatedUsers, AclRequester::Account(_)) => {
+                true
+            }
             (Grantee::Account(account), AclRequester::Account(asker)) => account == asker,
             _ => false,
         };

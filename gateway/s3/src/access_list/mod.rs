@@ -158,7 +158,10 @@ impl RequestedAcl {
     pub fn is_owners_alone(&self, owner: &str) -> bool {
         match self {
             Self::Canned(canned) => {
-                matches!(canned, CannedAcl::Private | CannedAcl::BucketOwnerFullControl)
+                matches!(
+                    canned,
+                    CannedAcl::Private | CannedAcl::BucketOwnerFullControl
+                )
             }
             Self::Grants(grants) => {
                 !grants.is_empty() && grants.iter().all(|grant| *grant == Grant::full(owner))

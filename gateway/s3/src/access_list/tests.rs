@@ -113,7 +113,11 @@ fn whoever_writes_an_object_owns_it_unless_the_bucket_prefers_its_owner() {
         (preferred, Some(&gives_all), "bucket's"),
         (writer, Some(&gives_all), "me"),
         (None, Some(&gives_all), "me"),
-        (preferred, Some(&RequestedAcl::Canned(CannedAcl::Private)), "me"),
+        (
+            preferred,
+            Some(&RequestedAcl::Canned(CannedAcl::Private)),
+            "me",
+        ),
     ] {
         let list = of_new_object(ownership, asked, "me", "bucket's").unwrap();
         assert_eq!(list.owner, owner, "{ownership:?} {asked:?}");

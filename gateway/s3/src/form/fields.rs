@@ -341,7 +341,10 @@ pub(super) mod tests {
             told(&[("success_action_status", "200")]),
             SuccessAction::Empty(200)
         );
-        assert_eq!(told(&[("success_action_status", "201")]), SuccessAction::Document);
+        assert_eq!(
+            told(&[("success_action_status", "201")]),
+            SuccessAction::Document
+        );
         assert_eq!(
             told(&[("success_action_status", "404")]),
             SuccessAction::Empty(204)

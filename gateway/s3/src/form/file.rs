@@ -52,7 +52,10 @@ impl FileReader {
             let pairs = awaited.iter().zip(&input);
             let same = pairs.take_while(|(awaited, byte)| awaited == byte).count();
             if same == awaited.len() {
-                return self.behind.insert(TrailingState::default()).take(&input[same..]);
+                return self
+                    .behind
+                    .insert(TrailingState::default())
+                    .take(&input[same..]);
             }
             if same == input.len() {
                 self.held += same;

@@ -4,7 +4,7 @@ use super::{NOW_MS, checked};
 use crate::checksum::ChecksumAlgorithm;
 use crate::chunked::{ChunkFraming, ChunkedDecoder};
 use crate::error::S3Error;
-use crate::form::{FileReader, PostForm, FormReader, PostPolicy};
+use crate::form::{FileReader, FormReader, PostForm, PostPolicy};
 use crate::sigv4::{FormAuth, Verifier, sign_chunk, sign_trailer, streaming_signer};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;

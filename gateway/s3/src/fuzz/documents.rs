@@ -2,7 +2,7 @@
 
 use super::{NOW_MS, checked};
 use crate::error::S3Error;
-use crate::lifecycle::{LifecycleDay, TransitionMinimumSize, RuleTarget};
+use crate::lifecycle::{LifecycleDay, RuleTarget, TransitionMinimumSize};
 use crate::object_lock::begin;
 use crate::tags::TagTarget;
 use crate::website::WebsiteRequest;
@@ -146,7 +146,7 @@ fn fuzz_access_settings() {
         <RestrictPublicBuckets>false</RestrictPublicBuckets></PublicAccessBlockConfiguration>";
     let read = public_access_block::read_public_access_block;
     round_trip("public access blocks", &[example], read, |it| {
-        public_access_block::write_public_access_block(*it)
+        public_access_block::write_public_access_block(it)
     });
 }
 

@@ -2,10 +2,10 @@
 
 use super::documents::CORS;
 use super::{NOW_MS, checked};
-use crate::origin::{Origin, Peer};
 use crate::error::{ErrorCode, S3Error};
 use crate::etag::ETag;
 use crate::meaning::ParsedRequest;
+use crate::origin::{Origin, Peer};
 use crate::sigv4::{self, Client, Verifier};
 use crate::{
     access_list, checksum_headers, condition, copy_source, cors, form, headers, host, object_lock,
@@ -165,10 +165,8 @@ fn fuzz_headers() {
         let _ = form::boundary(sent);
         let _ = payload::body_length(sent, true);
         let _ = xml::write_object::RequestedAttributes::from_headers(sent);
-        let _ = unsupported::refuse_unsupported_headers(
-            crate::operation::Operation::PutObject,
-            sent,
-        );
+        let _ =
+            unsupported::refuse_unsupported_headers(crate::operation::Operation::PutObject, sent);
         headers::ObjectHeaders::from_request(sent)?;
         headers::MetadataDirective::from_headers(sent)?;
         checksum_headers::object_checksum(sent)?;
@@ -290,4 +288,3 @@ fn fuzz_listing_tokens_and_version_ids() {
         checked(crate::names::VersionId::parse(text)).map(|id| id.is_foreign())
     });
 }
-

@@ -113,7 +113,12 @@ impl Filter {
 impl Lifecycle {
     /// When an object that is the newest version of its key expires.
     #[must_use]
-    pub fn object_expires(&self, day: LifecycleDay, object: RuleTarget<'_>, made_ms: u64) -> Option<ScheduledExpiry<'_>> {
+    pub fn object_expires(
+        &self,
+        day: LifecycleDay,
+        object: RuleTarget<'_>,
+        made_ms: u64,
+    ) -> Option<ScheduledExpiry<'_>> {
         self.earliest(|rule| match rule.expiration? {
             _ if !rule.filter.covers(object) => None,
             Expiration::Days(days) => Some(day.midnight_after(made_ms, days)),
@@ -124,7 +129,12 @@ impl Lifecycle {
 
     /// When a delete marker that is its key's only version is removed.
     #[must_use]
-    pub fn lone_marker_expires(&self, day: LifecycleDay, key: &str, made_ms: u64) -> Option<ScheduledExpiry<'_>> {
+    pub fn lone_marker_expires(
+        &self,
+        day: LifecycleDay,
+        key: &str,
+        made_ms: u64,
+    ) -> Option<ScheduledExpiry<'_>> {
         self.earliest(|rule| match rule.expiration? {
             _ if !rule.filter.covers(RuleTarget::marker(key)) => None,
             Expiration::Days(days) => Some(day.midnight_after(made_ms, days)),
@@ -151,7 +161,12 @@ impl Lifecycle {
 
     /// When an upload is aborted.
     #[must_use]
-    pub fn upload_expires(&self, day: LifecycleDay, key: &str, initiated_ms: u64) -> Option<ScheduledExpiry<'_>> {
+    pub fn upload_expires(
+        &self,
+        day: LifecycleDay,
+        key: &str,
+        initiated_ms: u64,
+    ) -> Option<ScheduledExpiry<'_>> {
         self.earliest(|rule| {
             let days = rule.abort_days?;
             (rule.filter.covers_key(key)).then(|| day.midnight_after(initiated_ms, days))

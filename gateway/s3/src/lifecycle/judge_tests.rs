@@ -62,7 +62,10 @@ fn days_end_at_the_next_midnight() {
     ] {
         assert_eq!(DAY.midnight_after(at(made), days), at(expires), "{made}");
     }
-    assert_eq!(LifecycleDay::lasting(Duration::ZERO).midnight_after(7, 1), 9);
+    assert_eq!(
+        LifecycleDay::lasting(Duration::ZERO).midnight_after(7, 1),
+        9
+    );
     assert_eq!(DAY.midnight_after(u64::MAX, u32::MAX), u64::MAX);
 }
 

@@ -5,7 +5,7 @@
 
 mod judge;
 
-pub use judge::{NoncurrentPosition, LifecycleDay, ScheduledExpiry, RuleTarget};
+pub use judge::{LifecycleDay, NoncurrentPosition, RuleTarget, ScheduledExpiry};
 
 use ringfort_types::labels::Tags;
 use serde::{Deserialize, Serialize};

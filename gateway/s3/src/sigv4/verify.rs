@@ -5,7 +5,7 @@ use super::canonical::{canonical_request, decode};
 use super::chunk_signer::{ChunkSigner, is_signature};
 use super::form::FileSize;
 use super::parse::{
-    AuthRequest, SignatureClaim, HeaderAuth, PresignedAuth, malformed_header, malformed_query,
+    AuthRequest, HeaderAuth, PresignedAuth, SignatureClaim, malformed_header, malformed_query,
     payload_header, use_version_4,
 };
 use super::payload::{PayloadKind, PayloadMode};
@@ -257,7 +257,11 @@ impl Verifier {
     }
 
     /// SDKs read the region from the error and try again there.
-    fn check_region(&self, claim: &SignatureClaim, error: impl Fn(&str) -> S3Error) -> Result<(), S3Error> {
+    fn check_region(
+        &self,
+        claim: &SignatureClaim,
+        error: impl Fn(&str) -> S3Error,
+    ) -> Result<(), S3Error> {
         let region = &claim.credential.region;
         // The other services have no regions: clients send the region of AWS's endpoint.
         if *region == self.region || claim.credential.service != Service::S3 {

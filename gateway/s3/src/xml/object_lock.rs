@@ -24,9 +24,15 @@ pub fn read_configuration(document: &[u8]) -> Result<BucketLock, S3Error> {
     read(document, "ObjectLockConfiguration", |step| match step {
         ElementEvent::Open(_) => Ok(()),
         ElementEvent::Close(["ObjectLockEnabled"], text) => set_once(&mut enabled, text),
-        ElementEvent::Close(["Rule", "DefaultRetention", "Mode"], text) => set_once(&mut mode, text),
-        ElementEvent::Close(["Rule", "DefaultRetention", "Days"], text) => set_once(&mut days, text),
-        ElementEvent::Close(["Rule", "DefaultRetention", "Years"], text) => set_once(&mut years, text),
+        ElementEvent::Close(["Rule", "DefaultRetention", "Mode"], text) => {
+            set_once(&mut mode, text)
+        }
+        ElementEvent::Close(["Rule", "DefaultRetention", "Days"], text) => {
+            set_once(&mut days, text)
+        }
+        ElementEvent::Close(["Rule", "DefaultRetention", "Years"], text) => {
+            set_once(&mut years, text)
+        }
         ElementEvent::Close(["Rule", "DefaultRetention"], _) => set_once(&mut retention, ()),
         ElementEvent::Close(["Rule"], _) => set_once(&mut rule, ()),
         ElementEvent::Close(..) => Err(malformed()),

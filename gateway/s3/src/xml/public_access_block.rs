@@ -16,7 +16,7 @@ const NAMES: [&str; 4] = [
 
 /// What a public access block blocks, in one line.
 #[must_use]
-pub fn blocked(block: PublicAccessBlock) -> String {
+pub fn blocked(block: &PublicAccessBlock) -> String {
     let all = NAMES.into_iter().zip(block.all());
     let on: Vec<&str> = all
         .filter_map(|(name, is_on)| is_on.then_some(name))
@@ -65,7 +65,7 @@ pub fn read_public_access_block(document: &[u8]) -> Result<PublicAccessBlock, S3
 
 /// Writes the answer of GetPublicAccessBlock.
 #[must_use]
-pub fn write_public_access_block(block: PublicAccessBlock) -> String {
+pub fn write_public_access_block(block: &PublicAccessBlock) -> String {
     let mut document = Document::new("PublicAccessBlockConfiguration");
     for (name, is_on) in NAMES.into_iter().zip(block.all()) {
         document.value(name, is_on);
@@ -99,7 +99,7 @@ mod tests {
         };
         assert_eq!(block, expected);
         assert_eq!(
-            leaves(&write_public_access_block(block)),
+            leaves(&write_public_access_block(&block)),
             [
                 "BlockPublicAcls=true",
                 "IgnorePublicAcls=false",

@@ -29,7 +29,9 @@ pub fn read_create_bucket(body: &[u8]) -> Result<NewBucket, S3Error> {
         OTHER_BYTES_MAX,
         "CreateBucketConfiguration",
         |step| match step {
-            ElementEvent::Open(["Location" | "Bucket", ..]) => Err(ErrorCode::NotImplemented.into()),
+            ElementEvent::Open(["Location" | "Bucket", ..]) => {
+                Err(ErrorCode::NotImplemented.into())
+            }
             ElementEvent::Open(_) => Ok(()),
             ElementEvent::Close(["LocationConstraint"], text) => {
                 set_once(&mut location, text.trim().to_owned())

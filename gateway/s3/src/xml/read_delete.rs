@@ -85,7 +85,9 @@ pub fn read_delete(body: &[u8]) -> Result<DeleteRequest, S3Error> {
             let time_ms = time::parse_http_date(&text).or_else(|| time::parse_iso8601(text.trim()));
             set_once(&mut draft.last_modified_ms, time_ms.ok_or_else(malformed)?)
         }
-        ElementEvent::Close(["Object", "Size"], text) => set_once(&mut draft.size_bytes, number(&text)?),
+        ElementEvent::Close(["Object", "Size"], text) => {
+            set_once(&mut draft.size_bytes, number(&text)?)
+        }
         ElementEvent::Close(["Object"], _) => {
             let draft = std::mem::take(&mut draft);
             objects.push(DeleteEntry {

@@ -40,7 +40,9 @@ fn read_tags(
     walk(document, OTHER_BYTES_MAX, root, |step| match step {
         ElementEvent::Open(_) => Ok(()),
         ElementEvent::Close([name], _) if *name == element => set_once(&mut set, ()),
-        ElementEvent::Close([name, inside @ ..], text) if *name == element => list.close(inside, text),
+        ElementEvent::Close([name, inside @ ..], text) if *name == element => {
+            list.close(inside, text)
+        }
         ElementEvent::Close(..) => Err(malformed()),
     })?;
     set.ok_or_else(malformed)?;

@@ -43,7 +43,9 @@ pub fn read_website(body: &[u8]) -> Result<Website, S3Error> {
             rules.push(std::mem::take(&mut draft).finish()?);
             Ok(())
         }
-        ElementEvent::Close(["RoutingRules", "RoutingRule", path @ ..], text) => draft.take(path, text),
+        ElementEvent::Close(["RoutingRules", "RoutingRule", path @ ..], text) => {
+            draft.take(path, text)
+        }
         ElementEvent::Close(
             ["IndexDocument" | "ErrorDocument" | "RedirectAllRequestsTo" | "RoutingRules"],
             _,

@@ -327,7 +327,9 @@ mod tests {
         let read = |value: &str| {
             let mut headers = http::HeaderMap::new();
             headers.append("x-amz-object-attributes", value.parse().unwrap());
-            RequestedAttributes::from_headers(&headers).unwrap_err().code
+            RequestedAttributes::from_headers(&headers)
+                .unwrap_err()
+                .code
         };
         assert_eq!(read("Etag"), ErrorCode::InvalidArgument);
         assert_eq!(read("ETag,Colour"), ErrorCode::InvalidArgument);

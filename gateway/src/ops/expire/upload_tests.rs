@@ -1,19 +1,19 @@
 //! An expiry of uploads whose first attempt is chosen, although a second one has found more uploads due.
 
 use super::*;
+use parking_lot::Mutex;
 use ringfort_catalog::Sharing;
 use ringfort_catalog::testing::{OneNode, layout};
 use ringfort_coordinator::CoordinatorOptions;
+use ringfort_ring::id::{Generation, NodeId};
+use ringfort_ring::level::Level;
 use ringfort_s3::lifecycle::{Filter, Rule, TransitionMinimumSize};
 use ringfort_s3::names::BucketName;
 use ringfort_s3::ownership::ObjectOwnership;
-use parking_lot::Mutex;
-use ringfort_ring::id::{Generation, NodeId};
-use ringfort_ring::level::Level;
-use ringfort_wire::environment::{Environment, OsEntropy, WallClock};
-use ringfort_wire::error::CallError;
 use ringfort_types::id::{Payload, UploadId};
 use ringfort_types::manifest::OpenUpload;
+use ringfort_wire::environment::{Environment, OsEntropy, WallClock};
+use ringfort_wire::error::CallError;
 use ringfort_wire::message::{Request, Response};
 use ringfort_wire::transport::{BoxFuture, Lane, Transport};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -76,7 +76,7 @@ fn begun_on(day: u8) -> OpenUpload {
         headers: Vec::new(),
         metadata: Vec::new(),
         checksum: None,
-        extensions: Vec::new(),
+        extensions: Default::default(),
     }
 }
 

@@ -4,14 +4,14 @@
 //! versions which made them expire still exist. New versions make nothing expire later, so writers do not disturb it.
 
 use super::{Expiry, is_due, is_removable};
-use ringfort_catalog::Removed;
-use ringfort_coordinator::{Edited, Missing, REMOVALS_MAX, VersionEdit, WriteError};
-use ringfort_catalog::failure::OperationError;
 use crate::ops::ATTEMPTS_MAX;
-use ringfort_s3::lifecycle::{NoncurrentPosition, ScheduledExpiry, RuleTarget};
-use ringfort_s3::names::VersionId;
+use ringfort_catalog::Removed;
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::{Edited, Missing, REMOVALS_MAX, VersionEdit, WriteError};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::versions::Version;
+use ringfort_s3::lifecycle::{NoncurrentPosition, RuleTarget, ScheduledExpiry};
+use ringfort_s3::names::VersionId;
 use ringfort_types::id::ObjectKey;
 use ringfort_types::labels::{self, Tags};
 use ringfort_types::locks::lock;
@@ -91,7 +91,11 @@ impl Expiry<'_> {
     }
 
     /// Returns `false` if it has to start over, because somebody removed a version that it relied on.
-    async fn walk_versions(&self, key: &ObjectKey, removed: &mut Removed) -> Result<bool, OperationError> {
+    async fn walk_versions(
+        &self,
+        key: &ObjectKey,
+        removed: &mut Removed,
+    ) -> Result<bool, OperationError> {
         let (reference, row) = (self.bucket.reference, self.row(key.clone()));
         let read = self.coordinator.read::<KeyState>(reference, &row, false);
         let state = read.await?.state.unwrap_or_default();
@@ -279,7 +283,11 @@ impl Expiry<'_> {
     }
 
     /// Removes a delete marker that has expired, if it is still the key's only version. Returns whether it did.
-    async fn expire_marker(&self, key: &ObjectKey, marker: Version) -> Result<bool, OperationError> {
+    async fn expire_marker(
+        &self,
+        key: &ObjectKey,
+        marker: Version,
+    ) -> Result<bool, OperationError> {
         let fate = self
             .lifecycle
             .lone_marker_expires(self.day, key.as_str(), marker.made_ms);

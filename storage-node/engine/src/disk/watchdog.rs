@@ -136,7 +136,8 @@ impl Watchdog {
                 .clone()
                 .map_or(DiskCondition::Responsive, DiskCondition::Missing),
         };
-        let replace = |current: &mut DiskCondition| std::mem::replace(current, next.clone()) != next;
+        let replace =
+            |current: &mut DiskCondition| std::mem::replace(current, next.clone()) != next;
         self.condition.send_if_modified(replace).then_some(next)
     }
 
@@ -152,7 +153,9 @@ impl Watchdog {
     /// Resolves, with the reason, when the disk is unavailable.
     pub(crate) async fn when_unavailable(&self) -> String {
         let mut conditions = self.condition.subscribe();
-        let found = conditions.wait_for(|it| *it != DiskCondition::Responsive).await;
+        let found = conditions
+            .wait_for(|it| *it != DiskCondition::Responsive)
+            .await;
         found.ok().and_then(|it| it.reason()).unwrap_or_default()
     }
 
@@ -189,7 +192,8 @@ impl Watchdog {
             loop {
                 match result.recv_timeout(CHECK_EVERY) {
                     Ok(done) => return Ok(done),
-                    Err(RecvTimeoutError::Timeout) if self.condition() != DiskCondition::ReadsHang => {}
+                    Err(RecvTimeoutError::Timeout)
+                        if self.condition() != DiskCondition::ReadsHang => {}
                     Err(_) => return Err(abandoned()),
                 }
             }

@@ -23,8 +23,8 @@ use redb::{ReadableTable, ReadableTableMetadata, WriteTransaction};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::merkle::chunk_term;
-use ringfort_wire::glance::{mentions_uploads, overrides_rows};
 use ringfort_types::id::ChunkId;
+use ringfort_wire::glance::{mentions_uploads, overrides_rows};
 use std::ops::Bound;
 
 /// Increment this when the set of listed rows changes.
@@ -238,7 +238,10 @@ impl<'t> ListWriter<'t> {
         progress.map(open).transpose()
     }
 
-    fn open_at(transaction: &'t WriteTransaction, progress: BuildProgress) -> Result<Self, redb::Error> {
+    fn open_at(
+        transaction: &'t WriteTransaction,
+        progress: BuildProgress,
+    ) -> Result<Self, redb::Error> {
         Ok(Self {
             leaves: transaction.open_table(LEAVES)?,
             added: Vec::new(),
@@ -387,7 +390,9 @@ impl<'t> ListWriter<'t> {
         }
         if let Some((kind, after)) = lists.progress.reached.take() {
             let last = match kind {
-                ListKind::Object => lists.add_rows(transaction, RowTable::Objects, &after, entries)?,
+                ListKind::Object => {
+                    lists.add_rows(transaction, RowTable::Objects, &after, entries)?
+                }
                 ListKind::Part => lists.add_rows(transaction, RowTable::Parts, &after, entries)?,
                 ListKind::Chunk => lists.add_chunks(transaction, &after, entries)?,
             };

@@ -98,7 +98,8 @@ pub trait Snapshot: Send {
         limit: usize,
     ) -> Result<Vec<(Vec<u8>, RowEntry)>, IndexError>;
     /// The entries of all leaves, starting after `after`.
-    fn listed(&self, after: Option<&LeafEntry>, limit: usize) -> Result<Vec<LeafEntry>, IndexError>;
+    fn listed(&self, after: Option<&LeafEntry>, limit: usize)
+    -> Result<Vec<LeafEntry>, IndexError>;
     fn facts(&self) -> Result<Vec<(FactKey, FactEntry)>, IndexError>;
     fn segments(&self) -> Result<BTreeMap<u64, SegmentEntry>, IndexError>;
     fn digests(&self) -> Result<Vec<(PartitionId, Digest)>, IndexError>;

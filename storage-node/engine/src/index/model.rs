@@ -5,12 +5,12 @@
 
 #![allow(clippy::unwrap_used, reason = "test code")]
 
-use super::facts::{CheckpointFacts, TableCounts, SegmentEntry};
-use super::lists::{ListKind, Leaf, may_hold_garbage};
+use super::facts::{CheckpointFacts, SegmentEntry, TableCounts};
+use super::lists::{Leaf, ListKind, may_hold_garbage};
 use super::redb_index::RedbIndex;
 use super::rows::{RowEntry, RowTable};
 use super::table::Memtable;
-use super::{IndexBatch, Index, IndexError, RowList, Snapshot};
+use super::{Index, IndexBatch, IndexError, RowList, Snapshot};
 use crate::disk::Disk;
 use crate::disk::simulated::{Random, SimulatedDisk};
 use crate::segment::location::{Location, Position};

@@ -8,7 +8,9 @@ use super::digest;
 use super::facts::encode_fact_key;
 use super::lists::ListWriter;
 use super::open_tables::OpenTables;
-use super::redb_file::{AccessMode, FileLease, RedbFile, RedbFileReread, is_damage, is_header_whole};
+use super::redb_file::{
+    AccessMode, FileLease, RedbFile, RedbFileReread, is_damage, is_header_whole,
+};
 use super::redb_snapshot::RedbSnapshot;
 use super::rows::RowTable;
 use super::tables::{self, CHECKPOINT, Definition};

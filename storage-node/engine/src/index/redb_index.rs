@@ -5,7 +5,7 @@ use super::redb_handle::{DatabaseHandle, failed};
 use super::redb_snapshot::RedbSnapshot;
 use super::renewal::IndexRewrite;
 use super::rows::{RowEntry, RowTable};
-use super::{IndexBatch, Index, IndexError, Snapshot};
+use super::{Index, IndexBatch, IndexError, Snapshot};
 use crate::disk::{Disk, DiskFile};
 use parking_lot::{Mutex, RwLock};
 use ringfort_types::id::ChunkId;

@@ -3,7 +3,7 @@
 use super::chunks::ChunkEntry;
 use super::digest::Digest;
 use super::facts::{CheckpointFacts, FactEntry, SegmentEntry, decode_fact_key};
-use super::lists::{self, Leaf, LeafEntry, PROGRESS, BuildProgress};
+use super::lists::{self, BuildProgress, Leaf, LeafEntry, PROGRESS};
 use super::redb_handle::{DatabaseHandle, failed, fenced};
 use super::rows::{RowEntry, RowTable};
 use super::tables::{self, CHECKPOINT, Definition};
@@ -181,7 +181,10 @@ impl Snapshot for RedbSnapshot {
         let raw = |_: &[u8], value: &[u8]| Ok(value.to_vec());
         let checkpoint = self.get(tables::META, CHECKPOINT, raw)?;
         let said = self.get(tables::LEAVES, PROGRESS, raw)?;
-        Ok(BuildProgress::is_whole(said.as_deref(), checkpoint.as_deref()))
+        Ok(BuildProgress::is_whole(
+            said.as_deref(),
+            checkpoint.as_deref(),
+        ))
     }
 
     fn leaf(
@@ -222,7 +225,11 @@ impl Snapshot for RedbSnapshot {
         })
     }
 
-    fn listed(&self, after: Option<&LeafEntry>, limit: usize) -> Result<Vec<LeafEntry>, IndexError> {
+    fn listed(
+        &self,
+        after: Option<&LeafEntry>,
+        limit: usize,
+    ) -> Result<Vec<LeafEntry>, IndexError> {
         let after = after.map_or(PROGRESS.to_vec(), |last| last.leaf.key(&last.key));
         let behind = (Bound::Excluded(&after[..]), Bound::Unbounded);
         let read = |key: &[u8], value: &[u8]| Ok((LeafEntry::decode(key, value)?, ()));

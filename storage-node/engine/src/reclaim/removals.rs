@@ -4,11 +4,11 @@
 //! bytes may have been such records, and nothing identifies them. So every row that is in an older segment but not in the index
 //! is removed again. Chunks are skipped: one that comes back is garbage that names its owner, which is how it is found.
 
-use super::{InFlight, Compactor};
+use super::{Compactor, InFlight};
 use crate::recovery::io_failure;
 use crate::segment::location::Position;
 use crate::segment::record_format::Entry;
-use crate::segment::scan::{ScanItem, Record, Scanner};
+use crate::segment::scan::{Record, ScanItem, Scanner};
 use crate::types::EngineError;
 use bytes::Bytes;
 use std::sync::Arc;

@@ -10,7 +10,7 @@ use super::super::index::rows::{RowTable, index_key};
 use super::super::segment::file::SegmentFile;
 use super::super::segment::location::Position;
 use super::super::segment::record_format::Entry;
-use super::super::segment::scan::{ScanItem, Record};
+use super::super::segment::scan::{Record, ScanItem};
 use super::super::types::EngineError;
 use super::{Recovery, io_failure};
 use ringfort_types::id::{ChunkId, RowKey};

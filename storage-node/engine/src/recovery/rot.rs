@@ -6,7 +6,7 @@ use super::super::queue::{QueuedRecord, RecordSource};
 use super::super::segment::location::Position;
 use super::super::segment::record_format::{Entry, FactKey, number};
 use super::super::store::Store;
-use super::super::types::{CachePolicy, EngineError, CorruptContent, CorruptRange};
+use super::super::types::{CachePolicy, CorruptContent, CorruptRange, EngineError};
 use super::survey::LogSummary;
 use super::{Recovery, partition_facts};
 use ringfort_ring::id::PartitionId;
@@ -156,7 +156,11 @@ fn lost_value(joined: u64) -> ringfort_ring::ballot::Ballot {
     number(joined.saturating_add(1))
 }
 
-fn fact_item(key: FactKey, value: ringfort_ring::ballot::Ballot, origin: RecordSource) -> QueuedRecord {
+fn fact_item(
+    key: FactKey,
+    value: ringfort_ring::ballot::Ballot,
+    origin: RecordSource,
+) -> QueuedRecord {
     QueuedRecord {
         entry: Entry::Fact { key, value },
         first: bytes::Bytes::new(),

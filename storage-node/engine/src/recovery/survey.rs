@@ -3,7 +3,7 @@
 use super::super::segment::file::{HEADER_LEN, SegmentFile};
 use super::super::segment::location::Position;
 use super::super::segment::record_format::COMMIT_ALIGN;
-use super::super::segment::scan::{ScanItem, Record, Scanner};
+use super::super::segment::scan::{Record, ScanItem, Scanner};
 use super::super::types::EngineError;
 use super::{Recovery, io_failure, lost};
 use std::collections::BTreeMap;

@@ -8,15 +8,15 @@
 use crate::disk::watchdog::in_task;
 use crate::index::digest::{Digest, term};
 use crate::index::facts::TableCounts;
-use crate::index::lists::{ListKind, LeafEntry, may_hold_garbage};
+use crate::index::lists::{LeafEntry, ListKind, may_hold_garbage};
 use crate::index::rows::RowTable;
 use crate::index::{IndexError, PIECE_BYTES, RowList, Snapshot, TRIES, doubt};
 use crate::types::EngineError;
 use crate::{Engine, Inner};
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::merkle::{Leaves, chunk_term};
-use ringfort_wire::glance::mentions_uploads;
 use ringfort_types::id::ChunkId;
+use ringfort_wire::glance::mentions_uploads;
 use std::collections::HashMap;
 use std::ops::Bound;
 use std::sync::Arc;

@@ -1,12 +1,12 @@
 //! Finds the live records in given ranges of the log.
 
-use super::{CorruptLocation, Corruption, CorruptRecord, reads_back};
+use super::{CorruptLocation, CorruptRecord, Corruption, reads_back};
 use crate::index::doubt;
 use crate::index::rows::{RowTable, row_key};
 use crate::segment::location::Location;
 use crate::segment::record_format::FactKey;
 use crate::store::Store;
-use crate::types::{EngineError, CorruptContent, CorruptRange};
+use crate::types::{CorruptContent, CorruptRange, EngineError};
 use crate::{Engine, Inner};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::PartitionId;
@@ -39,7 +39,10 @@ impl Engine {
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
-    pub async fn live_in(&self, places: Vec<CorruptLocation>) -> Result<Vec<Corruption>, EngineError> {
+    pub async fn live_in(
+        &self,
+        places: Vec<CorruptLocation>,
+    ) -> Result<Vec<Corruption>, EngineError> {
         self.blocking(move |inner| {
             let is_in = |at: &Location| {
                 let state = inner.store.state.read();
@@ -115,7 +118,12 @@ pub(crate) fn live_records(
                     partition: chunk.partition,
                     id,
                 };
-                found.push(live(CorruptRecord::Chunk { id }, chunk.location, None, held));
+                found.push(live(
+                    CorruptRecord::Chunk { id },
+                    chunk.location,
+                    None,
+                    held,
+                ));
             }
         }
     }
@@ -145,7 +153,12 @@ fn held_row(partition: PartitionId, key: &RowKey, ballot: Ballot) -> CorruptCont
     }
 }
 
-fn live(record: CorruptRecord, at: Location, fact: Option<FactKey>, held: CorruptContent) -> LiveRecord {
+fn live(
+    record: CorruptRecord,
+    at: Location,
+    fact: Option<FactKey>,
+    held: CorruptContent,
+) -> LiveRecord {
     LiveRecord {
         rotten: Corruption { record, at, fact },
         held,

@@ -1,6 +1,6 @@
 //! What a disk can do about rot without another replica: rewrite a record, and abandon a segment.
 
-use super::{Corruption, CorruptRecord};
+use super::{CorruptRecord, Corruption};
 use crate::queue::{QueuedRecord, RecordSource};
 use crate::segment::record_format::Entry;
 use crate::types::{CachePolicy, EngineError};

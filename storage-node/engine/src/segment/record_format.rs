@@ -42,8 +42,8 @@ pub(crate) use entry::{Entry, FactKey, number, split};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Epoch, PartitionId};
-use ringfort_wire::crc;
 use ringfort_types::id::{BucketId, ChunkId, ObjectKey, OperationId, PartKey, RowKey, UploadId};
+use ringfort_wire::crc;
 
 use ringfort_types::manifest::{BodyOwner, ChunkOwner};
 

@@ -3,8 +3,8 @@
 use super::file::{HEADER_LEN, SegmentFile};
 use super::location::{Location, Position};
 use super::record_format::{
-    COMMIT_ALIGN, Entry, FRAME_LEN, HEAD_LEN, RecordHeader, MAGIC, RECORD_ALIGN, frame_sum, head_crc,
-    is_known_version, named_crc,
+    COMMIT_ALIGN, Entry, FRAME_LEN, HEAD_LEN, MAGIC, RECORD_ALIGN, RecordHeader, frame_sum,
+    head_crc, is_known_version, named_crc,
 };
 use bytes::Bytes;
 use std::io;

@@ -16,10 +16,10 @@ use super::record_format::{
     COMMIT_ALIGN, EncodedRecord, Entry, HEAD_LEN, encode, frame_count, record_len,
 };
 use super::zeros::Preallocation;
-use crate::disk::{is_transient, sync_failed};
 use crate::checkpoint::Checkpointer;
+use crate::disk::{is_transient, sync_failed};
 use crate::index::rows::index_key;
-use crate::queue::{QueuedRecord, RecordSource, WriteQueue, Wakeup};
+use crate::queue::{QueuedRecord, RecordSource, Wakeup, WriteQueue};
 use crate::store::{DurableRecord, Store};
 use crate::types::EngineError;
 use bytes::Bytes;
@@ -68,11 +68,7 @@ struct PendingRecord {
 
 impl Writer {
     /// Creates a writer without a segment. Its first commit creates one after all existing segments.
-    pub fn new(
-        store: Arc<Store>,
-        queue: Arc<WriteQueue>,
-        checkpointer: Arc<Checkpointer>,
-    ) -> Self {
+    pub fn new(store: Arc<Store>, queue: Arc<WriteQueue>, checkpointer: Arc<Checkpointer>) -> Self {
         let next_sequence = store.state.read().next_sequence.max(1);
         store.ask_free_bytes();
         Self {
@@ -194,7 +190,8 @@ impl Writer {
                     _ => true,
                 };
                 // Copies are also checked against the applied state, so a copy may only follow another copy.
-                let is_copy = |item: &QueuedRecord| matches!(item.origin, RecordSource::Copied { .. });
+                let is_copy =
+                    |item: &QueuedRecord| matches!(item.origin, RecordSource::Copied { .. });
                 let is_in_turn = !is_copy(item) || commit.last().is_none_or(|it| is_copy(&it.item));
                 is_settled && is_in_turn && at + self.item_len(item) <= limit
             });
@@ -211,7 +208,9 @@ impl Writer {
                 let row = self.store.row_of(key)?;
                 Ok(row.is_some_and(|row| row.ballot == *ballot))
             }
-            (RecordSource::Submitted, Entry::Fact { key, value }) => Ok(self.store.fact(*key) < *value),
+            (RecordSource::Submitted, Entry::Fact { key, value }) => {
+                Ok(self.store.fact(*key) < *value)
+            }
             (RecordSource::Submitted, Entry::Chunk { .. } | Entry::Row { .. }) => {
                 let free = self.store.counters.free_bytes.load(Ordering::Relaxed);
                 let wants_room = matches!(item.entry, Entry::Chunk { .. })
@@ -231,7 +230,9 @@ impl Writer {
                 }
                 Ok(true)
             }
-            (RecordSource::Submitted, Entry::DeleteChunk { id }) => Ok(self.store.chunk(*id)?.is_some()),
+            (RecordSource::Submitted, Entry::DeleteChunk { id }) => {
+                Ok(self.store.chunk(*id)?.is_some())
+            }
             (RecordSource::Submitted, Entry::Seal) => Ok(false),
         }
     }
@@ -282,13 +283,20 @@ impl Writer {
         clippy::result_large_err,
         reason = "the item goes back whole, to be tried in the next segment"
     )]
-    fn prepare(&mut self, item: QueuedRecord, offset: u64, synced: Position) -> Result<PendingRecord, QueuedRecord> {
+    fn prepare(
+        &mut self,
+        item: QueuedRecord,
+        offset: u64,
+        synced: Position,
+    ) -> Result<PendingRecord, QueuedRecord> {
         let Some(segment) = &self.segment else {
             return Err(item);
         };
         let (sequence, is_copy) = match item.origin {
             RecordSource::Submitted => (self.next_sequence, false),
-            RecordSource::Copied { sequence, .. } | RecordSource::Recovered { sequence } => (sequence, true),
+            RecordSource::Copied { sequence, .. } | RecordSource::Recovered { sequence } => {
+                (sequence, true)
+            }
         };
         let fields = item.entry.encode_fields();
         let Some(encoded) = encode(

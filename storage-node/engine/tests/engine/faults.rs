@@ -1,10 +1,10 @@
 //! A disk that fails: syncs, room.
 use crate::support::*;
+use ringfort_engine::disk::simulated::{DiskOperation, SimulatedDisk};
+use ringfort_engine::{Engine, EngineError, EngineOptions, Mutation};
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::register::versions::Versions;
-use ringfort_engine::disk::simulated::{DiskOperation, SimulatedDisk};
-use ringfort_engine::{Engine, EngineError, EngineOptions, Mutation};
 use ringfort_types::id::RowKey;
 use ringfort_types::manifest::KeyState;
 use std::io::ErrorKind;
@@ -126,7 +126,10 @@ fn no_room_at_the_sync_of_a_new_segment_leaves_the_disk_open() {
         (&[DiskOperation::SyncFile], true),
         (&[DiskOperation::SyncFolder], true),
         (&[DiskOperation::SyncFile, DiskOperation::SyncFile], false),
-        (&[DiskOperation::SyncFolder, DiskOperation::SyncFolder], false),
+        (
+            &[DiskOperation::SyncFolder, DiskOperation::SyncFolder],
+            false,
+        ),
         (&[DiskOperation::SyncFile, DiskOperation::Remove], false),
     ];
     for (refused, is_taken) in cases {

@@ -5,11 +5,11 @@
 )]
 
 use crate::support::{BUCKET, ballot, chunk, chunk_id, object, pattern, row};
-use ringfort_ring::hlc::Timestamp;
-use ringfort_ring::id::{ClusterId, DiskId};
 use ringfort_engine::disk::Disk;
 use ringfort_engine::disk::os::OsDisk;
 use ringfort_engine::{Engine, EngineError, EngineOptions};
+use ringfort_ring::hlc::Timestamp;
+use ringfort_ring::id::{ClusterId, DiskId};
 use std::io::IoSlice;
 use std::ops::Bound;
 use std::sync::Arc;

@@ -1,10 +1,10 @@
 //! The index file: what rots in it, what a power loss tears, and calls that fail while others read it.
 use crate::scrub::{check_whole, filled, whole_chunk};
 use crate::support::*;
-use ringfort_ring::id::ClusterId;
 use ringfort_engine::disk::Disk;
 use ringfort_engine::disk::simulated::SimulatedDisk;
 use ringfort_engine::{Engine, EngineError, EngineOptions, Mutation};
+use ringfort_ring::id::ClusterId;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Blocks of the index file that hold something, but for redb's header.

@@ -1,12 +1,12 @@
 //! What a disk with many segments asks of the process that serves it: files, reads at the start, memory.
 
 use crate::support::*;
-use ringfort_ring::hlc::Timestamp;
-use ringfort_ring::id::ClusterId;
 use ringfort_engine::disk::Disk;
 use ringfort_engine::disk::os::OsDisk;
 use ringfort_engine::disk::simulated::SimulatedDisk;
 use ringfort_engine::{Engine, EngineOptions};
+use ringfort_ring::hlc::Timestamp;
+use ringfort_ring::id::ClusterId;
 use std::sync::Arc;
 use std::time::Duration;
 

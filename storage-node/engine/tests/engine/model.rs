@@ -5,11 +5,11 @@
 
 use crate::reclaim::compact_all;
 use crate::support::*;
+use ringfort_engine::disk::simulated::{Random, SimulatedDisk};
+use ringfort_engine::{Engine, EngineOptions, Mutation};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Generation, PartitionId};
-use ringfort_engine::disk::simulated::{Random, SimulatedDisk};
-use ringfort_engine::{Engine, EngineOptions, Mutation};
 use ringfort_types::id::RowKey;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;

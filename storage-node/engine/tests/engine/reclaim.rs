@@ -2,7 +2,7 @@
 use crate::scrub::{leave, mend, scrub};
 use crate::support::*;
 use ringfort_engine::disk::simulated::{DiskOperation, Random, SimulatedDisk};
-use ringfort_engine::{Engine, CorruptContent, Mutation, CorruptRange};
+use ringfort_engine::{CorruptContent, CorruptRange, Engine, Mutation};
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
@@ -243,7 +243,10 @@ fn remove_in_the_next_segment(engine: &Engine, name: &str) {
 #[test]
 fn a_segment_that_fails_to_go_keeps_the_removals_of_its_rows() {
     const PIECES: usize = 10;
-    for (call, times) in [(DiskOperation::Remove, 1), (DiskOperation::SyncFolder, PIECES)] {
+    for (call, times) in [
+        (DiskOperation::Remove, 1),
+        (DiskOperation::SyncFolder, PIECES),
+    ] {
         for seed in 0..32 {
             let disk = SimulatedDisk::new(seed);
             let engine = create(&disk, options());

@@ -1,10 +1,10 @@
 //! Tear or rot: what recovery cuts, what it names, and when it gives up a disk.
 use crate::reclaim::compact_all;
 use crate::support::*;
-use ringfort_ring::id::PartitionId;
 use ringfort_engine::disk::Disk;
 use ringfort_engine::disk::simulated::SimulatedDisk;
-use ringfort_engine::{Engine, EngineError, EngineOptions, CorruptContent, Mutation};
+use ringfort_engine::{CorruptContent, Engine, EngineError, EngineOptions, Mutation};
+use ringfort_ring::id::PartitionId;
 
 fn is_lost(result: Result<impl Sized, EngineError>) -> bool {
     matches!(result, Err(EngineError::Corrupt { .. }))
@@ -141,7 +141,12 @@ fn a_rotten_superseded_row_means_nothing() {
     }
     let (_, report) = open(&disk, options());
     assert_eq!(report.rot.len(), 2);
-    assert!(report.rot.iter().all(|rot| rot.held == CorruptContent::Superseded));
+    assert!(
+        report
+            .rot
+            .iter()
+            .all(|rot| rot.held == CorruptContent::Superseded)
+    );
     assert!(report.lost_partitions.is_empty() && report.lost_chunks.is_empty());
 }
 

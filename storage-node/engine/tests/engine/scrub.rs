@@ -1,11 +1,11 @@
 //! Scrub: whatever bit turns in what counts is found, named, and gone for good once it was written anew.
 use crate::support::*;
 use bytes::Bytes;
+use ringfort_engine::disk::simulated::{Random, SimulatedDisk};
+use ringfort_engine::scrub::{CorruptRecord, Corruption, ScrubCursor};
+use ringfort_engine::{Engine, EngineError, Mutation};
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Epoch, Generation, PartitionId};
-use ringfort_engine::disk::simulated::{Random, SimulatedDisk};
-use ringfort_engine::scrub::{Corruption, CorruptRecord, ScrubCursor};
-use ringfort_engine::{Engine, EngineError, Mutation};
 use ringfort_types::id::ChunkId;
 use std::collections::BTreeMap;
 

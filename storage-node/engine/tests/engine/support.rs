@@ -2,14 +2,14 @@
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use ringfort_ring::ballot::Ballot;
-use ringfort_ring::hlc::Timestamp;
-use ringfort_ring::id::{ClusterId, DiskId, Epoch, Incarnation, PartitionId};
 use ringfort_engine::disk::Disk;
 use ringfort_engine::disk::simulated::SimulatedDisk;
 use ringfort_engine::{
     ChunkOwner, Engine, EngineError, EngineOptions, Mutation, RecoveryReport, StoredRow,
 };
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::hlc::Timestamp;
+use ringfort_ring::id::{ClusterId, DiskId, Epoch, Incarnation, PartitionId};
 use ringfort_types::id::{BucketId, ChunkId, ObjectKey, OperationId, RowKey, UploadId};
 use ringfort_types::manifest::BodyOwner;
 use std::future::Future;

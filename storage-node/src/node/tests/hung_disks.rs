@@ -3,9 +3,9 @@
 //! Threads are real, so a seed fixes the fault and the load but not the order of events. The test ticks the watchdog itself.
 
 use super::*;
-use ringfort_engine::disk::simulated::Random;
-use ringfort_engine::Mutation;
 use futures_util::FutureExt as _;
+use ringfort_engine::Mutation;
+use ringfort_engine::disk::simulated::Random;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Generation, Shard};

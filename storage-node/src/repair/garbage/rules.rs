@@ -170,7 +170,7 @@ mod tests {
                 checksums: Vec::new(),
                 part_count: 0,
                 body,
-                extensions: Vec::new(),
+                extensions: Default::default(),
             })),
             ..KeyState::default()
         }
@@ -231,11 +231,11 @@ mod tests {
             md5: [0; 16],
             checksums: Vec::new(),
             chunks: vec![chunk(1)],
-            extensions: Vec::new(),
+            extensions: Default::default(),
         });
         assert_eq!(part_kind(&state), Kind::Part(UploadId([4; 16])));
         state.clear();
-        state.extensions.push((9, vec![1]));
+        state.extensions = vec![(9, vec![1])].into();
         assert_eq!(part_kind(&state), Kind::Unknown);
     }
 

@@ -20,13 +20,13 @@ use ringfort_ring::id::{Epoch, Era, Generation, NodeId, PartitionId};
 use ringfort_ring::layout::{Layout, Member, Members, Row};
 use ringfort_ring::level::Level;
 use ringfort_types::catalog::first_generation;
-use ringfort_wire::environment::{Environment, OsEntropy, WallClock};
-use ringfort_wire::error::CallError;
 use ringfort_types::id::{BucketId, ObjectKey, Payload, RowKey, UploadId};
-use ringfort_wire::local::LocalTransport;
 use ringfort_types::manifest::{
     BodyList, BodyOwner, BodyPlace, KeyState, ObjectHead, OpenUpload, PartHead, PartState,
 };
+use ringfort_wire::environment::{Environment, OsEntropy, WallClock};
+use ringfort_wire::error::CallError;
+use ringfort_wire::local::LocalTransport;
 use ringfort_wire::message::{PingRequest, Request, Response};
 use ringfort_wire::transport::{BoxFuture, Lane, Transport};
 use std::ops::Deref;
@@ -268,7 +268,7 @@ impl Collected {
                 md5: [0; 16],
                 checksums: Vec::new(),
                 chunks: list.chunks.clone(),
-                extensions: Vec::new(),
+                extensions: Default::default(),
             });
             Change::<_, ()>::Write {
                 state,
@@ -324,7 +324,7 @@ fn state(owner: BodyOwner, body: BodyPlace, len: usize) -> KeyState {
             checksums: Vec::new(),
             part_count: 0,
             body,
-            extensions: Vec::new(),
+            extensions: Default::default(),
         })),
         ..KeyState::default()
     }
@@ -339,7 +339,7 @@ fn with_upload(upload: UploadId) -> KeyState {
             headers: Vec::new(),
             metadata: Vec::new(),
             checksum: None,
-            extensions: Vec::new(),
+            extensions: Default::default(),
         }],
         ..KeyState::default()
     }

@@ -4,9 +4,9 @@
 use super::{Batch, Joiner, PIECE, Source};
 use futures_util::stream::{self, StreamExt};
 use ringfort_ring::id::{DiskId, PartitionId};
-use ringfort_wire::error::{CallError, NodeErrorCode};
 use ringfort_types::id::{ChunkId, Payload};
 use ringfort_types::manifest::{ChunkOwner, ChunkRef};
+use ringfort_wire::error::{CallError, NodeErrorCode};
 use ringfort_wire::message::{FetchChunkReply, FetchChunkRequest, ScanChunksRequest};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -3,9 +3,9 @@
 
 use super::judge::{Judged, judge};
 use super::{Batch, Joiner, PIECE};
-use ringfort_engine::compare::row_order_key;
 use futures_util::stream::{self, StreamExt};
 use ringfort_coordinator::BucketRef;
+use ringfort_engine::compare::row_order_key;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{DiskId, PartitionId};
 use ringfort_types::id::{Payload, RowKey};

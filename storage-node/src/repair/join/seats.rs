@@ -4,8 +4,8 @@
 //! more partitions. [`Leaver`](crate::repair::Leaver) must not run concurrently with this: it would delete what is accepted here.
 
 use super::{Batch, Joiner};
-use ringfort_engine::EngineError;
 use crate::replica::DiskReplica;
+use ringfort_engine::EngineError;
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::layout::Layout;
 use ringfort_wire::message::SyncFactsRequest;

@@ -10,7 +10,6 @@ mod seats;
 mod stays;
 
 use super::*;
-use ringfort_engine::{CachePolicy, Mutation};
 use crate::repair::Leaver;
 use crate::repair::testing::{Cluster, node_id};
 use bytes::Bytes;
@@ -18,15 +17,16 @@ use futures_util::StreamExt;
 use ringfort_coordinator::{
     BucketRef, Change, CoordinatorOptions, InlineBody, Proposed, StoredBody,
 };
+use ringfort_engine::{CachePolicy, Mutation};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Epoch, Era, Generation};
 use ringfort_ring::layout::{Member, Members, Row};
 use ringfort_ring::register::acceptor::Claim;
-use ringfort_wire::environment::Environment;
 use ringfort_types::id::{BucketId, ObjectKey, RowKey};
-use ringfort_wire::local::LocalTransport;
 use ringfort_types::manifest::{BodyList, BodyOwner, BodyPlace, KeyState, ObjectHead};
+use ringfort_wire::environment::Environment;
+use ringfort_wire::local::LocalTransport;
 use ringfort_wire::message::{
     AcceptReply, AcceptRequest, PrepareReply, PrepareRequest, ReadRequest, StoreChunkReply,
     StoreChunkRequest, SyncFactsRequest,
@@ -201,7 +201,7 @@ fn state(version: Ballot, owner: BodyOwner, size: u64, body: BodyPlace) -> KeySt
         checksums: Vec::new(),
         part_count: 0,
         body,
-        extensions: Vec::new(),
+        extensions: Default::default(),
     };
     KeyState {
         head: Some(Box::new(head)),

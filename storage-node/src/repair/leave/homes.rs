@@ -4,18 +4,18 @@
 //! it, only the third has it, and that may be the one leaving. So sums are compared, and if they differ, each chunk is checked. A
 //! chunk that is still needed is sent to every member that lacks it.
 
-use ringfort_engine::EngineError;
-use ringfort_engine::compare::LeafMasks;
 use crate::repair::join::Joiner;
 use crate::replica::DiskReplica;
 use ringfort_coordinator::Owned;
+use ringfort_engine::EngineError;
+use ringfort_engine::compare::LeafMasks;
 use ringfort_ring::id::{DiskId, Epoch, NodeId, PartitionId};
 use ringfort_ring::layout::Layout;
 use ringfort_ring::merkle::{LEAVES, Leaves};
 use ringfort_ring::quorum::{Replica, majority};
-use ringfort_wire::error::CallError;
 use ringfort_types::id::{ChunkId, Payload};
 use ringfort_types::manifest::{ChunkOwner, ChunkRef};
+use ringfort_wire::error::CallError;
 use ringfort_wire::message::{
     Call, DigestsRequest, FetchChunkReply, FetchChunkRequest, StoreChunkReply, StoreChunkRequest,
 };

@@ -2,7 +2,6 @@
 //! A node whose disk holds something that no other has.
 
 use super::ScrubPace;
-use ringfort_engine::{CachePolicy, EngineOptions, Mutation};
 use crate::node::{Node, NodeConfig};
 use crate::repair::join::tests::rot_nines;
 use crate::repair::testing::rot_head_of_sevens;
@@ -11,14 +10,15 @@ use crate::replica::tests::layout;
 use bytes::Bytes;
 use ringfort_control::file::create_folder;
 use ringfort_coordinator::{Coordinator, CoordinatorOptions};
+use ringfort_engine::{CachePolicy, EngineOptions, Mutation};
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{ClusterId, Epoch, NodeId, PartitionId};
 use ringfort_ring::quorum::Replica;
+use ringfort_types::id::{BucketId, ChunkId, ObjectKey, OperationId};
+use ringfort_types::manifest::{BodyOwner, ChunkOwner, ChunkRef};
 use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::environment::Environment;
-use ringfort_types::id::{BucketId, ChunkId, ObjectKey, OperationId};
 use ringfort_wire::local::LocalTransport;
-use ringfort_types::manifest::{BodyOwner, ChunkOwner, ChunkRef};
 use ringfort_wire::message::{ScrubPass, StoreChunkReply, StoreChunkRequest};
 use std::path::Path;
 use std::sync::Arc;

@@ -8,11 +8,11 @@
 //! lost. A body or chunk that no other replica has stays as it is, counted as unrepaired. Its register's state and ballot still
 //! count, and one unreadable key is better than a partition that loses a vote.
 
-use ringfort_engine::EngineError;
-use ringfort_engine::scrub::{Corruption, CorruptRecord};
 use crate::replica::DiskReplica;
 use futures_util::stream::{self, StreamExt};
 use ringfort_coordinator::Coordinator;
+use ringfort_engine::EngineError;
+use ringfort_engine::scrub::{CorruptRecord, Corruption};
 use ringfort_wire::message::ScrubCounts;
 
 /// Rows rewritten at the same time.

@@ -5,9 +5,9 @@ use crate::repair::diff::{Diff, Difference};
 use crate::replica::DiskReplica;
 use ringfort_coordinator::Owned;
 use ringfort_ring::id::{NodeId, PartitionId};
-use ringfort_wire::error::CallError;
 use ringfort_types::id::ChunkId;
 use ringfort_types::manifest::{ChunkOwner, ChunkRef};
+use ringfort_wire::error::CallError;
 use ringfort_wire::message::{NoteChunksRequest, ScanChunksRequest};
 use std::collections::HashMap;
 

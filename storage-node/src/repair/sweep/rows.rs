@@ -1,15 +1,15 @@
 //! Mends the rows in which two replicas differ.
 
 use super::{Differing, PIECE, Scope, SweepReport, Sweeper, leaf_sets};
-use ringfort_engine::compare::row_order_key;
 use crate::repair::diff::{Diff, Difference};
 use crate::replica::DiskReplica;
 use futures_util::stream::{self, StreamExt};
 use ringfort_coordinator::{BucketRef, Mended};
+use ringfort_engine::compare::row_order_key;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{NodeId, PartitionId};
-use ringfort_wire::error::CallError;
 use ringfort_types::id::RowKey;
+use ringfort_wire::error::CallError;
 use ringfort_wire::message::ScanRowsRequest;
 
 impl Sweeper {

@@ -2,11 +2,11 @@
 //! Sweeps of one disk against a real neighbour: what they find, and what they ask for.
 
 use super::*;
-use ringfort_engine::{Mutation, testing::chunk, testing::row};
 use crate::repair::SweepBoard;
 use crate::repair::testing::Cluster;
 use parking_lot::Mutex;
 use ringfort_coordinator::CoordinatorOptions;
+use ringfort_engine::{Mutation, testing::chunk, testing::row};
 use ringfort_ring::id::{BootId, Epoch};
 use ringfort_ring::layout::{Member, Members, Row};
 use ringfort_ring::merkle::chunk_term;

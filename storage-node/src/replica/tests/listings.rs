@@ -124,7 +124,7 @@ fn open_upload() -> OpenUpload {
         headers: Vec::new(),
         metadata: Vec::new(),
         checksum: None,
-        extensions: Vec::new(),
+        extensions: Default::default(),
     }
 }
 

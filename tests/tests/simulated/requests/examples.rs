@@ -4,13 +4,14 @@ use super::client::{Client, Request, element, request};
 use ringfort_s3::configuration::{Configuration, SettingScope};
 use ringfort_s3::operation::Operation::{self, *};
 use ringfort_s3::query::Query;
+use ringfort_s3::settings::Setting;
 
 /// The entity tag of the body `x`, which every object and part here has.
 pub(super) const ETAG: &str = "9dd4e461268c8034f5c8564e155c67a6";
 
 /// Every operation that can succeed.
 pub(super) fn operations() -> Vec<Operation> {
-    let mut all = Operation::SERVED.to_vec();
+    let mut all = Operation::served().collect::<Vec<_>>();
     for setting in Configuration::all() {
         let is_readable = setting.absent(&Query::default()).is_ok();
         all.extend(is_readable.then_some(GetConfiguration(setting)));
@@ -49,10 +50,10 @@ fn prerequisites(operation: Operation) -> &'static [Operation] {
     match operation {
         CreateBucket | DeleteBucket => &[],
         GetBucketLifecycleConfiguration => &[PutBucketLifecycleConfiguration],
-        GetBucketCors => &[PutBucketCors],
-        GetBucketWebsite => &[PutBucketWebsite],
+        GetSetting(Setting::Cors) => &[PutSetting(Setting::Cors)],
+        GetSetting(Setting::Website) => &[PutSetting(Setting::Website)],
         GetBucketPolicy => &[PutBucketPolicy],
-        GetPublicAccessBlock => &[PutPublicAccessBlock],
+        GetSetting(Setting::PublicAccessBlock) => &[PutSetting(Setting::PublicAccessBlock)],
         GetBucketTagging => &[PutBucketTagging],
         GetObjectRetention => &[PutObject, PutObjectRetention],
         GetObjectLegalHold => &[PutObject, PutObjectLegalHold],
@@ -90,15 +91,15 @@ pub(super) fn example(operation: Operation, name: &str, upload: &str) -> Request
             "<LifecycleConfiguration><Rule><Filter/><Status>Enabled</Status><Expiration><Days>9</Days></Expiration></Rule>\
              </LifecycleConfiguration>"),
         DeleteBucketLifecycle => bucket("DELETE", "lifecycle"),
-        GetBucketCors => bucket("GET", "cors"),
-        PutBucketCors => bucket("PUT", "cors").body(
+        GetSetting(Setting::Cors) => bucket("GET", "cors"),
+        PutSetting(Setting::Cors) => bucket("PUT", "cors").body(
             "<CORSConfiguration><CORSRule><AllowedOrigin>*</AllowedOrigin><AllowedMethod>GET</AllowedMethod></CORSRule>\
              </CORSConfiguration>"),
-        DeleteBucketCors => bucket("DELETE", "cors"),
-        GetBucketWebsite => bucket("GET", "website"),
-        PutBucketWebsite => bucket("PUT", "website").body(
+        DeleteSetting(Setting::Cors) => bucket("DELETE", "cors"),
+        GetSetting(Setting::Website) => bucket("GET", "website"),
+        PutSetting(Setting::Website) => bucket("PUT", "website").body(
             "<WebsiteConfiguration><IndexDocument><Suffix>index</Suffix></IndexDocument></WebsiteConfiguration>"),
-        DeleteBucketWebsite => bucket("DELETE", "website"),
+        DeleteSetting(Setting::Website) => bucket("DELETE", "website"),
         GetObjectLockConfiguration => bucket("GET", "object-lock"),
         PutObjectLockConfiguration => bucket("PUT", "object-lock").body(
             "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>"),
@@ -113,10 +114,10 @@ pub(super) fn example(operation: Operation, name: &str, upload: &str) -> Request
             r#"{"Statement": {"Effect": "Deny", "Principal": "*", "Action": "s3:RestoreObject", "Resource": "*"}}"#),
         DeleteBucketPolicy => bucket("DELETE", "policy"),
         GetBucketPolicyStatus => bucket("GET", "policyStatus"),
-        GetPublicAccessBlock => bucket("GET", "publicAccessBlock"),
-        PutPublicAccessBlock => bucket("PUT", "publicAccessBlock").body(
+        GetSetting(Setting::PublicAccessBlock) => bucket("GET", "publicAccessBlock"),
+        PutSetting(Setting::PublicAccessBlock) => bucket("PUT", "publicAccessBlock").body(
             "<PublicAccessBlockConfiguration><BlockPublicAcls>true</BlockPublicAcls></PublicAccessBlockConfiguration>"),
-        DeletePublicAccessBlock => bucket("DELETE", "publicAccessBlock"),
+        DeleteSetting(Setting::PublicAccessBlock) => bucket("DELETE", "publicAccessBlock"),
         GetBucketTagging => bucket("GET", "tagging"),
         PutBucketTagging => bucket("PUT", "tagging").body(&tagging),
         DeleteBucketTagging => bucket("DELETE", "tagging"),

@@ -1,6 +1,8 @@
 //! The simulated disk's implementations of `Disk` and `DiskFile`.
 
-use super::{BLOCK_LEN, DiskOperation, FileContent, Inode, SimulatedDisk, SimulatedState, power_loss};
+use super::{
+    BLOCK_LEN, DiskOperation, FileContent, Inode, SimulatedDisk, SimulatedState, power_loss,
+};
 use crate::disk::{Disk, DiskFile};
 use std::io::{self, IoSlice};
 use std::sync::Arc;
@@ -128,7 +130,10 @@ struct SimulatedFile {
 }
 
 impl SimulatedFile {
-    fn with<T>(&self, run: impl FnOnce(&mut SimulatedState, Inode) -> io::Result<T>) -> io::Result<T> {
+    fn with<T>(
+        &self,
+        run: impl FnOnce(&mut SimulatedState, Inode) -> io::Result<T>,
+    ) -> io::Result<T> {
         let mut world = self.disk.world.lock();
         if world.life != self.life || world.is_down {
             return Err(power_loss());

@@ -57,7 +57,10 @@ fn write_run(segment: &SegmentFile, run: &[PendingRecord], zeros: usize) -> io::
         own.resize(own.len() + usize::try_from(padding).unwrap_or(0), 0);
     }
     let zeros = vec![0; zeros];
-    pieces.extend([WriteSlice::Own(own_from..own.len()), WriteSlice::Theirs(&zeros)]);
+    pieces.extend([
+        WriteSlice::Own(own_from..own.len()),
+        WriteSlice::Theirs(&zeros),
+    ]);
     let slices: Vec<IoSlice<'_>> = pieces
         .iter()
         .map(|piece| match piece {

@@ -1,8 +1,8 @@
 //! Chunks and parts that nothing names any more.
 
 use super::*;
-use ringfort_engine::Mutation;
 use crate::repair::testing::rot_head_of_sevens;
+use ringfort_engine::Mutation;
 use ringfort_types::id::ChunkId;
 
 #[tokio::test(flavor = "multi_thread")]

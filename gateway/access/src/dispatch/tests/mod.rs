@@ -5,11 +5,12 @@ mod sessions;
 mod variations;
 
 use super::*;
+use crate::IdentityService;
+use http::HeaderMap;
 use ringfort_catalog::testing::OneNode;
 use ringfort_catalog::{AccessKey, NewKey, Role};
-use crate::config::GatewayConfig;
-use http::HeaderMap;
 use serde_json::{Value, json};
+use std::sync::Arc;
 
 const PROVIDER: &str = "localhost/realm";
 const ROLE: &str = "arn:aws:iam::root:role/target";
@@ -47,26 +48,23 @@ fn element<'a>(reply: &'a str, name: &str) -> &'a str {
 }
 
 struct Account {
-    gateway: Arc<Gateway>,
+    service: Arc<IdentityService>,
     admin: Arc<AccessKey>,
 }
 
 impl Account {
     /// An account with a user, a group, a role and a policy named `target`.
     async fn new() -> Self {
-        let config = GatewayConfig {
-            oidc_issuers: vec![format!("http://{PROVIDER}/").parse().unwrap()],
-            oidc_audiences: vec!["other".to_owned(), "store".to_owned()],
-            ..GatewayConfig::default()
-        };
-        let gateway = Gateway::new(OneNode::default().coordinator(), config);
-        let admin = gateway
+        let issuers = [format!("http://{PROVIDER}/").parse().unwrap()];
+        let audiences = ["other".to_owned(), "store".to_owned()];
+        let service = IdentityService::new(OneNode::default().catalog(), &issuers, &audiences);
+        let admin = service
             .catalog()
             .create_key(NewKey::drawn(Role::Admin))
             .await
             .unwrap();
         let account = Self {
-            gateway,
+            service,
             admin: Arc::new(admin),
         };
         let (all, trust) = (document(allow_all()), trust(&[allow_all()]));
@@ -84,13 +82,14 @@ impl Account {
 
     /// `form` begins with the action's name.
     async fn send(&self, key: Option<&Arc<AccessKey>>, form: &str, headers: HeaderMap) -> Outcome {
-        let form = QueryParameters::parse(format!("Action={form}").as_bytes()).map_err(|error| error.code)?;
+        let form = QueryParameters::parse(format!("Action={form}").as_bytes())
+            .map_err(|error| error.code)?;
         let mut services = [Service::Iam, Service::Sts].into_iter();
         let (service, action) = services
             .find_map(|it| Some((it, action_of(it, &form)?)))
             .ok_or("InvalidAction")?;
         let call = QueryRequest {
-            service: Arc::clone(self.gateway.identities()),
+            service: Arc::clone(&self.service),
             form,
             key: key.cloned(),
             headers,
@@ -126,7 +125,8 @@ impl Account {
         let token = reply
             .contains("<SessionToken>")
             .then(|| element(reply, "SessionToken"));
-        Box::pin(sts::signer(self.gateway.identities(),
+        Box::pin(sts::signer(
+            &self.service,
             element(reply, "AccessKeyId"),
             token,
         ))
@@ -142,32 +142,6 @@ impl Account {
             .as_object_mut()
             .unwrap()
             .extend(more.as_object().unwrap().clone());
-        self.gateway
-            .identities().oidc_providers
-            .sign_for_test(&header, &claims)
-    }
-}
-
-#[test]
-fn parameters_in_the_url_go_to_sts_unless_the_request_is_for_s3() {
-    for (method, host, target, is_sts) in [
-        ("GET", "s3.test", "/?Version=1&Action=A", true),
-        ("POST", "s3.test", "/?Action=A", true),
-        ("PUT", "s3.test", "/?Action=A", false),
-        ("GET", "s3.test", "/", false),
-        ("GET", "s3.test", "/?Action=A&X-Amz-Credential=c", false),
-        ("GET", "s3.test", "/photos?Action=A", false),
-        ("GET", "photos.s3.test", "/?Action=A", false),
-    ] {
-        let request = http::Request::builder()
-            .method(method)
-            .uri(target)
-            .header("host", host);
-        let (parts, ()) = request.body(()).unwrap().into_parts();
-        assert_eq!(
-            service_of(&parts, &["s3.test".to_owned()]).is_some(),
-            is_sts,
-            "{method} {host}{target}"
-        );
+        self.service.oidc_providers.sign_for_test(&header, &claims)
     }
 }

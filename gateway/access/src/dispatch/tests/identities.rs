@@ -47,7 +47,7 @@ async fn an_admin_key_rotates_itself_and_no_other() {
         ..NewKey::drawn(Role::Admin)
     };
     for other in [namesake, NewKey::drawn(Role::Admin)] {
-        let other = account.gateway.catalog().create_key(other).await.unwrap();
+        let other = account.service.catalog().create_key(other).await.unwrap();
         let form = format!("DeleteAccessKey&AccessKeyId={}", other.id);
         assert_eq!(
             account.ask(&account.admin, &form).await,
@@ -55,7 +55,7 @@ async fn an_admin_key_rotates_itself_and_no_other() {
         );
     }
     let reader = account
-        .gateway
+        .service
         .catalog()
         .create_key(NewKey::drawn(Role::ReadOnly))
         .await

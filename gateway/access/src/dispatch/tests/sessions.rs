@@ -33,7 +33,7 @@ async fn sessions_of_a_deleted_key_stay_ended_when_its_id_is_reused() {
         .await
         .unwrap();
     assert!(account.credentials(&chained).await.is_some());
-    let (catalog, id) = (account.gateway.catalog(), &account.admin.id);
+    let (catalog, id) = (account.service.catalog(), &account.admin.id);
     catalog.delete_key(id).await.unwrap();
     catalog
         .create_key(NewKey {

@@ -1,0 +1,85 @@
+//! Changes a bucket's settings. Each change raises the generation: once it is done, no gateway acts on the old ones.
+
+use super::bucket_register::{raising, register_name};
+use super::buckets::{ATTEMPTS_MAX, Bucket};
+use super::record::BucketRecord;
+use super::registers::CasOutcome;
+use super::{Catalog, CatalogError};
+use ringfort_s3::lifecycle::Lifecycle;
+use ringfort_types::extensions::{Extension, encode};
+use ringfort_types::form::ExtensionTag;
+
+pub(crate) const LIFECYCLE: Extension<Lifecycle> = Extension::new(ExtensionTag::LIFECYCLE);
+
+impl Catalog {
+    /// Whether an extension may be stored, that is, whether every process in the cluster can read it.
+    #[must_use]
+    pub fn supports(&self, tag: ExtensionTag) -> bool {
+        let layout = self.coordinator.layout();
+        layout.is_some_and(|layout| tag.may_be_written(&layout))
+    }
+
+    /// Replaces the stored bytes of a setting; `None` removes it.
+    ///
+    /// # Errors
+    /// `NoSuchBucket`; or if the register or the rows' nodes could not be reached, in which case the next lookup of the bucket
+    /// finishes the change.
+    pub async fn set_setting(
+        &self,
+        bucket: &Bucket,
+        tag: ExtensionTag,
+        encoded: Option<Vec<u8>>,
+    ) -> Result<(), CatalogError> {
+        self.change_rules(bucket, |record| {
+            if record.extensions.bytes(tag) == encoded.as_deref() {
+                return Ok(None);
+            }
+            let mut next = raising(record);
+            next.extensions.set_bytes(tag, encoded.clone());
+            Ok(Some(next))
+        })
+        .await
+    }
+
+    /// Replaces the lifecycle rules of a bucket; `None` removes them.
+    ///
+    /// # Errors
+    /// As [`Catalog::set_setting`].
+    pub async fn set_lifecycle(
+        &self,
+        bucket: &Bucket,
+        rules: Option<&Lifecycle>,
+    ) -> Result<(), CatalogError> {
+        self.set_setting(bucket, ExtensionTag::LIFECYCLE, rules.map(encode))
+            .await
+    }
+
+    /// Changes how requests to a bucket are checked. `change` returns the new record, which begins raising the next generation,
+    /// or `None` if nothing needs to change.
+    ///
+    /// # Errors
+    /// Those of `change`; `NoSuchBucket`; or if the register or the rows' nodes could not be reached, in which case the next
+    /// lookup of the bucket finishes the change.
+    pub(super) async fn change_rules(
+        &self,
+        bucket: &Bucket,
+        change: impl Fn(&BucketRecord) -> Result<Option<BucketRecord>, CatalogError>,
+    ) -> Result<(), CatalogError> {
+        let register = register_name(&bucket.name);
+        for _ in 0..ATTEMPTS_MAX {
+            let found = self.settled_bucket(&bucket.name).await?;
+            let record = match &found.record {
+                Some(record) if record.id == bucket.reference.id => record,
+                _ => return Err(CatalogError::NoSuchBucket),
+            };
+            let Some(next) = change(record)? else {
+                return Ok(());
+            };
+            if self.registers.swap(&register, &found, Some(&next)).await? == CasOutcome::Done {
+                self.forget_bucket(&bucket.name);
+                return self.settled_bucket(&bucket.name).await.map(drop);
+            }
+        }
+        Err(CatalogError::Busy)
+    }
+}

@@ -1,0 +1,163 @@
+//! The table of bucket settings that are one XML document each, with a Get, a Put and a Delete operation.
+//!
+//! A row drives routing, permissions, the handlers and storage. Backups copy the stored bytes, and a restore validates them
+//! against this table. Settings that depend on each other, such as versioning and object lock, have handlers of their own.
+
+use crate::cors::Cors;
+use crate::error::{ErrorCode, S3Error};
+use crate::public_access_block::PublicAccessBlock;
+use crate::website::Website;
+use crate::xml;
+use ringfort_types::extensions::{Extension, Extensions, encode};
+use ringfort_types::form::ExtensionTag;
+use ringfort_types::manifest::DecodeError;
+use std::sync::Arc;
+
+/// How S3 names a setting, and where it is stored.
+#[derive(Debug)]
+pub struct SettingSpec {
+    /// Its extension in the bucket's record.
+    pub tag: ExtensionTag,
+    /// The query parameter that selects it.
+    pub sub_resource: &'static str,
+    /// The `ResourceType` in a `MethodNotAllowed` error.
+    pub resource_type: &'static str,
+    /// AWS's names for its Get, Put and Delete operations.
+    pub operations: [&'static str; 3],
+    /// The policy actions that those operations need.
+    pub actions: [&'static str; 3],
+    /// Whether it controls access. Changing it then needs an administrator's key, and is written to the audit log.
+    pub controls_access: bool,
+    /// The error for reading it while it is not set.
+    pub missing: ErrorCode,
+}
+
+/// A validated document.
+#[derive(Debug)]
+pub struct ParsedSetting {
+    /// The bytes to store.
+    pub encoded: Vec<u8>,
+    /// The value in a few words, for the audit log.
+    pub summary: Option<String>,
+}
+
+macro_rules! bucket_settings {
+    ($($field:ident: $name:ident {
+        read: $read:expr, write: $write:expr, $(summarize: $summarize:expr,)? spec: $spec:expr,
+    })+) => {
+        /// A row of the table.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+        pub enum Setting {
+            $(#[doc = concat!("See [`", stringify!($name), "`].")] $name,)+
+        }
+
+        /// The decoded settings of one bucket.
+        #[derive(Clone, Debug, Default, PartialEq, Eq)]
+        pub struct BucketSettings {
+            $(#[doc = "`None` if it is not set."] pub $field: Option<Arc<$name>>,)+
+        }
+
+        impl Setting {
+            /// All rows.
+            pub const ALL: &[Self] = &[$(Self::$name),+];
+
+            /// Its names and its tag.
+            #[must_use]
+            pub const fn spec(self) -> &'static SettingSpec {
+                match self {
+                    $(Self::$name => &$spec,)+
+                }
+            }
+
+            /// Validates the body of a Put.
+            ///
+            /// # Errors
+            /// S3's error for that document.
+            pub fn parse(self, document: &[u8]) -> Result<ParsedSetting, S3Error> {
+                match self {
+                    $(Self::$name => $read(document).map(|value: $name| ParsedSetting {
+                        encoded: encode(&value),
+                        summary: None$(.or(Some($summarize(&value))))?,
+                    }),)+
+                }
+            }
+        }
+
+        impl BucketSettings {
+            /// Reads the settings from a bucket's record.
+            ///
+            /// # Errors
+            /// The setting that cannot be decoded, and why.
+            pub fn decode(extensions: &Extensions) -> Result<Self, (Setting, DecodeError)> {
+                Ok(Self {
+                    $($field: extensions
+                        .get(Extension::new(Setting::$name.spec().tag))
+                        .map_err(|error| (Setting::$name, error))?
+                        .map(Arc::new),)+
+                })
+            }
+
+            /// The body of a Get; `None` if the setting is not set.
+            #[must_use]
+            pub fn document(&self, setting: Setting) -> Option<String> {
+                match setting {
+                    $(Setting::$name => self.$field.as_deref().map($write),)+
+                }
+            }
+        }
+    };
+}
+
+bucket_settings! {
+    cors: Cors {
+        read: xml::cors::read_cors,
+        write: xml::cors::write_cors,
+        spec: SettingSpec {
+            tag: ExtensionTag::CORS,
+            sub_resource: "cors",
+            resource_type: "CORS",
+            operations: ["GetBucketCors", "PutBucketCors", "DeleteBucketCors"],
+            actions: ["GetBucketCORS", "PutBucketCORS", "PutBucketCORS"],
+            controls_access: false,
+            missing: ErrorCode::NoSuchCORSConfiguration,
+        },
+    }
+    website: Website {
+        read: xml::website::read_website,
+        write: xml::website::write_website,
+        spec: SettingSpec {
+            tag: ExtensionTag::WEBSITE,
+            sub_resource: "website",
+            resource_type: "WEBSITE",
+            operations: ["GetBucketWebsite", "PutBucketWebsite", "DeleteBucketWebsite"],
+            actions: ["GetBucketWebsite", "PutBucketWebsite", "DeleteBucketWebsite"],
+            controls_access: false,
+            missing: ErrorCode::NoSuchWebsiteConfiguration,
+        },
+    }
+    access_block: PublicAccessBlock {
+        read: xml::public_access_block::read_public_access_block,
+        write: xml::public_access_block::write_public_access_block,
+        summarize: xml::public_access_block::blocked,
+        spec: SettingSpec {
+            tag: ExtensionTag::PUBLIC_ACCESS_BLOCK,
+            sub_resource: "publicAccessBlock",
+            resource_type: "PUBLIC_ACCESS_BLOCK",
+            operations: ["GetPublicAccessBlock", "PutPublicAccessBlock", "DeletePublicAccessBlock"],
+            actions: ["GetBucketPublicAccessBlock", "PutBucketPublicAccessBlock", "PutBucketPublicAccessBlock"],
+            controls_access: true,
+            missing: ErrorCode::NoSuchPublicAccessBlockConfiguration,
+        },
+    }
+}
+
+impl Setting {
+    /// The setting that a query parameter selects.
+    #[must_use]
+    pub fn find(sub_resource: &str) -> Option<Self> {
+        Self::ALL
+            .iter()
+            .copied()
+            .find(|setting| setting.spec().sub_resource == sub_resource)
+    }
+}
