@@ -11,11 +11,11 @@ import pytest
 from botocore.exceptions import ClientError
 from harness.names import fresh_name
 
-PAGE = Path(__file__).parents[2] / "docs" / "COMPATIBILITY.md"
+PAGE = Path(__file__).parents[2] / "docs" / "reference" / "compatibility.md"
 HEAD = """# Compatibility
 
 Every operation of S3's API, and whether Ringfort supports it. `compat-tests/boto3/test_compatibility.py` calls each of them and
-writes this page. [SEMANTICS](SEMANTICS.md) has the details and the differences from AWS.
+writes this page. [S3 behaviour](s3.md) has the details and the differences from AWS.
 
 | Operation | Supported |
 |---|---|

@@ -212,7 +212,7 @@ def test_pods_form_a_cluster_and_survive_a_power_cut(release):
         pods.client("get")
         machine.wait_for("grep 'a node named `store-node-0` is already in the cluster' /run/store-node-0.log", "its refusal")
 
-        machine.run(pods.kubectl(blocks("Kubernetes", "OPERATIONS.md")[0]))
+        machine.run(pods.kubectl(blocks("Replace a Kubernetes volume", "failures.md")[0]))
         machine.run("ip netns delete store-node-0")
         pods.start_one("store-node", 0)
         pods.wait_ready("store-node-0")

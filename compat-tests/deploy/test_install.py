@@ -31,8 +31,9 @@ else:
 """
 
 
-@pytest.mark.parametrize(("page", "call"), [("INSTALL.md", 'blocks("{}")'), ("OPERATIONS.md", 'blocks("{}", "OPERATIONS.md")')])
-def test_every_command_of_the_page_is_run(page, call):
+@pytest.mark.parametrize("page", ["install.md", "cluster.md", "configure.md", "upgrade.md"])
+def test_every_command_of_the_page_is_run(page):
+    call = 'blocks("{}")' if page == "install.md" else f'blocks("{{}}", "{page}")'
     source = "".join(file.read_text() for file in Path(__file__).parent.glob("test_*.py"))
     missing = [heading for heading in commands(page) if call.format(heading) not in source]
     assert commands(page) and not missing, f"no test runs the commands under {missing}"
@@ -95,14 +96,14 @@ def life_of_a_package(machine, install, upgrade, remove):
 
 def test_deb(machine, next_release):
     (install,), (remove, _) = blocks("Debian and Ubuntu"), blocks("Remove")
-    life_of_a_package(machine, install, blocks("Upgrade and go back")[0], remove)
+    life_of_a_package(machine, install, blocks("Install another version", "upgrade.md")[0], remove)
     machine.run("dpkg --purge ringfort")
     assert "root-key.json" in machine.run(f"ls {DATA}")
 
 
 def test_rpm(machine, next_release):
     (install,), (_, remove) = blocks("Fedora, RHEL and SUSE"), blocks("Remove")
-    life_of_a_package(machine, install, blocks("Upgrade and go back")[1], remove)
+    life_of_a_package(machine, install, blocks("Install another version", "upgrade.md")[1], remove)
 
 
 def test_node_and_gateway(machine):
@@ -161,7 +162,7 @@ def test_container(machine, next_release):
 
     machine.run(f"cd next\n{load}")
     for version in (NEXT_VERSION, VERSION):
-        machine.run(blocks("Upgrade and go back")[2])
+        machine.run(blocks("Install another version", "upgrade.md")[2])
         assert not running(machine)
         machine.run(run.replace(f":{VERSION}", f":{version}"))
         machine.wait_for(status, f"the container of {version}")
@@ -181,12 +182,12 @@ def test_proxy_and_copies_off_site(machine):
     names = "subjectAltName=DNS:s3.example.net,DNS:localhost"
     new = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=s3.example.net"
     machine.run(f"{new} -addext {names} -keyout s3.example.net.key -out s3.example.net.crt")
-    machine.run(blocks("TLS at a proxy")[0])
+    machine.run(blocks("TLS at a proxy", "configure.md")[0])
     assert machine.run("stat -c %a /etc/haproxy/s3.pem") == "600\n", "others can read the private key"
     machine.wait_for("curl -fsk https://localhost/health/ready", "a server behind HAProxy")
     client(machine, "put", keys, "https://localhost", CA=str(machine.release / "s3.example.net.crt"))
 
-    copies, backup = blocks("Copies off-site")
+    (copies,), (backup,) = blocks("Copy objects off-site", "recovery.md"), blocks("Metadata backups", "recovery.md")
     machine.run(
         copies,
         ACCESS_KEY=keys["access_key"], SECRET_KEY=keys["secret_key"], OFFSITE="http://127.0.0.1:9100",

@@ -1,4 +1,4 @@
-"""Runs the commands of docs/OPERATIONS.md, and README's way from one process to three machines, in network namespaces."""
+"""Runs the guide's commands for clusters in network namespaces."""
 
 import json
 import os
@@ -44,7 +44,7 @@ def output_of(hosts, clients):
 
 
 def test_one_process_grows_to_three_machines_under_load_and_replaces_the_first(hosts):
-    first, *others = blocks("Grow to three machines", "../README.md")[0].splitlines()
+    first, *others = blocks("Grow to three machines", "cluster.md")[0].splitlines()
     assert len(others) < 10
     alone = re.sub(r"--node-listen \S+", "", first)
     server = hosts.follow(alone)
@@ -74,7 +74,7 @@ def test_one_process_grows_to_three_machines_under_load_and_replaces_the_first(h
     hosts.stop(server, "KILL")
     hosts.run("H1", "rm -r ringfort")
     check_a_second_store_is_noticed(hosts, first, alone)
-    for line in blocks("Replace a machine", "FAILURES.md")[0].splitlines():
+    for line in blocks("Replace a machine", "failures.md")[0].splitlines():
         hosts.follow(line)
     hosts.wait_for("H2", f"shown=$(ringfort layout show {DATA}); [[ $shown != *replaced* ]]")
     # A gateway, too, accepts the folder of a node. The new node has all data and a vote.
@@ -102,17 +102,17 @@ def create_cluster(hosts, init, starts):
 
 
 def test_a_cluster_on_several_machines(hosts):
-    init, *starts = blocks("A cluster", "OPERATIONS.md")[1].splitlines()
+    init, *starts = blocks("Create a cluster on several machines", "cluster.md")[0].splitlines()
     create_cluster(hosts, init, starts)
     hosts.wait_for("H1", "curl -fs http://H4:9000/health/ready")
 
 
 def test_a_cluster_on_one_machine_gets_tls_and_a_new_admin_token(hosts):
-    init, *starts, status = blocks("A cluster", "OPERATIONS.md")[0].splitlines()
+    init, *starts, status = blocks("Try a cluster on one machine", "cluster.md")[0].splitlines()
     _, n2, _, gateway = create_cluster(hosts, init, starts)
     hosts.wait_for("H1", status)
     # A new cluster has this level already. faults/test_stored.py raises that of an old one.
-    (raise_level,) = blocks("Upgrade", "OPERATIONS.md")
+    (raise_level,) = blocks("Raise the feature level", "upgrade.md")
     assert "nothing was changed" in hosts.run("H1", f"{raise_level} --data n1 --yes 2>&1 || true")
 
     new = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 30"
@@ -120,14 +120,14 @@ def test_a_cluster_on_one_machine_gets_tls_and_a_new_admin_token(hosts):
     leaf = f"-CA ca.crt -CAkey ca.key -addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:{name}"
     hosts.run("H1", f"{new} -subj /CN=ca -keyout ca.key -out ca.crt")
     hosts.run("H1", f"{new} -subj /CN={name} {leaf} -keyout {name}.key -out {name}.crt; echo 127.0.0.1 {name} >>/etc/hosts")
-    serve, ask = blocks("TLS", "OPERATIONS.md")[0].splitlines()
+    serve, ask = blocks("TLS", "configure.md")[0].splitlines()
     hosts.stop(gateway)
     hosts.start("H1", serve)
     hosts.wait_for("H1", ask)
     # As a container's health check does it. The certificate does not name the address, and the machine does not know its authority.
     hosts.wait_for("H1", "ringfort status --data g1 --admin-token-file n1/admin-token")
 
-    hosts.run("H1", blocks("The admin token", "OPERATIONS.md")[0])
+    hosts.run("H1", blocks("The admin token", "configure.md")[0])
     ask_n2 = "ringfort status --data n1 --admin-endpoint http://127.0.0.1:9021"
     assert "admin token" in hosts.run("H1", f"{ask_n2} 2>&1 || true")
     hosts.stop(n2)

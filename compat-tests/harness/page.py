@@ -3,10 +3,10 @@
 import re
 from pathlib import Path
 
-DOCS = Path(__file__).resolve().parents[2] / "docs"
+DOCS = Path(__file__).resolve().parents[2] / "docs" / "guide"
 
 
-def commands(page="INSTALL.md"):
+def commands(page="install.md"):
     """Heading to the blocks of shell commands below it."""
     found, heading, block = {}, None, None
     for line in (DOCS / page).read_text().splitlines():
@@ -23,5 +23,5 @@ def commands(page="INSTALL.md"):
     return found
 
 
-def blocks(heading, page="INSTALL.md"):
+def blocks(heading, page="install.md"):
     return commands(page)[heading]

@@ -1,0 +1,65 @@
+#!/usr/bin/env python3
+"""Checks that links between pages, and mentions of pages and design sections in code, resolve, and that the index is complete."""
+
+import re
+import subprocess
+import sys
+from collections import Counter
+from collections.abc import Iterator
+from functools import cache
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[1]
+DOCS = ROOT / "docs"
+
+
+def grep(pattern: str, *paths: str) -> list[tuple[str, str]]:
+    """The file and the text of each match. Skips ignored files, and works in a source archive too."""
+    command = ["git", "grep", "--no-index", "--exclude-standard", "-IoE", pattern, "--", *paths]
+    output = subprocess.run(command, cwd=ROOT, check=True, stdout=subprocess.PIPE, text=True).stdout
+    return sorted(set(re.findall(r"^(.*?):(.*)$", output, re.M)))
+
+
+def prose(page: Path) -> str:
+    return re.sub(r"^ *```.*?^ *```", "", page.read_text(encoding="utf-8"), flags=re.M | re.S)
+
+
+@cache
+def anchors(page: Path) -> set[str]:
+    """The anchors that GitHub gives the headings."""
+    headings = re.findall(r"^#+ (.*)", prose(page), re.M)
+    slugs = Counter(re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings)
+    return {f"{slug}-{number}" if number else slug for slug, count in slugs.items() for number in range(count)}
+
+
+def local_links(page: Path) -> list[str]:
+    text = re.sub(r"`[^`]*`", "", prose(page))
+    return [link for link in re.findall(r"\]\(([^)\s]+)\)", text) if not re.match(r"\w+:", link)]
+
+
+def resolves(page: Path, link: str) -> bool:
+    path, _, anchor = link.partition("#")
+    target = page.parent / path if path else page
+    return target.exists() and (not anchor or (target.is_file() and anchor in anchors(target)))
+
+
+def problems() -> Iterator[str]:
+    for name, _ in grep(r"\]\(", "*.md"):
+        for link in local_links(ROOT / name):
+            if not resolves(ROOT / name, link):
+                yield f"{name}: broken link to {link}"
+    for name, link in grep(r"docs/[A-Za-z0-9/_-]+\.md(#[a-z0-9-]+)?", ":!*.md"):
+        if not resolves(ROOT / "README.md", link):
+            yield f"{name}: {link} does not exist"
+    sections = re.findall(r"^#+ (\d+(?:\.\d+)?)", prose(DOCS / "internals/design.md"), re.M)
+    for name, citation in grep(r"DESIGN [0-9]+(\.[0-9]+)?"):
+        if citation.split()[1] not in sections:
+            yield f"{name}: {citation} does not exist"
+    listed = local_links(DOCS / "README.md")
+    for page in sorted(DOCS.glob("*/*.md")):
+        if str(page.relative_to(DOCS)) not in listed:
+            yield f"docs/README.md: add a row for {page.relative_to(DOCS)}"
+
+
+if __name__ == "__main__":
+    sys.exit("\n".join(problems()) or 0)
