@@ -1,4 +1,4 @@
-//! The metadata backup file; only this module reads and writes it. [FORMAT](../../docs/FORMAT.md) describes it.
+//! The metadata backup file; only this module reads and writes it. [The format page](../../docs/reference/formats.md) describes it.
 //!
 //! The file is written atomically, and only its owner can read it, because it holds secrets. A reader takes
 //! nothing for granted, and accepts a file only if its last section matches everything before it.

@@ -1,4 +1,4 @@
-"""docs/COMPATIBILITY.md says what becomes of every operation in AWS's model of S3. It is written from the answers met here.
+"""docs/reference/compatibility.md says what becomes of every operation in AWS's model of S3. It is written from the answers met here.
 
 RINGFORT_WRITE_COMPATIBILITY=1 writes the page; without it, this test fails when the page is outdated.
 """
@@ -282,4 +282,4 @@ def test_the_page_says_what_becomes_of_every_operation(s3, make_bucket, is_exter
     page = HEAD + "".join(rows)
     if os.environ.get("RINGFORT_WRITE_COMPATIBILITY"):
         PAGE.write_text(page)
-    assert page == PAGE.read_text(), "docs/COMPATIBILITY.md is outdated: run this test with RINGFORT_WRITE_COMPATIBILITY=1"
+    assert page == PAGE.read_text(), "docs/reference/compatibility.md is outdated: run this test with RINGFORT_WRITE_COMPATIBILITY=1"

@@ -1,4 +1,4 @@
-"""Runs every command of docs/INSTALL.md on fresh machines: what a package installs does its job, is upgraded and removed, and the
+"""Runs every command of docs/guide/install.md on fresh machines: what a package installs does its job, is upgraded and removed, and the
 data stay."""
 
 import json

@@ -1,4 +1,4 @@
-"""The Helm chart in a real Kubernetes cluster, installed with the commands of docs/INSTALL.md.
+"""The Helm chart in a real Kubernetes cluster, installed with the commands of docs/guide/install.md.
 
 Runs only if RINGFORT_KUBECONFIG names the kubeconfig of a throw-away cluster, in which it creates and deletes a namespace. The cluster
 needs volumes for five claims, and the release's image under the name in RINGFORT_IMAGE (default: ringfort).

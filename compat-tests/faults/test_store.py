@@ -70,7 +70,7 @@ def test_footprint_of_one_gib(tmp_path):
 
 
 def replace(store, disk):
-    """By docs/FAILURES.md: an empty disk, and a file that says that it is new."""
+    """By docs/guide/failures.md: an empty disk, and a file that says that it is new."""
     shutil.rmtree(disk)
     holds = disk / "disk1" if disk == store.data else disk
     holds.mkdir(parents=True, exist_ok=True)

@@ -162,7 +162,7 @@ class Cluster:
         wait_until(self.is_whole, "every disk of the new cluster", READY_SECONDS)
 
     def exchange_disk(self, name):
-        """A node's disk is exchanged for an empty one, as docs/FAILURES.md says it. The node does not run."""
+        """A node's disk is exchanged for an empty one, as docs/guide/failures.md says it. The node does not run."""
         disk = self.folder / name / "disk1"
         shutil.rmtree(disk)
         disk.mkdir()

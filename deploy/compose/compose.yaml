@@ -1,4 +1,4 @@
-# `ringfort server` in the image of a release (docs/INSTALL.md). A new volume belongs to the image's user, 10001. One that root has
+# `ringfort server` in the image of a release (docs/guide/install.md). A new volume belongs to the image's user, 10001. One that root has
 # filled before needs `chown -R 10001:10001` once.
 services:
   ringfort:

@@ -3,7 +3,7 @@
 //! HTTP libraries accept input that a proxy in front may interpret differently (bare line feeds, two Hosts, two lengths, a length
 //! with chunked encoding), and each is a way to smuggle a request. Whatever passes here is unambiguous. A head is forwarded whole
 //! or not at all; body bytes are counted and forwarded as they arrive. Pure: no IO, no time.
-//! RFC 9112; the tests name rows of `docs/HOSTILE-REQUESTS.md`.
+//! RFC 9112; the tests name rows of `docs/internals/hostile-requests.md`.
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use http::header::ALLOW;

@@ -7,7 +7,7 @@
 //! - [`draw`]: random operations, close enough to each other to collide;
 //! - [`drive`]: both side by side, and the shortest sequence that shows a difference; [`many`]: that for many sequences.
 //!
-//! Where this product answers otherwise than AWS, `docs/SEMANTICS.md` says so, and the model has it as it is there.
+//! Where this product answers otherwise than AWS, `docs/reference/s3.md` says so, and the model has it as it is there.
 
 #![allow(
     clippy::result_large_err,

@@ -21,7 +21,7 @@ const DIFFERENCES_MAX: usize = 3;
 pub struct Compared {
     pub cases: u64,
     pub allowed: u64,
-    /// Where the product allows less than AWS, as docs/ACCESS.md says: because of a variable without a value.
+    /// Where the product allows less than AWS, as docs/reference/access.md says: because of a variable without a value.
     pub stricter: u64,
     /// How often the policies used what the language has.
     pub uses: Uses,

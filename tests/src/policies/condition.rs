@@ -128,7 +128,7 @@ fn is_fulfilled(
             .iter()
             .all(|value| value.is_empty() || is_right(value)),
         Some(_) => found.iter().any(is_right),
-        // AWS asks for a set operator with several values. Without one, docs/ACCESS.md has one value deny, and only all allow.
+        // AWS asks for a set operator with several values. Without one, docs/reference/access.md has one value deny, and only all allow.
         None if is_denial => found.iter().any(is_right),
         None => found.iter().all(is_right),
     }

@@ -19,7 +19,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
 /// What is to rot was written so long ago, in milliseconds: rot of a last commit before a crash cannot be told from a write
-/// that was torn (docs/SEMANTICS.md, "Exceptions to the guarantees").
+/// that was torn (docs/reference/s3.md, "Exceptions to the guarantees").
 const OLD_MS: u64 = 2_000;
 
 /// In the sentence about a node whose disk cannot be opened.

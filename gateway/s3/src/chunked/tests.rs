@@ -1,4 +1,4 @@
-//! Bodies in chunks, good and bad. Row numbers are those of `docs/HOSTILE-REQUESTS.md`.
+//! Bodies in chunks, good and bad. Row numbers are those of `docs/internals/hostile-requests.md`.
 
 use super::{ChunkFraming, ChunkedDecoder, Trailers, without_aws_chunked};
 use crate::checksum::{ChecksumAlgorithm, Hasher};

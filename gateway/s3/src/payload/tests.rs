@@ -1,4 +1,4 @@
-//! Whole bodies against whole promises. Row numbers are those of `docs/HOSTILE-REQUESTS.md`.
+//! Whole bodies against whole promises. Row numbers are those of `docs/internals/hostile-requests.md`.
 
 use super::{BodyDigests, PayloadReader, body_length};
 use crate::checksum::{ChecksumAlgorithm, Hasher};

@@ -1,4 +1,4 @@
-//! Signed requests, good and bad. Row numbers are those of `docs/HOSTILE-REQUESTS.md`.
+//! Signed requests, good and bad. Row numbers are those of `docs/internals/hostile-requests.md`.
 
 mod oracle;
 mod payloads;

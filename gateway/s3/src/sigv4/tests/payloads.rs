@@ -1,4 +1,4 @@
-//! What a signed request says about its body. Row numbers are those of `docs/HOSTILE-REQUESTS.md`.
+//! What a signed request says about its body. Row numbers are those of `docs/internals/hostile-requests.md`.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Presigned URLs, good and bad. Row numbers are those of `docs/HOSTILE-REQUESTS.md`.
+//! Presigned URLs, good and bad. Row numbers are those of `docs/internals/hostile-requests.md`.
 
 use super::*;
 
