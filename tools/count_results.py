@@ -17,7 +17,6 @@ SUMMARIES = (
 )
 EXPECTED_SKIPS = (
     "needs --full",
-    "got empty parameter set",
     "needs a Kubernetes cluster",
     "helm is not installed",
     "neither OpenTofu nor Terraform is installed",

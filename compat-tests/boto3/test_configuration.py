@@ -46,17 +46,6 @@ def test_a_setting_that_s3_shows_as_a_document(s3, bucket, call, shown):
     assert error_of(getattr(s3, call), Bucket="no-such-bucket-at-all") == (404, "NoSuchBucket")
 
 
-SETS = [
-]
-
-
-@pytest.mark.parametrize("call,args", SETS, ids=[row[0] for row in SETS])
-def test_nothing_of_the_kind_can_be_set(s3, bucket, call, args):
-    s3.put_object(Bucket=bucket, Key="k", Body=b"x")
-    assert error_of(getattr(s3, call), Bucket=bucket, **args) == (501, "NotImplemented")
-    assert s3.get_object(Bucket=bucket, Key="k")["Body"].read() == b"x"
-
-
 REMOVALS = ["policy", "cors", "lifecycle", "tagging", "website", "encryption", "replication"]
 
 

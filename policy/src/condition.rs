@@ -1,5 +1,6 @@
 //! Conditions (<https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_policies_elements_condition_operators.html>).
 
+use crate::Network;
 use crate::arn::other_spelling;
 use crate::context::Context;
 use crate::names::is_key_elsewhere;
@@ -10,7 +11,6 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use std::cmp::Ordering;
 use std::fmt;
-use std::net::IpAddr;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
@@ -148,8 +148,9 @@ impl Operator {
                 .then_some("a date, such as 2026-12-24T18:00:00Z"),
             Test::Bool | Test::Null => truth(value).is_none().then_some("true or false"),
             Test::Binary => BASE64_STANDARD.decode(value).is_err().then_some("base64"),
-            Test::Address => network(value)
-                .is_none()
+            Test::Address => value
+                .parse::<Network>()
+                .is_err()
                 .then_some("an address or a range, such as 10.0.0.0/8"),
         }
     }
@@ -283,8 +284,8 @@ impl Test {
                 wanted.is_ok_and(|bytes| bytes == given.as_bytes())
             }
             Self::Address => {
-                let pair = given.parse().ok().zip(network(&wanted));
-                pair.is_some_and(|(address, network)| is_within(address, network))
+                let pair = given.parse().ok().zip(wanted.parse::<Network>().ok());
+                pair.is_some_and(|(address, network)| network.contains(address))
             }
             Self::Like | Self::Arn => false,
         }
@@ -353,25 +354,4 @@ fn date(text: &str) -> Option<i128> {
 
 fn truth(text: &str) -> Option<bool> {
     text.to_ascii_lowercase().parse().ok()
-}
-
-/// An address range, or a single address: its start and its prefix length.
-pub(crate) fn network(text: &str) -> Option<(IpAddr, u32)> {
-    let (address, bits) = match text.split_once('/') {
-        None => (text, None),
-        Some((address, bits)) => (address, Some(bits.parse::<u32>().ok()?)),
-    };
-    let address: IpAddr = address.parse().ok()?;
-    let most = if address.is_ipv4() { 32 } else { 128 };
-    let bits = bits.unwrap_or(most);
-    (bits <= most).then_some((address, bits))
-}
-
-fn is_within(address: IpAddr, (begin, bits): (IpAddr, u32)) -> bool {
-    let differing = match (address.to_canonical(), begin) {
-        (IpAddr::V4(a), IpAddr::V4(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
-        (IpAddr::V6(a), IpAddr::V6(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
-        _ => return false,
-    };
-    differing >= bits
 }

@@ -1,7 +1,8 @@
 //! Whether a policy makes something public
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/access-control-block-public-access.html#access-control-block-public-access-policy-status>).
 
-use crate::condition::{Condition, Operator, Set, Test, network};
+use crate::Network;
+use crate::condition::{Condition, Operator, Set, Test};
 use crate::context::Context;
 use crate::pattern::Template;
 use crate::policy::{Effect, Policy, Statement};
@@ -67,6 +68,8 @@ fn is_anonymous(key: &str, value: &Template) -> bool {
 /// A range that is half the internet excludes nobody.
 fn is_narrow(range: &Template) -> bool {
     let text = range.text(&Context::default());
-    let network = text.and_then(|text| network(&text));
-    network.is_some_and(|(address, bits)| bits >= if address.is_ipv4() { 8 } else { 32 })
+    let network = text.and_then(|text| text.parse().ok());
+    network.is_some_and(|Network(range)| {
+        range.prefix_len() >= if range.addr().is_ipv4() { 8 } else { 32 }
+    })
 }

@@ -5,9 +5,8 @@
 
 use crate::error::{ErrorCode, S3Error};
 use http::HeaderMap;
-use std::fmt;
+pub use ringfort_policy::Network;
 use std::net::{IpAddr, SocketAddr};
-use std::str::FromStr;
 
 /// The other end of a connection.
 #[derive(Clone, Copy, Debug, Default)]
@@ -185,65 +184,6 @@ fn read_address(text: &str) -> Option<IpAddr> {
     let address = bare.unwrap_or(text).parse::<IpAddr>();
     let address = address.or_else(|_| text.parse().map(|address: SocketAddr| address.ip()));
     address.ok().map(|address| address.to_canonical())
-}
-
-/// Addresses that begin alike: `10.0.0.0/8`, `2001:db8::/32`, or a single address.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub struct Network {
-    address: IpAddr,
-    bits: u8,
-}
-
-impl Network {
-    /// Whether the address is one of them.
-    #[must_use]
-    pub fn contains(&self, address: IpAddr) -> bool {
-        let same = |a: u128, b: u128, length: u8| {
-            let differ = u32::from(length - self.bits);
-            (a ^ b).checked_shr(differ).unwrap_or(0) == 0
-        };
-        match (self.address, address.to_canonical()) {
-            (IpAddr::V4(a), IpAddr::V4(b)) => same(a.to_bits().into(), b.to_bits().into(), 32),
-            (IpAddr::V6(a), IpAddr::V6(b)) => same(a.to_bits(), b.to_bits(), 128),
-            _ => false,
-        }
-    }
-}
-
-impl FromStr for Network {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || {
-            format!(
-                "`{text}` is not an address or network: give 10.1.2.3, 10.0.0.0/8 or 2001:db8::/32"
-            )
-        };
-        let (address, bits) = match text.split_once('/') {
-            Some((address, bits)) => (address, Some(bits)),
-            None => (text, None),
-        };
-        let address: IpAddr = address.parse().map_err(|_| wrong())?;
-        let longest = if address.is_ipv4() { 32 } else { 128 };
-        let bits = match bits.map(str::parse) {
-            None => longest,
-            Some(Ok(bits)) if bits <= longest => bits,
-            Some(_) => return Err(wrong()),
-        };
-        Ok(Self { address, bits })
-    }
-}
-
-impl fmt::Display for Network {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.address, self.bits)
-    }
-}
-
-impl fmt::Debug for Network {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
-    }
 }
 
 #[cfg(test)]

@@ -1,98 +1,31 @@
 //! Milliseconds since 1970 as S3 writes and reads them: ISO 8601 in XML, RFC 1123 in headers, `x-amz-date` in requests.
 //!
-//! Pure arithmetic, for years 1970 to 9999; a later instant is written as the last of them.
+//! For the years 1970 to 9999; a later instant is written as the last of them.
 
 use std::time::{Duration, UNIX_EPOCH};
+use time::{Date, Month, UtcDateTime};
 
-const MS_PER_DAY: u64 = 86_400_000;
 /// 9999-12-31T23:59:59.999Z.
 const LAST_MS: u64 = 253_402_300_799_999;
 
-/// An instant as UTC calendar fields.
-#[derive(Clone, Copy)]
-struct Civil {
-    year: u64,
-    month: u64,
-    day: u64,
-    hour: u64,
-    minute: u64,
-    second: u64,
-    millisecond: u64,
-}
-
-impl Civil {
-    fn of(time_ms: u64) -> Self {
-        let time_ms = time_ms.min(LAST_MS);
-        let (days, in_day_ms) = (time_ms / MS_PER_DAY, time_ms % MS_PER_DAY);
-        let (year, month, day) = date_of(days);
-        Self {
-            year,
-            month,
-            day,
-            hour: in_day_ms / 3_600_000,
-            minute: in_day_ms / 60_000 % 60,
-            second: in_day_ms / 1_000 % 60,
-            millisecond: in_day_ms % 1_000,
-        }
-    }
-}
-
-/// Year, month and day, that many days after 1 January 1970.
-///
-/// Years are counted from March, so that a leap day is the last day of its year, of its four years and of its four centuries.
-const fn date_of(days: u64) -> (u64, u64, u64) {
-    const DAYS_FROM_MARCH_0_TO_1970: u64 = 719_468;
-    const DAYS_PER_400_YEARS: u64 = 146_097;
-    const DAYS_PER_4_YEARS: u64 = 1_461;
-    // From March on, the lengths 31, 30, 31, 30, 31 repeat.
-    const DAYS_PER_5_MONTHS: u64 = 153;
-    let quarters = 4 * (days + DAYS_FROM_MARCH_0_TO_1970) + 3;
-    let (century, day) = (
-        quarters / DAYS_PER_400_YEARS,
-        quarters % DAYS_PER_400_YEARS / 4,
-    );
-    let quarters = 4 * day + 3;
-    let (year, day) = (quarters / DAYS_PER_4_YEARS, quarters % DAYS_PER_4_YEARS / 4);
-    let fifths = 5 * day + 2;
-    let (month, day) = (fifths / DAYS_PER_5_MONTHS, fifths % DAYS_PER_5_MONTHS / 5);
-    let from_january = month + 2;
-    (
-        100 * century + year + from_january / 12,
-        from_january % 12 + 1,
-        day + 1,
-    )
-}
-
-const fn is_leap(year: u64) -> bool {
-    year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400))
-}
-
-/// Days before the first of January of the year, counted from the year 1.
-const fn days_before_year(year: u64) -> u64 {
-    let past = year - 1;
-    past * 365 + past / 4 - past / 100 + past / 400
-}
-
-const fn days_of_years(from_year: u64, years: u64) -> u64 {
-    days_before_year(from_year + years) - days_before_year(from_year)
-}
-
-const fn days_of_month(year: u64, month: u64) -> u64 {
-    match month {
-        2 if is_leap(year) => 29,
-        2 => 28,
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
-    }
+fn calendar(time_ms: u64) -> UtcDateTime {
+    UtcDateTime::UNIX_EPOCH + Duration::from_millis(time_ms.min(LAST_MS))
 }
 
 /// The same day and time, that many years later; 29 February becomes 1 March outside leap years.
 #[must_use]
 pub fn years_after(time_ms: u64, years: u64) -> u64 {
-    let t = Civil::of(time_ms);
-    let at = |month, day| instant(t.year + years, month, day, [t.hour, t.minute, t.second]);
-    let whole_ms = at(t.month, t.day).or_else(|| at(3, 1));
-    whole_ms.map_or(LAST_MS, |whole_ms| whole_ms + t.millisecond)
+    let start = calendar(time_ms);
+    let year = start
+        .year()
+        .saturating_add(years.try_into().unwrap_or(i32::MAX));
+    let date = start
+        .date()
+        .replace_year(year)
+        .or_else(|_| Date::from_calendar_date(year, Month::March, 1));
+    date.ok()
+        .and_then(|date| to_ms(start.replace_date(date)))
+        .unwrap_or(LAST_MS)
 }
 
 /// `2026-11-23T10:00:00.000Z`, as S3 writes times in XML.
@@ -105,21 +38,22 @@ pub fn iso8601(time_ms: u64) -> String {
 
 /// Appends [`iso8601`]. A listing has a thousand of these, and `write!` takes several times as long.
 pub fn push_iso8601(text: &mut String, time_ms: u64) {
-    let t = Civil::of(time_ms);
+    let t = calendar(time_ms);
     let mut bytes = *b"0000-00-00T00:00:00.000Z";
-    let mut fill = |places: std::ops::Range<usize>, mut number: u64| {
+    let mut fill = |places: std::ops::Range<usize>, mut number: u32| {
         for digit in bytes[places].iter_mut().rev() {
             *digit = b'0' + (number % 10) as u8;
             number /= 10;
         }
     };
-    fill(0..4, t.year);
-    fill(5..7, t.month);
-    fill(8..10, t.day);
-    fill(11..13, t.hour);
-    fill(14..16, t.minute);
-    fill(17..19, t.second);
-    fill(20..23, t.millisecond);
+    let (year, month, day) = t.to_calendar_date();
+    fill(0..4, year.unsigned_abs());
+    fill(5..7, u8::from(month).into());
+    fill(8..10, day.into());
+    fill(11..13, t.hour().into());
+    fill(14..16, t.minute().into());
+    fill(17..19, t.second().into());
+    fill(20..23, t.millisecond().into());
     text.push_str(std::str::from_utf8(&bytes).unwrap_or_default());
 }
 
@@ -132,10 +66,15 @@ pub fn http_date(time_ms: u64) -> String {
 /// `20261123T100000Z`, the form of `x-amz-date`.
 #[must_use]
 pub fn amz_date(time_ms: u64) -> String {
-    let t = Civil::of(time_ms);
+    let t = calendar(time_ms);
     format!(
         "{:04}{:02}{:02}T{:02}{:02}{:02}Z",
-        t.year, t.month, t.day, t.hour, t.minute, t.second
+        t.year(),
+        u8::from(t.month()),
+        t.day(),
+        t.hour(),
+        t.minute(),
+        t.second()
     )
 }
 
@@ -223,20 +162,20 @@ fn digits(bytes: &[u8]) -> Option<u64> {
 }
 
 fn instant(year: u64, month: u64, day: u64, [hour, minute, second]: [u64; 3]) -> Option<u64> {
-    let is_real = (1970..=9999).contains(&year)
-        && (1..=12).contains(&month)
-        && (1..=days_of_month(year, month)).contains(&day)
-        && hour < 24
-        && minute < 60
-        && second < 60;
-    if !is_real {
-        return None;
-    }
-    let days = days_of_years(1970, year - 1970)
-        + (1..month).map(|m| days_of_month(year, m)).sum::<u64>()
-        + day
-        - 1;
-    Some(days * MS_PER_DAY + ((hour * 60 + minute) * 60 + second) * 1_000)
+    let byte = |number: u64| u8::try_from(number).ok();
+    let month = Month::try_from(byte(month)?).ok()?;
+    let date = Date::from_calendar_date(year.try_into().ok()?, month, byte(day)?).ok()?;
+    to_ms(
+        date.with_hms(byte(hour)?, byte(minute)?, byte(second)?)
+            .ok()?
+            .as_utc(),
+    )
+}
+
+/// `None` before 1970.
+fn to_ms(time: UtcDateTime) -> Option<u64> {
+    let seconds = u64::try_from(time.unix_timestamp()).ok()?;
+    Some(seconds * 1_000 + u64::from(time.millisecond()))
 }
 
 #[cfg(test)]
@@ -395,19 +334,6 @@ mod tests {
         #[test]
         fn no_text_panics(text in ".{0,40}") {
             let _ = (parse_iso8601(&text), parse_amz_date(&text), parse_http_date(&text));
-        }
-    }
-
-    #[test]
-    fn every_day_has_its_date() {
-        let mut days = 0;
-        for year in 1970..=9999 {
-            for month in 1..=12 {
-                for day in 1..=days_of_month(year, month) {
-                    assert_eq!(date_of(days), (year, month, day));
-                    days += 1;
-                }
-            }
         }
     }
 }

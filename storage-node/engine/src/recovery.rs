@@ -37,7 +37,7 @@ use super::store::{ApplyOutcome, DOUBT_NAME, DurableRecord, Facts, SegmentState,
 use super::types::{EngineError, EngineOptions, PartitionFacts, RecoveryReport};
 use super::write_gate::WriteGate;
 use crate::disk::Disk;
-use crate::disk::few_open::FileHandleCache;
+use crate::disk::handle_cache::FileHandleCache;
 use crate::disk::watchdog::Watchdog;
 use parking_lot::{Mutex, RwLock};
 use removals::{ContestedKeys, Log, Removals};

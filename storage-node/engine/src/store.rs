@@ -25,7 +25,7 @@ use super::sync_times::SyncLog;
 use super::types::{EngineError, EngineOptions};
 use super::usage::{UsageDelta, UsageTotals};
 use super::write_gate::WriteGate;
-use crate::disk::few_open::FileHandleCache;
+use crate::disk::handle_cache::FileHandleCache;
 use crate::disk::watchdog::Watchdog;
 use crate::disk::{Disk, is_full, is_transient};
 use bytes::Bytes;

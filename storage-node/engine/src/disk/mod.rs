@@ -8,7 +8,7 @@ use std::io::{self, IoSlice};
 use std::sync::Arc;
 
 mod direct;
-pub(crate) mod few_open;
+pub(crate) mod handle_cache;
 pub mod os;
 pub mod simulated;
 pub mod watchdog;

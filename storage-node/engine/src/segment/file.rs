@@ -17,7 +17,7 @@
 
 use super::location::Position;
 use super::record_format::FieldReader;
-use crate::disk::few_open::FileHandleCache;
+use crate::disk::handle_cache::FileHandleCache;
 use crate::disk::{Disk, DiskFile, sync_failed};
 use ringfort_ring::id::{ClusterId, DiskId};
 use std::io::{self, IoSlice};
