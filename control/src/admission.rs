@@ -364,7 +364,8 @@ impl Admission {
                     return;
                 }
                 Err(why) => {
-                    tracing::error!(%why, from = %node, "refused a certificate authority")
+                    tracing::error!(%why, from = %node, "refused a certificate authority");
+                    ringfort_jobs::report::error(why);
                 }
             }
         }

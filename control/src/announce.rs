@@ -4,6 +4,7 @@
 use crate::entries::{self, FoundDisks};
 use crate::layout_store::LayoutStore;
 use crate::plane::ControlPlane;
+use ringfort_jobs::report;
 use ringfort_ring::id::NodeId;
 use ringfort_wire::transport::BoxFuture;
 use std::convert::Infallible;
@@ -58,6 +59,7 @@ pub fn announce_address(
                 .update(|layout| entries::readdress(layout, node, &address))
                 .await
             {
+                report::error(&error);
                 if !was_told {
                     tracing::warn!(%error, %address, "the layout does not contain this node's address yet; trying again");
                     was_told = true;
@@ -87,6 +89,7 @@ async fn announce(plane: &ControlPlane, layouts: &LayoutStore, node: NodeId, fou
     if known.next.is_none() {
         for note in known.notes {
             tracing::error!("{note}");
+            report::error(note);
         }
         return;
     }
@@ -113,9 +116,10 @@ async fn announce(plane: &ControlPlane, layouts: &LayoutStore, node: NodeId, fou
             }
             Err(error) if !was_told => {
                 tracing::warn!(%error, "the layout does not contain this node's disks yet; trying again");
+                report::error(error);
                 was_told = true;
             }
-            Err(_) => {}
+            Err(error) => report::error(error),
         }
         sleep(AGAIN_AFTER).await;
     }

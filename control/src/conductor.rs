@@ -18,6 +18,7 @@ use crate::horizons::Horizons;
 use crate::layout_store::LayoutStore;
 use crate::plane::{ControlError, ControlPlane};
 use reports::Reports;
+use ringfort_jobs::report;
 use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_ring::layout::{DiskStanding, Layout};
 use ringfort_ring::liveness::{self, Liveness, LivenessSettings, Verdict};
@@ -140,6 +141,7 @@ impl Watching {
 }
 
 /// Drives the layout. One per node.
+#[derive(Clone)]
 pub struct Conductor {
     node: NodeId,
     layouts: Arc<LayoutStore>,
@@ -200,7 +202,7 @@ impl Conductor {
         let mut watching = Watching::new(&self.settings);
         loop {
             tokio::select! {
-                () = self.tick(&mut watching) => {}
+                () = self.tick(&mut watching) => report::pass_finished(),
                 _ = shutdown.wait_for(|stop| *stop) => return,
             }
             tokio::select! {
@@ -266,6 +268,7 @@ impl Conductor {
                 Ok(false) => return,
                 Err(error) => {
                     tracing::warn!(%error, "cannot change the layout; trying again");
+                    report::error(error);
                     return;
                 }
             }

@@ -8,6 +8,7 @@
 use crate::layout_store::LayoutStore;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use ringfort_jobs::{JobRunner, report};
 use ringfort_ring::layout::Layout;
 use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::transport::BoxFuture;
@@ -89,6 +90,7 @@ pub async fn follow_layout<Ask, Answer>(
                 }
                 None => follower.ask_each(asked).await,
             }
+            report::pass_finished();
             turn = turn.wrapping_add(1);
             let asked_at = Instant::now();
             let pause = match follower.store.current() {
@@ -109,6 +111,32 @@ pub async fn follow_layout<Ask, Answer>(
         // Dropping the rest cancels a request; a layout that is being written is still written completely.
         _ = shutdown.wait_for(|ends| *ends) => {}
     }
+}
+
+/// [`follow_layout`] as a supervised job, at the default pace.
+#[must_use]
+pub fn follow_layout_job(
+    jobs: &JobRunner,
+    store: Arc<LayoutStore>,
+    seeds: Vec<String>,
+    own: Option<String>,
+    wanted: Arc<Notify>,
+    ask: AskLayout,
+    shutdown: watch::Receiver<bool>,
+) -> BoxFuture<()> {
+    let ask = Arc::new(ask);
+    jobs.supervise("fetch-layout", move || {
+        let ask = Arc::clone(&ask);
+        follow_layout(
+            Arc::clone(&store),
+            seeds.clone(),
+            own.clone(),
+            FollowPace::default(),
+            Arc::clone(&wanted),
+            move |address, version| ask(address, version),
+            shutdown.clone(),
+        )
+    })
 }
 
 struct Follower<Ask> {
@@ -160,6 +188,7 @@ where
                 take(&self.store, address, layout).await;
             }
             Err(why) => {
+                report::error(format_args!("{address}: {why}"));
                 if self.silent.insert(address.to_owned()) {
                     tracing::warn!(%address, %why, "cannot get the layout from a member");
                 }

@@ -8,6 +8,7 @@
 use crate::file::{self, FileError, Kind, Secrecy};
 use crate::sealed;
 use parking_lot::Mutex;
+use ringfort_jobs::report;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::DiskId;
 use ringfort_wire::blocking::spawn_blocking;
@@ -137,11 +138,13 @@ impl Horizons {
                 _ = shutdown.wait_for(|stop| *stop) => ends = true,
             }
             let own = Arc::clone(&self);
-            match spawn_blocking(move || own.keep()).await {
-                Ok(Ok(())) => {}
-                Ok(Err(error)) => tracing::warn!(%error, "cannot store the disks' horizons"),
-                Err(error) => tracing::warn!(%error, "cannot store the disks' horizons"),
+            let stored =
+                spawn_blocking(move || own.keep().map_err(|error| error.to_string())).await;
+            if let Err(error) = stored.unwrap_or_else(|error| Err(error.to_string())) {
+                tracing::warn!(%error, "cannot store the disks' horizons");
+                report::error(error);
             }
+            report::pass_finished();
         }
     }
 }

@@ -10,6 +10,7 @@ use crate::layout_store::{LayoutError, LayoutStore};
 use crate::push::Push;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use ringfort_jobs::report;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::control::{Proposer, Step, place};
 use ringfort_ring::hlc::Timestamp;
@@ -417,8 +418,10 @@ impl ControlPlane {
                 && let Err(error) = self.read().await
             {
                 tracing::debug!(%error, "cannot settle a pending layout yet");
+                report::error(error);
             }
             was_unsettled = is_unsettled;
+            report::pass_finished();
         }
     }
 }

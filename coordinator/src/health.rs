@@ -7,6 +7,7 @@ use crate::metrics::PartitionCounts;
 use crate::readiness::{Outage, Readiness, TrafficGate};
 use crate::view::{ClusterView, Place};
 use parking_lot::{Mutex, RwLock};
+use ringfort_jobs::report;
 use ringfort_ring::id::{DiskId, NodeId, PartitionId, Shard};
 use ringfort_ring::layout::{DiskStanding, Layout};
 use ringfort_ring::quorum::Replica;
@@ -208,6 +209,9 @@ impl Coordinator {
             if round.is_multiple_of(ASK_SLOW_EVERY) {
                 self.ask_who_is_slow().await;
             }
+            let (rows, chunks) = self.hints_waiting();
+            report::progress((rows + chunks) as u64, None, "hints waiting");
+            report::pass_finished();
             tokio::select! {
                 () = pulse.wait(PING_EVERY) => {}
                 changed = shutdown.wait_for(|stop| *stop) => {

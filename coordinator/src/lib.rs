@@ -15,6 +15,7 @@ mod garbage;
 mod health;
 mod hedge;
 mod hints;
+mod jobs;
 mod key_queue;
 mod list;
 pub mod metrics;
@@ -37,6 +38,7 @@ mod window;
 pub use body_reader::BodyStream;
 pub use body_writer::{Body, BodyWriter, PlacedBody};
 pub use clocks::ClockBounds;
+pub use jobs::JOB_REPORT_EVERY;
 pub use owners::Owned;
 pub use readiness::Readiness;
 pub use types::*;
@@ -52,7 +54,8 @@ use hedge::Hedge;
 use hints::Hints;
 use key_queue::KeyQueue;
 use parking_lot::Mutex;
-use read_repair::LookedAtAgain;
+use read_repair::RecheckQueue;
+use ringfort_jobs::JobRunner;
 use ringfort_ring::change::{UNCHANGED, is_for_newer_releases};
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::NodeId;
@@ -65,7 +68,7 @@ use ringfort_wire::message::{
     NodeStatusReply, NodeStatusRequest,
 };
 use ringfort_wire::transport::{Lane, Transport, call, typed};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::AbortHandle;
@@ -134,9 +137,12 @@ struct Inner {
     links: Links,
     clocks: clocks::ClockSamples,
     hints: Hints,
+    jobs: JobRunner,
+    /// The id and name under which a gateway reports its jobs.
+    gateway: OnceLock<(NodeId, String)>,
     version_cache: owners::VersionCache,
     repairs: Arc<Semaphore>,
-    looked_at_again: LookedAtAgain,
+    rechecks: RecheckQueue,
     /// Limits the bytes of chunks that are stored on a majority but still in flight to a slower replica.
     straggling: Arc<Semaphore>,
     flows: chunks::Flows,
@@ -173,9 +179,11 @@ impl Coordinator {
                 health: Health::default(),
                 clocks: clocks::ClockSamples::default(),
                 hints: Hints::default(),
+                jobs: JobRunner::default(),
+                gateway: OnceLock::new(),
                 version_cache: owners::VersionCache::default(),
                 repairs: Arc::new(Semaphore::new(options.repairs_max)),
-                looked_at_again: LookedAtAgain::default(),
+                rechecks: RecheckQueue::default(),
                 straggling: Arc::new(Semaphore::new(
                     chunks::STRAGGLING_CHUNKS * options.chunk_bytes,
                 )),

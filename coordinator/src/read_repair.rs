@@ -27,19 +27,19 @@ const IN_FLIGHT: Duration = Duration::from_secs(2);
 /// How long a newer write, whose Prepare blocks a replay, gets to reach the replica itself.
 const NEWER_WRITE: Duration = Duration::from_millis(500);
 /// How many rows may wait for a recheck. Any more are left to the next reader.
-const LOOKED_AT_AGAIN_MAX: usize = 1_000;
+const RECHECKS_MAX: usize = 1_000;
 
 /// Rows to recheck shortly, each once.
 #[derive(Default)]
-pub(super) struct LookedAtAgain {
+pub(super) struct RecheckQueue {
     rows: Mutex<HashSet<RowKey>>,
 }
 
-impl LookedAtAgain {
+impl RecheckQueue {
     /// Adds the row. Returns `false` if it is already waiting or the set is full.
     fn begin(&self, row: &RowKey) -> bool {
         let mut rows = self.rows.lock();
-        rows.len() < LOOKED_AT_AGAIN_MAX && rows.insert(row.clone())
+        rows.len() < RECHECKS_MAX && rows.insert(row.clone())
     }
 
     fn end(&self, row: &RowKey) {
@@ -139,7 +139,7 @@ impl Coordinator {
             if round.highest > Some(agreed) {
                 // Usually a write in flight. One that was cut short must not surface weeks later.
                 drop(permit);
-                coordinator.look_again_later(bucket, &row);
+                coordinator.recheck_later(bucket, &row);
                 return;
             }
             if !round.is_done(&newcomers) {
@@ -151,8 +151,8 @@ impl Coordinator {
     }
 
     /// Rechecks the row once a write in flight has had time to finish, and settles what is undecided.
-    pub(super) fn look_again_later(&self, bucket: BucketRef, row: &RowKey) {
-        if !self.inner.looked_at_again.begin(row) {
+    pub(super) fn recheck_later(&self, bucket: BucketRef, row: &RowKey) {
+        if !self.inner.rechecks.begin(row) {
             return;
         }
         let (coordinator, row) = (self.clone(), row.clone());
@@ -162,7 +162,7 @@ impl Coordinator {
             // The semaphore closes only when the process exits. The row counts as waiting until it gets a permit; otherwise
             // nothing would bound the number of waiting tasks.
             let permit = coordinator.inner.repairs.clone().acquire_owned().await;
-            coordinator.inner.looked_at_again.end(&row);
+            coordinator.inner.rechecks.end(&row);
             let Ok(_permit) = permit else { return };
             let Some((_, now)) = coordinator.survey(bucket, &row).await else {
                 return;
@@ -184,7 +184,7 @@ impl Coordinator {
         let Ok(permit) = self.inner.repairs.clone().try_acquire_owned() else {
             return;
         };
-        if !self.inner.looked_at_again.begin(row) {
+        if !self.inner.rechecks.begin(row) {
             return;
         }
         let (coordinator, row) = (self.clone(), row.clone());
@@ -192,7 +192,7 @@ impl Coordinator {
             if let Err(error) = coordinator.rewrite(bucket, &row, true).await {
                 debug!(%error, "cannot replace a damaged body yet; the next read tries again");
             }
-            coordinator.inner.looked_at_again.end(&row);
+            coordinator.inner.rechecks.end(&row);
             drop(permit);
         });
     }

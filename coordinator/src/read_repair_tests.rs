@@ -42,7 +42,7 @@ fn a_read_whose_last_answer_is_there_needs_no_repair() {
 fn a_row_waits_once_and_not_for_ever() {
     let key = ObjectKey::parse("k").expect("a legal key");
     let row = RowKey::object(BucketId::SYSTEM, key);
-    let waiting = LookedAtAgain::default();
+    let waiting = RecheckQueue::default();
     assert!(waiting.begin(&row));
     assert!(!waiting.begin(&row));
     waiting.end(&row);

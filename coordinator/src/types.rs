@@ -376,6 +376,26 @@ pub enum ReadError {
     Corrupt(String),
 }
 
+impl From<WriteError> for ReadError {
+    fn from(error: WriteError) -> Self {
+        match error {
+            WriteError::BucketChanged => Self::BucketChanged,
+            WriteError::Corrupt(why) => Self::Corrupt(why),
+            other => Self::NotEnoughReplicas(other.to_string()),
+        }
+    }
+}
+
+impl From<ReadError> for WriteError {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::BucketChanged => Self::BucketChanged,
+            ReadError::Corrupt(why) => Self::Corrupt(why),
+            ReadError::NotEnoughReplicas(why) => Self::NotEnoughReplicas(why),
+        }
+    }
+}
+
 /// A row as returned by a read.
 #[derive(Clone, Debug)]
 pub struct ReadRow<S> {

@@ -12,7 +12,7 @@ use ringfort_control::change::apply_changes;
 use ringfort_control::claims::Claims;
 use ringfort_control::conductor::{Conductor, ConductorSettings};
 use ringfort_control::file::{FileError, create_folder};
-use ringfort_control::follow::{AskLayout, FollowPace, follow_layout};
+use ringfort_control::follow::{AskLayout, follow_layout_job};
 use ringfort_control::horizons::Horizons;
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_control::plane::{ControlOptions, ControlPlane, Introduce};
@@ -20,6 +20,7 @@ use ringfort_control::recover::Recoverer;
 use ringfort_control::recovery::RecoveryStore;
 use ringfort_control::service::{ControlDoor, ControlService};
 use ringfort_coordinator::{Coordinator, CoordinatorOptions};
+use ringfort_jobs::JobRunner;
 use ringfort_ring::id::NodeId;
 use ringfort_wire::authority::Authority as CertificateAuthority;
 use ringfort_wire::environment::Environment;
@@ -265,8 +266,14 @@ impl Assembly {
         let admission = admitting.map(|by| Arc::new(self.admission(&open, by)));
         if let Some(admission) = &admission {
             service = service.with_admission(Arc::clone(admission));
-            let keeping = Arc::clone(admission).keep(Arc::clone(&self.transport), stops.clone());
-            jobs.push(Box::pin(keeping));
+            let (admission, transport) = (Arc::clone(admission), Arc::clone(&self.transport));
+            let runner = self.coordinator.jobs().for_node(open.node.id());
+            jobs.push(supervised(
+                &runner,
+                "fetch-authority",
+                stops,
+                move |stops| Arc::clone(&admission).keep(Arc::clone(&transport), stops),
+            ));
         }
         let service: Arc<dyn Service> = Arc::new(service);
         self.local.insert(open.node.id(), Arc::clone(&service));
@@ -287,31 +294,40 @@ impl Assembly {
         address: &str,
         stops: &watch::Receiver<bool>,
     ) -> BoxFuture<()> {
-        let layouts = &self.options.layouts;
-        announce_address(self.plane.clone(), layouts, node, address, stops.clone())
+        let (plane, layouts) = (self.plane.clone(), Arc::clone(&self.options.layouts));
+        let (runner, address) = (self.coordinator.jobs().for_node(node), address.to_owned());
+        supervised(&runner, "announce-address", stops, move |stops| {
+            announce_address(plane.clone(), &layouts, node, &address, stops)
+        })
     }
 
     /// The jobs that all nodes of the process share. Each runs in its own task until the process ends.
     #[must_use]
     pub fn jobs(self, stops: &watch::Receiver<bool>) -> Vec<BoxFuture<()>> {
+        let runner = self.coordinator.jobs().clone();
         let mut jobs = vec![
-            self.plane.run(stops.clone()),
-            Box::pin(self.horizons.keep_up(stops.clone())),
+            supervised(&runner, "publish-layout", stops, move |stops| {
+                self.plane.clone().run(stops)
+            }),
+            supervised(&runner, "store-horizons", stops, move |stops| {
+                Arc::clone(&self.horizons).keep_up(stops)
+            }),
         ];
         if let Some(others) = self.options.others {
-            jobs.push(Box::pin(follow_layout(
+            jobs.push(follow_layout_job(
+                &runner,
                 self.options.layouts,
                 others.seeds,
                 Some(others.own_address),
-                FollowPace::default(),
                 self.coordinator.layout_wanted(),
                 others.ask_layout,
                 stops.clone(),
-            )));
+            ));
             if !others.is_watched {
-                let (coordinator, stops) = (self.coordinator, stops.clone());
-                let watching = async move { coordinator.watch_nodes(stops).await };
-                jobs.push(Box::pin(watching));
+                jobs.push(supervised(&runner, "watch-nodes", stops, move |stops| {
+                    let coordinator = Arc::clone(&self.coordinator);
+                    async move { coordinator.watch_nodes(stops).await }
+                }));
             }
         }
         jobs
@@ -365,19 +381,33 @@ impl Assembly {
             self.options.conductor.clone(),
         )
         .with_view(node.conductor_view());
-        let announcing = Arc::clone(node).announce_disks(
-            self.plane.clone(),
-            Arc::clone(&self.options.layouts),
-            stops.clone(),
-        );
-        let monitoring = Arc::clone(node).monitor_disks(stops.clone());
+        let runner = self.coordinator.jobs().for_node(node.id());
+        let (plane, layouts) = (self.plane.clone(), Arc::clone(&self.options.layouts));
+        let (announced, monitored) = (Arc::clone(node), Arc::clone(node));
         let (node, transport) = (Arc::clone(node), Arc::clone(&self.transport));
         let (coordinator, until) = (Arc::clone(&self.coordinator), stops.clone());
         vec![
-            conductor.run(stops.clone()),
-            Box::pin(announcing),
-            Box::pin(monitoring),
+            supervised(&runner, "conductor", stops, move |stops| {
+                conductor.clone().run(stops)
+            }),
+            supervised(&runner, "announce-disks", stops, move |stops| {
+                Arc::clone(&announced).announce_disks(plane.clone(), Arc::clone(&layouts), stops)
+            }),
+            supervised(&runner, "monitor-disks", stops, move |stops| {
+                Arc::clone(&monitored).monitor_disks(stops)
+            }),
             Box::pin(async move { node.run(transport, coordinator, until).await }),
         ]
     }
+}
+
+/// Supervises a job that watches for shutdown itself.
+fn supervised<F: Future<Output = ()> + Send + 'static>(
+    runner: &JobRunner,
+    name: &'static str,
+    stops: &watch::Receiver<bool>,
+    start: impl Fn(watch::Receiver<bool>) -> F + Send + 'static,
+) -> BoxFuture<()> {
+    let stops = stops.clone();
+    runner.supervise(name, move || start(stops.clone()))
 }

@@ -3,7 +3,6 @@
 pub mod assembly;
 mod claim;
 pub mod folders;
-mod jobs;
 pub mod node;
 pub mod repair;
 mod replica;

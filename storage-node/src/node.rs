@@ -1,16 +1,17 @@
 //! A storage node: its disks, and the jobs that maintain them. Cheap to clone.
 
 mod disks;
+mod jobs;
 mod late_writes;
 mod monitor;
 mod rounds;
-mod upkeep;
 
 use crate::repair::{
     Board, GarbagePace, GarbageTotals, JoinPace, JoinTotals, ScrubPace, SweepBoard, SweepPace,
     SweepTotals, kept_on,
 };
 use crate::replica::DiskReplica;
+use crate::service::GatewayReports;
 use disks::{Disks, OnOpen, Slot};
 use parking_lot::Mutex;
 use ringfort_control::conductor::ConductorView;
@@ -23,7 +24,9 @@ use ringfort_ring::layout::Layout;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::link::Pulse;
-use ringfort_wire::message::{DiskScrub, DiskStatus, StartScrubReply, StartScrubRequest};
+use ringfort_wire::message::{
+    DiskScrub, DiskStatus, JobStatus, StartScrubReply, StartScrubRequest,
+};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -116,6 +119,7 @@ struct Inner {
     scrubs: Arc<Mutex<Board>>,
     scrub_ordered: Notify,
     garbage: Mutex<GarbageTotals>,
+    gateway_reports: GatewayReports,
     started: Instant,
     pulse: Pulse,
 }
@@ -178,6 +182,7 @@ impl Node {
                 scrubs,
                 scrub_ordered: Notify::new(),
                 garbage: Mutex::default(),
+                gateway_reports: GatewayReports::default(),
                 started: Instant::now(),
             }),
         }))
@@ -339,6 +344,18 @@ impl Node {
         let mut silences = coordinator.map(|one| one.silences()).unwrap_or_default();
         silences.retain(|(_, silent_ms)| *silent_ms >= 1_000);
         silences
+    }
+
+    /// The jobs of its process; none until the node runs.
+    pub(crate) fn job_statuses(&self) -> Vec<JobStatus> {
+        let coordinator = self.inner.coordinator.get();
+        coordinator
+            .map(|it| it.jobs().statuses())
+            .unwrap_or_default()
+    }
+
+    pub(crate) fn gateway_reports(&self) -> &GatewayReports {
+        &self.inner.gateway_reports
     }
 
     pub(crate) fn uptime_s(&self) -> u64 {

@@ -35,7 +35,8 @@ fn count_of_uploads(state: &[u8]) -> Result<u64, DecodeError> {
     }
 }
 
-/// Whether an encoded key's state names a removed or amended version, whose row may be out of date. `false` if it is malformed.
+/// Whether an encoded key's state names a removed, amended or rewritten version, whose row may be out of date.
+/// `false` if it is malformed.
 #[must_use]
 pub fn overrides_rows(state: &[u8]) -> bool {
     level_of(state).is_some_and(|level| level >= ExtensionTag::VERSIONS.level())
@@ -54,6 +55,7 @@ fn find_overrides(state: &[u8]) -> Result<bool, DecodeError> {
     fields.each(|it| {
         let (tag, value): (u16, &[u8]) = it.read()?;
         is_found |= tag == ExtensionTag::OVERRIDES.tag()
+            || tag == ExtensionTag::REWRITES.tag()
             || (tag == ExtensionTag::VERSIONS.tag()
                 && Fields(value).read::<Versions>()?.removed.is_some());
         Ok(())

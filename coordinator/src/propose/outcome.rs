@@ -1,7 +1,7 @@
 //! How an attempt of a proposal ended: an answer, an error, or another attempt after a wait.
 
 use super::super::{Proposed, RegisterState, WriteError};
-use super::{Pending, Round};
+use super::{PendingOutcome, Round};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::ballots::Failed;
 use ringfort_ring::hlc::{Clock, Timestamp};
@@ -46,8 +46,8 @@ impl Setback {
 impl<S: RegisterState, R: Send> Round<'_, S, R> {
     /// Records what the attempt that just failed may have written.
     pub(super) fn note_sent(&mut self) {
-        let pending = std::mem::replace(&mut self.pending, Pending::Nothing);
-        if let Pending::Write { state, replaced } = pending {
+        let pending = std::mem::replace(&mut self.pending, PendingOutcome::Nothing);
+        if let PendingOutcome::Write { state, replaced } = pending {
             if self.sent.len() == SENT_MAX {
                 self.sent.remove(0);
             }
@@ -60,11 +60,11 @@ impl<S: RegisterState, R: Send> Round<'_, S, R> {
     }
 
     pub(super) fn finish(&mut self, outcome: Outcome) -> Result<Proposed<S, R>, WriteError> {
-        let pending = std::mem::replace(&mut self.pending, Pending::Nothing);
+        let pending = std::mem::replace(&mut self.pending, PendingOutcome::Nothing);
         match (outcome, pending) {
             (
                 Outcome::Written(ballot),
-                Pending::Write {
+                PendingOutcome::Write {
                     mut state,
                     replaced,
                 },
@@ -76,10 +76,10 @@ impl<S: RegisterState, R: Send> Round<'_, S, R> {
                     replaced,
                 })
             }
-            (Outcome::AlreadyDone, Pending::AlreadyDone { record, state }) => {
+            (Outcome::AlreadyDone, PendingOutcome::AlreadyDone { record, state }) => {
                 Ok(self.already_done(record, state))
             }
-            (Outcome::Refused, Pending::Refuse(answer)) => Ok(Proposed::Refused(answer)),
+            (Outcome::Refused, PendingOutcome::Refuse(answer)) => Ok(Proposed::Refused(answer)),
             // An identity round has no answer of its own; its caller only checks for success.
             (Outcome::Settled(ballot), _) => Ok(Proposed::Written {
                 ballot,

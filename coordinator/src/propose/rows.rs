@@ -4,7 +4,7 @@
 //! by a failed attempt are harmless, because rows alone decide nothing.
 
 use super::super::{InlineBody, RegisterState, RowWrite};
-use super::{Encoded, Round, STRAGGLER};
+use super::{EncodedValue, Round, STRAGGLER};
 use bytes::Bytes;
 use ringfort_ring::quorum::{Replica, Tally, Verdict};
 use ringfort_ring::register::acceptor::{Claim, Refusal};
@@ -65,7 +65,7 @@ impl<S: RegisterState, R: Send> Round<'_, S, R> {
             InlineBody::New(ref body) => body.clone(),
             InlineBody::None => Bytes::new(),
         };
-        let encoded = Encoded {
+        let encoded = EncodedValue {
             state: row.state.clone(),
             body,
         };

@@ -95,8 +95,8 @@ async fn a_row_that_waits_to_be_settled_waits_once_until_it_has_its_turn() {
     let rig = Rig::new();
     let all = rig.coordinator.inner.repairs.clone();
     let busy = all.acquire_many_owned(32).await.unwrap();
-    let is_waiting = || rig.coordinator.inner.looked_at_again.is_waiting(&row("k"));
-    rig.coordinator.look_again_later(BUCKET, &row("k"));
+    let is_waiting = || rig.coordinator.inner.rechecks.is_waiting(&row("k"));
+    rig.coordinator.recheck_later(BUCKET, &row("k"));
     tokio::time::sleep(Duration::from_secs(60)).await;
     assert!(is_waiting());
     drop(busy);

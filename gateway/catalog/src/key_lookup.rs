@@ -7,6 +7,7 @@ use super::key_cache::{ClockReading, HOLDS_FOR};
 use super::record::{EpochRecord, KeyRecord};
 use super::registers::{CasOutcome, RegisterValue};
 use futures_util::FutureExt as _;
+use ringfort_jobs::report;
 use ringfort_wire::link::Pulse;
 use std::sync::Arc;
 use std::time::Duration;
@@ -80,7 +81,9 @@ impl Catalog {
             // A failed check proves nothing; cached keys expire on their own.
             if let Err(error) = self.look_at_keys().await {
                 tracing::debug!(%error, "cannot read the epoch of the access keys");
+                report::error(error);
             }
+            report::pass_finished();
             tokio::select! {
                 _ = shutdown.wait_for(|is_over| *is_over) => return,
                 () = next => {}

@@ -17,6 +17,7 @@ mod emptiness;
 mod error;
 pub mod failure;
 mod identities;
+mod job_claim;
 mod join_tokens;
 mod key_cache;
 mod key_lookup;
@@ -47,7 +48,8 @@ pub use identities::{
     NamedPolicy, NewIdentity, PolicyVersion, Principal, RoleTerms, aws_policies,
 };
 pub use identities::{KEYS_MAX, QUOTAS, SessionSeed, iam_arn, read_role_arn};
-pub use lifecycle_jobs::{Claimant, Job, Removed};
+pub use job_claim::JobClaim;
+pub use lifecycle_jobs::{LifecycleJob, Removed};
 pub use quota::Quota;
 pub use rate_limit::RateLimit;
 pub use role::Role;

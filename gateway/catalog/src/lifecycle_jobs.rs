@@ -6,7 +6,9 @@ use super::Catalog;
 use super::buckets::Bucket;
 use super::error::CatalogError;
 use super::record::Record;
-use super::registers::{CasOutcome, RegisterValue};
+use super::registers::RegisterValue;
+use crate::JobClaim;
+use ringfort_jobs::{Checkpoint, Claimant, Interrupted, Lease};
 use ringfort_ring::id::Generation;
 use ringfort_types::id::BucketId;
 use ringfort_types::manifest::Extensions;
@@ -15,7 +17,6 @@ use std::collections::BTreeSet;
 use std::ops::AddAssign;
 
 const PREFIX: &str = "lifecycle/";
-const NAMES_A_PAGE: usize = 1000;
 /// The extension with the digest of a job's rules. A release that lacks it starts over whenever the generation changes.
 const RULES_DIGEST: u16 = 1;
 
@@ -41,11 +42,8 @@ impl Rules {
 
 /// A job, at `lifecycle/<bucket id>`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct JobRecord {
-    /// The process that works on it.
-    holder: [u8; 16],
-    /// When the claim expires, in milliseconds since 1970; 0: unclaimed.
-    until_ms: u64,
+pub struct LifecycleJob {
+    lease: Lease,
     /// The number of the day that this work is for.
     day: u64,
     /// The generation of the rules.
@@ -58,7 +56,7 @@ pub(super) struct JobRecord {
     extensions: Extensions,
 }
 
-impl Record for JobRecord {
+impl Record for LifecycleJob {
     fn extensions(&self) -> &Extensions {
         &self.extensions
     }
@@ -102,40 +100,19 @@ impl AddAssign for Removed {
     }
 }
 
-/// Who is claiming a job, when, and for how long.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Claimant {
-    /// Its id.
-    pub holder: [u8; 16],
-    /// Its clock, milliseconds since 1970.
-    pub now_ms: u64,
-    /// How long a claim lasts, in milliseconds.
-    pub holds_ms: u64,
-}
-
-/// A claim that was taken.
-#[derive(Debug)]
-pub struct Job {
-    register: String,
-    found: RegisterValue<JobRecord>,
-    record: JobRecord,
-}
-
-impl Job {
+impl LifecycleJob {
     /// Where to resume; empty: at the beginning.
     #[must_use]
     pub fn place(&self) -> &[u8] {
-        &self.record.place
+        &self.place
     }
 
     /// What was removed so far.
     #[must_use]
     pub fn removed(&self) -> Removed {
-        self.record.removed
+        self.removed
     }
-}
 
-impl JobRecord {
     /// The record that starts or resumes a day's work; `None`: it is done, or somebody else is working on it.
     fn claimed(
         known: Option<&Self>,
@@ -143,11 +120,9 @@ impl JobRecord {
         day: u64,
         by: Claimant,
     ) -> Option<Self> {
-        let until_ms = by.now_ms.saturating_add(by.holds_ms);
         let digest = (RULES_DIGEST, digest.to_vec());
         let fresh = Self {
-            holder: by.holder,
-            until_ms,
+            lease: by.lease(),
             day,
             generation,
             is_done: false,
@@ -158,10 +133,6 @@ impl JobRecord {
         let Some(known) = known else {
             return Some(fresh);
         };
-        // Ignore a claim made by a clock that was far ahead.
-        let is_held = known.holder != by.holder
-            && known.until_ms > by.now_ms
-            && known.until_ms <= until_ms.saturating_add(by.holds_ms);
         let has_same_rules = known.generation == generation || known.extensions.contains(&digest);
         // Likewise, trust the recorded progress only if its clock was at most a day ahead.
         let counts = has_same_rules && known.day <= day + 1;
@@ -171,11 +142,10 @@ impl JobRecord {
             // Leave tomorrow's work to gateways whose clocks have reached it: this one would use today's time.
             (true, _) if known.day > day => None,
             (true, true) if known.day == day => None,
-            _ if is_held => None,
+            _ if by.is_blocked_by(known.lease) => None,
             // Finish an earlier day's work first.
             (true, false) => Some(Self {
-                holder: by.holder,
-                until_ms,
+                lease: by.lease(),
                 generation,
                 ..known.clone()
             }),
@@ -194,56 +164,33 @@ impl Catalog {
         bucket: &Bucket,
         day: u64,
         by: Claimant,
-    ) -> Result<Option<Job>, CatalogError> {
-        let register = register_of(bucket.reference.id);
-        let found: RegisterValue<JobRecord> = self.registers.read(&register).await?;
-        let record = JobRecord::claimed(found.record.as_ref(), Rules::of(bucket), day, by);
-        let Some(record) = record else {
-            return Ok(None);
-        };
-        self.write_job(register, &found, record).await
+    ) -> Result<Option<JobClaim<LifecycleJob>>, CatalogError> {
+        let claim =
+            |known: Option<&LifecycleJob>| LifecycleJob::claimed(known, Rules::of(bucket), day, by);
+        self.claim_job(register_of(bucket.reference.id), claim)
+            .await
     }
 
-    /// Saves the progress and extends the claim; without a `place`, marks the work as done. `None`: somebody else has taken over
-    /// the job.
+    /// Saves the progress.
     ///
     /// # Errors
-    /// If the register could not be changed.
+    /// If the register could not be changed, or somebody else has taken over the job.
     pub async fn save_lifecycle_job(
         &self,
-        job: Job,
-        place: Option<Vec<u8>>,
-        removed: Removed,
+        claim: &mut JobClaim<LifecycleJob>,
+        (place, removed): (Vec<u8>, Removed),
+        checkpoint: Checkpoint,
         by: Claimant,
-    ) -> Result<Option<Job>, CatalogError> {
-        let record = JobRecord {
-            until_ms: match place {
-                Some(_) => by.now_ms.saturating_add(by.holds_ms),
-                None => 0,
-            },
-            is_done: place.is_none(),
-            place: place.unwrap_or_default(),
+    ) -> Result<(), Interrupted> {
+        let is_done = checkpoint == Checkpoint::Finish;
+        let record = LifecycleJob {
+            lease: by.lease_at(checkpoint),
+            is_done,
+            place: if is_done { Vec::new() } else { place },
             removed,
-            ..job.record
+            ..claim.record().clone()
         };
-        self.write_job(job.register, &job.found, record).await
-    }
-
-    async fn write_job(
-        &self,
-        register: String,
-        found: &RegisterValue<JobRecord>,
-        record: JobRecord,
-    ) -> Result<Option<Job>, CatalogError> {
-        if self.registers.swap(&register, found, Some(&record)).await? == CasOutcome::Changed {
-            return Ok(None);
-        }
-        let found: RegisterValue<JobRecord> = self.registers.read(&register).await?;
-        Ok((found.record.as_ref() == Some(&record)).then_some(Job {
-            register,
-            found,
-            record,
-        }))
+        self.save_job(claim, record).await
     }
 
     /// Deletes the jobs of buckets that no longer have rules.
@@ -255,21 +202,13 @@ impl Catalog {
         with_rules: &BTreeSet<BucketId>,
     ) -> Result<(), CatalogError> {
         let kept: BTreeSet<String> = with_rules.iter().map(|id| register_of(*id)).collect();
-        let mut after: Option<String> = None;
-        loop {
-            let (names, is_truncated) = self
-                .registers
-                .names(PREFIX, after.as_deref(), NAMES_A_PAGE)
-                .await?;
-            after = names.last().cloned();
-            for register in names.iter().filter(|name| !kept.contains(*name)) {
-                let found: RegisterValue<JobRecord> = self.registers.read(register).await?;
-                self.registers.swap(register, &found, None).await?;
-            }
-            if !is_truncated || after.is_none() {
-                return Ok(());
+        for register in self.job_registers(PREFIX).await? {
+            if !kept.contains(&register) {
+                let found: RegisterValue<LifecycleJob> = self.registers.read(&register).await?;
+                self.registers.swap(&register, &found, None).await?;
             }
         }
+        Ok(())
     }
 }
 
@@ -296,22 +235,22 @@ mod tests {
         Claimant {
             holder: [holder; 16],
             now_ms,
-            holds_ms: 100,
+            lease_ms: 100,
         }
     }
 
-    fn claimed(known: &JobRecord, day: u64, by: Claimant) -> Option<JobRecord> {
-        JobRecord::claimed(Some(known), RULES, day, by)
+    fn claimed(known: &LifecycleJob, day: u64, by: Claimant) -> Option<LifecycleJob> {
+        LifecycleJob::claimed(Some(known), RULES, day, by)
     }
 
     #[test]
     fn another_process_continues_once_a_claim_has_run_out() {
-        let mut job = JobRecord::claimed(None, RULES, 7, by(1, 1_000)).unwrap();
+        let mut job = LifecycleJob::claimed(None, RULES, 7, by(1, 1_000)).unwrap();
         job.place = vec![5];
         job.removed.objects = 2;
         assert_eq!(claimed(&job, 7, by(2, 1_099)), None);
         let next = claimed(&job, 7, by(2, 1_100)).unwrap();
-        assert_eq!((next.holder, next.until_ms), ([2; 16], 1_200));
+        assert_eq!((next.lease.holder, next.lease.until_ms), ([2; 16], 1_200));
         assert_eq!((next.place, next.removed), (vec![5], job.removed));
         // The same process has restarted, or has lost an answer.
         assert!(claimed(&job, 7, by(1, 1_001)).is_some());
@@ -319,21 +258,21 @@ mod tests {
 
     #[test]
     fn work_is_done_once_a_day_and_anew_after_a_change_of_the_rules() {
-        let mut job = JobRecord::claimed(None, RULES, 7, by(1, 1_000)).unwrap();
-        (job.is_done, job.until_ms, job.place) = (true, 0, vec![5]);
+        let mut job = LifecycleJob::claimed(None, RULES, 7, by(1, 1_000)).unwrap();
+        (job.is_done, job.lease.until_ms, job.place) = (true, 0, vec![5]);
         assert_eq!(claimed(&job, 7, by(1, 1_000)), None);
         // A clock that is slightly behind.
         assert_eq!(claimed(&job, 6, by(2, 1_000)), None);
         assert_eq!(claimed(&job, 8, by(1, 1_000)).unwrap().place, [0; 0]);
-        let other = JobRecord::claimed(Some(&job), rules(4, 1), 7, by(1, 1_000));
+        let other = LifecycleJob::claimed(Some(&job), rules(4, 1), 7, by(1, 1_000));
         assert!(!other.unwrap().is_done);
-        let older = JobRecord::claimed(Some(&job), rules(2, 1), 7, by(1, 1_000));
+        let older = LifecycleJob::claimed(Some(&job), rules(2, 1), 7, by(1, 1_000));
         assert_eq!(older, None);
     }
 
     #[test]
     fn tomorrows_work_is_left_to_clocks_that_are_there_and_yesterdays_goes_on() {
-        let mut job = JobRecord::claimed(None, RULES, 7, by(1, 1_000)).unwrap();
+        let mut job = LifecycleJob::claimed(None, RULES, 7, by(1, 1_000)).unwrap();
         job.place = vec![5];
         // Its claim has run out.
         assert_eq!(claimed(&job, 6, by(2, 2_000)), None);
@@ -346,23 +285,26 @@ mod tests {
 
     #[test]
     fn a_claim_of_a_clock_that_was_far_ahead_does_not_hold() {
-        let job = JobRecord::claimed(None, RULES, 90, by(1, 1_000_000)).unwrap();
+        let job = LifecycleJob::claimed(None, RULES, 90, by(1, 1_000_000)).unwrap();
         let next = claimed(&job, 7, by(2, 1_000)).unwrap();
-        assert_eq!((next.day, next.until_ms), (7, 1_100));
+        assert_eq!((next.day, next.lease.until_ms), (7, 1_100));
     }
 
     #[test]
-    fn a_job_reads_back() {
-        let job = JobRecord::claimed(None, RULES, 7, by(1, 1_000)).unwrap();
+    fn a_job_keeps_its_stored_form() {
+        let job = LifecycleJob::claimed(None, RULES, 7, by(1, 1_000)).unwrap();
+        // The version, the holder, 1,100 ms, the day, the generation, and "not done".
+        let start = [&[1][..], &[1; 16], &[0xcc, 8, 7, 3, 0]].concat();
+        assert!(record::encode(&job).starts_with(&start));
         assert_eq!(record::decode(&record::encode(&job)), Ok(job));
     }
 
     #[test]
     fn a_scan_goes_on_when_other_settings_change() {
-        let mut job = JobRecord::claimed(None, RULES, 7, by(1, 1_000)).unwrap();
+        let mut job = LifecycleJob::claimed(None, RULES, 7, by(1, 1_000)).unwrap();
         job.place = vec![5];
         let place = |rules| {
-            JobRecord::claimed(Some(&job), rules, 7, by(1, 1_001))
+            LifecycleJob::claimed(Some(&job), rules, 7, by(1, 1_001))
                 .unwrap()
                 .place
         };

@@ -2,7 +2,7 @@
 //!
 //! - `survey` finds what the rules will remove, without changing anything. Previews use it too;
 //! - [`expire`](crate::ops::Expiry) checks each finding again and removes it;
-//! - [the catalog](ringfort_catalog::Job) records who has the job and its progress, so that another gateway can resume it.
+//! - [the catalog](ringfort_catalog::LifecycleJob) records who has the job and its progress, so that another gateway can resume it.
 
 use crate::metrics;
 use crate::ops::Expiry;
@@ -10,8 +10,9 @@ use crate::state::Gateway;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_catalog::failure::OperationError;
-use ringfort_catalog::{Bucket, CatalogError, Claimant, Job, Removed};
+use ringfort_catalog::{Bucket, CatalogError, JobClaim, LifecycleJob, Removed};
 use ringfort_coordinator::{ReadError, WriteError};
+use ringfort_jobs::{Checkpoint, Claimant, Interrupted, LeasedJob, Step, report, run_turn};
 use ringfort_objects::lifecycle::{ExpiryCandidate, ExpiryKind, ExpiryScan, ScanCursor};
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::lifecycle::{Lifecycle, LifecycleDay};
@@ -20,43 +21,63 @@ use ringfort_types::id::ObjectKey;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 /// How many times a day gateways poll for work.
-const LOOKS_A_DAY: u32 = 144;
+const POLLS_PER_DAY: u32 = 144;
 /// How many keys are processed at once.
 const KEYS_AT_ONCE: usize = 8;
 /// The minimum polling interval and claim duration, for tests with short days.
 const SHORTEST: Duration = Duration::from_millis(500);
 
-/// Applies the rules of all buckets until `shutdown` turns true. Another gateway finishes whatever is left.
-pub(crate) async fn apply_rules(gateway: Arc<Gateway>, mut shutdown: watch::Receiver<bool>) {
-    let worker = Worker::new(&gateway);
-    // A dropped sender also means that the process is ending.
-    let over = async { drop(shutdown.wait_for(|is_over| *is_over).await) };
-    tokio::select! {
-        () = over => {}
-        () = worker.run() => {}
-    }
+/// Applies the rules of all buckets. Never returns.
+pub(crate) async fn apply_rules(gateway: Arc<Gateway>) {
+    Worker::new(&gateway).run().await;
 }
 
 struct Worker<'a> {
     gateway: &'a Gateway,
     day: LifecycleDay,
-    look_every: Duration,
+    poll_every: Duration,
 }
 
-/// Why the work on a bucket ended early. It resumes at the next poll.
-enum Ended {
-    /// Another gateway has taken over, or the bucket has changed.
-    Elsewhere,
-    Failed(String),
+/// A day's work on one bucket.
+struct BucketPass<'a> {
+    worker: &'a Worker<'a>,
+    survey: ExpiryScan<'a>,
 }
 
-impl From<CatalogError> for Ended {
-    fn from(error: CatalogError) -> Self {
-        Self::Failed(error.to_string())
+impl LeasedJob for BucketPass<'_> {
+    type Cursor = (ScanCursor, Removed);
+    type Claim = JobClaim<LifecycleJob>;
+
+    /// Removes what is due on one page.
+    async fn step(&self, (place, removed): &mut Self::Cursor) -> Result<Step, Interrupted> {
+        let page = self.survey.page(place.clone()).await;
+        let page = page.map_err(|error| interrupted(&error.into()))?;
+        let next = page.next.map(|next| next.past(&page.found));
+        self.worker
+            .remove_all(&self.survey, page.found, removed)
+            .await?;
+        let count = removed.counts().iter().map(|(_, count)| count).sum();
+        report::progress(count, None, "expired");
+        let Some(next) = next else {
+            return Ok(Step::Done);
+        };
+        *place = next;
+        Ok(Step::More)
+    }
+
+    async fn save(
+        &self,
+        claim: &mut Self::Claim,
+        (place, removed): &Self::Cursor,
+        checkpoint: Checkpoint,
+    ) -> Result<(), Interrupted> {
+        let (catalog, by) = (self.worker.gateway.catalog(), self.worker.claimant());
+        catalog
+            .save_lifecycle_job(claim, (place.encode(), *removed), checkpoint, by)
+            .await
     }
 }
 
@@ -66,7 +87,7 @@ impl<'a> Worker<'a> {
         Self {
             gateway,
             day: LifecycleDay::lasting(length),
-            look_every: (length / LOOKS_A_DAY).max(SHORTEST),
+            poll_every: (length / POLLS_PER_DAY).max(SHORTEST),
         }
     }
 
@@ -74,12 +95,14 @@ impl<'a> Worker<'a> {
         let mut is_left = false;
         loop {
             if !is_left {
-                sleep(self.look_every).await;
+                sleep(self.poll_every).await;
             }
-            is_left = self.look().await.unwrap_or_else(|error| {
+            is_left = self.poll().await.unwrap_or_else(|error| {
                 tracing::warn!(%error, "cannot look up lifecycle rules; trying again");
+                report::error(error);
                 false
             });
+            report::pass_finished();
         }
     }
 
@@ -87,21 +110,24 @@ impl<'a> Worker<'a> {
         self.gateway.coordinator().environment().now_ms()
     }
 
+    /// Short enough that another gateway can soon take over.
+    fn lease(&self) -> Duration {
+        (self.poll_every / 5).max(SHORTEST)
+    }
+
     fn claimant(&self) -> Claimant {
-        // Long enough for a page, and short enough that another gateway can soon take over.
-        let holds = (self.look_every / 5).max(SHORTEST);
         Claimant {
             holder: self.gateway.id(),
             now_ms: self.now_ms(),
-            holds_ms: u64::try_from(holds.as_millis()).unwrap_or(u64::MAX),
+            lease_ms: u64::try_from(self.lease().as_millis()).unwrap_or(u64::MAX),
         }
     }
 
     /// Gives each bucket with rules a turn. Returns whether any has work left.
-    async fn look(&self) -> Result<bool, CatalogError> {
+    async fn poll(&self) -> Result<bool, CatalogError> {
         let catalog = self.gateway.catalog();
         let names: Vec<_> = catalog.bucket_names("", None).try_collect().await?;
-        let found: Vec<LookedUp> = stream::iter(names)
+        let found: Vec<BucketLookup> = stream::iter(names)
             .map(|name| async move { (catalog.bucket_fresh(&name).await, name) }.boxed())
             .buffered(KEYS_AT_ONCE)
             .collect()
@@ -119,10 +145,11 @@ impl<'a> Worker<'a> {
             let name = bucket.name.as_str();
             match self.work(&bucket, lifecycle).await {
                 Ok(is_more) => is_left |= is_more,
-                Err(Ended::Elsewhere) => {}
-                Err(Ended::Failed(why)) => {
+                Err(Interrupted::Superseded) => {}
+                Err(Interrupted::Failed(why)) => {
                     metrics::lifecycle_failed();
                     tracing::warn!(bucket = name, %why, "applying lifecycle rules was interrupted; trying again");
+                    report::error(format_args!("bucket {name}: {why}"));
                 }
             }
         }
@@ -130,11 +157,11 @@ impl<'a> Worker<'a> {
     }
 
     /// Does one turn of today's work on a bucket, unless it is done or claimed by another gateway. Returns whether any is left.
-    async fn work(&self, bucket: &Bucket, lifecycle: &Lifecycle) -> Result<bool, Ended> {
+    async fn work(&self, bucket: &Bucket, lifecycle: &Lifecycle) -> Result<bool, Interrupted> {
         let catalog = self.gateway.catalog();
         let now_ms = self.now_ms();
         let job = catalog.take_lifecycle_job(bucket, self.day.of(now_ms), self.claimant());
-        let Some(mut job) = job.await? else {
+        let Some(claim) = job.await? else {
             return Ok(false);
         };
         let survey = ExpiryScan {
@@ -144,36 +171,23 @@ impl<'a> Worker<'a> {
             day: self.day,
             until_ms: now_ms,
         };
-        let mut removed = job.removed();
-        let mut place = ScanCursor::decode(job.place());
-        let (turn, mut saved) = (Instant::now(), Instant::now());
-        loop {
-            let began = Instant::now();
-            let resume_at = place.encode();
-            let next = match self.apply_page(&survey, place, &mut removed).await {
-                Ok(Some(next)) => next,
-                Ok(None) => break,
-                Err(Ended::Elsewhere) => {
-                    // If the bucket's rules are still the same, the next turn goes on from here.
-                    self.release(job, resume_at, removed).await?;
-                    return Ok(catalog.has_changed(bucket).await?);
-                }
-                Err(failed) => return Err(failed),
-            };
-            place = next;
-            // Clients come first: stay idle for half of the time.
-            sleep(began.elapsed()).await;
-            if turn.elapsed() >= self.look_every / 10 {
-                self.release(job, place.encode(), removed).await?;
-                return Ok(true);
-            }
-            if saved.elapsed() >= self.look_every / 20 {
-                let by = self.claimant();
-                job = self.save(job, Some(place.encode()), removed, by).await?;
-                saved = Instant::now();
-            }
+        report::subject(format!("bucket {}", bucket.name.as_str()));
+        let mut cursor = (
+            ScanCursor::decode(claim.record().place()),
+            claim.record().removed(),
+        );
+        let pass = BucketPass {
+            worker: self,
+            survey,
+        };
+        match run_turn(&pass, claim, &mut cursor, self.lease()).await {
+            Ok(Step::Done) => {}
+            Ok(Step::More) => return Ok(true),
+            // If the bucket's rules are still the same, the next turn goes on from here.
+            Err(Interrupted::Superseded) => return Ok(catalog.has_changed(bucket).await?),
+            Err(failed) => return Err(failed),
         }
-        self.save(job, None, removed, self.claimant()).await?;
+        let (_, removed) = cursor;
         tracing::info!(
             bucket = bucket.name.as_str(),
             objects = removed.objects,
@@ -186,48 +200,13 @@ impl<'a> Worker<'a> {
         Ok(false)
     }
 
-    /// Removes what is due on one page. Returns where the next page begins.
-    async fn apply_page(
-        &self,
-        survey: &ExpiryScan<'_>,
-        place: ScanCursor,
-        removed: &mut Removed,
-    ) -> Result<Option<ScanCursor>, Ended> {
-        let page = survey.page(place).await;
-        let page = page.map_err(|error| ended(&error.into()))?;
-        let next = page.next.map(|next| next.past(&page.found));
-        self.remove_all(survey, page.found, removed).await?;
-        Ok(next)
-    }
-
-    /// Saves the progress and releases the claim, so that an idle gateway can continue.
-    async fn release(&self, job: Job, place: Vec<u8>, removed: Removed) -> Result<(), Ended> {
-        let by = Claimant {
-            holds_ms: 0,
-            ..self.claimant()
-        };
-        self.save(job, Some(place), removed, by).await.map(drop)
-    }
-
-    async fn save(
-        &self,
-        job: Job,
-        place: Option<Vec<u8>>,
-        removed: Removed,
-        by: Claimant,
-    ) -> Result<Job, Ended> {
-        let catalog = self.gateway.catalog();
-        let saved = catalog.save_lifecycle_job(job, place, removed, by);
-        saved.await?.ok_or(Ended::Elsewhere)
-    }
-
     /// Removes what was found, a few keys at a time.
     async fn remove_all(
         &self,
         survey: &ExpiryScan<'_>,
         found: Vec<ExpiryCandidate>,
         removed: &mut Removed,
-    ) -> Result<(), Ended> {
+    ) -> Result<(), Interrupted> {
         let expiry = Expiry {
             coordinator: self.gateway.coordinator(),
             bucket: survey.bucket,
@@ -255,10 +234,11 @@ impl<'a> Worker<'a> {
                     passed_over += 1;
                     why = error.to_log();
                 }
-                Err(error) => failure = Some(ended(&error)),
+                Err(error) => failure = Some(interrupted(&error)),
             }
         }
         if let Some(why) = why {
+            report::error(&why);
             tracing::warn!(
                 bucket = survey.bucket.name.as_str(),
                 keys = passed_over,
@@ -271,10 +251,10 @@ impl<'a> Worker<'a> {
 }
 
 /// The result of looking up a bucket, and its name.
-type LookedUp = (Result<Option<Arc<Bucket>>, CatalogError>, BucketName);
+type BucketLookup = (Result<Option<Arc<Bucket>>, CatalogError>, BucketName);
 
 /// The buckets with rules, and whether the list is complete: buckets that are between two states are left out.
-fn with_rules(found: Vec<LookedUp>) -> (Vec<Arc<Bucket>>, bool) {
+fn with_rules(found: Vec<BucketLookup>) -> (Vec<Arc<Bucket>>, bool) {
     let (mut buckets, mut are_all) = (Vec::new(), true);
     for (bucket, name) in found {
         match bucket {
@@ -283,6 +263,7 @@ fn with_rules(found: Vec<LookedUp>) -> (Vec<Arc<Bucket>>, bool) {
                 are_all = false;
                 let bucket = name.as_str();
                 tracing::warn!(bucket, %error, "cannot look up the lifecycle rules of a bucket; trying again");
+                report::error(format_args!("bucket {bucket}: {error}"));
             }
         }
     }
@@ -303,10 +284,10 @@ fn concerns_one_key(failure: &OperationError) -> bool {
     )
 }
 
-fn ended(failure: &OperationError) -> Ended {
+fn interrupted(failure: &OperationError) -> Interrupted {
     match failure.to_log() {
-        Some(why) => Ended::Failed(why),
-        None => Ended::Elsewhere,
+        Some(why) => Interrupted::Failed(why),
+        None => Interrupted::Superseded,
     }
 }
 

@@ -35,11 +35,21 @@ use tokio::task::JoinSet;
 impl Gateway {
     /// Starts all background tasks. They run until `shutdown` turns true.
     pub fn start_background(self: &Arc<Self>, shutdown: &watch::Receiver<bool>) {
+        let jobs = self.coordinator().jobs();
         let (catalog, until) = (self.catalog().clone(), shutdown.clone());
-        tokio::spawn(async move { catalog.watch_keys(until).await });
+        jobs.spawn("watch-access-keys", shutdown, move || {
+            let (catalog, until) = (catalog.clone(), until.clone());
+            async move { catalog.watch_keys(until).await }
+        });
         let (coordinator, until) = (Arc::clone(self.coordinator()), shutdown.clone());
-        tokio::spawn(async move { coordinator.watch_nodes(until).await });
-        tokio::spawn(apply_rules(Arc::clone(self), shutdown.clone()));
+        jobs.spawn("watch-nodes", shutdown, move || {
+            let (coordinator, until) = (Arc::clone(&coordinator), until.clone());
+            async move { coordinator.watch_nodes(until).await }
+        });
+        let gateway = Arc::clone(self);
+        jobs.spawn("lifecycle", shutdown, move || {
+            apply_rules(Arc::clone(&gateway))
+        });
     }
 
     /// Serves S3 and the health paths until `shutdown` turns true. Then `/health/ready` fails, and shortly afterwards new

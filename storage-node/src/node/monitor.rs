@@ -6,6 +6,7 @@ use super::Node;
 use super::disks::Slot;
 use futures_util::future::join_all;
 use ringfort_engine::disk::watchdog::TICK;
+use ringfort_jobs::report;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -56,7 +57,9 @@ impl Node {
             if let Err(error) = disk.engine().probe(idle == IDLE_PROBES).await {
                 // A disk that is closed, full or missing is reported as such.
                 tracing::debug!(%error, disk = %disk.id(), "cannot probe a disk");
+                report::error(format_args!("{}: {error}", disk.label()));
             }
+            report::pass_finished();
         }
     }
 }

@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use ringfort_coordinator::Coordinator;
 use ringfort_engine::scrub::{CorruptLocation, Corruption, ScrubCursor};
 use ringfort_engine::{Engine, EngineError};
+use ringfort_jobs::report;
 use ringfort_ring::id::DiskId;
 use ringfort_wire::environment::Environment;
 use std::collections::BTreeSet;
@@ -104,6 +105,7 @@ impl Scrubber<'_> {
                 Next::Run(id, under_way) => {
                     if let Some(disk) = disks.iter().find(|disk| disk.id() == id) {
                         self.scrub_disk(disk, &disks, *under_way).await;
+                        report::pass_finished();
                     }
                 }
                 Next::Wait(ms) => {
@@ -122,6 +124,7 @@ impl Scrubber<'_> {
     /// Starts or resumes a pass, and runs it until it ends or is preempted.
     async fn scrub_disk(&self, disk: &DiskReplica, disks: &[DiskReplica], mut under_way: UnderWay) {
         let id = disk.id();
+        report::subject(disk.label());
         let rate = match under_way.bytes_per_s {
             0 if under_way.pass.is_ordered => self.pace.bytes_per_s_max,
             0 => {
@@ -179,6 +182,9 @@ impl Scrubber<'_> {
                 tracing::warn!(%error, disk = %id, "a scrub was interrupted; trying again");
                 under_way.pass.trouble = Some(error.to_string());
             }
+        }
+        if let Some(trouble) = &under_way.pass.trouble {
+            report::error(trouble);
         }
         under_way.pass.ended_ms = self.environment.now_ms();
         Some(board.end(id, under_way.pass, self.every_ms()))
@@ -253,6 +259,9 @@ impl Pass<'_> {
     }
 
     fn show(&self) {
+        let pass = &self.under_way.pass;
+        let total = pass.bytes_expected.max(pass.counts.bytes);
+        report::progress(pass.counts.bytes, Some(total), "bytes read");
         let mut board = self.scrubber.board.lock();
         board.show(self.id, &self.under_way.pass);
     }

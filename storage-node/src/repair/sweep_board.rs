@@ -2,6 +2,7 @@
 
 use super::sweep::SweepReport;
 use parking_lot::Mutex;
+use ringfort_jobs::report;
 use ringfort_wire::message::{Compared, RepairStatusReply};
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::Notify;
@@ -25,13 +26,19 @@ impl SweepProgress {
     /// Adds replicas to be compared.
     pub(crate) fn expect(&self, replicas: usize) {
         let replicas = u64::try_from(replicas).unwrap_or(u64::MAX);
-        self.total.fetch_add(replicas, Ordering::Relaxed);
+        let before = self.total.fetch_add(replicas, Ordering::Relaxed);
+        report::progress(
+            0,
+            Some(before.saturating_add(replicas)),
+            "replicas compared",
+        );
     }
 
     /// Counts replicas as compared.
     pub(crate) fn advance(&self, replicas: usize) {
         let replicas = u64::try_from(replicas).unwrap_or(u64::MAX);
         self.done.fetch_add(replicas, Ordering::Relaxed);
+        report::advance(replicas);
     }
 }
 

@@ -36,6 +36,10 @@ impl Deletions {
         }
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.waiting.lock().len()
+    }
+
     /// Runs the deletions that are due, or all of them if the node is stopping and its readers are gone.
     pub(crate) fn run_due(&self, is_stopping: bool) {
         let now = Instant::now();

@@ -5,6 +5,7 @@ use super::DiskReplica;
 use super::chunks::verify;
 use parking_lot::Mutex;
 use ringfort_engine::Mutation;
+use ringfort_jobs::report;
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::layout::Layout;
 use ringfort_ring::merkle::chunk_term;
@@ -240,6 +241,7 @@ impl DiskReplica {
     /// Fetches some of the chunks that are due, and returns whether there were any. None are due while there is no space: a full
     /// disk would make the others read all its missing chunks again and again.
     pub(crate) async fn fetch_missing(&self, transport: &dyn Transport, layout: &Layout) -> bool {
+        report::progress(self.inner.missing.count(), None, "chunks missing");
         if !self.has_room_for_copies() {
             return false;
         }
@@ -256,13 +258,17 @@ impl DiskReplica {
                 Fetched::Here => self.inner.missing.found(*chunk),
                 Fetched::NobodyHas if self.has_chunk(*chunk) => {
                     tracing::error!(%chunk, "a chunk is damaged, and no other replica has it");
+                    report::error(format_args!("chunk {chunk} is damaged on every replica"));
                     self.inner.missing.note_nowhere(*chunk);
                 }
                 Fetched::NobodyHas => {
                     tracing::debug!(%chunk, "a missing chunk no longer exists: it has been deleted");
                     self.inner.missing.found(*chunk);
                 }
-                Fetched::NotYet => self.inner.missing.later(*chunk),
+                Fetched::NotYet => {
+                    report::error(format_args!("cannot fetch chunk {chunk} yet"));
+                    self.inner.missing.later(*chunk);
+                }
             }
         }
         let list = self.inner.missing.take_due_list();

@@ -264,7 +264,13 @@ impl DiskReplica {
                 self.note_rotten_chunk(id);
             }
         }
+        ringfort_jobs::report::advance(report.bytes_freed);
         Ok(report.has_more)
+    }
+
+    /// How the list of jobs names this disk.
+    pub(crate) fn label(&self) -> String {
+        format!("disk {:.8}", self.id().to_string())
     }
 
     pub(crate) fn status(&self) -> DiskStatus {

@@ -2,7 +2,10 @@
 
 mod forms;
 mod health;
+mod jobs;
 mod usage;
+
+pub(crate) use jobs::GatewayReports;
 
 use crate::node::Node;
 use crate::replica::{DiskReplica, compare_list, list};
@@ -168,6 +171,10 @@ async fn answer(node: &Node, peer: &Peer, request: Request, payload: Payload) ->
             ))
         }
         Request::GarbageStatus(_) => plain(Response::GarbageStatus(garbage_status(node))),
+        Request::ListJobs(_) => plain(Response::ListJobs(jobs::list(node))),
+        Request::ReportJobs(report) => {
+            plain(Response::ReportJobs(jobs::record(node, peer, report)?))
+        }
         Request::NodeHealth(_) => plain(Response::NodeHealth(health::node_health(node))),
         Request::ClusterHealth(_) => plain(Response::ClusterHealth(health::cluster_health(node))),
         Request::StartRepair(_) => plain(Response::StartRepair(health::start_repair(node))),

@@ -8,6 +8,7 @@ mod compare_list;
 mod control;
 mod garbage;
 mod health;
+mod jobs;
 mod list;
 mod recovery;
 mod register;
@@ -25,6 +26,7 @@ pub use compare_list::*;
 pub use control::*;
 pub use garbage::*;
 pub use health::*;
+pub use jobs::*;
 pub use list::*;
 pub use recovery::*;
 pub use register::*;
@@ -221,6 +223,10 @@ requests! {
     62 ChangeCounts(ChangeCountsRequest) -> ChangeCountsReply;
     /// A round has ended without an Accept.
     63 Withdraw(WithdrawRequest) -> WithdrawReply;
+    /// The background jobs that a node knows of.
+    70 ListJobs(ListJobsRequest) -> ListJobsReply;
+    /// Remember a gateway's background jobs.
+    71 ReportJobs(ReportJobsRequest) -> ReportJobsReply;
     /// Are you there, and what time is it?
     20 Ping(PingRequest) -> PingReply;
     /// The layout that a process knows.

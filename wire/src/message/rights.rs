@@ -32,6 +32,8 @@ impl Request {
             | Self::Releases(_)
             | Self::ControlStanding(_)
             | Self::GarbageStatus(_)
+            | Self::ListJobs(_)
+            | Self::ReportJobs(_)
             | Self::StartScrub(_)
             | Self::ScrubStatus(_)
             | Self::StartRepair(_)

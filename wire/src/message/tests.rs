@@ -105,6 +105,13 @@ impl Filling {
             RowKey::part(self.bucket(), self.key(), UploadId(self.id), self.small)
         }
     }
+    fn jobs(&self) -> Vec<JobStatus> {
+        vec![JobStatus {
+            name: self.text.clone(),
+            last_error: self.flag.then(|| (self.text.clone(), self.number)),
+            ..JobStatus::default()
+        }]
+    }
     fn usage(&self) -> Usage {
         Usage {
             objects: self.number,
@@ -308,7 +315,7 @@ fn plain() -> Filling {
 }
 
 /// A number here is never changed and never given to another kind; new kinds are added.
-const KINDS: [(u16, &str); 47] = [
+const KINDS: [(u16, &str); 49] = [
     (1, "Prepare"),
     (2, "Accept"),
     (3, "Read"),
@@ -356,6 +363,8 @@ const KINDS: [(u16, &str); 47] = [
     (61, "CompareList"),
     (62, "ChangeCounts"),
     (63, "Withdraw"),
+    (70, "ListJobs"),
+    (71, "ReportJobs"),
 ];
 
 #[test]

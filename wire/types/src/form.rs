@@ -39,6 +39,8 @@ extension_tags! {
     TAGS = 1 / 2;
     /// What a key's state records about its versions.
     VERSIONS = 1 / 3;
+    /// The bodies of a key that are being rewritten, or that a rewrite has replaced.
+    REWRITES = 3 / 100;
     /// Whether a bucket's objects have versions.
     BUCKET_VERSIONING = 1 / 4;
     /// The retention date and mode of an object or an upload.

@@ -9,4 +9,5 @@ pub mod labels;
 pub mod locks;
 pub mod manifest;
 mod overrides;
+pub mod rewrites;
 pub mod versions;

@@ -299,6 +299,7 @@ impl HasExtensions for KeyState {
             read_lock(&head.extensions)?;
             access_list(&head.extensions)?;
         }
+        self.extensions.get(crate::rewrites::REWRITES)?;
         self.noted_versions().map(drop)
     }
 }

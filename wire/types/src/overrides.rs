@@ -9,7 +9,7 @@ use ringfort_ring::register::overrides::Overrides;
 const OVERRIDES: Extension<Overrides<ObjectHead>> = Extension::new(ExtensionTag::OVERRIDES);
 
 impl KeyState {
-    /// The changes to older versions that their rows may not show yet. An amended head has the same inline body as its row.
+    /// The changes to older versions that their rows may not show yet. If an amended head is inline, its row holds the body.
     #[must_use]
     pub fn overrides(&self) -> Overrides<ObjectHead> {
         // Overrides that cannot be decoded were already rejected with the whole state.

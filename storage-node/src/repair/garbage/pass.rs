@@ -8,6 +8,7 @@ use super::{GarbagePace, GarbageReport};
 use crate::replica::DiskReplica;
 use ringfort_coordinator::{BucketRef, Coordinator, ReadError};
 use ringfort_engine::walk::{ScanCursor, WalkedRow};
+use ringfort_jobs::report;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::{Clock, Timestamp};
 use ringfort_ring::id::{Generation, NodeId, PartitionId};
@@ -231,13 +232,13 @@ impl Pass<'_> {
         let walked = match self.disk.walk_rows(after, examine, &self.suspicious).await {
             Ok(walked) => walked,
             Err(error) => {
-                tracing::debug!(%error, "a collection could not read all rows");
-                self.report.failed += 1;
+                self.fail(&error);
                 self.stage = Stage::Tombstones(None);
                 return;
             }
         };
         self.report.rows_read += walked.found.len() as u64;
+        report::advance(walked.found.len() as u64);
         let reached = walked.found.last().map(|row| row.key.bucket);
         for row in walked.found {
             self.look_at(row).await;
@@ -374,9 +375,8 @@ impl Pass<'_> {
         match self.collector.coordinator.bucket_ids().await {
             Ok(buckets) => self.buckets = buckets,
             Err(error) => {
-                tracing::debug!(%error, "cannot find out which buckets exist");
                 self.are_buckets_unknown = true;
-                self.report.failed += 1;
+                self.fail(&error);
                 return;
             }
         }
@@ -499,6 +499,7 @@ impl Pass<'_> {
 
     pub(super) fn fail(&mut self, error: &dyn std::error::Error) {
         tracing::debug!(%error, "cannot collect some garbage; the next collection tries again");
+        report::error(error);
         self.report.failed += 1;
     }
 
@@ -530,6 +531,7 @@ impl Pass<'_> {
         match disk.walk_chunks(after, examine, wanted).await {
             Ok(walked) => {
                 self.chunks_read += walked.found.len();
+                report::advance(walked.found.len() as u64);
                 self.judge_chunks(walked.found).await;
                 let has_read_enough = self.chunks_read >= self.collector.pace.chunks_at_once;
                 self.stage = match walked.examined {

@@ -12,10 +12,10 @@ mod seats;
 #[cfg(test)]
 pub(super) mod tests;
 
-use super::rate_limiter::RateLimiter;
 use crate::replica::{DiskReplica, Learning};
 use parking_lot::Mutex;
 use ringfort_coordinator::Coordinator;
+use ringfort_jobs::{RateLimiter, report};
 use ringfort_ring::id::{DiskId, NodeId, PartitionId};
 use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding};
 use ringfort_ring::quorum::{Replica, majority};
@@ -114,9 +114,11 @@ impl Joiner {
     pub(crate) async fn join(&self, disk: &DiskReplica, layout: &Layout) -> Joined {
         if let Err(error) = self.take_seats(disk, layout, &BTreeSet::new()).await {
             tracing::error!(%error, disk = %disk.id(), "cannot start recovered partitions");
+            report::error(error);
             return Joined::Stuck;
         }
         let all = disk.learning(layout);
+        report::progress(all.len() as u64, None, "partitions left to copy");
         if all.is_empty() {
             return Joined::Idle;
         }
@@ -148,6 +150,7 @@ impl Joiner {
         tokio::join!(copy, self.take_seats_meanwhile(disk, &copying, copied));
         let done: Vec<_> = batch.under_way().cloned().collect();
         if let Some((partition, why)) = batch.failed.first_key_value() {
+            report::error(format_args!("partition {partition}: {why}"));
             tracing::info!(
                 failed = batch.failed.len(), of = count, %partition, %why, disk = %disk.id(),
                 "cannot copy some partitions yet; trying again"
@@ -155,6 +158,7 @@ impl Joiner {
         }
         if let Err(error) = disk.note_synced(&done).await {
             tracing::error!(%error, disk = %disk.id(), "cannot mark partitions as copied");
+            report::error(error);
             return Joined::Stuck;
         }
         if !done.is_empty() {

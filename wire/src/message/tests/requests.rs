@@ -220,6 +220,11 @@ impl Filling {
                 key: self.row(),
                 ballot: self.claim().ballot,
             }),
+            Request::ListJobs(ListJobsRequest {}),
+            Request::ReportJobs(ReportJobsRequest {
+                name: self.text.clone(),
+                jobs: self.jobs(),
+            }),
         ]
     }
 }

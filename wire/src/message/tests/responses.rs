@@ -292,6 +292,11 @@ impl Filling {
                 stripes: vec![self.number],
             }),
             Response::Withdraw(WithdrawReply {}),
+            Response::ListJobs(ListJobsReply {
+                jobs: self.jobs(),
+                gateways: Vec::new(),
+            }),
+            Response::ReportJobs(ReportJobsReply {}),
         ]
     }
 

@@ -10,7 +10,7 @@ const BURST: Duration = Duration::from_millis(250);
 
 /// Limits bytes per second.
 #[derive(Debug)]
-pub(crate) struct RateLimiter {
+pub struct RateLimiter {
     rate: Rate,
     began: Instant,
     meter: Mutex<Meter>,
@@ -18,7 +18,7 @@ pub(crate) struct RateLimiter {
 
 impl RateLimiter {
     /// A limit in bytes per second, at least one.
-    pub(crate) fn new(bytes_per_s: u64) -> Self {
+    pub fn new(bytes_per_s: u64) -> Self {
         Self {
             rate: Rate::new(bytes_per_s, BURST),
             began: Instant::now(),
@@ -27,7 +27,7 @@ impl RateLimiter {
     }
 
     /// Takes bytes, and waits until they are within the rate.
-    pub(crate) async fn take(&self, bytes: usize) {
+    pub async fn take(&self, bytes: usize) {
         let wait = self.charge(self.began.elapsed(), bytes);
         tokio::time::sleep(wait).await;
     }

@@ -7,10 +7,9 @@ use super::Node;
 use super::late_writes::LateWrites;
 use super::rounds::Rounds;
 use crate::claim::claim_disk;
-use crate::jobs::keep;
 use crate::repair::{
-    Collector, GarbageMemory, GarbageReport, Joined, Joiner, LEAVE_GRACE, Leaver, RateLimiter,
-    Scrubber, SweepPlan, SweepReport, SweepScope, Sweeper, collect_disk, sweep_disk,
+    Collector, GarbageMemory, GarbageReport, Joined, Joiner, LEAVE_GRACE, Leaver, Scrubber,
+    SweepPlan, SweepReport, SweepScope, Sweeper, collect_disk, sweep_disk,
 };
 use crate::replica::{Basis, DiskReplica};
 use futures_util::future::BoxFuture;
@@ -19,6 +18,7 @@ use ringfort_control::entries::FoundDisks;
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_control::plane::ControlPlane;
 use ringfort_coordinator::Coordinator;
+use ringfort_jobs::{JobRunner, RateLimiter, report};
 use ringfort_ring::id::DiskId;
 use ringfort_ring::layout::Layout;
 use ringfort_wire::blocking::spawn_blocking;
@@ -49,6 +49,7 @@ impl Node {
     ) {
         // A node runs once; a second call would set the same coordinator.
         let _ = self.inner.coordinator.set(Arc::clone(&coordinator));
+        let jobs = coordinator.jobs().for_node(self.id());
         let joiner = Joiner {
             transport: Arc::clone(&transport),
             coordinator: Arc::clone(&coordinator),
@@ -78,44 +79,47 @@ impl Node {
         };
         let disks = self.inner.disks.slots().iter().map(|slot| async {
             let disk = self.inner.disks.when_open(slot).await;
-            self.run_disk_jobs(&disk, transport.as_ref(), &joiner).await;
+            let jobs = jobs.for_subject(disk.label());
+            self.run_disk_jobs(&jobs, &disk, transport.as_ref(), &joiner)
+                .await;
         });
         let open = || self.inner.disks.iter().cloned().collect::<Vec<_>>();
-        // Boxed: it contains the futures of all jobs.
-        let jobs = Box::pin(async {
+        let all = async {
             tokio::join!(
                 futures_util::future::join_all(disks),
-                keep("sweeps", || self.sweep(&sweeper)),
-                keep("scrubs", || scrubber.run(&open)),
-                keep("garbage", || self.collect_garbage(&collector)),
+                jobs.supervise("sweep", || self.sweep(&sweeper)),
+                jobs.supervise("scrub", || scrubber.run(&open)),
+                jobs.supervise("collect-garbage", || self.collect_garbage(&collector)),
             );
-        });
+        };
         tokio::select! {
-            () = jobs => {}
+            () = all => {}
             // A dropped sender also means that the process is ending.
             _ = shutdown.wait_for(|stop| *stop) => {}
         }
     }
 
     /// The jobs of one disk.
-    async fn run_disk_jobs(&self, disk: &DiskReplica, transport: &dyn Transport, joiner: &Joiner) {
+    async fn run_disk_jobs(
+        &self,
+        jobs: &JobRunner,
+        disk: &DiskReplica,
+        transport: &dyn Transport,
+        joiner: &Joiner,
+    ) {
         let taken = Notify::new();
-        // Boxed: every disk has all of these futures.
-        let jobs = Box::pin(async {
-            tokio::join!(
-                keep("taking a disk", || async {
-                    claim_disk(self.id(), disk, transport, self.inner.layout.clone()).await;
-                    taken.notify_one();
-                }),
-                keep("the layout", || self.follow_layout(disk, &taken)),
-                keep("deletions", || run_deletions(disk, self.inner.pulse)),
-                keep("missing chunks", || self.fetch_missing(disk, transport)),
-                keep("compaction", || compact(disk)),
-                keep("the index' lists", || list(disk)),
-                keep("joining and leaving", || self.join_and_leave(disk, joiner)),
-            );
-        });
-        jobs.await;
+        tokio::join!(
+            jobs.supervise("claim-disk", || async {
+                claim_disk(self.id(), disk, transport, self.inner.layout.clone()).await;
+                taken.notify_one();
+            }),
+            jobs.supervise("apply-layout", || self.follow_layout(disk, &taken)),
+            jobs.supervise("delete-chunks", || run_deletions(disk, self.inner.pulse)),
+            jobs.supervise("fetch-chunks", || self.fetch_missing(disk, transport)),
+            jobs.supervise("compact", || compact(disk)),
+            jobs.supervise("build-index", || build_index_lists(disk)),
+            jobs.supervise("move-partitions", || self.join_and_leave(disk, joiner)),
+        );
     }
 
     /// Adds the node's disks to the layout once every folder has been inspected: until then it is unknown which disk a new one
@@ -167,6 +171,7 @@ impl Node {
             if let Some(current) = current
                 && !adopt(disk, &current).await
             {
+                report::pass_finished();
                 let again = tokio::time::sleep(Duration::from_secs(1));
                 tokio::select! {
                     _ = layout.changed() => {}
@@ -174,6 +179,7 @@ impl Node {
                 }
                 continue;
             }
+            report::pass_finished();
             tokio::select! {
                 changed = layout.changed() => if changed.is_err() {
                     // The layout sender is gone, so the process is ending.
@@ -191,6 +197,7 @@ impl Node {
                 None => false,
             };
             if !has_more {
+                report::pass_finished();
                 self.inner.pulse.wait(Duration::from_secs(1)).await;
             }
         }
@@ -224,10 +231,12 @@ impl Node {
             };
             let at_ms = self.inner.environment.now_ms();
             let is_ordered = board.begin(at_ms);
-            let scope = match is_ordered {
-                true => SweepScope::Ordered { at_ms },
-                false if count % TAKES_ALL_EVERY == 0 => SweepScope::All,
-                false => SweepScope::Lasting,
+            let scope = if is_ordered {
+                SweepScope::Ordered { at_ms }
+            } else if count % TAKES_ALL_EVERY == 0 {
+                SweepScope::All
+            } else {
+                SweepScope::Lasting
             };
             let mut whole = SweepReport::default();
             // Every disk's expected work is counted before any disk starts: rounds run only while they are awaited.
@@ -262,6 +271,13 @@ impl Node {
                     "a sweep found replicas that differ"
                 );
             }
+            if whole.failed > 0 {
+                report::error(format_args!(
+                    "{} comparisons or repairs failed; `ringfort status` shows whether a node is down",
+                    whole.failed
+                ));
+            }
+            report::pass_finished();
             self.inner.sweeps.lock().add(whole);
         }
     }
@@ -300,6 +316,7 @@ impl Node {
                     Err(error) => {
                         tracing::warn!(%error, disk = %disk.id(), "cannot delete partitions that have moved to other disks \
                                                                    yet");
+                        report::error(error);
                     }
                 }
                 joined = joiner.join(disk, &layout).await;
@@ -312,6 +329,7 @@ impl Node {
                 // Back off: each attempt scans everything that the holders have.
                 Joined::Stuck => (pause * 2).min(PAUSE_MAX),
             };
+            report::pass_finished();
             let paused = match joined {
                 Joined::Stuck => tokio::time::sleep(pause),
                 Joined::Idle | Joined::More => self.inner.pulse.wait(pause),
@@ -334,6 +352,7 @@ impl Node {
             let Some(layout) = self.layout() else {
                 continue;
             };
+            report::progress(0, None, "rows and chunks examined");
             let mut whole = GarbageReport::default();
             for disk in self.disks_of_round(&rounds) {
                 let mut memory = memories.remove(&disk.id()).unwrap_or_default();
@@ -358,6 +377,7 @@ impl Node {
                 );
             }
             self.inner.garbage.lock().add(whole);
+            report::pass_finished();
         }
     }
 }
@@ -367,6 +387,8 @@ async fn run_deletions(disk: &DiskReplica, pulse: Pulse) {
         if disk.engine().unavailable().is_none() {
             disk.deletions().run_due(false);
         }
+        report::progress(disk.deletions().len() as u64, None, "chunks waiting");
+        report::pass_finished();
         pulse.wait(Duration::from_millis(500)).await;
     }
 }
@@ -374,34 +396,48 @@ async fn run_deletions(disk: &DiskReplica, pulse: Pulse) {
 async fn compact(disk: &DiskReplica) {
     /// Compaction runs in pieces, so that client writes get their turn.
     const PIECE_BYTES: u64 = 16 << 20;
+    report::progress(0, None, "bytes freed");
     loop {
         let is_wanted = match disk.compact(PIECE_BYTES).await {
             // On a full disk, deletes wait for compaction.
             Ok(has_more) => has_more || disk.is_full(),
             Err(error) => {
                 tracing::warn!(%error, disk = %disk.id(), "compaction failed; trying again");
+                report::error(error);
                 false
             }
         };
+        if !is_wanted {
+            report::pass_finished();
+        }
         let pause = if is_wanted { 100 } else { 5_000 };
         tokio::time::sleep(Duration::from_millis(pause)).await;
     }
 }
 
 /// Builds the lists of a disk's index, if the index was written by an earlier release or was copied.
-async fn list(disk: &DiskReplica) {
+async fn build_index_lists(disk: &DiskReplica) {
     /// The pause between two pieces, so that checkpoints get their turn. `LOOK` is the pause before the next check.
     const PAUSE: Duration = Duration::from_millis(100);
     const LOOK: Duration = Duration::from_secs(60);
+    let mut pieces = 0;
     loop {
         let pause = match disk.engine().list_once().await {
-            Ok(true) => PAUSE,
+            Ok(true) => {
+                pieces += 1;
+                report::progress(pieces, None, "pieces built");
+                PAUSE
+            }
             Ok(false) => LOOK,
             Err(error) => {
                 tracing::warn!(%error, disk = %disk.id(), "cannot rebuild the index's lists; trying again");
+                report::error(error);
                 LOOK
             }
         };
+        if pause == LOOK {
+            report::pass_finished();
+        }
         tokio::time::sleep(pause).await;
     }
 }
@@ -414,6 +450,7 @@ async fn adopt(disk: &DiskReplica, layout: &Layout) -> bool {
         Err(error) => {
             tracing::error!(%error, disk = %disk.id(), "cannot apply a layout; trying again. Until then, the disk does not \
                                                         serve what has changed");
+            report::error(error);
             false
         }
     }

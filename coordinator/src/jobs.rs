@@ -1,0 +1,66 @@
+//! The jobs of the coordinator's process, and how a gateway tells the cluster about them.
+
+use crate::Coordinator;
+use futures_util::future::join_all;
+use ringfort_jobs::{JobRunner, report};
+use ringfort_ring::id::NodeId;
+use ringfort_wire::error::CallError;
+use ringfort_wire::link::Pulse;
+use ringfort_wire::message::{GatewayJobs, ReportJobsRequest};
+use std::time::Duration;
+
+/// How often a gateway reports its jobs.
+pub const JOB_REPORT_EVERY: Duration = Duration::from_secs(5);
+
+impl Coordinator {
+    /// Runs the background jobs of this process.
+    #[must_use]
+    pub fn jobs(&self) -> &JobRunner {
+        &self.inner.jobs
+    }
+
+    /// Keeps reporting this process's jobs to the control set. Only a gateway without a node needs to.
+    pub async fn report_jobs(self, id: NodeId, name: String) {
+        self.inner.gateway.get_or_init(|| (id, name));
+        let pulse = Pulse::new(self.environment().now_ms());
+        if self
+            .inner
+            .layout
+            .clone()
+            .wait_for(Option::is_some)
+            .await
+            .is_err()
+        {
+            // The process is ending.
+            return;
+        }
+        while let Some((layout, own)) = self.layout().zip(self.gateway_jobs()) {
+            let (control, _) = layout.control_ids();
+            let calls = control
+                .into_iter()
+                .map(|node| self.ask_node(node, own.report.clone()));
+            let replies = join_all(calls).await;
+            // Nodes of older releases refuse the report, which is expected during an upgrade.
+            if !replies
+                .iter()
+                .any(|it| matches!(it, Ok(_) | Err(CallError::Refused(_))))
+            {
+                report::error("no node of the control set answers");
+            }
+            report::pass_finished();
+            pulse.wait(JOB_REPORT_EVERY).await;
+        }
+    }
+
+    /// What [`Self::report_jobs`] would send now; `None` if this process does not report.
+    #[must_use]
+    pub fn gateway_jobs(&self) -> Option<GatewayJobs> {
+        let (id, name) = self.inner.gateway.get()?.clone();
+        let jobs = self.jobs().statuses();
+        Some(GatewayJobs {
+            id,
+            age_s: 0,
+            report: ReportJobsRequest { name, jobs },
+        })
+    }
+}

@@ -1,0 +1,122 @@
+//! The Accept phase: sends a value to all replicas, counts their votes, and leaves hints for those that miss it.
+
+use super::outcome::{Reached, is_full};
+use super::{EncodedValue, PendingOutcome, Round, STRAGGLER};
+use crate::RegisterState;
+use crate::fanout::Answers;
+use ringfort_ring::register::acceptor::{Claim, Reason};
+use ringfort_ring::register::proposer::{Step, Value};
+use ringfort_types::id::RowKey;
+use ringfort_wire::message::{AcceptReply, AcceptRequest};
+use ringfort_wire::transport::Lane;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use tokio::time::{Instant, timeout_at};
+
+impl<S: RegisterState, R: Send> Round<'_, S, R> {
+    /// Whether the new value only rewrites what is stored, but is so large that a full disk would refuse it. It is then sent like
+    /// a repair, without a birth time. It names no new chunks, so birth bounds do not concern it.
+    fn needs_reserve(&self, encoded: &EncodedValue) -> bool {
+        AcceptRequest::takes_room(self.row, encoded.state.len(), encoded.body.len())
+            && matches!(&self.pending, PendingOutcome::Write { state, replaced } if !state.adds_to(replaced.as_ref()))
+    }
+
+    /// Sends an Accept to all replicas, and remembers those that miss it.
+    pub(super) fn send_accept(
+        &self,
+        row: &RowKey,
+        claim: Claim,
+        encoded: &EncodedValue,
+    ) -> Answers<AcceptReply> {
+        let (partition, targets) = (self.place.partition, self.place.targets());
+        let (coordinator, bucket) = (self.coordinator.clone(), self.bucket);
+        let missed = Arc::new(row.clone());
+        let unrefused = self
+            .unresolved
+            .unrefused(claim.ballot)
+            .filter(|_| row == self.row);
+        self.coordinator.fan_out_watched(
+            Lane::Metadata,
+            &targets,
+            |to| {
+                let request = AcceptRequest {
+                    to,
+                    partition,
+                    key: row.clone(),
+                    claim,
+                    state: encoded.state.clone(),
+                };
+                (request, encoded.body.clone())
+            },
+            move |replica, reply| {
+                let has_missed = match reply {
+                    Ok((AcceptReply::Accepted, _)) => false,
+                    // A refusal usually means that a higher round is in progress, which writes to all replicas.
+                    Ok((AcceptReply::Refused(refusal), _)) => {
+                        if let Some(unrefused) = &unrefused {
+                            unrefused.fetch_sub(1, Ordering::Relaxed);
+                        }
+                        matches!(refusal.reason, Reason::Horizon | Reason::Locked)
+                    }
+                    Err(_) => true,
+                };
+                if has_missed {
+                    let hints = &coordinator.inner.hints;
+                    hints.row_missed(replica, bucket, &missed);
+                }
+            },
+        )
+    }
+
+    pub(super) async fn accept(
+        &mut self,
+        value: Value,
+        encoded: EncodedValue,
+        reached: &mut Reached,
+    ) -> Step {
+        let claim = self.claim(value == Value::New && !self.needs_reserve(&encoded));
+        if value == Value::New {
+            self.unresolved
+                .add(claim.ballot, self.place.rule.members().len());
+        }
+        let mut answers = self.send_accept(self.row, claim, &encoded);
+        let (mut deadline, mut split) = (self.attempt_deadline(), self.split());
+        // Set once full disks or a lock rule out a majority. We then wait only to learn whether any replica accepted.
+        let mut failed: Option<Step> = None;
+        loop {
+            let Ok(Some((from, reply))) = timeout_at(deadline, answers.next()).await else {
+                return failed.unwrap_or_else(|| self.proposer.abandon());
+            };
+            let is_too_early = matches!(&reply, Ok((AcceptReply::Refused(refusal), _)) if refusal.reason == Reason::Locked);
+            reached.is_locked |= is_too_early;
+            if is_too_early || reply.as_ref().is_err_and(is_full) {
+                reached.refused_accept += 1;
+            }
+            if failed.is_some() {
+                continue;
+            }
+            let step = match reply {
+                Ok((AcceptReply::Accepted, _)) => {
+                    deadline = split.note(None, Instant::now(), deadline);
+                    self.proposer.on_accepted(from, Ok(()))
+                }
+                Ok((AcceptReply::Refused(refusal), _)) => {
+                    deadline = split.note(Some(&refusal), Instant::now(), deadline);
+                    self.proposer.on_accepted(from, Err(refusal))
+                }
+                Err(error) => {
+                    reached.note(from, &error);
+                    self.proposer.on_unreachable(from)
+                }
+            };
+            match step {
+                Step::Wait => {}
+                Step::Retry { .. } if reached.is_locked || reached.is_full(&self.place.rule) => {
+                    failed = Some(step);
+                    deadline = deadline.min(Instant::now() + STRAGGLER);
+                }
+                step => return step,
+            }
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! Lists the background jobs of a node's process, and keeps the reports of gateways in memory.
+
+use crate::node::Node;
+use parking_lot::Mutex;
+use ringfort_ring::id::NodeId;
+use ringfort_wire::error::{NodeError, NodeErrorCode};
+use ringfort_wire::message::{GatewayJobs, ListJobsReply, ReportJobsReply, ReportJobsRequest};
+use ringfort_wire::transport::Peer;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// A gateway that has been silent this long is no longer listed.
+const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
+/// One gateway must not make the list too large to send.
+const REPORT_MAX_BYTES: usize = 32 << 10;
+
+/// The latest report of each gateway, and when it arrived.
+pub(crate) type GatewayReports = Mutex<BTreeMap<NodeId, (Instant, ReportJobsRequest)>>;
+
+pub(super) fn list(node: &Node) -> ListJobsReply {
+    let reports = node.gateway_reports().lock();
+    let recent = reports
+        .iter()
+        .filter(|(_, (at, _))| at.elapsed() < FORGOTTEN_AFTER);
+    let gateways = recent.map(|(id, (at, report))| GatewayJobs {
+        id: *id,
+        age_s: at.elapsed().as_secs(),
+        report: report.clone(),
+    });
+    ListJobsReply {
+        jobs: node.job_statuses(),
+        gateways: gateways.collect(),
+    }
+}
+
+pub(super) fn record(
+    node: &Node,
+    peer: &Peer,
+    report: ReportJobsRequest,
+) -> Result<ReportJobsReply, NodeError> {
+    let Peer::Gateway(id) = peer else {
+        return Err(NodeError::new(
+            NodeErrorCode::Unauthorised,
+            "only gateways report their jobs",
+        ));
+    };
+    if !postcard::to_allocvec(&report).is_ok_and(|bytes| bytes.len() <= REPORT_MAX_BYTES) {
+        return Err(NodeError::new(
+            NodeErrorCode::Malformed,
+            "the report is too large",
+        ));
+    }
+    let mut reports = node.gateway_reports().lock();
+    reports.retain(|_, (at, _)| at.elapsed() < FORGOTTEN_AFTER);
+    reports.insert(*id, (Instant::now(), report));
+    Ok(ReportJobsReply {})
+}
