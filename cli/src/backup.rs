@@ -11,7 +11,7 @@ use ringfort_s3::names::VersionId;
 use ringfort_s3::object_lock::mode_name;
 use ringfort_s3::versioning::id_text;
 use ringfort_types::id::ObjectKey;
-use ringfort_types::manifest::{BodyPlace, KeyState};
+use ringfort_types::manifest::KeyState;
 use ringfort_types::{labels, locks};
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -206,7 +206,11 @@ fn print_object(bucket: &str, object: &Object) {
         return;
     };
     let Some(head) = state.head else { return };
-    let chunks: Vec<String> = chunks_of(&head.body).map(|id| hex::encode(id.0)).collect();
+    let chunks: Vec<String> = head
+        .body
+        .named_chunks()
+        .map(|chunk| hex::encode(chunk.id.0))
+        .collect();
     let row = ObjectKey::parse_row(&object.key);
     let name = match row.as_ref().map(ObjectKey::split) {
         Some((key, Some(id))) => format!("{key}?versionId={}", id_text(id)),
@@ -251,15 +255,6 @@ fn print_version(bucket: &str, object: &Object) {
         "legal_hold": lock.legal_hold == Some(true),
     });
     anstream::println!("{line}");
-}
-
-fn chunks_of(body: &BodyPlace) -> impl Iterator<Item = ringfort_types::id::ChunkId> {
-    let chunks = match body {
-        BodyPlace::Inline => Vec::new(),
-        BodyPlace::Chunks(list) => list.chunks.iter().map(|chunk| chunk.id).collect(),
-        BodyPlace::Listed(chunks) => chunks.iter().map(|chunk| chunk.id).collect(),
-    };
-    chunks.into_iter()
 }
 
 /// Reads all of a backup, and counts.
@@ -319,8 +314,8 @@ fn count_object(contents: &mut Contents, object: &Object) -> Result<(), Failure>
         .ok_or_else(|| Failure::failed(format!("{}: not an object", object.key)))?;
     contents.objects += 1;
     contents.object_bytes += head.size;
-    contents.chunks += chunks_of(&head.body).count() as u64;
-    contents.listed_elsewhere += u64::from(matches!(head.body, BodyPlace::Listed(_)));
+    contents.chunks += head.body.named_chunks().len() as u64;
+    contents.listed_elsewhere += u64::from(head.body.has_external_list());
     Ok(())
 }
 

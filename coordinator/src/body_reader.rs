@@ -1,21 +1,28 @@
-//! Streams a body chunk by chunk, fetching the next while the current one is sent. Every byte is verified.
+//! Streams a body's plaintext chunk by chunk, fetching ahead while the current one is sent. Every byte is verified.
 
+use super::fetch::ChunkRead;
 use super::{BucketRef, Coordinator, ReadError};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use futures_util::stream::{self, Stream, StreamExt};
+use futures_util::stream::{self, Stream, TryStreamExt as _};
+use ringfort_types::data_key::{DataKey, StoredKey};
 use ringfort_types::id::RowKey;
 use ringfort_types::manifest::{BodyPlace, ChunkOwner, ChunkRef, ObjectHead};
+use ringfort_types::sealed::FRAME_BYTES;
+use ringfort_wire::seal::open_inline;
 use std::collections::VecDeque;
+use std::future::ready;
 use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::task::Poll;
 
 /// A streamed body. An error ends it, and the receiver must then abort its connection, never end the body silently.
 pub type BodyStream = Pin<Box<dyn Stream<Item = Result<Bytes, ReadError>> + Send + 'static>>;
 
 impl Coordinator {
-    /// Bytes `range` of the body of the object in `row`. `inline` is what the read returned with the state.
+    /// Bytes `range` of the body of the object in `row`. `inline` is what the read returned with the state. Fails if the body's
+    /// key is wrapped.
     #[must_use]
     pub fn read_body(
         &self,
@@ -25,93 +32,140 @@ impl Coordinator {
         inline: Bytes,
         range: Range<u64>,
     ) -> BodyStream {
-        let owner = match self.chunk_owner(bucket, &row.key, head.owner) {
-            Ok(owner) => owner,
-            Err(error) => {
-                let error = ReadError::NotEnoughReplicas(error.to_string());
-                return Box::pin(stream::once(async move { Err(error) }));
-            }
-        };
-        match &head.body {
-            BodyPlace::Inline => Box::pin(stream::once(async move { slice(&inline, &range) })),
-            BodyPlace::Chunks(list) => self.read_chunks(owner, list.chunks.clone(), range),
-            place @ BodyPlace::Listed(_) => {
-                let (coordinator, place) = (self.clone(), place.clone());
-                let list = async move {
-                    match coordinator.body_list(&place).await {
-                        Ok(list) => coordinator.read_chunks(owner, list.chunks, range),
-                        Err(error) => Box::pin(stream::once(async move { Err(error) })),
-                    }
-                };
-                Box::pin(stream::once(list).flatten())
-            }
-        }
+        self.read_body_with_key(bucket, row, head, inline, range, None)
     }
 
-    /// Bytes `range` of one chunk.
-    ///
-    /// # Errors
-    /// If no replica that answers has them intact.
-    pub async fn read_chunk(&self, chunk: ChunkRef, range: Range<u32>) -> Result<Bytes, ReadError> {
-        self.start_fetch(chunk, range, None).await
-    }
-
-    /// Bytes `range` of the concatenation of these chunks.
-    fn read_chunks(
+    /// Like [`Self::read_body`], with the key that the caller has unwrapped from the body's envelope.
+    #[must_use]
+    pub fn read_body_with_key(
         &self,
-        owner: ChunkOwner,
-        chunks: Vec<ChunkRef>,
+        bucket: BucketRef,
+        row: &RowKey,
+        head: &ObjectHead,
+        inline: Bytes,
         range: Range<u64>,
+        unwrapped: Option<DataKey>,
     ) -> BodyStream {
-        let download = Download {
-            coordinator: self.clone(),
-            owner: Arc::new(owner),
-            pieces: pieces(&chunks, &range).into(),
-            ahead: None,
+        let key = data_key(&head.body, unwrapped);
+        if head.body.is_inline() {
+            let body = key.and_then(|key| read_inline(inline, key.as_ref(), &range));
+            return Box::pin(stream::once(ready(body)));
+        }
+        let owner = self.chunk_owner(bucket, &row.key, head.owner);
+        let (coordinator, place, size) = (self.clone(), head.body.clone(), head.size);
+        let start = async move {
+            let owner = owner.map_err(|error| ReadError::NotEnoughReplicas(error.to_string()))?;
+            let chunks = coordinator.data_chunks(&place, size).await?;
+            let download = Download {
+                coordinator,
+                owner: Arc::new(owner),
+                key: key?,
+                pieces: pieces(&place, &chunks, &range).into(),
+                fetches: VecDeque::new(),
+                waits: 0,
+            };
+            Ok::<_, ReadError>(stream::try_unfold(download, Download::next))
         };
-        Box::pin(stream::try_unfold(download, Download::next))
+        Box::pin(stream::once(start).try_flatten())
     }
 }
 
-type Fetch = BoxFuture<'static, Result<Bytes, ReadError>>;
+fn data_key(place: &BodyPlace, unwrapped: Option<DataKey>) -> Result<Option<DataKey>, ReadError> {
+    match (place.key(), unwrapped) {
+        (None, _) => Ok(None),
+        (Some(StoredKey::Bare(key)), _) => Ok(Some(key.clone())),
+        (Some(StoredKey::Wrapped(_)), Some(key)) => Ok(Some(key)),
+        (Some(StoredKey::Wrapped(_)), None) => Err(ReadError::Corrupt(
+            "the body's key was not unwrapped".to_owned(),
+        )),
+    }
+}
 
-/// Holds two chunks at a time: one being sent to the client, one being fetched.
 struct Download {
     coordinator: Coordinator,
     owner: Arc<ChunkOwner>,
+    key: Option<DataKey>,
+    /// Ranges of plaintext that have not been requested yet.
     pieces: VecDeque<(ChunkRef, Range<u32>)>,
-    ahead: Option<Fetch>,
+    fetches: VecDeque<BoxFuture<'static, Result<Bytes, ReadError>>>,
+    /// How often the client had to wait for a chunk. Read-ahead grows with it, so a slow client holds little memory.
+    waits: usize,
 }
 
 impl Download {
     async fn next(mut self) -> Result<Option<(Bytes, Self)>, ReadError> {
-        let Some(current) = self.ahead.take().or_else(|| self.start_fetch()) else {
+        if self.fetches.is_empty() {
+            self.start_fetch();
+        }
+        let Some(mut current) = self.fetches.pop_front() else {
             return Ok(None);
         };
-        // If every download took two places in a long line, clients would wait twice as long for their next bytes.
-        let flows = &self.coordinator.inner.flows;
-        if self
-            .pieces
-            .front()
-            .is_some_and(|(chunk, _)| !flows.is_crowded(*chunk))
-        {
-            self.ahead = self.start_fetch();
+        // If every download took several places in a long line, clients would wait that much longer for their next bytes.
+        while self.may_read_ahead() && !self.is_crowded() {
+            self.start_fetch();
         }
-        let data = current.await?;
-        if self.ahead.is_none() {
-            self.ahead = self.start_fetch();
+        let data = match futures_util::poll!(&mut current) {
+            Poll::Ready(data) => data?,
+            Poll::Pending => {
+                self.waits += 1;
+                current.await?
+            }
+        };
+        if self.fetches.is_empty() && self.may_read_ahead() {
+            self.start_fetch();
         }
         Ok(Some((data, self)))
     }
 
-    fn start_fetch(&mut self) -> Option<Fetch> {
-        let (chunk, part) = self.pieces.pop_front()?;
-        let owner = Some(Arc::clone(&self.owner));
-        Some(Box::pin(self.coordinator.start_fetch(chunk, part, owner)))
+    fn may_read_ahead(&self) -> bool {
+        !self.pieces.is_empty()
+            && self.fetches.len() < self.coordinator.chunks_in_flight().min(self.waits.max(1))
+    }
+
+    fn is_crowded(&self) -> bool {
+        let flows = &self.coordinator.inner.flows;
+        self.pieces
+            .front()
+            .is_some_and(|(chunk, _)| flows.is_crowded(*chunk))
+    }
+
+    /// Requests the next piece, or as many of its frames as memory allows.
+    fn start_fetch(&mut self) {
+        let Some((chunk, wanted)) = self.pieces.pop_front() else {
+            return;
+        };
+        let first_frame = wanted.start - wanted.start % FRAME_BYTES;
+        let memory = self
+            .coordinator
+            .inner
+            .memory
+            .reserve((first_frame..wanted.end).len());
+        let end = u32::try_from(memory.bytes).map_or(wanted.end, |bytes| first_frame + bytes);
+        if end < wanted.end {
+            self.pieces.push_front((chunk, end..wanted.end));
+        }
+        let fetch = self.coordinator.start_fetch(ChunkRead {
+            chunk,
+            range: wanted.start..end,
+            key: self.key.clone(),
+            owner: Some(Arc::clone(&self.owner)),
+        });
+        self.fetches
+            .push_back(Box::pin(async move { Ok(memory.attach(fetch.await?)) }));
     }
 }
 
-fn slice(body: &Bytes, range: &Range<u64>) -> Result<Bytes, ReadError> {
+fn read_inline(
+    stored: Bytes,
+    key: Option<&DataKey>,
+    range: &Range<u64>,
+) -> Result<Bytes, ReadError> {
+    let body = match key {
+        None => stored,
+        Some(key) => {
+            open_inline(key, &stored).map_err(|error| ReadError::Corrupt(error.to_string()))?
+        }
+    };
     let start = usize::try_from(range.start).unwrap_or(usize::MAX);
     let end = usize::try_from(range.end).unwrap_or(usize::MAX);
     if start <= end && end <= body.len() {
@@ -123,17 +177,22 @@ fn slice(body: &Bytes, range: &Range<u64>) -> Result<Bytes, ReadError> {
     }
 }
 
-/// Which part of which chunk a range needs.
-fn pieces(chunks: &[ChunkRef], range: &Range<u64>) -> Vec<(ChunkRef, Range<u32>)> {
+/// Which part of which chunk's plaintext a range needs.
+fn pieces(
+    place: &BodyPlace,
+    chunks: &[ChunkRef],
+    range: &Range<u64>,
+) -> Vec<(ChunkRef, Range<u32>)> {
     let mut pieces = Vec::new();
     let mut at: u64 = 0;
     for chunk in chunks {
-        let end = at + u64::from(chunk.len);
+        let len = place.plain_len(chunk).unwrap_or(chunk.len);
+        let end = at + u64::from(len);
         let from = range.start.max(at);
         let to = range.end.min(end);
         if from < to {
             // Both are within the chunk's length, which is a u32.
-            let within = |offset: u64| u32::try_from(offset - at).unwrap_or(chunk.len);
+            let within = |offset: u64| u32::try_from(offset - at).unwrap_or(len);
             pieces.push((*chunk, within(from)..within(to)));
         }
         at = end;
@@ -150,7 +209,7 @@ mod tests {
         ChunkRef {
             id: ChunkId([u8::try_from(len % 251).unwrap_or(0); 16]),
             len,
-            blake3: [0; 32],
+            digest: [0; 32],
         }
     }
 
@@ -158,7 +217,7 @@ mod tests {
     fn a_range_is_cut_into_parts_of_chunks() {
         let chunks = [chunk(10), chunk(10), chunk(5)];
         let cut = |range| {
-            pieces(&chunks, &range)
+            pieces(&BodyPlace::INLINE, &chunks, &range)
                 .into_iter()
                 .map(|(chunk, part)| (chunk.len, part))
                 .collect::<Vec<_>>()

@@ -1,12 +1,14 @@
 //! Accepts a body as it arrives. A small one is kept for the Accept; a large one is cut into chunks that are stored on
 //! majorities, a few at a time. Memory is bounded whatever the size, and a slow disk slows the sender.
 
-use super::{Coordinator, ReadError, StoredBody, WriteError};
+use super::chunk_builder::ChunkBuilder;
+use super::{Body, Coordinator, StoredBody, WriteError};
 use bytes::{Bytes, BytesMut};
 use ringfort_ring::class::{self, ClassName};
+use ringfort_types::data_key::{BodyKey, DataKey};
 use ringfort_types::id::ChunkId;
-use ringfort_types::manifest::{BodyList, BodyPlace, ChunkOwner, ChunkRef};
-use ringfort_wire::blocking::digest;
+use ringfort_types::manifest::{ChunkOwner, ChunkRef};
+use ringfort_types::sealed;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -15,17 +17,24 @@ use tokio::task::JoinSet;
 const DRAWS_MAX: usize = 64;
 /// How often a chunk moves on to another partition when its own has lost its quorum.
 const MOVES_MAX: u32 = 2;
+/// A lack of memory cuts a body into no more chunks than this. It keeps the states of parts and chunk lists short.
+const SHORT_CHUNKS_MAX: usize = 256;
 
 /// An incoming body. If dropped before [`BodyWriter::finish`], it deletes what it stored.
 pub struct BodyWriter {
     coordinator: Coordinator,
     owner: ChunkOwner,
+    key: Option<BodyKey>,
     inline_max: usize,
     /// The storage class whose partitions take the chunks; `None`: the standard ones.
     class: Option<ClassName>,
-    /// How many more bytes are likely to come.
+    /// How long the body is likely to be.
     expected: usize,
+    /// How much of it has gone into chunks.
+    chunked: usize,
+    /// Holds the body while it is small. A client gets a chunk's memory only after it has sent more.
     buffer: BytesMut,
+    filling: Option<ChunkBuilder>,
     chunks: Vec<ChunkRef>,
     in_flight: JoinSet<Result<(), (Transfer, WriteError)>>,
     /// Never sends. When it is dropped, chunks that wait for their turn give up.
@@ -40,80 +49,49 @@ struct Transfer {
     moves: u32,
 }
 
-/// A body that no register refers to yet, with every chunk on a majority. If dropped without [`Body::keep`], it deletes its
-/// chunks.
-pub struct Body {
-    coordinator: Coordinator,
-    stored: StoredBody,
-    is_kept: bool,
-}
-
-/// The location of a body, as recorded in its head. If the chunk list is itself stored in chunks, those are treated like a
-/// [`Body`]'s: they are deleted if this is dropped without [`PlacedBody::keep`].
-pub struct PlacedBody {
-    place: BodyPlace,
-    list: Option<Body>,
-}
-
 impl Coordinator {
-    /// A writer for a body of `owner`. Up to `inline_max` bytes it stays in memory, for the Accept.
+    /// Whether every process of the cluster can read sealed bodies.
     #[must_use]
-    pub fn body_writer(&self, owner: ChunkOwner, inline_max: usize) -> BodyWriter {
+    pub fn may_seal(&self) -> bool {
+        self.layout()
+            .is_some_and(|layout| layout.level >= sealed::LEVEL)
+    }
+
+    /// A random key for one write or upload.
+    #[must_use]
+    pub fn new_data_key(&self) -> DataKey {
+        let mut bytes = [0; 32];
+        self.environment().fill(&mut bytes);
+        DataKey::new(bytes)
+    }
+
+    /// The key for a write or upload without server-side encryption. `None` until bodies [may be sealed](Self::may_seal).
+    #[must_use]
+    pub fn new_bare_key(&self) -> Option<BodyKey> {
+        self.may_seal().then(|| BodyKey::bare(self.new_data_key()))
+    }
+
+    /// A writer for a body of `owner`, sealed under `key`. Up to `inline_max` bytes it stays in memory, for the Accept.
+    #[must_use]
+    pub fn body_writer(
+        &self,
+        owner: ChunkOwner,
+        inline_max: usize,
+        key: Option<BodyKey>,
+    ) -> BodyWriter {
         BodyWriter {
             coordinator: self.clone(),
             owner,
+            key,
             inline_max,
             class: None,
             expected: 0,
+            chunked: 0,
             buffer: BytesMut::new(),
+            filling: None,
             chunks: Vec::new(),
             in_flight: JoinSet::new(),
             alive: watch::Sender::new(()),
-        }
-    }
-
-    /// Decides where a head keeps its chunk list: in the state or, if the list is long, in chunks of its own.
-    ///
-    /// # Errors
-    /// If a chunk could not be stored.
-    pub async fn body_place(
-        &self,
-        owner: &ChunkOwner,
-        list: BodyList,
-    ) -> Result<PlacedBody, WriteError> {
-        let encoded = list.encode();
-        if encoded.len() <= BodyList::INLINE_MAX_BYTES {
-            return Ok(PlacedBody::of(BodyPlace::Chunks(list)));
-        }
-        let mut writer = self.body_writer(owner.clone(), 0);
-        writer.push(encoded).await?;
-        let body = writer.finish().await?;
-        let place = match &body.stored {
-            StoredBody::Chunks(chunks) => BodyPlace::Listed(chunks.clone()),
-            // Unreachable in practice: the list is not empty and `inline_max` is 0.
-            StoredBody::Inline(_) => BodyPlace::Chunks(list),
-        };
-        Ok(PlacedBody {
-            place,
-            list: Some(body),
-        })
-    }
-
-    /// The chunks and parts of a body. Fetches the list if it is itself stored in chunks.
-    ///
-    /// # Errors
-    /// If a chunk could not be fetched. A list that cannot be decoded is [`ReadError::Corrupt`].
-    pub async fn body_list(&self, place: &BodyPlace) -> Result<BodyList, ReadError> {
-        match place {
-            BodyPlace::Inline => Ok(BodyList::default()),
-            BodyPlace::Chunks(list) => Ok(list.clone()),
-            BodyPlace::Listed(chunks) => {
-                let mut encoded = BytesMut::new();
-                for chunk in chunks {
-                    encoded.extend_from_slice(&self.start_fetch(*chunk, 0..chunk.len, None).await?);
-                }
-                BodyList::decode(&encoded).map_err(|error| ReadError::Corrupt(error.to_string()))
-            }
         }
     }
 }
@@ -142,33 +120,21 @@ impl BodyWriter {
     ///
     /// # Errors
     /// If a chunk could not be stored; the writer is then unusable.
-    pub async fn push(&mut self, mut data: Bytes) -> Result<(), WriteError> {
-        let chunk_bytes = self.coordinator.inner.options.chunk_bytes;
-        while !data.is_empty() {
-            let room = chunk_bytes - self.buffer.len();
-            let taken = data.split_to(room.min(data.len()));
-            // A client gets a whole chunk's memory only after it has sent more than a small body.
-            let is_large =
-                !self.chunks.is_empty() || self.buffer.len() + taken.len() > self.inline_max;
-            let most = if is_large {
-                room
-            } else {
-                self.inline_max - self.buffer.len()
-            };
-            self.buffer.reserve(most.min(self.expected));
-            self.expected = self.expected.saturating_sub(taken.len());
-            self.buffer.extend_from_slice(&taken);
-            if self.buffer.len() == chunk_bytes {
-                self.send_chunk().await?;
-            }
+    pub async fn push(&mut self, data: Bytes) -> Result<(), WriteError> {
+        let options = &self.coordinator.inner.options;
+        let small_max = self
+            .inline_max
+            .max(options.inline_max_bytes)
+            .min(options.chunk_bytes - 1);
+        if self.chunked == 0 && self.buffer.len() + data.len() <= small_max {
+            let likely = self.expected.min(small_max);
+            self.buffer
+                .reserve(likely.saturating_sub(self.buffer.len()));
+            self.buffer.extend_from_slice(&data);
+            return Ok(());
         }
-        Ok(())
-    }
-
-    /// Bytes accepted and not yet sent.
-    #[must_use]
-    pub fn buffered(&self) -> usize {
-        self.buffer.len()
+        self.append_buffer().await?;
+        self.append(&data).await
     }
 
     /// Finishes the body. When this returns, every chunk is on a majority.
@@ -176,22 +142,61 @@ impl BodyWriter {
     /// # Errors
     /// If a chunk could not be stored.
     pub async fn finish(mut self) -> Result<Body, WriteError> {
-        let stored = if self.chunks.is_empty() && self.buffer.len() <= self.inline_max {
+        let stored = if self.chunked == 0 && self.buffer.len() <= self.inline_max {
             StoredBody::Inline(std::mem::take(&mut self.buffer).freeze())
         } else {
-            if !self.buffer.is_empty() {
-                self.send_chunk().await?;
+            self.expected = self.chunked + self.buffer.len();
+            self.append_buffer().await?;
+            if let Some(last) = self.filling.take() {
+                self.send_chunk(last).await?;
             }
-            while !self.in_flight.is_empty() {
-                self.await_transfer().await?;
-            }
+            self.await_transfers(0).await?;
             StoredBody::Chunks(std::mem::take(&mut self.chunks))
         };
         Ok(Body {
             coordinator: self.coordinator.clone(),
+            owner: self.owner.clone(),
+            key: self.key.take(),
             stored,
             is_kept: false,
         })
+    }
+
+    async fn append_buffer(&mut self) -> Result<(), WriteError> {
+        let buffered = std::mem::take(&mut self.buffer);
+        self.append(&buffered).await
+    }
+
+    async fn append(&mut self, mut data: &[u8]) -> Result<(), WriteError> {
+        while !data.is_empty() {
+            let mut chunk = match self.filling.take() {
+                Some(chunk) => chunk,
+                None => self.start_chunk().await?,
+            };
+            let taken = chunk.push(data);
+            self.chunked += taken;
+            data = &data[taken..];
+            if chunk.is_full() {
+                self.send_chunk(chunk).await?;
+            } else {
+                self.filling = Some(chunk);
+            }
+        }
+        Ok(())
+    }
+
+    async fn start_chunk(&mut self) -> Result<ChunkBuilder, WriteError> {
+        self.await_transfers(self.coordinator.chunks_in_flight())
+            .await?;
+        let inner = &self.coordinator.inner;
+        let wanted = match self.expected.saturating_sub(self.chunked) {
+            0 => inner.options.chunk_bytes,
+            left => inner.options.chunk_bytes.min(left),
+        };
+        let least = self.expected.div_ceil(SHORT_CHUNKS_MAX);
+        let memory = inner.memory.reserve_at_least(least, wanted).await;
+        let key = self.key.as_ref().map(BodyKey::data_key);
+        Ok(ChunkBuilder::new(memory, key, &inner.environment))
     }
 
     fn random_id(&self) -> ChunkId {
@@ -213,15 +218,14 @@ impl BodyWriter {
         place.is_some_and(|place| self.coordinator.inner.health.has_quorum(&place))
     }
 
-    async fn send_chunk(&mut self) -> Result<(), WriteError> {
-        while self.in_flight.len() >= self.coordinator.inner.options.chunks_in_flight {
-            self.await_transfer().await?;
-        }
-        let data = std::mem::take(&mut self.buffer).freeze();
+    async fn send_chunk(&mut self, builder: ChunkBuilder) -> Result<(), WriteError> {
+        let (data, digest) = builder.finish().await;
+        self.await_transfers(self.coordinator.chunks_in_flight().saturating_sub(1))
+            .await?;
         let chunk = ChunkRef {
             id: self.draw_id().unwrap_or_else(|| self.random_id()),
             len: u32::try_from(data.len()).unwrap_or(u32::MAX),
-            blake3: digest(data.clone()).await,
+            digest,
         };
         let index = self.chunks.len();
         // Recorded before it is sent, so that cleanup finds it whatever happens next.
@@ -237,14 +241,22 @@ impl BodyWriter {
     fn start_transfer(&mut self, transfer: Transfer) {
         let chunk = self.chunks[transfer.index];
         let (coordinator, owner) = (self.coordinator.clone(), self.owner.clone());
+        let is_sealed = self.key.is_some();
         let mut alive = self.alive.subscribe();
         let abandoned = async move { while alive.changed().await.is_ok() {} };
         self.in_flight.spawn(async move {
             let stored = coordinator
-                .store_chunk(chunk, transfer.data.clone(), &owner, abandoned)
+                .store_chunk(chunk, transfer.data.clone(), is_sealed, &owner, abandoned)
                 .await;
             stored.map_err(|error| (transfer, error))
         });
+    }
+
+    async fn await_transfers(&mut self, left_max: usize) -> Result<(), WriteError> {
+        while self.in_flight.len() > left_max {
+            self.await_transfer().await?;
+        }
+        Ok(())
     }
 
     /// Waits for one transfer to end. A chunk whose partition has lost its quorum meanwhile starts again under another id.
@@ -287,62 +299,5 @@ impl Drop for BodyWriter {
             while in_flight.join_next().await.is_some() {}
             coordinator.delete_chunks(chunks, Duration::ZERO);
         });
-    }
-}
-
-impl Body {
-    /// What was stored.
-    #[must_use]
-    pub fn stored(&self) -> &StoredBody {
-        &self.stored
-    }
-
-    /// Keeps the chunks, because an Accept that names the body was or may have been sent.
-    pub fn keep(&mut self) {
-        self.is_kept = true;
-    }
-
-    /// Deletes the chunks, because no Accept that names the body was or will be chosen.
-    pub fn give_up(mut self) {
-        self.is_kept = false;
-    }
-}
-
-impl PlacedBody {
-    /// A place that needs no chunks of its own.
-    #[must_use]
-    pub fn of(place: BodyPlace) -> Self {
-        Self { place, list: None }
-    }
-
-    /// The place.
-    #[must_use]
-    pub fn place(&self) -> &BodyPlace {
-        &self.place
-    }
-
-    /// As [`Body::keep`].
-    pub fn keep(&mut self) {
-        if let Some(list) = &mut self.list {
-            list.keep();
-        }
-    }
-
-    /// As [`Body::give_up`].
-    pub fn give_up(self) {
-        if let Some(list) = self.list {
-            list.give_up();
-        }
-    }
-}
-
-impl Drop for Body {
-    fn drop(&mut self) {
-        if let StoredBody::Chunks(chunks) = &mut self.stored
-            && !self.is_kept
-        {
-            let chunks = std::mem::take(chunks);
-            self.coordinator.delete_chunks(chunks, Duration::ZERO);
-        }
     }
 }

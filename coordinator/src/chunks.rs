@@ -1,33 +1,26 @@
-//! Stores and reads chunks. A chunk counts as stored once a majority of its replicas has it, and can be read from any of them.
+//! Stores and deletes chunks. A chunk counts as stored once a majority of its replicas has it.
 
 use super::congestion::{Links, round_deadline};
 use super::fanout::Answers;
 use super::hedge::Hedge;
-use super::patience::Patience;
 use super::propose::STRAGGLER;
+use super::retry_budget::RetryBudget;
 use super::view::Place;
 use super::window::Window;
-use super::{Coordinator, ReadError, WriteError};
+use super::{Coordinator, WriteError};
 use bytes::Bytes;
-use parking_lot::Mutex;
 use ringfort_ring::class::ClassName;
 use ringfort_ring::id::NodeId;
-use ringfort_ring::placement::read_rank;
 use ringfort_ring::quorum::{Replica, Tally, Verdict};
 use ringfort_ring::register::acceptor::Reason;
 use ringfort_types::manifest::{ChunkOwner, ChunkRef};
-use ringfort_wire::blocking::digest;
 use ringfort_wire::error::{CallError, NodeErrorCode};
-use ringfort_wire::message::{
-    DeleteChunksRequest, FetchChunkReply, FetchChunkRequest, StoreChunkReply, StoreChunkRequest,
-};
+use ringfort_wire::message::{DeleteChunksRequest, Sealed, StoreChunkReply, StoreChunkRequest};
 use ringfort_wire::transport::Lane;
 use std::collections::HashMap;
-use std::ops::Range;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
@@ -35,19 +28,16 @@ use tracing::warn;
 /// instead and fetch the chunk from their peers: a paused node must not fill the gateway's memory.
 pub(super) const STRAGGLING_CHUNKS: usize = 8;
 
-/// How many attempts to read a chunk may find a damaged copy and no intact one. Waiting longer rarely helps.
-const DAMAGED_ATTEMPTS_MAX: u32 = 3;
-
 const WINDOW_INITIAL_CHUNKS: usize = 8;
 
 /// The pace of each storage class's chunks. A class on slow disks must not hold up the others.
 pub(super) struct Flows(Vec<Flow>);
 
-struct Flow {
+pub(super) struct Flow {
     class: Option<ClassName>,
     storing: Arc<Window>,
-    fetching: Arc<Window>,
-    hedge: Hedge,
+    pub(super) fetching: Arc<Window>,
+    pub(super) hedge: Hedge,
 }
 
 impl Flows {
@@ -68,27 +58,11 @@ impl Flows {
         self.of(chunk).fetching.is_full()
     }
 
-    fn of(&self, chunk: ChunkRef) -> &Flow {
+    pub(super) fn of(&self, chunk: ChunkRef) -> &Flow {
         let class = ClassName::of_chunk(chunk.id.0);
         let flow = self.0.iter().find(|flow| flow.class == class);
         flow.expect("every class has a flow")
     }
-}
-
-/// Why a replica did not return a chunk.
-struct NotFetched {
-    cause: Cause,
-    why: String,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Cause {
-    Missing,
-    Damaged,
-    /// The request used an outdated layout.
-    Stale,
-    TimedOut,
-    Other,
 }
 
 impl Coordinator {
@@ -102,17 +76,18 @@ impl Coordinator {
         &self,
         chunk: ChunkRef,
         data: Bytes,
+        is_sealed: bool,
         owner: &ChunkOwner,
         abandoned: impl Future<Output = ()>,
     ) -> Result<(), WriteError> {
         let (flow, mut abandoned) = (self.inner.flows.of(chunk), pin!(abandoned));
-        let mut patience = Patience::until(Instant::now() + self.inner.options.operation_timeout);
+        let mut budget = RetryBudget::until(Instant::now() + self.inner.options.operation_timeout);
         let mut why = "no majority answered in time".to_owned();
         loop {
             let turn = tokio::select! {
                 biased;
                 () = &mut abandoned => return Err(WriteError::NotEnoughReplicas(why)),
-                turn = patience.excluding(flow.storing.enter(chunk.len)) => turn,
+                turn = budget.excluding(flow.storing.enter(chunk.len)) => turn,
             };
             let place = self
                 .view()
@@ -127,29 +102,7 @@ impl Coordinator {
                 self.inner.hints.chunk_missed(*replica, chunk, owner);
                 tally.record(*replica, false);
             }
-            let (coordinator, missed) = (self.clone(), owner.clone());
-            let mut answers = self.fan_out_watched(
-                Lane::Chunks,
-                &asked,
-                |to| {
-                    let request = StoreChunkRequest {
-                        to,
-                        partition: place.partition,
-                        epoch: place.epoch,
-                        chunk,
-                        owner: owner.clone(),
-                    };
-                    (request, data.clone())
-                },
-                move |replica, reply| {
-                    if !matches!(reply, Ok((StoreChunkReply::Stored, _))) {
-                        coordinator
-                            .inner
-                            .hints
-                            .chunk_missed(replica, chunk, &missed);
-                    }
-                },
-            );
+            let mut answers = self.send_copies(&place, &asked, chunk, &data, is_sealed, owner);
             let mut errors = Vec::new();
             let mut full = 0;
             let mut is_stale = false;
@@ -210,11 +163,46 @@ impl Coordinator {
                 self.await_newer_layout(&place.view).await;
             }
             if !are_gone {
-                patience.note_answers();
+                budget.note_answers();
             }
-            if !self.may_try_again(&mut patience).await {
+            if !self.may_try_again(&mut budget).await {
                 return Err(WriteError::NotEnoughReplicas(why));
             }
+        }
+    }
+
+    /// Sends a chunk to each target. Those that do not store it get a hint.
+    fn send_copies(
+        &self,
+        place: &Place,
+        targets: &[(Replica, NodeId)],
+        chunk: ChunkRef,
+        data: &Bytes,
+        is_sealed: bool,
+        owner: &ChunkOwner,
+    ) -> Answers<StoreChunkReply> {
+        let request = |to| StoreChunkRequest {
+            to,
+            partition: place.partition,
+            epoch: place.epoch,
+            chunk,
+            owner: owner.clone(),
+        };
+        let (coordinator, missed) = (self.clone(), owner.clone());
+        let watch = move |replica, reply: &Result<(StoreChunkReply, Bytes), CallError>| {
+            if !matches!(reply, Ok((StoreChunkReply::Stored, _))) {
+                coordinator
+                    .inner
+                    .hints
+                    .chunk_missed(replica, chunk, &missed);
+            }
+        };
+        if is_sealed {
+            let sealed = |to| (Sealed(request(to)), data.clone());
+            self.fan_out_watched(Lane::Chunks, targets, sealed, watch)
+        } else {
+            let plain = |to| (request(to), data.clone());
+            self.fan_out_watched(Lane::Chunks, targets, plain, watch)
         }
     }
 
@@ -267,164 +255,6 @@ impl Coordinator {
         for replica in late {
             self.inner.hints.chunk_missed(*replica, chunk, owner);
         }
-    }
-
-    /// Starts to read a range of a chunk in a task, so that a slow client does not make the replica look slow. Dropping the
-    /// result cancels the read.
-    pub(super) fn start_fetch(
-        &self,
-        chunk: ChunkRef,
-        range: Range<u32>,
-        owner: Option<Arc<ChunkOwner>>,
-    ) -> impl Future<Output = Result<Bytes, ReadError>> + use<> {
-        let (coordinator, mut task) = (self.clone(), JoinSet::new());
-        task.spawn(async move {
-            coordinator
-                .fetch_chunk(chunk, range, owner.as_deref())
-                .await
-        });
-        async move {
-            let ended = task.join_next().await.expect("a task was spawned");
-            ended.map_err(|error| {
-                ReadError::NotEnoughReplicas(format!("the task that reads a chunk failed: {error}"))
-            })?
-        }
-    }
-
-    /// Reads a range of a chunk: from one replica, or from the next if that one fails or is slow. A whole chunk is verified
-    /// against its digest here; a range was verified by the node against the disk's checksums, and by the transport. With a known
-    /// owner, a replica that lacks the chunk gets a hint.
-    async fn fetch_chunk(
-        &self,
-        chunk: ChunkRef,
-        range: Range<u32>,
-        owner: Option<&ChunkOwner>,
-    ) -> Result<Bytes, ReadError> {
-        let without: Mutex<Vec<Replica>> = Mutex::default();
-        let mut patience = Patience::until(Instant::now() + self.inner.options.operation_timeout);
-        let flow = self.inner.flows.of(chunk);
-        let mut damaged_attempts = 0;
-        loop {
-            let room = flow.fetching.enter(range.end - range.start);
-            let turn = patience.excluding(room).await;
-            let place = self
-                .view()
-                .and_then(|view| view.place_chunk(chunk.id))
-                .ok_or_else(|| {
-                    ReadError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
-                })?;
-            let mut targets = place.targets();
-            targets.sort_by_cached_key(|target| {
-                (self.distance(*target), read_rank(chunk.id.0, target.0.disk))
-            });
-            let ask = |target| self.fetch_from(&place, target, chunk, &range, &without);
-            let is_congested = |(_, node)| self.inner.transport.is_congested(node, Lane::Chunks);
-            let fetched = flow.hedge.first_of(targets, ask, is_congested).await;
-            match &fetched {
-                Err(failures) if failures.iter().any(|it| it.cause == Cause::TimedOut) => {
-                    turn.time_out()
-                }
-                fetched => turn.end(fetched.is_ok()),
-            }
-            let failures = match fetched {
-                Ok(data) => {
-                    // Another replica has the chunk, so it was not deleted. Queue a hint for those that lack it.
-                    for replica in without.into_inner() {
-                        if let Some(owner) = owner {
-                            self.inner.hints.chunk_missed(replica, chunk, owner);
-                        }
-                    }
-                    return Ok(data);
-                }
-                Err(failures) => failures,
-            };
-            let any = |cause: Cause| failures.iter().any(|failure| failure.cause == cause);
-            self.end_attempt(&mut patience);
-            // The partition is moving: a newer layout says who holds the chunk now.
-            if any(Cause::Stale) && Instant::now() < patience.deadline() {
-                self.await_newer_layout(&place.view).await;
-                patience.note_answers();
-                continue;
-            }
-            let errors: Vec<&str> = failures.iter().map(|it| it.why.as_str()).collect();
-            let why = format!("chunk {}: {}", chunk.id, errors.join("; "));
-            if place.view.layout.lacks_class_of(chunk.id.0) {
-                // Another gateway wrote it using a newer layout, so these replicas were the wrong ones to ask.
-                without.lock().clear();
-                self.await_newer_layout(&place.view).await;
-            } else if failures.iter().all(|it| it.cause == Cause::Missing) {
-                return Err(ReadError::Corrupt(why));
-            }
-            // As in `store_chunk`, a slow replica is not gone. One timeout would otherwise use up all the patience.
-            if any(Cause::TimedOut) {
-                patience.note_answers();
-            }
-            damaged_attempts += u32::from(any(Cause::Damaged));
-            if damaged_attempts == DAMAGED_ATTEMPTS_MAX || !self.may_try_again(&mut patience).await
-            {
-                return Err(ReadError::NotEnoughReplicas(why));
-            }
-        }
-    }
-
-    /// Reads from one replica, and adds it to `without` if it lacks the chunk.
-    async fn fetch_from(
-        &self,
-        place: &Place,
-        (to, node): (Replica, NodeId),
-        chunk: ChunkRef,
-        range: &Range<u32>,
-        without: &Mutex<Vec<Replica>>,
-    ) -> Result<Bytes, NotFetched> {
-        let request = FetchChunkRequest {
-            to,
-            partition: place.partition,
-            epoch: place.epoch,
-            id: chunk.id,
-            from: range.start,
-            len: range.end - range.start,
-        };
-        let (cause, what) = match self.call(node, Lane::Chunks, request, Bytes::new()).await {
-            Ok((FetchChunkReply::Found, data)) => match self.verified(chunk, range, data).await {
-                Some(data) => return Ok(data),
-                None => {
-                    warn!(chunk = %chunk.id, %node, "a replica sent a chunk with the wrong digest");
-                    (Cause::Damaged, "wrong digest".to_owned())
-                }
-            },
-            Ok((FetchChunkReply::Missing, _)) => {
-                without.lock().push(to);
-                (Cause::Missing, "missing".to_owned())
-            }
-            Ok((FetchChunkReply::Refused(refusal), _)) => {
-                let cause = match refusal.reason {
-                    Reason::Epoch => Cause::Stale,
-                    _ => Cause::Other,
-                };
-                (cause, format!("refused, {:?}", refusal.reason))
-            }
-            Err(error) => {
-                let cause = match &error {
-                    CallError::Refused(it) if it.code == NodeErrorCode::Corrupt => Cause::Damaged,
-                    CallError::TimedOut => Cause::TimedOut,
-                    _ => Cause::Other,
-                };
-                (cause, error.to_string())
-            }
-        };
-        let why = format!("{node}: {what}");
-        Err(NotFetched { cause, why })
-    }
-
-    async fn verified(&self, chunk: ChunkRef, range: &Range<u32>, data: Bytes) -> Option<Bytes> {
-        let wanted = usize::try_from(range.end - range.start).ok()?;
-        if data.len() != wanted {
-            return None;
-        }
-        if range.start != 0 || range.end != chunk.len {
-            return Some(data);
-        }
-        (digest(data.clone()).await == chunk.blake3).then_some(data)
     }
 
     /// Deletes chunks from all their replicas after `grace`. An offline replica is retried when it returns. Chunks that are still

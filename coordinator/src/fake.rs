@@ -15,7 +15,7 @@ use ringfort_wire::environment::Environment;
 use ringfort_wire::error::{CallError, NodeError, NodeErrorCode};
 use ringfort_wire::glance::object_summary;
 use ringfort_wire::message::*;
-use ringfort_wire::transport::{BoxFuture, Lane, Transport};
+use ringfort_wire::transport::{BoxFuture, Lane, Transport, typed};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,6 +32,7 @@ pub(super) struct FakeNode {
     pub(super) rows: BTreeMap<RowKey, FakeRow>,
     pub(super) chunks: HashMap<ChunkId, Bytes>,
     pub(super) noted: Vec<ChunkId>,
+    pub(super) verified: Vec<ChunkId>,
     /// What it found on its disk when it started.
     pub(super) horizon: Timestamp,
     pub(super) floor: Ballot,
@@ -242,11 +243,26 @@ impl FakeNode {
             Request::FetchChunk(request) => match self.chunks.get(&request.id) {
                 None => plain(Response::FetchChunk(FetchChunkReply::Missing)),
                 Some(data) => {
-                    let range = request.from as usize..(request.from + request.len) as usize;
+                    let clamp = |at: u32| data.len().min(at as usize);
+                    let range = clamp(request.from)..clamp(request.from + request.len);
                     let reply = Response::FetchChunk(FetchChunkReply::Found);
                     Ok((reply, data.slice(range)))
                 }
             },
+            Request::StoreSealedChunk(Sealed(request)) => {
+                self.chunks
+                    .insert(request.chunk.id, Bytes::copy_from_slice(&payload));
+                plain(Response::StoreSealedChunk(StoreChunkReply::Stored))
+            }
+            Request::FetchSealedChunk(Sealed(request)) => {
+                let fetched = self.answer(Request::FetchChunk(request), payload, now_ms);
+                let (reply, data) = typed::<FetchChunkRequest>(fetched)?;
+                Ok((Response::FetchSealedChunk(reply), data))
+            }
+            Request::VerifyChunk(request) => {
+                self.verified.push(request.id);
+                plain(Response::VerifyChunk(VerifyChunkReply { is_damaged: true }))
+            }
             Request::DeleteChunks(request) => {
                 for (_, _, chunk) in &request.chunks {
                     self.chunks.remove(chunk);

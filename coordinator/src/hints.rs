@@ -281,7 +281,7 @@ mod tests {
         let chunk = |n| ChunkRef {
             id: ChunkId([n; 16]),
             len: 1,
-            blake3: [n; 32],
+            digest: [n; 32],
         };
         let owner = ChunkOwner {
             bucket: BucketId([1; 16]),

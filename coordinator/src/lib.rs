@@ -3,14 +3,17 @@
 //! A coordinator keeps no state that the cluster depends on, so any number may run against the same nodes: in gateways, and in
 //! the repair jobs of storage nodes.
 
+mod body;
 mod body_reader;
 mod body_writer;
+mod chunk_builder;
 mod chunks;
 mod clocks;
 mod congestion;
 #[cfg(test)]
 mod fake;
 mod fanout;
+mod fetch;
 mod garbage;
 mod health;
 mod hedge;
@@ -18,15 +21,16 @@ mod hints;
 mod jobs;
 mod key_queue;
 mod list;
+mod memory;
 pub mod metrics;
 mod owners;
 mod parts;
-mod patience;
 mod propose;
 mod raise;
 mod read;
 mod read_repair;
 mod readiness;
+mod retry_budget;
 #[cfg(test)]
 mod tests;
 mod types;
@@ -35,8 +39,9 @@ mod versions;
 mod view;
 mod window;
 
+pub use body::{Body, PlacedBody};
 pub use body_reader::BodyStream;
-pub use body_writer::{Body, BodyWriter, PlacedBody};
+pub use body_writer::BodyWriter;
 pub use clocks::ClockBounds;
 pub use jobs::JOB_REPORT_EVERY;
 pub use owners::Owned;
@@ -81,10 +86,12 @@ use window::Window;
 pub struct CoordinatorOptions {
     /// Bodies up to this many bytes ride with the Accept.
     pub inline_max_bytes: usize,
-    /// A body is cut into chunks of this many bytes, at most [`ringfort_types::manifest::ChunkRef::MAX_BYTES`].
+    /// A body is cut into chunks of this many bytes, at most [`ringfort_types::manifest::ChunkRef::PLAIN_MAX_BYTES`].
     pub chunk_bytes: usize,
-    /// How many chunks of one body are in flight at once.
+    /// How many chunks of one body are in flight at once, while memory is plentiful.
     pub chunks_in_flight: usize,
+    /// The most memory for the chunks of all bodies that are being read or written.
+    pub body_memory_bytes: usize,
     /// How long an operation may take, from its proposal on. Time on a slow link does not count.
     pub operation_timeout: Duration,
     /// How long a replica may work on one request, and how long its link may stand still.
@@ -104,7 +111,8 @@ impl Default for CoordinatorOptions {
         Self {
             inline_max_bytes: 128 * 1024,
             chunk_bytes: 4 * 1024 * 1024,
-            chunks_in_flight: 2,
+            chunks_in_flight: 4,
+            body_memory_bytes: 256 << 20,
             operation_timeout: Duration::from_secs(20),
             call_timeout: Duration::from_secs(5),
             delete_grace: Duration::from_secs(60),
@@ -146,6 +154,7 @@ struct Inner {
     /// Limits the bytes of chunks that are stored on a majority but still in flight to a slower replica.
     straggling: Arc<Semaphore>,
     flows: chunks::Flows,
+    memory: memory::MemoryBudget,
     /// In pages.
     listing: Arc<Window>,
     /// In entries of batches.
@@ -188,6 +197,7 @@ impl Coordinator {
                     chunks::STRAGGLING_CHUNKS * options.chunk_bytes,
                 )),
                 flows: chunks::Flows::new(&links, options.chunk_bytes),
+                memory: memory::MemoryBudget::new(options.body_memory_bytes, options.chunk_bytes),
                 listing: Window::new(16, links.probe(Lane::Metadata)),
                 batching: Window::new(200, links.probe(Lane::Metadata)),
                 links,
@@ -234,6 +244,13 @@ impl Coordinator {
     #[must_use]
     pub fn inline_max(&self) -> usize {
         self.inner.options.inline_max_bytes
+    }
+
+    /// How many chunks a body may have in flight now, beside the one that its client sends or receives.
+    fn chunks_in_flight(&self) -> usize {
+        self.inner
+            .memory
+            .in_flight_max(self.inner.options.chunks_in_flight)
     }
 
     /// How many entries a scan lists at once.

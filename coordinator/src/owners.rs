@@ -10,7 +10,7 @@ pub(crate) use search::VersionCache;
 use super::{BucketRef, Coordinator, ReadError};
 use ringfort_ring::id::{Generation, PartitionId};
 use ringfort_types::id::{BucketId, ChunkId, ObjectKey, RowKey};
-use ringfort_types::manifest::{BodyOwner, BodyPlace, ChunkOwner, KeyState};
+use ringfort_types::manifest::{BodyOwner, ChunkOwner, KeyState};
 use std::collections::{HashMap, HashSet};
 
 /// How many newer generations a job may run into while it reads one row.
@@ -132,12 +132,8 @@ impl Coordinator {
             .filter(|head| head.owner == *owner)
             .or(amended)
         {
-            let list = self.body_list(&head.body).await?;
-            let mut chunks: HashSet<_> = list.chunks.iter().map(|chunk| chunk.id).collect();
-            if let BodyPlace::Listed(listing) = &head.body {
-                chunks.extend(listing.iter().map(|chunk| chunk.id));
-            }
-            return Ok(Owned::Chunks(chunks));
+            let chunks = self.all_chunks(&head.body).await?;
+            return Ok(Owned::Chunks(chunks.map(|chunk| chunk.id).collect()));
         }
         Ok(match owner {
             BodyOwner::Upload(id) if state.has_open(*id) => Owned::OpenUpload,

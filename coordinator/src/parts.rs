@@ -1,6 +1,6 @@
 //! Lists the parts of an open upload in ascending order, each as consistent as a read of its register.
 
-use super::patience::Patience;
+use super::retry_budget::RetryBudget;
 use super::{BucketRef, Coordinator, ListedPart, ReadError, UploadRef};
 use crate::congestion::round_deadline;
 use futures_util::stream::{self, StreamExt};
@@ -114,7 +114,7 @@ impl Coordinator {
         after: u16,
     ) -> Result<(Vec<Page>, super::view::Place), ReadError> {
         let row = RowKey::part(bucket.id, upload.key.clone(), upload.upload, after);
-        let mut patience = Patience::until(Instant::now() + self.inner.options.operation_timeout);
+        let mut budget = RetryBudget::until(Instant::now() + self.inner.options.operation_timeout);
         loop {
             let place = self
                 .view()
@@ -167,9 +167,9 @@ impl Coordinator {
             }
             if is_stale {
                 self.await_newer_layout(&place.view).await;
-                patience.note_answers();
+                budget.note_answers();
             }
-            if !self.may_try_again(&mut patience).await {
+            if !self.may_try_again(&mut budget).await {
                 return Err(ReadError::NotEnoughReplicas(errors.join("; ")));
             }
         }

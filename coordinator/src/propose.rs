@@ -15,7 +15,7 @@ mod value;
 
 use super::congestion::round_deadline;
 use super::fanout::Answers;
-use super::patience::Patience;
+use super::retry_budget::RetryBudget;
 use super::view::Place;
 use super::{
     BucketRef, Change, ClockBounds, Coordinator, OperationContext, Proposed, RegisterState,
@@ -132,7 +132,7 @@ struct Round<'a, S, R> {
     since: Ballot,
     /// How many attempts have failed.
     retries: u32,
-    patience: Patience,
+    budget: RetryBudget,
 }
 
 /// What the promises showed, as an identity write needs it.
@@ -181,7 +181,7 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
             unresolved: UnresolvedAccepts::default(),
             since: Ballot::ZERO,
             retries: 0,
-            patience: Patience::until(deadline),
+            budget: RetryBudget::until(deadline),
         })
     }
 
@@ -196,7 +196,7 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
 
     /// How long to wait for the answers to a round. Near its end, the operation's time cuts a round short unless the link is slow.
     fn attempt_deadline(&self) -> Instant {
-        let deadline = self.patience.deadline();
+        let deadline = self.budget.deadline();
         let is_near = deadline < Instant::now() + self.coordinator.inner.options.call_timeout;
         if is_near && !self.coordinator.is_behind_slow_link(self.bucket, self.row) {
             deadline

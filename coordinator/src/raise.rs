@@ -2,14 +2,13 @@
 //! effect.
 
 use super::list::{claims_by_disk, places_of};
-use super::patience::Patience;
+use super::retry_budget::RetryBudget;
 use super::{BucketRef, Coordinator, WriteError};
 use crate::congestion::round_deadline;
 use bytes::Bytes;
 use ringfort_ring::id::Generation;
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::acceptor::Reason;
-use ringfort_types::manifest::ObjectHead;
 use ringfort_wire::message::RaiseRequest;
 use ringfort_wire::transport::Lane;
 use std::collections::HashSet;
@@ -22,7 +21,7 @@ impl Coordinator {
     /// [`WriteError::OutcomeUnknown`] if not all partitions could be raised. Some may have been, so try again.
     /// [`WriteError::BucketChanged`] if a replica already holds a higher generation.
     pub async fn raise(&self, bucket: BucketRef, generation: Generation) -> Result<(), WriteError> {
-        let mut patience = Patience::until(Instant::now() + self.inner.options.operation_timeout);
+        let mut budget = RetryBudget::until(Instant::now() + self.inner.options.operation_timeout);
         loop {
             let view = self.view().ok_or_else(|| {
                 WriteError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
@@ -75,35 +74,10 @@ impl Coordinator {
             }
             if is_stale {
                 self.await_newer_layout(&view).await;
-                patience.note_answers();
+                budget.note_answers();
             }
-            if !self.may_try_again(&mut patience).await {
+            if !self.may_try_again(&mut budget).await {
                 return Err(WriteError::OutcomeUnknown(errors.join("; ")));
-            }
-        }
-    }
-
-    /// Deletes the chunks of an object that a chosen value replaced, after a grace period for reads in progress.
-    pub fn delete_replaced(&self, head: &ObjectHead) {
-        use ringfort_types::manifest::BodyPlace;
-        let grace = self.inner.options.delete_grace;
-        match &head.body {
-            BodyPlace::Inline => {}
-            BodyPlace::Chunks(list) => self.delete_chunks(list.chunks.clone(), grace),
-            place @ BodyPlace::Listed(root) => {
-                let (coordinator, place, root) = (self.clone(), place.clone(), root.clone());
-                tokio::spawn(async move {
-                    match coordinator.body_list(&place).await {
-                        Ok(list) => {
-                            let chunks = list.chunks.into_iter().chain(root).collect();
-                            coordinator.delete_chunks(chunks, grace);
-                        }
-                        Err(error) => tracing::warn!(
-                            %error,
-                            "cannot delete the chunks of a replaced object; leaving them to garbage collection"
-                        ),
-                    }
-                });
             }
         }
     }

@@ -1,7 +1,7 @@
 //! A linearizable read of one register (DESIGN 4.5): a majority on one ballot, or an identity round first.
 
-use super::patience::Patience;
 use super::read_repair::RepairRound;
+use super::retry_budget::RetryBudget;
 use super::view::Place;
 use super::{BucketRef, Coordinator, ReadError, ReadRow, RegisterState};
 use crate::congestion::round_deadline;
@@ -60,7 +60,7 @@ impl Coordinator {
     ) -> Result<ReadRow<S>, ReadError> {
         let _busy = self.inner.load.enter();
         let deadline = Instant::now() + self.inner.options.operation_timeout;
-        let mut patience = Patience::until(deadline);
+        let mut budget = RetryBudget::until(deadline);
         let (mut has_split, mut is_retry) = (false, false);
         let mut last = "no majority answered in time".to_owned();
         let mut body_from = if wants_body {
@@ -68,7 +68,7 @@ impl Coordinator {
         } else {
             BodyFrom::Nobody
         };
-        while Instant::now() < patience.deadline() {
+        while Instant::now() < budget.deadline() {
             let place = self
                 .view()
                 .and_then(|view| view.place_row(bucket, row))
@@ -104,7 +104,7 @@ impl Coordinator {
                     _ => self.await_newer_layout(&place.view).await,
                 },
                 Round::Impossible(why) => {
-                    if !self.may_try_again(&mut patience).await {
+                    if !self.may_try_again(&mut budget).await {
                         return Err(ReadError::NotEnoughReplicas(why));
                     }
                     last = why;
@@ -112,8 +112,8 @@ impl Coordinator {
             }
             // Noted last, so that the time spent acting on the answers does not count as silence.
             if is_answered {
-                self.end_attempt(&mut patience);
-                patience.note_answers();
+                self.end_attempt(&mut budget);
+                budget.note_answers();
             }
         }
         Err(ReadError::NotEnoughReplicas(last))

@@ -13,6 +13,7 @@ mod overload;
 mod partial_outage;
 mod repair;
 mod retries;
+mod sealed;
 mod slow_links;
 mod versions;
 
@@ -107,10 +108,17 @@ impl Rig {
     }
 
     fn read_chunks(&self, chunks: Vec<ChunkRef>) -> BodyStream {
+        let size = chunks.iter().map(|it| u64::from(it.len)).sum();
         let list = BodyList {
             chunks,
             parts: Vec::new(),
         };
+        let head = self.head_of(BodyPlace::chunks(list, None), size);
+        self.coordinator
+            .read_body(BUCKET, &row("k"), &head, Bytes::new(), 0..u64::MAX)
+    }
+
+    fn head_of(&self, body: BodyPlace, size: u64) -> ObjectHead {
         let seen = Seen {
             clocks: ClockBounds::UNKNOWN,
             state: None,
@@ -118,12 +126,11 @@ impl Rig {
             accepted: Ballot::ZERO,
             rows: &[],
         };
-        let head = ObjectHead {
-            body: BodyPlace::Chunks(list),
-            ..head(&seen, self.coordinator.operation(None).id, 4)
-        };
-        self.coordinator
-            .read_body(BUCKET, &row("k"), &head, Bytes::new(), 0..u64::MAX)
+        ObjectHead {
+            body,
+            size,
+            ..head(&seen, self.coordinator.operation(None).id, 0)
+        }
     }
 
     async fn delete(&self, name: &str) -> Result<Proposed<KeyState, ()>, WriteError> {
@@ -153,7 +160,7 @@ fn head(seen: &Seen<'_, KeyState>, owner: OperationId, len: usize) -> ObjectHead
         metadata: Vec::new(),
         checksums: Vec::new(),
         part_count: 0,
-        body: BodyPlace::Inline,
+        body: BodyPlace::INLINE,
         extensions: Default::default(),
     }
 }
@@ -265,7 +272,7 @@ fn chunk(id: u8, data: &[u8]) -> ChunkRef {
     ChunkRef {
         id: ChunkId([id; 16]),
         len: u32::try_from(data.len()).unwrap(),
-        blake3: *blake3::hash(data).as_bytes(),
+        digest: *blake3::hash(data).as_bytes(),
     }
 }
 

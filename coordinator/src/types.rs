@@ -9,7 +9,7 @@ use ringfort_ring::register::operations::{OperationRecord, RecentOperations};
 use ringfort_ring::register::versions::Version;
 use ringfort_types::id::{BucketId, InvocationDigest, OperationId, RowKey, UploadId};
 use ringfort_types::locks::{lock, set_lock};
-use ringfort_types::manifest::{BodyOwner, BodyPlace, ChunkRef, DecodeError, KeyState, PartState};
+use ringfort_types::manifest::{BodyOwner, ChunkRef, DecodeError, KeyState, PartState};
 use ringfort_wire::message::{ObjectSummary, UploadSummary};
 use std::borrow::Cow;
 use tokio::time::Instant;
@@ -116,10 +116,7 @@ impl RegisterState for KeyState {
     }
 
     fn inline_len(&self) -> u64 {
-        match &self.head {
-            Some(head) if head.body == BodyPlace::Inline => head.size,
-            _ => 0,
-        }
+        self.head.as_ref().map_or(0, |head| head.inline_len())
     }
 
     fn adds_to(&self, before: Option<&Self>) -> bool {

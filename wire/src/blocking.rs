@@ -1,6 +1,5 @@
 //! Work that would hold up other tasks: long hashes, and whatever reads or syncs a disk.
 
-use bytes::Bytes;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::JoinHandle;
 
@@ -21,16 +20,20 @@ pub fn spawn_blocking<T: Send + 'static>(
     tokio::task::spawn_blocking(work)
 }
 
-/// The BLAKE3 hash of a chunk. One that takes more than a fraction of a millisecond is hashed on another thread.
-pub async fn digest(data: Bytes) -> [u8; 32] {
-    if data.len() > 1 << 20 {
-        let data = data.clone();
-        // The other threads are gone only during shutdown.
-        if let Ok(hash) = spawn_blocking(move || blake3::hash(&data)).await {
-            return hash.into();
-        }
+/// Runs a hash or a cipher over `len` bytes: on another thread, if that takes about a millisecond or more.
+pub async fn process_bytes<T: Send + 'static>(
+    len: usize,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> T {
+    if len < 2 << 20 {
+        return work();
     }
-    blake3::hash(&data).into()
+    match spawn_blocking(work).await {
+        Ok(done) => done,
+        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+        // The runtime is shutting down.
+        Err(_) => std::future::pending().await,
+    }
 }
 
 tokio::task_local! {

@@ -178,6 +178,8 @@ pub struct Frame {
     pub head: Bytes,
     /// The payload.
     pub payload: Bytes,
+    /// Whether the payload is ciphertext, which need not pass through TLS.
+    pub is_sealed: bool,
 }
 
 /// A frame's header fields, without the lengths and checksums.
@@ -249,6 +251,7 @@ impl Frame {
         head.extend_from_slice(body);
         Ok(Self {
             head: head.into(),
+            is_sealed: payload_len > 0 && carries_ciphertext(label.frame_type, label.kind),
             payload,
         })
     }
@@ -296,6 +299,12 @@ impl Header {
         Ok(header)
     }
 
+    /// See [`Frame::is_sealed`].
+    #[must_use]
+    pub fn is_sealed(&self) -> bool {
+        self.payload_len > 0 && carries_ciphertext(self.frame_type, self.kind)
+    }
+
     /// Checks the body and payload against the header's checksum.
     ///
     /// # Errors
@@ -312,11 +321,25 @@ impl Header {
 /// The kinds that concern one register: Prepare, Accept, Read and Withdraw.
 pub(crate) const OF_REGISTERS: [u16; 4] = [1, 2, 3, 63];
 
-/// The kinds whose payload is a chunk, or a part of one: StoreChunk and FetchChunk.
-pub(crate) const OF_CHUNKS: [u16; 2] = [10, 11];
+/// The kinds whose payload is a chunk, or a part of one: StoreChunk and FetchChunk, and their sealed forms.
+pub(crate) const OF_CHUNKS: [u16; 4] = [10, 11, 14, 15];
+
+const OF_SEALED_CHUNKS: [u16; 2] = [14, 15];
+
+/// Only a StoreSealedChunk and the answer to a FetchSealedChunk do. Their receivers authenticate the payload themselves.
+fn carries_ciphertext(frame_type: FrameType, kind: u16) -> bool {
+    matches!(
+        (frame_type, kind),
+        (FrameType::Request, 14) | (FrameType::Response, 15)
+    )
+}
 
 fn data_crc(kind: u16, body: &[u8], payload: &[u8], sums: Sums) -> u32 {
     let of_body = crc::append(0, body);
+    // Damage to a sealed payload should reach the check of its MAC or tags, not end the connection.
+    if OF_SEALED_CHUNKS.contains(&kind) {
+        return of_body;
+    }
     if sums == Sums::Short && OF_CHUNKS.contains(&kind) && payload.len() > SUMMED_MAX_BYTES {
         return of_body;
     }

@@ -95,7 +95,7 @@ fn fuzz_key_states() {
         metadata: Vec::new(),
         checksums: Vec::new(),
         part_count: 0,
-        body: BodyPlace::Inline,
+        body: BodyPlace::INLINE,
         extensions,
     };
     let state = KeyState {

@@ -4,13 +4,11 @@ use crate::message::ObjectSummary;
 use ringfort_ring::register::operations::RecentOperations;
 use ringfort_ring::register::versions::Versions;
 use ringfort_types::form::{ExtensionTag, check_version, level_of};
-use ringfort_types::manifest::{ChecksumKind, DecodeError, EndedUpload, OpenUpload};
+use ringfort_types::manifest::{BodyPlace, ChecksumKind, DecodeError, EndedUpload, OpenUpload};
 use serde::Deserialize;
 
 /// Bytes of a random id.
 const ID: usize = 16;
-/// Bytes of a chunk's hash.
-const HASH: usize = 32;
 
 /// Whether an encoded [`ringfort_types::manifest::KeyState`] has an open upload or remembers an ended one. `false` if it is malformed.
 ///
@@ -188,28 +186,9 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// A [`ringfort_types::manifest::BodyPlace`]: inline, chunks and parts, or the chunks that hold their list.
     fn skip_body(&mut self) -> Result<(), DecodeError> {
-        match self.read::<u32>()? {
-            0 => Ok(()),
-            1 => {
-                self.each(Self::skip_chunk)?;
-                self.each(Self::skip_part)
-            }
-            2 => self.each(Self::skip_chunk),
-            _ => Err(UNKNOWN_VARIANT),
-        }
-    }
-
-    fn skip_chunk(&mut self) -> Result<(), DecodeError> {
-        self.skip(ID)?;
-        self.skip_number()?;
-        self.skip(HASH)
-    }
-
-    fn skip_part(&mut self) -> Result<(), DecodeError> {
-        let (_number, _size): (u16, u64) = self.read()?;
-        self.each(|it| it.checksum().map(drop))
+        self.0 = BodyPlace::skip(self.0).map_err(DecodeError::Malformed)?;
+        Ok(())
     }
 }
 
@@ -218,10 +197,11 @@ impl<'a> Fields<'a> {
 mod tests {
     use super::*;
     use ringfort_ring::ballot::Ballot;
+    use ringfort_types::data_key::{DataKey, StoredKey};
     use ringfort_types::id::{ChunkId, OperationId, UploadId};
     use ringfort_types::labels::set_storage_class;
     use ringfort_types::manifest::{
-        BodyList, BodyOwner, BodyPlace, ChunkRef, KeyState, ObjectHead, PartSummary, StoredChecksum,
+        BodyList, BodyOwner, ChunkRef, KeyState, ObjectHead, PartSummary, StoredChecksum,
     };
 
     #[test]
@@ -229,7 +209,7 @@ mod tests {
         let chunk = ChunkRef {
             id: ChunkId([3; 16]),
             len: 300,
-            blake3: [4; 32],
+            digest: [4; 32],
         };
         let checksum = StoredChecksum {
             algorithm: ChecksumKind::Crc64Nvme,
@@ -246,9 +226,12 @@ mod tests {
             parts,
         };
         let bodies = [
-            BodyPlace::Inline,
-            BodyPlace::Chunks(chunks),
-            BodyPlace::Listed(vec![chunk]),
+            BodyPlace::INLINE,
+            BodyPlace::sealed_inline(StoredKey::Wrapped(vec![8; 200])),
+            BodyPlace::chunks(chunks.clone(), Some(StoredKey::Bare(DataKey::new([9; 32])))),
+            BodyPlace::external_list(vec![chunk], Some(StoredKey::Wrapped(vec![8]))),
+            BodyPlace::chunks(chunks, None),
+            BodyPlace::external_list(vec![chunk], None),
         ];
         let text = |n: u8| (format!("name-{n}"), "w\u{e4}rts".repeat(usize::from(n)));
         for body in bodies {
@@ -281,6 +264,8 @@ mod tests {
                         ..KeyState::default()
                     };
                     let bytes = state.encode();
+                    let level = level_of(&bytes).unwrap();
+                    assert_eq!(level == ringfort_types::sealed::LEVEL, body.key().is_some());
                     let whole = state.head.as_deref().map(ObjectSummary::from);
                     assert_eq!(object_summary(&bytes).unwrap(), whole);
                     // The shortest head here has more bytes.

@@ -20,6 +20,7 @@ pub mod local;
 pub mod message;
 pub mod metrics;
 pub mod release;
+pub mod seal;
 pub mod server;
 mod socket;
 #[cfg(test)]

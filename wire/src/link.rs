@@ -14,7 +14,9 @@ use crate::buffers::Buffer;
 use crate::environment::{OsClock, WallClock as _};
 use crate::frame::{Frame, FrameError, FrameType, HEADER_BYTES, Header, Label, Sums};
 use crate::hello::CurrentEra;
+use crate::socket::{BYPASS_MARKER, Bypass};
 use bytes::{Buf, Bytes, BytesMut};
+use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
@@ -91,6 +93,8 @@ async fn within<F: Future>(limit: Duration, io: F) -> Result<F::Output, Elapsed>
 /// Reads frames.
 pub(crate) struct FrameReader<R> {
     stream: BufReader<R>,
+    /// Where sealed payloads arrive, if not on `stream`.
+    bypass: Option<Box<dyn Bypass>>,
     silence_max: Duration,
     sums: Sums,
     progress: Arc<Progress>,
@@ -100,6 +104,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     pub(crate) fn new(stream: R, silence_max: Duration) -> Self {
         Self {
             stream: BufReader::with_capacity(READ_BUFFER_BYTES, stream),
+            bypass: None,
             silence_max,
             sums: Sums::All,
             progress: Arc::default(),
@@ -110,6 +115,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     pub(crate) fn unbuffered(stream: R, silence_max: Duration) -> Self {
         Self {
             stream: BufReader::with_capacity(1, stream),
+            bypass: None,
             silence_max,
             sums: Sums::All,
             progress: Arc::default(),
@@ -126,10 +132,15 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         self.sums = sums;
     }
 
+    /// From now on sealed payloads arrive on `bypass`, if there is one.
+    pub(crate) fn set_bypass(&mut self, bypass: Option<Box<dyn Bypass>>) {
+        self.bypass = bypass;
+    }
+
     /// The next header. To be followed by [`Self::data`]. Not cancel-safe: cancelling it ends the connection.
     pub(crate) async fn header(&mut self) -> Result<Header, LinkError> {
         let mut bytes = [0; HEADER_BYTES];
-        let header = match self.fill(&mut bytes, |_, _| {}).await? {
+        let header = match fill(&mut self.stream, &mut bytes, self.silence_max, |_| {}).await? {
             0 => return Err(LinkError::Closed),
             HEADER_BYTES => Header::decode(&bytes)?,
             _ => return Err(cut_short()),
@@ -140,44 +151,59 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Ok(header)
     }
 
-    /// Body and payload, checked. Not cancel-safe: cancelling it ends the connection.
+    /// Body and payload, checked unless the payload is sealed. Not cancel-safe: cancelling it ends the connection.
     pub(crate) async fn data(&mut self, header: &Header) -> Result<(Bytes, Bytes), LinkError> {
-        let body = self.exactly(header.body_len).await?;
-        let payload = self.exactly(header.payload_len).await?;
+        let (silence_max, progress) = (self.silence_max, &*self.progress);
+        let body = read_exactly(&mut self.stream, header.body_len, silence_max, progress).await?;
+        let payload = match &mut self.bypass {
+            Some(bypass) if header.is_sealed() => {
+                let marker = within(silence_max, poll_fn(|cx| bypass.poll_marker(cx))).await;
+                marker.map_err(|_| LinkError::Silent(silence_max))??;
+                read_exactly(bypass, header.payload_len, silence_max, progress).await?
+            }
+            _ => read_exactly(&mut self.stream, header.payload_len, silence_max, progress).await?,
+        };
         header.check(&body, &payload, self.sums)?;
         Ok((body, payload))
     }
+}
 
-    async fn exactly(&mut self, len: u32) -> Result<Bytes, LinkError> {
-        let Ok(want) = usize::try_from(len) else {
-            return Err(FrameError::PayloadTooLong(len).into());
-        };
-        let mut bytes = Buffer::to_overwrite(want);
-        if self.fill(&mut bytes, Progress::note_received).await? < want {
-            return Err(cut_short());
-        }
-        Ok(bytes.freeze())
+async fn read_exactly(
+    stream: &mut (impl AsyncRead + Unpin),
+    len: u32,
+    silence_max: Duration,
+    progress: &Progress,
+) -> Result<Bytes, LinkError> {
+    let Ok(want) = usize::try_from(len) else {
+        return Err(FrameError::PayloadTooLong(len).into());
+    };
+    let mut bytes = Buffer::to_overwrite(want);
+    let on_read = |count| progress.note_received(count);
+    if fill(stream, &mut bytes, silence_max, on_read).await? < want {
+        return Err(cut_short());
     }
+    Ok(bytes.freeze())
+}
 
-    /// Reads until `bytes` is full or the stream ends. Returns how much it has read.
-    async fn fill(
-        &mut self,
-        bytes: &mut [u8],
-        on_read: impl Fn(&Progress, usize),
-    ) -> Result<usize, LinkError> {
-        let mut have = 0;
-        while have < bytes.len() {
-            let read = within(self.silence_max, self.stream.read(&mut bytes[have..])).await;
-            match read.map_err(|_| LinkError::Silent(self.silence_max))?? {
-                0 => break,
-                count => {
-                    on_read(&self.progress, count);
-                    have += count;
-                }
+/// Reads until `bytes` is full or the stream ends. Returns how much it has read.
+async fn fill(
+    stream: &mut (impl AsyncRead + Unpin),
+    bytes: &mut [u8],
+    silence_max: Duration,
+    on_read: impl Fn(usize),
+) -> Result<usize, LinkError> {
+    let mut have = 0;
+    while have < bytes.len() {
+        let read = within(silence_max, stream.read(&mut bytes[have..])).await;
+        match read.map_err(|_| LinkError::Silent(silence_max))?? {
+            0 => break,
+            count => {
+                on_read(count);
+                have += count;
             }
         }
-        Ok(have)
     }
+    Ok(have)
 }
 
 fn cut_short() -> LinkError {
@@ -218,6 +244,7 @@ impl<H> Outbox for mpsc::Receiver<Outgoing<H>> {
 /// connection.
 pub(crate) async fn write_frames<W: AsyncWrite + Unpin>(
     stream: &mut W,
+    mut bypass: Option<Box<dyn Bypass>>,
     mut outbox: impl Outbox,
     liveness: Liveness,
     era: &CurrentEra,
@@ -246,10 +273,24 @@ pub(crate) async fn write_frames<W: AsyncWrite + Unpin>(
             }
         };
         while let Some(Outgoing { frame, hold }) = next {
-            let Frame { head, payload } = frame;
+            let Frame {
+                head,
+                payload,
+                is_sealed,
+            } = frame;
             gathered.extend_from_slice(&head);
             holds.push(hold);
-            if payload.len() <= COPY_MAX_BYTES {
+            if is_sealed && let Some(bypass) = &mut bypass {
+                write_all(stream, &mut &gathered[..], stall).await?;
+                gathered.clear();
+                stall.watch(stream.flush()).await?;
+                write_all(
+                    bypass,
+                    &mut Buf::chain(&[BYPASS_MARKER][..], payload),
+                    stall,
+                )
+                .await?;
+            } else if payload.len() <= COPY_MAX_BYTES {
                 gathered.extend_from_slice(&payload);
             } else {
                 write_all(stream, &mut Buf::chain(&gathered[..], payload), stall).await?;

@@ -4,11 +4,11 @@
 //! bytes in memory are bounded, separately for each lane. A stranger (no certificate) can send one small `Join` and nothing else.
 //! A connection that is waiting for permits is not read from, so that backpressure reaches the sender.
 
-mod convoy;
 #[cfg(test)]
 pub(crate) mod in_memory;
 mod limits;
 mod member;
+mod serial_executor;
 mod stranger;
 
 pub use limits::{LaneLimits, ServerOptions};
@@ -22,7 +22,7 @@ use crate::link::{FrameReader, LinkError, write_one};
 use crate::message;
 use crate::metrics;
 use crate::release::Release;
-use crate::socket::{Encrypted as _, Stream};
+use crate::socket::{Bypass, Encrypted as _, Stream};
 use crate::tls::{self, TlsError};
 use crate::transport::{ConnectedMember, Service};
 use bytes::Bytes;
@@ -144,6 +144,7 @@ struct Greeted {
     caller: Caller,
     reader: FrameReader<ReadHalf<Stream>>,
     write: WriteHalf<Stream>,
+    bypass: Option<Box<dyn Bypass>>,
 }
 
 async fn connection(socket: TcpStream, shared: &Arc<Shared>, unproved: OwnedSemaphorePermit) {
@@ -170,12 +171,13 @@ async fn connection(socket: TcpStream, shared: &Arc<Shared>, unproved: OwnedSema
         caller,
         reader,
         write,
+        bypass,
     } = greeted;
     match caller {
         Caller::Member(member, accepted) => {
             let (name, lane) = (member.name, accepted.lane);
             let _present = Present::new(shared, member);
-            if let Err(error) = member::serve(shared, name, accepted, reader, write).await {
+            if let Err(error) = member::serve(shared, name, accepted, reader, write, bypass).await {
                 metrics::cut("broken");
                 tracing::debug!(peer = %name, lane = lane.name(), %error, "a connection ended");
             }
@@ -217,17 +219,16 @@ async fn greet(socket: TcpStream, shared: &Shared) -> Result<Greeted, LinkError>
         }
     };
     welcome(&mut stream, &accepted, shared).await?;
-    let stream: Stream = if accepted.is_unencrypted {
-        let socket = stream.into_plain();
+    if accepted.is_unencrypted {
+        stream.leave_tls();
         // Wait for the caller to send first. Until then it may still read incoming bytes as TLS.
-        socket.peek(&mut [0]).await?;
-        Box::new(socket)
-    } else {
-        Box::new(stream)
-    };
-    let (read, write) = tokio::io::split(stream);
+        stream.readable().await?;
+    }
+    let (bypass_in, bypass) = (stream.bypass(), stream.bypass());
+    let (read, write) = tokio::io::split::<Stream>(Box::new(stream));
     let mut reader = FrameReader::new(read, liveness.silence_max);
     reader.expect(accepted.release.sums(accepted.is_unencrypted));
+    reader.set_bypass(bypass_in);
     let caller = match certified {
         Some(name) => {
             let release = accepted.release.clone();
@@ -244,6 +245,7 @@ async fn greet(socket: TcpStream, shared: &Shared) -> Result<Greeted, LinkError>
         caller,
         reader,
         write,
+        bypass,
     })
 }
 

@@ -1,6 +1,11 @@
 //! The byte stream below frames.
 
+use std::io;
+use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite};
+
+/// Precedes a payload that bypasses TLS.
+pub(crate) const BYPASS_MARKER: u8 = 0xff;
 
 pub(crate) trait Duplex: AsyncRead + AsyncWrite + Unpin + Send + Sync {}
 
@@ -9,19 +14,28 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + Sync> Duplex for S {}
 /// A connection after its greeting, encrypted or not.
 pub(crate) type Stream = Box<dyn Duplex>;
 
-/// A connection that can continue without its encryption.
+/// A connection that can carry bytes without its encryption.
 pub(crate) trait Encrypted: Duplex + Sized + 'static {
-    type Plain: Duplex + 'static;
+    /// A handle on the socket below TLS. `None` once the connection has left TLS.
+    fn bypass(&self) -> Option<Box<dyn Bypass>>;
 
-    /// Drops whatever was read ahead, so the other end has to be silent.
-    fn into_plain(self) -> Self::Plain;
+    /// Continues without TLS for good. Drops whatever TLS has read ahead, so the other end has to be silent.
+    fn leave_tls(&mut self);
+}
+
+/// The socket below TLS, for payloads that are sealed already. Nothing that is read from it is authenticated.
+///
+/// A sender flushes TLS, then writes [`BYPASS_MARKER`] and the payload.
+pub(crate) trait Bypass: Duplex {
+    /// Reads up to and including the marker. Fails if more data arrives inside TLS instead.
+    fn poll_marker(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>>;
 }
 
 #[cfg(test)]
 impl Encrypted for tokio::io::DuplexStream {
-    type Plain = Self;
-
-    fn into_plain(self) -> Self {
-        self
+    fn bypass(&self) -> Option<Box<dyn Bypass>> {
+        None
     }
+
+    fn leave_tls(&mut self) {}
 }

@@ -83,7 +83,7 @@ pub(crate) fn fetch(len: u32) -> Request {
     })
 }
 
-/// A request that runs in its connection's convoy.
+/// A request that runs in its connection's serial executor.
 pub(crate) fn read() -> Request {
     Request::Read(ReadRequest {
         to: REPLICA,
@@ -177,6 +177,13 @@ impl Service for Echo {
                 Request::FetchChunk(fetch) => {
                     let bytes = vec![fetch.len.to_le_bytes()[0]; fetch.len as usize];
                     Ok((Response::FetchChunk(FetchChunkReply::Found), bytes.into()))
+                }
+                Request::FetchSealedChunk(fetch) => {
+                    let bytes = vec![fetch.0.len.to_le_bytes()[0]; fetch.0.len as usize];
+                    Ok((
+                        Response::FetchSealedChunk(FetchChunkReply::Found),
+                        bytes.into(),
+                    ))
                 }
                 Request::Join(_) => Ok((
                     Response::Join(JoinReply::Refused("no".to_owned())),

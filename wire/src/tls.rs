@@ -2,12 +2,10 @@
 //!
 //! No process-wide default is read or set. No session is resumed: each handshake authenticates both ends again.
 
-mod handshake;
-mod record;
+mod demux;
 mod stream;
 
-pub(crate) use handshake::{accept, connect};
-pub(crate) use stream::TlsStream;
+pub(crate) use stream::{TlsStream, accept, connect};
 
 use crate::authority::fingerprint;
 use crate::identity::{Identity, Name};
@@ -39,11 +37,15 @@ impl From<rustls::Error> for TlsError {
     }
 }
 
+fn invalid(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> std::io::Error {
+    std::io::Error::new(std::io::ErrorKind::InvalidData, error)
+}
+
 fn provider() -> Arc<CryptoProvider> {
     use aws_lc_rs::cipher_suite::{
         TLS13_AES_128_GCM_SHA256, TLS13_AES_256_GCM_SHA384, TLS13_CHACHA20_POLY1305_SHA256,
     };
-    // Every body goes through here several times, and AES-128 takes 10 rounds where AES-256 takes 14.
+    // Inline bodies and repair go through here, and AES-128 takes 10 rounds where AES-256 takes 14.
     Arc::new(CryptoProvider {
         cipher_suites: vec![
             TLS13_AES_128_GCM_SHA256,
@@ -93,7 +95,6 @@ pub(crate) fn server_config(identity: &Identity) -> Result<Arc<ServerConfig>, Tl
         .with_single_cert(chain(identity), identity.key().der())?;
     config.alpn_protocols = vec![ALPN.to_vec()];
     config.send_tls13_tickets = 0;
-    config.enable_secret_extraction = true;
     Ok(Arc::new(config))
 }
 
@@ -137,7 +138,6 @@ fn finish(mut config: ClientConfig) -> Arc<ClientConfig> {
     config.alpn_protocols = vec![ALPN.to_vec()];
     config.resumption = Resumption::disabled();
     config.enable_sni = false;
-    config.enable_secret_extraction = true;
     Arc::new(config)
 }
 

@@ -1,7 +1,7 @@
 //! Asks every disk that holds a shard of the bucket, until a majority of each shard has answered. Used if replicas cannot
 //! [compare](super::compared), or one of them is slow, down or out of date.
 
-use super::super::patience::Patience;
+use super::super::retry_budget::RetryBudget;
 use super::super::view::{ClusterView, Place};
 use super::super::{BucketRef, Coordinator, ListQuery, ReadError};
 use super::EXAMINE_LIMIT;
@@ -33,7 +33,7 @@ impl Coordinator {
         after: &After,
         wanted: usize,
     ) -> Result<(Merged, Arc<Vec<NodePage>>, Arc<ClusterView>), ReadError> {
-        let mut patience = Patience::until(Instant::now() + self.inner.options.operation_timeout);
+        let mut budget = RetryBudget::until(Instant::now() + self.inner.options.operation_timeout);
         let mut list = request(bucket, query, after, wanted);
         // Requests that list the catalog or one key's versions on their way must not wait behind clients' listings.
         let is_look_up = bucket.id == BucketRef::SYSTEM.id || bucket.partition.is_some();
@@ -42,7 +42,7 @@ impl Coordinator {
             list.examine_limit = EXAMINE_LIMIT | if is_sparse { SPARSE_LISTING } else { 0 };
             let turn = match is_look_up {
                 true => None,
-                false => Some(patience.excluding(self.inner.listing.enter(1)).await),
+                false => Some(budget.excluding(self.inner.listing.enter(1)).await),
             };
             let view = self.view().ok_or_else(|| {
                 ReadError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
@@ -57,7 +57,7 @@ impl Coordinator {
                     if is_sparse && merged.lone_rows(&pages, bucket) > LONE_ROWS_MAX =>
                 {
                     is_sparse = false;
-                    patience.note_answers();
+                    budget.note_answers();
                     continue;
                 }
                 Ok((merged, pages)) => return Ok((merged, Arc::new(pages), view)),
@@ -66,12 +66,12 @@ impl Coordinator {
                 }
                 Err(Trouble::Refused(_)) => {
                     self.await_newer_layout(&view).await;
-                    patience.note_answers();
+                    budget.note_answers();
                     String::new()
                 }
                 Err(Trouble::Silent(why)) => why,
             };
-            if !self.may_try_again(&mut patience).await {
+            if !self.may_try_again(&mut budget).await {
                 return Err(ReadError::NotEnoughReplicas(match why.is_empty() {
                     true => "no majority of a shard answered in time".to_owned(),
                     false => why,

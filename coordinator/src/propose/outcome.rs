@@ -172,10 +172,10 @@ impl<S: RegisterState, R: Send> Round<'_, S, R> {
             false => self.backoff(setback.why),
         };
         if setback.why.is_some() {
-            self.patience.note_answers();
+            self.budget.note_answers();
         }
-        self.coordinator.end_attempt(&mut self.patience);
-        if !self.patience.allows(wait) {
+        self.coordinator.end_attempt(&mut self.budget);
+        if !self.budget.allows(wait) {
             return Some(self.give_up(&setback));
         }
         tokio::time::sleep(wait).await;

@@ -16,13 +16,17 @@ async fn a_list_of_chunks_that_nobody_kept_is_deleted() {
     };
     let mut kept = rig
         .coordinator
-        .body_place(&owner, list.clone())
+        .body_place(&owner, list.clone(), None)
         .await
         .unwrap();
-    assert!(matches!(kept.place(), BodyPlace::Listed(_)));
+    assert!(kept.place().has_external_list());
     kept.keep();
     drop(kept);
-    let dropped = rig.coordinator.body_place(&owner, list).await.unwrap();
+    let dropped = rig
+        .coordinator
+        .body_place(&owner, list, None)
+        .await
+        .unwrap();
     until(|| chunks() == 6).await;
     drop(dropped);
     until(|| chunks() == 3).await;
@@ -76,7 +80,7 @@ async fn a_body_of_which_one_replica_alone_has_a_chunk_is_not_stored() {
         let is_refused = node != 2 && matches!(request, Request::StoreChunk(_));
         is_refused.then(gone)
     });
-    let mut writer = rig.coordinator.body_writer(owner(), 0);
+    let mut writer = rig.coordinator.body_writer(owner(), 0, None);
     writer.push(Bytes::from_static(b"body")).await.unwrap();
     let stored = writer.finish().await;
     assert!(matches!(stored, Err(WriteError::NotEnoughReplicas(_))));

@@ -92,9 +92,13 @@ async fn two_full_disks_refuse_a_chunk_while_the_third_is_down() {
             false => Some(Err(full())),
         });
         let (owner, data) = (owner(), Bytes::from_static(b"body"));
-        let stored =
-            rig.coordinator
-                .store_chunk(chunk(9, b"body"), data, &owner, std::future::pending());
+        let stored = rig.coordinator.store_chunk(
+            chunk(9, b"body"),
+            data,
+            false,
+            &owner,
+            std::future::pending(),
+        );
         assert_eq!(stored.await, Err(WriteError::Full));
     }
 }

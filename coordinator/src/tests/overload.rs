@@ -39,7 +39,7 @@ async fn a_crowd_of_uploads_sends_each_replica_once() {
     rig.throttle(30);
     let store = |_| {
         rig.coordinator
-            .store_chunk(chunk, data.clone(), &owner, pending())
+            .store_chunk(chunk, data.clone(), false, &owner, pending())
     };
     let stored = join_all((0..CLIENTS).map(store)).await;
     assert!(stored.iter().all(Result::is_ok));
@@ -52,7 +52,7 @@ async fn a_crowd_of_downloads_reads_each_chunk_once() {
     let (chunk, _) = rig.large_chunk_on_all();
     rig.throttle(30);
     // Not the whole chunk, which would be hashed each time.
-    let fetch = |_| rig.coordinator.start_fetch(chunk, 1..CHUNK_BYTES, None);
+    let fetch = |_| rig.coordinator.read_chunk(chunk, 1..CHUNK_BYTES);
     let fetched = join_all((0..CLIENTS).map(fetch)).await;
     assert!(fetched.iter().all(Result::is_ok));
     assert_eq!(rig.calls(), CLIENTS);
@@ -89,7 +89,7 @@ async fn a_whole_crowd_learns_of_an_outage() {
         rig.cluster.script(|_, _| Some(gone()));
         let store = |_| {
             rig.coordinator
-                .store_chunk(chunk, data.clone(), &owner, pending())
+                .store_chunk(chunk, data.clone(), false, &owner, pending())
         };
         let stored = join_all((0..200).map(store)).await;
         assert!(stored.iter().all(Result::is_err));
@@ -105,7 +105,7 @@ async fn an_abandoned_upload_leaves_the_line() {
     rig.throttle(30);
     let mut writers = Vec::new();
     for _ in 0..20 {
-        let mut writer = rig.coordinator.body_writer(owner(), 0);
+        let mut writer = rig.coordinator.body_writer(owner(), 0, None);
         writer.push(data.clone()).await.unwrap();
         writers.push(writer);
     }
@@ -118,7 +118,9 @@ async fn an_abandoned_upload_leaves_the_line() {
     });
     drop(writers);
     let owner = owner();
-    let last_in_line = rig.coordinator.store_chunk(chunk, data, &owner, pending());
+    let last_in_line = rig
+        .coordinator
+        .store_chunk(chunk, data, false, &owner, pending());
     last_in_line.await.unwrap();
     assert_eq!(stores.load(Ordering::Relaxed), 3 * 8, "one window's worth");
 }
@@ -128,7 +130,7 @@ async fn a_crowd_in_one_storage_class_does_not_hold_up_another() {
     let rig = Rig::new();
     let (standard, _) = rig.large_chunk_on_all();
     let id = ChunkId(chunk_id([9; 16], ClassName::all().next()));
-    let fetch = |chunk| rig.coordinator.start_fetch(chunk, 1..CHUNK_BYTES, None);
+    let fetch = |chunk| rig.coordinator.read_chunk(chunk, 1..CHUNK_BYTES);
     rig.throttle(60_000);
     let _crowd: Vec<_> = (0..100)
         .map(|_| fetch(ChunkRef { id, ..standard }))

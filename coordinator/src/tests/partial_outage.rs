@@ -76,7 +76,7 @@ async fn a_large_body_avoids_partitions_without_a_quorum() {
             rig.coordinator.inner.health.note(node_id(1), &gone());
         }
         let data: Bytes = (0..=255_u8).collect();
-        let mut writer = rig.coordinator.body_writer(owner(), 0);
+        let mut writer = rig.coordinator.body_writer(owner(), 0, None);
         writer.push(data.clone()).await.unwrap();
         let body = writer.finish().await.unwrap();
         assert_eq!(began.elapsed().is_zero(), is_known, "by the paused clock");

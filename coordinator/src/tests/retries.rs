@@ -30,7 +30,7 @@ fn rig_holding(data: &'static [u8]) -> Rig {
 
 async fn fetch(rig: &Rig) -> Result<Bytes, ReadError> {
     let chunk = chunk(9, b"body");
-    rig.coordinator.start_fetch(chunk, 0..4, None).await
+    rig.coordinator.read_chunk(chunk, 0..4).await
 }
 
 async fn parts(rig: &Rig) -> Result<(Vec<ListedPart>, bool), ReadError> {

@@ -70,10 +70,10 @@ async fn chunks_are_stored_and_fetched() {
     let chunk = chunk(9, &data);
     let store = |_| {
         rig.coordinator
-            .store_chunk(chunk, data.clone(), &owner, pending())
+            .store_chunk(chunk, data.clone(), false, &owner, pending())
     };
     assert!(join_all((0..40).map(store)).await.iter().all(Result::is_ok));
-    let fetch = |_| rig.coordinator.start_fetch(chunk, 1..CHUNK_BYTES, None);
+    let fetch = |_| rig.coordinator.read_chunk(chunk, 1..CHUNK_BYTES);
     assert!(join_all((0..40).map(fetch)).await.iter().all(Result::is_ok));
     let carried = began.elapsed().div_duration_f64(time_of(data.len()));
     assert!(carried < 165.0, "{carried} chunks, of which 160 are needed");

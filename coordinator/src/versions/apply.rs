@@ -10,7 +10,7 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::acceptor::Claim;
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::RowKey;
-use ringfort_types::manifest::{BodyPlace, KeyState, ObjectHead};
+use ringfort_types::manifest::{KeyState, ObjectHead};
 use ringfort_wire::message::AcceptRequest;
 use ringfort_wire::transport::Lane;
 use std::collections::BTreeMap;
@@ -185,7 +185,7 @@ impl Coordinator {
             let Some(head) = head else { continue };
             self.delete_replaced(&head);
             // Tidying the key would write its current body once more.
-            if has_rows && has_versions && head.body == BodyPlace::Inline {
+            if has_rows && has_versions && head.body.is_inline() {
                 self.discard_row(bucket, &row_key(key, id), ballot);
             }
         }

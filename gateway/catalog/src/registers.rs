@@ -200,7 +200,7 @@ fn head(body: &Bytes, version: Ballot, owner: BodyOwner, now_ms: u64) -> ObjectH
         metadata: Vec::new(),
         checksums: Vec::new(),
         part_count: 0,
-        body: BodyPlace::Inline,
+        body: BodyPlace::INLINE,
         extensions: Default::default(),
     }
 }

@@ -205,7 +205,7 @@ impl Completion {
             .digest();
         let row = call.row(bucket)?;
         let mut placed = coordinator
-            .body_place(&owner, self.made.list.clone())
+            .body_place(&owner, self.made.list.clone(), self.upload.key())
             .await?;
         placed.keep();
         let place = placed.place().clone();

@@ -234,7 +234,7 @@ mod tests {
                 chunks: vec![ChunkRef {
                     id: ChunkId([seed; 16]),
                     len: 1,
-                    blake3: [0; 32],
+                    digest: [0; 32],
                 }],
                 extensions: Default::default(),
             },

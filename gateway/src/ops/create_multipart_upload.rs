@@ -48,6 +48,9 @@ pub(super) async fn create_multipart_upload(
         .digest();
     // After the digest, which must match if a retry reaches an older release.
     record_initiation(&mut upload, call.signer()?, &call.parameters);
+    if let Some(key) = call.coordinator().new_bare_key() {
+        upload.set_key(key.stored());
+    }
     let operation = call.coordinator().operation(invocation);
     let row = call.row(bucket)?;
     let decide = |seen: Seen<'_, KeyState>| {

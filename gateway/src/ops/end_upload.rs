@@ -138,7 +138,7 @@ mod tests {
         let chunk = |n: u8| ChunkRef {
             id: ChunkId([n; 16]),
             len: 1,
-            blake3: [n; 32],
+            digest: [n; 32],
         };
         let listed = |number, chunks, replaced| ListedPart {
             number,

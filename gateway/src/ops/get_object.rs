@@ -264,7 +264,7 @@ mod tests {
                 value: vec![0; 4],
             }],
             part_count: 0,
-            body: BodyPlace::Inline,
+            body: BodyPlace::INLINE,
             extensions: Default::default(),
         }
     }

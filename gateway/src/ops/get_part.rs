@@ -19,6 +19,7 @@ use ringfort_s3::error::ErrorCode;
 use ringfort_s3::etag::ETag;
 use ringfort_s3::headers::DEFAULT_CONTENT_TYPE;
 use ringfort_s3::range::{Extent, resolve_range};
+use ringfort_types::data_key::StoredKey;
 use ringfort_types::id::{RowKey, UploadId};
 use ringfort_types::manifest::{
     BodyList, BodyOwner, BodyPlace, KeyState, ObjectHead, PartHead, PartState, StoredChecksum,
@@ -98,6 +99,7 @@ async fn find(call: &RequestContext, bucket: &Bucket) -> Result<Part, OperationE
             .read::<KeyState>(bucket.reference, &call.row(bucket)?, false)
             .await?;
         let open = find_open(read.state.as_ref(), id);
+        let key = open.and_then(|open| open.key());
         if let Some(open) = open {
             // The owner of the current object says nothing about the new one.
             let target = call.target();
@@ -123,7 +125,7 @@ async fn find(call: &RequestContext, bucket: &Bucket) -> Result<Part, OperationE
             .read::<PartState>(bucket.reference, &row, false)
             .await?;
         match read.state.and_then(|state| state.part) {
-            Some(part) => return Ok(uploaded(part, id)),
+            Some(part) => return Ok(uploaded(part, id, key)),
             // Parts are cleared once their upload ends. If it is still open, the part does not exist.
             None => match call.open_upload(bucket).await {
                 Ok(_) => return Err(ErrorCode::NoSuchPart.into()),
@@ -137,7 +139,7 @@ async fn find(call: &RequestContext, bucket: &Bucket) -> Result<Part, OperationE
 }
 
 /// A part of an upload that is open.
-fn uploaded(part: PartHead, id: UploadId) -> Part {
+fn uploaded(part: PartHead, id: UploadId, key: Option<StoredKey>) -> Part {
     let etag = ETag::from_md5(part.md5).as_str().to_owned();
     Part {
         bytes: 0..part.size,
@@ -153,10 +155,13 @@ fn uploaded(part: PartHead, id: UploadId) -> Part {
             metadata: Vec::new(),
             checksums: Vec::new(),
             part_count: 0,
-            body: BodyPlace::Chunks(BodyList {
-                chunks: part.chunks,
-                parts: Vec::new(),
-            }),
+            body: BodyPlace::chunks(
+                BodyList {
+                    chunks: part.chunks,
+                    parts: Vec::new(),
+                },
+                key,
+            ),
             extensions: Default::default(),
         },
         etag: Some(etag),

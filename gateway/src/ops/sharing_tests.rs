@@ -63,7 +63,7 @@ async fn put(coordinator: Arc<Coordinator>, bucket: Bucket, level: &'static str)
                         metadata: Vec::new(),
                         checksums: Vec::new(),
                         part_count: 0,
-                        body: BodyPlace::Inline,
+                        body: BodyPlace::INLINE,
                         extensions: extensions.clone(),
                     })),
                     ..KeyState::default()

@@ -9,8 +9,7 @@ use http::HeaderMap;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{
-    Body, BodyWriter, Change, InlineBody, OperationContext, PlacedBody, Proposed, Seen, StoredBody,
-    WriteError,
+    Body, BodyWriter, Change, InlineBody, OperationContext, Proposed, Seen, WriteError,
 };
 use ringfort_objects::quota::{Growth, growth_of};
 use ringfort_ring::ballot::Ballot;
@@ -22,7 +21,7 @@ use ringfort_s3::names::VersionId;
 use ringfort_types::id::{ObjectKey, RowKey};
 use ringfort_types::labels::storage_class;
 use ringfort_types::manifest::{
-    BodyList, BodyOwner, BodyPlace, ChunkOwner, Extensions, KeyState, ObjectHead, StoredChecksum,
+    BodyOwner, BodyPlace, ChunkOwner, Extensions, KeyState, ObjectHead, StoredChecksum,
 };
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -102,7 +101,11 @@ impl<'a> ObjectWrite<'a> {
     /// A writer for the body, in the storage class that `labels` name.
     pub(super) fn body_writer(&self, labels: &Extensions) -> Result<BodyWriter, OperationError> {
         let coordinator = self.call.coordinator();
-        let writer = coordinator.body_writer(self.chunk_owner()?, coordinator.inline_max());
+        let writer = coordinator.body_writer(
+            self.chunk_owner()?,
+            coordinator.inline_max(),
+            coordinator.new_bare_key(),
+        );
         Ok(writer.in_class(storage_class(labels)))
     }
 
@@ -207,7 +210,7 @@ impl<'a> ObjectWrite<'a> {
         draft: Draft,
         mut body: Body,
     ) -> Result<Placed, OperationError> {
-        let (mut place, inline) = self.place(&body).await?;
+        let (mut place, inline) = body.place().await?;
         let fresh = self.call.coordinator().operation(self.invocation(&draft));
         // The identity is as old as the chunks, but the deadline starts only now that they are all stored.
         self.operation.invocation = fresh.invocation;
@@ -238,24 +241,6 @@ impl<'a> ObjectWrite<'a> {
             .with_pairs(&draft.metadata)
             .with_labels(&draft.labels)
             .digest()
-    }
-
-    async fn place(&self, body: &Body) -> Result<(PlacedBody, Bytes), OperationError> {
-        match body.stored() {
-            StoredBody::Inline(bytes) => Ok((PlacedBody::of(BodyPlace::Inline), bytes.clone())),
-            StoredBody::Chunks(chunks) => {
-                let list = BodyList {
-                    chunks: chunks.clone(),
-                    parts: Vec::new(),
-                };
-                let place = self
-                    .call
-                    .coordinator()
-                    .body_place(&self.chunk_owner()?, list)
-                    .await?;
-                Ok((place, Bytes::new()))
-            }
-        }
     }
 
     async fn propose(&mut self, draft: &Draft, place: &BodyPlace, inline: &Bytes) -> Stored {

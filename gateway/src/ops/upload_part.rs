@@ -40,7 +40,11 @@ pub(super) async fn upload_part(
     check_room(call, &bucket, reader.length()).await?;
     let mut writer = call
         .coordinator()
-        .body_writer(chunk_owner(call, &bucket, upload.id)?, 0)
+        .body_writer(
+            chunk_owner(call, &bucket, upload.id)?,
+            0,
+            upload.key().and_then(|key| key.bare()),
+        )
         .in_class(storage_class(&upload.extensions));
     let incoming = unread.take().ok_or(ErrorCode::InternalError)?;
     let digests = pump(incoming, reader, &mut writer).await?;

@@ -43,7 +43,11 @@ pub(super) async fn upload_part_copy(
     check_room(call, bucket, size).await?;
     let mut writer = call
         .coordinator()
-        .body_writer(chunk_owner(call, bucket, upload.id)?, 0)
+        .body_writer(
+            chunk_owner(call, bucket, upload.id)?,
+            0,
+            upload.key().and_then(|key| key.bare()),
+        )
         .in_class(storage_class(&upload.extensions));
     call.work.begin();
     let copied = Copied::new(size, algorithm_of(&upload));

@@ -7,7 +7,7 @@ use super::index::rows::{
 };
 use super::segment::file::SegmentFile;
 use super::segment::location::{BodyExtent, BodyLocation};
-use super::segment::reader::{corrupt, read_cached, read_meta, read_payload};
+use super::segment::reader::{corrupt, read_cached, read_ciphertext, read_meta, read_payload};
 use super::segment::record_format::Entry;
 use super::store::RowFilter;
 use super::types::{ChunkFacts, EngineError, StoredRow};
@@ -219,6 +219,28 @@ impl Engine {
         .await
     }
 
+    /// Like [`Self::chunk`], but leaves verification to whoever decrypts the bytes. `None` also if the chunk is not sealed.
+    ///
+    /// # Errors
+    /// `Corrupt` if the record's head does not read back.
+    pub async fn sealed_chunk(
+        &self,
+        id: ChunkId,
+        range: Range<u32>,
+    ) -> Result<Option<Bytes>, EngineError> {
+        let read = self.blocking(move |inner| {
+            inner.with_chunk(id, |segment, chunk| {
+                read_ciphertext(
+                    &*segment.file,
+                    &segment.salt,
+                    &chunk.location,
+                    range.clone(),
+                )
+            })
+        });
+        Ok(read.await?.flatten())
+    }
+
     /// A chunk's metadata. `None` if the chunk is not here.
     ///
     /// # Errors
@@ -227,11 +249,11 @@ impl Engine {
         self.blocking(move |inner| {
             inner.with_chunk(id, |segment, chunk| {
                 let what = "a chunk's owner";
-                let (blake3, owner) = match &chunk.described {
+                let (digest, owner) = match &chunk.described {
                     Some(described) => described.clone(),
                     None => {
                         match read_meta(&*segment.file, &segment.salt, &chunk.location, what)? {
-                            Entry::Chunk { blake3, owner, .. } => (blake3, owner),
+                            Entry::Chunk { digest, owner, .. } => (digest, owner),
                             _ => return Err(corrupt(what, &chunk.location)),
                         }
                     }
@@ -240,7 +262,7 @@ impl Engine {
                     partition: chunk.partition,
                     epoch: chunk.epoch,
                     owner,
-                    blake3,
+                    digest,
                     len_bytes: chunk.location.payload_len,
                 })
             })
@@ -351,7 +373,7 @@ mod tests {
                     born: Timestamp(7),
                 }),
             },
-            blake3: [0; 32],
+            digest: [0; 32],
             data: Bytes::from_static(b"data"),
         };
         for mutation in [row, chunk] {

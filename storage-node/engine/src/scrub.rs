@@ -1,6 +1,6 @@
 //! Scrub: reads back everything on the disk in bounded pieces, even data that nobody requests.
 //!
-//! Segments are read in byte order, up to what is applied: heads, fields, payloads, BLAKE3 of chunks. Only a record that the
+//! Segments are read in byte order, up to what is applied: heads, fields, payloads, digests of chunks. Only a record that the
 //! index still points at can be *rotten*, not one that compaction or a newer write has superseded. Bytes that are not a record at
 //! all are a [`CorruptLocation`]; the index tells what they held ([`Engine::live_in`]). Such a segment is abandoned
 //! ([`Engine::leave_segments`]): its live records are copied and the file is removed, because a later rebuild of the index could
@@ -26,6 +26,7 @@ use super::types::EngineError;
 use super::{Engine, Inner};
 use ringfort_ring::id::PartitionId;
 use ringfort_types::id::{ChunkId, RowKey};
+use ringfort_wire::seal::matches_digest;
 use std::sync::Arc;
 
 /// The log position from which a scrub resumes.
@@ -267,11 +268,7 @@ impl Inner {
         file: &SegmentFile,
         record: &Record,
     ) -> Result<Option<Corruption>, EngineError> {
-        let is_other_chunk = match &record.entry {
-            Entry::Chunk { blake3, .. } => record.blake3.is_some_and(|sum| sum != *blake3),
-            _ => false,
-        };
-        if record.is_payload_good && !is_other_chunk {
+        if record.is_payload_good && !record.has_wrong_digest {
             return Ok(None);
         }
         let at = record.location;
@@ -326,8 +323,8 @@ fn reads_back(file: &SegmentFile, rotten: &Corruption) -> Result<bool, EngineErr
         let payload = read_payload(&*file.file, &file.salt, at, payload, "a record")?;
         Ok(match (&entry, &rotten.record) {
             (Entry::Row { key, .. }, CorruptRecord::Row { key: wanted, .. }) => key == wanted,
-            (Entry::Chunk { id, blake3, .. }, CorruptRecord::Chunk { id: wanted }) => {
-                id == wanted && blake3::hash(&payload).as_bytes() == blake3
+            (Entry::Chunk { id, digest, .. }, CorruptRecord::Chunk { id: wanted }) => {
+                id == wanted && matches_digest(digest, &payload)
             }
             (Entry::Fact { key, .. }, CorruptRecord::Fact) => Some(*key) == rotten.fact,
             _ => false,

@@ -431,7 +431,7 @@ impl Store {
                 id,
                 partition,
                 epoch,
-                blake3,
+                digest,
                 owner,
             } => {
                 let old = self.chunk(*id)?;
@@ -440,7 +440,7 @@ impl Store {
                     epoch: *epoch,
                     sequence: record.sequence,
                     location,
-                    described: Some((*blake3, owner.clone())),
+                    described: Some((*digest, owner.clone())),
                 };
                 let is_news = old.as_ref().is_none_or(|old| {
                     new.sequence > old.sequence

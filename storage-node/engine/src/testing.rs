@@ -76,7 +76,7 @@ pub fn chunk(number: u32) -> Mutation {
             key: key(number).key,
             owner: BodyOwner::Upload(UploadId([4; 16])),
         },
-        blake3: [0; 32],
+        digest: [0; 32],
         data: Bytes::from_static(b"data"),
     }
 }

@@ -54,8 +54,8 @@ pub enum Mutation {
         epoch: Epoch,
         /// The chunk's owner.
         owner: ChunkOwner,
-        /// BLAKE3 of `data`, as the sender computed it. Stored but not verified here.
-        blake3: [u8; 32],
+        /// The digest of `data`, as the sender computed it. Stored but not verified here.
+        digest: [u8; 32],
         /// The bytes.
         data: Bytes,
     },
@@ -141,8 +141,8 @@ pub struct ChunkFacts {
     pub epoch: Epoch,
     /// The chunk's owner.
     pub owner: ChunkOwner,
-    /// BLAKE3 of the bytes, as the sender computed it.
-    pub blake3: [u8; 32],
+    /// The digest of the bytes, as the sender computed it.
+    pub digest: [u8; 32],
     /// Length of the bytes.
     pub len_bytes: u32,
 }

@@ -33,7 +33,7 @@ fn head(version: u64, size: u64) -> Option<Box<ObjectHead>> {
         metadata: Vec::new(),
         checksums: Vec::new(),
         part_count: 0,
-        body: BodyPlace::Inline,
+        body: BodyPlace::INLINE,
         extensions: Default::default(),
     }))
 }

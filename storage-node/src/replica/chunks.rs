@@ -2,13 +2,14 @@
 
 use super::{DiskReplica, check_epoch, node_error};
 use ringfort_engine::{CachePolicy, EngineError, Mutation};
-use ringfort_types::id::{BucketId, Payload};
+use ringfort_types::id::{BucketId, ChunkId, Payload};
 use ringfort_types::manifest::ChunkRef;
-use ringfort_wire::blocking::digest;
+use ringfort_wire::blocking::process_bytes;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{
     FetchChunkReply, FetchChunkRequest, StoreChunkReply, StoreChunkRequest,
 };
+use ringfort_wire::seal::matches_digest;
 
 impl DiskReplica {
     /// Stores a chunk, and acknowledges it once it is fsynced. A chunk that is already stored is acknowledged again.
@@ -55,7 +56,7 @@ impl DiskReplica {
                 partition: request.partition,
                 epoch: request.epoch,
                 owner: request.owner,
-                blake3: request.chunk.blake3,
+                digest: request.chunk.digest,
                 data,
             };
             self.inner.engine.submit_with(chunk, caching)
@@ -79,6 +80,22 @@ impl DiskReplica {
         &self,
         request: FetchChunkRequest,
     ) -> Result<(FetchChunkReply, Payload), NodeError> {
+        self.fetch_range(request, false).await
+    }
+
+    /// A range of a sealed chunk as it is on the disk. The caller checks its tags.
+    pub(crate) async fn fetch_sealed_chunk(
+        &self,
+        request: FetchChunkRequest,
+    ) -> Result<(FetchChunkReply, Payload), NodeError> {
+        self.fetch_range(request, true).await
+    }
+
+    async fn fetch_range(
+        &self,
+        request: FetchChunkRequest,
+        is_sealed: bool,
+    ) -> Result<(FetchChunkReply, Payload), NodeError> {
         self.inner.members.settled(request.partition).await?;
         let guard = self.guard(request.to, request.partition, BucketId::SYSTEM)?;
         if let Err(refusal) = check_epoch(&guard, request.epoch) {
@@ -94,17 +111,53 @@ impl DiskReplica {
                     "the range exceeds the maximum chunk size",
                 )
             })?;
-        match self.inner.engine.chunk(request.id, request.from..end).await {
+        let (engine, range) = (&self.inner.engine, request.from..end);
+        let read = if is_sealed {
+            engine.sealed_chunk(request.id, range).await
+        } else {
+            engine.chunk(request.id, range).await
+        };
+        match read {
             Ok(Some(data)) => Ok((FetchChunkReply::Found, data)),
             Ok(None) => Ok((FetchChunkReply::Missing, Payload::new())),
             Err(error @ EngineError::Corrupt { .. }) => {
-                tracing::error!(%error, chunk = %request.id, "a chunk is damaged; fetching it from another replica");
-                self.inner.missing.note_lost(request.id);
+                self.replace_damaged(request.id, &error.to_string());
                 Err(node_error(error))
             }
             Err(error) => Err(node_error(error)),
         }
     }
+
+    /// Checks this disk's copy of a chunk. Returns whether it is damaged, in which case it is fetched from another replica.
+    pub(crate) async fn verify_chunk(&self, id: ChunkId) -> Result<bool, NodeError> {
+        let why = match self.has_wrong_digest(id).await {
+            Ok(false) => return Ok(false),
+            Ok(true) => "wrong digest".to_owned(),
+            Err(error @ EngineError::Corrupt { .. }) => error.to_string(),
+            Err(error) => return Err(node_error(error)),
+        };
+        self.replace_damaged(id, &why);
+        Ok(true)
+    }
+
+    async fn has_wrong_digest(&self, id: ChunkId) -> Result<bool, EngineError> {
+        let engine = &self.inner.engine;
+        if let Some(facts) = engine.chunk_facts(id).await?
+            && let Some(data) = engine.chunk(id, 0..facts.len_bytes).await?
+        {
+            return Ok(!has_digest(facts.digest, data).await);
+        }
+        Ok(false)
+    }
+
+    fn replace_damaged(&self, chunk: ChunkId, error: &str) {
+        tracing::error!(%error, %chunk, "a chunk is damaged; fetching it from another replica");
+        self.inner.missing.note_lost(chunk);
+    }
+}
+
+async fn has_digest(digest: [u8; 32], data: Payload) -> bool {
+    process_bytes(data.len(), move || matches_digest(&digest, &data)).await
 }
 
 /// Checks the bytes against the length and digest that the sender gave.
@@ -119,7 +172,7 @@ pub(super) async fn verify(chunk: &ChunkRef, data: &Payload) -> Result<(), NodeE
     if !is_len_right || chunk.len == 0 || chunk.len > ChunkRef::MAX_BYTES {
         return Err(mismatch());
     }
-    if digest(data.clone()).await == chunk.blake3 {
+    if has_digest(chunk.digest, data.clone()).await {
         Ok(())
     } else {
         Err(mismatch())

@@ -152,7 +152,7 @@ impl DiskReplica {
                 let chunk = ringfort_types::manifest::ChunkRef {
                     id,
                     len: facts.len_bytes,
-                    blake3: facts.blake3,
+                    digest: facts.digest,
                 };
                 chunks.push((chunk, facts.owner));
             }

@@ -227,7 +227,7 @@ impl DiskReplica {
                 let chunk = ChunkRef {
                     id,
                     len: facts.len_bytes,
-                    blake3: facts.blake3,
+                    digest: facts.digest,
                 };
                 found.push((chunk, facts.owner));
             }

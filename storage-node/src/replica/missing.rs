@@ -10,9 +10,7 @@ use ringfort_ring::id::PartitionId;
 use ringfort_ring::layout::Layout;
 use ringfort_ring::merkle::chunk_term;
 use ringfort_types::id::{ChunkId, Payload, RowKey};
-use ringfort_types::manifest::{
-    BodyList, BodyOwner, BodyPlace, ChunkOwner, ChunkRef, KeyState, PartState,
-};
+use ringfort_types::manifest::{BodyList, BodyOwner, ChunkOwner, ChunkRef, KeyState, PartState};
 use ringfort_wire::message::{FetchChunkReply, FetchChunkRequest, LeafSet, ScanChunksRequest};
 use ringfort_wire::transport::{Lane, Transport, call};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -388,7 +386,7 @@ impl DiskReplica {
             let chunk = ChunkRef {
                 id,
                 len: facts.len_bytes,
-                blake3: facts.blake3,
+                digest: facts.digest,
             };
             return Ok((chunk, facts.owner));
         }
@@ -496,7 +494,7 @@ impl DiskReplica {
             partition,
             epoch,
             owner: owner.clone(),
-            blake3: chunk.blake3,
+            digest: chunk.digest,
             data,
         });
         stored.await.is_ok()
@@ -519,11 +517,11 @@ fn named_chunks(partition: PartitionId, key: &RowKey, state: &[u8]) -> Option<Na
         }
         None => {
             let head = KeyState::decode(state).ok()?.head?;
-            match head.body {
-                BodyPlace::Inline => return None,
-                BodyPlace::Chunks(list) => (list.chunks, head.owner, false),
-                BodyPlace::Listed(chunks) => (chunks, head.owner, true),
+            if head.body.is_inline() {
+                return None;
             }
+            let chunks = head.body.named_chunks().copied().collect();
+            (chunks, head.owner, head.body.has_external_list())
         }
     };
     Some(Named {

@@ -223,7 +223,7 @@ fn state(version: Ballot, len: usize) -> bytes::Bytes {
             metadata: Vec::new(),
             checksums: Vec::new(),
             part_count: 0,
-            body: BodyPlace::Inline,
+            body: BodyPlace::INLINE,
             extensions: Default::default(),
         })),
         ..KeyState::default()

@@ -17,8 +17,9 @@ use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{
     AcceptRequest, DeleteChunksReply, DeleteChunksRequest, DigestsReply, GarbageStatusReply,
     GetLayoutReply, LeafSet, NodeStatusReply, NoteChunksReply, PingReply, PrepareRequest,
-    RaiseReply, RaiseRequest, ReadRequest, Request, Response, ScrubStatusReply, StoreChunkRequest,
-    SurveyRecoveryReply, SyncStatusReply, WithdrawReply, WithdrawRequest,
+    RaiseReply, RaiseRequest, ReadRequest, Request, Response, ScrubStatusReply, Sealed,
+    StoreChunkReply, StoreChunkRequest, SurveyRecoveryReply, SyncStatusReply, VerifyChunkReply,
+    WithdrawReply, WithdrawRequest,
 };
 use ringfort_wire::transport::{BoxFuture, Peer, Service};
 use std::sync::Arc;
@@ -87,13 +88,21 @@ async fn answer(node: &Node, peer: &Peer, request: Request, payload: Payload) ->
         }
         Request::Raise(request) => plain(Response::Raise(raise(node, request).await?)),
         Request::StoreChunk(request) => {
-            let disk = node.disk(request.to.disk)?;
-            let caching = match is_read_here(node, peer, &request) {
-                true => CachePolicy::Keep,
-                false => CachePolicy::Bypass,
-            };
-            let reply = disk.store_chunk(request, payload, caching).await?;
+            let reply = store_chunk(node, peer, request, payload).await?;
             plain(Response::StoreChunk(reply))
+        }
+        Request::StoreSealedChunk(Sealed(request)) => {
+            let reply = store_chunk(node, peer, request, payload).await?;
+            plain(Response::StoreSealedChunk(reply))
+        }
+        Request::FetchSealedChunk(Sealed(request)) => {
+            let disk = node.disk(request.to.disk)?;
+            let (reply, data) = disk.fetch_sealed_chunk(request).await?;
+            Ok((Response::FetchSealedChunk(reply), data))
+        }
+        Request::VerifyChunk(request) => {
+            let is_damaged = node.disk(request.to.disk)?.verify_chunk(request.id).await?;
+            plain(Response::VerifyChunk(VerifyChunkReply { is_damaged }))
         }
         Request::FetchChunk(request) => {
             let disk = node.disk(request.to.disk)?;
@@ -208,6 +217,21 @@ async fn answer(node: &Node, peer: &Peer, request: Request, payload: Payload) ->
             "this request is for the control service, not the storage node",
         )),
     }
+}
+
+async fn store_chunk(
+    node: &Node,
+    writer: &Peer,
+    request: StoreChunkRequest,
+    data: Payload,
+) -> Result<StoreChunkReply, NodeError> {
+    let disk = node.disk(request.to.disk)?;
+    let caching = if is_read_here(node, writer, &request) {
+        CachePolicy::Keep
+    } else {
+        CachePolicy::Bypass
+    };
+    disk.store_chunk(request, data, caching).await
 }
 
 /// Whether the chunk's writer would read it from this replica first. A writer in this process prefers this node's disks.

@@ -14,7 +14,7 @@ use crate::link::{
 use crate::message::{self, Request, Response};
 use crate::metrics;
 use crate::release::Release;
-use crate::socket::{Encrypted, Stream};
+use crate::socket::{Bypass, Encrypted};
 use crate::transport::{Lane, Outcome};
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -139,14 +139,15 @@ impl Connection {
         }
         let release = Release::of(&welcome.extensions)?;
         let is_unencrypted = options.is_unencrypted && welcome.extensions.contains(&UNENCRYPTED);
-        let stream: Stream = match is_unencrypted {
-            true => Box::new(stream.into_plain()),
-            false => Box::new(stream),
-        };
+        if is_unencrypted {
+            stream.leave_tls();
+        }
+        let (bypass_in, bypass_out) = (stream.bypass(), stream.bypass());
         let (read, write) = tokio::io::split(stream);
         let mut reader = FrameReader::new(read, liveness.silence_max);
         let sums = release.sums(is_unencrypted);
         reader.expect(sums);
+        reader.set_bypass(bypass_in);
         let shared = Arc::new(Shared {
             lane: options.lane,
             era: options.era,
@@ -167,7 +168,13 @@ impl Connection {
             timer: Notify::new(),
             leaving: watch::Sender::new(false),
         });
-        tokio::spawn(run(Running(Arc::clone(&shared)), reader, write, liveness));
+        tokio::spawn(run(
+            Running(Arc::clone(&shared)),
+            reader,
+            write,
+            bypass_out,
+            liveness,
+        ));
         Ok(Self(Arc::new(Handle(shared))))
     }
 
@@ -451,8 +458,13 @@ fn expect_cluster(welcome: &Welcome, cluster: ClusterId) -> Result<(), CallError
     Err(NodeError::new(NodeErrorCode::WrongCluster, what).into())
 }
 
-async fn run<R, W>(running: Running, mut reader: FrameReader<R>, mut write: W, liveness: Liveness)
-where
+async fn run<R, W>(
+    running: Running,
+    mut reader: FrameReader<R>,
+    mut write: W,
+    bypass: Option<Box<dyn Bypass>>,
+    liveness: Liveness,
+) where
     R: AsyncRead + Unpin,
     W: AsyncWrite + Unpin,
 {
@@ -462,7 +474,7 @@ where
     // the other is dropped.
     let end = tokio::select! {
         end = read_answers(shared, &mut reader) => end,
-        end = write_frames(&mut write, shared, liveness, &shared.era, &shared.progress) => end,
+        end = write_frames(&mut write, bypass, shared, liveness, &shared.era, &shared.progress) => end,
         never = shared.expire_calls() => never,
     };
     shared.end(end.map_or_else(unreachable, |()| closed()));

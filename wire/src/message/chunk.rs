@@ -51,12 +51,32 @@ pub struct FetchChunkRequest {
 /// The answer to a FetchChunk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FetchChunkReply {
-    /// The payload is the range, verified against the disk's checksums.
+    /// The payload is the range. Unless it was asked for as [`Sealed`], it matches the disk's checksums.
     Found,
     /// This replica does not have it.
     Missing,
     /// The replica refused.
     Refused(Refusal),
+}
+
+/// A request about a chunk that its manifest records as sealed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sealed<R>(pub R);
+
+/// A reader got wrong bytes from this replica.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VerifyChunkRequest {
+    /// The target replica.
+    pub to: Replica,
+    /// The chunk.
+    pub id: ChunkId,
+}
+
+/// The answer to a VerifyChunk.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VerifyChunkReply {
+    /// Whether the copy is damaged. The node then fetches it from another replica.
+    pub is_damaged: bool,
 }
 
 /// Delete chunks of one node.

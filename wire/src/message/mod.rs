@@ -64,10 +64,12 @@ macro_rules! requests {
                 }
             }
 
-            /// The kind's name, for logs and metrics.
+            /// The kind's name, for logs and metrics. These count sealed and other chunks together.
             #[must_use]
             pub fn name(&self) -> &'static str {
                 match self {
+                    _ if matches!(self, Self::StoreSealedChunk(_)) => "StoreChunk",
+                    _ if matches!(self, Self::FetchSealedChunk(_)) => "FetchChunk",
                     $(Self::$name(_) => stringify!($name),)*
                 }
             }
@@ -169,6 +171,12 @@ requests! {
     12 DeleteChunks(DeleteChunksRequest) -> DeleteChunksReply;
     /// Note chunks that may have been missed.
     13 NoteChunks(NoteChunksRequest) -> NoteChunksReply;
+    /// Store a sealed chunk. Its payload bypasses TLS. Requires feature level 3, as do the next two.
+    14 StoreSealedChunk(Sealed<StoreChunkRequest>) -> StoreChunkReply;
+    /// Fetch a range of a sealed chunk. The answer's payload is unverified, and bypasses TLS.
+    15 FetchSealedChunk(Sealed<FetchChunkRequest>) -> FetchChunkReply;
+    /// Check a copy of a chunk, and replace it if it is damaged.
+    16 VerifyChunk(VerifyChunkRequest) -> VerifyChunkReply;
     /// The digests of what replicas hold.
     30 Digests(DigestsRequest) -> DigestsReply;
     /// List the rows of differing leaves.

@@ -315,7 +315,7 @@ fn plain() -> Filling {
 }
 
 /// A number here is never changed and never given to another kind; new kinds are added.
-const KINDS: [(u16, &str); 49] = [
+const KINDS: [(u16, &str); 52] = [
     (1, "Prepare"),
     (2, "Accept"),
     (3, "Read"),
@@ -326,6 +326,9 @@ const KINDS: [(u16, &str); 49] = [
     (11, "FetchChunk"),
     (12, "DeleteChunks"),
     (13, "NoteChunks"),
+    (14, "StoreChunk"),
+    (15, "FetchChunk"),
+    (16, "VerifyChunk"),
     (20, "Ping"),
     (21, "GetLayout"),
     (22, "NodeStatus"),

@@ -24,5 +24,5 @@ pub(crate) async fn serve(stream: Stream, node: Identity, peer: Name, service: A
     welcome(&mut write, &accepted, &shared).await.unwrap();
     reader.expect(accepted.release.sums(false));
     // The caller sees how the connection ends.
-    let _ = member::serve(&shared, peer, accepted, reader, write).await;
+    let _ = member::serve(&shared, peer, accepted, reader, write, None).await;
 }

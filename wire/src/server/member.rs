@@ -1,7 +1,7 @@
 //! A member's connection: many requests at once, answered in any order.
 
-use super::convoy::Convoy;
 use super::limits::{RequestPermit, acquire, semaphore};
+use super::serial_executor::SerialExecutor;
 use super::{Shared, Stream, error_frame, expect, finish, stopped, unavailable};
 use crate::error::{NodeError, NodeErrorCode};
 use crate::frame::{Frame, FrameType, Header, Label, OF_CHUNKS, OF_REGISTERS};
@@ -11,6 +11,7 @@ use crate::link::{FrameReader, LinkError, Outgoing, write_frames};
 use crate::message::{Request, Response, may_ask_in_any_era};
 use crate::metrics;
 use crate::release::Release;
+use crate::socket::Bypass;
 use crate::transport::{BoxFuture, Lane};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
@@ -46,7 +47,7 @@ struct Connection {
     traffic: metrics::Traffic,
     permits: Arc<Semaphore>,
     queue: Queue,
-    convoy: Arc<Convoy>,
+    executor: Arc<SerialExecutor>,
     /// Requests by id, with their deadlines.
     under_way: Mutex<HashMap<u64, (Task, Instant)>>,
     is_draining: AtomicBool,
@@ -54,21 +55,21 @@ struct Connection {
 
 /// The task that answers a request.
 enum Task {
-    InConvoy(async_task::Task<()>),
-    Alone(AbortHandle),
+    Serial(async_task::Task<()>),
+    Spawned(AbortHandle),
 }
 
 impl Task {
     fn abort(self) {
         match self {
-            Self::InConvoy(task) => drop(task),
-            Self::Alone(task) => task.abort(),
+            Self::Serial(task) => drop(task),
+            Self::Spawned(task) => task.abort(),
         }
     }
 
     /// Lets it run to its end.
     fn detach(self) {
-        if let Self::InConvoy(task) = self {
+        if let Self::Serial(task) = self {
             task.detach();
         }
     }
@@ -82,6 +83,7 @@ pub(super) async fn serve(
     accepted: Accepted,
     mut reader: FrameReader<ReadHalf<Stream>>,
     mut write: WriteHalf<Stream>,
+    bypass: Option<Box<dyn Bypass>>,
 ) -> Result<(), LinkError> {
     let Accepted {
         lane,
@@ -102,7 +104,7 @@ pub(super) async fn serve(
         traffic: metrics::Traffic::of(lane),
         permits: semaphore(on_connection_max),
         queue,
-        convoy: Convoy::new(),
+        executor: SerialExecutor::new(),
         under_way: Mutex::default(),
         is_draining: AtomicBool::new(false),
     });
@@ -110,7 +112,7 @@ pub(super) async fn serve(
     // One task for both halves: they share the TLS state, and would wait for each other's lock otherwise.
     let end = tokio::select! {
         end = connection.read_requests(&mut reader) => end,
-        end = write_frames(&mut write, queued, liveness, &shared.era, &progress) => end,
+        end = write_frames(&mut write, bypass, queued, liveness, &shared.era, &progress) => end,
         () = connection.drain() => Ok(()),
     };
     match end {
@@ -219,8 +221,8 @@ impl Connection {
             }
         };
         let task = match OF_REGISTERS.contains(&header.kind) {
-            true => Task::InConvoy(self.convoy.spawn(answer)),
-            false => Task::Alone(tokio::spawn(answer).abort_handle()),
+            true => Task::Serial(self.executor.spawn(answer)),
+            false => Task::Spawned(tokio::spawn(answer).abort_handle()),
         };
         entry.insert((task, deadline));
         Ok(())

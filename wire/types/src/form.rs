@@ -75,6 +75,8 @@ extension_tags! {
     ROLE_TERMS = 1 / 91;
     /// Changes to a key's older versions that their rows may not show yet.
     OVERRIDES = 3 / 1;
+    /// The key that seals the parts of an upload.
+    UPLOAD_KEY = 3 / 80;
 }
 
 impl ExtensionTag {

@@ -37,7 +37,10 @@ pub fn set_tags(extensions: &mut Extensions, tags: &Tags) {
 #[must_use]
 pub fn of_upload(extensions: &Extensions) -> Extensions {
     let required = extensions.iter().filter(|(tag, _)| *tag > 0xff);
-    required.cloned().collect::<Vec<_>>().into()
+    let mut inherited = Extensions::from(required.cloned().collect::<Vec<_>>());
+    // An object's key is in its body's place. A second copy would outlive a rewrap.
+    inherited.set_bytes(ExtensionTag::UPLOAD_KEY, None);
+    inherited
 }
 
 #[cfg(test)]
@@ -52,6 +55,7 @@ mod tests {
         set_storage_class(&mut extensions, "STANDARD_IA");
         let tags_set = vec![("a".to_owned(), "1".to_owned())];
         set_tags(&mut extensions, &tags_set);
+        extensions.set_bytes(ExtensionTag::UPLOAD_KEY, Some(vec![1, 0]));
         let taken = of_upload(&extensions);
         assert_eq!(taken[0], (0x0101, b"STANDARD_IA".to_vec()));
         assert_eq!(taken[1], (0x0102, vec![1, 1, b'a', 1, b'1']));

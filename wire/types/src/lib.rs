@@ -1,7 +1,9 @@
 //! The values that Ringfort stores in rows, and their encoding. No IO.
 
 pub mod access_list;
+mod body_place;
 pub mod catalog;
+pub mod data_key;
 pub mod extensions;
 pub mod form;
 pub mod id;
@@ -10,4 +12,5 @@ pub mod locks;
 pub mod manifest;
 mod overrides;
 pub mod rewrites;
+pub mod sealed;
 pub mod versions;

@@ -37,7 +37,7 @@ fn head(ms: u64, lock: &Lock) -> Box<ObjectHead> {
         metadata: Vec::new(),
         checksums: Vec::new(),
         part_count: 0,
-        body: BodyPlace::Inline,
+        body: BodyPlace::INLINE,
         extensions,
     })
 }

@@ -5,11 +5,13 @@
 //! raises the version byte (see [`crate::form`]).
 
 use crate::access_list::access_list;
+use crate::data_key::UPLOAD_KEY;
 use crate::extensions::Extension;
 pub use crate::extensions::Extensions;
 use crate::form::{ExtensionTag, check_forms, check_version, version_of};
 use crate::id::{BucketId, ChunkId, ObjectKey, OperationId, UploadId};
 use crate::locks::read_lock;
+use crate::sealed::{self, sealed_len};
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::PartitionId;
@@ -18,6 +20,8 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 /// The tag of the extension that names replaced chunks.
 const REPLACED: Extension<Vec<ChunkRef>> = Extension::new(ExtensionTag::optional(1));
+
+pub use crate::body_place::BodyPlace;
 
 /// Why a state cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -72,7 +76,7 @@ pub struct ObjectHead {
     pub checksums: Vec<StoredChecksum>,
     /// For a multipart object: how many parts it has. Zero: it was put in one piece.
     pub part_count: u16,
-    /// Where the body is.
+    /// Where the body is, and its key.
     pub body: BodyPlace,
     /// Fields added by later releases.
     pub extensions: Extensions,
@@ -124,17 +128,6 @@ pub enum ChecksumKind {
     XxHash128 = 9,
 }
 
-/// Where a body is.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum BodyPlace {
-    /// Next to the state, in the Accept's own record. Also used for an empty body.
-    Inline,
-    /// In chunks that the state lists.
-    Chunks(BodyList),
-    /// In chunks whose list, an encoded [`BodyList`], is itself stored in these chunks.
-    Listed(Vec<ChunkRef>),
-}
-
 /// The chunks of a body, in order, and the parts that it was made of.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 pub struct BodyList {
@@ -154,15 +147,17 @@ impl BodyList {
 pub struct ChunkRef {
     /// Its id, which also determines its partition.
     pub id: ChunkId,
-    /// Its length in bytes, 1 to [`ChunkRef::MAX_BYTES`].
+    /// Its stored length in bytes, 1 to [`ChunkRef::MAX_BYTES`].
     pub len: u32,
-    /// BLAKE3 of its bytes.
-    pub blake3: [u8; 32],
+    /// BLAKE3 of its bytes or, if it is sealed, a [`sealed::ChunkSeal`].
+    pub digest: [u8; 32],
 }
 
 impl ChunkRef {
-    /// The largest chunk.
-    pub const MAX_BYTES: u32 = 4 * 1024 * 1024;
+    /// The most of a body that one chunk holds.
+    pub const PLAIN_MAX_BYTES: u32 = 4 * 1024 * 1024;
+    /// The largest chunk, as stored.
+    pub const MAX_BYTES: u32 = sealed_len(Self::PLAIN_MAX_BYTES);
 }
 
 /// A part of a completed multipart object, for GET with `partNumber` and GetObjectAttributes.
@@ -274,6 +269,10 @@ pub struct ChunkOwner {
 trait HasExtensions {
     /// All extensions in it.
     fn extensions(&self) -> impl Iterator<Item = &Extensions>;
+    /// Whether it holds a sealed body, which needs a feature level as a form does.
+    fn is_sealed(&self) -> bool {
+        false
+    }
     /// Rejects forms that cannot be decoded.
     fn check(&self) -> Result<(), DecodeError> {
         Ok(())
@@ -287,9 +286,16 @@ impl HasExtensions for KeyState {
         of_head.chain(of_uploads).chain([&self.extensions])
     }
 
+    fn is_sealed(&self) -> bool {
+        self.head.iter().any(|head| head.body.key().is_some())
+    }
+
     fn check(&self) -> Result<(), DecodeError> {
         if let Some(head) = &self.head {
             read_lock(&head.extensions)?;
+        }
+        for upload in &self.uploads {
+            upload.extensions.get(UPLOAD_KEY)?;
         }
         for extensions in self.extensions() {
             access_list(extensions)?;
@@ -320,7 +326,12 @@ impl HasExtensions for BodyList {
 fn encode<T: Serialize + HasExtensions>(value: &T) -> Bytes {
     // Room for most values, so that the vector does not grow byte by byte.
     let mut bytes = Vec::with_capacity(384);
-    bytes.push(version_of(value.extensions()));
+    let least = if value.is_sealed() {
+        sealed::LEVEL.0 + 1
+    } else {
+        1
+    };
+    bytes.push(version_of(value.extensions()).max(least));
     let bytes = postcard::to_extend(value, bytes)
         .expect("serialising plain data to a vector does not fail");
     Bytes::from(bytes)
@@ -412,7 +423,7 @@ impl PartState {
         let replaced = self
             .replaced()
             .into_iter()
-            .map(|chunk| u64::from(chunk.len));
+            .map(|chunk| u64::from(chunk.seal().map_or(chunk.len, |seal| seal.plain_len)));
         replaced.fold(
             self.part.as_ref().map_or(0, |part| part.size),
             u64::saturating_add,

@@ -30,7 +30,7 @@ fn a_state_with_a_later_form_is_refused_by_whoever_does_not_know_it() {
         metadata: Vec::new(),
         checksums: Vec::new(),
         part_count: 0,
-        body: BodyPlace::Inline,
+        body: BodyPlace::INLINE,
         extensions: Extensions::new(),
     };
     let plain = KeyState {
@@ -71,7 +71,7 @@ fn a_part_remembers_the_chunks_that_it_replaced() {
     let chunk = |n: u8| ChunkRef {
         id: ChunkId([n; 16]),
         len: 1,
-        blake3: [n; 32],
+        digest: [n; 32],
     };
     let part = |n: u8| PartHead {
         modified_ms: 0,

@@ -27,7 +27,7 @@ fn state(version: Ballot) -> KeyState {
             metadata: Vec::new(),
             checksums: Vec::new(),
             part_count: 0,
-            body: BodyPlace::Inline,
+            body: BodyPlace::INLINE,
             extensions: Default::default(),
         })),
         ..KeyState::default()

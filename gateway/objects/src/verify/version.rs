@@ -59,9 +59,10 @@ impl Checker<'_> {
         let Some(stored) = self.locate(target).await? else {
             return Ok(Outcome::Gone);
         };
-        let read = match stored.body {
-            BodyPlace::Inline => self.read_inline(target, &stored).await,
-            BodyPlace::Chunks(_) | BodyPlace::Listed(_) => self.read_chunks(target, &stored).await,
+        let read = if stored.body.is_inline() {
+            self.read_inline(target, &stored).await
+        } else {
+            self.read_chunks(target, &stored).await
         };
         let Err(error) = read else {
             return read;
@@ -109,19 +110,20 @@ impl Checker<'_> {
     }
 
     async fn read_chunks(&self, target: &Target, stored: &Stored) -> Result<Outcome, ReadError> {
-        let chunks = self.coordinator.body_list(&stored.body).await?.chunks;
-        let total: u64 = chunks.iter().map(|chunk| u64::from(chunk.len)).sum();
-        if total != stored.size {
-            let why = format!("its chunks hold {total} of {} bytes", stored.size);
-            return Err(ReadError::Corrupt(why));
-        }
+        let chunks = self
+            .coordinator
+            .data_chunks(&stored.body, stored.size)
+            .await?;
         let (began, mut next, mut bytes) = (Instant::now(), target.first_chunk, 0);
         for batch in chunks
             .get(next..)
             .unwrap_or_default()
             .chunks(CHUNKS_AT_ONCE)
         {
-            let reads: Vec<_> = batch.iter().map(|chunk| self.read_chunk(*chunk)).collect();
+            let reads: Vec<_> = batch
+                .iter()
+                .map(|chunk| self.read_chunk(&stored.body, *chunk))
+                .collect();
             bytes += try_join_all(reads).await?.into_iter().sum::<u64>();
             next += batch.len();
             if began.elapsed() >= self.budget {
@@ -134,15 +136,16 @@ impl Checker<'_> {
         })
     }
 
-    /// Returns how many bytes were read.
-    async fn read_chunk(&self, chunk: ChunkRef) -> Result<u64, ReadError> {
+    /// Returns how many of the body's bytes were read. A sealed chunk is checked by its MAC, which needs no key.
+    async fn read_chunk(&self, body: &BodyPlace, chunk: ChunkRef) -> Result<u64, ReadError> {
         let from = if self.is_quick {
             chunk.len.saturating_sub(1)
         } else {
             0
         };
         self.coordinator.read_chunk(chunk, from..chunk.len).await?;
-        Ok(u64::from(chunk.len - from))
+        let plain_len = body.plain_len(&chunk).unwrap_or(chunk.len);
+        Ok(plain_len.min(chunk.len - from).into())
     }
 }
 

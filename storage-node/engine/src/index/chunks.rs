@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! key := chunk id 16
-//! value := partition 4, epoch 8, sequence 8, location 24, [BLAKE3 32, owner] ‖ crc32c over key and value
+//! value := partition 4, epoch 8, sequence 8, location 24, [digest 32, owner] ‖ crc32c over key and value
 //! ```
 
 use super::{IndexError, doubt, get_location, open_value, put_location, seal_value};
@@ -19,7 +19,7 @@ pub struct ChunkEntry {
     pub epoch: Epoch,
     pub(crate) sequence: u64,
     pub(crate) location: Location,
-    /// The BLAKE3 and the owner, as in the record. With them, garbage collection reads no segment, and can judge a chunk whose
+    /// The digest and the owner, as in the record. With them, garbage collection reads no segment, and can judge a chunk whose
     /// record is damaged. The first release does not write them, and ignores them.
     pub described: Option<([u8; 32], ChunkOwner)>,
 }
@@ -31,8 +31,8 @@ impl ChunkEntry {
         to.extend_from_slice(&self.epoch.0.to_le_bytes());
         to.extend_from_slice(&self.sequence.to_le_bytes());
         put_location(&mut to, &self.location);
-        if let Some((blake3, owner)) = &self.described {
-            to.extend_from_slice(blake3);
+        if let Some((digest, owner)) = &self.described {
+            to.extend_from_slice(digest);
             put_owner(&mut to, owner);
         }
         seal_value(&id.0, to)

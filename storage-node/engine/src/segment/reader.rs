@@ -1,4 +1,5 @@
-//! Reads payloads back, verifying each 64 KiB frame's checksum before returning any of its bytes.
+//! Reads payloads back, verifying each 64 KiB frame's checksum before returning any of its bytes. Only ciphertext can be
+//! read without that.
 
 use super::location::Location;
 use super::record_format::{
@@ -7,6 +8,7 @@ use super::record_format::{
 use crate::disk::DiskFile;
 use crate::types::EngineError;
 use bytes::Bytes;
+use ringfort_types::sealed::ChunkSeal;
 use ringfort_wire::buffers::Buffer;
 use std::ops::Range;
 
@@ -111,6 +113,28 @@ pub(crate) fn read_payload(
         return Err(corrupt(what, location));
     }
     Ok(payload.slice(range.start - bytes_from..range.end - bytes_from))
+}
+
+/// A range of a sealed chunk, unverified: its reader checks the tags. `None` if the record holds anything else, because these
+/// bytes leave TLS.
+pub(crate) fn read_ciphertext(
+    file: &dyn DiskFile,
+    salt: &[u8; 16],
+    location: &Location,
+    range: Range<u32>,
+) -> Result<Option<Bytes>, EngineError> {
+    let what = "a chunk";
+    let Entry::Chunk { digest, .. } = read_meta(file, salt, location, what)? else {
+        return Err(corrupt(what, location));
+    };
+    if ChunkSeal::parse(&digest, location.payload_len).is_none() {
+        return Ok(None);
+    }
+    let start = HEAD_LEN + to_usize(location.meta_len) + to_usize(range.start);
+    let mut bytes = Buffer::to_overwrite((range.start..range.end.min(location.payload_len)).len());
+    file.read_exact_at(location.position.offset + start as u64, &mut bytes)
+        .map_err(|error| io_error(what, location, &error))?;
+    Ok(Some(bytes.freeze()))
 }
 
 /// The verified payload of a small record from byte `from` on, if it can be read without waiting for the disk. Errors are left to

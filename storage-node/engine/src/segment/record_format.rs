@@ -24,7 +24,7 @@
 //! |---|---|
 //! | 1 Row | partition 4, epoch 8, ballot 24, state length 4, row key |
 //! | 2 DropRow | ballot 24, row key |
-//! | 3 Chunk | id 16, partition 4, epoch 8, BLAKE3 32, owner |
+//! | 3 Chunk | id 16, partition 4, epoch 8, digest 32, owner |
 //! | 4 DeleteChunk | id 16 |
 //! | 5 Floor | partition 4, ballot 24 |
 //! | 6 Bound, 7 Epoch, 9 Joined, 10 Lost, 13 Synced | partition 4, number 8 (for Lost: the join epoch plus one) |
@@ -203,13 +203,13 @@ impl Entry {
                 id,
                 partition,
                 epoch,
-                blake3,
+                digest,
                 owner,
             } => {
                 to.extend_from_slice(&id.0);
                 to.extend_from_slice(&partition.0.to_le_bytes());
                 to.extend_from_slice(&epoch.0.to_le_bytes());
-                to.extend_from_slice(blake3);
+                to.extend_from_slice(digest);
                 put_owner(&mut to, owner);
             }
             Self::DeleteChunk { id } => to.extend_from_slice(&id.0),
@@ -256,7 +256,7 @@ impl Entry {
                 id: ChunkId(from.array()?),
                 partition: PartitionId(from.u32()?),
                 epoch: Epoch(from.u64()?),
-                blake3: from.array()?,
+                digest: from.array()?,
                 owner: from.owner()?,
             },
             4 => Self::DeleteChunk {

@@ -7,6 +7,7 @@ use super::record_format::{
     head_crc, is_known_version, named_crc,
 };
 use bytes::Bytes;
+use ringfort_wire::seal::matches_digest;
 use std::io;
 
 const WINDOW_LEN: usize = 1 << 20;
@@ -25,8 +26,8 @@ pub struct Record {
     pub(crate) is_payload_good: bool,
     /// A row's state (empty if the payload is bad).
     pub state: Bytes,
-    /// BLAKE3 of a chunk's bytes, if the scan hashes chunks and the payload is good.
-    pub blake3: Option<[u8; 32]>,
+    /// Whether a chunk's bytes differ from its digest; `false` where the scan does not hash chunks.
+    pub has_wrong_digest: bool,
 }
 
 /// One item that a scan finds.
@@ -226,16 +227,16 @@ impl<'a> Scanner<'a> {
             entry,
             is_payload_good: true,
             state: Bytes::new(),
-            blake3: None,
+            has_wrong_digest: false,
         };
+        if self.hashes_chunks
+            && let Entry::Chunk { digest, .. } = &record.entry
+        {
+            let payload = self.bytes(payload_at, to_usize(u64::from(head.payload_len)))?;
+            record.has_wrong_digest = !matches_digest(digest, payload);
+        }
         if self.verifies {
-            let is_summed_up = self.hashes_chunks && matches!(record.entry, Entry::Chunk { .. });
-            let mut hasher = is_summed_up.then(blake3::Hasher::new);
-            record.is_payload_good =
-                self.is_payload_good(payload_at, head.payload_len, sums, hasher.as_mut())?;
-            record.blake3 = hasher
-                .filter(|_| record.is_payload_good)
-                .map(|hasher| *hasher.finalize().as_bytes());
+            record.is_payload_good = self.is_payload_good(payload_at, head.payload_len, sums)?;
         }
         if let Entry::Row { state_len, .. } = &record.entry {
             if *state_len > head.payload_len {
@@ -250,13 +251,7 @@ impl<'a> Scanner<'a> {
         Ok(Some(record))
     }
 
-    fn is_payload_good(
-        &mut self,
-        at: u64,
-        len: u32,
-        sums: &[u8],
-        mut hasher: Option<&mut blake3::Hasher>,
-    ) -> io::Result<bool> {
+    fn is_payload_good(&mut self, at: u64, len: u32, sums: &[u8]) -> io::Result<bool> {
         let mut rest = to_usize(u64::from(len));
         let mut frame_at = at;
         for sum in sums.chunks(4) {
@@ -264,9 +259,6 @@ impl<'a> Scanner<'a> {
             let bytes = self.bytes(frame_at, frame)?;
             if frame_sum(bytes).to_le_bytes() != sum {
                 return Ok(false);
-            }
-            if let Some(hasher) = &mut hasher {
-                hasher.update(bytes);
             }
             frame_at += frame as u64;
             rest -= frame;

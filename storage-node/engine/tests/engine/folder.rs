@@ -108,7 +108,7 @@ async fn a_restart_keeps_everything() {
         .unwrap();
     assert_eq!(part, pattern(5, 4 << 20)[100_000..3_000_000]);
     let facts = engine.chunk_facts(chunk_id(1)).await.unwrap().unwrap();
-    assert_eq!((facts.len_bytes, facts.blake3), (4 << 20, [5; 32]));
+    assert_eq!((facts.len_bytes, facts.digest), (4 << 20, [5; 32]));
 }
 
 /// The root of a fresh file system is not empty, and is as good a folder as any. Somebody's files are not a disk either.

@@ -93,7 +93,7 @@ pub(crate) fn whole_chunk(id: ChunkId, tag: u64, len: usize) -> Mutation {
             partition,
             epoch,
             owner,
-            blake3: *blake3::hash(&data).as_bytes(),
+            digest: *blake3::hash(&data).as_bytes(),
             data,
         },
         other => other,

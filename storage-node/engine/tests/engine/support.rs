@@ -119,7 +119,7 @@ pub(crate) fn chunk(id: ChunkId, tag: u64, len: usize) -> Mutation {
                 born: Timestamp(77),
             }),
         },
-        blake3: [tag.to_le_bytes()[0]; 32],
+        digest: [tag.to_le_bytes()[0]; 32],
         data,
     }
 }

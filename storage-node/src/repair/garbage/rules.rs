@@ -7,7 +7,7 @@ use ringfort_ring::id::DiskId;
 use ringfort_ring::quorum::QuorumRule;
 use ringfort_ring::register::bound;
 use ringfort_types::id::{ChunkId, RowKey, UploadId};
-use ringfort_types::manifest::{BodyOwner, BodyPlace, ChunkOwner, KeyState, PartState};
+use ringfort_types::manifest::{BodyOwner, ChunkOwner, KeyState, PartState};
 
 /// How a pass classifies a row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -89,16 +89,11 @@ pub(super) fn is_young(owner: &BodyOwner, bound: Timestamp) -> bool {
 /// else.
 pub(super) fn is_named_here(state: &KeyState, owner: &ChunkOwner, chunk: ChunkId) -> bool {
     if let Some(head) = state.head.as_ref().filter(|head| head.owner == owner.owner) {
-        return match (&head.body, &owner.owner) {
-            (BodyPlace::Inline, _) => false,
-            (BodyPlace::Chunks(list), _) => list.chunks.iter().any(|named| named.id == chunk),
-            // An operation writes one body with one list, so it refers to every chunk that it wrote.
-            (BodyPlace::Listed(_), BodyOwner::Operation(_)) => true,
-            // Unused parts have the same owner, so only the list itself can tell.
-            (BodyPlace::Listed(list), BodyOwner::Upload(_)) => {
-                list.iter().any(|named| named.id == chunk)
-            }
-        };
+        // An operation writes one body with one list, so it refers to every chunk that it wrote. An upload's unused parts have the
+        // same owner, so only the list itself can tell.
+        let names_all =
+            head.body.has_external_list() && matches!(owner.owner, BodyOwner::Operation(_));
+        return names_all || head.body.named_chunks().any(|named| named.id == chunk);
     }
     match owner.owner {
         BodyOwner::Upload(upload) => state.has_open(upload),
@@ -123,7 +118,9 @@ mod tests {
     use ringfort_ring::id::{Epoch, PartitionId};
     use ringfort_ring::quorum::Replica;
     use ringfort_types::id::{BucketId, ObjectKey, OperationId};
-    use ringfort_types::manifest::{BodyList, ChunkRef, EndedUpload, ObjectHead, UploadEnd};
+    use ringfort_types::manifest::{
+        BodyList, BodyPlace, ChunkRef, EndedUpload, ObjectHead, UploadEnd,
+    };
     use std::collections::HashSet;
 
     fn member(n: u128) -> Replica {
@@ -137,7 +134,7 @@ mod tests {
         ChunkRef {
             id: ChunkId([n; 16]),
             len: 1,
-            blake3: [n; 32],
+            digest: [n; 32],
         }
     }
 
@@ -214,7 +211,7 @@ mod tests {
         };
         assert_eq!(kind(&ended, 1), Kind::Key);
         assert!(is_bare(&empty.encode()) && is_bare(&ended.encode()));
-        let live = head(operation(1), BodyPlace::Inline);
+        let live = head(operation(1), BodyPlace::INLINE);
         assert!(!is_bare(&live.encode()));
         assert_eq!(kind(&live, 1), Kind::Key);
         let garbled = kind_of(&key, at(1), &[9], NOW_MS, Timestamp::MAX);
@@ -249,11 +246,14 @@ mod tests {
 
     #[test]
     fn what_a_state_names_is_left_alone() {
-        let listed = BodyPlace::Listed(vec![chunk(7)]);
-        let chunks = BodyPlace::Chunks(BodyList {
-            chunks: vec![chunk(1)],
-            parts: Vec::new(),
-        });
+        let listed = BodyPlace::external_list(vec![chunk(7)], None);
+        let chunks = BodyPlace::chunks(
+            BodyList {
+                chunks: vec![chunk(1)],
+                parts: Vec::new(),
+            },
+            None,
+        );
         let upload = BodyOwner::Upload(UploadId([1; 16]));
         let named =
             |state: &KeyState, owner, n| is_named_here(state, &owned_by(owner), ChunkId([n; 16]));

@@ -219,7 +219,7 @@ impl Collected {
     async fn put(&self, bucket: BucketRef, key: &str, bytes: &[u8]) {
         let operation = self.coordinator().operation(None);
         let owner = BodyOwner::Operation(operation.id);
-        let state = state(owner, BodyPlace::Inline, bytes.len());
+        let state = state(owner, BodyPlace::INLINE, bytes.len());
         let body = InlineBody::New(Bytes::copy_from_slice(bytes));
         self.propose(bucket, &row(bucket.id, key), &operation, state, body)
             .await
@@ -293,7 +293,7 @@ impl Collected {
     ) -> BodyList {
         let key = ObjectKey::parse(key).unwrap();
         let owner = self.coordinator().chunk_owner(bucket, &key, owner).unwrap();
-        let mut writer = self.coordinator().body_writer(owner, 0);
+        let mut writer = self.coordinator().body_writer(owner, 0, None);
         writer.push(Bytes::from(vec![7; len])).await.unwrap();
         let mut body = writer.finish().await.unwrap();
         body.keep();

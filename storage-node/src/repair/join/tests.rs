@@ -118,18 +118,18 @@ impl Cluster {
         let key = ObjectKey::parse(name).unwrap();
         let owner = BodyOwner::Operation(operation.id);
         let chunk_owner = self.coordinator.chunk_owner(BUCKET, &key, owner).unwrap();
-        let mut writer = self.coordinator.body_writer(chunk_owner, 1_000);
+        let mut writer = self.coordinator.body_writer(chunk_owner, 1_000, None);
         writer.push(Bytes::copy_from_slice(body)).await.unwrap();
         let mut stored = writer.finish().await.unwrap();
         stored.keep();
         let (place, inline) = match stored.stored() {
-            StoredBody::Inline(body) => (BodyPlace::Inline, InlineBody::New(body.clone())),
+            StoredBody::Inline(body) => (BodyPlace::INLINE, InlineBody::New(body.clone())),
             StoredBody::Chunks(chunks) => {
                 let list = BodyList {
                     chunks: chunks.clone(),
                     ..BodyList::default()
                 };
-                (BodyPlace::Chunks(list), InlineBody::None)
+                (BodyPlace::chunks(list, None), InlineBody::None)
             }
         };
         let size = u64::try_from(body.len()).unwrap();
@@ -412,7 +412,7 @@ async fn store_on_the_first(
     let chunk = ringfort_types::manifest::ChunkRef {
         id: ringfort_types::id::ChunkId([8; 16]),
         len: 5_000,
-        blake3: *blake3::hash(&data).as_bytes(),
+        digest: *blake3::hash(&data).as_bytes(),
     };
     let disk = cluster.disk(0);
     let partition = disk.partition_of_chunk(chunk.id).unwrap();

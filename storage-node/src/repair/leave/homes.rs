@@ -204,7 +204,7 @@ impl<'a> Homes<'a> {
                 chunk: ChunkRef {
                     id: chunk,
                     len: facts.len_bytes,
-                    blake3: facts.blake3,
+                    digest: facts.digest,
                 },
                 owner: facts.owner.clone(),
             };

@@ -43,7 +43,7 @@ async fn store_chunk(node: &Node, byte: u8) -> ChunkId {
         chunk: ChunkRef {
             id,
             len: 5_000,
-            blake3: *blake3::hash(&data).as_bytes(),
+            digest: *blake3::hash(&data).as_bytes(),
         },
         owner: ChunkOwner {
             bucket: BucketId([3; 16]),

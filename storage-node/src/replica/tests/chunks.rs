@@ -7,7 +7,7 @@ fn chunk_of(id: u8, data: &Payload) -> ringfort_types::manifest::ChunkRef {
     ringfort_types::manifest::ChunkRef {
         id: ringfort_types::id::ChunkId([id; 16]),
         len: u32::try_from(data.len()).unwrap(),
-        blake3: *blake3::hash(data).as_bytes(),
+        digest: *blake3::hash(data).as_bytes(),
     }
 }
 
@@ -45,7 +45,7 @@ async fn the_chunks_that_a_stored_list_names_are_missed_too() {
         .await
         .unwrap();
     let mut state = KeyState::decode(&state(ballot(1), 8)).unwrap();
-    state.head.as_mut().unwrap().body = BodyPlace::Listed(vec![stored]);
+    state.head.as_mut().unwrap().body = BodyPlace::external_list(vec![stored], None);
     let request = AcceptRequest {
         to: rig.to(),
         partition: PARTITION,
@@ -125,7 +125,7 @@ async fn a_chunk_is_kept_only_if_it_is_what_it_is_named() {
     let chunk = ringfort_types::manifest::ChunkRef {
         id: ringfort_types::id::ChunkId([9; 16]),
         len: 14,
-        blake3: *blake3::hash(&data).as_bytes(),
+        digest: *blake3::hash(&data).as_bytes(),
     };
     let request = StoreChunkRequest {
         to: rig.to(),

@@ -74,3 +74,24 @@ async fn a_flipped_bit_is_noticed_without_tls() {
     let error = answer.map(drop).unwrap_err();
     assert!(error.to_string().contains("checksum"), "{error}");
 }
+
+#[tokio::test]
+async fn a_sealed_payload_bypasses_tls_and_its_header_does_not() {
+    let Request::FetchChunk(request) = fetch(LEN) else {
+        unreachable!()
+    };
+    for has_left_tls in [false, true] {
+        let (transport, heard) = tapped(has_left_tls, false).await;
+        let sealed = Request::FetchSealedChunk(message::Sealed(request.clone()));
+        let calls = (0..5).map(|_| send(&transport, sealed.clone(), Payload::new()));
+        for answer in futures_util::future::join_all(calls).await {
+            assert!(answer.unwrap().1 == vec![b'x'; LEN as usize]);
+        }
+        let heard = heard.lock();
+        assert!(heard.chunks(64).any(|piece| piece == [b'x'; 64]));
+        assert_eq!(
+            heard.windows(6).any(|piece| piece == b"RFW\x01\x0f\x00"),
+            has_left_tls
+        );
+    }
+}

@@ -5,6 +5,30 @@ use super::*;
 impl Filling {
     #[allow(clippy::too_many_lines, reason = "one entry a kind")]
     pub(super) fn requests(&self) -> Vec<Request> {
+        let store = StoreChunkRequest {
+            to: self.to(),
+            partition: self.partition(),
+            epoch: self.epoch(),
+            chunk: ChunkRef {
+                id: ChunkId(self.id),
+                len: self.u32(),
+                digest: self.digest(),
+            },
+            owner: ChunkOwner {
+                bucket: self.bucket(),
+                partition: self.partition(),
+                key: self.key(),
+                owner: self.owner(),
+            },
+        };
+        let fetch = FetchChunkRequest {
+            to: self.to(),
+            partition: self.partition(),
+            epoch: self.epoch(),
+            id: ChunkId(self.id),
+            from: self.u32(),
+            len: self.u32(),
+        };
         vec![
             Request::Prepare(PrepareRequest {
                 to: self.to(),
@@ -41,30 +65,8 @@ impl Filling {
                 generation: self.generation(),
                 shards: vec![self.shard(), self.shard()],
             }),
-            Request::StoreChunk(StoreChunkRequest {
-                to: self.to(),
-                partition: self.partition(),
-                epoch: self.epoch(),
-                chunk: ChunkRef {
-                    id: ChunkId(self.id),
-                    len: self.u32(),
-                    blake3: self.digest(),
-                },
-                owner: ChunkOwner {
-                    bucket: self.bucket(),
-                    partition: self.partition(),
-                    key: self.key(),
-                    owner: self.owner(),
-                },
-            }),
-            Request::FetchChunk(FetchChunkRequest {
-                to: self.to(),
-                partition: self.partition(),
-                epoch: self.epoch(),
-                id: ChunkId(self.id),
-                from: self.u32(),
-                len: self.u32(),
-            }),
+            Request::StoreChunk(store.clone()),
+            Request::FetchChunk(fetch.clone()),
             Request::DeleteChunks(DeleteChunksRequest {
                 grace_ms: self.u32(),
                 chunks: vec![(self.to(), self.partition(), ChunkId(self.id))],
@@ -75,7 +77,7 @@ impl Filling {
                     ChunkRef {
                         id: ChunkId(self.id),
                         len: self.u32(),
-                        blake3: self.digest(),
+                        digest: self.digest(),
                     },
                     ChunkOwner {
                         bucket: self.bucket(),
@@ -84,6 +86,12 @@ impl Filling {
                         owner: self.owner(),
                     },
                 )],
+            }),
+            Request::StoreSealedChunk(Sealed(store)),
+            Request::FetchSealedChunk(Sealed(fetch)),
+            Request::VerifyChunk(VerifyChunkRequest {
+                to: self.to(),
+                id: ChunkId(self.id),
             }),
             Request::Ping(PingRequest {}),
             Request::GetLayout(GetLayoutRequest {

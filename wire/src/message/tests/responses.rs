@@ -46,6 +46,9 @@ impl Filling {
                 accepted: self.u32(),
             }),
             Response::NoteChunks(NoteChunksReply { noted: self.u32() }),
+            Response::StoreSealedChunk(StoreChunkReply::Stored),
+            Response::FetchSealedChunk(FetchChunkReply::Found),
+            Response::VerifyChunk(VerifyChunkReply { is_damaged: true }),
             Response::Ping(PingReply {
                 clock_ms: self.number,
                 layout_version: self.number,
@@ -129,7 +132,7 @@ impl Filling {
                     ChunkRef {
                         id: ChunkId(self.id),
                         len: self.u32(),
-                        blake3: self.digest(),
+                        digest: self.digest(),
                     },
                     ChunkOwner {
                         bucket: self.bucket(),

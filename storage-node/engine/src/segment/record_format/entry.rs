@@ -38,7 +38,7 @@ pub enum Entry {
         id: ChunkId,
         partition: PartitionId,
         epoch: Epoch,
-        blake3: [u8; 32],
+        digest: [u8; 32],
         owner: ChunkOwner,
     },
     DeleteChunk {
@@ -90,7 +90,7 @@ pub(crate) fn split(mutation: Mutation) -> Option<(Entry, Bytes, Bytes)> {
             partition,
             epoch,
             owner,
-            blake3,
+            digest,
             data,
         } => {
             u32::try_from(data.len()).ok()?;
@@ -98,7 +98,7 @@ pub(crate) fn split(mutation: Mutation) -> Option<(Entry, Bytes, Bytes)> {
                 id,
                 partition,
                 epoch,
-                blake3,
+                digest,
                 owner,
             };
             (entry, Bytes::new(), data)

@@ -16,7 +16,7 @@ async fn what_a_write_left_behind_goes_when_it_is_old_and_can_never_happen() {
     let living = cluster.coordinator().operation(None);
     let owned = BodyOwner::Operation(living.id);
     let list = cluster.store(BUCKET, "k", owned, LEN).await;
-    let named = state(owned, BodyPlace::Chunks(list), LEN);
+    let named = state(owned, BodyPlace::chunks(list, None), LEN);
     let key = row(BUCKET.id, "k");
     let put = cluster.propose(BUCKET, &key, &living, named, InlineBody::None);
     put.await.unwrap();
@@ -35,11 +35,11 @@ async fn what_a_write_left_behind_goes_when_it_is_old_and_can_never_happen() {
     assert_eq!(report.chunk_bytes_deleted, 2 * LEN_BYTES);
     cluster.comes_to_chunks([6; 3]).await;
     // The straggler wakes up: it cannot name what is gone.
-    let late = state(owner, BodyPlace::Chunks(left), LEN);
+    let late = state(owner, BodyPlace::chunks(left, None), LEN);
     let late = cluster.propose(BUCKET, &key, &straggler, late, InlineBody::None);
     assert_eq!(late.await, Err(WriteError::TooOld));
     // The young one can.
-    let on_time = state(young_owner, BodyPlace::Chunks(young_list), LEN);
+    let on_time = state(young_owner, BodyPlace::chunks(young_list, None), LEN);
     let on_time = cluster.propose(BUCKET, &key, &young, on_time, InlineBody::None);
     on_time.await.unwrap();
 }
@@ -102,9 +102,9 @@ async fn a_stored_list_is_fetched_once_for_many_chunks() {
     let key = ObjectKey::parse("k").unwrap();
     let coordinator = cluster.coordinator();
     let owned = coordinator.chunk_owner(BUCKET, &key, owner).unwrap();
-    let mut placed = coordinator.body_place(&owned, list).await.unwrap();
+    let mut placed = coordinator.body_place(&owned, list, None).await.unwrap();
     placed.keep();
-    assert!(matches!(placed.place(), BodyPlace::Listed(_)));
+    assert!(placed.place().has_external_list());
     let operation = cluster.coordinator().operation(None);
     let named = state(owner, placed.place().clone(), len);
     let (key, none) = (row(BUCKET.id, "k"), InlineBody::None);
@@ -134,7 +134,7 @@ async fn a_deletion_that_one_node_missed_is_made_good_by_that_node() {
     let operation = cluster.coordinator().operation(None);
     let owner = BodyOwner::Operation(operation.id);
     let list = cluster.store(BUCKET, "k", owner, LEN).await;
-    let named = state(owner, BodyPlace::Chunks(list.clone()), LEN);
+    let named = state(owner, BodyPlace::chunks(list.clone(), None), LEN);
     let key = row(BUCKET.id, "k");
     let put = cluster.propose(BUCKET, &key, &operation, named, InlineBody::None);
     put.await.unwrap();
@@ -214,7 +214,7 @@ async fn a_leftover_goes_even_if_its_only_record_is_damaged() {
         partition: cluster.layout.chunk_placement().partition_of(id.0),
         epoch: Epoch(1),
         owner: owner.unwrap(),
-        blake3: *blake3::hash(&[7; 5_000]).as_bytes(),
+        digest: *blake3::hash(&[7; 5_000]).as_bytes(),
         data: Bytes::from(vec![7; 5_000]),
     });
     stored.await.unwrap();

@@ -13,7 +13,7 @@ async fn the_row_of_a_removed_version_below_a_live_object_is_freed() {
     let left = RowKey::object(BUCKET.id, key.key.row_of(old));
     for (row, id, removed) in [(&left, old, None), (&key, new, Some(old))] {
         let operation = cluster.coordinator().operation(None);
-        let mut state = state(BodyOwner::Operation(operation.id), BodyPlace::Inline, 4);
+        let mut state = state(BodyOwner::Operation(operation.id), BodyPlace::INLINE, 4);
         let newest = Some(Version {
             id,
             is_null: false,

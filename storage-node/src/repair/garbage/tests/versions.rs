@@ -34,7 +34,7 @@ impl Collected {
 
     /// Adds a version with one chunk.
     async fn put_version(&self, owner: BodyOwner) -> Ballot {
-        let body = BodyPlace::Chunks(self.store(BUCKET, "k", owner, LEN).await);
+        let body = BodyPlace::chunks(self.store(BUCKET, "k", owner, LEN).await, None);
         self.change_versions(|before, id| {
             let version = Version {
                 id,

@@ -27,7 +27,7 @@ async fn a_chunk_that_is_there_is_not_acknowledged_in_an_epoch_that_has_passed_m
     let (_, mut request) = store_on_the_first(&cluster).await;
     // Large enough to be hashed on another thread.
     let data = Bytes::from(vec![9; 2 << 20]);
-    (request.chunk.len, request.chunk.blake3) = (2 << 20, blake3::hash(&data).into());
+    (request.chunk.len, request.chunk.digest) = (2 << 20, blake3::hash(&data).into());
     let mut version = 1;
     loop {
         let mut request = request.clone();

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::runtime::Handle;
 
-pub(super) struct Convoy {
+pub(super) struct SerialExecutor {
     runtime: Handle,
     state: Mutex<State>,
 }
@@ -23,7 +23,7 @@ struct State {
     has_driver: bool,
 }
 
-impl Convoy {
+impl SerialExecutor {
     /// Must be called within a runtime.
     pub(super) fn new() -> Arc<Self> {
         Arc::new(Self {
@@ -37,10 +37,10 @@ impl Convoy {
         self: &Arc<Self>,
         work: impl Future<Output = ()> + Send + 'static,
     ) -> Task<()> {
-        let convoy = Arc::clone(self);
+        let executor = Arc::clone(self);
         // A panic must end only its own task, not the driver.
         let builder = async_task::Builder::new().propagate_panic(true);
-        let (runnable, task) = builder.spawn(|()| work, move |ready| convoy.schedule(ready));
+        let (runnable, task) = builder.spawn(|()| work, move |ready| executor.schedule(ready));
         self.schedule(runnable);
         task
     }
@@ -57,7 +57,7 @@ impl Convoy {
 
     fn start_driver(self: &Arc<Self>) {
         let driver = Arc::new(Driver {
-            convoy: Arc::clone(self),
+            executor: Arc::clone(self),
             is_in_charge: AtomicBool::new(true),
         });
         let waiting = Arc::clone(&driver);
@@ -74,7 +74,7 @@ impl Convoy {
 
 /// Runs ready tasks until none is left or one blocks the thread.
 struct Driver {
-    convoy: Arc<Convoy>,
+    executor: Arc<SerialExecutor>,
     is_in_charge: AtomicBool,
 }
 
@@ -83,7 +83,7 @@ impl Driver {
         if !self.is_in_charge.load(Ordering::Relaxed) {
             return None;
         }
-        let mut state = self.convoy.state.lock();
+        let mut state = self.executor.state.lock();
         let next = state.ready.pop_front();
         state.has_driver = next.is_some();
         self.is_in_charge.store(state.has_driver, Ordering::Relaxed);
@@ -92,13 +92,13 @@ impl Driver {
 
     fn hand_over(&self) {
         if self.is_in_charge.swap(false, Ordering::Relaxed) {
-            self.convoy.start_driver();
+            self.executor.start_driver();
         }
     }
 }
 
 impl Drop for Driver {
-    /// If it is still in charge, the runtime is shutting down. Queued tasks refer to the convoy, and would never be freed.
+    /// If it is still in charge, the runtime is shutting down. Queued tasks refer to the executor, and would never be freed.
     fn drop(&mut self) {
         std::iter::from_fn(|| self.next()).for_each(drop);
     }
@@ -113,11 +113,11 @@ mod tests {
 
     #[tokio::test]
     async fn tasks_run_in_order_in_one_task_unless_cancelled_even_after_a_panic() {
-        let (convoy, ran) = (Convoy::new(), Arc::new(Mutex::new(Vec::new())));
-        let _panics = convoy.spawn(async { panic!("on purpose") });
+        let (executor, ran) = (SerialExecutor::new(), Arc::new(Mutex::new(Vec::new())));
+        let _panics = executor.spawn(async { panic!("on purpose") });
         let [first, second, third] = [1, 2, 3].map(|number| {
             let ran = Arc::clone(&ran);
-            convoy.spawn(async move { ran.lock().push((number, tokio::task::id())) })
+            executor.spawn(async move { ran.lock().push((number, tokio::task::id())) })
         });
         drop(second);
         join_all([first, third]).await;
@@ -127,16 +127,16 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn tasks_wait_for_the_disk_side_by_side() {
-        let (convoy, all) = (Convoy::new(), Arc::new(std::sync::Barrier::new(5)));
+        let (executor, all) = (SerialExecutor::new(), Arc::new(std::sync::Barrier::new(5)));
         let waiting = std::iter::repeat_n(all, 5).map(|all| {
-            convoy.spawn(async move {
+            executor.spawn(async move {
                 for _ in 0..2 {
                     wait_in_place(|| all.wait());
                 }
             })
         });
         join_all(waiting).await;
-        assert!(convoy.state.lock().ready.is_empty());
+        assert!(executor.state.lock().ready.is_empty());
     }
 
     #[test]
@@ -144,8 +144,11 @@ mod tests {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .build()
             .unwrap();
-        let (convoy, held) = (runtime.block_on(async { Convoy::new() }), Arc::new(()));
-        let start = |held| convoy.spawn(async move { drop(held) }).detach();
+        let (executor, held) = (
+            runtime.block_on(async { SerialExecutor::new() }),
+            Arc::new(()),
+        );
+        let start = |held| executor.spawn(async move { drop(held) }).detach();
         start(Arc::clone(&held));
         drop(runtime);
         start(Arc::clone(&held));

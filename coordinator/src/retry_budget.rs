@@ -1,7 +1,7 @@
 //! How long an operation retries when its replicas are silent or refuse.
 //!
 //! Replicas that answer are asked until the operation's time is up. A majority that cannot be reached is tried again for
-//! [`NO_QUORUM_PATIENCE`]: a restarted node is up before its connection is restored, and another may have gone down just
+//! [`NO_QUORUM_TIMEOUT`]: a restarted node is up before its connection is restored, and another may have gone down just
 //! then. After that, an error helps the client more than waiting.
 
 use super::Coordinator;
@@ -10,14 +10,14 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Longer than it takes to reconnect.
-const NO_QUORUM_PATIENCE: Duration = Duration::from_secs(3);
+const NO_QUORUM_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The most that an attempt over a slow link costs of an operation's time.
 const SLOW_ATTEMPT_COST: Duration = Duration::from_secs(2);
 
 /// What is left of an operation's time.
 #[derive(Debug)]
-pub(super) struct Patience {
+pub(super) struct RetryBudget {
     deadline: Instant,
     /// When enough replicas last answered. Initially, when the operation began.
     answered: Instant,
@@ -25,7 +25,7 @@ pub(super) struct Patience {
     waits: u32,
 }
 
-impl Patience {
+impl RetryBudget {
     /// For an operation that begins now.
     pub(super) fn until(deadline: Instant) -> Self {
         Self {
@@ -58,31 +58,31 @@ impl Patience {
 
     /// Whether there may be another attempt after `wait`.
     pub(super) fn allows(&self, wait: Duration) -> bool {
-        self.answered.elapsed() < NO_QUORUM_PATIENCE && Instant::now() + wait < self.deadline
+        self.answered.elapsed() < NO_QUORUM_TIMEOUT && Instant::now() + wait < self.deadline
     }
 }
 
 impl Coordinator {
     /// Ends an attempt, and gives back the time that it lost on a slow link.
-    pub(super) fn end_attempt(&self, patience: &mut Patience) {
+    pub(super) fn end_attempt(&self, budget: &mut RetryBudget) {
         let now = Instant::now();
-        let took = now - std::mem::replace(&mut patience.attempt_began, now);
+        let took = now - std::mem::replace(&mut budget.attempt_began, now);
         let lost = took.saturating_sub(SLOW_ATTEMPT_COST);
         // Only a transfer outlasts this many timeouts, even if its connection has broken since.
         let was_transfer = took > 3 * self.inner.options.call_timeout;
         if !lost.is_zero() && (was_transfer || self.inner.links.is_any_congested(&Lane::ALL)) {
-            patience.deadline += lost;
-            patience.answered = now.min(patience.answered + lost);
+            budget.deadline += lost;
+            budget.answered = now.min(budget.answered + lost);
         }
     }
 
     /// Waits before the next attempt, longer each time; returns `false` at once if no attempt is left.
-    pub(super) async fn may_try_again(&self, patience: &mut Patience) -> bool {
-        self.end_attempt(patience);
-        patience.waits = (patience.waits + 1).min(10);
-        let wait_ms = 20 * u64::from(patience.waits) + self.environment().random_below(50);
+    pub(super) async fn may_try_again(&self, budget: &mut RetryBudget) -> bool {
+        self.end_attempt(budget);
+        budget.waits = (budget.waits + 1).min(10);
+        let wait_ms = 20 * u64::from(budget.waits) + self.environment().random_below(50);
         let wait = Duration::from_millis(wait_ms);
-        let is_allowed = patience.allows(wait);
+        let is_allowed = budget.allows(wait);
         if is_allowed {
             tokio::time::sleep(wait).await;
         }
@@ -97,29 +97,29 @@ mod tests {
 
     const WAIT: Duration = Duration::from_millis(100);
 
-    fn patience() -> Patience {
-        Patience::until(Instant::now() + Duration::from_secs(20))
+    fn budget() -> RetryBudget {
+        RetryBudget::until(Instant::now() + Duration::from_secs(20))
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_majority_that_is_silent_is_given_up_long_before_the_deadline() {
-        let patience = patience();
+        let budget = budget();
         advance(Duration::from_millis(2_999)).await;
-        assert!(patience.allows(WAIT));
+        assert!(budget.allows(WAIT));
         advance(Duration::from_millis(1)).await;
-        assert!(!patience.allows(WAIT));
+        assert!(!budget.allows(WAIT));
     }
 
     /// A connection lost late in an operation gets just as long to recover.
     #[tokio::test(start_paused = true)]
     async fn replicas_that_answer_are_asked_until_the_deadline() {
-        let mut patience = patience();
+        let mut budget = budget();
         for _ in 0..9 {
             advance(Duration::from_millis(2_200)).await;
-            assert!(patience.allows(WAIT));
-            patience.note_answers();
+            assert!(budget.allows(WAIT));
+            budget.note_answers();
         }
         advance(Duration::from_millis(100)).await;
-        assert!(!patience.allows(WAIT));
+        assert!(!budget.allows(WAIT));
     }
 }

@@ -1,0 +1,239 @@
+//! A stored body on its way into a manifest, and the way back from a manifest to its chunks.
+
+use super::{Coordinator, ReadError, StoredBody, WriteError};
+use bytes::{Bytes, BytesMut};
+use ringfort_types::data_key::{BodyKey, DataKey, StoredKey};
+use ringfort_types::manifest::{BodyList, BodyPlace, ChunkOwner, ChunkRef, ObjectHead};
+use ringfort_wire::seal::seal_inline;
+use std::time::Duration;
+
+/// A body that no register refers to yet, with every chunk on a majority. If dropped without [`Body::keep`], it deletes its
+/// chunks.
+pub struct Body {
+    pub(super) coordinator: Coordinator,
+    pub(super) owner: ChunkOwner,
+    pub(super) key: Option<BodyKey>,
+    pub(super) stored: StoredBody,
+    pub(super) is_kept: bool,
+}
+
+/// The location of a body, as recorded in its head. If the chunk list is itself stored in chunks, those are treated like a
+/// [`Body`]'s: they are deleted if this is dropped without [`PlacedBody::keep`].
+pub struct PlacedBody {
+    place: BodyPlace,
+    list: Option<Box<Body>>,
+}
+
+impl Coordinator {
+    /// Decides where a head keeps its chunk list: in the state or, if the list is long, in chunks of its own. `key` is the one
+    /// that sealed the chunks.
+    ///
+    /// # Errors
+    /// If a chunk could not be stored. [`WriteError::Corrupt`] if parts are sealed and there is no key, or the other way round.
+    pub async fn body_place(
+        &self,
+        owner: &ChunkOwner,
+        list: BodyList,
+        key: Option<StoredKey>,
+    ) -> Result<PlacedBody, WriteError> {
+        let encoded = list.encode();
+        let size_of_parts = list
+            .parts
+            .iter()
+            .map(|part| part.size)
+            .reduce(u64::saturating_add);
+        let place = BodyPlace::chunks(list, key);
+        let size = place.plain_size(place.named_chunks().as_slice());
+        if size.is_none() || size_of_parts.is_some_and(|parts| Some(parts) != size) {
+            let why = "the body's chunks are not sealed as its key says";
+            return Err(WriteError::Corrupt(why.to_owned()));
+        }
+        if encoded.len() <= BodyList::INLINE_MAX_BYTES {
+            return Ok(PlacedBody::of(place));
+        }
+        let mut writer = self.body_writer(owner.clone(), 0, None);
+        writer.expect(encoded.len() as u64);
+        writer.push(encoded).await?;
+        let list = Box::new(writer.finish().await?);
+        Ok(PlacedBody {
+            place: BodyPlace::external_list(list.chunks().to_vec(), place.key().cloned()),
+            list: Some(list),
+        })
+    }
+
+    /// The chunks and parts of a body. Fetches the list if it is itself stored in chunks.
+    ///
+    /// # Errors
+    /// If a chunk could not be fetched. A list that cannot be decoded is [`ReadError::Corrupt`].
+    pub async fn body_list(&self, place: &BodyPlace) -> Result<BodyList, ReadError> {
+        if let Some(list) = place.embedded_list() {
+            return Ok(list);
+        }
+        let mut encoded = BytesMut::new();
+        for chunk in place.named_chunks() {
+            encoded.extend_from_slice(&self.read_chunk(*chunk, 0..chunk.len).await?);
+        }
+        BodyList::decode(&encoded).map_err(|error| ReadError::Corrupt(error.to_string()))
+    }
+
+    /// The chunks that hold a body of `size` bytes, in order.
+    ///
+    /// # Errors
+    /// As [`Self::body_list`], and if they do not add up to the size.
+    pub async fn data_chunks(
+        &self,
+        place: &BodyPlace,
+        size: u64,
+    ) -> Result<Vec<ChunkRef>, ReadError> {
+        let chunks = self.body_list(place).await?.chunks;
+        let total = place.plain_size(&chunks).unwrap_or(0);
+        if total != size {
+            let why = format!("its chunks hold {total} of {size} bytes");
+            return Err(ReadError::Corrupt(why));
+        }
+        Ok(chunks)
+    }
+
+    /// Every chunk that a body needs, including those of an external list.
+    ///
+    /// # Errors
+    /// As [`Self::body_list`].
+    pub async fn all_chunks(
+        &self,
+        place: &BodyPlace,
+    ) -> Result<std::vec::IntoIter<ChunkRef>, ReadError> {
+        let mut chunks = self.body_list(place).await?.chunks;
+        if place.has_external_list() {
+            chunks.extend(place.named_chunks());
+        }
+        Ok(chunks.into_iter())
+    }
+
+    /// Deletes the chunks of an object that a chosen value replaced, after a grace period for reads in progress.
+    pub fn delete_replaced(&self, head: &ObjectHead) {
+        let grace = self.inner.options.delete_grace;
+        if !head.body.has_external_list() {
+            return self.delete_chunks(head.body.named_chunks().copied().collect(), grace);
+        }
+        let (coordinator, place) = (self.clone(), head.body.clone());
+        tokio::spawn(async move {
+            match coordinator.all_chunks(&place).await {
+                Ok(chunks) => coordinator.delete_chunks(chunks.collect(), grace),
+                Err(error) => tracing::warn!(
+                    %error,
+                    "cannot delete the chunks of a replaced object; leaving them to garbage collection"
+                ),
+            }
+        });
+    }
+}
+
+impl Body {
+    /// What was stored. Inline bytes are still plaintext here.
+    #[must_use]
+    pub fn stored(&self) -> &StoredBody {
+        &self.stored
+    }
+
+    /// Its chunks; none if it is inline.
+    #[must_use]
+    pub fn chunks(&self) -> &[ChunkRef] {
+        match &self.stored {
+            StoredBody::Inline(_) => &[],
+            StoredBody::Chunks(chunks) => chunks,
+        }
+    }
+
+    /// The key that it was written under.
+    #[must_use]
+    pub fn data_key(&self) -> Option<&DataKey> {
+        self.key.as_ref().map(BodyKey::data_key)
+    }
+
+    /// Makes [`Self::place`] store this envelope around [`Self::data_key`], instead of what the writer was given.
+    pub fn wrap_key(&mut self, envelope: Vec<u8>) {
+        self.key = self
+            .data_key()
+            .map(|key| BodyKey::wrapped(key.clone(), envelope));
+    }
+
+    /// The place for its head, with its key, and the inline bytes for the Accept.
+    ///
+    /// # Errors
+    /// If a long chunk list could not be stored.
+    pub async fn place(&self) -> Result<(PlacedBody, Bytes), WriteError> {
+        if let StoredBody::Inline(plain) = &self.stored {
+            let (place, bytes) = self.place_inline(plain);
+            return Ok((PlacedBody::of(place), bytes));
+        }
+        let list = BodyList {
+            chunks: self.chunks().to_vec(),
+            parts: Vec::new(),
+        };
+        let key = self.key.as_ref().map(|key| key.stored().clone());
+        // Boxed, so that small writes have a small future.
+        let placed = Box::pin(self.coordinator.body_place(&self.owner, list, key));
+        Ok((placed.await?, Bytes::new()))
+    }
+
+    /// A bare key would lie in the same record as the bytes, so sealing under it would protect nothing.
+    fn place_inline(&self, plain: &Bytes) -> (BodyPlace, Bytes) {
+        match &self.key {
+            Some(key) if key.stored().envelope().is_some() => {
+                let salt = self.coordinator.environment().random_id();
+                let sealed = seal_inline(key.data_key(), salt, plain);
+                (BodyPlace::sealed_inline(key.stored().clone()), sealed)
+            }
+            _ => (BodyPlace::INLINE, plain.clone()),
+        }
+    }
+
+    /// Keeps the chunks, because an Accept that names the body was or may have been sent.
+    pub fn keep(&mut self) {
+        self.is_kept = true;
+    }
+
+    /// Deletes the chunks, because no Accept that names the body was or will be chosen.
+    pub fn give_up(mut self) {
+        self.is_kept = false;
+    }
+}
+
+impl PlacedBody {
+    /// A place that needs no chunks of its own.
+    #[must_use]
+    pub fn of(place: BodyPlace) -> Self {
+        Self { place, list: None }
+    }
+
+    /// The place.
+    #[must_use]
+    pub fn place(&self) -> &BodyPlace {
+        &self.place
+    }
+
+    /// As [`Body::keep`].
+    pub fn keep(&mut self) {
+        if let Some(list) = &mut self.list {
+            list.keep();
+        }
+    }
+
+    /// As [`Body::give_up`].
+    pub fn give_up(self) {
+        if let Some(list) = self.list {
+            list.give_up();
+        }
+    }
+}
+
+impl Drop for Body {
+    fn drop(&mut self) {
+        if let StoredBody::Chunks(chunks) = &mut self.stored
+            && !self.is_kept
+        {
+            let chunks = std::mem::take(chunks);
+            self.coordinator.delete_chunks(chunks, Duration::ZERO);
+        }
+    }
+}

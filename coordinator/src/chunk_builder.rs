@@ -1,0 +1,70 @@
+//! Fills one chunk, sealed or not.
+
+use crate::memory::Reservation;
+use bytes::Bytes;
+use ringfort_types::data_key::DataKey;
+use ringfort_wire::blocking::process_bytes;
+use ringfort_wire::environment::Environment;
+use ringfort_wire::seal::ChunkSealer;
+
+pub(super) struct ChunkBuilder {
+    content: Content,
+    plain_len: usize,
+    memory: Reservation,
+}
+
+enum Content {
+    Plain(Vec<u8>),
+    Sealed(Box<ChunkSealer>),
+}
+
+impl ChunkBuilder {
+    /// A chunk of as many bytes as `memory` allows.
+    pub(super) fn new(
+        memory: Reservation,
+        key: Option<&DataKey>,
+        environment: &Environment,
+    ) -> Self {
+        let content = match key {
+            None => Content::Plain(Vec::with_capacity(memory.bytes)),
+            Some(key) => {
+                let salt = environment.random_id();
+                Content::Sealed(Box::new(ChunkSealer::new(key, salt, memory.bytes)))
+            }
+        };
+        Self {
+            content,
+            plain_len: 0,
+            memory,
+        }
+    }
+
+    /// Appends as much of `data` as fits, and returns how much that is.
+    pub(super) fn push(&mut self, data: &[u8]) -> usize {
+        let data = &data[..data.len().min(self.memory.bytes - self.plain_len)];
+        match &mut self.content {
+            Content::Plain(bytes) => bytes.extend_from_slice(data),
+            Content::Sealed(sealer) => sealer.push(data),
+        }
+        self.plain_len += data.len();
+        data.len()
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.plain_len == self.memory.bytes
+    }
+
+    /// The bytes to store, and their digest.
+    pub(super) async fn finish(self) -> (Bytes, [u8; 32]) {
+        let content = self.content;
+        let finish = move || match content {
+            Content::Plain(bytes) => {
+                let digest = *blake3::hash(&bytes).as_bytes();
+                (Bytes::from(bytes), digest)
+            }
+            Content::Sealed(sealer) => sealer.finish(),
+        };
+        let (data, digest) = process_bytes(self.plain_len, finish).await;
+        (self.memory.attach(data), digest)
+    }
+}

@@ -1,0 +1,285 @@
+//! Encrypts and decrypts bodies in the layout of [`ringfort_types::sealed`], and checks stored chunks without a key.
+//!
+//! Each sealing has its own AES-256-GCM key, derived from the data key and a fresh salt. A frame's nonce is its number. So a frame
+//! opens only at its own position, under the reference that was made for it.
+
+use crate::buffers::Buffer;
+use aws_lc_rs::aead::{AES_128_GCM, AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use aws_lc_rs::hkdf;
+use bytes::Bytes;
+use ringfort_types::data_key::DataKey;
+use ringfort_types::manifest::ChunkRef;
+use ringfort_types::sealed::{ChunkSeal, FRAME_BYTES, Mac, Salt, TAG_BYTES};
+use std::ops::Range;
+use subtle::ConstantTimeEq as _;
+
+const FRAME: usize = FRAME_BYTES as usize;
+const TAG: usize = TAG_BYTES as usize;
+const HKDF_INFO: &[u8] = b"ringfort frames";
+
+/// The bytes were changed, belong somewhere else, or were sealed under another key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("sealed bytes fail authentication")]
+pub struct OpenError;
+
+/// Seals one chunk as its bytes arrive, each frame while it is still in the processor's cache.
+pub struct ChunkSealer {
+    cipher: FrameCipher,
+    salt: Salt,
+    buffer: Buffer,
+    plain_len: usize,
+}
+
+impl ChunkSealer {
+    /// A sealer for up to `capacity` bytes of plaintext. Never use a salt twice.
+    #[must_use]
+    pub fn new(key: &DataKey, salt: Salt, capacity: usize) -> Self {
+        Self {
+            cipher: FrameCipher::new(key, &salt),
+            salt,
+            buffer: Buffer::to_overwrite(capacity + capacity.div_ceil(FRAME) * TAG),
+            plain_len: 0,
+        }
+    }
+
+    /// Appends plaintext, which must fit the capacity.
+    pub fn push(&mut self, mut data: &[u8]) {
+        while !data.is_empty() {
+            let (number, filled) = (self.plain_len / FRAME, self.plain_len % FRAME);
+            let (piece, rest) = data.split_at(data.len().min(FRAME - filled));
+            let frame = &mut self.buffer[number * (FRAME + TAG)..];
+            frame[filled..][..piece.len()].copy_from_slice(piece);
+            if filled + piece.len() == FRAME {
+                self.cipher.seal(number, &mut frame[..FRAME + TAG]);
+            }
+            self.plain_len += piece.len();
+            data = rest;
+        }
+    }
+
+    /// The bytes to store, and their digest.
+    #[must_use]
+    pub fn finish(self) -> (Bytes, [u8; 32]) {
+        let (salt, plain_len) = (self.salt, self.plain_len);
+        let frames = self.into_frames();
+        let seal = ChunkSeal {
+            salt,
+            mac: mac(&salt, &frames),
+            plain_len: u32::try_from(plain_len).expect("a chunk has a few megabytes"),
+        };
+        (frames, seal.to_digest())
+    }
+
+    fn into_frames(mut self) -> Bytes {
+        let (number, filled) = (self.plain_len / FRAME, self.plain_len % FRAME);
+        let mut end = number * (FRAME + TAG);
+        if filled > 0 {
+            self.cipher
+                .seal(number, &mut self.buffer[end..][..filled + TAG]);
+            end += filled + TAG;
+        }
+        self.buffer.freeze().slice(..end)
+    }
+}
+
+/// Bytes `range` of a chunk's plaintext. `frames` are the stored bytes that [`ChunkRef::frames_of`] names.
+///
+/// # Errors
+/// Unless they are exactly those bytes.
+pub fn open_chunk(
+    key: &DataKey,
+    chunk: &ChunkRef,
+    range: &Range<u32>,
+    frames: &[u8],
+) -> Result<Bytes, OpenError> {
+    let seal = chunk.seal().ok_or(OpenError)?;
+    if range.is_empty()
+        || range.end > seal.plain_len
+        || frames.len() != chunk.frames_of(range).len()
+    {
+        return Err(OpenError);
+    }
+    let (first, skipped) = (range.start as usize / FRAME, range.start as usize % FRAME);
+    let plain = FrameCipher::new(key, &seal.salt).open(first, frames)?;
+    Ok(plain.slice(skipped..skipped + range.len()))
+}
+
+/// Seals a small value, with its salt in front. Never use a salt twice.
+#[must_use]
+pub fn seal_inline(key: &DataKey, salt: Salt, plain: &[u8]) -> Bytes {
+    if plain.is_empty() {
+        return Bytes::new();
+    }
+    let mut sealer = ChunkSealer::new(key, salt, plain.len());
+    sealer.push(plain);
+    [&salt[..], &sealer.into_frames()[..]].concat().into()
+}
+
+/// Opens what [`seal_inline`] made. Whole frames may be missing at the end, so the caller must check the length.
+///
+/// # Errors
+/// If a frame was changed, or the key is wrong.
+pub fn open_inline(key: &DataKey, sealed: &[u8]) -> Result<Bytes, OpenError> {
+    if sealed.is_empty() {
+        return Ok(Bytes::new());
+    }
+    let (salt, frames) = sealed.split_first_chunk().ok_or(OpenError)?;
+    FrameCipher::new(key, salt).open(0, frames)
+}
+
+/// Whether `data` is the chunk that has this digest, sealed or not.
+#[must_use]
+pub fn matches_digest(digest: &[u8; 32], data: &[u8]) -> bool {
+    let seal = u32::try_from(data.len())
+        .ok()
+        .and_then(|len| ChunkSeal::parse(digest, len));
+    // A hash may look like a seal by chance, so a wrong MAC does not decide.
+    seal.is_some_and(|seal| mac(&seal.salt, data).ct_eq(&seal.mac).into())
+        || blake3::hash(data) == *digest
+}
+
+/// GMAC, which costs half as much as BLAKE3. Forging it takes the salt, which crosses the network inside TLS and keys only this
+/// one message.
+fn mac(salt: &Salt, stored: &[u8]) -> Mac {
+    let key = UnboundKey::new(&AES_128_GCM, salt).expect("a salt has 128 bits");
+    let tag = LessSafeKey::new(key)
+        .seal_in_place_separate_tag(nonce(0), Aad::from(stored), &mut [])
+        .expect("a chunk is within GCM's limits");
+    *tag.as_ref()
+        .first_chunk()
+        .expect("a tag is longer than a MAC")
+}
+
+struct FrameCipher(LessSafeKey);
+
+impl FrameCipher {
+    fn new(key: &DataKey, salt: &Salt) -> Self {
+        let secret = hkdf::Salt::new(hkdf::HKDF_SHA256, salt).extract(key.as_bytes());
+        let derived = secret
+            .expand(&[HKDF_INFO], &AES_256_GCM)
+            .expect("one key is within HKDF's limit");
+        Self(LessSafeKey::new(derived.into()))
+    }
+
+    /// `frame` holds plaintext, followed by room for the tag.
+    fn seal(&self, number: usize, frame: &mut [u8]) {
+        let (text, room) = frame.split_at_mut(frame.len() - TAG);
+        let tag = self
+            .0
+            .seal_in_place_separate_tag(nonce(number), Aad::empty(), text);
+        room.copy_from_slice(tag.expect("a frame is within GCM's limits").as_ref());
+    }
+
+    /// Opens consecutive frames, starting with number `first`.
+    fn open(&self, first: usize, frames: &[u8]) -> Result<Bytes, OpenError> {
+        let mut plain = Buffer::to_overwrite(frames.len());
+        let mut len = 0;
+        for (number, frame) in (first..).zip(frames.chunks(FRAME + TAG)) {
+            let (text, tag) = frame.split_last_chunk::<TAG>().ok_or(OpenError)?;
+            let out = &mut plain[len..][..text.len()];
+            let opened = self
+                .0
+                .open_separate_gather(nonce(number), Aad::empty(), text, tag, out);
+            opened.map_err(|_| OpenError)?;
+            len += text.len();
+        }
+        Ok(plain.freeze().slice(..len))
+    }
+}
+
+fn nonce(number: usize) -> Nonce {
+    let mut nonce = [0; NONCE_LEN];
+    nonce[NONCE_LEN - size_of::<u64>()..].copy_from_slice(&(number as u64).to_be_bytes());
+    Nonce::assume_unique_for_key(nonce)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringfort_types::id::ChunkId;
+    use ringfort_types::sealed::sealed_inline_len;
+
+    static KEY: DataKey = DataKey::new([7; 32]);
+
+    fn plaintext(len: usize) -> Vec<u8> {
+        let mut plain = vec![0; len];
+        blake3::Hasher::new().finalize_xof().fill(&mut plain);
+        plain
+    }
+
+    fn seal(salt: u8, plain: &[u8]) -> (ChunkRef, Bytes) {
+        let mut sealer = ChunkSealer::new(&KEY, [salt; 16], plain.len());
+        plain.chunks(70_001).for_each(|piece| sealer.push(piece));
+        let (stored, digest) = sealer.finish();
+        let (id, len) = (ChunkId([0; 16]), stored.len().try_into().unwrap());
+        (ChunkRef { id, len, digest }, stored)
+    }
+
+    #[test]
+    fn every_range_around_the_edges_of_frames_opens() {
+        let edges = [0, 1, 65_535, 65_536, 65_537, 131_072, 140_000_u32];
+        for len in &edges[1..] {
+            let plain = plaintext(*len as usize);
+            let (chunk, stored) = seal(1, &plain);
+            assert!(matches_digest(&chunk.digest, &stored));
+            let ranges = edges.iter().flat_map(|start| edges.map(|end| *start..end));
+            for range in ranges.filter(|range| !range.is_empty() && range.end <= *len) {
+                let frames = chunk.frames_of(&range);
+                let frames = &stored[frames.start as usize..frames.end as usize];
+                let opened = open_chunk(&KEY, &chunk, &range, frames).unwrap();
+                assert!(
+                    opened == plain[range.start as usize..range.end as usize],
+                    "{range:?} of {len}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn tampered_frames_neither_open_nor_match_the_digest() {
+        let plain = plaintext(2 * FRAME);
+        let ((chunk, stored), (_, other)) = (seal(1, &plain), seal(2, &plain));
+        let (first, second) = stored.split_at(FRAME + TAG);
+        let flipped = |at: usize| {
+            let mut bytes = stored.to_vec();
+            bytes[at] ^= 1;
+            bytes
+        };
+        for (what, bytes) in [
+            ("flipped text", flipped(0)),
+            ("flipped tag", flipped(stored.len() - 1)),
+            ("swapped", [second, first].concat()),
+            ("repeated", first.repeat(2)),
+            ("a frame short", first.to_vec()),
+            ("a byte short", stored[..stored.len() - 1].to_vec()),
+            ("another chunk", other.to_vec()),
+        ] {
+            assert!(
+                open_chunk(&KEY, &chunk, &(0..2 * FRAME_BYTES), &bytes).is_err(),
+                "{what}"
+            );
+            assert!(!matches_digest(&chunk.digest, &bytes), "{what}");
+        }
+    }
+
+    #[test]
+    fn an_inline_body_opens_only_under_its_key() {
+        for len in [0, 1, FRAME, FRAME + 1, 2 * FRAME] {
+            let sealed = seal_inline(&KEY, [1; 16], &plaintext(len));
+            assert_eq!(sealed.len() as u64, sealed_inline_len(len as u64));
+            assert!(open_inline(&KEY, &sealed).unwrap() == plaintext(len));
+            assert_eq!(
+                open_inline(&DataKey::new([8; 32]), &sealed).is_ok(),
+                len == 0
+            );
+        }
+    }
+
+    #[test]
+    fn fuzz_inline_bodies() {
+        let examples = [seal_inline(&KEY, [1; 16], b"body").to_vec()];
+        ringfort_fuzz::fuzz("sealed inline bodies", &examples, |input| {
+            open_inline(&KEY, input).map(|plain| assert!(plain.is_empty() || plain == "body"))
+        });
+    }
+}

@@ -1,0 +1,118 @@
+//! The key that seals one body, and how a manifest stores it.
+
+use crate::extensions::Extension;
+use crate::form::ExtensionTag;
+use crate::manifest::OpenUpload;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use zeroize::Zeroize as _;
+
+pub(crate) const UPLOAD_KEY: Extension<StoredKey> = Extension::new(ExtensionTag::UPLOAD_KEY);
+
+/// The random key of one write or multipart upload.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DataKey([u8; 32]);
+
+impl DataKey {
+    /// A key from random or unwrapped bytes.
+    #[must_use]
+    pub const fn new(bytes: [u8; 32]) -> Self {
+        Self(bytes)
+    }
+
+    /// The secret.
+    #[must_use]
+    pub const fn as_bytes(&self) -> &[u8; 32] {
+        &self.0
+    }
+}
+
+impl fmt::Debug for DataKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("DataKey(..)")
+    }
+}
+
+impl Drop for DataKey {
+    fn drop(&mut self) {
+        self.0.zeroize();
+    }
+}
+
+/// A data key as a manifest holds it. The order of the variants is on disk.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StoredKey<Envelope = Vec<u8>> {
+    /// Without server-side encryption: whoever has the manifest can read the body.
+    Bare(DataKey),
+    /// With server-side encryption. Only the object layer parses the envelope.
+    Wrapped(Envelope),
+}
+
+impl StoredKey {
+    /// The envelope of a wrapped key.
+    #[must_use]
+    pub fn envelope(&self) -> Option<&[u8]> {
+        match self {
+            Self::Bare(_) => None,
+            Self::Wrapped(envelope) => Some(envelope),
+        }
+    }
+
+    /// The key, if it needs no unwrapping.
+    #[must_use]
+    pub fn bare(&self) -> Option<BodyKey> {
+        match self {
+            Self::Bare(key) => Some(BodyKey::bare(key.clone())),
+            Self::Wrapped(_) => None,
+        }
+    }
+}
+
+/// A data key together with its stored form.
+#[derive(Clone, Debug)]
+pub struct BodyKey {
+    data_key: DataKey,
+    stored: StoredKey,
+}
+
+impl BodyKey {
+    /// A key that is stored as it is.
+    #[must_use]
+    pub fn bare(data_key: DataKey) -> Self {
+        let stored = StoredKey::Bare(data_key.clone());
+        Self { data_key, stored }
+    }
+
+    /// A key that is stored only inside `envelope`.
+    #[must_use]
+    pub fn wrapped(data_key: DataKey, envelope: Vec<u8>) -> Self {
+        let stored = StoredKey::Wrapped(envelope);
+        Self { data_key, stored }
+    }
+
+    /// The key that seals the body.
+    #[must_use]
+    pub fn data_key(&self) -> &DataKey {
+        &self.data_key
+    }
+
+    /// What the manifest holds.
+    #[must_use]
+    pub fn stored(&self) -> &StoredKey {
+        &self.stored
+    }
+}
+
+impl OpenUpload {
+    /// The key of all its parts. `None` if it was opened below feature level 3: then no part is sealed, however late it comes.
+    #[must_use]
+    pub fn key(&self) -> Option<StoredKey> {
+        // Decoding the state has checked it.
+        self.extensions.get(UPLOAD_KEY).ok().flatten()
+    }
+
+    /// Sets the key of a new upload, or a new envelope for the same data key.
+    pub fn set_key(&mut self, key: &StoredKey) {
+        self.extensions.set(UPLOAD_KEY, Some(key));
+    }
+}

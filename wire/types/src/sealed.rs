@@ -1,0 +1,103 @@
+//! The layout of sealed bytes. The cipher is in `ringfort_wire::seal`.
+//!
+//! ```text
+//!   frame        | ciphertext, up to 64 KiB | tag 16 |
+//!   chunk        | frame | frame | … |
+//!   its digest   | salt 16 | MAC 12 | plain length 3 | codec 1 |
+//!   inline body  | salt 16 | frame | frame | … |
+//! ```
+//!
+//! Only the last frame may be short. The plain length is little-endian.
+
+use crate::manifest::ChunkRef;
+use ringfort_ring::level::Level;
+use std::ops::Range;
+
+/// The feature level from which bodies are sealed.
+pub const LEVEL: Level = Level(3);
+/// Plaintext in a full frame.
+pub const FRAME_BYTES: u32 = 64 * 1024;
+/// The tag that ends each frame.
+pub const TAG_BYTES: u32 = 16;
+/// The only codec so far: the plaintext is not compressed.
+const CODEC_IDENTITY: u8 = 0;
+
+/// Random bytes, drawn for each sealing, from which its key is derived.
+pub type Salt = [u8; 16];
+/// Lets a node check ciphertext without the data key.
+pub type Mac = [u8; 12];
+
+/// What the digest of a sealed chunk holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ChunkSeal {
+    /// Ties the ciphertext to its reference, and so to its position in a body.
+    pub salt: Salt,
+    /// Of the stored bytes, keyed by the salt.
+    pub mac: Mac,
+    /// At most [`ChunkRef::PLAIN_MAX_BYTES`].
+    pub plain_len: u32,
+}
+
+impl ChunkSeal {
+    /// The value of [`ChunkRef::digest`].
+    #[must_use]
+    pub fn to_digest(self) -> [u8; 32] {
+        let [low, middle, high, _] = self.plain_len.to_le_bytes();
+        let mut digest = [0; 32];
+        let (salt, rest) = digest.split_at_mut(size_of::<Salt>());
+        let (mac, rest) = rest.split_at_mut(size_of::<Mac>());
+        salt.copy_from_slice(&self.salt);
+        mac.copy_from_slice(&self.mac);
+        rest.copy_from_slice(&[low, middle, high, CODEC_IDENTITY]);
+        digest
+    }
+
+    /// Parses the digest of a chunk of `stored_len` bytes.
+    ///
+    /// One BLAKE3 hash in 2^32 parses too. So only the key in a body's manifest says whether its chunks are sealed.
+    #[must_use]
+    pub fn parse(digest: &[u8; 32], stored_len: u32) -> Option<Self> {
+        let (&salt, rest) = digest.split_first_chunk()?;
+        let (&mac, &[low, middle, high, CODEC_IDENTITY]) = rest.split_first_chunk()? else {
+            return None;
+        };
+        let plain_len = u32::from_le_bytes([low, middle, high, 0]);
+        (sealed_len(plain_len) == stored_len).then_some(Self {
+            salt,
+            mac,
+            plain_len,
+        })
+    }
+}
+
+impl ChunkRef {
+    /// See [`ChunkSeal::parse`].
+    #[must_use]
+    pub fn seal(&self) -> Option<ChunkSeal> {
+        ChunkSeal::parse(&self.digest, self.len)
+    }
+
+    /// The stored bytes of the frames that hold a range of a sealed chunk's plaintext.
+    #[must_use]
+    pub fn frames_of(&self, plain: &Range<u32>) -> Range<u32> {
+        let start = plain.start - plain.start % FRAME_BYTES;
+        let end = plain.end.next_multiple_of(FRAME_BYTES);
+        sealed_len(start)..sealed_len(end).min(self.len)
+    }
+}
+
+/// The length of the frames that hold `plain_len` bytes.
+#[must_use]
+pub const fn sealed_len(plain_len: u32) -> u32 {
+    plain_len.saturating_add(plain_len.div_ceil(FRAME_BYTES) * TAG_BYTES)
+}
+
+/// The stored length of a sealed inline body. An empty body stays empty.
+#[must_use]
+pub fn sealed_inline_len(plain_len: u64) -> u64 {
+    if plain_len == 0 {
+        return 0;
+    }
+    let tags = plain_len.div_ceil(FRAME_BYTES.into()) * u64::from(TAG_BYTES);
+    plain_len.saturating_add(size_of::<Salt>() as u64 + tags)
+}
