@@ -127,8 +127,16 @@ def test_a_cluster_goes_to_a_newer_release_and_back_and_nobody_notices(release, 
             clients[-1] = SyncClient(proxy.endpoint, cluster.keys, tmp_path / "synced", seed)
         for client in clients:
             client.start()
+        # An upload that is open while the level rises must not get sealed parts.
+        s3, body = s3_client(proxy.endpoint, cluster.keys), made_bytes("across", 6 << 20)
+        upload = {"Bucket": bucket, "Key": "across"}
+        upload["UploadId"] = s3.create_multipart_upload(**upload)["UploadId"]
+        parts = [{"PartNumber": 1, "ETag": s3.upload_part(**upload, PartNumber=1, Body=body[: 5 << 20])["ETag"]}]
         there_and_back(upgrade, old, new)
         last_raised(upgrade, new, called)
+        parts.append({"PartNumber": 2, "ETag": s3.upload_part(**upload, PartNumber=2, Body=body[5 << 20 :])["ETag"]})
+        s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts})
+        assert s3.get_object(Bucket=bucket, Key="across")["Body"].read() == body
         for client in clients:
             client.end()
         for client in clients:

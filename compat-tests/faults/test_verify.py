@@ -31,7 +31,7 @@ def verify(cluster, *args, code):
 def damage(record):
     with open(record.path, "r+b") as file:
         file.seek(record.end - 1)
-        file.write(b"x")
+        file.write(bytes([record.payload()[-1] ^ 1]))
 
 
 def test_versions_without_an_intact_copy_are_named(one_node):
@@ -46,14 +46,14 @@ def test_versions_without_an_intact_copy_are_named(one_node):
         "parts": s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [part]})["VersionId"],
         "in a class": s3.put_object(Bucket="kept", Key="in a class", Body=b"a" * 200_000, StorageClass=CLASS)["VersionId"],
     }
+    their_chunks = Disk(one_node.folder / "n1" / "disk1").chunks().values()
     s3.put_object(Bucket="kept", Key="parts", Body=b"b" * 200_000)
     clean = json.loads(verify(one_node, "--objects", "--json", code=0).stdout)
     assert clean == {"versions": 3, "bytes_read": 401_000, "unreadable": [], "unchecked": [], "is_complete": True}
     assert "versions checked: 3" in verify(one_node, "--wait", code=0).stdout
 
-    for chunk in Disk(one_node.folder / "n1" / "disk1").chunks().values():
-        if chunk.payload().startswith(b"a"):
-            damage(chunk)
+    for chunk in their_chunks:
+        damage(chunk)
     both = verify(one_node, "--wait", "--json", code=1)
     assert [disk["rotten_chunks"] for disk in json.loads(both.stdout)] == [2]
     assert all(f"s3://kept/{key} (version {version})" in both.stderr for key, version in damaged.items()), both.stderr

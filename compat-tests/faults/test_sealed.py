@@ -1,0 +1,160 @@
+"""Sealed chunks between real processes: the stored format, and frames that change on disk or in transit."""
+
+import contextlib
+import json
+import os
+import socket
+import socketserver
+import subprocess
+import sys
+import threading
+from pathlib import Path
+
+import pytest
+from botocore.exceptions import ClientError
+from harness.clients import s3_client
+from harness.cluster import FEW_PARTITIONS, Cluster
+from harness.process import wait_until
+from harness.segments import Disk
+
+BUCKET = "sealed"
+FRAME, STORED_FRAME = 65536, 65536 + 16
+SIZE, STORED_SIZE = 3 * FRAME, 3 * STORED_FRAME
+# Each takes a chunk of three frames, and the same plaintext as it was sealed earlier.
+DAMAGE = {
+    "flipped": lambda chunk, _: bytes([chunk[0] ^ 1]) + chunk[1:],
+    "swapped": lambda chunk, _: chunk[STORED_FRAME:] + chunk[:STORED_FRAME],
+    "truncated": lambda chunk, _: chunk[:100],
+    "replayed": lambda _, earlier: earlier,
+}
+
+pytestmark = pytest.mark.skipif("RINGFORT_BIN" not in os.environ, reason="needs processes of its own")
+
+
+class Relay(socketserver.BaseRequestHandler):
+    """Stands before a node. Records the traffic, and applies the server's `pending` changes to the next sealed payloads."""
+
+    def handle(self):
+        with contextlib.suppress(OSError), socket.create_connection(self.server.node_address()) as node:
+            threading.Thread(target=self.forward, args=(node, self.request), daemon=True).start()
+            self.forward(self.request, node)
+
+    def forward(self, source, sink):
+        with contextlib.suppress(OSError), source.makefile("rb") as stream:
+            while first := stream.read(1):
+                if first == b"\xff":
+                    rest = stream.read(STORED_SIZE)
+                    self.server.payloads.append(rest)
+                    rest = self.server.pending.pop()(rest) if self.server.pending else rest
+                else:
+                    rest = stream.read(4)
+                    rest += stream.read(int.from_bytes(rest[2:], "big"))
+                self.server.heard.extend(rest)
+                sink.sendall(first + rest)
+                if first == b"\xff" and len(rest) < STORED_SIZE:
+                    break
+        with contextlib.suppress(OSError):
+            sink.shutdown(socket.SHUT_RDWR)
+
+
+@contextlib.contextmanager
+def running(cluster):
+    cluster.start()
+    try:
+        s3 = s3_client(cluster.endpoints[0], cluster.keys, retries={"total_max_attempts": 1})
+        s3.create_bucket(Bucket=BUCKET)
+        yield s3
+        assert not cluster.panics()
+    finally:
+        cluster.stop()
+
+
+@pytest.fixture(scope="module")
+def three():
+    cluster = Cluster(gateways=1, settings=FEW_PARTITIONS)
+    with running(cluster) as s3:
+        yield cluster, s3
+
+
+def disks(cluster):
+    return [cluster.folder / node.name / "disk1" for node in cluster.nodes]
+
+
+def decrypted(cluster, key):
+    script = Path(__file__).parents[2] / "tools" / "decrypt_object.py"
+    return subprocess.run([sys.executable, script, key, *disks(cluster)], stdout=subprocess.PIPE, check=True).stdout
+
+
+def get(s3, key, **more):
+    return s3.get_object(Bucket=BUCKET, Key=key, **more)["Body"].read()
+
+
+def overwrite(record, payload):
+    with open(record.path, "r+b") as file:
+        file.seek(record.payload_at)
+        file.write(payload.ljust(STORED_SIZE, b"\0"))
+
+
+def test_another_library_decrypts_what_is_stored(three):
+    cluster, s3 = three
+    bodies = [os.urandom(5 << 20), os.urandom(1000)]
+    upload = {"Bucket": BUCKET, "Key": "parts"}
+    upload["UploadId"] = s3.create_multipart_upload(**upload, Metadata={"a": "b"})["UploadId"]
+    parts = [{"PartNumber": n, "ETag": s3.upload_part(**upload, PartNumber=n, Body=it)["ETag"]} for n, it in enumerate(bodies, 1)]
+    s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts})
+    s3.copy_object(Bucket=BUCKET, Key="copy", CopySource=f"{BUCKET}/parts")
+    s3.put_object_tagging(Bucket=BUCKET, Key="copy", Tagging={"TagSet": [{"Key": "c", "Value": "d"}]})
+    assert decrypted(cluster, "parts") == decrypted(cluster, "copy") == b"".join(bodies)
+    for chunk in Disk(disks(cluster)[0]).chunks().values():
+        assert not any(body[:32] in chunk.payload() for body in bodies)
+
+
+def test_damage_on_disk_is_never_served_and_a_read_has_it_repaired(three):
+    cluster, s3 = three
+    body = os.urandom(SIZE)
+    for key in ("earlier", *DAMAGE):
+        s3.put_object(Bucket=BUCKET, Key=key, Body=body)
+        cluster.wait_converged()
+    copies = [Disk(disk).chunks() for disk in disks(cluster)]
+    earlier, *chunks = list(copies[0].values())[-1 - len(DAMAGE) :]
+    intact = {chunk.name: chunk.payload() for chunk in chunks}
+    for (key, damage), (name, payload) in zip(DAMAGE.items(), intact.items(), strict=True):
+        for disk in copies:
+            overwrite(disk[name], damage(payload, earlier.payload()))
+        for span in ("bytes=0-", "bytes=200-201"):
+            with pytest.raises(ClientError, match="ServiceUnavailable"):
+                get(s3, key, Range=span)
+        overwrite(copies[0][name], payload)
+        assert get(s3, key, Range="bytes=200-201") == body[200:202]
+        assert get(s3, key) == body
+
+    def is_repaired():
+        now = (Disk(disk).chunks() for disk in disks(cluster)[1:])
+        return all(disk[name].payload() == payload for disk in now for name, payload in intact.items())
+
+    wait_until(is_repaired, "intact copies on all disks", 120, 2)
+
+
+def test_damage_in_transit_is_neither_acknowledged_nor_served():
+    relay = socketserver.ThreadingTCPServer(("127.0.0.1", 0), Relay)
+    relay.daemon_threads, relay.pending, relay.payloads, relay.heard = True, [], [], bytearray()
+    settings = {**FEW_PARTITIONS, "RINGFORT_ADVERTISE": f"127.0.0.1:{relay.server_address[1]}"}
+    cluster = Cluster(nodes=1, gateways=1, replicas=1, settings=settings)
+    relay.node_address = lambda: tuple(json.loads((cluster.folder / "n1" / "settings.json").read_text())["listen"].split(":"))
+    threading.Thread(target=relay.serve_forever, daemon=True).start()
+    with relay, contextlib.ExitStack() as stack:
+        stack.callback(relay.shutdown)
+        s3, body = stack.enter_context(running(cluster)), os.urandom(SIZE)
+        s3.put_object(Bucket=BUCKET, Key="earlier", Body=body)
+        for key, damage in DAMAGE.items():
+            change = [lambda chunk, damage=damage: damage(chunk, relay.payloads[0])]
+            relay.pending += change
+            s3.put_object(Bucket=BUCKET, Key=key, Body=body)
+            assert not relay.pending
+            relay.pending += change
+            assert get(s3, key) == body
+            assert not relay.pending
+        # What crossed the network is what is stored: retries send the same bytes, and nothing encrypts them again.
+        assert set(relay.payloads) == {chunk.payload() for chunk in Disk(disks(cluster)[0]).chunks().values()}
+        assert body[:32] not in relay.heard
+        assert b"truncated" not in relay.heard

@@ -1,0 +1,96 @@
+#!/usr/bin/env python3
+"""Writes a sealed object to stdout, using only disk folders, docs/reference/formats.md and the `cryptography` package.
+
+It demonstrates the format: it reads whole disks into memory, skips their checksums, and takes the key's newest row in any bucket.
+"""
+
+import argparse
+import io
+import struct
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.kdf.hkdf import HKDF
+
+ROW, CHUNK = 1, 3
+SEALED_INLINE, SEALED_CHUNKS, SEALED_LISTED = 3, 4, 5
+FRAME_BYTES, TAG_BYTES = 65536, 16
+
+
+def records(disks: list[Path]) -> Iterator[tuple[int, bytes, bytes]]:
+    """The kind, fields and payload of each record."""
+    for path in (path for disk in disks for path in disk.glob("segment-*")):
+        data, at = path.read_bytes(), 4096
+        while (at := data.find(b"RFr1", at)) >= 0:
+            fields_len, payload_len = struct.unpack_from("<II", data, at + 16)
+            payload_at = at + 64 + fields_len + 4 * -(-payload_len // 65536)
+            yield data[at + 4], data[at + 64 : at + 64 + fields_len], data[payload_at : payload_at + payload_len]
+            at = payload_at + payload_len
+
+
+class Postcard(io.BytesIO):
+    def number(self) -> int:
+        (byte,) = self.read(1)
+        return byte if byte < 128 else byte - 128 + 128 * self.number()
+
+    def string(self) -> bytes:
+        return self.read(self.number())
+
+    def checksums(self) -> list[tuple[bytes, bytes]]:
+        return [(self.read(2), self.string()) for _ in range(self.number())]
+
+    def chunk_refs(self) -> list[tuple[bytes, int, bytes]]:
+        return [(self.read(16), self.number(), self.read(32)) for _ in range(self.number())]
+
+    def skip_to_body_place(self) -> None:
+        _version = self.number(), self.read(16)
+        _owner = self.read(16) if self.number() else (self.read(16), self.number())
+        _modified, _size, _etag = self.number(), self.number(), self.string()
+        _headers, _metadata = ([(self.string(), self.string()) for _ in range(self.number())] for _ in range(2))
+        _checksums, _part_count = self.checksums(), self.number()
+
+
+def open_frames(data_key: bytes, salt: bytes, frames: bytes) -> bytes:
+    cipher, step = AESGCM(HKDF(SHA256(), 32, salt, b"ringfort frames").derive(data_key)), FRAME_BYTES + TAG_BYTES
+    starts = enumerate(range(0, len(frames), step))
+    return b"".join(cipher.decrypt(number.to_bytes(12, "big"), frames[at : at + step], None) for number, at in starts)
+
+
+def decrypt(disks: list[Path], key: bytes, unwrapped: bytes | None) -> Iterator[bytes]:
+    found, name = list(records(disks)), struct.pack("<H", len(key)) + key + b"\0"
+    chunks = {fields[:16]: payload for kind, fields, payload in found if kind == CHUNK}
+    rows = [(fields[12:36], fields[36:40], payload) for kind, fields, payload in found if kind == ROW and fields[56:] == name]
+    _ballot, state_len, row = max(rows, default=(b"", b"", b""))
+    state, inline = Postcard(row[1:]), row[int.from_bytes(state_len, "little") :]
+    if state.read(1) != b"\1":
+        sys.exit("these disks hold no such object")
+    state.skip_to_body_place()
+    place = state.number()
+    if place < SEALED_INLINE:
+        sys.exit("the object is not sealed")
+    refs = [] if place == SEALED_INLINE else state.chunk_refs()
+    if place == SEALED_CHUNKS:
+        _parts = [(state.number(), state.number(), state.checksums()) for _ in range(state.number())]
+    if place == SEALED_LISTED:
+        refs = Postcard(b"".join(chunks[chunk_id] for chunk_id, _, _ in refs)[1:]).chunk_refs()
+    data_key = unwrapped if state.number() else state.read(32)
+    if data_key is None:
+        sys.exit(f"pass --data-key after unwrapping this envelope: {state.string().hex()}")
+    yield open_frames(data_key, inline[:16], inline[16:])
+    for chunk_id, _, digest in refs:
+        salt, mac, stored = digest[:16], digest[16:28], chunks.get(chunk_id, b"")
+        if AESGCM(salt).encrypt(bytes(12), b"", stored)[:12] != mac:
+            sys.exit(f"chunk {chunk_id.hex()} is damaged, or on another disk")
+        yield open_frames(data_key, salt, stored)
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("key", help="the object's key, without its bucket")
+    parser.add_argument("disks", nargs="+", type=Path, help="folders with segment files")
+    parser.add_argument("--data-key", type=bytes.fromhex, help="in hexadecimal, for an object with server-side encryption")
+    args = parser.parse_args()
+    sys.stdout.buffer.writelines(decrypt(args.disks, args.key.encode(), args.data_key))
