@@ -31,6 +31,7 @@ mod read;
 mod read_repair;
 mod readiness;
 mod retry_budget;
+mod rewrite;
 #[cfg(test)]
 mod tests;
 mod types;
@@ -46,6 +47,7 @@ pub use clocks::ClockBounds;
 pub use jobs::JOB_REPORT_EVERY;
 pub use owners::Owned;
 pub use readiness::Readiness;
+pub use rewrite::{BodySwap, SwapOutcome};
 pub use types::*;
 pub use versions::{
     Edited, Missing, OlderVersion, REMOVALS_MAX, VersionEdit, behind_rows, is_untidy,

@@ -21,7 +21,7 @@ const GENERATIONS_MAX: usize = 4;
 pub enum Owned {
     /// The object exists, and these are its chunks; any other chunk of this owner is garbage.
     Chunks(HashSet<ChunkId>),
-    /// The upload is open: any of its chunks may still be used.
+    /// The upload is open, or a rewrite protects the owner: any of its chunks may still be used.
     OpenUpload,
     /// The key's value does not name the owner: not written yet, replaced, removed, or never written.
     Nothing,
@@ -101,6 +101,15 @@ impl Coordinator {
             }
             named.insert(owner, owned);
         }
+        // A swap during the search takes an owner out of its version, but the key retains it.
+        sought.retain(|owner| named.get(owner) == Some(&Owned::Nothing));
+        if !sought.is_empty() {
+            let row = RowKey::object(bucket.id, key.clone());
+            let read = self.read::<KeyState>(bucket, &row, false).await?;
+            let rewrites = read.state.unwrap_or_default().rewrites();
+            sought.retain(|owner| rewrites.protects(*owner));
+            named.extend(sought.into_iter().map(|owner| (owner, Owned::OpenUpload)));
+        }
         Ok(named)
     }
 
@@ -136,6 +145,7 @@ impl Coordinator {
             return Ok(Owned::Chunks(chunks.map(|chunk| chunk.id).collect()));
         }
         Ok(match owner {
+            _ if state.rewrites().protects(*owner) => Owned::OpenUpload,
             BodyOwner::Upload(id) if state.has_open(*id) => Owned::OpenUpload,
             BodyOwner::Upload(_) | BodyOwner::Operation(_) => Owned::Nothing,
         })

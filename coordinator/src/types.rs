@@ -134,7 +134,14 @@ impl RegisterState for KeyState {
             let extensions = state.head.iter().flat_map(|head| head.extensions.iter());
             extensions.map(|(_, bytes)| bytes.len()).sum::<usize>()
         };
+        let heads = self
+            .head
+            .as_ref()
+            .zip(before.and_then(|it| it.head.as_ref()));
+        // Rewrites must not use up the reserve that deletions need.
+        let is_rewritten = || heads.is_some_and(|(new, old)| new.body != old.body);
         is_new_head
+            || is_rewritten()
             || self.uploads.len() > uploads_before
             || labels(self) > before.map_or(0, labels)
     }

@@ -32,23 +32,7 @@ pub fn behind_rows<R>(
         && let Some(newest) = state.versions().newest
         && change.keeps == Some(newest.id)
     {
-        let mut kept = KeyState {
-            head: state.head.clone(),
-            ..KeyState::default()
-        };
-        kept.set_versions(Versions {
-            newest: Some(newest),
-            ..Versions::default()
-        });
-        kept.set_predecessor(state.predecessor());
-        rows.push(RowWrite {
-            row: row_key(key, newest.id),
-            state: kept.encode(),
-            body: match state.head {
-                Some(_) => InlineBody::Keep,
-                None => InlineBody::None,
-            },
-        });
+        rows.push(row_of_newest(key, state, newest));
     }
     rows.extend(change.drops.map(|id| tombstone(key, id)));
     if let (Some(before), Change::Write { state, .. }) = (seen.state, &mut write) {
@@ -70,7 +54,28 @@ pub fn behind_rows<R>(
     }
 }
 
-fn row_key(key: &RowKey, id: Ballot) -> RowKey {
+/// Copies the newest version of the value seen to its row.
+fn row_of_newest(key: &RowKey, state: &KeyState, newest: Version) -> RowWrite {
+    let mut kept = KeyState {
+        head: state.head.clone(),
+        ..KeyState::default()
+    };
+    kept.set_versions(Versions {
+        newest: Some(newest),
+        ..Versions::default()
+    });
+    kept.set_predecessor(state.predecessor());
+    RowWrite {
+        row: row_key(key, newest.id),
+        state: kept.encode(),
+        body: match state.head {
+            Some(_) => InlineBody::Keep,
+            None => InlineBody::None,
+        },
+    }
+}
+
+pub(crate) fn row_key(key: &RowKey, id: Ballot) -> RowKey {
     RowKey::object(key.bucket, key.key.row_of(id))
 }
 

@@ -3,7 +3,7 @@
 //! A method that needs a row which has not been read returns [`Missing`]. The caller passes that on with `?`, and is called again
 //! with a fresh edit once the row is there.
 
-use super::{row_key, tombstone};
+use super::{row_key, row_of_newest, tombstone};
 use crate::{Change, FoundRow, InlineBody, RowRead, RowWrite, Seen};
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
@@ -12,6 +12,7 @@ use ringfort_ring::register::versions::Versions;
 use ringfort_types::id::RowKey;
 use ringfort_types::locks::lock;
 use ringfort_types::manifest::{KeyState, ObjectHead};
+use ringfort_types::rewrites::Rewrites;
 use ringfort_types::versions::Predecessor;
 
 /// What has to be read before an edit can go on.
@@ -137,7 +138,7 @@ impl<'a> VersionEdit<'a> {
         Ok(version)
     }
 
-    /// Replaces the object of a version. `head` must describe the same inline body. Does nothing if the version is gone.
+    /// Replaces the object of a version. If `head` is inline, its body stays. Does nothing if the version is gone.
     ///
     /// # Errors
     /// Rows that have not been read. The inner error is the lock that forbids the change.
@@ -190,7 +191,7 @@ impl<'a> VersionEdit<'a> {
         let (promoted, predecessor) = if self.is_newest(id) {
             let next = self.second_newest()?.unwrap_or_default();
             let (promoted, predecessor) = (next.versions().newest, next.predecessor());
-            let body = promoted.map(|it| self.body_of(it.id)).transpose()?;
+            let body = promoted.map(|it| self.body_of(it.id, &next)).transpose()?;
             self.body = body.map_or(InlineBody::None, InlineBody::New);
             self.state.head = next.head;
             (promoted, predecessor)
@@ -249,6 +250,26 @@ impl<'a> VersionEdit<'a> {
     pub(super) fn tidy(&mut self) -> Result<(), Missing> {
         self.is_changed = true;
         self.copy_amendments(None)
+    }
+
+    /// As [`Self::tidy`], and if `id` is the newest version, overwrites the row that it has left. A tombstone would hide the version
+    /// from readers that still take it for an older one. The edit must change nothing else.
+    pub(crate) fn refresh_row(&mut self, id: Ballot) -> Result<(), Missing> {
+        if let Some(newest) = self.state.versions().newest.filter(|it| it.id == id) {
+            self.rows
+                .push(row_of_newest(self.context.key, &self.state, newest));
+        }
+        self.tidy()
+    }
+
+    /// Replaces the inline body of the newest version, to match its amended head.
+    pub(crate) fn set_inline_body(&mut self, body: Bytes) {
+        self.body = InlineBody::New(body);
+    }
+
+    pub(crate) fn set_rewrites(&mut self, rewrites: &Rewrites) {
+        self.state.set_rewrites(rewrites);
+        self.is_changed = true;
     }
 
     /// The write, or `None` if nothing has changed. Rows of versions that earlier proposals removed become tombstones.
@@ -313,13 +334,17 @@ impl<'a> VersionEdit<'a> {
         self.rows.push(RowWrite {
             row: row_key(self.context.key, id),
             state: version.encode(),
-            body: InlineBody::New(self.body_of(id)?),
+            body: InlineBody::New(self.body_of(id, version)?),
         });
         self.is_changed = true;
         Ok(())
     }
 
-    fn body_of(&self, id: Ballot) -> Result<Bytes, Missing> {
+    fn body_of(&self, id: Ballot, version: &KeyState) -> Result<Bytes, Missing> {
+        // A rewrite may have moved the body to chunks, which the row does not show yet.
+        if version.head.as_ref().is_some_and(|it| !it.body.is_inline()) {
+            return Ok(Bytes::new());
+        }
         let body = self.found(id).and_then(|row| row.body.clone());
         body.ok_or_else(|| Missing::Rows(vec![with_body(id)]))
     }

@@ -47,7 +47,12 @@ impl KeyState {
     pub fn resolve_row(&self, id: Ballot, row: Option<Self>) -> Option<Self> {
         let mut row = row.filter(|row| row.versions().newest.is_some() && self.counts_row(id))?;
         if let Some(head) = self.overrides().amendment(id) {
-            row.head = Some(Box::new(head.clone()));
+            // A rewrite may have replaced the row's inline body since this state was read. The row is then the newer of the two.
+            let is_outdated =
+                head.body.is_inline() && row.head.as_ref().is_some_and(|it| it.owner != head.owner);
+            if !is_outdated {
+                row.head = Some(Box::new(head.clone()));
+            }
         }
         Some(row)
     }

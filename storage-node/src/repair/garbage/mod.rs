@@ -10,6 +10,7 @@
 
 mod orphans;
 mod pass;
+mod rewrites;
 mod rules;
 #[cfg(test)]
 mod tests;

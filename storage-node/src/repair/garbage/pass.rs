@@ -300,7 +300,13 @@ impl Pass<'_> {
                 self.bury_key(&row).await;
             }
             Kind::Untidy { is_old } if has_turn => self.tidy_key(&row, is_old).await,
-            Kind::Part(_) | Kind::Key | Kind::Untidy { .. } | Kind::Unknown => {}
+            Kind::Rewriting if has_turn => {
+                if let Err(error) = self.finish_rewrites(&row).await {
+                    self.fail(&error);
+                }
+                self.tidy_key(&row, false).await;
+            }
+            Kind::Part(_) | Kind::Key | Kind::Rewriting | Kind::Untidy { .. } | Kind::Unknown => {}
         }
     }
 

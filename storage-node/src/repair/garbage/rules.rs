@@ -26,6 +26,8 @@ pub(super) enum Kind {
         /// Whether it is as old as a tombstone that may be dropped.
         is_old: bool,
     },
+    /// A key with an open rewrite or a retired body.
+    Rewriting,
     /// Must be left alone: this release cannot decode it.
     Unknown,
 }
@@ -49,6 +51,7 @@ pub(super) fn kind_of(
         },
         None => match KeyState::decode(state) {
             Ok(state) if state.is_collectable(now_ms) => Kind::Tombstone { is_old },
+            Ok(state) if !state.rewrites().is_empty() => Kind::Rewriting,
             Ok(state) if is_untidy(&state) => Kind::Untidy { is_old },
             Ok(_) => Kind::Key,
             Err(_) => Kind::Unknown,
@@ -96,6 +99,7 @@ pub(super) fn is_named_here(state: &KeyState, owner: &ChunkOwner, chunk: ChunkId
         return names_all || head.body.named_chunks().any(|named| named.id == chunk);
     }
     match owner.owner {
+        _ if state.rewrites().protects(owner.owner) => true,
         BodyOwner::Upload(upload) => state.has_open(upload),
         BodyOwner::Operation(_) => false,
     }

@@ -1,0 +1,143 @@
+//! Changes how a version is stored, and nothing that a client sees of it (DESIGN 4.21).
+//!
+//! To replace a body: [open](Coordinator::open_rewrite) a rewrite, store the chunks under its id, read them back,
+//! [swap](Coordinator::swap_body), and [release](Coordinator::release_retired) the old body. A new wrapped key needs only the swap.
+//! Garbage collection finishes or undoes whatever a crash leaves between these steps.
+
+mod release;
+mod swap;
+
+pub use swap::{BodySwap, SwapOutcome};
+
+use crate::{BucketRef, Change, Coordinator, Edited, InlineBody, Proposed, Seen, WriteError};
+use ringfort_ring::ballot::Ballot;
+use ringfort_types::id::{RowKey, UploadId};
+use ringfort_types::manifest::{BodyOwner, KeyState};
+use ringfort_types::rewrites::{OpenRewrite, Rewrites};
+
+impl Coordinator {
+    /// Opens a hidden upload for a version, and returns the owner of its chunks. `None`: too many old bodies of this key still wait
+    /// for a replica.
+    ///
+    /// # Errors
+    /// As [`Coordinator::propose`].
+    pub async fn open_rewrite(
+        &self,
+        bucket: BucketRef,
+        key: &RowKey,
+        version: Ballot,
+    ) -> Result<Option<BodyOwner>, WriteError> {
+        let id = UploadId(self.environment().random_id());
+        let begin = |rewrites: &mut Rewrites, renewed_ms| {
+            rewrites.begin(OpenRewrite {
+                id,
+                version,
+                renewed_ms,
+            });
+            rewrites.retired.len() < Rewrites::MAX
+        };
+        let is_open = self.update_rewrites(bucket, key, &begin).await?;
+        Ok(is_open.then_some(BodyOwner::Upload(id)))
+    }
+
+    /// Keeps a rewrite from expiring. Returns `false` if it has ended.
+    ///
+    /// # Errors
+    /// As [`Coordinator::propose`].
+    pub async fn renew_rewrite(
+        &self,
+        bucket: BucketRef,
+        key: &RowKey,
+        owner: BodyOwner,
+    ) -> Result<bool, WriteError> {
+        let renew = |rewrites: &mut Rewrites, renewed_ms| {
+            let Some(open) = rewrites.end(owner) else {
+                return false;
+            };
+            rewrites.begin(OpenRewrite { renewed_ms, ..open });
+            true
+        };
+        self.update_rewrites(bucket, key, &renew).await
+    }
+
+    /// Ends a rewrite, unless it has ended. Its chunks become orphans.
+    ///
+    /// # Errors
+    /// As [`Coordinator::propose`].
+    pub async fn abort_rewrite(
+        &self,
+        bucket: BucketRef,
+        key: &RowKey,
+        owner: BodyOwner,
+    ) -> Result<(), WriteError> {
+        let end = |rewrites: &mut Rewrites, _| rewrites.end(owner).is_some();
+        self.update_rewrites(bucket, key, &end).await.map(drop)
+    }
+
+    /// Ends the rewrites of a key that have not been renewed for `age_ms`. A wrong clock costs only their work.
+    ///
+    /// # Errors
+    /// As [`Coordinator::propose`].
+    pub async fn expire_rewrites(
+        &self,
+        bucket: BucketRef,
+        key: &RowKey,
+        age_ms: u64,
+    ) -> Result<(), WriteError> {
+        let expire = |rewrites: &mut Rewrites, now_ms| {
+            let before = rewrites.open.len();
+            rewrites.open.retain(|it| !it.is_expired(now_ms, age_ms));
+            rewrites.open.len() < before
+        };
+        self.update_rewrites(bucket, key, &expire).await.map(drop)
+    }
+
+    /// Swaps the storage half of a version's manifest, if it still has the old one. Object lock allows it.
+    ///
+    /// # Errors
+    /// As [`Coordinator::propose`]. The caller must then keep both bodies.
+    pub async fn swap_body(
+        &self,
+        bucket: BucketRef,
+        key: &RowKey,
+        swap: &BodySwap<'_>,
+    ) -> Result<SwapOutcome, WriteError> {
+        swap.check()
+            .map_err(|why| WriteError::Corrupt(why.to_owned()))?;
+        let edited = self.edit_versions(bucket, key, self.operation(None), |edit| swap.apply(edit));
+        match Box::pin(edited).await? {
+            Edited::Done(outcome) => Ok(outcome),
+            Edited::Repeated(_) => Err(WriteError::OutcomeUnknown(
+                "an earlier attempt was applied".to_owned(),
+            )),
+        }
+    }
+
+    /// Proposes what `update` makes of the rewrites at the replicas' time, if it returns `true`. Returns whether that was chosen.
+    async fn update_rewrites(
+        &self,
+        bucket: BucketRef,
+        key: &RowKey,
+        update: &(dyn Fn(&mut Rewrites, u64) -> bool + Sync),
+    ) -> Result<bool, WriteError> {
+        let decide = |seen: Seen<'_, KeyState>| {
+            let mut state = seen.state.cloned().unwrap_or_default();
+            let mut rewrites = state.rewrites();
+            if !update(
+                &mut rewrites,
+                seen.written_ms(self.environment().now_ms(), 0),
+            ) {
+                return Change::Refuse(());
+            }
+            state.set_rewrites(&rewrites);
+            Change::Write {
+                state,
+                body: InlineBody::Keep,
+                answer: Vec::new(),
+            }
+        };
+        let operation = self.operation(None);
+        let proposed = Box::pin(self.propose(bucket, key, &operation, decide)).await?;
+        Ok(!matches!(proposed, Proposed::Refused(())))
+    }
+}

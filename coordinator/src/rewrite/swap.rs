@@ -1,0 +1,101 @@
+//! Decides a swap on the value that its proposal has found. Pure.
+
+use crate::{Missing, VersionEdit};
+use bytes::Bytes;
+use ringfort_types::manifest::ObjectHead;
+use ringfort_types::rewrites::{RetiredBody, Rewrites};
+use std::collections::HashSet;
+
+/// Another way to store a version. It either keeps the owner and all stored bytes, or has a new owner and none of the old chunks.
+#[derive(Debug)]
+pub struct BodySwap<'a> {
+    /// The version as the rewrite has read it.
+    pub old: &'a ObjectHead,
+    /// Its replacement. Only the storage half counts: tags and locks may have changed meanwhile.
+    pub new: &'a ObjectHead,
+    /// The inline body that comes with a new owner. Only the newest version can get one.
+    pub inline: Bytes,
+}
+
+/// How a swap ended. Unless it is `Swapped`, nothing will ever refer to the new body.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SwapOutcome {
+    /// The version has the new body.
+    Swapped,
+    /// The version is gone or stored differently, or the rewrite has ended. Read the version again.
+    Outdated,
+    /// Too many old bodies of this key still wait for a replica.
+    Backlogged,
+}
+
+impl BodySwap<'_> {
+    fn keeps_bytes(&self) -> bool {
+        self.new.owner == self.old.owner
+    }
+
+    /// A chunk names its owner for life, so a version that mixed two owners' chunks would lose some to garbage collection.
+    pub(super) fn check(&self) -> Result<(), &'static str> {
+        let ids = |head: &ObjectHead| -> HashSet<_> {
+            head.body.named_chunks().map(|it| it.id).collect()
+        };
+        let is_valid = if self.keeps_bytes() {
+            ids(self.new) == ids(self.old) && self.new.inline_len() == self.old.inline_len()
+        } else {
+            ids(self.new).is_disjoint(&ids(self.old))
+        };
+        is_valid
+            .then_some(())
+            .ok_or("a rewrite must replace all chunks, or keep all with their owner")
+    }
+
+    pub(super) fn apply(&self, edit: &mut VersionEdit<'_>) -> Result<SwapOutcome, Missing> {
+        let version = self.old.version;
+        edit.prefetch_to_amend(version)?;
+        let Some(current) = edit.version(version)?.and_then(|state| state.head) else {
+            return Ok(SwapOutcome::Outdated);
+        };
+        // A repeated swap must not tell its caller to delete the chunks that the version has now.
+        if !self.keeps_bytes() && current.owner == self.new.owner {
+            return Ok(SwapOutcome::Swapped);
+        }
+        if (current.owner, &current.body) != (self.old.owner, &self.old.body) {
+            return Ok(SwapOutcome::Outdated);
+        }
+        let mut rewrites = edit.state().rewrites();
+        if !self.keeps_bytes() {
+            let was_open = rewrites
+                .end(self.new.owner)
+                .is_some_and(|it| it.version == version);
+            // An amendment cannot carry an inline body, and the chunks of a rewrite that has ended may be gone.
+            let is_possible = if self.new.body.is_inline() {
+                edit.is_newest(version)
+            } else {
+                was_open
+            };
+            if !is_possible {
+                return Ok(SwapOutcome::Outdated);
+            }
+            if rewrites.retired.len() >= Rewrites::MAX {
+                return Ok(SwapOutcome::Backlogged);
+            }
+            rewrites.retired.push(RetiredBody {
+                version,
+                owner: self.old.owner,
+            });
+        }
+        let head = ObjectHead {
+            owner: self.new.owner,
+            body: self.new.body.clone(),
+            checksums: self.new.checksums.clone(),
+            ..*current
+        };
+        if edit.amend(version, head)?.is_err() {
+            return Ok(SwapOutcome::Outdated);
+        }
+        if !self.keeps_bytes() && edit.is_newest(version) {
+            edit.set_inline_body(self.inline.clone());
+        }
+        edit.set_rewrites(&rewrites);
+        Ok(SwapOutcome::Swapped)
+    }
+}
