@@ -6,7 +6,7 @@ use crate::rate_limits::RateLimits;
 use ringfort_access::IdentityService;
 use ringfort_catalog::Catalog;
 use ringfort_coordinator::Coordinator;
-use ringfort_objects::quota::Quotas;
+use ringfort_objects::Objects;
 use ringfort_s3::sigv4::Verifier;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, watch};
@@ -15,7 +15,7 @@ use tokio::sync::{Semaphore, watch};
 pub struct Gateway {
     coordinator: Arc<Coordinator>,
     catalog: Catalog,
-    quotas: Arc<Quotas>,
+    objects: Objects,
     rate_limits: Arc<RateLimits>,
     identities: Arc<IdentityService>,
     config: GatewayConfig,
@@ -41,7 +41,7 @@ impl Gateway {
         }
         let catalog = Catalog::new(Arc::clone(&coordinator), &config.region);
         Arc::new(Self {
-            quotas: Quotas::new(catalog.clone()),
+            objects: Objects::new(catalog.clone()).with_lifecycle_day(config.lifecycle_day),
             rate_limits: Arc::new(RateLimits::new(config.requests_max)),
             identities: IdentityService::new(
                 catalog.clone(),
@@ -66,7 +66,7 @@ impl Gateway {
         Arc::new(Self {
             coordinator: Arc::clone(&self.coordinator),
             catalog: self.catalog.clone(),
-            quotas: Arc::clone(&self.quotas),
+            objects: self.objects.clone(),
             rate_limits: Arc::clone(&self.rate_limits),
             identities: Arc::clone(&self.identities),
             config: GatewayConfig {
@@ -109,9 +109,10 @@ impl Gateway {
         &self.catalog
     }
 
-    /// How much more buckets and accounts may hold.
-    pub(crate) fn quotas(&self) -> &Arc<Quotas> {
-        &self.quotas
+    /// The object layer.
+    #[must_use]
+    pub fn objects(&self) -> &Objects {
+        &self.objects
     }
 
     /// The limits on requests and bytes per second.

@@ -1,6 +1,39 @@
 //! The object layer: what S3 does to objects, without HTTP.
+//!
+//! [`Objects::object`] gives an [`Actor`] a handle for one key. Every change goes through [`ObjectHandle::commit`] or, for
+//! existing versions, [`ObjectHandle::commit_edit`]. Every body goes through `body`. The caller authorizes.
 
+mod actor;
+mod body;
+mod cleanup;
+mod commit;
+mod delete;
+mod get;
+mod handle;
+mod invocation;
 pub mod lifecycle;
+pub mod limits;
 pub mod metrics;
+pub mod multipart;
+mod mutation;
+mod put;
 pub mod quota;
+mod receipt;
+mod relabel;
+#[cfg(test)]
+mod tests;
 pub mod verify;
+
+pub use actor::{Actor, RetryStatus, System};
+pub use body::{BodySource, BodyTransfer, WrittenBody};
+pub use commit::{CommitOutcome, CommitResult, Mutation, PendingChunks, Round};
+pub use delete::{DeleteResult, VersionRemoval};
+pub use get::ObjectVersion;
+pub use handle::{ObjectHandle, Objects};
+pub use invocation::Invocation;
+pub use mutation::{KeyMutation, NewObject, RemovalFilter};
+pub use put::{PutOptions, SourceObject};
+pub use receipt::{PutResult, WriteReceipt};
+
+/// How many times an operation starts over because its bucket or its key changed under it.
+pub const ATTEMPTS_MAX: usize = 6;

@@ -1,4 +1,4 @@
-//! A request's body: read with a timeout, verified off the async threads, stored with backpressure.
+//! A request's body: read with a timeout and at the pace of its rate limits.
 
 use super::form::FormFile;
 use crate::config::GatewayConfig;
@@ -8,22 +8,13 @@ use futures_util::StreamExt as _;
 use http_body_util::BodyExt as _;
 use hyper::body::Body as _;
 use ringfort_catalog::failure::OperationError;
-use ringfort_coordinator::{BodyStream, BodyWriter};
-use ringfort_s3::checksum::ChecksumAlgorithm;
-use ringfort_s3::checksum_headers::RequestChecksums;
+use ringfort_objects::BodySource;
 use ringfort_s3::error::{ErrorCode, S3Error};
-use ringfort_s3::payload::{BodyDigests, BodyExpectation, BodyVerifier, PayloadReader};
-use ringfort_wire::blocking::spawn_blocking;
+use ringfort_s3::payload::PayloadReader;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::task::JoinHandle;
 use tokio::time::Instant;
-
-/// Bodies up to this size are hashed by the task that reads them; longer ones on other threads.
-const HASHED_HERE_MAX: u64 = 256 * 1024;
-/// How much another thread hashes in one call.
-const PIECE_BYTES: usize = 512 * 1024;
 
 /// How much of a body has been read, shared with the code that answers.
 #[derive(Default)]
@@ -50,6 +41,8 @@ pub(crate) struct Incoming {
     progress: Arc<Progress>,
     patience: Patience,
     pace: Pace,
+    /// Whether an operation has begun to store it, and so cannot start over.
+    pub(crate) is_consumed: bool,
     /// For a form: its file, which alone counts as the body.
     pub(super) file: Option<FormFile>,
 }
@@ -105,6 +98,7 @@ impl Incoming {
                 window_bytes: 0,
             },
             pace: Pace::default(),
+            is_consumed: false,
             file: None,
         };
         (incoming, progress)
@@ -205,177 +199,11 @@ impl Incoming {
     }
 }
 
-/// Where a body comes from.
-pub(crate) trait Source: Send {
-    /// The next bytes; `None` at the end.
-    fn next_bytes(&mut self) -> impl Future<Output = Result<Option<Bytes>, OperationError>> + Send;
-}
-
-impl Source for Incoming {
+impl BodySource for Incoming {
     async fn next_bytes(&mut self) -> Result<Option<Bytes>, OperationError> {
+        self.is_consumed = true;
         Ok(self.next_of_file().await?)
     }
-}
-
-/// An object's bytes as the source of a copy.
-pub(crate) struct Stored(pub(crate) BodyStream);
-
-impl Source for Stored {
-    async fn next_bytes(&mut self) -> Result<Option<Bytes>, OperationError> {
-        Ok(self.0.next().await.transpose()?)
-    }
-}
-
-/// Turns raw bytes into data and digests.
-pub(crate) trait Digester: Send + 'static {
-    /// How many bytes of data to expect.
-    fn length(&self) -> u64;
-    /// Accepts raw bytes, and appends the data in them.
-    fn push(&mut self, raw: Bytes, data: &mut Vec<Bytes>) -> Result<(), S3Error>;
-    /// Verifies the whole body.
-    fn finish(self) -> Result<BodyDigests, S3Error>;
-}
-
-impl Digester for PayloadReader {
-    fn length(&self) -> u64 {
-        Self::length(self)
-    }
-
-    fn push(&mut self, raw: Bytes, data: &mut Vec<Bytes>) -> Result<(), S3Error> {
-        Self::push(self, raw, data)
-    }
-
-    fn finish(self) -> Result<BodyDigests, S3Error> {
-        Self::finish(self)
-    }
-}
-
-/// Computes the digests of bytes that are already stored: the source of a copy.
-pub(crate) struct Copied {
-    length: u64,
-    verifier: BodyVerifier,
-}
-
-impl Copied {
-    /// For `length` bytes, with this checksum.
-    pub(crate) fn new(length: u64, checksum: ChecksumAlgorithm) -> Self {
-        let expectation = BodyExpectation {
-            length,
-            sha256: None,
-            checksums: RequestChecksums::default(),
-            default_checksum: Some(checksum),
-        };
-        Self {
-            length,
-            verifier: BodyVerifier::new(expectation),
-        }
-    }
-}
-
-impl Digester for Copied {
-    fn length(&self) -> u64 {
-        self.length
-    }
-
-    fn push(&mut self, raw: Bytes, data: &mut Vec<Bytes>) -> Result<(), S3Error> {
-        self.verifier.update(&raw)?;
-        data.push(raw);
-        Ok(())
-    }
-
-    fn finish(self) -> Result<BodyDigests, S3Error> {
-        self.verifier.finish(None)
-    }
-}
-
-/// Reads a whole body into the writer, verifying it on the way. Nothing takes effect until this succeeds.
-///
-/// # Errors
-/// Any error from reading, verifying or storing. Anything already stored is discarded with the writer.
-pub(crate) async fn pump(
-    source: impl Source,
-    digester: impl Digester,
-    writer: &mut BodyWriter,
-) -> Result<BodyDigests, OperationError> {
-    writer.expect(digester.length());
-    if digester.length() <= HASHED_HERE_MAX {
-        pump_here(source, digester, writer).await
-    } else {
-        pump_beside(source, digester, writer).await
-    }
-}
-
-async fn pump_here(
-    mut source: impl Source,
-    mut digester: impl Digester,
-    writer: &mut BodyWriter,
-) -> Result<BodyDigests, OperationError> {
-    let mut data = Vec::new();
-    while let Some(raw) = source.next_bytes().await? {
-        digester.push(raw, &mut data)?;
-        for piece in data.drain(..) {
-            writer.push(piece).await?;
-        }
-    }
-    Ok(digester.finish()?)
-}
-
-/// The next pieces: at least [`PIECE_BYTES`] except for the last; empty at the end.
-async fn next_piece(source: &mut impl Source) -> Result<Vec<Bytes>, OperationError> {
-    let mut piece = Vec::new();
-    let mut bytes = 0;
-    while bytes < PIECE_BYTES {
-        let Some(data) = source.next_bytes().await? else {
-            break;
-        };
-        bytes += data.len();
-        piece.push(data);
-    }
-    Ok(piece)
-}
-
-type Hashing<D> = JoinHandle<(D, Result<Vec<Bytes>, S3Error>)>;
-
-/// While one piece is hashed, the next is read and the previous one is stored.
-async fn pump_beside<D: Digester>(
-    mut source: impl Source,
-    digester: D,
-    writer: &mut BodyWriter,
-) -> Result<BodyDigests, OperationError> {
-    let mut idle = Some(digester);
-    let mut hashing: Option<Hashing<D>> = None;
-    loop {
-        let raw = next_piece(&mut source).await?;
-        let mut ready = Vec::new();
-        if let Some(task) = hashing.take() {
-            let (back, data) = task.await.map_err(|error| hashing_ended(&error))?;
-            ready = data?;
-            idle = Some(back);
-        }
-        let is_over = raw.is_empty();
-        if !is_over && let Some(mut digester) = idle.take() {
-            hashing = Some(spawn_blocking(move || {
-                let mut data = Vec::with_capacity(raw.len());
-                let pushed = raw
-                    .into_iter()
-                    .try_for_each(|bytes| digester.push(bytes, &mut data));
-                (digester, pushed.map(|()| data))
-            }));
-        }
-        for piece in ready {
-            writer.push(piece).await?;
-        }
-        if is_over {
-            break;
-        }
-    }
-    let digester = idle.ok_or(ErrorCode::InternalError)?;
-    Ok(digester.finish()?)
-}
-
-fn hashing_ended(error: &tokio::task::JoinError) -> S3Error {
-    tracing::error!(%error, "cannot hash a body");
-    ErrorCode::InternalError.into()
 }
 
 #[cfg(test)]

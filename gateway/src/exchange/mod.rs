@@ -10,7 +10,7 @@ mod throttle;
 mod work;
 
 pub(crate) use answer::{Response, ResponseBody, empty, xml};
-pub(crate) use body::{Copied, Incoming, Progress, Stored, pump};
+pub(crate) use body::{Incoming, Progress};
 pub(crate) use lasting::KeepAliveBody;
 pub(crate) use throttle::throttle;
 pub(crate) use work::{JUDGED_WITHIN, MOMENT, Made, Waiting, Work, WorkRegistry, caught};

@@ -1,11 +1,11 @@
 //! Applies lifecycle rules. Every gateway polls for work; one of them processes each bucket once a day.
 //!
 //! - `survey` finds what the rules will remove, without changing anything. Previews use it too;
-//! - [`expire`](crate::ops::Expiry) checks each finding again and removes it;
+//! - [`expire`](ringfort_objects::lifecycle::Expiry) checks each finding again and removes it;
 //! - [the catalog](ringfort_catalog::LifecycleJob) records who has the job and its progress, so that another gateway can resume it.
 
 use crate::metrics;
-use crate::ops::Expiry;
+use ringfort_objects::lifecycle::Expiry;
 use crate::state::Gateway;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -207,8 +207,7 @@ impl<'a> Worker<'a> {
         found: Vec<ExpiryCandidate>,
         removed: &mut Removed,
     ) -> Result<(), Interrupted> {
-        let expiry = Expiry {
-            coordinator: self.gateway.coordinator(),
+        let expiry = Expiry { objects: self.gateway.objects(),self.gateway.coordinator(),
             bucket: survey.bucket,
             lifecycle: survey.lifecycle,
             day: self.day,

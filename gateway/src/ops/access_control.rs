@@ -5,8 +5,6 @@
 //! refused, as on S3.
 
 use super::RequestContext;
-use super::invocation::Invocation;
-use super::relabel::relabel;
 use crate::exchange::{Response, empty, xml};
 use bytes::Bytes;
 use http::StatusCode;
@@ -15,7 +13,6 @@ use ringfort_catalog::{AccessKey, Bucket};
 use ringfort_s3::access_list::{CANNED, CannedAcl, RequestedAcl, no_access_list, of_new_object};
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::error::{ErrorCode, S3Error};
-use ringfort_s3::names::VersionId;
 use ringfort_s3::operation::Operation;
 use ringfort_s3::xml::access_control::{read_access_control, write_access_control};
 use ringfort_types::access_list::{AccessList, set_access_list};
@@ -63,9 +60,11 @@ pub(super) async fn put_object_acl(
         return Ok(empty(StatusCode::OK));
     };
     let named = call.routed.version.as_ref();
-    let invocation = Invocation::of(call, bucket, call.object_key()?)
-        .with(named.map_or("", VersionId::as_str).as_bytes())
-        .with(format!("{asked:?}").as_bytes())
+    let object = call.object(bucket)?;
+    let invocation = object
+        .invocation()
+        .with_version(named)
+        .with_acl(&asked)
         .digest();
     let target = call.target();
     let context = call.context(bucket, &target, None).await?;
@@ -77,8 +76,10 @@ pub(super) async fn put_object_acl(
         set_access_list(&mut head.extensions, &list, &bucket.owner);
         Ok(list != before)
     };
-    let changed = relabel(call, bucket, &WriteCondition::None, invocation, change).await?;
-    call.note_change_of(bucket, call.object_key()?, &changed, &asked.to_string());
+    let changed = object
+        .relabel(named, &WriteCondition::None, invocation, change)
+        .await?;
+    call.note_change_of(bucket, object.key, &changed, &asked.to_string());
     Ok(empty(StatusCode::OK))
 }
 

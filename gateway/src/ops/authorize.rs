@@ -3,12 +3,11 @@
 //! Rare branches are boxed, to keep their state out of the future of every request.
 
 use super::RequestContext;
-use super::versions::find_version;
 use futures_util::FutureExt as _;
-use ringfort_access::authorization::identity::{self, IdentityDecision};
+use ringfort_access::authorization::identity::IdentityDecision;
 use ringfort_access::authorization::{
     AccessList, AccessRequest, Decision, Permission, RequestFacts, add_condition, add_parameters,
-    add_request_tags, decide, needed, request_to,
+    add_request_tags, decide, identity, needed, request_to,
 };
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{AccessKey, Bucket, Role};
@@ -349,8 +348,8 @@ impl RequestContext {
         if let Some(head) = found {
             add_existing_tags(&mut context, head);
         } else if let Some(key) = target.key {
-            let found = find_version(self, bucket, key, target.version, false);
-            match found.boxed().await {
+            let object = self.gateway.objects().object(self, bucket, key);
+            match object.find(target.version, false).boxed().await {
                 Ok(found) => add_existing_tags(&mut context, &found.head),
                 // There is no object, so there are no tags to check.
                 Err(OperationError::Refused(_)) => {}

@@ -2,17 +2,16 @@
 //!
 //! Each entry is a separate deletion with its own condition and outcome; a failure does not stop the others.
 
-use super::delete_object::{Deleted, delete};
-use super::delete_version::{Removal, delete_versions};
-use super::{ATTEMPTS_MAX, RequestContext};
+use super::RequestContext;
 use crate::exchange::{Response, xml};
 use crate::rate_limits::Pace;
 use bytes::Bytes;
-use futures_util::FutureExt as _;
-use futures_util::stream::{self, StreamExt as _};
+use futures_util::stream::StreamExt as _;
+use futures_util::{FutureExt as _, stream};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::{OperationError, refusal};
 use ringfort_coordinator::REMOVALS_MAX;
+use ringfort_objects::{ATTEMPTS_MAX, Actor, DeleteResult, VersionRemoval};
 use ringfort_s3::checksum_headers::RequestChecksums;
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::error::{ErrorCode, S3Error};
@@ -27,6 +26,12 @@ use tokio::sync::OnceCell;
 
 /// How many keys are in flight at once. Their requests to a node are sent and committed together.
 const AT_ONCE: usize = 100;
+
+/// Acts for one entry. It has no invocation, because two entries of one request could not be told apart, and it starts over if
+/// the bucket changes.
+struct BatchEntry;
+
+impl Actor for BatchEntry {}
 
 /// Removes every object named.
 pub(super) async fn delete_objects(
@@ -123,7 +128,7 @@ async fn delete_together(
     call: &RequestContext,
     bucket: &Arc<Bucket>,
     entries: &[DeleteEntry],
-) -> Vec<Result<Deleted, OperationError>> {
+) -> Vec<Result<DeleteResult, OperationError>> {
     let (mut removals, mut results) = (Vec::new(), Vec::new());
     let ([first, _, ..], Versioning::Enabled | Versioning::Suspended) =
         (entries, bucket.versioning)
@@ -141,16 +146,24 @@ async fn delete_together(
         if version.is_foreign() || call.authorize(bucket, &target).await.is_err() {
             break;
         }
-        removals.push(Removal { version, condition });
+        removals.push(VersionRemoval { version, condition });
     }
+    let object = call.gateway.objects().object(&BatchEntry, bucket, &key);
     while let rest @ [_, ..] = &removals[results.len()..] {
-        match delete_versions(call, bucket, &key, rest, None).await {
-            Ok(outcomes) => results.extend(rest.iter().zip(outcomes).map(|(removal, outcome)| {
-                Ok(Deleted {
-                    version: Some(removal.version.clone()),
-                    is_marker: outcome?.is_marker,
-                })
-            })),
+        match object
+            .delete_versions(rest, call.parameters.bypasses_governance)
+            .await
+        {
+            Ok(outcomes) => {
+                for deleted in outcomes.iter().flatten() {
+                    call.audit_bypass(object, deleted);
+                }
+                results.extend(
+                    outcomes
+                        .into_iter()
+                        .map(|it| it.map_err(OperationError::from)),
+                );
+            }
             // Nothing was written, and the reason may not apply to all entries.
             Err(OperationError::BucketChanged | OperationError::Refused(_)) => break,
             Err(failure) => results.extend(rest.iter().map(|_| Err(failure.clone()))),
@@ -167,7 +180,7 @@ fn outcome(
     call: &RequestContext,
     bucket: &Bucket,
     entry: DeleteEntry,
-    result: Result<Deleted, OperationError>,
+    result: Result<DeleteResult, OperationError>,
 ) -> Result<DeleteOutcome, OperationError> {
     let result = match result {
         Err(OperationError::BucketChanged) => return Err(OperationError::BucketChanged),
@@ -197,7 +210,7 @@ async fn delete_entry(
     bucket: &Arc<Bucket>,
     fresh: &Fresh,
     entry: &DeleteEntry,
-) -> Result<Deleted, OperationError> {
+) -> Result<DeleteResult, OperationError> {
     let key = entry.object_key()?;
     let condition = condition_of(entry)?;
     let version = entry.version()?;
@@ -212,10 +225,18 @@ async fn delete_entry(
         }
     };
     for _ in 0..ATTEMPTS_MAX {
-        // Without an entry number of the client's own, two entries of one invocation could not be told apart.
-        let failure = match delete(call, &bucket, &key, version.as_ref(), &condition, None).await {
+        let object = call.gateway.objects().object(&BatchEntry, &bucket, &key);
+        let deleting = object.delete(
+            version.as_ref(),
+            &condition,
+            call.parameters.bypasses_governance,
+        );
+        let failure = match deleting.await {
             Err(failure) => failure,
-            done => return done,
+            Ok(deleted) => {
+                call.audit_bypass(object, &deleted);
+                return Ok(deleted);
+            }
         };
         match call.confirm_failure(&bucket, failure).await {
             // Other entries are done and must not be repeated.

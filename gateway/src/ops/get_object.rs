@@ -5,21 +5,21 @@
 
 use super::expiration::put_expiration;
 use super::object_answer::{modified, write_checksums, write_not_modified, write_object};
-use super::{RequestContext, checksums, put_header};
+use super::{RequestContext, put_header};
 use crate::exchange::{Response, ResponseBody, empty};
-use futures_util::{StreamExt as _, stream};
 use http::header::{CONTENT_LENGTH, HeaderValue, RANGE};
 use http::{HeaderMap, StatusCode};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
-use ringfort_coordinator::BodyStream;
 use ringfort_s3::condition::{ReadCondition, ReadVerdict, evaluate_read, failed, range_counts};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::etag::ETag;
+use ringfort_s3::expiration::expiration_text;
 use ringfort_s3::headers::ResponseOverrides;
 use ringfort_s3::operation::Operation;
 use ringfort_s3::paging::part_number;
 use ringfort_s3::range::{Extent, resolve_range};
+use ringfort_s3::stored_checksums;
 use ringfort_types::manifest::{ObjectHead, PartSummary, StoredChecksum};
 use std::ops::Range;
 
@@ -55,6 +55,7 @@ pub(super) async fn get_object(
         )
         .into());
     }
+    let object = call.object(bucket)?;
     let found = call.find(bucket, is_get).await?;
     let head = &found.head;
     match evaluate_read(
@@ -73,23 +74,15 @@ pub(super) async fn get_object(
     }
     let selected = match part {
         Some(number) if head.part_count > 0 => {
-            let list = Box::pin(call.coordinator().body_list(&head.body)).await?;
-            select_part(head, &list.parts, number)?
+            select_part(head, &object.parts_of(&found).await?, number)?
         }
         Some(number) => select_only_part(head, number)?,
         None => select_range(head, range_of(call.headers(), head))?,
     };
     let length = selected.bytes.end - selected.bytes.start;
     let body = if is_get && length > 0 {
-        let body = call.coordinator().read_body(
-            bucket.reference,
-            &found.row,
-            head,
-            found.body.clone(),
-            selected.bytes.clone(),
-        );
         ResponseBody::Stream {
-            stream: await_first_bytes(body).await?,
+            stream: object.read(&found, selected.bytes.clone()).await?,
             left: length,
         }
     } else {
@@ -101,8 +94,9 @@ pub(super) async fn get_object(
     call.put_found_version(bucket, &found, answer.headers_mut());
     // As on S3, omitted if a version is named, even the newest.
     if call.routed.version.is_none() {
-        let head = &found.head;
-        let expiration = call.expiration(bucket, (head.size, &head.extensions), head.modified_ms);
+        let expiration = object
+            .expiration(head, head.modified_ms)
+            .map(expiration_text);
         put_expiration(expiration.as_deref(), answer.headers_mut());
     }
     Ok(answer)
@@ -156,7 +150,7 @@ fn respond(
         put_header(
             headers,
             CHECKSUM_TYPE,
-            checksums::to_type(object.is_composite).name(),
+            stored_checksums::to_type(object.is_composite).name(),
         );
     }
     answer
@@ -230,15 +224,6 @@ fn part_out_of_range(head: &ObjectHead, number: u16) -> S3Error {
     S3Error::new(ErrorCode::InvalidPartNumber)
         .with_extra("PartNumberRequested", number.to_string())
         .with_extra("ActualPartCount", head.part_count.max(1).to_string())
-}
-
-/// Waits for the first bytes, then returns the stream.
-pub(super) async fn await_first_bytes(mut body: BodyStream) -> Result<BodyStream, OperationError> {
-    match body.next().await {
-        Some(Ok(first)) => Ok(Box::pin(stream::iter([Ok(first)]).chain(body))),
-        Some(Err(error)) => Err(error.into()),
-        None => Ok(body),
-    }
 }
 
 #[cfg(test)]

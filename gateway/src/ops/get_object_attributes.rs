@@ -1,12 +1,13 @@
 //! GetObjectAttributes (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_GetObjectAttributes.html>).
 
-use super::{RequestContext, checksums, put_header};
+use super::{RequestContext, put_header};
 use crate::exchange::{Response, xml};
 use http::HeaderMap;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_s3::error::S3Error;
 use ringfort_s3::paging::PAGE_MAX;
+use ringfort_s3::stored_checksums;
 use ringfort_s3::time::http_date;
 use ringfort_s3::xml::write_object::{
     AttributesPart, AttributesParts, ObjectAttributes, RequestedAttributes, object_attributes,
@@ -27,10 +28,10 @@ pub(super) async fn get_object_attributes(
     let found = call.find(bucket, false).await?;
     let head = &found.head;
     let parts = if wanted.parts && head.part_count > 0 {
-        let list = call.coordinator().body_list(&head.body).await?;
+        let parts = call.object(bucket)?.parts_of(&found).await?;
         Some(page(
             head,
-            list.parts,
+            parts,
             u16::try_from(marker).unwrap_or(u16::MAX),
             parts_max,
         ))
@@ -40,7 +41,7 @@ pub(super) async fn get_object_attributes(
     let attributes = ObjectAttributes {
         etag: head.etag.clone(),
         // S3 appends the part count to a composite checksum everywhere but here.
-        checksums: checksums::to_document(&head.checksums, 0),
+        checksums: stored_checksums::to_document(&head.checksums, 0),
         parts,
         storage_class: labels::storage_class(&head.extensions).map(str::to_owned),
         size_bytes: head.size,
@@ -73,7 +74,7 @@ fn page(
         .map(|(number, part)| AttributesPart {
             number,
             size_bytes: part.size,
-            checksums: checksums::to_document(&part.checksums, 0),
+            checksums: stored_checksums::to_document(&part.checksums, 0),
         })
         .collect();
     AttributesParts {

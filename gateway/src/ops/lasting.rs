@@ -8,7 +8,6 @@
 //! The work runs in its own task. An SDK's retry with the same invocation id waits for that same work. Without an id, the work
 //! stops when its client disconnects, because a retry would start it over.
 
-use super::invocation::Invocation;
 use super::{RequestContext, act_on, client_error};
 use crate::exchange::{
     JUDGED_WITHIN, KeepAliveBody, MOMENT, Made, Response, ResponseBody, Waiting, caught, xml,
@@ -53,7 +52,7 @@ pub(super) async fn answer(
     document: Bytes,
 ) -> Result<Response, S3Error> {
     let began = Instant::now();
-    let invocation = Invocation::of_request(call, &bucket, &document).digest();
+    let invocation = call.request_digest(&bucket, &document);
     let limit = held_back(call.routed.operation, bucket.versioning);
     let own = Arc::clone(call);
     let run = async move {

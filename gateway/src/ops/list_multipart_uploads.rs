@@ -4,13 +4,14 @@
 //! opened or ended in between.
 
 use super::list_position::after_marker;
-use super::{RequestContext, checksums, owner};
+use super::{RequestContext, owner};
 use crate::exchange::{Response, xml};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{ListQuery, Listed, ReadError};
 use ringfort_s3::error::S3Error;
 use ringfort_s3::paging::{encodes_url, max_uploads};
+use ringfort_s3::stored_checksums;
 use ringfort_s3::xml::write_multipart::{
     ListMultipartUploads, ListedUpload, list_multipart_uploads as write_uploads,
 };
@@ -145,8 +146,8 @@ fn to_rows(entries: Vec<Listed>, key_marker: &str, id_marker: Option<UploadId>) 
 fn listed(bucket: &Bucket, key: String, upload: UploadSummary) -> ListedUpload {
     let named = upload.checksum.map(|(kind, is_composite)| {
         (
-            checksums::to_algorithm(kind).name(),
-            checksums::to_type(is_composite).name(),
+            stored_checksums::to_algorithm(kind).name(),
+            stored_checksums::to_type(is_composite).name(),
         )
     });
     ListedUpload {
@@ -168,6 +169,7 @@ fn listed(bucket: &Bucket, key: String, upload: UploadSummary) -> ListedUpload {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
+    use ringfort_catalog::testing::key;
 
     fn upload(n: u8) -> UploadSummary {
         UploadSummary {

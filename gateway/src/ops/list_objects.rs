@@ -1,16 +1,16 @@
 //! ListObjects and ListObjectsV2 (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListObjectsV2.html>).
 
 use super::list_position::{after_key, after_marker, from_payload, to_payload};
-use super::{RequestContext, checksums, owner};
+use super::{RequestContext, owner};
 use crate::exchange::{Response, xml};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{ListQuery, Listed};
 use ringfort_s3::paging::{encodes_url, fetches_owner};
-use ringfort_s3::token;
 use ringfort_s3::xml::write_list::{
     ListPage, ListV2, ListedObject, list_objects as write_v1, list_objects_v2 as write_v2,
 };
+use ringfort_s3::{stored_checksums, token};
 use ringfort_wire::message::{After, ListWhat, ObjectSummary};
 
 /// Version 1: from `marker`.
@@ -171,12 +171,12 @@ pub(super) fn listed(
         checksum_algorithms: summary
             .checksums
             .iter()
-            .map(|(kind, _)| checksums::to_algorithm(*kind).name())
+            .map(|(kind, _)| stored_checksums::to_algorithm(*kind).name())
             .collect(),
         checksum_type: summary
             .checksums
             .first()
-            .map(|(_, is_composite)| checksums::to_type(*is_composite).name()),
+            .map(|(_, is_composite)| stored_checksums::to_type(*is_composite).name()),
         storage_class: summary.storage_class,
         owner: shows_owner.then(|| owner(account)),
     }

@@ -1,12 +1,13 @@
 //! ListParts (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListParts.html>).
 
-use super::{RequestContext, checksums, owner};
+use super::expiration::put_abort_date;
+use super::{RequestContext, owner};
 use crate::exchange::{Response, xml};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
-use ringfort_coordinator::UploadRef;
 use ringfort_s3::etag::ETag;
 use ringfort_s3::paging::{encodes_url, max_parts, part_number_marker};
+use ringfort_s3::stored_checksums;
 use ringfort_s3::xml::write_multipart::{ListParts, ListedPart, list_parts as write_parts};
 use ringfort_types::labels;
 
@@ -19,31 +20,24 @@ pub(super) async fn list_parts(
     let parts_max = max_parts(query)?;
     let marker = part_number_marker(query)?;
     let encodes_url = encodes_url(query)?;
-    let upload = call.open_upload(bucket).await?;
-    let key = call.object_key()?;
+    let object = call.object(bucket)?;
+    let upload = object.find_upload(call.upload_id()?).await?;
+
     let (parts, is_truncated) = match usize::try_from(parts_max) {
-        Ok(limit @ 1..) => {
-            let reference = UploadRef {
-                key: key.clone(),
-                upload: upload.id,
-            };
-            call.coordinator()
-                .parts(bucket.reference, &reference, marker, limit)
-                .await?
-        }
+        Ok(limit @ 1..) => object.list_parts(upload.id, marker, limit).await?,
         _ => (Vec::new(), false),
     };
     // Parts are cleared once their upload ends. If it is still open, none were missing.
-    let upload = call.open_upload(bucket).await?;
+    let upload = object.find_upload(upload.id).await?;
     let named = upload.checksum.map(|(kind, is_composite)| {
         (
-            checksums::to_algorithm(kind).name(),
-            checksums::to_type(is_composite).name(),
+            stored_checksums::to_algorithm(kind).name(),
+            stored_checksums::to_type(is_composite).name(),
         )
     });
     let mut answer = xml(write_parts(&ListParts {
         bucket: bucket.name.as_str().to_owned(),
-        key: key.as_str().to_owned(),
+        key: object.key.as_str().to_owned(),
         upload_id: upload.id.to_string(),
         initiator: owner(&upload.initiator),
         owner: owner(&bucket.list_of(&upload.extensions).owner),
@@ -62,10 +56,10 @@ pub(super) async fn list_parts(
                 last_modified_ms: listed.part.modified_ms,
                 etag: ETag::from_md5(listed.part.md5).as_str().to_owned(),
                 size_bytes: listed.part.size,
-                checksums: checksums::of_part(&upload, &listed.part.checksums),
+                checksums: stored_checksums::of_part(&upload, &listed.part.checksums),
             })
             .collect(),
     }));
-    call.put_abort_date(bucket, upload.initiated_ms, answer.headers_mut());
+    put_abort_date(object.upload_expiration(&upload), answer.headers_mut());
     Ok(answer)
 }

@@ -1,10 +1,11 @@
-//! S3's operations, one per file under AWS's name. Each parses, acts and responds.
+//! S3's operations, one per file under AWS's name. Each parses, calls the object layer or the catalog, and responds.
 //!
 //! Promises: an operation answers from what its bucket's generation vouched for; if the bucket has changed, it is reloaded and
-//! the operation is authorized again. Every change to a key is one proposal on its register.
+//! the operation is authorized again.
 
 mod abort_multipart_upload;
 mod access_control;
+mod actor;
 mod admission;
 mod authorize;
 mod bucket_configuration;
@@ -15,10 +16,7 @@ mod bucket_policy;
 mod bucket_settings;
 mod bucket_tagging;
 mod bucket_versioning;
-mod checksums;
 mod complete_multipart_upload;
-mod complete_parts;
-mod complete_promises;
 mod copy_object;
 mod copy_source;
 mod create_bucket;
@@ -26,16 +24,12 @@ mod create_multipart_upload;
 mod delete_bucket;
 mod delete_object;
 mod delete_objects;
-mod delete_version;
 mod dispatch;
-mod end_upload;
 mod expiration;
-mod expire;
 mod get_object;
 mod get_object_attributes;
 mod get_part;
 mod head_bucket;
-mod invocation;
 mod labels;
 mod lasting;
 mod list_buckets;
@@ -49,18 +43,12 @@ mod object_answer;
 mod object_lock;
 mod object_tagging;
 mod put_object;
-mod relabel;
 mod resource_tags;
-mod room;
 mod sharing;
-mod store_object;
 mod upload_access;
 mod upload_part;
 mod upload_part_copy;
-mod uploads;
 mod versions;
-
-pub(crate) use expire::Expiry;
 
 use crate::exchange::{Incoming, Response, Work, throttle};
 use crate::rate_limits::Pace;
@@ -75,8 +63,10 @@ use parking_lot::Mutex;
 use ringfort_catalog::failure::{OperationError, refusal};
 use ringfort_catalog::{AccessKey, Bucket};
 use ringfort_coordinator::Coordinator;
+use ringfort_objects::ATTEMPTS_MAX;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::host::UnknownHost;
+use ringfort_s3::not_found::no_such_upload;
 use ringfort_s3::operation::Operation;
 use ringfort_s3::origin::Origin;
 use ringfort_s3::parameters::Parameters;
@@ -84,20 +74,11 @@ use ringfort_s3::payload::PayloadReader;
 use ringfort_s3::route::RoutedRequest;
 use ringfort_s3::sigv4::VerifiedRequest;
 use ringfort_s3::xml::write::Owner;
-use ringfort_types::id::{ObjectKey, RowKey};
+use ringfort_types::id::{ObjectKey, UploadId};
 use ringfort_types::labels::Tags;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::sync::OwnedSemaphorePermit;
-
-/// How many times an operation is authorized again because its bucket changed under it.
-const ATTEMPTS_MAX: usize = 6;
-
-/// The largest body of one PUT or one part
-/// (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/qfacts.html>).
-pub(crate) const PUT_BYTES_MAX: u64 = 5 * 1024 * 1024 * 1024;
-/// The largest object.
-const OBJECT_BYTES_MAX: u64 = 5 * 1024 * 1024 * 1024 * 1024;
 
 /// A request whose signature and meaning are known.
 pub(crate) struct RequestContext {
@@ -189,12 +170,10 @@ impl RequestContext {
         Ok(self.routed.key.as_ref().ok_or(ErrorCode::InvalidRequest)?)
     }
 
-    /// The register of the request's key.
-    fn row(&self, bucket: &Bucket) -> Result<RowKey, OperationError> {
-        Ok(RowKey::object(
-            bucket.reference.id,
-            self.object_key()?.clone(),
-        ))
+    /// The upload that the query names. A malformed id names no upload.
+    fn upload_id(&self) -> Result<UploadId, OperationError> {
+        let text = self.routed.query.get("uploadId").unwrap_or("");
+        Ok(UploadId::parse(text).ok_or_else(|| no_such_upload(text))?)
     }
 
     /// Names the version in the answer, if the client named it.
@@ -203,10 +182,6 @@ impl RequestContext {
             headers.insert("x-amz-version-id", HeaderValue::from_static("null"));
         }
     }
-}
-
-fn no_such_key(key: &ObjectKey) -> S3Error {
-    S3Error::new(ErrorCode::NoSuchKey).with_extra("Key", key.as_str())
 }
 
 /// An account as documents show it.
@@ -352,21 +327,20 @@ async fn run_inner(
 async fn upload(
     call: &RequestContext,
     mut bucket: Arc<Bucket>,
-    incoming: Incoming,
+    mut incoming: Incoming,
 ) -> Result<Response, OperationError> {
-    let mut unread = Some(incoming);
     for _ in 0..ATTEMPTS_MAX {
         let done = if call.routed.operation == Operation::PutObject {
-            put_object::put_object(call, Arc::clone(&bucket), &mut unread)
+            put_object::put_object(call, &bucket, &mut incoming)
                 .boxed()
                 .await
         } else {
-            upload_part::upload_part(call, Arc::clone(&bucket), &mut unread)
+            upload_part::upload_part(call, &bucket, &mut incoming)
                 .boxed()
                 .await
         };
         match done {
-            Err(failure) if unread.is_some() => {
+            Err(failure) if !incoming.is_consumed => {
                 bucket = call.retry_with(&bucket, failure).boxed().await?
             }
             done => return done,

@@ -3,6 +3,7 @@
 use super::RequestContext;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::audit::{AuditEvent, object_name, shortened};
+use ringfort_objects::{DeleteResult, ObjectHandle};
 use ringfort_ring::register::lock::Retention;
 use ringfort_s3::error::S3Error;
 use ringfort_s3::names::VersionId;
@@ -10,7 +11,7 @@ use ringfort_s3::object_lock::mode_name;
 use ringfort_s3::time::iso8601;
 use ringfort_s3::xml::read_delete::DeleteEntry;
 use ringfort_types::id::ObjectKey;
-use ringfort_types::locks::{BucketLock, RetentionPeriod};
+use ringfort_types::locks::{BucketLock, RetentionPeriod, lock};
 
 impl RequestContext {
     /// Notes that the request has changed a bucket.
@@ -29,6 +30,21 @@ impl RequestContext {
         let version = format!("?versionId={}", version.as_str());
         let name = object_name(bucket.name.as_str(), key, &version);
         self.note(&name, value);
+    }
+
+    /// Notes a deletion that succeeded only because it bypassed governance.
+    pub(super) fn audit_bypass(&self, object: ObjectHandle<'_>, deleted: &DeleteResult) {
+        if self.parameters.bypasses_governance
+            && let (Some(version), Some(head)) = (&deleted.version, &deleted.head)
+            && lock(&head.extensions).removal(self.now_ms()).is_err()
+        {
+            self.note_change_of(
+                object.bucket,
+                object.key,
+                version,
+                &retention_in_words(None, true),
+            );
+        }
     }
 
     /// Notes the outcome of one entry of DeleteObjects.

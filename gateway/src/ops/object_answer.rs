@@ -1,16 +1,16 @@
 //! The headers that describe an object in answers to GET and HEAD.
 
-use super::{RequestContext, checksums, put_header};
+use super::{RequestContext, put_header};
 use http::header::{ACCEPT_RANGES, CACHE_CONTROL, ETAG, EXPIRES, HeaderValue, LAST_MODIFIED};
 use http::{HeaderMap, HeaderName};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_s3::etag::ETag;
 use ringfort_s3::headers::{ResponseOverrides, write_stored};
-use ringfort_s3::object_lock;
 use ringfort_s3::operation::Operation;
 use ringfort_s3::storage_class::STORAGE_CLASS;
 use ringfort_s3::time::http_date;
+use ringfort_s3::{object_lock, stored_checksums};
 use ringfort_types::labels;
 use ringfort_types::locks::lock;
 use ringfort_types::manifest::{ObjectHead, StoredChecksum};
@@ -110,7 +110,7 @@ pub(super) fn write_checksums(
         .get(CHECKSUM_MODE)
         .is_some_and(|mode| mode.as_bytes().eq_ignore_ascii_case(b"enabled"));
     if wanted {
-        checksums::write_headers(stored, part_count, headers);
+        stored_checksums::write_headers(stored, part_count, headers);
     }
 }
 

@@ -3,9 +3,7 @@
 //! PutObjectLegalHold; and the locks that other requests carry.
 
 use super::RequestContext;
-use super::invocation::Invocation;
 use super::note_change::retention_in_words;
-use super::relabel::relabel;
 use crate::exchange::{Response, empty, xml};
 use bytes::Bytes;
 use http::StatusCode;
@@ -14,9 +12,8 @@ use ringfort_catalog::failure::OperationError;
 use ringfort_ring::register::lock::Lock;
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::error::{ErrorCode, S3Error};
-use ringfort_s3::names::VersionId;
 use ringfort_s3::object_lock::{
-    BYPASS, begin, check_future, hold_name, refuse_held, refuse_unlocked_bucket,
+    BYPASS, check_future, hold_name, refuse_held, refuse_unlocked_bucket,
 };
 use ringfort_s3::operation::Operation;
 use ringfort_s3::xml::object_lock::{write_legal_hold, write_retention};
@@ -106,8 +103,10 @@ async fn change(
 ) -> Result<Response, OperationError> {
     require_lock(bucket)?;
     let named = call.routed.version.as_ref();
-    let invocation = Invocation::of(call, bucket, call.object_key()?)
-        .with(named.map_or("", VersionId::as_str).as_bytes())
+    let object = call.object(bucket)?;
+    let invocation = object
+        .invocation()
+        .with_version(named)
         .with(document)
         .digest();
     let change = |head: &mut ObjectHead| {
@@ -116,8 +115,10 @@ async fn change(
         set_lock(&mut head.extensions, &next);
         Ok(next != held)
     };
-    let changed = relabel(call, bucket, &WriteCondition::None, invocation, change).await?;
-    call.note_change_of(bucket, call.object_key()?, &changed, value);
+    let changed = object
+        .relabel(named, &WriteCondition::None, invocation, change)
+        .await?;
+    call.note_change_of(bucket, object.key, &changed, value);
     Ok(empty(StatusCode::OK))
 }
 
@@ -152,16 +153,4 @@ impl RequestContext {
         );
         Err(refused.with_extra("ArgumentName", BYPASS))
     }
-}
-
-/// The labels of a new version, with the bucket's default retention if they name none.
-pub(super) fn retained(bucket: &Bucket, mut labels: Extensions, made_ms: u64) -> Extensions {
-    if let Some(default) = bucket.lock.and_then(|lock| lock.default) {
-        let mut locked = lock(&labels);
-        locked
-            .retention
-            .get_or_insert_with(|| begin(&default, made_ms));
-        set_lock(&mut labels, &locked);
-    }
-    labels
 }

@@ -2,17 +2,15 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutObjectTagging.html>) and DeleteObjectTagging.
 
 use super::RequestContext;
-use super::invocation::Invocation;
-use super::relabel::relabel;
 use super::versions::put_version_id;
 use crate::exchange::{Response, empty, xml};
 use http::StatusCode;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
-use ringfort_s3::names::VersionId;
 use ringfort_s3::versioning::Versioning;
 use ringfort_s3::xml::tagging::write_tagging;
-use ringfort_types::labels::{self, Tags};
+use ringfort_types::labels;
+use ringfort_types::labels::Tags;
 use ringfort_types::manifest::ObjectHead;
 
 /// Shows the tags of an object, even if it has none.
@@ -51,16 +49,20 @@ async fn set(
     status: StatusCode,
 ) -> Result<Response, OperationError> {
     let condition = call.parameters.condition.clone();
-    let named = call.routed.version.as_ref().map_or("", VersionId::as_str);
-    let invocation = Invocation::of(call, bucket, call.object_key()?)
+    let named = call.routed.version.as_ref();
+    let object = call.object(bucket)?;
+    let invocation = object
+        .invocation()
         .with_condition(&condition)
-        .with(named.as_bytes())
+        .with_version(named)
         .with_pairs(tags)
         .digest();
     let change = |head: &mut ObjectHead| Ok(tag(head, tags));
-    let version = relabel(call, bucket, &condition, invocation, change).await?;
+    let version = object
+        .relabel(named, &condition, invocation, change)
+        .await?;
     let mut answer = empty(status);
-    if bucket.versioning != Versioning::Unversioned || !named.is_empty() {
+    if bucket.versioning != Versioning::Unversioned || named.is_some() {
         put_version_id(&version, answer.headers_mut());
     }
     Ok(answer)

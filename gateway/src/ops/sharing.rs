@@ -5,10 +5,10 @@
 
 use super::RequestContext;
 use super::authorize::Target;
-use super::versions::{Found, find_version};
 use ringfort_access::authorization::granted;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
+use ringfort_objects::ObjectVersion;
 use ringfort_policy::Context;
 use ringfort_s3::access_list::allows::is_by_object;
 use ringfort_s3::error::{ErrorCode, S3Error};
@@ -35,8 +35,8 @@ impl RequestContext {
     pub(super) async fn check_found(
         &self,
         bucket: &Bucket,
-        found: Result<Found, OperationError>,
-    ) -> Result<Found, OperationError> {
+        found: Result<ObjectVersion, OperationError>,
+    ) -> Result<ObjectVersion, OperationError> {
         if !self.is_judged_once_found(bucket) {
             return found;
         }
@@ -72,7 +72,8 @@ impl RequestContext {
         let Some(key) = key else {
             return Ok(Some(Cow::Borrowed(&bucket.sharing.list)));
         };
-        match Box::pin(find_version(self, bucket, key, target.version, false)).await {
+        let object = self.gateway.objects().object(self, bucket, key);
+        match Box::pin(object.find(target.version, false)).await {
             Ok(found) => Ok(Some(Cow::Owned(bucket.list_of(&found.head.extensions)))),
             Err(OperationError::Refused(error)) if is_missing(&error) => Ok(None),
             Err(failure) => Err(failure),

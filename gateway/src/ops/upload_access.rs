@@ -6,24 +6,25 @@
 
 use super::RequestContext;
 use super::authorize::Target;
-use super::uploads::{find_ended, find_open};
 use ringfort_access::authorization::identity::principal_of;
 use ringfort_access::authorization::{AccessList, Decision, NEW_OBJECT_KEYS, add_parameters};
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{AccessKey, Bucket};
+use ringfort_objects::multipart::{find_ended, find_open};
 use ringfort_policy::Context;
 use ringfort_s3::access_list::{CannedAcl, RequestedAcl};
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::headers::REDIRECT;
 use ringfort_s3::operation::Operation;
 use ringfort_s3::parameters::Parameters;
-use ringfort_s3::storage_class::{self, STANDARD};
+use ringfort_s3::storage_class;
+use ringfort_s3::storage_class::STANDARD;
 use ringfort_types::access_list::Grant;
 use ringfort_types::extensions::Extension;
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::labels;
 use ringfort_types::locks::lock;
-use ringfort_types::manifest::{KeyState, OpenUpload};
+use ringfort_types::manifest::{Extensions, OpenUpload};
 use serde::{Deserialize, Serialize};
 
 /// Older releases keep this extension of an upload without reading it.
@@ -58,7 +59,7 @@ fn identity_digest(key: &AccessKey) -> [u8; 12] {
 }
 
 /// Records who starts the upload, and with which parameters.
-pub(super) fn record_initiation(upload: &mut OpenUpload, key: &AccessKey, parameters: &Parameters) {
+pub(super) fn initiation_record(key: &AccessKey, parameters: &Parameters) -> Extensions {
     let (canned_acl, grants) = match &parameters.acl {
         Some(RequestedAcl::Canned(canned)) => (Some(canned.name().to_owned()), Vec::new()),
         Some(RequestedAcl::Grants(grants)) => (None, grants.clone()),
@@ -70,7 +71,9 @@ pub(super) fn record_initiation(upload: &mut OpenUpload, key: &AccessKey, parame
         grants,
         names_standard_class: parameters.storage_class == Some(STANDARD),
     };
-    upload.extensions.set(INITIATION, Some(&initiation));
+    let mut record = Extensions::new();
+    record.set(INITIATION, Some(&initiation));
+    record
 }
 
 /// The parameters that the upload was started with.
@@ -174,14 +177,10 @@ impl RequestContext {
         let Ok(id) = self.upload_id() else {
             return Ok(Named::Unknown);
         };
-        let row = self.row(bucket)?;
-        let read = self
-            .coordinator()
-            .read::<KeyState>(bucket.reference, &row, false);
-        let state = read.await?.state;
-        Ok(match find_open(state.as_ref(), id) {
+        let state = self.object(bucket)?.state().await?;
+        Ok(match find_open(Some(&state), id) {
             Some(upload) => Named::Open(Box::new(upload.clone())),
-            None if find_ended(state.as_ref(), id).is_some() => Named::Ended,
+            None if find_ended(Some(&state), id).is_some() => Named::Ended,
             None => Named::Unknown,
         })
     }

@@ -1,22 +1,21 @@
 //! UploadPartCopy (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_UploadPartCopy.html>).
 
-use super::copy_source::{Source, put_source_version};
-use super::upload_part::{algorithm_of, check_room, chunk_owner, require_number, store_part};
-use super::{RequestContext, checksums};
-use crate::exchange::{Copied, Response, pump, xml};
+use super::RequestContext;
+use super::copy_source::{open_source, put_source_version};
+use super::upload_part::require_number;
+use crate::exchange::{Response, xml};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::etag::ETag;
 use ringfort_s3::range::CopyRange;
+use ringfort_s3::stored_checksums;
 use ringfort_s3::xml::write_object::copy_part;
-use ringfort_types::labels::storage_class;
-use std::sync::Arc;
 
 /// Stores a range of another object as one part.
 pub(super) async fn upload_part_copy(
     call: &RequestContext,
-    bucket: &Arc<Bucket>,
+    bucket: &Bucket,
 ) -> Result<Response, OperationError> {
     let number = require_number(call)?;
     let named = call
@@ -29,38 +28,23 @@ pub(super) async fn upload_part_copy(
         .get("x-amz-copy-source-range")
         .map(|value| CopyRange::parse(value.as_bytes()))
         .transpose()?;
-    let upload = call.open_upload(bucket).await?;
-    let source = Source::open(call, bucket, named).await?;
+    let object = call.object(bucket)?;
+    let upload = object.find_upload(call.upload_id()?).await?;
+    let source = open_source(call, bucket, named).await?;
     let bytes = match range {
         Some(range) => {
-            let range = range.within(source.head.size)?;
+            let range = range.within(source.version.head.size)?;
             range.first()..range.last() + 1
         }
-        None => 0..source.head.size,
+        None => 0..source.version.head.size,
     };
-    let size = bytes.end - bytes.start;
-    Source::check_size(size)?;
-    check_room(call, bucket, size).await?;
-    let mut writer = call
-        .coordinator()
-        .body_writer(
-            chunk_owner(call, bucket, upload.id)?,
-            0,
-            upload.key().and_then(|key| key.bare()),
-        )
-        .in_class(storage_class(&upload.extensions));
-    call.work.begin();
-    let copied = Copied::new(size, algorithm_of(&upload));
-    let copying = pump(source.read(call, bytes), copied, &mut writer);
-    let digests = call.work.while_wanted(copying).await?;
-    let body = writer.finish().await?;
-    let part = store_part(call, Arc::clone(bucket), upload.id, number, &digests, body).await?;
-    let shown = checksums::of_part(&upload, &part.checksums);
+    let part = object.copy_part(&upload, number, &source, bytes).await?;
+    let shown = stored_checksums::of_part(&upload, &part.checksums);
     let mut answer = xml(copy_part(
         ETag::from_md5(part.md5).as_str(),
         part.modified_ms,
         &shown,
     ));
-    put_source_version(source.version.as_ref(), answer.headers_mut());
+    put_source_version(&source, answer.headers_mut());
     Ok(answer)
 }

@@ -108,7 +108,7 @@ fn with_size(
     length: u64,
     received: u64,
 ) -> Result<VerifiedRequest, S3Error> {
-    let most = allowed.most.min(ops::PUT_BYTES_MAX);
+    let most = allowed.most.min(ringfort_objects::limits::PUT_BYTES_MAX);
     let to_come = length.saturating_sub(received);
     let at_least = to_come.saturating_sub(BEHIND_BYTES_MAX as u64);
     if at_least > most {

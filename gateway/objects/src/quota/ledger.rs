@@ -9,12 +9,12 @@ use tokio::time::Instant;
 
 /// How much a write changes the usage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Growth {
+pub struct UsageDelta {
     pub objects: i64,
     pub bytes: i64,
 }
 
-impl Growth {
+impl UsageDelta {
     /// The growth from a body of `size` bytes.
     pub fn of_bytes(size: u64) -> Self {
         Self {
@@ -32,14 +32,14 @@ impl Growth {
     }
 }
 
-impl AddAssign for Growth {
+impl AddAssign for UsageDelta {
     fn add_assign(&mut self, more: Self) {
         self.objects = self.objects.saturating_add(more.objects);
         self.bytes = self.bytes.saturating_add(more.bytes);
     }
 }
 
-impl Neg for Growth {
+impl Neg for UsageDelta {
     type Output = Self;
 
     fn neg(self) -> Self {
@@ -56,11 +56,11 @@ pub(super) struct Ledger {
     /// The last count; `None`: no count has succeeded yet.
     counted: Option<Usage>,
     /// What was written since that count began. The count may include some of it, so this errs on the high side.
-    since: Growth,
+    since: UsageDelta,
     /// The part of `since` that was written after the count in progress began.
-    during: Growth,
+    during: UsageDelta,
     /// What writes in progress will add.
-    open: Growth,
+    open: UsageDelta,
     began: Option<Instant>,
 }
 
@@ -68,7 +68,7 @@ impl Ledger {
     /// Records that a count has begun.
     pub(super) fn begin(&mut self, now: Instant) {
         self.began = Some(now);
-        self.during = Growth::default();
+        self.during = UsageDelta::default();
     }
 
     /// Records the result of the count; `None`: it failed.
@@ -91,7 +91,7 @@ impl Ledger {
 
     /// Whether a write fits into a quota. A write that increases nothing always fits, and so does every write while the usage is
     /// unknown.
-    pub(super) fn fits(&self, quota: Quota, growth: Growth) -> bool {
+    pub(super) fn fits(&self, quota: Quota, growth: UsageDelta) -> bool {
         let Some(counted) = self.counted else {
             return true;
         };
@@ -112,7 +112,7 @@ impl Ledger {
     }
 
     /// Reserves room for a write, if it fits.
-    pub(super) fn take(&mut self, quota: Quota, growth: Growth) -> bool {
+    pub(super) fn take(&mut self, quota: Quota, growth: UsageDelta) -> bool {
         let fits = self.fits(quota, growth);
         if fits {
             self.open += growth;
@@ -121,12 +121,12 @@ impl Ledger {
     }
 
     /// Releases the room that a write reserved.
-    pub(super) fn give_back(&mut self, growth: Growth) {
+    pub(super) fn give_back(&mut self, growth: UsageDelta) {
         self.open += -growth;
     }
 
     /// Records a write or a deletion.
-    pub(super) fn note(&mut self, growth: Growth) {
+    pub(super) fn record(&mut self, growth: UsageDelta) {
         self.since += growth;
         self.during += growth;
     }
@@ -151,20 +151,20 @@ mod tests {
     #[test]
     fn a_write_has_to_fit_in_both_and_one_that_makes_nothing_larger_always_does() {
         let ledger = counted(2, 90);
-        assert!(ledger.fits(QUOTA, Growth::of_object(10)));
-        assert!(!ledger.fits(QUOTA, Growth::of_object(11)));
+        assert!(ledger.fits(QUOTA, UsageDelta::of_object(10)));
+        assert!(!ledger.fits(QUOTA, UsageDelta::of_object(11)));
         let full = counted(5, 200);
-        assert!(!full.fits(QUOTA, Growth::of_object(0)));
-        assert!(full.fits(QUOTA, Growth::of_bytes(0)));
-        assert!(full.fits(QUOTA, -Growth::of_object(5)));
-        assert!(full.fits(Quota::default(), Growth::of_object(u64::MAX)));
-        assert!(Ledger::default().fits(QUOTA, Growth::of_object(1_000)));
+        assert!(!full.fits(QUOTA, UsageDelta::of_object(0)));
+        assert!(full.fits(QUOTA, UsageDelta::of_bytes(0)));
+        assert!(full.fits(QUOTA, -UsageDelta::of_object(5)));
+        assert!(full.fits(Quota::default(), UsageDelta::of_object(u64::MAX)));
+        assert!(Ledger::default().fits(QUOTA, UsageDelta::of_object(1_000)));
     }
 
     #[test]
     fn writes_under_way_at_once_do_not_share_room() {
         let mut ledger = counted(0, 0);
-        let growth = Growth::of_object(60);
+        let growth = UsageDelta::of_object(60);
         assert!(ledger.take(QUOTA, growth));
         assert!(!ledger.take(QUOTA, growth));
         ledger.give_back(growth);
@@ -174,21 +174,21 @@ mod tests {
     #[test]
     fn what_was_written_while_a_count_was_under_way_counts_until_the_next() {
         let mut ledger = counted(0, 0);
-        ledger.note(Growth::of_object(50));
+        ledger.record(UsageDelta::of_object(50));
         ledger.begin(Instant::now());
-        ledger.note(Growth::of_object(30));
-        assert!(!ledger.fits(QUOTA, Growth::of_object(21)));
+        ledger.record(UsageDelta::of_object(30));
+        assert!(!ledger.fits(QUOTA, UsageDelta::of_object(21)));
         ledger.end(Some(Usage {
             objects: 1,
             bytes: 50,
         }));
-        assert!(ledger.fits(QUOTA, Growth::of_object(20)));
-        assert!(!ledger.fits(QUOTA, Growth::of_object(21)));
+        assert!(ledger.fits(QUOTA, UsageDelta::of_object(20)));
+        assert!(!ledger.fits(QUOTA, UsageDelta::of_object(21)));
         ledger.begin(Instant::now());
         // Nobody could tell: what was known before stands.
         ledger.end(None);
-        assert!(!ledger.fits(QUOTA, Growth::of_object(21)));
-        ledger.note(-Growth::of_object(30));
-        assert!(ledger.fits(QUOTA, Growth::of_object(50)));
+        assert!(!ledger.fits(QUOTA, UsageDelta::of_object(21)));
+        ledger.record(-UsageDelta::of_object(30));
+        assert!(ledger.fits(QUOTA, UsageDelta::of_object(50)));
     }
 }

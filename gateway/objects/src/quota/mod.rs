@@ -6,7 +6,7 @@
 
 mod ledger;
 
-pub use ledger::Growth;
+pub use ledger::UsageDelta;
 
 use crate::metrics;
 use ledger::Ledger;
@@ -82,10 +82,11 @@ struct Limit {
     bucket: BucketRef,
 }
 
-/// The room that one write reserves. Unless it is [kept](Room::keep_if), it is released on drop.
+/// The room that one write reserves. Unless it is [kept](QuotaReservation::keep_if), it is released on drop.
+#[derive(Default)]
 pub struct QuotaReservation {
     limits: Vec<Limit>,
-    taken: Mutex<Growth>,
+    taken: Mutex<UsageDelta>,
 }
 
 impl Quotas {
@@ -99,7 +100,7 @@ impl Quotas {
     }
 
     /// The room for a write in a bucket.
-    pub async fn room(self: &Arc<Self>, bucket: &Bucket) -> QuotaReservation {
+    pub async fn reservation(self: &Arc<Self>, bucket: &Bucket) -> QuotaReservation {
         let mut limits = Vec::new();
         if self.catalog.supports(ExtensionTag::QUOTA) {
             let account = self.of_account(&bucket.owner).await;
@@ -131,11 +132,11 @@ impl Quotas {
         }
     }
 
-    /// Like [`Quotas::room`], but first refreshes whatever may be stale. Used before refusing a write.
-    pub async fn room_now(self: &Arc<Self>, bucket: &Bucket) -> QuotaReservation {
+    /// Like [`Quotas::reservation`], but first refreshes whatever may be stale. Used before refusing a write.
+    pub async fn fresh_reservation(self: &Arc<Self>, bucket: &Bucket) -> QuotaReservation {
         // If the lookup gets no answer, the known quota stands.
         drop(timeout(PATIENCE, self.look_up(&bucket.owner)).await);
-        let room = self.room(bucket).await;
+        let room = self.reservation(bucket).await;
         for limit in &room.limits {
             let counting = self.count(limit, GOOD_FOR_REFUSALS);
             drop(timeout(PATIENCE, counting).await);
@@ -144,7 +145,7 @@ impl Quotas {
     }
 
     /// Notes a change for which no [`QuotaReservation`] was taken: a deletion.
-    pub fn note(&self, bucket: &Bucket, change: Growth) {
+    pub fn record(&self, bucket: &Bucket, change: UsageDelta) {
         let held = self.held.lock();
         if held.is_empty() {
             return;
@@ -152,7 +153,7 @@ impl Quotas {
         let of_bucket = held.get(&Holder::Bucket(bucket.reference.id));
         let of_account = held.get(&Holder::Account(bucket.owner.clone()));
         for held in of_bucket.into_iter().chain(of_account) {
-            held.ledger.lock().note(change);
+            held.ledger.lock().record(change);
         }
     }
 
@@ -306,7 +307,7 @@ async fn usage_of(catalog: &Catalog, buckets: &[BucketRef]) -> Option<Usage> {
 
 impl QuotaReservation {
     /// Whether a write fits, as far as is known.
-    pub fn has(&self, growth: Growth) -> bool {
+    pub fn fits(&self, growth: UsageDelta) -> bool {
         self.limits.iter().all(|limit| limit.fits(growth))
     }
 
@@ -314,7 +315,7 @@ impl QuotaReservation {
     ///
     /// # Errors
     /// `QuotaExceeded`.
-    pub fn check(&self, growth: Growth) -> Result<(), S3Error> {
+    pub fn check(&self, growth: UsageDelta) -> Result<(), S3Error> {
         let exceeded = self.limits.iter().find(|limit| !limit.fits(growth));
         exceeded.map_or(Ok(()), |limit| Err(limit.refuse()))
     }
@@ -323,7 +324,7 @@ impl QuotaReservation {
     ///
     /// # Errors
     /// `QuotaExceeded`.
-    pub fn take(&self, growth: Growth) -> Result<(), S3Error> {
+    pub fn reserve(&self, growth: UsageDelta) -> Result<(), S3Error> {
         self.give_back();
         for (at, limit) in self.limits.iter().enumerate() {
             if !limit.held.ledger.lock().take(limit.quota, growth) {
@@ -350,7 +351,7 @@ impl QuotaReservation {
         let taken = *self.taken.lock();
         self.give_back();
         for limit in &self.limits {
-            limit.held.ledger.lock().note(taken);
+            limit.held.ledger.lock().record(taken);
         }
     }
 
@@ -369,7 +370,7 @@ impl Drop for QuotaReservation {
 }
 
 impl Limit {
-    fn fits(&self, growth: Growth) -> bool {
+    fn fits(&self, growth: UsageDelta) -> bool {
         self.held.ledger.lock().fits(self.quota, growth)
     }
 
@@ -387,21 +388,23 @@ impl Limit {
 }
 
 /// How much an object of `size` bytes changes its bucket's usage, given what its key holds now.
-pub fn growth_of(versioning: Versioning, there: Option<&KeyState>, size: u64) -> Growth {
-    let mut growth = Growth::of_object(size);
-    growth += replaced(versioning, there);
+pub fn usage_delta(versioning: Versioning, there: Option<&KeyState>, size: u64) -> UsageDelta {
+    let mut growth = UsageDelta::of_object(size);
+    growth += freed_usage(versioning, there);
     growth
 }
 
 /// The usage that is freed when a new object or a delete marker replaces what a key holds.
-pub fn replaced(versioning: Versioning, there: Option<&KeyState>) -> Growth {
+pub fn freed_usage(versioning: Versioning, there: Option<&KeyState>) -> UsageDelta {
     let goes = |state: &&KeyState| match versioning {
         Versioning::Unversioned => true,
         Versioning::Enabled => false,
         Versioning::Suspended => state.versions().newest.is_some_and(|newest| newest.is_null),
     };
     let head = there.filter(goes).and_then(|state| state.head.as_ref());
-    head.map_or_else(Growth::default, |head| -Growth::of_object(head.size))
+    head.map_or_else(UsageDelta::default, |head| {
+        -UsageDelta::of_object(head.size)
+    })
 }
 
 #[cfg(test)]
@@ -432,7 +435,10 @@ mod tests {
             let bucket = catalog.bucket(&name).await.unwrap().unwrap();
             tokio::time::advance(GOOD_FOR_REFUSALS).await;
             assert_eq!(
-                quotas.room_now(&bucket).await.has(Growth::of_object(0)),
+                quotas
+                    .fresh_reservation(&bucket)
+                    .await
+                    .fits(UsageDelta::of_object(0)),
                 has_room
             );
         }

@@ -58,6 +58,25 @@ impl PayloadReader {
         )
     }
 
+    /// A reader for `length` bytes without framing or expected digests, such as the source of a copy.
+    #[must_use]
+    pub fn plain(length: u64, checksum: ChecksumAlgorithm) -> Self {
+        let checksums = RequestChecksums::default();
+        Self {
+            length,
+            decoder: None,
+            verifier: BodyVerifier::new(BodyExpectation {
+                length,
+                sha256: None,
+                checksums: checksums.clone(),
+                default_checksum: Some(checksum),
+            }),
+            checksums,
+            file: None,
+            refusal: None,
+        }
+    }
+
     fn with_checksums(
         verified: &VerifiedRequest,
         headers: &HeaderMap,
@@ -109,7 +128,7 @@ impl PayloadReader {
         })
     }
 
-    /// How many bytes of data the body holdsor, for a form's file, the most that it may hold.
+    /// How many bytes of data the body holds or, for a form's file, the most that it may hold.
     #[must_use]
     pub const fn length(&self) -> u64 {
         self.length

@@ -1,11 +1,11 @@
 //! Converts checksums between their stored, computed and response forms.
 
+use crate::checksum::{ChecksumAlgorithm, ChecksumType, ChecksumValue};
+use crate::xml::write::Checksums;
 use http::HeaderMap;
-use ringfort_s3::checksum::{ChecksumAlgorithm, ChecksumType, ChecksumValue};
-use ringfort_s3::xml::write::Checksums;
 use ringfort_types::manifest::{ChecksumKind, OpenUpload, StoredChecksum};
 
-pub(super) const fn to_kind(algorithm: ChecksumAlgorithm) -> ChecksumKind {
+pub const fn to_kind(algorithm: ChecksumAlgorithm) -> ChecksumKind {
     match algorithm {
         ChecksumAlgorithm::Crc32 => ChecksumKind::Crc32,
         ChecksumAlgorithm::Crc32c => ChecksumKind::Crc32c,
@@ -20,7 +20,7 @@ pub(super) const fn to_kind(algorithm: ChecksumAlgorithm) -> ChecksumKind {
     }
 }
 
-pub(super) const fn to_algorithm(kind: ChecksumKind) -> ChecksumAlgorithm {
+pub const fn to_algorithm(kind: ChecksumKind) -> ChecksumAlgorithm {
     match kind {
         ChecksumKind::Crc32 => ChecksumAlgorithm::Crc32,
         ChecksumKind::Crc32c => ChecksumAlgorithm::Crc32c,
@@ -35,7 +35,7 @@ pub(super) const fn to_algorithm(kind: ChecksumKind) -> ChecksumAlgorithm {
     }
 }
 
-pub(super) const fn to_type(is_composite: bool) -> ChecksumType {
+pub const fn to_type(is_composite: bool) -> ChecksumType {
     if is_composite {
         ChecksumType::Composite
     } else {
@@ -44,7 +44,7 @@ pub(super) const fn to_type(is_composite: bool) -> ChecksumType {
 }
 
 /// The stored form of a full-object checksum.
-pub(super) fn to_stored(value: &ChecksumValue) -> StoredChecksum {
+pub fn to_stored(value: &ChecksumValue) -> StoredChecksum {
     StoredChecksum {
         algorithm: to_kind(value.algorithm()),
         is_composite: false,
@@ -53,7 +53,7 @@ pub(super) fn to_stored(value: &ChecksumValue) -> StoredChecksum {
 }
 
 /// Decodes a stored checksum; `None` if it is invalid.
-pub(super) fn to_value(stored: &StoredChecksum) -> Option<ChecksumValue> {
+pub fn to_value(stored: &StoredChecksum) -> Option<ChecksumValue> {
     ChecksumValue::from_bytes(to_algorithm(stored.algorithm), stored.value.clone())
 }
 
@@ -68,7 +68,7 @@ fn to_text(stored: &StoredChecksum, part_count: u16) -> Option<String> {
 }
 
 /// As a document shows them. `part_count`: of the object; 0 where composite ones are shown without it.
-pub(super) fn to_document(stored: &[StoredChecksum], part_count: u16) -> Checksums {
+pub fn to_document(stored: &[StoredChecksum], part_count: u16) -> Checksums {
     Checksums {
         values: stored
             .iter()
@@ -84,7 +84,7 @@ pub(super) fn to_document(stored: &[StoredChecksum], part_count: u16) -> Checksu
 }
 
 /// A part's checksums as documents show them: omitted if none were requested. Only objects have a checksum type, parts do not.
-pub(super) fn of_part(upload: &OpenUpload, stored: &[StoredChecksum]) -> Checksums {
+pub fn of_part(upload: &OpenUpload, stored: &[StoredChecksum]) -> Checksums {
     match upload.checksum {
         Some(_) => Checksums {
             kind: None,
@@ -95,18 +95,25 @@ pub(super) fn of_part(upload: &OpenUpload, stored: &[StoredChecksum]) -> Checksu
 }
 
 /// As headers show them.
-pub(super) fn write_headers(stored: &[StoredChecksum], part_count: u16, headers: &mut HeaderMap) {
+pub fn write_headers(stored: &[StoredChecksum], part_count: u16, headers: &mut HeaderMap) {
     for one in stored {
         if let Some(text) = to_text(one, part_count) {
-            super::put_header(headers, to_algorithm(one.algorithm).header_name(), &text);
+            put_header(headers, to_algorithm(one.algorithm).header_name(), &text);
         }
     }
     if let Some(one) = stored.first() {
-        super::put_header(
+        put_header(
             headers,
             "x-amz-checksum-type",
             to_type(one.is_composite).name(),
         );
+    }
+}
+
+/// Sets a header whose value we generated ourselves.
+fn put_header(headers: &mut HeaderMap, name: &'static str, value: &str) {
+    if let Ok(value) = value.parse() {
+        headers.insert(name, value);
     }
 }
 

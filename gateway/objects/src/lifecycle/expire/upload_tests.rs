@@ -1,21 +1,22 @@
 //! An expiry of uploads whose first attempt is chosen, although a second one has found more uploads due.
 
-use super::*;
+use super::Expiry;
+use crate::Objects;
 use parking_lot::Mutex;
-use ringfort_catalog::Sharing;
+use ringfort_catalog::Catalog;
 use ringfort_catalog::testing::{OneNode, layout};
-use ringfort_coordinator::CoordinatorOptions;
-use ringfort_ring::id::{Generation, NodeId};
+use ringfort_coordinator::{Change, Coordinator, CoordinatorOptions, InlineBody, Seen};
+use ringfort_ring::id::NodeId;
 use ringfort_ring::level::Level;
-use ringfort_s3::lifecycle::{Filter, Rule, TransitionMinimumSize};
-use ringfort_s3::names::BucketName;
-use ringfort_s3::ownership::ObjectOwnership;
-use ringfort_types::id::{Payload, UploadId};
-use ringfort_types::manifest::OpenUpload;
+use ringfort_s3::lifecycle::{Filter, Lifecycle, LifecycleDay, Rule, TransitionMinimumSize};
+use ringfort_s3::versioning::Versioning;
+use ringfort_types::id::{ObjectKey, Payload, RowKey, UploadId};
+use ringfort_types::manifest::{KeyState, OpenUpload};
 use ringfort_wire::environment::{Environment, OsEntropy, WallClock};
 use ringfort_wire::error::CallError;
 use ringfort_wire::message::{Request, Response};
 use ringfort_wire::transport::{BoxFuture, Lane, Transport};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -97,15 +98,7 @@ fn abort_after_a_day() -> Lifecycle {
 #[tokio::test(start_paused = true)]
 async fn an_upload_that_stays_open_is_not_cleared() {
     let link = Arc::new(LossyLink::default());
-    let (catalog, name) = (link.node.catalog(), BucketName::parse("uploads").unwrap());
-    let sharing = Sharing::new(ObjectOwnership::default(), "root");
-    catalog
-        .create_bucket(&name, "root", &labels::Tags::default(), None, &sharing)
-        .await
-        .unwrap();
-    let mut bucket = Arc::unwrap_or_clone(catalog.bucket(&name).await.unwrap().unwrap());
-    // The node knows no other generation.
-    bucket.reference.generation = Generation(0);
+    let bucket = crate::tests::new_bucket(&link.node.catalog(), Versioning::Unversioned).await;
     let (_, known) = watch::channel(Some(Arc::new(layout(Level::NEWEST))));
     let environment = Environment::new(Arc::<LossyLink>::clone(&link), Arc::new(OsEntropy));
     let coordinator = Arc::new(Coordinator::new(
@@ -116,12 +109,12 @@ async fn an_upload_that_stays_open_is_not_cleared() {
     ));
     let lifecycle = abort_after_a_day();
     let expiry = Expiry {
-        coordinator: &coordinator,
+        objects: &Objects::new(Catalog::new(Arc::clone(&coordinator), "us-east-1")),
         bucket: &bucket,
         lifecycle: &lifecycle,
         day: LifecycleDay::lasting(Duration::from_millis(DAY_MS)),
     };
-    let row = expiry.row(ObjectKey::parse("k").unwrap());
+    let row = RowKey::object(bucket.reference.id, ObjectKey::parse("k").unwrap());
     let open = |_: Seen<'_, KeyState>| Change::<KeyState, ()>::Write {
         state: KeyState {
             uploads: vec![begun_on(0), begun_on(1)],

@@ -1,11 +1,11 @@
 //! Builds an object from the parts that a client lists and the parts that are stored. Pure.
 
-use super::OBJECT_BYTES_MAX;
-use super::checksums::{to_algorithm, to_kind, to_type, to_value};
+use crate::limits::OBJECT_BYTES_MAX;
 use ringfort_coordinator::ListedPart;
 use ringfort_s3::checksum::{ChecksumAlgorithm, ChecksumType, PartChecksum, combine};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::etag::ETag;
+use ringfort_s3::stored_checksums::{to_algorithm, to_kind, to_type, to_value};
 use ringfort_s3::xml::read_complete::CompletePart;
 use ringfort_types::manifest::{BodyList, OpenUpload, PartHead, PartSummary, StoredChecksum};
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ const PART_BYTES_MIN: u64 = 5 * 1024 * 1024;
 
 /// The object that the parts make.
 #[derive(Debug)]
-pub(super) struct Assembled {
+pub(super) struct AssembledObject {
     pub(super) size: u64,
     pub(super) etag: String,
     pub(super) checksums: Vec<StoredChecksum>,
@@ -33,7 +33,7 @@ pub(super) fn assemble(
     upload: &OpenUpload,
     asked: &[CompletePart],
     there: Vec<ListedPart>,
-) -> Result<Assembled, S3Error> {
+) -> Result<AssembledObject, S3Error> {
     let mut there: BTreeMap<u16, PartHead> = there
         .into_iter()
         .map(|listed| (listed.number, listed.part))
@@ -57,7 +57,7 @@ pub(super) fn assemble(
             .with_extra("MaxSizeAllowed", OBJECT_BYTES_MAX.to_string()));
     }
     let md5s: Vec<[u8; 16]> = used.iter().map(|(_, head)| head.md5).collect();
-    Ok(Assembled {
+    Ok(AssembledObject {
         size,
         etag: ETag::multipart(&md5s).as_str().to_owned(),
         checksums: object_checksum(upload, &used)?.into_iter().collect(),
@@ -200,9 +200,9 @@ fn common_algorithm(used: &[(u16, PartHead)]) -> Option<ChecksumAlgorithm> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
-    use super::super::checksums::to_stored;
     use super::*;
     use ringfort_s3::checksum::Hasher;
+    use ringfort_s3::stored_checksums::to_stored;
     use ringfort_types::id::{ChunkId, UploadId};
     use ringfort_types::manifest::{ChecksumKind, ChunkRef};
 

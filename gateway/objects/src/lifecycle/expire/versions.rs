@@ -4,16 +4,19 @@
 //! versions which made them expire still exist. New versions make nothing expire later, so writers do not disturb it.
 
 use super::{Expiry, is_due, is_removable};
-use crate::ops::ATTEMPTS_MAX;
+use crate::ATTEMPTS_MAX;
 use ringfort_catalog::Removed;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Edited, Missing, REMOVALS_MAX, VersionEdit, WriteError};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::versions::Version;
+use ringfort_s3::condition::WriteCondition;
+use ringfort_s3::error::ErrorCode;
 use ringfort_s3::lifecycle::{NoncurrentPosition, RuleTarget, ScheduledExpiry};
 use ringfort_s3::names::VersionId;
 use ringfort_types::id::ObjectKey;
-use ringfort_types::labels::{self, Tags};
+use ringfort_types::labels;
+use ringfort_types::labels::Tags;
 use ringfort_types::locks::lock;
 use ringfort_types::manifest::KeyState;
 use std::collections::VecDeque;
@@ -74,7 +77,7 @@ struct Progress<'a> {
 
 impl Expiry<'_> {
     /// Removes a key's expired older versions, and a delete marker that is its only version.
-    pub(crate) async fn expire_versions(&self, key: &ObjectKey) -> Result<Removed, OperationError> {
+    pub async fn expire_versions(&self, key: &ObjectKey) -> Result<Removed, OperationError> {
         let (mut removed, mut attempts) = (Removed::default(), 0);
         while attempts < ATTEMPTS_MAX {
             let before = removed.older_versions;
@@ -96,9 +99,7 @@ impl Expiry<'_> {
         key: &ObjectKey,
         removed: &mut Removed,
     ) -> Result<bool, OperationError> {
-        let (reference, row) = (self.bucket.reference, self.row(key.clone()));
-        let read = self.coordinator.read::<KeyState>(reference, &row, false);
-        let state = read.await?.state.unwrap_or_default();
+        let state = self.object(key).state().await?;
         let Some(newest) = state.versions().newest else {
             return Ok(true);
         };
@@ -142,7 +143,7 @@ impl Expiry<'_> {
     }
 
     async fn page_below(&self, key: &ObjectKey, id: Ballot) -> Result<Vec<Listed>, OperationError> {
-        let (coordinator, reference) = (self.coordinator, self.bucket.reference);
+        let (coordinator, reference) = (self.objects.coordinator(), self.bucket.reference);
         let found = coordinator.older_versions(reference, key, id, VERSIONS_PER_PAGE);
         let mut page = Vec::new();
         for (version, object) in found.await? {
@@ -167,17 +168,15 @@ impl Expiry<'_> {
         position: &mut Position,
         removed: &mut Removed,
     ) -> Result<bool, OperationError> {
-        let (reference, row) = (self.bucket.reference, self.row(key.clone()));
+        let object = self.object(key);
         let mut batch_max = REMOVALS_MAX;
         while let Some((first, rest)) = page.split_first() {
             if self.is_candidate(key, first, position.behind).await? {
                 let batch = &page[..page.len().min(batch_max)];
-                let (operation, from) = (self.coordinator.operation(None), &*position);
-                let edited = self
-                    .coordinator
-                    .edit_versions(reference, &row, operation, |edit| {
-                        self.expire_batch(edit, key, batch, from.clone())
-                    });
+                let (operation, from) = (self.objects.coordinator().operation(None), &*position);
+                let edited = object.commit_edit(operation, &WriteCondition::None, |edit| {
+                    self.expire_batch(edit, key, batch, from.clone())
+                });
                 match edited.await {
                     Ok(Edited::Done(Some(progress))) => {
                         for (listed, fate) in progress.expired {
@@ -190,12 +189,12 @@ impl Expiry<'_> {
                     }
                     Ok(Edited::Done(None) | Edited::Repeated(_)) => return Ok(false),
                     // By the replicas' clocks a lock has not ended yet. Find out which.
-                    Err(WriteError::Locked) if batch.len() > 1 => {
+                    Err(error) if is_locked(&error) && batch.len() > 1 => {
                         batch_max = 1;
                         continue;
                     }
-                    Err(WriteError::Locked) => {}
-                    Err(error) => return Err(error.into()),
+                    Err(error) if is_locked(&error) => {}
+                    Err(error) => return Err(error),
                 }
             }
             position.pass(first, true);
@@ -217,9 +216,10 @@ impl Expiry<'_> {
         if fate.is_none_or(|fate| fate.at_ms > now_ms) {
             return Ok(false);
         }
-        let found = self
-            .coordinator
-            .read_version(self.bucket.reference, key, listed.version.id);
+        let found =
+            self.objects
+                .coordinator()
+                .read_version(self.bucket.reference, key, listed.version.id);
         Ok(found
             .await?
             .and_then(|state| state.head)
@@ -294,15 +294,13 @@ impl Expiry<'_> {
         let Some(fate) = fate.filter(|fate| fate.at_ms <= self.now_ms()) else {
             return Ok(false);
         };
-        let (row, operation) = (self.row(key.clone()), self.coordinator.operation(None));
-        let edited =
-            self.coordinator
-                .edit_versions(self.bucket.reference, &row, operation, |edit| {
-                    Ok(is_due(Some(fate), edit.seen())
-                        && edit.is_newest(marker.id)
-                        && edit.second_newest()?.is_none()
-                        && edit.remove(marker.id)?.is_ok())
-                });
+        let (object, operation) = (self.object(key), self.objects.coordinator().operation(None));
+        let edited = object.commit_edit(operation, &WriteCondition::None, |edit| {
+            Ok(is_due(Some(fate), edit.seen())
+                && edit.is_newest(marker.id)
+                && edit.second_newest()?.is_none()
+                && edit.remove(marker.id)?.is_ok())
+        });
         let is_removed = edited.await? == Edited::Done(true);
         if is_removed {
             self.note_version(key, marker, fate);
@@ -314,4 +312,8 @@ impl Expiry<'_> {
         let version = format!("?versionId={}", VersionId::of(version).as_str());
         self.note("ExpireVersion", Some(&fate.rule.id), key, &version);
     }
+}
+
+fn is_locked(failure: &OperationError) -> bool {
+    matches!(failure, OperationError::Refused(error) if error.code == ErrorCode::AccessDenied)
 }

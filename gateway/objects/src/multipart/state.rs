@@ -1,23 +1,21 @@
 //! The multipart uploads of a key, as its register lists them.
 
-use super::RequestContext;
-use ringfort_catalog::Bucket;
-use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::InlineBody;
-use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_types::id::UploadId;
 use ringfort_types::manifest::{EndedUpload, KeyState, OpenUpload};
 
 /// How much a key's open uploads may add to its value: every write of the key rewrites them, on each replica. Enough for about
 /// 300 without metadata, or three of the largest.
 const OPEN_BYTES_MAX: usize = 32 << 10;
+
 /// How long an ended upload is remembered, for the answers to retries.
 const ENDED_KEPT_MS: u64 = EndedUpload::KEPT_MS;
+
 /// And how many of them.
 const ENDED_MAX: usize = 64;
 
 /// Forgets ended uploads that are old, or too many.
-pub(super) fn trim_ended(state: &mut KeyState, now_ms: u64) {
+pub(crate) fn trim_ended(state: &mut KeyState, now_ms: u64) {
     state
         .ended
         .retain(|ended| now_ms.saturating_sub(ended.ended_ms) < ENDED_KEPT_MS);
@@ -26,7 +24,7 @@ pub(super) fn trim_ended(state: &mut KeyState, now_ms: u64) {
 }
 
 /// Whether a key may have these open uploads, the last of which is new. Existing ones continue, however many there are.
-pub(super) fn has_room(with_one_more: &[OpenUpload]) -> bool {
+pub(crate) fn uploads_fit(with_one_more: &[OpenUpload]) -> bool {
     let alone = KeyState {
         uploads: with_one_more.to_vec(),
         ..KeyState::default()
@@ -35,7 +33,7 @@ pub(super) fn has_room(with_one_more: &[OpenUpload]) -> bool {
 }
 
 /// The inline body for an unchanged head; a key without an object has none to keep.
-pub(super) fn body_kept(state: &KeyState) -> InlineBody {
+pub(crate) fn unchanged_body(state: &KeyState) -> InlineBody {
     if state.head.is_some() {
         InlineBody::Keep
     } else {
@@ -43,37 +41,25 @@ pub(super) fn body_kept(state: &KeyState) -> InlineBody {
     }
 }
 
-pub(super) fn find_open(state: Option<&KeyState>, id: UploadId) -> Option<&OpenUpload> {
+/// The uploads that a write has ended. The chosen round may be an earlier one, which selected fewer than the last.
+pub(crate) fn ended_between<'a>(
+    before: &'a KeyState,
+    after: &'a KeyState,
+) -> impl Iterator<Item = &'a OpenUpload> {
+    before
+        .uploads
+        .iter()
+        .filter(|upload| !after.has_open(upload.id))
+}
+
+/// The upload, if it is open.
+pub fn find_open(state: Option<&KeyState>, id: UploadId) -> Option<&OpenUpload> {
     state?.uploads.iter().find(|upload| upload.id == id)
 }
 
-pub(super) fn find_ended(state: Option<&KeyState>, id: UploadId) -> Option<&EndedUpload> {
+/// The upload, if it has ended recently.
+pub fn find_ended(state: Option<&KeyState>, id: UploadId) -> Option<&EndedUpload> {
     state?.ended.iter().find(|ended| ended.id == id)
-}
-
-pub(super) fn no_such_upload(id: &str) -> S3Error {
-    let shown: String = id.chars().take(128).collect();
-    S3Error::new(ErrorCode::NoSuchUpload).with_extra("UploadId", shown)
-}
-
-impl RequestContext {
-    /// The upload that the query names. A malformed id names no upload.
-    pub(super) fn upload_id(&self) -> Result<UploadId, OperationError> {
-        let text = self.routed.query.get("uploadId").unwrap_or("");
-        Ok(UploadId::parse(text).ok_or_else(|| no_such_upload(text))?)
-    }
-
-    /// The open upload that the query names, by a settled read of the key's register.
-    pub(super) async fn open_upload(&self, bucket: &Bucket) -> Result<OpenUpload, OperationError> {
-        let id = self.upload_id()?;
-        let row = self.row(bucket)?;
-        let read = self
-            .coordinator()
-            .read::<KeyState>(bucket.reference, &row, false)
-            .await?;
-        let open = find_open(read.state.as_ref(), id).cloned();
-        Ok(open.ok_or_else(|| no_such_upload(&id.to_string()))?)
-    }
 }
 
 #[cfg(test)]
@@ -92,7 +78,7 @@ mod tests {
 
     #[test]
     fn a_key_without_an_object_has_no_body_to_keep() {
-        assert_eq!(body_kept(&KeyState::default()), InlineBody::None);
+        assert_eq!(unchanged_body(&KeyState::default()), InlineBody::None);
     }
 
     fn open(metadata_bytes: usize) -> OpenUpload {
@@ -110,12 +96,12 @@ mod tests {
     /// Whoever may begin uploads would else decide how much each write of the key writes, for everybody.
     #[test]
     fn open_uploads_are_bounded_by_what_they_add_to_each_write_of_their_key() {
-        assert!(has_room(&vec![open(0); 300]));
-        assert!(!has_room(&vec![open(0); 500]));
-        assert!(has_room(&vec![open(2 << 10); 15]));
-        assert!(!has_room(&vec![open(2 << 10); 16]));
+        assert!(uploads_fit(&vec![open(0); 300]));
+        assert!(!uploads_fit(&vec![open(0); 500]));
+        assert!(uploads_fit(&vec![open(2 << 10); 15]));
+        assert!(!uploads_fit(&vec![open(2 << 10); 16]));
         let largest = open(ringfort_s3::headers::SECTION_BYTES_MAX);
-        assert!(has_room(&vec![largest; 3]));
+        assert!(uploads_fit(&vec![largest; 3]));
     }
 
     #[test]

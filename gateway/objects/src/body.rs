@@ -1,0 +1,179 @@
+//! The body pipeline. Every body is written by `write_body` and read by [`ObjectHandle::read`].
+
+use crate::{ObjectHandle, ObjectVersion, SourceObject};
+use bytes::Bytes;
+use futures_util::{StreamExt as _, stream};
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::{Body, BodyStream, BodyWriter};
+use ringfort_s3::checksum::ChecksumAlgorithm;
+use ringfort_s3::error::ErrorCode;
+use ringfort_s3::payload::{BodyDigests, PayloadReader};
+use ringfort_types::data_key::BodyKey;
+use ringfort_types::labels;
+use ringfort_types::manifest::{BodyOwner, ChunkOwner, Extensions};
+use ringfort_wire::transport::BoxFuture;
+use std::ops::Range;
+
+/// Bodies up to this size are hashed by the task that reads them; longer ones on other threads.
+const IN_PLACE_BYTES_MAX: u64 = 256 * 1024;
+
+/// How much another thread hashes in one call.
+const PIECE_BYTES: usize = 512 * 1024;
+
+/// Where a body comes from.
+pub trait BodySource: Send {
+    /// The next bytes; `None` at the end.
+    fn next_bytes(&mut self) -> impl Future<Output = Result<Option<Bytes>, OperationError>> + Send;
+}
+
+impl BodySource for BodyStream {
+    async fn next_bytes(&mut self) -> Result<Option<Bytes>, OperationError> {
+        Ok(self.next().await.transpose()?)
+    }
+}
+
+/// A body whose chunks are stored, and which is not committed yet. Dropping it deletes them.
+pub struct WrittenBody {
+    pub(crate) body: Body,
+    pub(crate) digests: BodyDigests,
+}
+
+/// A body being stored. It is safe to cancel.
+pub type BodyTransfer<'a> = BoxFuture<'a, Result<WrittenBody, OperationError>>;
+
+/// Where a new body goes.
+pub(crate) struct BodyTarget<'a> {
+    pub(crate) owner: BodyOwner,
+    /// The labels of its object or upload, which name the storage class.
+    pub(crate) labels: &'a Extensions,
+    pub(crate) key: Option<BodyKey>,
+}
+
+impl ObjectHandle<'_> {
+    /// A range of a version's body. Waits for the first bytes, so that an unreadable body fails before a response has begun.
+    pub async fn read(
+        &self,
+        version: &ObjectVersion,
+        range: Range<u64>,
+    ) -> Result<BodyStream, OperationError> {
+        let ObjectVersion {
+            head, row, inline, ..
+        } = version;
+        let mut body =
+            self.coordinator()
+                .read_body(self.bucket.reference, row, head, inline.clone(), range);
+        Ok(match body.next_bytes().await? {
+            Some(first) => Box::pin(stream::iter([Ok(first)]).chain(body)),
+            None => Box::pin(stream::empty()),
+        })
+    }
+
+    /// Decodes, verifies and stores a whole body.
+    pub(crate) async fn write_body(
+        &self,
+        target: BodyTarget<'_>,
+        source: &mut impl BodySource,
+        mut decoder: Box<PayloadReader>,
+    ) -> Result<WrittenBody, OperationError> {
+        let inline_max = match target.owner {
+            BodyOwner::Operation(_) => self.coordinator().inline_max(),
+            BodyOwner::Upload(_) => 0,
+        };
+        let mut writer = self
+            .coordinator()
+            .body_writer(self.chunk_owner(target.owner)?, inline_max, target.key)
+            .in_class(labels::storage_class(target.labels));
+        writer.expect(decoder.length());
+        if decoder.length() <= IN_PLACE_BYTES_MAX {
+            transfer_in_place(source, &mut decoder, &mut writer).await?;
+        } else {
+            decoder = transfer_pipelined(source, decoder, &mut writer).await?;
+        }
+        let digests = decoder.finish()?;
+        Ok(WrittenBody {
+            body: writer.finish().await?,
+            digests,
+        })
+    }
+
+    /// Stores a range of another object. Keys never share chunks (DESIGN 4.13), so deleting one never has to check another.
+    pub(crate) async fn copy_body(
+        &self,
+        target: BodyTarget<'_>,
+        source: &SourceObject,
+        range: Range<u64>,
+        checksum: ChecksumAlgorithm,
+    ) -> Result<WrittenBody, OperationError> {
+        self.actor.on_accepted();
+        let transfer = async {
+            let decoder = Box::new(PayloadReader::plain(range.end - range.start, checksum));
+            let from = self.objects.object(self.actor, &source.bucket, &source.key);
+            let mut bytes = from.read(&source.version, range).await?;
+            self.write_body(target, &mut bytes, decoder).await
+        };
+        self.actor.run_transfer(Box::pin(transfer)).await
+    }
+
+    pub(crate) fn chunk_owner(&self, owner: BodyOwner) -> Result<ChunkOwner, OperationError> {
+        Ok(self
+            .coordinator()
+            .chunk_owner(self.bucket.reference, self.key, owner)?)
+    }
+}
+
+async fn transfer_in_place(
+    source: &mut impl BodySource,
+    decoder: &mut PayloadReader,
+    writer: &mut BodyWriter,
+) -> Result<(), OperationError> {
+    let mut decoded = Vec::new();
+    while let Some(raw) = source.next_bytes().await? {
+        decoder.push(raw, &mut decoded)?;
+        for bytes in decoded.drain(..) {
+            writer.push(bytes).await?;
+        }
+    }
+    Ok(())
+}
+
+/// While one piece is hashed on another thread, the previous one is stored and the next is read.
+async fn transfer_pipelined(
+    source: &mut impl BodySource,
+    mut decoder: Box<PayloadReader>,
+    writer: &mut BodyWriter,
+) -> Result<Box<PayloadReader>, OperationError> {
+    let (mut raw, mut decoded) = (next_piece(source).await?, Vec::new());
+    while !raw.is_empty() {
+        let hashing = ringfort_wire::blocking::spawn_blocking(move || {
+            let mut decoded = Vec::with_capacity(raw.len());
+            let pushed = raw
+                .into_iter()
+                .try_for_each(|bytes| decoder.push(bytes, &mut decoded));
+            pushed.map(|()| (decoder, decoded))
+        });
+        for bytes in decoded {
+            writer.push(bytes).await?;
+        }
+        raw = next_piece(source).await?;
+        (decoder, decoded) = hashing.await.map_err(|error| {
+            tracing::error!(%error, "cannot hash a body");
+            ErrorCode::InternalError
+        })??;
+    }
+    for bytes in decoded {
+        writer.push(bytes).await?;
+    }
+    Ok(decoder)
+}
+
+/// At least [`PIECE_BYTES`], except for the last piece; empty at the end.
+async fn next_piece(source: &mut impl BodySource) -> Result<Vec<Bytes>, OperationError> {
+    let (mut piece, mut length) = (Vec::new(), 0);
+    while length < PIECE_BYTES
+        && let Some(bytes) = source.next_bytes().await?
+    {
+        length += bytes.len();
+        piece.push(bytes);
+    }
+    Ok(piece)
+}

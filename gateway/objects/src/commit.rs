@@ -1,0 +1,249 @@
+//! The only place where objects, uploads and parts change.
+//!
+//! Promises: a change is one proposal, and its condition, locks and quota are checked in the round that writes it. New chunks are
+//! deleted only if no value names them or ever will. Old ones are deleted only after their replacement is chosen.
+
+use crate::quota::{QuotaReservation, UsageDelta};
+use crate::{ATTEMPTS_MAX, KeyMutation, ObjectHandle};
+use futures_util::FutureExt as _;
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::{
+    Body, Change, Edited, Missing, OperationContext, PlacedBody, Proposed, RegisterState, Seen,
+    VersionEdit, WriteError,
+};
+use ringfort_s3::condition::WriteCondition;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_types::id::{InvocationDigest, RowKey};
+use ringfort_types::manifest::KeyState;
+use std::sync::Arc;
+
+/// What a mutation sees in one round of its proposal.
+pub struct Round<'a, S> {
+    pub(crate) bucket: &'a Bucket,
+    pub(crate) row: &'a RowKey,
+    pub(crate) seen: &'a Seen<'a, S>,
+    pub(crate) condition: &'a WriteCondition,
+    pub(crate) reservation: &'a QuotaReservation,
+    pub(crate) now_ms: u64,
+}
+
+/// A change to the register of a key or a part.
+pub trait Mutation: Send + Sync {
+    /// The register's value.
+    type State: RegisterState;
+
+    /// The register.
+    fn row(&self, object: ObjectHandle<'_>) -> RowKey {
+        object.row()
+    }
+
+    /// Whether it may add to the bucket's usage.
+    fn needs_quota(&self) -> bool;
+
+    /// The write; `None`: there is nothing to do. Called in every round, so it may change nothing but the reservation.
+    fn apply<R>(
+        &self,
+        round: &Round<'_, Self::State>,
+    ) -> Result<Option<Change<Self::State, R>>, S3Error>;
+
+    /// Adapts it to a bucket that has changed. `BucketChanged` if the caller has to start over.
+    fn rebase(
+        &mut self,
+        _object: ObjectHandle<'_>,
+    ) -> impl Future<Output = Result<(), OperationError>> + Send {
+        async { Ok(()) }
+    }
+
+    /// Frees what the outcome has made garbage, without waiting.
+    fn clean_up(&self, _object: ObjectHandle<'_>, _outcome: &CommitOutcome<Self::State>) {}
+}
+
+/// How a commit ended. `Refused` holds the value that needed no change.
+pub type CommitOutcome<S> = Proposed<S, Option<S>>;
+
+/// A successful commit.
+pub struct CommitResult<S> {
+    /// What it did.
+    pub outcome: CommitOutcome<S>,
+    /// The bucket that it was checked against, if that is newer than the handle's.
+    pub reloaded: Option<Arc<Bucket>>,
+}
+
+/// Chunks that were stored for a mutation, and that nothing names yet.
+#[derive(Default)]
+pub struct PendingChunks {
+    pub(crate) body: Option<Body>,
+    pub(crate) list: Option<PlacedBody>,
+}
+
+impl ObjectHandle<'_> {
+    /// Applies a mutation if the condition holds. If the bucket has changed, authorizes the actor again and goes on.
+    ///
+    /// # Errors
+    /// After `OutcomeUnknown` it may have been applied, once. After any other error it was not.
+    pub async fn commit<M: Mutation>(
+        &self,
+        operation: &OperationContext,
+        condition: &WriteCondition,
+        mutation: &mut M,
+        mut chunks: PendingChunks,
+    ) -> Result<CommitResult<M::State>, OperationError> {
+        // From here on an Accept that names the chunks may be sent, so dropping this future must not delete them.
+        chunks.body.iter_mut().for_each(Body::keep);
+        chunks.list.iter_mut().for_each(PlacedBody::keep);
+        let result = self.propose(operation, condition, mutation).await;
+        let may_be_named = match result.as_ref().map(|result| &result.outcome) {
+            Ok(Proposed::Written { .. }) => true,
+            // An SDK's earlier try has stored the same body in chunks of its own.
+            Ok(Proposed::AlreadyDone { record, .. }) => record.id == operation.id.id,
+            Err(OperationError::Write(WriteError::OutcomeUnknown(_))) => true,
+            Ok(Proposed::Refused(_)) | Err(_) => false,
+        };
+        if !may_be_named {
+            chunks.body.into_iter().for_each(Body::give_up);
+            chunks.list.into_iter().for_each(PlacedBody::give_up);
+        }
+        result
+    }
+
+    /// Commits a change that has no condition and no body.
+    pub(crate) async fn commit_unconditional(
+        &self,
+        invocation: Option<InvocationDigest>,
+        mut mutation: KeyMutation<'_>,
+    ) -> Result<CommitOutcome<KeyState>, OperationError> {
+        let (operation, chunks) = (
+            self.coordinator().operation(invocation),
+            PendingChunks::default(),
+        );
+        let committed = self.commit(&operation, &WriteCondition::None, &mut mutation, chunks);
+        Ok(committed.await?.outcome)
+    }
+
+    /// Commits an edit of existing versions. The coordinator drives it, because it reads the rows of older versions between
+    /// rounds. `edit` checks the condition against the version that it changes.
+    pub async fn commit_edit<R: Send>(
+        &self,
+        operation: OperationContext,
+        condition: &WriteCondition,
+        edit: impl Fn(&mut VersionEdit<'_>) -> Result<R, Missing> + Send + Sync,
+    ) -> Result<Edited<R>, OperationError> {
+        let row = self.row();
+        let edited = self
+            .coordinator()
+            .edit_versions(self.bucket.reference, &row, operation, edit);
+        edited
+            .await
+            .map_err(|error| write_failure(error, condition))
+    }
+
+    async fn propose<M: Mutation>(
+        &self,
+        operation: &OperationContext,
+        condition: &WriteCondition,
+        mutation: &mut M,
+    ) -> Result<CommitResult<M::State>, OperationError> {
+        let (row, quotas) = (&mutation.row(*self), self.objects.quotas());
+        let (mut reloaded, mut has_recounted) = (None::<Arc<Bucket>>, false);
+        for _ in 0..ATTEMPTS_MAX {
+            let object = self.in_bucket(reloaded.as_deref());
+            let (bucket, now_ms) = (object.bucket, self.now_ms());
+            let reservation = &if mutation.needs_quota() {
+                quotas.reservation(bucket).await
+            } else {
+                QuotaReservation::default()
+            };
+            let decide = |seen: Seen<'_, M::State>| {
+                let round = Round {
+                    bucket,
+                    row,
+                    seen: &seen,
+                    condition,
+                    reservation,
+                    now_ms,
+                };
+                match mutation.apply(&round) {
+                    Ok(Some(write)) => write,
+                    Ok(None) => Change::Refuse(Ok(seen.state.cloned())),
+                    Err(error) => Change::Refuse(Err(error)),
+                }
+            };
+            let proposed = self
+                .coordinator()
+                .propose(bucket.reference, row, operation, decide)
+                .await;
+            reservation.keep_if(&proposed);
+            let outcome = match proposed {
+                Ok(Proposed::Written {
+                    ballot,
+                    state,
+                    replaced,
+                }) => Proposed::Written {
+                    ballot,
+                    state,
+                    replaced,
+                },
+                Ok(Proposed::AlreadyDone { record, state }) => {
+                    Proposed::AlreadyDone { record, state }
+                }
+                Ok(Proposed::Refused(Ok(unchanged))) => Proposed::Refused(unchanged),
+                // Room may have been made through another gateway.
+                Ok(Proposed::Refused(Err(error)))
+                    if error.code == ErrorCode::QuotaExceeded && !has_recounted =>
+                {
+                    has_recounted = true;
+                    drop(Box::pin(quotas.fresh_reservation(bucket)).await);
+                    continue;
+                }
+                Ok(Proposed::Refused(Err(error))) => return Err(error.into()),
+                Err(WriteError::BucketChanged) => {
+                    let current = self.actor.reauthorize(bucket).await?;
+                    mutation
+                        .rebase(self.in_bucket(Some(&current)))
+                        .boxed()
+                        .await?;
+                    reloaded = Some(current);
+                    continue;
+                }
+                Err(error) => return Err(write_failure(error, condition)),
+            };
+            mutation.clean_up(object, &outcome);
+            return Ok(CommitResult { outcome, reloaded });
+        }
+        Err(ErrorCode::SlowDown.into())
+    }
+
+    /// Refuses a write that exceeds a quota before its body is read. Passing here decides nothing: the commit does.
+    ///
+    /// `most` is the most that it can add. `exact` also counts what it replaces, and is awaited only near the limit.
+    pub(crate) async fn precheck_quota(
+        &self,
+        most: UsageDelta,
+        exact: impl Future<Output = Option<UsageDelta>> + Send,
+    ) -> Result<(), OperationError> {
+        let quotas = self.objects.quotas();
+        if quotas.reservation(self.bucket).await.fits(most) {
+            return Ok(());
+        }
+        let Some(exact) = exact.await else {
+            return Ok(());
+        };
+        if quotas.reservation(self.bucket).await.fits(exact) {
+            return Ok(());
+        }
+        // The quota may have been raised, or room made through another gateway.
+        if self.objects.catalog.has_changed(self.bucket).await? {
+            return Err(OperationError::BucketChanged);
+        }
+        Ok(quotas.fresh_reservation(self.bucket).await.check(exact)?)
+    }
+}
+
+fn write_failure(error: WriteError, condition: &WriteCondition) -> OperationError {
+    if *condition == WriteCondition::None {
+        error.into()
+    } else {
+        OperationError::of_conditional(error)
+    }
+}

@@ -1,0 +1,258 @@
+//! Deletes the current object of a key, or removes versions for good. One proposal checks conditions and locks and removes, so a
+//! refusal changes nothing.
+
+use crate::mutation::check_condition;
+use crate::quota::UsageDelta;
+use crate::{KeyMutation, ObjectHandle, PendingChunks, System};
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::{Edited, Missing, OperationContext, Proposed, VersionEdit};
+use ringfort_s3::condition::WriteCondition;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::names::VersionId;
+use ringfort_s3::object_lock::refuse_held;
+use ringfort_s3::versioning::Versioning;
+use ringfort_types::id::{InvocationDigest, ObjectKey};
+use ringfort_types::manifest::ObjectHead;
+use std::cmp::Reverse;
+
+/// The answer that is stored for retries if a delete marker was removed.
+const WAS_MARKER: &[u8] = &[1];
+
+/// A version to remove if the condition holds.
+pub struct VersionRemoval {
+    /// The version.
+    pub version: VersionId,
+    /// What must hold for it.
+    pub condition: WriteCondition,
+}
+
+/// What a deletion has done.
+#[derive(Debug, Default)]
+pub struct DeleteResult {
+    /// The version that was removed, or the delete marker that was made.
+    pub version: Option<VersionId>,
+    /// Whether that is a delete marker.
+    pub is_marker: bool,
+    /// The object of a removed version.
+    pub head: Option<Box<ObjectHead>>,
+}
+
+impl DeleteResult {
+    fn of_version(version: &VersionId, is_marker: bool) -> Self {
+        Self {
+            version: Some(version.clone()),
+            is_marker,
+            head: None,
+        }
+    }
+}
+
+type RemovalResult = Result<DeleteResult, S3Error>;
+
+impl ObjectHandle<'_> {
+    /// Deletes the current object, or removes the named version. Succeeds even if it does not exist.
+    pub async fn delete(
+        &self,
+        version: Option<&VersionId>,
+        condition: &WriteCondition,
+        bypasses_governance: bool,
+    ) -> Result<DeleteResult, OperationError> {
+        let invocation = self
+            .invocation()
+            .with_condition(condition)
+            .with_version(version)
+            .digest();
+        let Some(version) = version else {
+            return self.delete_current(condition, invocation).await;
+        };
+        if self.bucket.versioning != Versioning::Unversioned {
+            let removals = [VersionRemoval {
+                version: version.clone(),
+                condition: condition.clone(),
+            }];
+            let removing =
+                self.commit_removals(&removals, condition, bypasses_governance, invocation);
+            return Ok(Box::pin(removing)
+                .await?
+                .pop()
+                .ok_or(ErrorCode::InternalError)??);
+        }
+        if never_existed(version, condition, self.key)? {
+            // No node has confirmed that the bucket is still unversioned.
+            if self.objects.catalog.has_changed(self.bucket).await? {
+                return Err(OperationError::BucketChanged);
+            }
+        } else {
+            // If the bucket has become versioned, this must start over, and not go on to add a delete marker.
+            let object = self.objects.object(&System, self.bucket, self.key);
+            object.delete_current(condition, invocation).await?;
+        }
+        Ok(DeleteResult::of_version(version, false))
+    }
+
+    /// Carries out the first of `removals`, and as many more as fit into its proposal. Returns their results, in order. The
+    /// bucket must be versioned.
+    pub async fn delete_versions(
+        &self,
+        removals: &[VersionRemoval],
+        bypasses_governance: bool,
+    ) -> Result<Vec<RemovalResult>, OperationError> {
+        self.commit_removals(removals, &WriteCondition::None, bypasses_governance, None)
+            .await
+    }
+
+    async fn delete_current(
+        &self,
+        condition: &WriteCondition,
+        invocation: Option<InvocationDigest>,
+    ) -> Result<DeleteResult, OperationError> {
+        let operation = self.coordinator().operation(invocation);
+        let committed = self
+            .commit(
+                &operation,
+                condition,
+                &mut KeyMutation::Delete,
+                PendingChunks::default(),
+            )
+            .await?;
+        let ballot = match committed.outcome {
+            Proposed::Written { ballot, .. } => ballot,
+            Proposed::AlreadyDone { record, .. } => record.ballot,
+            Proposed::Refused(_) => return Ok(DeleteResult::default()),
+        };
+        let marker = self
+            .in_bucket(committed.reloaded.as_deref())
+            .version_at(ballot);
+        Ok(marker.map_or_else(DeleteResult::default, |marker| {
+            DeleteResult::of_version(&marker, true)
+        }))
+    }
+
+    async fn commit_removals(
+        &self,
+        removals: &[VersionRemoval],
+        condition: &WriteCondition,
+        bypasses_governance: bool,
+        invocation: Option<InvocationDigest>,
+    ) -> Result<Vec<RemovalResult>, OperationError> {
+        let operation = OperationContext {
+            bypasses_governance,
+            ..self.coordinator().operation(invocation)
+        };
+        let edited = self.commit_edit(operation, condition, |edit| {
+            let count = removals.len().min(edit.removals_max());
+            remove_all(edit, self.key, &removals[..count])
+        });
+        let results = match edited.await? {
+            Edited::Done(results) => results,
+            Edited::Repeated(answer) => {
+                let first = removals.iter().take(1);
+                first
+                    .map(|it| Ok(DeleteResult::of_version(&it.version, answer == WAS_MARKER)))
+                    .collect()
+            }
+        };
+        for head in results.iter().flatten().filter_map(|it| it.head.as_ref()) {
+            self.objects
+                .quotas()
+                .record(self.bucket, -UsageDelta::of_object(head.size));
+        }
+        Ok(results)
+    }
+}
+
+/// Whether the named version of an unversioned bucket never existed. Removing it succeeds, like removing a missing key, and
+/// leaves the object alone.
+///
+/// # Errors
+/// As [`VersionId::unknown`], if a condition applies to it or no version ever had its id.
+fn never_existed(
+    version: &VersionId,
+    condition: &WriteCondition,
+    key: &ObjectKey,
+) -> Result<bool, S3Error> {
+    match (version, condition) {
+        (VersionId::Null, _) => Ok(false),
+        (VersionId::Id(_), WriteCondition::None) if !version.is_foreign() => Ok(true),
+        (VersionId::Id(_), _) => Err(version.unknown(key)),
+    }
+}
+
+fn remove_all(
+    edit: &mut VersionEdit<'_>,
+    key: &ObjectKey,
+    removals: &[VersionRemoval],
+) -> Result<Vec<RemovalResult>, Missing> {
+    let versions = edit.state().versions();
+    let id_of = |removal: &VersionRemoval| removal.version.find(&versions);
+    edit.prefetch(removals.iter().filter_map(id_of))?;
+    // Going down from the second newest keeps the key's predecessor exact. The newest goes last, so only one version is promoted.
+    let mut ordered: Vec<_> = removals.iter().enumerate().collect();
+    ordered.sort_by_cached_key(|(_, removal)| {
+        Reverse(id_of(removal).filter(|id| !edit.is_newest(*id)))
+    });
+    let mut outcomes = Vec::new();
+    for (index, removal) in ordered {
+        outcomes.push((index, remove(edit, key, removal)?));
+    }
+    outcomes.sort_by_key(|(index, _)| *index);
+    Ok(outcomes.into_iter().map(|(_, outcome)| outcome).collect())
+}
+
+fn remove(
+    edit: &mut VersionEdit<'_>,
+    key: &ObjectKey,
+    removal: &VersionRemoval,
+) -> Result<RemovalResult, Missing> {
+    let VersionRemoval { version, condition } = removal;
+    let id = version.find(&edit.state().versions());
+    let found = id.map(|id| edit.version(id)).transpose()?.flatten();
+    let Some((id, found)) = id.zip(found) else {
+        if *condition == WriteCondition::None && !version.is_foreign() {
+            return Ok(Ok(DeleteResult::of_version(version, false)));
+        }
+        return Ok(Err(version.unknown(key)));
+    };
+    if let Err(error) = check_condition(condition, Some(&found), key) {
+        return Ok(Err(error));
+    }
+    let removed = DeleteResult {
+        version: Some(version.clone()),
+        is_marker: found.head.is_none(),
+        head: found.head,
+    };
+    if removed.is_marker {
+        edit.set_answer(WAS_MARKER.to_vec());
+    }
+    Ok(edit.remove(id)?.map(|()| removed).map_err(refuse_held))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_version_that_never_was_is_gone_already_unless_a_condition_asks_for_it() {
+        let key = ObjectKey::parse("k").unwrap();
+        let unknown = VersionId::parse("AZ5n1PPUjOCMHLyyfq0ayjoZ5RZLfVQK").unwrap();
+        let foreign = VersionId::parse("v5n1PPUjOCMHLyyfq0ayjoZ5RZLfVQKA").unwrap();
+        let check = |version: &VersionId, condition| {
+            never_existed(version, &condition, &key).map_err(|error| error.code)
+        };
+        assert_eq!(check(&VersionId::Null, WriteCondition::None), Ok(false));
+        assert_eq!(check(&unknown, WriteCondition::None), Ok(true));
+        assert_eq!(
+            check(&foreign, WriteCondition::None),
+            Err(ErrorCode::InvalidArgument)
+        );
+        assert_eq!(
+            check(&unknown, WriteCondition::if_match("a")),
+            Err(ErrorCode::NoSuchVersion)
+        );
+        assert_eq!(
+            check(&VersionId::Null, WriteCondition::if_match("a")),
+            Ok(false)
+        );
+    }
+}

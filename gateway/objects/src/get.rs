@@ -1,0 +1,108 @@
+//! Finds the version of a key that a read names.
+
+use crate::{ATTEMPTS_MAX, ObjectHandle};
+use bytes::Bytes;
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::RegisterState as _;
+use ringfort_s3::error::ErrorCode;
+use ringfort_s3::names::VersionId;
+use ringfort_s3::not_found::{missing_object, no_such_key};
+use ringfort_types::id::RowKey;
+use ringfort_types::manifest::{KeyState, ObjectHead, PartSummary};
+
+/// A version that is an object. [`ObjectHandle::read`] reads its body.
+pub struct ObjectVersion {
+    /// Its metadata.
+    pub head: Box<ObjectHead>,
+    /// Its id, as clients name it.
+    pub version: VersionId,
+    /// The register that holds it.
+    pub(crate) row: RowKey,
+    /// Its inline body, if requested.
+    pub(crate) inline: Bytes,
+}
+
+impl ObjectHandle<'_> {
+    /// The newest version, or the named one, by a linearizable read. Set `wants_body` to read its body afterwards.
+    ///
+    /// # Errors
+    /// `NoSuchKey`, `NoSuchVersion`, or S3's error for a delete marker.
+    pub async fn find(
+        &self,
+        named: Option<&VersionId>,
+        wants_body: bool,
+    ) -> Result<ObjectVersion, OperationError> {
+        for _ in 0..ATTEMPTS_MAX {
+            if let Some(found) = self.try_find(named, wants_body).await? {
+                return Ok(found);
+            }
+        }
+        Err(ErrorCode::SlowDown.into())
+    }
+
+    /// The parts that a version was assembled from.
+    pub async fn parts_of(
+        &self,
+        version: &ObjectVersion,
+    ) -> Result<Vec<PartSummary>, OperationError> {
+        Ok(Box::pin(self.coordinator().body_list(&version.head.body))
+            .await?
+            .parts)
+    }
+
+    ///  `None`: another null version has replaced the one being looked up.
+    async fn try_find(
+        &self,
+        named: Option<&VersionId>,
+        wants_body: bool,
+    ) -> Result<Option<ObjectVersion>, OperationError> {
+        let (coordinator, bucket, key) = (self.coordinator(), self.bucket, self.key);
+        let mut row = self.row();
+        // An older version must stay readable if the body of the newest one is lost.
+        let mut read = coordinator
+            .read::<KeyState>(bucket.reference, &row, wants_body && named.is_none())
+            .await?;
+        if wants_body
+            && let Some((named, state)) = named.zip(read.state.as_ref())
+            && state.inline_len() > 0
+            && named.find(&state.versions()) == state.versions().newest.map(|newest| newest.id)
+        {
+            read = coordinator.read(bucket.reference, &row, true).await?;
+        }
+        let (mut state, mut body) = (read.state.unwrap_or_default(), read.body);
+        let versions = state.versions();
+        if let Some(named) = named {
+            let id = named.find(&versions);
+            let is_newest = id.is_some() && id == versions.newest.map(|newest| newest.id);
+            match id {
+                // The same answer as for any missing key.
+                None if *named == VersionId::Null && versions.is_empty() => {
+                    return Err(no_such_key(key).into());
+                }
+                Some(_) if is_newest => {}
+                Some(id) if state.counts_row(id) => {
+                    row.key = key.row_of(id);
+                    let read = coordinator
+                        .read::<KeyState>(bucket.reference, &row, wants_body)
+                        .await?;
+                    state = state.resolve_row(id, read.state).unwrap_or_default();
+                    body = read.body;
+                    if *named == VersionId::Null && state.versions().newest.is_none() {
+                        return Ok(None);
+                    }
+                }
+                _ => return Err(named.unknown(key).into()),
+            }
+        }
+        let newest = state.versions().newest;
+        match state.head.take().zip(newest) {
+            Some((head, version)) => Ok(Some(ObjectVersion {
+                head,
+                row,
+                inline: body,
+                version: VersionId::of(version),
+            })),
+            None => Err(missing_object(self.actor.operation(), key, newest, named).into()),
+        }
+    }
+}

@@ -1,0 +1,201 @@
+//! Recognises an SDK's retry of the same invocation (DESIGN 4.8).
+//!
+//! SDKs send the same id with each try of one call. It counts only together with everything that the request asks: a client that
+//! reuses an id must not be told of another request's success. Without an id there is no digest, and a retry is a new request.
+//!
+//! Digests are stored, and a retry may reach another release. So the bytes that are hashed here must never change.
+
+use ringfort_s3::access_list::RequestedAcl;
+use ringfort_s3::checksum::{ChecksumAlgorithm, ChecksumType};
+use ringfort_s3::condition::WriteCondition;
+use ringfort_s3::etag::ETagMatch;
+use ringfort_s3::names::VersionId;
+use ringfort_types::access_list::{Grant, Grantee, Permission};
+use ringfort_types::id::InvocationDigest;
+use ringfort_types::manifest::Extensions;
+
+const ID_BYTES_MAX: usize = 256;
+
+/// Collects what a request asks. The default has no id.
+#[derive(Default)]
+pub struct Invocation(Option<blake3::Hasher>);
+
+impl Invocation {
+    /// Begins with the client's id.
+    #[must_use]
+    pub fn new(id: &[u8]) -> Self {
+        Self(
+            (1..=ID_BYTES_MAX)
+                .contains(&id.len())
+                .then(blake3::Hasher::new),
+        )
+        .with(id)
+    }
+
+    /// Adds a field, prefixed with its length so that field boundaries are unambiguous.
+    pub fn with(mut self, field: &[u8]) -> Self {
+        if let Some(hasher) = &mut self.0 {
+            hasher.update(&(field.len() as u64).to_le_bytes());
+            hasher.update(field);
+        }
+        self
+    }
+
+    /// Adds the version that the request names.
+    pub fn with_version(self, version: Option<&VersionId>) -> Self {
+        self.with(version.map_or("", VersionId::as_str).as_bytes())
+    }
+
+    /// Adds the condition of a write.
+    pub fn with_condition(self, condition: &WriteCondition) -> Self {
+        match condition {
+            WriteCondition::None => self.with(b"None"),
+            WriteCondition::IfAbsent => self.with(b"IfAbsent"),
+            WriteCondition::IfMatch(ETagMatch::Any) => self.with(b"IfMatch(Any)"),
+            WriteCondition::IfMatch(ETagMatch::OneOf(tags)) => {
+                let tags = list_text(tags, |it| {
+                    let (is_weak, tag) = (it.is_weak, it.tag.as_str());
+                    format!("NamedTag {{ is_weak: {is_weak}, tag: ETag({tag:?}) }}")
+                });
+                self.with(format!("IfMatch(OneOf([{tags}]))").as_bytes())
+            }
+        }
+    }
+
+    /// Adds the checksum that an upload begins with.
+    pub(crate) fn with_checksum(self, checksum: Option<(ChecksumAlgorithm, ChecksumType)>) -> Self {
+        let Some((algorithm, kind)) = checksum else {
+            return self.with(b"None");
+        };
+        let algorithm = pascal_case(
+            &algorithm
+                .name()
+                .replace("NVME", "_NVME")
+                .replace("XX", "XX_"),
+        );
+        self.with(format!("Some(({algorithm}, {}))", pascal_case(kind.name())).as_bytes())
+    }
+
+    /// Adds a requested ACL.
+    pub fn with_acl(self, acl: &RequestedAcl) -> Self {
+        let text = match acl {
+            RequestedAcl::Canned(canned) => format!("Canned({})", pascal_case(canned.name())),
+            RequestedAcl::Grants(grants) => format!("Grants([{}])", list_text(grants, grant_text)),
+        };
+        self.with(text.as_bytes())
+    }
+
+    /// Adds headers, metadata or tags.
+    pub fn with_pairs(mut self, pairs: &[(String, String)]) -> Self {
+        for (name, value) in pairs {
+            self = self.with(name.as_bytes()).with(value.as_bytes());
+        }
+        // Ends the list, so that the next field is not read as one of its pairs.
+        self.with(&[])
+    }
+
+    /// Must be the last field. Without labels, the digest matches that of a release that predates labels.
+    pub fn with_labels(self, labels: &Extensions) -> Self {
+        labels.iter().fold(self, |digest, (tag, bytes)| {
+            digest.with(&tag.to_le_bytes()).with(bytes)
+        })
+    }
+
+    /// The digest, if there is an id.
+    pub fn digest(self) -> Option<InvocationDigest> {
+        let hash = self.0?.finalize();
+        let mut digest = [0; 16];
+        digest.copy_from_slice(&hash.as_bytes()[..16]);
+        Some(digest)
+    }
+}
+
+fn list_text<T>(items: &[T], item_text: impl Fn(&T) -> String) -> String {
+    items.iter().map(item_text).collect::<Vec<_>>().join(", ")
+}
+
+/// `FULL_OBJECT` becomes `FullObject`, and `public-read` becomes `PublicRead`.
+fn pascal_case(name: &str) -> String {
+    let words = name
+        .split(['-', '_'])
+        .filter_map(|word| word.split_at_checked(1));
+    words
+        .map(|(first, rest)| first.to_ascii_uppercase() + &rest.to_ascii_lowercase())
+        .collect()
+}
+
+fn grant_text(grant: &Grant) -> String {
+    let grantee = match &grant.grantee {
+        Grantee::AllUsers => "AllUsers",
+        Grantee::AuthenticatedUsers => "AuthenticatedUsers",
+        Grantee::LogDelivery => "LogDelivery",
+        Grantee::Account(name) => &format!("Account({name:?})"),
+    };
+    let permission = match grant.permission {
+        Permission::Read => "Read",
+        Permission::Write => "Write",
+        Permission::ReadAcp => "ReadAcp",
+        Permission::WriteAcp => "WriteAcp",
+        Permission::FullControl => "FullControl",
+    };
+    format!("Grant {{ grantee: {grantee}, permission: {permission} }}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringfort_s3::access_list::CannedAcl;
+
+    fn begun() -> Invocation {
+        Invocation::new(b"id")
+    }
+
+    fn assert_field(invocation: Invocation, field: &str) {
+        let length = (field.len() as u64).to_le_bytes();
+        let hash = blake3::hash(&[b"\x02\0\0\0\0\0\0\0id", &length[..], field.as_bytes()].concat());
+        assert_eq!(
+            invocation.digest().unwrap(),
+            hash.as_bytes()[..16],
+            "{field}"
+        );
+    }
+
+    #[test]
+    fn the_hashed_bytes_are_those_of_earlier_releases() {
+        for (condition, field) in [
+            (WriteCondition::None, "None"),
+            (WriteCondition::IfAbsent, "IfAbsent"),
+            (WriteCondition::if_match("*"), "IfMatch(Any)"),
+            (
+                WriteCondition::if_match(r#""a\'", W/"b""#),
+                r#"IfMatch(OneOf([NamedTag { is_weak: false, tag: ETag("a\\'") }, NamedTag { is_weak: true, tag: ETag("b") }]))"#,
+            ),
+        ] {
+            assert_field(begun().with_condition(&condition), field);
+        }
+        assert_field(begun().with_checksum(None), "None");
+        let names = "Crc32 Crc32c Crc64Nvme Sha1 Sha256 Sha512 Md5 XxHash64 XxHash3 XxHash128";
+        for (algorithm, name) in ChecksumAlgorithm::ALL.into_iter().zip(names.split(' ')) {
+            let invocation = begun().with_checksum(Some((algorithm, ChecksumType::FullObject)));
+            assert_field(invocation, &format!("Some(({name}, FullObject))"));
+        }
+        assert_field(
+            begun().with_acl(&RequestedAcl::Canned(CannedAcl::AwsExecRead)),
+            "Canned(AwsExecRead)",
+        );
+        let grant = Grant {
+            grantee: Grantee::Account("a".to_owned()),
+            permission: Permission::ReadAcp,
+        };
+        assert_field(
+            begun().with_acl(&RequestedAcl::Grants(vec![grant])),
+            r#"Grants([Grant { grantee: Account("a"), permission: ReadAcp }])"#,
+        );
+    }
+
+    #[test]
+    fn without_an_id_there_is_no_digest() {
+        assert_eq!(Invocation::new(b"").with(b"a").digest(), None);
+        assert_eq!(Invocation::new(&[1; 257]).digest(), None);
+    }
+}

@@ -1,0 +1,260 @@
+//! Turns an upload into an object.
+//!
+//! One proposal checks the condition, sets the object and ends the upload. So a crash cannot fall between two steps, only one of
+//! two completions wins, and a failed condition leaves the upload open. No data moves.
+
+use crate::multipart::assemble::AssembledObject;
+use crate::multipart::{ExpectedObject, assemble, find_ended, find_open};
+use crate::mutation::check_condition;
+use crate::quota::{UsageDelta, usage_delta};
+use crate::{KeyMutation, NewObject, ObjectHandle, PendingChunks, PutResult, WriteReceipt};
+use bytes::Bytes;
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::Proposed;
+use ringfort_ring::ballot::Ballot;
+use ringfort_s3::condition::WriteCondition;
+use ringfort_s3::not_found::no_such_upload;
+use ringfort_s3::xml::read_complete::CompletePart;
+use ringfort_types::id::{ChunkId, UploadId};
+use ringfort_types::labels;
+use ringfort_types::manifest::{BodyOwner, BodyPlace, KeyState, ObjectHead, OpenUpload, UploadEnd};
+use std::collections::HashSet;
+
+/// How to complete an upload.
+#[derive(Default)]
+pub struct CompleteOptions {
+    /// The parts, in ascending order.
+    pub parts: Vec<CompletePart>,
+    /// What must hold for the object that is replaced.
+    pub condition: WriteCondition,
+    /// What must hold for the new object.
+    pub expected: ExpectedObject,
+}
+
+/// An assembled upload that is ready to be committed.
+pub struct Completion {
+    pub(crate) upload: UploadId,
+    pub(crate) parts_digest: [u8; 16],
+    pub(crate) object: NewObject,
+    /// The chunks that the object uses.
+    pub(crate) chunks: HashSet<ChunkId>,
+}
+
+impl ObjectHandle<'_> {
+    /// Assembles the listed parts into the current version. Repeating it with the same list gives the same result.
+    pub async fn complete_upload(
+        &self,
+        id: UploadId,
+        options: &CompleteOptions,
+    ) -> Result<PutResult, OperationError> {
+        let state = self.state().await?;
+        let Some(upload) = find_open(Some(&state), id) else {
+            // Checked first: a retry must not fail because an earlier try succeeded.
+            return self.earlier_completion(Some(&state), id, options);
+        };
+        options.expected.check_upload(upload)?;
+        let assembled = match assemble(upload, &options.parts, self.all_parts(id).await?) {
+            Ok(assembled) => assembled,
+            Err(error) => {
+                // Parts are cleared once their upload ends, perhaps with this same list, so we may have read leftovers. If the
+                // upload is still open, it was open while its parts were read, and the error stands.
+                let state = self.state().await?;
+                if state.has_open(id) {
+                    return Err(error.into());
+                }
+                return self.earlier_completion(Some(&state), id, options);
+            }
+        };
+        options.expected.check_object(&assembled)?;
+        // The commit checks it again. Here it can still get its own status, which SDKs do not mistake for a transient fault.
+        check_condition(&options.condition, Some(&state), self.key)?;
+        // The bytes of the parts are counted already.
+        let exact = usage_delta(self.bucket.versioning, Some(&state), 0);
+        self.precheck_quota(UsageDelta::of_object(0), async { Some(exact) })
+            .await?;
+        self.actor.on_accepted();
+        self.commit_completion(upload, assembled, options).await
+    }
+
+    async fn commit_completion(
+        &self,
+        upload: &OpenUpload,
+        assembled: AssembledObject,
+        options: &CompleteOptions,
+    ) -> Result<PutResult, OperationError> {
+        let chunks = assembled.list.chunks.iter().map(|chunk| chunk.id).collect();
+        let owner = self.chunk_owner(BodyOwner::Upload(upload.id))?;
+        let list = self
+            .coordinator()
+            .body_place(&owner, assembled.list, upload.key())
+            .await?;
+        let head = ObjectHead {
+            size: assembled.size,
+            etag: assembled.etag,
+            checksums: assembled.checksums,
+            part_count: assembled.part_count,
+            ..inherited_head(upload, list.place().clone())
+        };
+        let completion = Completion {
+            upload: upload.id,
+            parts_digest: parts_digest_of(&options.parts),
+            object: NewObject {
+                head,
+                inline: Bytes::new(),
+            },
+            chunks,
+        };
+        let invocation = self
+            .invocation()
+            .with_condition(&options.condition)
+            .with(&upload.id.0)
+            .with(&completion.parts_digest)
+            .digest();
+        let operation = self.coordinator().operation(invocation);
+        // The parts' chunks belong to the upload, which stays open if this fails.
+        let pending = PendingChunks {
+            body: None,
+            list: Some(list),
+        };
+        let committed = self
+            .commit(
+                &operation,
+                &options.condition,
+                &mut KeyMutation::Complete(&completion),
+                pending,
+            )
+            .await?;
+        if let Proposed::Refused(state) = &committed.outcome {
+            let object = self.in_bucket(committed.reloaded.as_deref());
+            return object.earlier_completion(state.as_ref(), upload.id, options);
+        }
+        self.result_of_commit(&committed, &completion.object.head)
+    }
+
+    /// The result for an upload that is not open.
+    fn earlier_completion(
+        &self,
+        state: Option<&KeyState>,
+        id: UploadId,
+        options: &CompleteOptions,
+    ) -> Result<PutResult, OperationError> {
+        let completed = completed_with(state, id, parts_digest_of(&options.parts));
+        let (receipt, ballot) = completed.ok_or_else(|| no_such_upload(&id.to_string()))?;
+        let head = state.and_then(|state| state.head.as_deref());
+        Ok(self.put_result(receipt, ballot, head.filter(|head| head.version == ballot)))
+    }
+}
+
+/// A head with everything that an object inherits from its upload.
+pub(crate) fn inherited_head(upload: &OpenUpload, body: BodyPlace) -> ObjectHead {
+    ObjectHead {
+        version: Ballot::ZERO,
+        owner: BodyOwner::Upload(upload.id),
+        modified_ms: 0,
+        size: 0,
+        etag: String::new(),
+        headers: upload.headers.clone(),
+        metadata: upload.metadata.clone(),
+        checksums: Vec::new(),
+        part_count: 0,
+        body,
+        extensions: labels::of_upload(&upload.extensions),
+    }
+}
+
+/// The same list again is the same request.
+fn parts_digest_of(asked: &[CompletePart]) -> [u8; 16] {
+    let mut hasher = blake3::Hasher::new();
+    for part in asked {
+        hasher.update(&part.number.to_le_bytes());
+        hasher.update(&(part.etag.len() as u64).to_le_bytes());
+        hasher.update(part.etag.as_bytes());
+    }
+    let mut digest = [0; 16];
+    digest.copy_from_slice(&hasher.finalize().as_bytes()[..16]);
+    digest
+}
+
+/// The answer that was given when the upload was completed with this list.
+fn completed_with(
+    state: Option<&KeyState>,
+    id: UploadId,
+    digest: [u8; 16],
+) -> Option<(WriteReceipt, Ballot)> {
+    let ended = find_ended(state, id)?;
+    match &ended.how {
+        UploadEnd::Completed {
+            etag,
+            version,
+            checksums,
+            parts_digest,
+        } if *parts_digest == digest => {
+            let receipt = WriteReceipt {
+                etag: etag.clone(),
+                modified_ms: ended.ended_ms,
+                checksums: checksums.clone(),
+                part_count: etag
+                    .rsplit_once('-')
+                    .and_then(|(_, count)| count.parse().ok())
+                    .unwrap_or(0),
+            };
+            Some((receipt, *version))
+        }
+        UploadEnd::Completed { .. } | UploadEnd::Aborted => None,
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+    use ringfort_types::manifest::EndedUpload;
+
+    fn asked(number: u16, etag: &str) -> CompletePart {
+        CompletePart {
+            number,
+            etag: etag.to_owned(),
+            checksum: None,
+        }
+    }
+
+    fn completed(parts_digest: [u8; 16]) -> KeyState {
+        KeyState {
+            ended: vec![EndedUpload {
+                id: UploadId([1; 16]),
+                ended_ms: 0,
+                how: UploadEnd::Completed {
+                    etag: "abc-12".to_owned(),
+                    version: Ballot::ZERO,
+                    checksums: Vec::new(),
+                    parts_digest,
+                },
+            }],
+            ..KeyState::default()
+        }
+    }
+
+    #[test]
+    fn row_133_the_same_list_again_is_told_the_same_and_another_is_not() {
+        let digest = parts_digest_of(&[asked(1, "a"), asked(2, "b")]);
+        let state = completed(digest);
+        let (receipt, _) = completed_with(Some(&state), UploadId([1; 16]), digest).unwrap();
+        assert_eq!((receipt.etag.as_str(), receipt.part_count), ("abc-12", 12));
+        assert_eq!(
+            completed_with(
+                Some(&state),
+                UploadId([1; 16]),
+                parts_digest_of(&[asked(1, "a")])
+            ),
+            None
+        );
+        assert_eq!(
+            completed_with(Some(&state), UploadId([2; 16]), digest),
+            None
+        );
+        assert_ne!(
+            parts_digest_of(&[asked(1, "ab"), asked(2, "")]),
+            parts_digest_of(&[asked(1, "a"), asked(2, "b")])
+        );
+    }
+}

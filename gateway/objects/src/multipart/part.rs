@@ -1,0 +1,265 @@
+//! Stores and finds the parts of an upload.
+//!
+//! Order: a linearizable read shows the upload open, then chunks, then the part's own register. The chunks of a part, and of any
+//! part that it replaces, stay until the upload has ended.
+
+use crate::body::BodyTarget;
+use crate::limits::{check_copy_size, check_put_size};
+use crate::multipart::complete::inherited_head;
+use crate::quota::UsageDelta;
+use crate::{
+    BodySource, Mutation, ObjectHandle, ObjectVersion, PendingChunks, Round, SourceObject,
+    WrittenBody,
+};
+use bytes::Bytes;
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::{Change, InlineBody, ListedPart, Proposed, UploadRef};
+use ringfort_s3::checksum::ChecksumAlgorithm;
+use ringfort_s3::condition::WriteCondition;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::etag::ETag;
+use ringfort_s3::names::VersionId;
+use ringfort_s3::not_found::no_such_upload;
+use ringfort_s3::payload::PayloadReader;
+use ringfort_s3::stored_checksums;
+use ringfort_types::id::{RowKey, UploadId};
+use ringfort_types::manifest::{
+    BodyList, BodyOwner, BodyPlace, Extensions, ObjectHead, OpenUpload, PartHead, PartState,
+};
+use std::ops::Range;
+
+/// Parts asked for at once.
+const PARTS_PER_PAGE: usize = 1_000;
+
+/// Sets or clears the register of a part.
+pub(crate) struct PartMutation<'a> {
+    pub(crate) upload: UploadId,
+    pub(crate) number: u16,
+    pub(crate) part: Option<&'a PartHead>,
+}
+
+impl Mutation for PartMutation<'_> {
+    type State = PartState;
+
+    fn row(&self, object: ObjectHandle<'_>) -> RowKey {
+        RowKey::part(
+            object.bucket.reference.id,
+            object.key.clone(),
+            self.upload,
+            self.number,
+        )
+    }
+
+    fn needs_quota(&self) -> bool {
+        self.part.is_some()
+    }
+
+    fn apply<R>(
+        &self,
+        round: &Round<'_, PartState>,
+    ) -> Result<Option<Change<PartState, R>>, S3Error> {
+        let mut state = round.seen.state.cloned().unwrap_or_default();
+        match self.part {
+            Some(part) => {
+                if state.would_forget_chunks() {
+                    // Nothing could count those chunks, so no limit on bytes allows this.
+                    round.reservation.check(UsageDelta::of_bytes(u64::MAX))?;
+                }
+                round.reservation.reserve(UsageDelta::of_bytes(part.size))?;
+                state.replace(PartHead {
+                    modified_ms: round.seen.written_ms(round.now_ms, 0),
+                    ..part.clone()
+                });
+            }
+            None if state.part.is_some() => state.clear(),
+            None => return Ok(None),
+        }
+        Ok(Some(Change::Write {
+            state,
+            body: InlineBody::None,
+            answer: Vec::new(),
+        }))
+    }
+}
+
+impl ObjectHandle<'_> {
+    /// Stores a part of an open upload. `decoder` computes the checksum that [`part_algorithm`] names.
+    pub async fn put_part(
+        &self,
+        upload: &OpenUpload,
+        number: u16,
+        source: &mut impl BodySource,
+        decoder: Box<PayloadReader>,
+    ) -> Result<PartHead, OperationError> {
+        check_put_size(decoder.length())?;
+        let target = self.part_target(upload, decoder.length()).await?;
+        let written = self.write_body(target, source, decoder).await?;
+        self.commit_part(upload, number, written).await
+    }
+
+    /// Stores a range of another object as a part.
+    pub async fn copy_part(
+        &self,
+        upload: &OpenUpload,
+        number: u16,
+        source: &SourceObject,
+        range: Range<u64>,
+    ) -> Result<PartHead, OperationError> {
+        check_copy_size(range.end - range.start)?;
+        let target = self.part_target(upload, range.end - range.start).await?;
+        let written = self
+            .copy_body(target, source, range, part_algorithm(upload))
+            .await?;
+        self.commit_part(upload, number, written).await
+    }
+
+    /// At most `limit` parts with a number above `after`, and whether more follow.
+    pub async fn list_parts(
+        &self,
+        upload: UploadId,
+        after: u16,
+        limit: usize,
+    ) -> Result<(Vec<ListedPart>, bool), OperationError> {
+        let upload = UploadRef {
+            key: self.key.clone(),
+            upload,
+        };
+        Ok(self
+            .coordinator()
+            .parts(self.bucket.reference, &upload, after, limit)
+            .await?)
+    }
+
+    /// Every part of an upload, in ascending order.
+    pub(crate) async fn all_parts(
+        &self,
+        upload: UploadId,
+    ) -> Result<Vec<ListedPart>, OperationError> {
+        let mut parts: Vec<ListedPart> = Vec::new();
+        loop {
+            let after = parts.last().map_or(0, |part| part.number);
+            let (page, is_truncated) = self.list_parts(upload, after, PARTS_PER_PAGE).await?;
+            let is_last = !is_truncated || page.is_empty();
+            parts.extend(page);
+            if is_last {
+                return Ok(parts);
+            }
+        }
+    }
+
+    /// A part of an open upload, as an object made of that part alone.
+    pub async fn find_part(
+        &self,
+        upload: &OpenUpload,
+        number: u16,
+    ) -> Result<Option<ObjectVersion>, OperationError> {
+        let row = RowKey::part(
+            self.bucket.reference.id,
+            self.key.clone(),
+            upload.id,
+            number,
+        );
+        let read = self
+            .coordinator()
+            .read::<PartState>(self.bucket.reference, &row, false);
+        let Some(part) = read.await?.state.and_then(|state| state.part) else {
+            return Ok(None);
+        };
+        let body = BodyPlace::chunks(
+            BodyList {
+                chunks: part.chunks,
+                parts: Vec::new(),
+            },
+            upload.key(),
+        );
+        let head = ObjectHead {
+            modified_ms: part.modified_ms,
+            size: part.size,
+            etag: ETag::from_md5(part.md5).as_str().to_owned(),
+            checksums: part.checksums,
+            ..inherited_head(upload, body)
+        };
+        Ok(Some(ObjectVersion {
+            head: Box::new(head),
+            version: VersionId::Null,
+            row: self.row(),
+            inline: Bytes::new(),
+        }))
+    }
+
+    async fn part_target<'a>(
+        &self,
+        upload: &'a OpenUpload,
+        size: u64,
+    ) -> Result<BodyTarget<'a>, OperationError> {
+        let usage = UsageDelta::of_bytes(size);
+        self.precheck_quota(usage, async { Some(usage) }).await?;
+        Ok(BodyTarget {
+            owner: BodyOwner::Upload(upload.id),
+            labels: &upload.extensions,
+            key: upload.key().and_then(|key| key.bare()),
+        })
+    }
+
+    async fn commit_part(
+        &self,
+        upload: &OpenUpload,
+        number: u16,
+        written: WrittenBody,
+    ) -> Result<PartHead, OperationError> {
+        let WrittenBody { body, digests } = written;
+        let part = PartHead {
+            modified_ms: 0,
+            size: digests.size,
+            md5: digests.md5,
+            checksums: digests
+                .checksum
+                .iter()
+                .map(stored_checksums::to_stored)
+                .collect(),
+            chunks: body.chunks().to_vec(),
+            extensions: Extensions::new(),
+        };
+        let mut mutation = PartMutation {
+            upload: upload.id,
+            number,
+            part: Some(&part),
+        };
+        let chunks = PendingChunks {
+            body: Some(body),
+            list: None,
+        };
+        let operation = self.coordinator().operation(None);
+        let committed = self
+            .commit(&operation, &WriteCondition::None, &mut mutation, chunks)
+            .await;
+        match committed.map(|committed| committed.outcome) {
+            Ok(Proposed::Written { state, .. } | Proposed::AlreadyDone { state, .. }) => {
+                let modified_ms = state.part.map_or(0, |stored| stored.modified_ms);
+                Ok(PartHead {
+                    modified_ms,
+                    ..part
+                })
+            }
+            Ok(Proposed::Refused(_)) => Err(ErrorCode::InternalError.into()),
+            // The bucket is gone, and the upload with it, whether or not another one has its name.
+            Err(
+                OperationError::BucketChanged
+                | OperationError::Refused(S3Error {
+                    code: ErrorCode::NoSuchBucket,
+                    ..
+                }),
+            ) => Err(no_such_upload(&upload.id.to_string()).into()),
+            Err(failure) => Err(failure),
+        }
+    }
+}
+
+/// The checksum that a part gets if the client sends none.
+pub fn part_algorithm(upload: &OpenUpload) -> ChecksumAlgorithm {
+    upload
+        .checksum
+        .map_or(ChecksumAlgorithm::DEFAULT, |(kind, _)| {
+            stored_checksums::to_algorithm(kind)
+        })
+}

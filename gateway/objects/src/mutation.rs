@@ -1,0 +1,308 @@
+//! What each change does to the state of a key.
+//!
+//! [`Versions`](ringfort_ring::register::versions::Versions) decides what happens to earlier versions.
+
+use crate::multipart::Completion;
+use crate::multipart::state::{ended_between, trim_ended, unchanged_body, uploads_fit};
+use crate::quota::{UsageDelta, freed_usage};
+use crate::{CommitOutcome, Mutation, ObjectHandle, Round, WriteReceipt};
+use bytes::Bytes;
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::{Change, InlineBody, Proposed, Seen, behind_rows};
+use ringfort_ring::register::versions::Version;
+use ringfort_s3::condition::{WriteCondition, WriteVerdict, evaluate_write, failed};
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::etag::ETag;
+use ringfort_s3::not_found::{no_such_key, no_such_upload};
+use ringfort_s3::object_lock;
+use ringfort_s3::versioning::Versioning;
+use ringfort_types::id::{ObjectKey, UploadId};
+use ringfort_types::locks::{lock, set_lock};
+use ringfort_types::manifest::{EndedUpload, KeyState, ObjectHead, OpenUpload, UploadEnd};
+use std::collections::HashSet;
+
+/// An object that is about to become a version. The commit sets its version, its date and its default retention.
+pub struct NewObject {
+    pub(crate) head: ObjectHead,
+    pub(crate) inline: Bytes,
+}
+
+/// Decides inside a round whether something is to be removed.
+pub type RemovalFilter<'a, T> = &'a (dyn Fn(&T, &Seen<'_, KeyState>) -> bool + Sync);
+
+/// A change to a key.
+pub enum KeyMutation<'a> {
+    /// Makes an object the current version.
+    Put(&'a mut NewObject),
+    /// Does the same, and ends the upload that the object was assembled from.
+    Complete(&'a Completion),
+    /// Removes the current object. A versioned bucket gets a delete marker. Open uploads remain.
+    Delete,
+    /// Does the same if there is a current object and the filter selects it.
+    DeleteIf(RemovalFilter<'a, ObjectHead>),
+    /// Opens an upload. The commit sets its date.
+    OpenUpload(&'a OpenUpload),
+    /// Aborts an upload, which must be open.
+    AbortUpload(UploadId),
+    /// Aborts the uploads that the filter selects.
+    AbortUploadsIf(RemovalFilter<'a, OpenUpload>),
+}
+
+impl Mutation for KeyMutation<'_> {
+    type State = KeyState;
+
+    fn needs_quota(&self) -> bool {
+        matches!(self, Self::Put(_) | Self::Complete(_))
+    }
+
+    fn apply<R>(
+        &self,
+        round: &Round<'_, KeyState>,
+    ) -> Result<Option<Change<KeyState, R>>, S3Error> {
+        let state = round.seen.state.cloned().unwrap_or_default();
+        match self {
+            Self::Put(object) => round
+                .put(state, object, UsageDelta::of_object(object.head.size))
+                .map(Some),
+            Self::Complete(completion) => round.complete(state, completion),
+            Self::Delete => round.delete(state),
+            Self::DeleteIf(selects) => match &state.head {
+                Some(head) if selects(head, round.seen) => round.delete(state),
+                _ => Ok(None),
+            },
+            Self::OpenUpload(upload) => round.open_upload(state, upload).map(Some),
+            Self::AbortUpload(id) => {
+                let write = round.abort_uploads(state, |upload| upload.id == *id);
+                write
+                    .map(Some)
+                    .ok_or_else(|| no_such_upload(&id.to_string()))
+            }
+            Self::AbortUploadsIf(selects) => {
+                Ok(round.abort_uploads(state, |upload| selects(upload, round.seen)))
+            }
+        }
+    }
+
+    async fn rebase(&mut self, object: ObjectHandle<'_>) -> Result<(), OperationError> {
+        match self {
+            // Its body cannot be read again.
+            Self::Put(new) => Ok(object
+                .actor
+                .set_acl(object.bucket, &mut new.head.extensions)?),
+            Self::Complete(_) | Self::Delete | Self::AbortUpload(_) => Ok(()),
+            // These were derived from the bucket's old settings.
+            Self::OpenUpload(_) | Self::DeleteIf(_) | Self::AbortUploadsIf(_) => {
+                Err(OperationError::BucketChanged)
+            }
+        }
+    }
+
+    fn clean_up(&self, object: ObjectHandle<'_>, outcome: &CommitOutcome<KeyState>) {
+        if let Self::AbortUpload(id) = self {
+            object.free_parts(*id, HashSet::new());
+        }
+        let Proposed::Written {
+            state,
+            replaced: Some(replaced),
+            ..
+        } = outcome
+        else {
+            return;
+        };
+        match self {
+            Self::Put(_) => object.free_displaced(state, replaced),
+            Self::Complete(completion) => {
+                object.free_displaced(state, replaced);
+                object.free_parts(completion.upload, completion.chunks.clone());
+            }
+            Self::Delete | Self::DeleteIf(_) => {
+                let freed = freed_usage(object.bucket.versioning, Some(replaced));
+                object.objects.quotas().record(object.bucket, freed);
+                object.free_displaced(state, replaced);
+            }
+            Self::AbortUploadsIf(_) => {
+                for upload in ended_between(replaced, state) {
+                    object.free_parts(upload.id, HashSet::new());
+                }
+            }
+            Self::OpenUpload(_) | Self::AbortUpload(_) => {}
+        }
+    }
+}
+
+impl Round<'_, KeyState> {
+    fn put<R>(
+        &self,
+        mut state: KeyState,
+        object: &NewObject,
+        mut usage: UsageDelta,
+    ) -> Result<Change<KeyState, R>, S3Error> {
+        check_condition(self.condition, self.seen.state, &self.row.key)?;
+        usage += freed_usage(self.bucket.versioning, self.seen.state);
+        self.reservation.reserve(usage)?;
+        let mut head = Box::new(object.head.clone());
+        (head.version, head.modified_ms) = (self.seen.ballot, self.version_ms());
+        if let Some(default) = self.bucket.lock.and_then(|lock| lock.default) {
+            let mut locked = lock(&head.extensions);
+            locked
+                .retention
+                .get_or_insert_with(|| object_lock::begin(&default, head.modified_ms));
+            set_lock(&mut head.extensions, &locked);
+        }
+        let answer = WriteReceipt::of(&head).encode();
+        state.head = Some(head);
+        let body = if object.inline.is_empty() {
+            InlineBody::None
+        } else {
+            InlineBody::New(object.inline.clone())
+        };
+        Ok(self.push_version(state, body, answer))
+    }
+
+    fn complete<R>(
+        &self,
+        mut state: KeyState,
+        completion: &Completion,
+    ) -> Result<Option<Change<KeyState, R>>, S3Error> {
+        let (id, head) = (completion.upload, &completion.object.head);
+        if !state.has_open(id) {
+            return Ok(None);
+        }
+        state.uploads.retain(|open| open.id != id);
+        state.ended.push(EndedUpload {
+            id,
+            ended_ms: self.now_ms,
+            how: UploadEnd::Completed {
+                etag: head.etag.clone(),
+                version: self.seen.ballot,
+                checksums: head.checksums.clone(),
+                parts_digest: completion.parts_digest,
+            },
+        });
+        // The bytes of its parts are counted already.
+        self.put(state, &completion.object, UsageDelta::of_object(0))
+            .map(Some)
+    }
+
+    fn delete<R>(&self, mut state: KeyState) -> Result<Option<Change<KeyState, R>>, S3Error> {
+        check_condition(self.condition, Some(&state), &self.row.key)?;
+        let exists = state.head.take().is_some();
+        if !exists && self.bucket.versioning == Versioning::Unversioned {
+            return Ok(None);
+        }
+        Ok(Some(self.push_version(state, InlineBody::None, Vec::new())))
+    }
+
+    fn open_upload<R>(
+        &self,
+        mut state: KeyState,
+        upload: &OpenUpload,
+    ) -> Result<Change<KeyState, R>, S3Error> {
+        let (open, initiated_ms) = (state.uploads.len(), self.seen.written_ms(self.now_ms, 0));
+        trim_ended(&mut state, initiated_ms);
+        state.uploads.push(OpenUpload {
+            initiated_ms,
+            ..upload.clone()
+        });
+        if !uploads_fit(&state.uploads) {
+            return Err(S3Error::with_message(
+                ErrorCode::SlowDown,
+                format!(
+                    "The key has {open} open multipart uploads. Complete or abort some of them first."
+                ),
+            ));
+        }
+        Ok(Change::Write {
+            body: unchanged_body(&state),
+            state,
+            answer: upload.id.0.to_vec(),
+        })
+    }
+
+    fn abort_uploads<R>(
+        &self,
+        mut state: KeyState,
+        selects: impl Fn(&OpenUpload) -> bool,
+    ) -> Option<Change<KeyState, R>> {
+        let open = state.uploads.len();
+        for upload in state.uploads.extract_if(.., |upload| selects(upload)) {
+            state.ended.push(EndedUpload {
+                id: upload.id,
+                ended_ms: self.now_ms,
+                how: UploadEnd::Aborted,
+            });
+        }
+        trim_ended(&mut state, self.now_ms);
+        (state.uploads.len() < open).then(|| Change::Write {
+            body: unchanged_body(&state),
+            state,
+            answer: Vec::new(),
+        })
+    }
+
+    /// The date of a new version, which is never before that of the newest one.
+    fn version_ms(&self) -> u64 {
+        let newest = self.seen.state.and_then(|state| state.versions().newest);
+        self.seen
+            .written_ms(self.now_ms, newest.map_or(0, |newest| newest.made_ms))
+    }
+
+    /// Makes `state` the newest version: an object, or a delete marker if it has no head.
+    fn push_version<R>(
+        &self,
+        mut state: KeyState,
+        body: InlineBody,
+        answer: Vec<u8>,
+    ) -> Change<KeyState, R> {
+        trim_ended(&mut state, self.now_ms);
+        if self.bucket.versioning == Versioning::Unversioned {
+            return Change::Write {
+                state,
+                body,
+                answer,
+            };
+        }
+        let empty = KeyState::default();
+        let before = self.seen.state.unwrap_or(&empty);
+        let version = Version {
+            id: self.seen.ballot,
+            is_null: self.bucket.versioning == Versioning::Suspended,
+            made_ms: self.version_ms(),
+        };
+        let change = before.versions().put(version);
+        state.set_versions(change.next);
+        state.set_predecessor(Some(before.predecessor_for(version)));
+        behind_rows(
+            self.row,
+            self.seen,
+            &change,
+            Change::Write {
+                state,
+                body,
+                answer,
+            },
+        )
+    }
+}
+
+/// Checks a write's condition against the register's value.
+pub(crate) fn check_condition(
+    condition: &WriteCondition,
+    state: Option<&KeyState>,
+    key: &ObjectKey,
+) -> Result<(), S3Error> {
+    let current = state
+        .and_then(|state| state.head.as_ref())
+        .map(|head| ETag::from_text(&head.etag));
+    match evaluate_write(condition, current.as_ref()) {
+        WriteVerdict::Proceed => Ok(()),
+        WriteVerdict::NoSuchKey => Err(no_such_key(key)),
+        WriteVerdict::PreconditionFailed => {
+            let header = match condition {
+                WriteCondition::IfAbsent => "If-None-Match",
+                WriteCondition::IfMatch(_) | WriteCondition::None => "If-Match",
+            };
+            Err(failed(header))
+        }
+    }
+}

@@ -1,0 +1,245 @@
+//! Stores an object in one piece: from a byte stream, or as a copy of another.
+
+use crate::body::BodyTarget;
+use crate::limits::{check_copy_size, check_put_size};
+use crate::mutation::check_condition;
+use crate::quota::{UsageDelta, usage_delta};
+use crate::{
+    BodySource, KeyMutation, NewObject, ObjectHandle, ObjectVersion, PendingChunks, PutResult,
+    RetryStatus, WriteReceipt, WrittenBody,
+};
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::OperationContext;
+use ringfort_ring::ballot::Ballot;
+use ringfort_s3::checksum::ChecksumAlgorithm;
+use ringfort_s3::condition::WriteCondition;
+use ringfort_s3::error::S3Error;
+use ringfort_s3::etag::ETag;
+use ringfort_s3::headers::ObjectHeaders;
+use ringfort_s3::payload::PayloadReader;
+use ringfort_s3::stored_checksums;
+use ringfort_types::id::{InvocationDigest, ObjectKey, OperationId};
+use ringfort_types::manifest::{BodyOwner, Extensions, ObjectHead};
+use std::sync::Arc;
+
+/// A signed request is valid for 15 minutes before and after its time. An object older than twice that was not written by an
+/// earlier delivery of the same request.
+const RESEND_WINDOW_MS: u64 = 31 * 60 * 1000;
+
+/// How to store an object.
+#[derive(Default)]
+pub struct PutOptions {
+    /// Its standard headers and user metadata.
+    pub headers: ObjectHeaders,
+    /// Its storage class, tags, lock and ACL.
+    pub labels: Extensions,
+    /// What must hold for the object that it replaces.
+    pub condition: WriteCondition,
+    /// Whether the sender holds the body back, so that it pays to check the condition first.
+    pub is_body_deferred: bool,
+    /// By how many bytes the body may be shorter than announced.
+    pub length_slack: u64,
+}
+
+/// The object that a copy reads. The caller has authorized that.
+pub struct SourceObject {
+    /// Its bucket.
+    pub bucket: Arc<Bucket>,
+    /// Its key.
+    pub key: ObjectKey,
+    /// Its version, found with its body.
+    pub version: ObjectVersion,
+}
+
+impl ObjectHandle<'_> {
+    /// Stores a body and makes it the current version. `decoder` verifies it; [`PayloadReader::plain`] only checks its length.
+    pub async fn put(
+        &self,
+        options: PutOptions,
+        source: &mut impl BodySource,
+        decoder: Box<PayloadReader>,
+    ) -> Result<PutResult, OperationError> {
+        check_put_size(decoder.length())?;
+        if options.is_body_deferred && options.condition != WriteCondition::None {
+            Box::pin(self.precheck_condition(&options.condition)).await?;
+        }
+        self.precheck_object_quota(decoder.length().saturating_sub(options.length_slack))
+            .await?;
+        let id = self.coordinator().operation(None).id;
+        let target = BodyTarget {
+            owner: BodyOwner::Operation(id),
+            labels: &options.labels,
+            key: self.coordinator().new_bare_key(),
+        };
+        let written = self.write_body(target, source, decoder).await?;
+        self.commit_object(id, options, written).await
+    }
+
+    /// Stores a copy of `source` and makes it the current version. Without `checksum`, it keeps the source's algorithm.
+    pub async fn copy(
+        &self,
+        options: PutOptions,
+        source: &SourceObject,
+        checksum: Option<ChecksumAlgorithm>,
+    ) -> Result<PutResult, OperationError> {
+        let head = &source.version.head;
+        check_copy_size(head.size)?;
+        if let Some(earlier) = self.precheck_copy(&options, head.size).await? {
+            return Ok(earlier);
+        }
+        self.precheck_object_quota(head.size).await?;
+        let of_source = head
+            .checksums
+            .first()
+            .map(|it| stored_checksums::to_algorithm(it.algorithm));
+        let checksum = checksum.or(of_source).unwrap_or(ChecksumAlgorithm::DEFAULT);
+        let id = self.coordinator().operation(None).id;
+        let target = BodyTarget {
+            owner: BodyOwner::Operation(id),
+            labels: &options.labels,
+            key: self.coordinator().new_bare_key(),
+        };
+        let written = self
+            .copy_body(target, source, 0..head.size, checksum)
+            .await?;
+        self.commit_object(id, options, written).await
+    }
+
+    /// Refuses a write whose condition is false already. Otherwise the commit decides.
+    async fn precheck_condition(&self, condition: &WriteCondition) -> Result<(), S3Error> {
+        if let Ok(state) = self.state().await
+            && let Some(head) = &state.head
+            && !may_be_own_write(self.actor.retry_status(), head.modified_ms, self.now_ms())
+        {
+            check_condition(condition, Some(&state), self.key)?;
+        }
+        Ok(())
+    }
+
+    /// Saves a copy if an earlier try has stored it, or if its condition is false already.
+    async fn precheck_copy(
+        &self,
+        options: &PutOptions,
+        size: u64,
+    ) -> Result<Option<PutResult>, OperationError> {
+        if options.condition == WriteCondition::None
+            && self.actor.retry_status() != RetryStatus::Retry
+        {
+            return Ok(None);
+        }
+        let state = self.state().await?;
+        // The copy's ETag is not known in advance. If this call created the current object, it is that object's.
+        if let Some(head) = &state.head
+            && let Some(invocation) = self.put_invocation(options, &head.etag, size)
+            && let Some(record) = state.operations.find_invocation(invocation)
+        {
+            let receipt = WriteReceipt::decode(&record.answer)?;
+            return Ok(Some(self.put_result(receipt, record.ballot, Some(head))));
+        }
+        check_condition(&options.condition, Some(&state), self.key)?;
+        Ok(None)
+    }
+
+    async fn precheck_object_quota(&self, size: u64) -> Result<(), OperationError> {
+        if self.actor.retry_status() == RetryStatus::Retry {
+            // An earlier try may have stored it.
+            return Ok(());
+        }
+        let exact = async {
+            // Boxed: only a write near its quota gets here.
+            let state = Box::pin(self.state()).await.ok()?;
+            Some(usage_delta(self.bucket.versioning, Some(&state), size))
+        };
+        self.precheck_quota(UsageDelta::of_object(size), exact)
+            .await
+    }
+
+    fn put_invocation(
+        &self,
+        options: &PutOptions,
+        etag: &str,
+        size: u64,
+    ) -> Option<InvocationDigest> {
+        self.invocation()
+            .with_condition(&options.condition)
+            .with(etag.as_bytes())
+            .with(&size.to_le_bytes())
+            .with_pairs(&options.headers.headers)
+            .with_pairs(&options.headers.metadata)
+            .with_labels(&options.labels)
+            .digest()
+    }
+
+    async fn commit_object(
+        &self,
+        id: OperationId,
+        options: PutOptions,
+        written: WrittenBody,
+    ) -> Result<PutResult, OperationError> {
+        let (WrittenBody { body, digests }, owner) = (written, BodyOwner::Operation(id));
+        let (list, inline) = body.place().await?;
+        let etag = ETag::from_md5(digests.md5).as_str().to_owned();
+        let invocation = self.put_invocation(&options, &etag, digests.size);
+        // The identity is as old as the chunks, but the deadline starts only now that they are all stored.
+        let operation = OperationContext {
+            id,
+            ..self.coordinator().operation(invocation)
+        };
+        let head = ObjectHead {
+            version: Ballot::ZERO,
+            owner,
+            modified_ms: 0,
+            size: digests.size,
+            etag,
+            headers: options.headers.headers,
+            metadata: options.headers.metadata,
+            checksums: digests
+                .checksum
+                .iter()
+                .map(stored_checksums::to_stored)
+                .collect(),
+            part_count: 0,
+            body: list.place().clone(),
+            extensions: options.labels,
+        };
+        let mut object = NewObject { head, inline };
+        let chunks = PendingChunks {
+            body: Some(body),
+            list: Some(list),
+        };
+        let committed = self
+            .commit(
+                &operation,
+                &options.condition,
+                &mut KeyMutation::Put(&mut object),
+                chunks,
+            )
+            .await?;
+        self.result_of_commit(&committed, &object.head)
+    }
+}
+
+/// Whether this same call may have written an object: even a first try may have been sent twice, by a proxy.
+fn may_be_own_write(status: RetryStatus, modified_ms: u64, now_ms: u64) -> bool {
+    match status {
+        RetryStatus::Untracked => false,
+        RetryStatus::FirstTry => now_ms.saturating_sub(modified_ms) <= RESEND_WINDOW_MS,
+        RetryStatus::Retry => true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_write_is_never_refused_early_for_its_own_success() {
+        let minute_ms = 60_000;
+        assert!(!may_be_own_write(RetryStatus::Untracked, 5, 5));
+        assert!(may_be_own_write(RetryStatus::FirstTry, 0, 30 * minute_ms));
+        assert!(may_be_own_write(RetryStatus::FirstTry, 9, 0));
+        assert!(!may_be_own_write(RetryStatus::FirstTry, 0, 32 * minute_ms));
+        assert!(may_be_own_write(RetryStatus::Retry, 0, 32 * minute_ms));
+    }
+}

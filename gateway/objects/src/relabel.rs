@@ -1,0 +1,63 @@
+//! Changes an object's tags, lock or ACL without writing a new version.
+
+use crate::ObjectHandle;
+use crate::mutation::check_condition;
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::Edited;
+use ringfort_s3::condition::WriteCondition;
+use ringfort_s3::error::S3Error;
+use ringfort_s3::names::VersionId;
+use ringfort_s3::not_found::{missing_object, no_such_key};
+use ringfort_s3::object_lock::refuse_held;
+use ringfort_types::id::InvocationDigest;
+use ringfort_types::manifest::{KeyState, ObjectHead};
+
+impl ObjectHandle<'_> {
+    /// Changes the newest or the named version if the condition holds, and returns its id. `change` may be called many times; it
+    /// returns whether it has changed anything.
+    pub async fn relabel(
+        &self,
+        named: Option<&VersionId>,
+        condition: &WriteCondition,
+        invocation: Option<InvocationDigest>,
+        change: impl Fn(&mut ObjectHead) -> Result<bool, S3Error> + Send + Sync,
+    ) -> Result<VersionId, OperationError> {
+        let missing = |marker| missing_object(self.actor.operation(), self.key, marker, named);
+        let changed = |found: KeyState| {
+            check_condition(condition, Some(&found), self.key)?;
+            let newest = found.versions().newest;
+            let (version, before) = newest.zip(found.head).ok_or_else(|| missing(newest))?;
+            let mut head = (*before).clone();
+            Ok::<_, S3Error>((version, if change(&mut head)? { head } else { *before }))
+        };
+        let operation = self.coordinator().operation(invocation);
+        let edited = self.commit_edit(operation, condition, |edit| {
+            let versions = edit.state().versions();
+            let id = match named {
+                None => versions.newest.map(|newest| newest.id),
+                Some(named) => named.find(&versions),
+            };
+            let mut found = None;
+            if let Some(id) = id {
+                edit.prefetch_to_amend(id)?;
+                found = edit.version(id)?;
+            }
+            let (version, head) = match found.map(&changed) {
+                Some(Ok(changed)) => changed,
+                Some(Err(error)) => return Ok(Err(error)),
+                None if named == Some(&VersionId::Null) && versions.newest.is_none() => {
+                    return Ok(Err(no_such_key(self.key)));
+                }
+                None => return Ok(Err(missing(None))),
+            };
+            let name = VersionId::of(version);
+            edit.set_answer(name.as_str().as_bytes().to_vec());
+            let amended = edit.amend(version.id, head)?;
+            Ok(amended.map(|()| name).map_err(refuse_held))
+        });
+        match edited.await? {
+            Edited::Done(result) => Ok(result?),
+            Edited::Repeated(answer) => Ok(VersionId::parse(&String::from_utf8_lossy(&answer))?),
+        }
+    }
+}

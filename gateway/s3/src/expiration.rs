@@ -1,0 +1,43 @@
+//! The values of the headers that say when a lifecycle rule applies.
+
+use crate::lifecycle::ScheduledExpiry;
+use crate::time::http_date;
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+
+/// The value of `x-amz-expiration`.
+pub fn expiration_text(fate: ScheduledExpiry<'_>) -> String {
+    let date = http_date(fate.at_ms);
+    format!(r#"expiry-date="{date}", rule-id="{}""#, rule_id_text(fate))
+}
+
+/// The rule's id. Only characters that a header cannot hold are encoded: S3 leaves spaces as they are.
+pub fn rule_id_text(fate: ScheduledExpiry<'_>) -> String {
+    const QUOTES: AsciiSet = CONTROLS.add(b'"');
+    utf8_percent_encode(&fate.rule.id, &QUOTES).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::lifecycle::{Filter, Rule};
+
+    #[test]
+    fn an_expiration_is_told_as_s3_does() {
+        let rule = Rule {
+            id: "after \"14\" days \u{e9}".to_owned(),
+            is_enabled: true,
+            filter: Filter::default(),
+            expiration: None,
+            older: None,
+            abort_days: None,
+        };
+        let fate = ScheduledExpiry {
+            at_ms: 1_356_048_000_000,
+            rule: &rule,
+        };
+        assert_eq!(
+            expiration_text(fate),
+            r#"expiry-date="Fri, 21 Dec 2012 00:00:00 GMT", rule-id="after %2214%22 days %C3%A9""#
+        );
+    }
+}

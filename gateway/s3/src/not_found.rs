@@ -1,0 +1,72 @@
+//! S3's errors for a key, a version or an upload that is not there.
+
+use crate::error::{ErrorCode, S3Error};
+use crate::names::VersionId;
+use crate::operation::Operation;
+use crate::time::http_date;
+use http::header::{ALLOW, HeaderName, LAST_MODIFIED};
+use ringfort_ring::register::versions::Version;
+use ringfort_types::id::ObjectKey;
+
+/// The header that names a version.
+pub const VERSION_ID: &str = "x-amz-version-id";
+/// The header that says that a version is a delete marker.
+pub const DELETE_MARKER: &str = "x-amz-delete-marker";
+
+/// `NoSuchKey`.
+pub fn no_such_key(key: &ObjectKey) -> S3Error {
+    S3Error::new(ErrorCode::NoSuchKey).with_extra("Key", key.as_str())
+}
+
+/// `NoSuchUpload`.
+pub fn no_such_upload(id: &str) -> S3Error {
+    let shown: String = id.chars().take(128).collect();
+    S3Error::new(ErrorCode::NoSuchUpload).with_extra("UploadId", shown)
+}
+
+/// The error if no object is found: there is nothing, or a delete marker.
+pub fn missing_object(
+    operation: Operation,
+    key: &ObjectKey,
+    marker: Option<Version>,
+    named: Option<&VersionId>,
+) -> S3Error {
+    let Some(marker) = marker else {
+        return named.map_or_else(|| no_such_key(key), |named| named.unknown(key));
+    };
+    let method = sub_resource_method(operation);
+    if named.is_none() && method.is_none() {
+        return with_marker_headers(no_such_key(key), marker);
+    }
+    let refused = S3Error::new(ErrorCode::MethodNotAllowed)
+        .with_extra("Method", method.unwrap_or("GET"))
+        .with_extra("ResourceType", "DeleteMarker")
+        .with_header(ALLOW, "DELETE")
+        .with_header(LAST_MODIFIED, http_date(marker.made_ms));
+    with_marker_headers(refused, marker)
+}
+
+/// The method of a request for a sub-resource that objects have and delete markers lack. S3 treats GetObjectAcl as a read of the
+/// object itself.
+const fn sub_resource_method(operation: Operation) -> Option<&'static str> {
+    match operation {
+        Operation::GetObjectTagging
+        | Operation::GetObjectRetention
+        | Operation::GetObjectLegalHold => Some("GET"),
+        Operation::PutObjectTagging
+        | Operation::PutObjectRetention
+        | Operation::PutObjectLegalHold
+        | Operation::PutObjectAcl => Some("PUT"),
+        Operation::DeleteObjectTagging => Some("DELETE"),
+        _ => None,
+    }
+}
+
+fn with_marker_headers(error: S3Error, marker: Version) -> S3Error {
+    error
+        .with_header(HeaderName::from_static(DELETE_MARKER), "true")
+        .with_header(
+            HeaderName::from_static(VERSION_ID),
+            VersionId::of(marker).as_str(),
+        )
+}
