@@ -172,9 +172,9 @@ fn requests(operation: &'static str, status: u16) -> Counter {
 
 /// Series that every request counts in, kept from their first use: finding one by its name and labels costs far more than
 /// counting. A process installs its recorder once, before anything counts.
-struct Kept<K, S>(RwLock<BTreeMap<K, S>>);
+struct MetricCache<K, S>(RwLock<BTreeMap<K, S>>);
 
-impl<K: Ord, S: Clone> Kept<K, S> {
+impl<K: Ord, S: Clone> MetricCache<K, S> {
     const fn new() -> Self {
         Self(RwLock::new(BTreeMap::new()))
     }
@@ -187,8 +187,8 @@ impl<K: Ord, S: Clone> Kept<K, S> {
 
 /// One request answered.
 pub fn request_done(operation: &'static str, status: u16, took: Duration) {
-    static KEPT: Kept<(u16, &str), (Counter, Histogram)> = Kept::new();
-    let (count, seconds) = KEPT.get((status, operation), || {
+    static RESULT_TTL: MetricCache<(u16, &str), (Counter, Histogram)> = MetricCache::new();
+    let (count, seconds) = RESULT_TTL.get((status, operation), || {
         let seconds = histogram!(REQUEST_SECONDS, "operation" => operation);
         (requests(operation, status), seconds)
     });
@@ -207,10 +207,10 @@ pub fn bytes_sent(operation: &'static str, bytes: u64) {
 }
 
 fn count_bytes(name: &'static str, operation: &'static str, bytes: u64) {
-    static KEPT: Kept<(&str, &str), Counter> = Kept::new();
+    static RESULT_TTL: MetricCache<(&str, &str), Counter> = MetricCache::new();
     if bytes > 0 {
         let find = || counter!(name, "operation" => operation);
-        KEPT.get((name, operation), find).increment(bytes);
+        RESULT_TTL.get((name, operation), find).increment(bytes);
     }
 }
 
@@ -254,8 +254,8 @@ impl InFlight {
     /// One more of [`REQUESTS_IN_FLIGHT`].
     #[must_use]
     pub fn request() -> Self {
-        static KEPT: LazyLock<Gauge> = LazyLock::new(|| gauge!(REQUESTS_IN_FLIGHT));
-        Self::new(KEPT.clone())
+        static RESULT_TTL: LazyLock<Gauge> = LazyLock::new(|| gauge!(REQUESTS_IN_FLIGHT));
+        Self::new(RESULT_TTL.clone())
     }
 
     /// One more of [`CONNECTIONS`].
@@ -283,7 +283,7 @@ mod tests {
 
     #[test]
     fn a_series_is_found_once_for_its_labels() {
-        let kept: Kept<u16, char> = Kept::new();
+        let kept: MetricCache<u16, char> = MetricCache::new();
         assert_eq!(kept.get(200, || 'a'), 'a');
         assert_eq!(kept.get(404, || 'b'), 'b');
         assert_eq!(kept.get(200, || 'c'), 'a');

@@ -29,12 +29,12 @@ const REMEMBERED: usize = 10_000;
 
 /// Who has a limit.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-enum Holder {
+enum LimitScope {
     Key(String),
     Bucket(BucketId),
 }
 
-impl Holder {
+impl LimitScope {
     /// The access key, or the one behind temporary credentials.
     fn of_key(key: &AccessKey) -> Self {
         Self::Key(key.limited_key().unwrap_or(&key.id).to_owned())
@@ -51,7 +51,7 @@ impl Holder {
 
 /// A holder's recent usage.
 #[derive(Debug)]
-struct Flow {
+struct RateLimiter {
     limit: RateLimit,
     requests: Meter,
     bytes: Meter,
@@ -59,7 +59,7 @@ struct Flow {
     transfers: usize,
 }
 
-impl Flow {
+impl RateLimiter {
     fn new(limit: RateLimit) -> Self {
         Self {
             limit,
@@ -101,7 +101,7 @@ impl Flow {
 
 /// The rate limits that a gateway keeps.
 pub(crate) struct RateLimits {
-    flows: Mutex<HashMap<Holder, Arc<Mutex<Flow>>>>,
+    flows: Mutex<HashMap<LimitScope, Arc<Mutex<RateLimiter>>>>,
     /// Whether there is a flow at all.
     is_used: AtomicBool,
     transfers_max: usize,
@@ -125,12 +125,12 @@ impl RateLimits {
     /// `SlowDown`.
     pub(crate) fn enter_key(
         &self,
-        pace: &mut Pace,
+        pace: &mut Throttle,
         key: &AccessKey,
         operation: Operation,
     ) -> Result<(), S3Error> {
         self.enter(pace, key.rate_limit, moves_object(operation), || {
-            Holder::of_key(key)
+            LimitScope::of_key(key)
         })
     }
 
@@ -139,8 +139,8 @@ impl RateLimits {
     /// # Errors
     /// `SlowDown`.
     pub(crate) fn enter_query(&self, key: &AccessKey) -> Result<(), S3Error> {
-        let mut pace = Pace::default();
-        self.enter(&mut pace, key.rate_limit, false, || Holder::of_key(key))
+        let mut pace = Throttle::default();
+        self.enter(&mut pace, key.rate_limit, false, || LimitScope::of_key(key))
     }
 
     /// Admits a request to a bucket.
@@ -149,22 +149,22 @@ impl RateLimits {
     /// `SlowDown`.
     pub(crate) fn enter_bucket(
         &self,
-        pace: &mut Pace,
+        pace: &mut Throttle,
         bucket: &Bucket,
         operation: Operation,
     ) -> Result<(), S3Error> {
         let is_transfer = moves_object(operation);
         self.enter(pace, bucket.rate_limit, is_transfer, || {
-            Holder::Bucket(bucket.reference.id)
+            LimitScope::Bucket(bucket.reference.id)
         })
     }
 
     fn enter(
         &self,
-        pace: &mut Pace,
+        pace: &mut Throttle,
         limit: RateLimit,
         is_transfer: bool,
-        holder: impl FnOnce() -> Holder,
+        holder: impl FnOnce() -> LimitScope,
     ) -> Result<(), S3Error> {
         if limit.is_none() && !self.is_used.load(Ordering::Relaxed) {
             return Ok(());
@@ -182,7 +182,7 @@ impl RateLimits {
                 format!("Please reduce your request rate: the {name} has reached its limit."),
             ));
         }
-        pace.0.push(Arc::new(Entry {
+        pace.0.push(Arc::new(AdmittedRequest {
             flow,
             kind,
             is_transfer,
@@ -193,7 +193,7 @@ impl RateLimits {
     }
 
     /// A holder's flow, with its current limit; `None`: it no longer has a limit.
-    fn flow(&self, holder: &Holder, limit: RateLimit) -> Option<Arc<Mutex<Flow>>> {
+    fn flow(&self, holder: &LimitScope, limit: RateLimit) -> Option<Arc<Mutex<RateLimiter>>> {
         let mut flows = self.flows.lock();
         if limit.is_none() {
             // What is still under way goes on without a limit.
@@ -208,7 +208,7 @@ impl RateLimits {
             flows.retain(|_, flow| Arc::strong_count(flow) > 1);
         }
         self.is_used.store(true, Ordering::Relaxed);
-        let new = || Arc::new(Mutex::new(Flow::new(limit)));
+        let new = || Arc::new(Mutex::new(RateLimiter::new(limit)));
         let flow = Arc::clone(flows.entry(holder.clone()).or_insert_with(new));
         flow.lock().limit = limit;
         Some(flow)
@@ -224,15 +224,15 @@ fn moves_object(operation: Operation) -> bool {
 }
 
 /// An admitted request.
-struct Entry {
-    flow: Arc<Mutex<Flow>>,
+struct AdmittedRequest {
+    flow: Arc<Mutex<RateLimiter>>,
     kind: &'static str,
     is_transfer: bool,
     is_slowed: AtomicBool,
     began: Instant,
 }
 
-impl Entry {
+impl AdmittedRequest {
     async fn take(&self, bytes: u64) {
         let Some(turn) = self.flow.lock().take(self.began.elapsed(), bytes) else {
             return;
@@ -250,7 +250,7 @@ impl Entry {
     }
 }
 
-impl Drop for Entry {
+impl Drop for AdmittedRequest {
     fn drop(&mut self) {
         self.flow.lock().transfers -= usize::from(self.is_transfer);
     }
@@ -258,9 +258,9 @@ impl Drop for Entry {
 
 /// How fast the bodies of a request may move: by the limits of its access key and its bucket.
 #[derive(Clone, Default)]
-pub(crate) struct Pace(Vec<Arc<Entry>>);
+pub(crate) struct Throttle(Vec<Arc<AdmittedRequest>>);
 
-impl Pace {
+impl Throttle {
     /// Counts bytes received or about to be sent, and waits until they are within the limits.
     pub(crate) async fn take(&self, bytes: usize) {
         for entry in &self.0 {

@@ -18,8 +18,8 @@ fn key_with(rate_limit: RateLimit) -> AccessKey {
     }
 }
 
-fn enter(limits: &RateLimits, limit: RateLimit, operation: Operation) -> Result<Pace, S3Error> {
-    let mut pace = Pace::default();
+fn enter(limits: &RateLimits, limit: RateLimit, operation: Operation) -> Result<Throttle, S3Error> {
+    let mut pace = Throttle::default();
     let entered = limits.enter_key(&mut pace, &key_with(limit), operation);
     entered.map(|()| pace)
 }
@@ -38,7 +38,7 @@ async fn a_request_too_many_is_told_to_slow_down() {
     let refused = enter(&limits, three, Operation::HeadObject).map(drop);
     assert_eq!(refused.unwrap_err().code, ErrorCode::SlowDown);
     // Others have nothing to do with it, and a limit that is lifted is lifted at once.
-    let mut pace = Pace::default();
+    let mut pace = Throttle::default();
     let mut other = bucket("other", "a");
     other.rate_limit = limit(Some(1), None);
     let entered = limits.enter_bucket(&mut pace, &other, Operation::HeadObject);
@@ -92,7 +92,7 @@ async fn slow_transfers_leave_most_places_to_others_and_each_of_them_moves() {
     for (bytes, most) in [(1 << 30, 25), (5 * RateLimit::BYTES_MIN, 5), (1, 1)] {
         let limits = RateLimits::new(100);
         let limited = limit(None, Some(bytes));
-        let mut paces: Vec<Pace> = (0..100)
+        let mut paces: Vec<Throttle> = (0..100)
             .filter_map(|_| enter(&limits, limited, Operation::GetObject).ok())
             .collect();
         assert_eq!(paces.len(), most);

@@ -1,7 +1,7 @@
 //! What the requests of a gateway share.
 
 use crate::config::GatewayConfig;
-use crate::exchange::WorkRegistry;
+use crate::exchange::TaskRegistry;
 use crate::rate_limits::RateLimits;
 use ringfort_access::IdentityService;
 use ringfort_catalog::Catalog;
@@ -21,7 +21,7 @@ pub struct Gateway {
     config: GatewayConfig,
     pub(crate) verifier: Verifier,
     pub(crate) requests: Arc<Semaphore>,
-    works: Arc<WorkRegistry>,
+    tasks: Arc<TaskRegistry>,
     /// Identifies this process.
     id: [u8; 16],
     /// The id as answers show it: the second half of a request's name.
@@ -51,7 +51,7 @@ impl Gateway {
             catalog,
             verifier,
             requests: Arc::new(Semaphore::new(config.requests_max)),
-            works: Arc::default(),
+            tasks: Arc::default(),
             id,
             host_id: hex::encode(id),
             is_draining: watch::Sender::new(false),
@@ -76,7 +76,7 @@ impl Gateway {
             },
             verifier: Verifier::new(self.config.region.clone()),
             requests: Arc::clone(&self.requests),
-            works: Arc::clone(&self.works),
+            tasks: Arc::clone(&self.tasks),
             id: self.id,
             host_id: self.host_id.clone(),
             is_draining: watch::Sender::new(false),
@@ -90,8 +90,8 @@ impl Gateway {
     }
 
     /// Long-running requests.
-    pub(crate) fn works(&self) -> &Arc<WorkRegistry> {
-        &self.works
+    pub(crate) fn tasks(&self) -> &Arc<TaskRegistry> {
+        &self.tasks
     }
 
     /// A random id of this process.

@@ -1,12 +1,12 @@
 //! On whose behalf the object layer acts.
 
 use crate::{BodyTransfer, Invocation};
+use futures_util::future::BoxFuture;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_s3::error::S3Error;
 use ringfort_s3::operation::Operation;
 use ringfort_types::manifest::Extensions;
-use ringfort_wire::transport::BoxFuture;
 use std::sync::Arc;
 
 /// What a client says about earlier tries of its request.

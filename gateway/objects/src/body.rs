@@ -2,6 +2,7 @@
 
 use crate::{ObjectHandle, ObjectVersion, SourceObject};
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use futures_util::{StreamExt as _, stream};
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Body, BodyStream, BodyWriter};
@@ -11,7 +12,6 @@ use ringfort_s3::payload::{BodyDigests, PayloadReader};
 use ringfort_types::data_key::BodyKey;
 use ringfort_types::labels;
 use ringfort_types::manifest::{BodyOwner, ChunkOwner, Extensions};
-use ringfort_wire::transport::BoxFuture;
 use std::ops::Range;
 
 /// Bodies up to this size are hashed by the task that reads them; longer ones on other threads.
@@ -26,9 +26,12 @@ pub trait BodySource: Send {
     fn next_bytes(&mut self) -> impl Future<Output = Result<Option<Bytes>, OperationError>> + Send;
 }
 
-impl BodySource for BodyStream {
+/// A stream of bytes as a body.
+pub struct StreamSource(pub BodyStream);
+
+impl BodySource for StreamSource {
     async fn next_bytes(&mut self) -> Result<Option<Bytes>, OperationError> {
-        Ok(self.next().await.transpose()?)
+        Ok(self.0.next().await.transpose()?)
     }
 }
 
@@ -62,7 +65,7 @@ impl ObjectHandle<'_> {
         let mut body =
             self.coordinator()
                 .read_body(self.bucket.reference, row, head, inline.clone(), range);
-        Ok(match body.next_bytes().await? {
+        Ok(match body.next().await.transpose()? {
             Some(first) => Box::pin(stream::iter([Ok(first)]).chain(body)),
             None => Box::pin(stream::empty()),
         })
@@ -108,7 +111,7 @@ impl ObjectHandle<'_> {
         let transfer = async {
             let decoder = Box::new(PayloadReader::plain(range.end - range.start, checksum));
             let from = self.objects.object(self.actor, &source.bucket, &source.key);
-            let mut bytes = from.read(&source.version, range).await?;
+            let mut bytes = StreamSource(from.read(&source.version, range).await?);
             self.write_body(target, &mut bytes, decoder).await
         };
         self.actor.run_transfer(Box::pin(transfer)).await

@@ -25,7 +25,7 @@ mod tests;
 pub mod verify;
 
 pub use actor::{Actor, RetryStatus, System};
-pub use body::{BodySource, BodyTransfer, WrittenBody};
+pub use body::{BodySource, BodyTransfer, StreamSource, WrittenBody};
 pub use commit::{CommitOutcome, CommitResult, Mutation, PendingChunks, Round};
 pub use delete::{DeleteResult, VersionRemoval};
 pub use get::ObjectVersion;

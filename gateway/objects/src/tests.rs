@@ -1,12 +1,11 @@
 //! The object layer on its own, without HTTP.
 
-use crate::{ObjectHandle, Objects, PutOptions, PutResult, System};
+use crate::{ObjectHandle, Objects, PutOptions, PutResult, StreamSource, System};
 use bytes::Bytes;
 use futures_util::{TryStreamExt as _, stream};
 use ringfort_catalog::failure::refusal;
 use ringfort_catalog::testing::OneNode;
 use ringfort_catalog::{Bucket, Catalog, Sharing};
-use ringfort_coordinator::BodyStream;
 use ringfort_ring::id::Generation;
 use ringfort_s3::checksum::ChecksumAlgorithm;
 use ringfort_s3::condition::WriteCondition;
@@ -37,7 +36,7 @@ async fn put_text(
     text: &'static str,
     options: PutOptions,
 ) -> Result<PutResult, ErrorCode> {
-    let mut source: BodyStream = Box::pin(stream::iter([Ok(Bytes::from(text))]));
+    let mut source = StreamSource(Box::pin(stream::iter([Ok(Bytes::from(text))])));
     let decoder = Box::new(PayloadReader::plain(
         text.len() as u64,
         ChecksumAlgorithm::DEFAULT,

@@ -2,9 +2,8 @@
 
 use super::form::FormFile;
 use crate::config::GatewayConfig;
-use crate::rate_limits::Pace;
+use crate::rate_limits::Throttle;
 use bytes::{Bytes, BytesMut};
-use futures_util::StreamExt as _;
 use http_body_util::BodyExt as _;
 use hyper::body::Body as _;
 use ringfort_catalog::failure::OperationError;
@@ -18,12 +17,12 @@ use tokio::time::Instant;
 
 /// How much of a body has been read, shared with the code that answers.
 #[derive(Default)]
-pub(crate) struct Progress {
+pub(crate) struct BodyProgress {
     is_at_end: AtomicBool,
     received: AtomicU64,
 }
 
-impl Progress {
+impl BodyProgress {
     /// Whether nothing of the body is left on the connection.
     pub(crate) fn is_at_end(&self) -> bool {
         self.is_at_end.load(Ordering::Relaxed)
@@ -36,11 +35,11 @@ impl Progress {
 }
 
 /// A request's body as it arrives.
-pub(crate) struct Incoming {
+pub(crate) struct RequestBody {
     body: hyper::body::Incoming,
-    progress: Arc<Progress>,
-    patience: Patience,
-    pace: Pace,
+    progress: Arc<BodyProgress>,
+    timeout: BodyTimeout,
+    pace: Throttle,
     /// Whether an operation has begun to store it, and so cannot start over.
     pub(crate) is_consumed: bool,
     /// For a form: its file, which alone counts as the body.
@@ -49,7 +48,7 @@ pub(crate) struct Incoming {
 
 /// How long a client may keep the body's reader waiting: it must send a minimum number of bytes in each window of waiting time,
 /// and never be silent for longer than a window. The caller supplies all times.
-struct Patience {
+struct BodyTimeout {
     window: Duration,
     window_min_bytes: u64,
     /// Time spent waiting for the client in this window, excluding the current wait.
@@ -57,7 +56,7 @@ struct Patience {
     window_bytes: u64,
 }
 
-impl Patience {
+impl BodyTimeout {
     /// How much longer to wait after `silence`. A window may begin in the middle of a silence. The whole silence counts, or a
     /// client that stalls after sending many bytes would get two windows.
     fn left(&self, silence: Duration) -> Duration {
@@ -65,7 +64,7 @@ impl Patience {
     }
 
     /// Starts a new window, and returns whether the client sent enough in the last one to continue.
-    fn goes_on(&mut self) -> bool {
+    fn start_next_window(&mut self) -> bool {
         let is_enough = self.window_bytes >= self.window_min_bytes;
         self.waited = Duration::ZERO;
         self.window_bytes = 0;
@@ -73,31 +72,31 @@ impl Patience {
     }
 
     /// Records bytes that arrived after `silence`. Only time spent waiting for the client counts: a slow disk is not its fault.
-    fn came(&mut self, silence: Duration, bytes: u64) {
+    fn record_arrival(&mut self, silence: Duration, bytes: u64) {
         self.waited += silence;
         self.window_bytes += bytes;
     }
 }
 
-impl Incoming {
+impl RequestBody {
     pub(crate) fn new(
         body: hyper::body::Incoming,
         config: &GatewayConfig,
-    ) -> (Self, Arc<Progress>) {
-        let progress = Arc::new(Progress::default());
+    ) -> (Self, Arc<BodyProgress>) {
+        let progress = Arc::new(BodyProgress::default());
         progress
             .is_at_end
             .store(body.is_end_stream(), Ordering::Relaxed);
         let incoming = Self {
             body,
             progress: Arc::clone(&progress),
-            patience: Patience {
+            timeout: BodyTimeout {
                 window: config.body_timeout,
                 window_min_bytes: config.body_window_min_bytes,
                 waited: Duration::ZERO,
                 window_bytes: 0,
             },
-            pace: Pace::default(),
+            pace: Throttle::default(),
             is_consumed: false,
             file: None,
         };
@@ -110,7 +109,7 @@ impl Incoming {
     }
 
     /// From now on, reads at this pace.
-    pub(crate) fn slow_down(&mut self, pace: &Pace) {
+    pub(crate) fn set_throttle(&mut self, pace: &Throttle) {
         self.pace = pace.clone();
     }
 
@@ -127,10 +126,10 @@ impl Incoming {
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, S3Error> {
         let began = Instant::now();
         loop {
-            let left = self.patience.left(began.elapsed());
+            let left = self.timeout.left(began.elapsed());
             let frame = match tokio::time::timeout(left, self.body.frame()).await {
                 Ok(frame) => frame,
-                Err(_) if self.patience.goes_on() => continue,
+                Err(_) if self.timeout.start_next_window() => continue,
                 Err(_) => return Err(ErrorCode::RequestTimeout.into()),
             };
             return match frame {
@@ -144,7 +143,8 @@ impl Incoming {
                 }
                 Some(Ok(frame)) => match frame.into_data() {
                     Ok(data) => {
-                        self.patience.came(began.elapsed(), data.len() as u64);
+                        self.timeout
+                            .record_arrival(began.elapsed(), data.len() as u64);
                         self.progress
                             .received
                             .fetch_add(data.len() as u64, Ordering::Relaxed);
@@ -199,7 +199,7 @@ impl Incoming {
     }
 }
 
-impl BodySource for Incoming {
+impl BodySource for RequestBody {
     async fn next_bytes(&mut self) -> Result<Option<Bytes>, OperationError> {
         self.is_consumed = true;
         Ok(self.next_of_file().await?)
@@ -212,8 +212,8 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    fn patience() -> Patience {
-        Patience {
+    fn timeout() -> BodyTimeout {
+        BodyTimeout {
             window: 20 * SECOND,
             window_min_bytes: 2048,
             waited: Duration::ZERO,
@@ -222,11 +222,11 @@ mod tests {
     }
 
     /// How long the reader waits for a client that has stopped sending.
-    fn silence_borne(patience: &mut Patience) -> Duration {
+    fn silence_borne(timeout: &mut BodyTimeout) -> Duration {
         let mut silence = Duration::ZERO;
         loop {
-            silence += patience.left(silence);
-            if !patience.goes_on() {
+            silence += timeout.left(silence);
+            if !timeout.start_next_window() {
                 return silence;
             }
         }
@@ -235,38 +235,38 @@ mod tests {
     #[test]
     fn row_173_silence_has_one_bound_however_much_came_before_it() {
         for bytes in [0, 500, 2048, 10_000_000] {
-            let mut patience = patience();
-            patience.came(Duration::ZERO, bytes);
-            assert_eq!(silence_borne(&mut patience), 20 * SECOND, "{bytes}");
+            let mut timeout = timeout();
+            timeout.record_arrival(Duration::ZERO, bytes);
+            assert_eq!(silence_borne(&mut timeout), 20 * SECOND, "{bytes}");
         }
         // In the middle of a window, with enough in it: the silence alone counts.
-        let mut patience = patience();
-        patience.came(15 * SECOND, 10_000);
-        assert_eq!(silence_borne(&mut patience), 20 * SECOND);
+        let mut timeout = timeout();
+        timeout.record_arrival(15 * SECOND, 10_000);
+        assert_eq!(silence_borne(&mut timeout), 20 * SECOND);
     }
 
     #[test]
     fn a_client_that_sends_enough_now_and_then_is_waited_for() {
-        let mut patience = patience();
+        let mut timeout = timeout();
         for _ in 0..100 {
             let mut silence = Duration::ZERO;
             while silence < 19 * SECOND {
-                let left = patience.left(silence).min(19 * SECOND - silence);
+                let left = timeout.left(silence).min(19 * SECOND - silence);
                 silence += left;
-                assert!(silence == 19 * SECOND || patience.goes_on());
+                assert!(silence == 19 * SECOND || timeout.start_next_window());
             }
-            patience.came(silence, 2048);
+            timeout.record_arrival(silence, 2048);
         }
     }
 
     #[test]
     fn a_trickle_ends_with_its_window() {
-        let mut patience = patience();
+        let mut timeout = timeout();
         for _ in 0..20 {
-            assert!(patience.left(SECOND) < 20 * SECOND);
-            patience.came(SECOND, 1);
+            assert!(timeout.left(SECOND) < 20 * SECOND);
+            timeout.record_arrival(SECOND, 1);
         }
-        assert_eq!(patience.left(Duration::ZERO), Duration::ZERO);
-        assert!(!patience.goes_on());
+        assert_eq!(timeout.left(Duration::ZERO), Duration::ZERO);
+        assert!(!timeout.start_next_window());
     }
 }

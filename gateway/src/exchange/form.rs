@@ -1,6 +1,6 @@
 //! The body of an HTML form: first its fields, then its file, which is read like any other body.
 
-use super::body::Incoming;
+use super::body::RequestBody;
 use bytes::Bytes;
 use ringfort_s3::error::S3Error;
 use ringfort_s3::form::{FileReader, FormReader, PostForm};
@@ -12,7 +12,7 @@ pub(super) struct FormFile {
     ready: VecDeque<Bytes>,
 }
 
-impl Incoming {
+impl RequestBody {
     /// Reads the fields. The rest of the body is the file.
     ///
     /// # Errors

@@ -2,15 +2,18 @@
 //!
 //! Guarantees: a body is used only once it is fully verified; a truncated answer never looks complete.
 
-mod answer;
 mod body;
 mod form;
-mod lasting;
+mod keep_alive;
+mod response;
+mod task;
 mod throttle;
-mod work;
 
-pub(crate) use answer::{Response, ResponseBody, empty, xml};
-pub(crate) use body::{Incoming, Progress};
-pub(crate) use lasting::KeepAliveBody;
+pub(crate) use body::{BodyProgress, RequestBody};
+pub(crate) use keep_alive::KeepAliveBody;
+pub(crate) use response::{Response, ResponseBody, empty, xml};
+pub(crate) use task::{
+    BufferedResponse, CHECKING_WAIT, RESULT_WAIT, RequestTask, TaskRegistry, TaskWaiter,
+    catch_panic,
+};
 pub(crate) use throttle::throttle;
-pub(crate) use work::{JUDGED_WITHIN, MOMENT, Made, Waiting, Work, WorkRegistry, caught};

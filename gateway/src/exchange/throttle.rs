@@ -1,7 +1,7 @@
 //! Slows an answer's body down to the rate limits of its request.
 
 use super::{Response, ResponseBody};
-use crate::rate_limits::Pace;
+use crate::rate_limits::Throttle;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream;
@@ -11,11 +11,11 @@ use ringfort_coordinator::BodyStream;
 const PIECE_BYTES: usize = 64 * 1024;
 
 /// Sends an answer's body at this pace.
-pub(crate) async fn throttle(mut answer: Response, pace: Pace) -> Response {
+pub(crate) async fn throttle(mut response: Response, pace: Throttle) -> Response {
     if pace.is_unlimited() {
-        return answer;
+        return response;
     }
-    match answer.body_mut() {
+    match response.body_mut() {
         ResponseBody::Empty | ResponseBody::Lasting(_) => {}
         ResponseBody::Full(bytes) => pace.take(bytes.len()).await,
         ResponseBody::Stream { stream, .. } => {
@@ -23,10 +23,10 @@ pub(crate) async fn throttle(mut answer: Response, pace: Pace) -> Response {
             *stream = throttled(whole, pace);
         }
     }
-    answer
+    response
 }
 
-fn throttled(whole: BodyStream, pace: Pace) -> BodyStream {
+fn throttled(whole: BodyStream, pace: Throttle) -> BodyStream {
     let pieces = whole.flat_map(|piece| {
         let pieces: Vec<_> = match piece {
             Ok(bytes) => split(bytes).map(Ok).collect(),
@@ -65,7 +65,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn an_answer_is_sent_at_the_pace_of_its_bucket_and_its_key() {
         let limits = RateLimits::new(1024);
-        let mut pace = Pace::default();
+        let mut pace = Throttle::default();
         let mut faster = key("a", Role::Admin, None);
         faster.rate_limit.bytes = Some(1_000_000);
         let entered = limits.enter_key(&mut pace, &faster, Operation::GetObject);
@@ -74,15 +74,15 @@ mod tests {
         slower.rate_limit.bytes = Some(100_000);
         let entered = limits.enter_bucket(&mut pace, &slower, Operation::GetObject);
         entered.unwrap();
-        let mut answer = empty(StatusCode::OK);
+        let mut response = empty(StatusCode::OK);
         let whole = Bytes::from(vec![7; 1_100_000]);
-        *answer.body_mut() = ResponseBody::Stream {
+        *response.body_mut() = ResponseBody::Stream {
             stream: Box::pin(stream::iter([Ok(whole.clone())])),
             left: whole.len() as u64,
         };
         let began = Instant::now();
-        let mut answer = throttle(answer, pace).await;
-        let ResponseBody::Stream { stream, .. } = answer.body_mut() else {
+        let mut response = throttle(response, pace).await;
+        let ResponseBody::Stream { stream, .. } = response.body_mut() else {
             panic!("its form has changed");
         };
         let mut sent = Vec::new();

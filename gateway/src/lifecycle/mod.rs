@@ -5,7 +5,6 @@
 //! - [the catalog](ringfort_catalog::LifecycleJob) records who has the job and its progress, so that another gateway can resume it.
 
 use crate::metrics;
-use ringfort_objects::lifecycle::Expiry;
 use crate::state::Gateway;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -13,6 +12,7 @@ use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, CatalogError, JobClaim, LifecycleJob, Removed};
 use ringfort_coordinator::{ReadError, WriteError};
 use ringfort_jobs::{Checkpoint, Claimant, Interrupted, LeasedJob, Step, report, run_turn};
+use ringfort_objects::lifecycle::Expiry;
 use ringfort_objects::lifecycle::{ExpiryCandidate, ExpiryKind, ExpiryScan, ScanCursor};
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::lifecycle::{Lifecycle, LifecycleDay};
@@ -207,7 +207,8 @@ impl<'a> Worker<'a> {
         found: Vec<ExpiryCandidate>,
         removed: &mut Removed,
     ) -> Result<(), Interrupted> {
-        let expiry = Expiry { objects: self.gateway.objects(),self.gateway.coordinator(),
+        let expiry = Expiry {
+            objects: self.gateway.objects(),
             bucket: survey.bucket,
             lifecycle: survey.lifecycle,
             day: self.day,

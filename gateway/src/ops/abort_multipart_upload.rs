@@ -8,9 +8,12 @@ use ringfort_catalog::failure::OperationError;
 
 /// Ends the upload.
 pub(super) async fn abort_multipart_upload(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
-    call.object(bucket)?.abort_upload(call.upload_id()?).await?;
+    request
+        .object(bucket)?
+        .abort_upload(request.upload_id()?)
+        .await?;
     Ok(empty(StatusCode::NO_CONTENT))
 }

@@ -25,52 +25,52 @@ pub(super) fn get_bucket_acl(bucket: &Bucket) -> Response {
 
 /// Shows who may use an object.
 pub(super) async fn get_object_acl(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
-    let found = call.find(bucket, false).await?;
+    let found = request.find(bucket, false).await?;
     let list = bucket.list_of(&found.head.extensions);
     Ok(xml(write_access_control(&list)))
 }
 
 /// Changes who may use the bucket.
 pub(super) async fn put_bucket_acl(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
     document: &Bytes,
 ) -> Result<Response, OperationError> {
-    let Some((owner, asked)) = call.requested_acl(bucket, document).await? else {
+    let Some((owner, asked)) = request.requested_acl(bucket, document).await? else {
         return Ok(empty(StatusCode::OK));
     };
     check_owner(owner.as_deref(), &bucket.owner)?;
     let list = asked.list(&bucket.owner, &bucket.owner)?;
-    call.gateway.catalog().set_list(bucket, &list).await?;
-    call.note_change(bucket, &asked.to_string());
+    request.gateway.catalog().set_list(bucket, &list).await?;
+    request.audit_change(bucket, &asked.to_string());
     Ok(empty(StatusCode::OK))
 }
 
 /// Changes who may use an object, and nothing else about it.
 pub(super) async fn put_object_acl(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
     document: &Bytes,
 ) -> Result<Response, OperationError> {
-    let Some((owner, asked)) = call.requested_acl(bucket, document).await? else {
-        call.find(bucket, false).await?;
+    let Some((owner, asked)) = request.requested_acl(bucket, document).await? else {
+        request.find(bucket, false).await?;
         return Ok(empty(StatusCode::OK));
     };
-    let named = call.routed.version.as_ref();
-    let object = call.object(bucket)?;
+    let named = request.routed.version.as_ref();
+    let object = request.object(bucket)?;
     let invocation = object
         .invocation()
         .with_version(named)
         .with_acl(&asked)
         .digest();
-    let target = call.target();
-    let context = call.context(bucket, &target, None).await?;
+    let target = request.target();
+    let context = request.context(bucket, &target, None).await?;
     let change = |head: &mut ObjectHead| {
         let before = bucket.list_of(&head.extensions);
-        call.permit(bucket, &target, &before, &context)?;
+        request.permit(bucket, &target, &before, &context)?;
         check_owner(owner.as_deref(), &before.owner)?;
         let list = asked.list(&before.owner, &bucket.owner)?;
         set_access_list(&mut head.extensions, &list, &bucket.owner);
@@ -79,7 +79,7 @@ pub(super) async fn put_object_acl(
     let changed = object
         .relabel(named, &WriteCondition::None, invocation, change)
         .await?;
-    call.note_change_of(bucket, object.key, &changed, &asked.to_string());
+    request.audit_version_change(bucket, object.key, &changed, &asked.to_string());
     Ok(empty(StatusCode::OK))
 }
 
@@ -99,7 +99,7 @@ fn asked(
     }
 }
 
-fn check_owners_alone(
+fn check_owner_only_acl(
     operation: Operation,
     named: Option<&str>,
     asked: &RequestedAcl,
@@ -140,18 +140,18 @@ impl RequestContext {
         let (owner, asked) = asked(self.parameters.acl.as_ref(), document)?;
         if !bucket.sharing.has_lists() {
             let operation = self.routed.operation;
-            check_owners_alone(operation, owner.as_deref(), &asked, &bucket.owner)?;
+            check_owner_only_acl(operation, owner.as_deref(), &asked, &bucket.owner)?;
             return Ok(None);
         }
         if let Some(owner) = &owner {
             self.check_account(owner, &bucket.owner).await?;
         }
-        self.check_asked(bucket, &asked).await?;
+        self.check_requested_acl(bucket, &asked).await?;
         Ok(Some((owner, asked)))
     }
 
     /// Refuses an ACL that the bucket does not allow, or that names an unknown grantee.
-    async fn check_asked(
+    async fn check_requested_acl(
         &self,
         bucket: &Bucket,
         asked: &RequestedAcl,
@@ -184,11 +184,11 @@ impl RequestContext {
     }
 
     /// Refuses the ACL that the headers give a new object if it names an unknown grantee.
-    pub(super) async fn check_list(&self, bucket: &Bucket) -> Result<(), OperationError> {
+    pub(super) async fn check_acl(&self, bucket: &Bucket) -> Result<(), OperationError> {
         let is_guest = |key: &AccessKey| key.owner != bucket.owner && !key.list_grants(bucket);
         match &self.parameters.acl {
             Some(asked) if bucket.sharing.has_lists() => {
-                Box::pin(self.check_asked(bucket, asked)).await
+                Box::pin(self.check_requested_acl(bucket, asked)).await
             }
             // From another account, `private` asks to keep the bucket's owner out, which needs ACLs.
             Some(RequestedAcl::Canned(CannedAcl::Private))
@@ -201,7 +201,7 @@ impl RequestContext {
     }
 
     /// Whether the request creates an object whose ACL only gives the bucket's owner full control.
-    pub(super) fn hands_over(&self, bucket: &Bucket) -> bool {
+    pub(super) fn grants_owner_full_control(&self, bucket: &Bucket) -> bool {
         self.routed.operation.describes_object()
             && match &self.parameters.acl {
                 Some(RequestedAcl::Canned(CannedAcl::Private)) | None => false,
@@ -210,7 +210,7 @@ impl RequestContext {
     }
 
     /// Adds the new object's owner, and who else may use it.
-    pub(super) fn add_list(&self, bucket: &Bucket, labels: &mut Extensions) -> Result<(), S3Error> {
+    pub(super) fn add_acl(&self, bucket: &Bucket, labels: &mut Extensions) -> Result<(), S3Error> {
         let asked = self.parameters.acl.as_ref();
         if !bucket.sharing.has_lists() {
             // It may have been given an ACL before its bucket changed.
@@ -265,7 +265,7 @@ mod tests {
     fn no_list_names_another_owner() {
         let full = RequestedAcl::Canned(ringfort_s3::access_list::CannedAcl::Private);
         let check = |named| {
-            let checked = check_owners_alone(Operation::PutBucketAcl, named, &full, "me");
+            let checked = check_owner_only_acl(Operation::PutBucketAcl, named, &full, "me");
             checked.map_err(|error| error.code)
         };
         assert_eq!((check(None), check(Some("me"))), (Ok(()), Ok(())));

@@ -1,6 +1,7 @@
 //! A request as the object layer sees it.
 
 use super::RequestContext;
+use futures_util::future::BoxFuture;
 use http::HeaderMap;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
@@ -9,7 +10,6 @@ use ringfort_s3::error::S3Error;
 use ringfort_s3::operation::Operation;
 use ringfort_types::id::InvocationDigest;
 use ringfort_types::manifest::Extensions;
-use ringfort_wire::transport::BoxFuture;
 use std::sync::Arc;
 
 const INVOCATION_ID: &str = "amz-sdk-invocation-id";
@@ -74,11 +74,11 @@ impl Actor for RequestContext {
         &'a self,
         stale: &'a Bucket,
     ) -> BoxFuture<'a, Result<Arc<Bucket>, OperationError>> {
-        Box::pin(async { self.rejudge(stale, &self.target()).await })
+        Box::pin(async { self.reauthorize_bucket(stale, &self.target()).await })
     }
 
     fn set_acl(&self, bucket: &Bucket, labels: &mut Extensions) -> Result<(), S3Error> {
-        self.add_list(bucket, labels)
+        self.add_acl(bucket, labels)
     }
 
     fn on_accepted(&self) {
@@ -86,7 +86,7 @@ impl Actor for RequestContext {
     }
 
     fn run_transfer<'a>(&'a self, transfer: BodyTransfer<'a>) -> BodyTransfer<'a> {
-        Box::pin(self.work.while_wanted(transfer))
+        Box::pin(self.work.run_while_awaited(transfer))
     }
 }
 

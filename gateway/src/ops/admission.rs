@@ -3,8 +3,8 @@
 //! Nodes notice a stale bucket by its generation, but a request that is refused early reaches no node. So every failure passes
 //! through [`RequestContext::retry_with`], and operations need not care.
 
-use super::{ATTEMPTS_MAX, RequestContext, answers_from_catalog};
-use crate::rate_limits::Pace;
+use super::{ATTEMPTS_MAX, RequestContext, reads_bucket_itself};
+use crate::rate_limits::Throttle;
 use futures_util::FutureExt as _;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
@@ -15,17 +15,19 @@ use std::sync::Arc;
 
 /// The request's bucket, once the request is allowed and within the bucket's rate limit.
 pub(super) async fn authorized_bucket(
-    call: &RequestContext,
-    pace: &mut Pace,
+    request: &RequestContext,
+    pace: &mut Throttle,
 ) -> Result<Arc<Bucket>, OperationError> {
-    let name = call.routed.bucket.as_ref();
+    let name = request.routed.bucket.as_ref();
     let name = name.ok_or(ErrorCode::InvalidRequest)?;
-    let is_fresh = answers_from_catalog(call.routed.operation);
-    let mut bucket = call.judge(name, &call.target(), is_fresh).await?;
+    let is_fresh = reads_bucket_itself(request.routed.operation);
+    let mut bucket = request
+        .authorize_bucket(name, &request.target(), is_fresh)
+        .await?;
     for _ in 0..ATTEMPTS_MAX {
-        match call.admit(&bucket, pace).await {
+        match request.admit(&bucket, pace).await {
             Ok(()) => return Ok(bucket),
-            Err(failure) => bucket = call.retry_with(&bucket, failure).boxed().await?,
+            Err(failure) => bucket = request.retry_with(&bucket, failure).boxed().await?,
         }
     }
     Err(ErrorCode::SlowDown.into())
@@ -48,22 +50,22 @@ pub(super) fn may_be_stale(failure: &OperationError) -> bool {
 }
 
 impl RequestContext {
-    async fn admit(&self, bucket: &Bucket, pace: &mut Pace) -> Result<(), OperationError> {
+    async fn admit(&self, bucket: &Bucket, pace: &mut Throttle) -> Result<(), OperationError> {
         check_expected_owner(self.headers(), &bucket.owner, None)?;
         self.check_parameters()?;
         self.check_bypass(bucket)?;
         self.check_checksums()?;
-        self.check_list(bucket).await?;
+        self.check_acl(bucket).await?;
         if bucket.rate_limit.is_none() || self.is_allowed_now(bucket).boxed().await? {
             self.charge(bucket, pace).await?;
         }
         Ok(())
     }
 
-    /// Whether the request is known to be allowed. [`RequestContext::judge`] leaves some decisions to the operation, and a request that is
+    /// Whether the request is known to be allowed. [`RequestContext::authorize_bucket`] leaves some decisions to the operation, and a request that is
     /// going to be denied must not use up the bucket's limit.
     async fn is_allowed_now(&self, bucket: &Bucket) -> Result<bool, OperationError> {
-        if !self.is_judged_once_found(bucket) {
+        if !self.is_authorized_by_object(bucket) {
             // DeleteObjects charges for itself once it knows its entries.
             return Ok(self.routed.operation != Operation::DeleteObjects);
         }
@@ -83,7 +85,7 @@ impl RequestContext {
     pub(super) async fn charge(
         &self,
         bucket: &Bucket,
-        pace: &mut Pace,
+        pace: &mut Throttle,
     ) -> Result<(), OperationError> {
         let limits = self.gateway.rate_limits();
         let entered = limits.enter_bucket(pace, bucket, self.routed.operation);
@@ -110,7 +112,7 @@ impl RequestContext {
         bucket: &Bucket,
         failure: OperationError,
     ) -> OperationError {
-        if answers_from_catalog(self.routed.operation) || !may_be_stale(&failure) {
+        if reads_bucket_itself(self.routed.operation) || !may_be_stale(&failure) {
             return failure;
         }
         self.confirm(bucket).await.err().unwrap_or(failure)

@@ -32,7 +32,7 @@ const EXISTING_TAG: &str = "s3:existingobjecttag/";
 static NO_PARAMETERS: LazyLock<Parameters> = LazyLock::new(Parameters::default);
 
 /// An action and its target: a bucket, or an object if a key is named.
-pub(super) struct Target<'a> {
+pub(super) struct AccessTarget<'a> {
     pub(super) operation: Operation,
     parameters: &'a Parameters,
     /// The write's condition. Each entry of DeleteObjects has its own.
@@ -44,7 +44,7 @@ pub(super) struct Target<'a> {
     listed: Option<&'a str>,
 }
 
-impl<'a> Target<'a> {
+impl<'a> AccessTarget<'a> {
     /// An operation with these parameters.
     pub(super) fn new(
         operation: Operation,
@@ -89,9 +89,9 @@ impl RequestContext {
     }
 
     /// What the request itself asks for.
-    pub(super) fn target(&self) -> Target<'_> {
+    pub(super) fn target(&self) -> AccessTarget<'_> {
         let routed = &self.routed;
-        Target::new(
+        AccessTarget::new(
             routed.operation,
             routed.key.as_ref(),
             routed.version.as_ref(),
@@ -105,8 +105,8 @@ impl RequestContext {
         operation: Operation,
         key: Option<&'a ObjectKey>,
         version: Option<&'a VersionId>,
-    ) -> Target<'a> {
-        Target::new(operation, key, version, &NO_PARAMETERS)
+    ) -> AccessTarget<'a> {
+        AccessTarget::new(operation, key, version, &NO_PARAMETERS)
     }
 
     /// A deletion that the request asks for, such as an entry of DeleteObjects. It bypasses governance if the request does.
@@ -115,10 +115,10 @@ impl RequestContext {
         key: &'a ObjectKey,
         version: Option<&'a VersionId>,
         condition: &'a WriteCondition,
-    ) -> Target<'a> {
-        Target {
+    ) -> AccessTarget<'a> {
+        AccessTarget {
             condition,
-            ..Target::new(
+            ..AccessTarget::new(
                 Operation::DeleteObject,
                 Some(key),
                 version,
@@ -128,8 +128,8 @@ impl RequestContext {
     }
 
     /// A listing that would show the key.
-    pub(super) fn listing<'a>(&self, key: Option<&'a ObjectKey>) -> Target<'a> {
-        Target {
+    pub(super) fn listing<'a>(&self, key: Option<&'a ObjectKey>) -> AccessTarget<'a> {
+        AccessTarget {
             listed: key.map(ObjectKey::as_str),
             ..self.target_of(Operation::ListObjectsV2, None, None)
         }
@@ -142,7 +142,7 @@ impl RequestContext {
     }
 
     /// The error for a missing object: only a requester who may list the bucket learns that it is missing.
-    pub(super) async fn conceal(
+    pub(super) async fn hide_if_missing(
         &self,
         bucket: &Bucket,
         key: &ObjectKey,
@@ -155,7 +155,7 @@ impl RequestContext {
     }
 
     /// The error for an object that the requester may not read: one who may list the bucket learns if it is missing.
-    async fn reveal(&self, bucket: &Bucket, refused: OperationError) -> OperationError {
+    async fn report_if_missing(&self, bucket: &Bucket, refused: OperationError) -> OperationError {
         let reads = matches!(
             self.routed.operation,
             Operation::GetObject | Operation::HeadObject
@@ -174,10 +174,10 @@ impl RequestContext {
 
     /// The named bucket, if it exists and the request is allowed. `is_fresh`: read it from its register now, for answers that no
     /// storage node vouches for.
-    pub(super) async fn judge(
+    pub(super) async fn authorize_bucket(
         &self,
         name: &BucketName,
-        target: &Target<'_>,
+        target: &AccessTarget<'_>,
         is_fresh: bool,
     ) -> Result<Arc<Bucket>, OperationError> {
         let catalog = self.gateway.catalog();
@@ -189,16 +189,16 @@ impl RequestContext {
         let Some(bucket) = found else {
             return Err(Box::pin(self.no_such_bucket(name)).await.into());
         };
-        if self.is_judged_once_found(&bucket) {
+        if self.is_authorized_by_object(&bucket) {
             return Ok(bucket);
         }
         match self.authorize(&bucket, target).await {
             Ok(()) => Ok(bucket),
             // The cached bucket may predate a policy that allows the request.
             Err(OperationError::Refused(_) | OperationError::BucketChanged) if !is_fresh => {
-                Box::pin(self.judge(name, target, true)).await
+                Box::pin(self.authorize_bucket(name, target, true)).await
             }
-            Err(refused) => Err(Box::pin(self.reveal(&bucket, refused)).await),
+            Err(refused) => Err(Box::pin(self.report_if_missing(&bucket, refused)).await),
         }
     }
 
@@ -209,7 +209,7 @@ impl RequestContext {
     pub(super) async fn authorize(
         &self,
         bucket: &Bucket,
-        target: &Target<'_>,
+        target: &AccessTarget<'_>,
     ) -> Result<(), OperationError> {
         let deletes = |permission: &Permission| permission.name == "DeleteObject";
         let has_policies = bucket.policy.is_some() || self.has_policies();
@@ -221,7 +221,7 @@ impl RequestContext {
         if target.operation.continues_upload() {
             return self.authorize_upload(bucket, target, context).boxed().await;
         }
-        match self.list_of_target(bucket, target).await? {
+        match self.acl_of_target(bucket, target).await? {
             Some(list) => Ok(self.permit(bucket, target, &list, &context)?),
             None => Box::pin(self.permit_missing(bucket, target, &context)).await,
         }
@@ -231,7 +231,7 @@ impl RequestContext {
     pub(super) fn permit(
         &self,
         bucket: &Bucket,
-        target: &Target<'_>,
+        target: &AccessTarget<'_>,
         list: &ringfort_types::access_list::AccessList,
         context: &Context,
     ) -> Result<(), S3Error> {
@@ -253,7 +253,7 @@ impl RequestContext {
     pub(super) fn decide(
         &self,
         bucket: &Bucket,
-        target: &Target<'_>,
+        target: &AccessTarget<'_>,
         permission: Permission,
         access_list: &AccessList<'_>,
         context: &Context,
@@ -268,7 +268,7 @@ impl RequestContext {
             // A user whom only the bucket policy lets upload may hand the upload to the owner, too.
             if permission.name == "PutObjectAcl"
                 && matches!(policy, Verdict::Silent)
-                && self.hands_over(bucket)
+                && self.grants_owner_full_control(bucket)
             {
                 let upload = ringfort_policy::Request {
                     action: "s3:PutObject",
@@ -295,7 +295,7 @@ impl RequestContext {
     }
 
     /// What the requester's policies say about an action outside any bucket: on all buckets of its account, or on a new bucket.
-    pub(super) fn ask_in_account(
+    pub(super) fn decide_in_account(
         &self,
         key: &AccessKey,
         action: &str,
@@ -317,7 +317,7 @@ impl RequestContext {
     pub(super) async fn context(
         &self,
         bucket: &Bucket,
-        target: &Target<'_>,
+        target: &AccessTarget<'_>,
         found: Option<&ObjectHead>,
     ) -> Result<Context, OperationError> {
         if bucket.policy.is_none() && !self.has_policies() {
@@ -342,7 +342,7 @@ impl RequestContext {
         if let Some(name) = target.listed {
             context.add("s3:prefix", name);
         }
-        if !self.asks_for_tags(bucket) {
+        if !self.policy_uses_tags(bucket) {
             return Ok(context);
         }
         if let Some(head) = found {
@@ -360,7 +360,7 @@ impl RequestContext {
     }
 
     /// Whether a relevant policy depends on the tags of an existing object.
-    pub(super) fn asks_for_tags(&self, bucket: &Bucket) -> bool {
+    pub(super) fn policy_uses_tags(&self, bucket: &Bucket) -> bool {
         self.asks_for(bucket, EXISTING_TAG)
     }
 
@@ -429,10 +429,10 @@ impl RequestContext {
     /// # Errors
     /// `BucketChanged` if the name now belongs to another bucket. That one may predate the request, so the request must start
     /// over rather than report a missing bucket.
-    pub(super) async fn rejudge(
+    pub(super) async fn reauthorize_bucket(
         &self,
         bucket: &Bucket,
-        target: &Target<'_>,
+        target: &AccessTarget<'_>,
     ) -> Result<Arc<Bucket>, OperationError> {
         let again = self.reload_bucket_for(&bucket.name, target).await?;
         match again.reference.id == bucket.reference.id {
@@ -452,9 +452,9 @@ impl RequestContext {
     async fn reload_bucket_for(
         &self,
         name: &BucketName,
-        target: &Target<'_>,
+        target: &AccessTarget<'_>,
     ) -> Result<Arc<Bucket>, OperationError> {
-        let bucket = Box::pin(self.judge(name, target, true)).await?;
+        let bucket = Box::pin(self.authorize_bucket(name, target, true)).await?;
         // It may belong to another account by now.
         check_expected_owner(self.headers(), &bucket.owner, None)?;
         Ok(bucket)

@@ -16,12 +16,12 @@ pub(super) fn get_bucket_location(bucket: &Bucket) -> Response {
 
 /// Reports that an existing bucket or object has no such setting.
 pub(super) async fn get_configuration(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
     configuration: &Configuration,
 ) -> Result<Response, OperationError> {
-    require(call, bucket, configuration.of).await?;
-    let absent = configuration.absent(&call.routed.query);
+    require(request, bucket, configuration.of).await?;
+    let absent = configuration.absent(&request.routed.query);
     Ok(xml(absent.map_err(|error| match configuration.of {
         SettingScope::Bucket => error.with_extra("BucketName", bucket.name.as_str()),
         SettingScope::Object => error,
@@ -30,41 +30,41 @@ pub(super) async fn get_configuration(
 
 /// Accepts a setting that is already in effect.
 pub(super) async fn put_configuration(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
     configuration: &Configuration,
     document: &Bytes,
 ) -> Result<Response, OperationError> {
     configuration.check_same(document)?;
-    require(call, bucket, configuration.of).await?;
-    let mut answer = empty(StatusCode::OK);
-    call.put_version(answer.headers_mut());
-    Ok(answer)
+    require(request, bucket, configuration.of).await?;
+    let mut response = empty(StatusCode::OK);
+    request.put_version(response.headers_mut());
+    Ok(response)
 }
 
 /// Removes a setting that does not exist. In S3 that succeeds, except for settings with ids.
 pub(super) async fn delete_configuration(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
     configuration: &Configuration,
 ) -> Result<Response, OperationError> {
-    require(call, bucket, configuration.of).await?;
+    require(request, bucket, configuration.of).await?;
     if let Some(code) = configuration.delete_refusal {
         return Err(code.into());
     }
-    let mut answer = empty(StatusCode::NO_CONTENT);
-    call.put_version(answer.headers_mut());
-    Ok(answer)
+    let mut response = empty(StatusCode::NO_CONTENT);
+    request.put_version(response.headers_mut());
+    Ok(response)
 }
 
 /// The bucket has already been checked; an object must exist.
 async fn require(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
     of: SettingScope,
 ) -> Result<(), OperationError> {
     if of == SettingScope::Bucket {
         return Ok(());
     }
-    call.find(bucket, false).await.map(drop)
+    request.find(bucket, false).await.map(drop)
 }

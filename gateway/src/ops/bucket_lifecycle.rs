@@ -21,23 +21,23 @@ pub(super) fn get_bucket_lifecycle(bucket: &Bucket) -> Result<Response, Operatio
             .with_extra("BucketName", bucket.name.as_str())
             .into());
     };
-    let mut answer = xml(write_lifecycle(lifecycle));
-    put_smallest(lifecycle.smallest, answer.headers_mut());
-    Ok(answer)
+    let mut response = xml(write_lifecycle(lifecycle));
+    put_smallest(lifecycle.smallest, response.headers_mut());
+    Ok(response)
 }
 
 /// Replaces all rules. Once this returns, the old rules remove nothing.
 pub(super) async fn put_bucket_lifecycle(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
     document: &Bytes,
 ) -> Result<Response, OperationError> {
-    let smallest = smallest_of(call.headers())?;
+    let smallest = smallest_of(request.headers())?;
     let mut made = BTreeSet::new();
     // The same length as S3's ids.
     let new_id = || {
         let mut id = [0; 24];
-        call.coordinator().environment().fill(&mut id);
+        request.coordinator().environment().fill(&mut id);
         let id = hex::encode(id);
         made.insert(id.clone());
         id
@@ -46,20 +46,24 @@ pub(super) async fn put_bucket_lifecycle(
     if let Some(before) = &bucket.lifecycle {
         lifecycle.keep_ids(before, &made);
     }
-    call.require_form(ExtensionTag::LIFECYCLE, "lifecycle")?;
-    let catalog = call.gateway.catalog();
+    request.require_form(ExtensionTag::LIFECYCLE, "lifecycle")?;
+    let catalog = request.gateway.catalog();
     catalog.set_lifecycle(bucket, Some(&lifecycle)).await?;
-    let mut answer = empty(StatusCode::OK);
-    put_smallest(smallest, answer.headers_mut());
-    Ok(answer)
+    let mut response = empty(StatusCode::OK);
+    put_smallest(smallest, response.headers_mut());
+    Ok(response)
 }
 
 /// Removes all rules. Succeeds even if there are none.
 pub(super) async fn delete_bucket_lifecycle(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
-    call.gateway.catalog().set_lifecycle(bucket, None).await?;
+    request
+        .gateway
+        .catalog()
+        .set_lifecycle(bucket, None)
+        .await?;
     Ok(empty(StatusCode::NO_CONTENT))
 }
 

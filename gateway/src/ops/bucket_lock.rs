@@ -2,7 +2,7 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutObjectLockConfiguration.html>).
 
 use super::RequestContext;
-use super::note_change::lock_in_words;
+use super::audit::lock_text;
 use crate::exchange::{Response, empty, xml};
 use bytes::Bytes;
 use http::StatusCode;
@@ -23,15 +23,15 @@ pub(super) fn get_object_lock_configuration(bucket: &Bucket) -> Result<Response,
 
 /// Enables object lock permanently, or changes the bucket's default retention. Existing versions are unaffected.
 pub(super) async fn put_object_lock_configuration(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
     document: &Bytes,
 ) -> Result<Response, OperationError> {
     let lock = read_configuration(document)?;
-    let catalog = call.gateway.catalog();
+    let catalog = request.gateway.catalog();
     require_locks(catalog)?;
     catalog.set_object_lock(bucket, &lock).await?;
-    call.note_change(bucket, &lock_in_words(&lock));
+    request.audit_change(bucket, &lock_text(&lock));
     Ok(empty(StatusCode::OK))
 }
 

@@ -4,7 +4,7 @@
 
 use super::RequestContext;
 use super::access_control::refuse_public;
-use super::authorize::Target;
+use super::authorize::AccessTarget;
 use crate::exchange::{Response, empty, xml};
 use bytes::Bytes;
 use http::StatusCode;
@@ -25,33 +25,33 @@ pub(super) fn get_bucket_ownership_controls(bucket: &Bucket) -> Result<Response,
 
 /// Changes who owns new objects, and whether ACLs apply.
 pub(super) async fn put_bucket_ownership_controls(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
     document: &Bytes,
 ) -> Result<Response, OperationError> {
     let ownership = read_ownership(document)?;
     if ownership != ObjectOwnership::BucketOwnerEnforced {
-        call.require_form(ExtensionTag::OBJECT_OWNERSHIP, "ownershipControls")?;
+        request.require_form(ExtensionTag::OBJECT_OWNERSHIP, "ownershipControls")?;
     }
-    let catalog = call.gateway.catalog();
+    let catalog = request.gateway.catalog();
     catalog.set_ownership(bucket, Some(ownership)).await?;
-    call.note_change(bucket, ownership.name());
+    request.audit_change(bucket, ownership.name());
     Ok(empty(StatusCode::OK))
 }
 
 /// Removes the controls. As on S3, objects then belong to their writer, and ACLs apply. Succeeds even if there are none.
 pub(super) async fn delete_bucket_ownership_controls(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
-    let may_be_stored = call.require_form(ExtensionTag::OBJECT_OWNERSHIP, "ownershipControls");
+    let may_be_stored = request.require_form(ExtensionTag::OBJECT_OWNERSHIP, "ownershipControls");
     if may_be_stored.is_err() {
         // Terraform treats this code as confirming the removal.
         return Err(missing(bucket).into());
     }
-    let catalog = call.gateway.catalog();
+    let catalog = request.gateway.catalog();
     catalog.set_ownership(bucket, None).await?;
-    call.note_change(bucket, "none");
+    request.audit_change(bucket, "none");
     Ok(empty(StatusCode::NO_CONTENT))
 }
 
@@ -98,7 +98,7 @@ impl RequestContext {
         if !there.sharing.has_lists() {
             return Ok(sharing.list == there.sharing.list);
         }
-        let change = Target::new(Operation::PutBucketAcl, None, None, &self.parameters);
+        let change = AccessTarget::new(Operation::PutBucketAcl, None, None, &self.parameters);
         self.authorize(there, &change).await?;
         if let Some(asked) = self.parameters.acl.as_ref() {
             refuse_public(there, asked)?;
@@ -118,7 +118,7 @@ impl RequestContext {
                 .map_or("none", ObjectOwnership::name);
             let acl = self.parameters.acl.as_ref().map(ToString::to_string);
             let acl = acl.as_deref().unwrap_or("private");
-            self.note_change(bucket, &format!("{ownership}, {acl}"));
+            self.audit_change(bucket, &format!("{ownership}, {acl}"));
         }
     }
 }

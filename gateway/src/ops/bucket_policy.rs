@@ -21,15 +21,15 @@ pub(super) fn get_bucket_policy(bucket: &Bucket) -> Result<Response, OperationEr
             .with_extra("BucketName", bucket.name.as_str())
             .into());
     };
-    let mut answer = Response::new(ResponseBody::Full(policy.text.clone().into()));
+    let mut response = Response::new(ResponseBody::Full(policy.text.clone().into()));
     let json = HeaderValue::from_static("application/json");
-    answer.headers_mut().insert(CONTENT_TYPE, json);
-    Ok(answer)
+    response.headers_mut().insert(CONTENT_TYPE, json);
+    Ok(response)
 }
 
 /// Replaces the policy. Once this returns, it applies to every request.
 pub(super) async fn put_bucket_policy(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
     document: &Bytes,
 ) -> Result<Response, OperationError> {
@@ -46,8 +46,8 @@ pub(super) async fn put_bucket_policy(
         )
         .into());
     }
-    call.require_form(ExtensionTag::BUCKET_POLICY, "policy")?;
-    let catalog = call.gateway.catalog();
+    request.require_form(ExtensionTag::BUCKET_POLICY, "policy")?;
+    let catalog = request.gateway.catalog();
     let previous = bucket.policy.as_ref().map(|policy| &policy.rules);
     let rules = match Box::pin(catalog.admit_policy(policy, previous)).await {
         Ok(rules) => rules,
@@ -59,17 +59,17 @@ pub(super) async fn put_bucket_policy(
         rules,
     };
     catalog.set_policy(bucket, Some(&policy)).await?;
-    call.note_change(bucket, text);
+    request.audit_change(bucket, text);
     Ok(empty(StatusCode::NO_CONTENT))
 }
 
 /// Removes the policy. Succeeds even if there is none.
 pub(super) async fn delete_bucket_policy(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
-    call.gateway.catalog().set_policy(bucket, None).await?;
-    call.note_change(bucket, "none");
+    request.gateway.catalog().set_policy(bucket, None).await?;
+    request.audit_change(bucket, "none");
     Ok(empty(StatusCode::NO_CONTENT))
 }
 

@@ -20,36 +20,37 @@ pub(super) fn get(bucket: &Bucket, setting: Setting) -> Result<Response, Operati
 
 /// Replaces a setting. Once this returns, every gateway follows it.
 pub(super) async fn put(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
     setting: Setting,
     document: &[u8],
 ) -> Result<Response, OperationError> {
     let (spec, parsed) = (setting.spec(), setting.parse(document)?);
-    call.require_form(spec.tag, spec.sub_resource)?;
-    let catalog = call.gateway.catalog();
+    request.require_form(spec.tag, spec.sub_resource)?;
+    let catalog = request.gateway.catalog();
     catalog
         .set_setting(bucket, spec.tag, Some(parsed.encoded))
         .await?;
     if spec.controls_access {
-        call.note_change(bucket, &parsed.summary.unwrap_or_default());
+        request.audit_change(bucket, &parsed.summary.unwrap_or_default());
     }
     Ok(empty(StatusCode::OK))
 }
 
 /// Removes a setting. Succeeds even if it is not set.
 pub(super) async fn delete(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
     setting: Setting,
 ) -> Result<Response, OperationError> {
     let spec = setting.spec();
-    call.gateway
+    request
+        .gateway
         .catalog()
         .set_setting(bucket, spec.tag, None)
         .await?;
     if spec.controls_access {
-        call.note_change(bucket, "none");
+        request.audit_change(bucket, "none");
     }
     Ok(empty(StatusCode::NO_CONTENT))
 }

@@ -14,10 +14,10 @@ use ringfort_types::labels::Tags;
 
 /// Shows the tags. Unlike for an object, having none is an error.
 pub(super) async fn get_bucket_tagging(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
-    let tags = call.gateway.catalog().bucket_tags(bucket).await?;
+    let tags = request.gateway.catalog().bucket_tags(bucket).await?;
     if tags.is_empty() {
         let refused = S3Error::new(ErrorCode::NoSuchTagSet);
         return Err(refused
@@ -29,29 +29,29 @@ pub(super) async fn get_bucket_tagging(
 
 /// Replaces all tags.
 pub(super) async fn put_bucket_tagging(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
     document: &Bytes,
 ) -> Result<Response, OperationError> {
     let tags = read_tagging(document, TagTarget::Bucket)?;
-    call.require_tags(&tags)?;
-    set(call, bucket, &tags).await
+    request.require_tags(&tags)?;
+    set(request, bucket, &tags).await
 }
 
 /// Removes all tags. Succeeds even if there are none.
 pub(super) async fn delete_bucket_tagging(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
-    set(call, bucket, &Tags::new()).await
+    set(request, bucket, &Tags::new()).await
 }
 
 async fn set(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
     tags: &Tags,
 ) -> Result<Response, OperationError> {
-    let catalog = call.gateway.catalog();
+    let catalog = request.gateway.catalog();
     catalog.set_bucket_tags(bucket, tags).await?;
     Ok(empty(StatusCode::NO_CONTENT))
 }

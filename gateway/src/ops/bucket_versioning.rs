@@ -19,12 +19,12 @@ pub(super) fn get_bucket_versioning(bucket: &Bucket) -> Response {
 
 /// Enables or suspends versioning. Once this returns, it applies to every write through any gateway.
 pub(super) async fn put_bucket_versioning(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
     document: &Bytes,
 ) -> Result<Response, OperationError> {
     let versioning = read_versioning(document)?;
-    let catalog = call.gateway.catalog();
+    let catalog = request.gateway.catalog();
     if !catalog.supports(ExtensionTag::BUCKET_VERSIONING) {
         return Err(S3Error::with_message(
             ErrorCode::NotImplemented,

@@ -18,30 +18,34 @@ use ringfort_s3::xml::write_multipart::complete_multipart_upload as write_comple
 
 /// Assembles the listed parts into the key's object.
 pub(super) async fn complete_multipart_upload(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
     document: &Bytes,
 ) -> Result<Response, OperationError> {
-    let (object, id) = (call.object(bucket)?, call.upload_id()?);
+    let (object, id) = (request.object(bucket)?, request.upload_id()?);
     let options = CompleteOptions {
         parts: read_complete(document).map_err(|error| match error.code {
             ErrorCode::InvalidPartOrder => error.with_extra("UploadId", id.to_string()),
             _ => error,
         })?,
-        condition: call.parameters.condition.clone(),
-        expected: expected_object(call.headers())?,
+        condition: request.parameters.condition.clone(),
+        expected: expected_object(request.headers())?,
     };
     let result = object.complete_upload(id, &options).await?;
     let receipt = &result.receipt;
-    let mut answer = xml(write_completed(
-        &address(call.origin.is_secure, call.headers(), call.parts.uri.path()),
+    let mut response = xml(write_completed(
+        &address(
+            request.origin.is_secure,
+            request.headers(),
+            request.parts.uri.path(),
+        ),
         bucket.name.as_str(),
         object.key.as_str(),
         &receipt.etag,
         &stored_checksums::to_document(&receipt.checksums, receipt.part_count),
     ));
-    put_result_headers(&result, answer.headers_mut());
-    Ok(answer)
+    put_result_headers(&result, response.headers_mut());
+    Ok(response)
 }
 
 fn expected_object(headers: &HeaderMap) -> Result<ExpectedObject, S3Error> {

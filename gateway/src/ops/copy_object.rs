@@ -1,7 +1,7 @@
 //! CopyObject (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_CopyObject.html>).
 
 use super::RequestContext;
-use super::authorize::Target;
+use super::authorize::AccessTarget;
 use super::copy_source::{open_source, put_source_version};
 use super::versions::put_result_headers;
 use crate::exchange::{Response, xml};
@@ -20,55 +20,56 @@ use ringfort_types::manifest::ObjectHead;
 
 /// Reads the source, stores a copy, then makes that the object.
 pub(super) async fn copy_object(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
-    let named = call
+    let named = request
         .parameters
         .copy_source
         .as_ref()
         .ok_or(ErrorCode::InvalidArgument)?;
     // A copy of an older version onto its key makes it the newest again.
     if named.version.is_none() || bucket.versioning == Versioning::Unversioned {
-        named.refuse_onto_itself(&bucket.name, call.object_key()?, call.headers())?;
+        named.refuse_onto_itself(&bucket.name, request.object_key()?, request.headers())?;
     }
-    let algorithm = asked_algorithm(call.headers())?;
+    let algorithm = asked_algorithm(request.headers())?;
     // The source's storage class and lock are not copied.
-    let mut labels = call.labels(bucket)?;
-    let replacement = match call.parameters.metadata_directive {
+    let mut labels = request.labels(bucket)?;
+    let replacement = match request.parameters.metadata_directive {
         None | Some(MetadataDirective::Copy) => None,
-        Some(MetadataDirective::Replace) => Some(ObjectHeaders::from_request(call.headers())?),
+        Some(MetadataDirective::Replace) => Some(ObjectHeaders::from_request(request.headers())?),
     };
-    let source = open_source(call, bucket, named).await?;
+    let source = open_source(request, bucket, named).await?;
     let head = &source.version.head;
-    if call.parameters.copies_tags {
+    if request.parameters.copies_tags {
         let copied = tags_of(&head.extensions);
         set_tags(&mut labels, &copied);
-        call.copied_tags.lock().clone_from(&copied);
+        request.copied_tags.lock().clone_from(&copied);
         if !copied.is_empty() {
-            let key = call.routed.key.as_ref();
-            let tag = Target::new(Operation::PutObjectTagging, key, None, &call.parameters);
-            call.authorize(bucket, &tag).await?;
+            let key = request.routed.key.as_ref();
+            let tag =
+                AccessTarget::new(Operation::PutObjectTagging, key, None, &request.parameters);
+            request.authorize(bucket, &tag).await?;
             // A policy may ask for them.
-            call.authorize(bucket, &call.target()).await?;
+            request.authorize(bucket, &request.target()).await?;
         }
     }
     let options = PutOptions {
-        headers: replacement.unwrap_or_else(|| headers_of(head).copied(call.headers())),
+        headers: replacement.unwrap_or_else(|| headers_of(head).copied(request.headers())),
         labels,
-        condition: call.parameters.condition.clone(),
+        condition: request.parameters.condition.clone(),
         ..PutOptions::default()
     };
-    let result = call
+    let result = request
         .object(bucket)?
         .copy(options, &source, algorithm)
         .await?;
     let receipt = &result.receipt;
     let shown = stored_checksums::to_document(&receipt.checksums, receipt.part_count);
-    let mut answer = xml(write_copy(&receipt.etag, receipt.modified_ms, &shown));
-    put_result_headers(&result, answer.headers_mut());
-    put_source_version(&source, answer.headers_mut());
-    Ok(answer)
+    let mut response = xml(write_copy(&receipt.etag, receipt.modified_ms, &shown));
+    put_result_headers(&result, response.headers_mut());
+    put_source_version(&source, response.headers_mut());
+    Ok(response)
 }
 
 fn headers_of(head: &ObjectHead) -> ObjectHeaders {

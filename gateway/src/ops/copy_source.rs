@@ -1,8 +1,8 @@
 //! Finds and authorizes the object that CopyObject and UploadPartCopy read.
 
 use super::admission::may_be_stale;
-use super::authorize::Target;
-use super::object_answer::modified;
+use super::authorize::AccessTarget;
+use super::object_headers::modified;
 use super::{RequestContext, put_header};
 use http::HeaderMap;
 use ringfort_catalog::Bucket;
@@ -20,16 +20,16 @@ use ringfort_types::labels::tags;
 
 /// The source that the headers name, for a copy into `target`. It exists, access is allowed, and its conditions hold.
 pub(super) async fn open_source(
-    call: &RequestContext,
+    request: &RequestContext,
     target: &Bucket,
     named: &CopySource,
 ) -> Result<SourceObject, OperationError> {
     let mut attempts = 0;
     loop {
-        match open_once(call, target, named, attempts > 0).await {
+        match open_once(request, target, named, attempts > 0).await {
             // The source bucket changed. It is not the request's own bucket, so it is reloaded here.
             Err(OperationError::BucketChanged) if attempts < ATTEMPTS_MAX => {
-                call.gateway.catalog().forget_bucket(&named.bucket);
+                request.gateway.catalog().forget_bucket(&named.bucket);
                 attempts += 1;
             }
             Err(failure) if attempts == 0 && may_be_stale(&failure) => attempts += 1,
@@ -39,7 +39,7 @@ pub(super) async fn open_source(
 }
 
 async fn open_once(
-    call: &RequestContext,
+    request: &RequestContext,
     target: &Bucket,
     named: &CopySource,
     is_fresh: bool,
@@ -50,36 +50,41 @@ async fn open_once(
         copy_source: Some(named.clone()),
         ..Parameters::default()
     };
-    let read = Target::new(Operation::GetObject, Some(&named.key), version, &parameters);
-    let bucket = call.judge(&named.bucket, &read, is_fresh).await?;
-    check_expected_owner(call.headers(), &target.owner, Some(&bucket.owner))?;
-    let object = call.gateway.objects().object(call, &bucket, &named.key);
+    let read = AccessTarget::new(Operation::GetObject, Some(&named.key), version, &parameters);
+    let bucket = request
+        .authorize_bucket(&named.bucket, &read, is_fresh)
+        .await?;
+    check_expected_owner(request.headers(), &target.owner, Some(&bucket.owner))?;
+    let object = request
+        .gateway
+        .objects()
+        .object(request, &bucket, &named.key);
     let found = match object.find(version, true).await {
         Ok(found) => found,
         Err(failure) => {
             let failure = refuse_marker(failure);
-            return Err(call.conceal(&bucket, &named.key, failure).await);
+            return Err(request.hide_if_missing(&bucket, &named.key, failure).await);
         }
     };
     // It may be another object by now.
-    let context = call.context(&bucket, &read, Some(&found.head)).await?;
+    let context = request.context(&bucket, &read, Some(&found.head)).await?;
     let list = bucket.list_of(&found.head.extensions);
-    call.permit(&bucket, &read, &list, &context)?;
-    if call.parameters.copies_tags && !tags(&found.head.extensions).is_empty() {
-        let read = Target::new(
+    request.permit(&bucket, &read, &list, &context)?;
+    if request.parameters.copies_tags && !tags(&found.head.extensions).is_empty() {
+        let read = AccessTarget::new(
             Operation::GetObjectTagging,
             Some(&named.key),
             version,
             &parameters,
         );
-        let context = call.context(&bucket, &read, Some(&found.head)).await?;
+        let context = request.context(&bucket, &read, Some(&found.head)).await?;
         // An object's ACL does not cover its tags.
-        call.permit(&bucket, &read, &bucket.sharing.list, &context)?;
+        request.permit(&bucket, &read, &bucket.sharing.list, &context)?;
     }
     let head = &found.head;
-    let condition = ReadCondition::parse_copy_source(call.headers());
+    let condition = ReadCondition::parse_copy_source(request.headers());
     let etag = ETag::from_text(&head.etag);
-    evaluate_copy_source(&condition, &etag, modified(head), call.now())?;
+    evaluate_copy_source(&condition, &etag, modified(head), request.now())?;
     Ok(SourceObject {
         bucket,
         key: named.key.clone(),

@@ -43,19 +43,19 @@ fn asked_by(parameters: &Parameters) -> impl Iterator<Item = &'static str> {
 }
 
 /// Whether the request enables ACLs although the gateway's default does not.
-fn enables_acls(call: &RequestContext) -> bool {
+fn enables_acls(request: &RequestContext) -> bool {
     let disabled = ObjectOwnership::BucketOwnerEnforced;
-    call.gateway.config().default_object_ownership == disabled
-        && call
+    request.gateway.config().default_object_ownership == disabled
+        && request
             .parameters
             .ownership
             .is_some_and(|chosen| chosen != disabled)
 }
 
-fn may(call: &RequestContext, key: &AccessKey, action: &str, name: &str) -> bool {
-    match call.ask_in_account(key, action, name) {
+fn may(request: &RequestContext, key: &AccessKey, action: &str, name: &str) -> bool {
+    match request.decide_in_account(key, action, name) {
         IdentityDecision::Allowed(_) => true,
-        IdentityDecision::ByRole if action == SET_OWNERSHIP && enables_acls(call) => {
+        IdentityDecision::ByRole if action == SET_OWNERSHIP && enables_acls(request) => {
             key.role == Role::Admin
         }
         IdentityDecision::ByRole => identity::may_create(key, name),
@@ -65,36 +65,37 @@ fn may(call: &RequestContext, key: &AccessKey, action: &str, name: &str) -> bool
     }
 }
 
-fn may_create(call: &RequestContext, key: &AccessKey, name: &str) -> bool {
-    let may = |action| may(call, key, action, name);
-    may("s3:CreateBucket") && asked_by(&call.parameters).all(may)
+fn may_create(request: &RequestContext, key: &AccessKey, name: &str) -> bool {
+    let may = |action| may(request, key, action, name);
+    may("s3:CreateBucket") && asked_by(&request.parameters).all(may)
 }
 
 /// Creates the bucket. If its owner creates it again, only its ACL changes; if the result would differ from what the client asks
 /// for, the request is refused.
-pub(super) async fn create_bucket(call: &RequestContext) -> Result<Response, OperationError> {
-    let name = call
+pub(super) async fn create_bucket(request: &RequestContext) -> Result<Response, OperationError> {
+    let name = request
         .routed
         .bucket
         .as_ref()
         .ok_or(ErrorCode::InvalidBucketName)?;
-    let key = call.signer()?;
-    if !may_create(call, key, name.as_str()) {
+    let key = request.signer()?;
+    if !may_create(request, key, name.as_str()) {
         return Err(ErrorCode::AccessDenied.into());
     }
-    check_namespace(call.headers(), name.as_str())?;
-    let region = &call.gateway.config().region;
-    let asked = &call.parameters;
-    call.check_parameters()
-        .map_err(|error| match call.unknown_host() {
+    check_namespace(request.headers(), name.as_str())?;
+    let region = &request.gateway.config().region;
+    let asked = &request.parameters;
+    request
+        .check_parameters()
+        .map_err(|error| match request.unknown_host() {
             // The document may be an object's body.
             Some(host) => host.explain(error),
             None => error,
         })?;
     check_location(asked.location.as_deref(), region)?;
-    call.require_tags(&asked.bucket_tags)?;
-    let catalog = call.gateway.catalog();
-    let sharing = call.new_sharing().await?;
+    request.require_tags(&asked.bucket_tags)?;
+    let catalog = request.gateway.catalog();
+    let sharing = request.new_sharing().await?;
     let lock = asked.locks_bucket.then(BucketLock::default);
     if lock.is_some() {
         require_locks(catalog)?;
@@ -105,27 +106,27 @@ pub(super) async fn create_bucket(call: &RequestContext) -> Result<Response, Ope
         .create_bucket(name, owner, &asked.bucket_tags, lock.as_ref(), &sharing)
         .await?
     {
-        CreateOutcome::New(bucket) => call.note_sharing(&bucket),
+        CreateOutcome::New(bucket) => request.note_sharing(&bucket),
         CreateOutcome::AlreadyYours(there) => {
             // A bucket with other tags, or without the requested object lock, is not what the client expects.
             let is_meant = region == LENIENT_REGION
                 && asked.bucket_tags.is_empty()
                 && (lock.is_none() || there.lock.is_some())
-                && call.share_again(&there, &sharing).await?;
+                && request.share_again(&there, &sharing).await?;
             if !is_meant {
                 return Err(refused(ErrorCode::BucketAlreadyOwnedByYou).into());
             }
         }
         CreateOutcome::Exists => return Err(refused(ErrorCode::BucketAlreadyExists).into()),
     }
-    let mut answer = empty(StatusCode::OK);
+    let mut response = empty(StatusCode::OK);
     put_header(
-        answer.headers_mut(),
+        response.headers_mut(),
         "location",
         &format!("/{}", name.as_str()),
     );
-    put_header(answer.headers_mut(), BUCKET_ARN, &name.arn());
-    Ok(answer)
+    put_header(response.headers_mut(), BUCKET_ARN, &name.arn());
+    Ok(response)
 }
 
 #[cfg(test)]

@@ -13,33 +13,33 @@ use ringfort_s3::xml::write_multipart::create_multipart_upload as write_created;
 
 /// Opens an upload: a row of its key.
 pub(super) async fn create_multipart_upload(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
-    let headers = ObjectHeaders::from_request(call.headers())?;
-    let checksum = multipart_checksum(call.headers())?;
+    let headers = ObjectHeaders::from_request(request.headers())?;
+    let checksum = multipart_checksum(request.headers())?;
     let options = UploadOptions {
         headers,
-        labels: call.labels(bucket)?,
+        labels: request.labels(bucket)?,
         checksum,
-        initiator: call.account().to_owned(),
-        annotations: initiation_record(call.signer()?, &call.parameters),
+        initiator: request.account().to_owned(),
+        annotations: initiation_record(request.signer()?, &request.parameters),
     };
-    let object = call.object(bucket)?;
+    let object = request.object(bucket)?;
     let upload = object.create_upload(options).await?;
-    let mut answer = xml(write_created(
+    let mut response = xml(write_created(
         bucket.name.as_str(),
         object.key.as_str(),
         &upload.id.to_string(),
     ));
-    put_abort_date(object.upload_expiration(&upload), answer.headers_mut());
+    put_abort_date(object.upload_expiration(&upload), response.headers_mut());
     if let Some((algorithm, kind)) = checksum {
         put_header(
-            answer.headers_mut(),
+            response.headers_mut(),
             "x-amz-checksum-algorithm",
             algorithm.name(),
         );
-        put_header(answer.headers_mut(), "x-amz-checksum-type", kind.name());
+        put_header(response.headers_mut(), "x-amz-checksum-type", kind.name());
     }
-    Ok(answer)
+    Ok(response)
 }

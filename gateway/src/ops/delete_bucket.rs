@@ -10,10 +10,10 @@ use ringfort_s3::versioning::Versioning;
 
 /// Removes the bucket if it holds no object. Safe under concurrent writes.
 pub(super) async fn delete_bucket(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
-    match call.gateway.catalog().delete_bucket(bucket).await {
+    match request.gateway.catalog().delete_bucket(bucket).await {
         Ok(()) => Ok(empty(StatusCode::NO_CONTENT)),
         Err(CatalogError::BucketNotEmpty) => Err(not_empty(bucket).into()),
         Err(error) => Err(error.into()),

@@ -10,11 +10,11 @@ use ringfort_s3::not_found::DELETE_MARKER;
 
 /// Removes the object. Succeeds even if it does not exist.
 pub(super) async fn delete_object(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
-    let (object, parameters) = (call.object(bucket)?, &call.parameters);
-    let version = call.routed.version.as_ref();
+    let (object, parameters) = (request.object(bucket)?, &request.parameters);
+    let version = request.routed.version.as_ref();
     let deleted = object
         .delete(
             version,
@@ -22,13 +22,13 @@ pub(super) async fn delete_object(
             parameters.bypasses_governance,
         )
         .await?;
-    call.audit_bypass(object, &deleted);
-    let mut answer = empty(StatusCode::NO_CONTENT);
+    request.audit_bypass(object, &deleted);
+    let mut response = empty(StatusCode::NO_CONTENT);
     if let Some(version) = &deleted.version {
-        put_version_id(version, answer.headers_mut());
+        put_version_id(version, response.headers_mut());
     }
     if deleted.is_marker {
-        put_header(answer.headers_mut(), DELETE_MARKER, "true");
+        put_header(response.headers_mut(), DELETE_MARKER, "true");
     }
-    Ok(answer)
+    Ok(response)
 }

@@ -4,7 +4,7 @@
 
 use super::RequestContext;
 use crate::exchange::{Response, xml};
-use crate::rate_limits::Pace;
+use crate::rate_limits::Throttle;
 use bytes::Bytes;
 use futures_util::stream::StreamExt as _;
 use futures_util::{FutureExt as _, stream};
@@ -35,26 +35,26 @@ impl Actor for BatchEntry {}
 
 /// Removes every object named.
 pub(super) async fn delete_objects(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Arc<Bucket>,
     document: &Bytes,
 ) -> Result<Response, OperationError> {
     // A flipped bit in the list would delete the wrong object.
-    let is_signed = matches!(call.verified.payload(), PayloadMode::Hash(_));
-    if !is_signed && !RequestChecksums::parse(call.headers())?.is_some() {
+    let is_signed = matches!(request.verified.payload(), PayloadMode::Hash(_));
+    if !is_signed && !RequestChecksums::parse(request.headers())?.is_some() {
         return Err(S3Error::with_message(
             ErrorCode::InvalidRequest,
             "Missing required header for this request: Content-MD5 OR x-amz-checksum-*",
         )
         .into());
     }
-    let request = read_delete(document)?;
-    if !bucket.rate_limit.is_none() && allows_any(call, bucket, &request.objects).await? {
-        call.charge(bucket, &mut Pace::default()).await?;
+    let parsed = read_delete(document)?;
+    if !bucket.rate_limit.is_none() && allows_any(request, bucket, &parsed.objects).await? {
+        request.charge(bucket, &mut Throttle::default()).await?;
     }
-    let is_quiet = request.is_quiet;
+    let is_quiet = parsed.is_quiet;
     let mut by_key: BTreeMap<String, (Vec<usize>, Vec<DeleteEntry>)> = BTreeMap::new();
-    for (index, entry) in request.objects.into_iter().enumerate() {
+    for (index, entry) in parsed.objects.into_iter().enumerate() {
         let (indexes, entries) = by_key.entry(entry.key.clone()).or_default();
         indexes.push(index);
         entries.push(entry);
@@ -62,7 +62,7 @@ pub(super) async fn delete_objects(
     let (indexes, groups): (Vec<_>, Vec<_>) = by_key.into_values().unzip();
     let fresh = OnceCell::new();
     let groups: Vec<Result<Vec<DeleteOutcome>, OperationError>> = stream::iter(groups)
-        .map(|entries| delete_of_key(call, bucket, &fresh, entries).boxed())
+        .map(|entries| delete_key_entries(request, bucket, &fresh, entries).boxed())
         .buffered(AT_ONCE)
         .collect()
         .await;
@@ -76,7 +76,7 @@ pub(super) async fn delete_objects(
 
 /// Whether the requester may delete any of the entries.
 async fn allows_any(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
     entries: &[DeleteEntry],
 ) -> Result<bool, OperationError> {
@@ -86,8 +86,8 @@ async fn allows_any(
         else {
             continue;
         };
-        let target = call.deletion(&key, version.as_ref(), &condition);
-        match call.authorize(bucket, &target).await {
+        let target = request.deletion(&key, version.as_ref(), &condition);
+        match request.authorize(bucket, &target).await {
             Err(OperationError::Refused(_)) => {}
             decided => return decided.map(|()| true),
         }
@@ -96,21 +96,21 @@ async fn allows_any(
 }
 
 /// The current bucket, looked up once for all entries that the cached one refuses.
-type Fresh = OnceCell<Arc<Bucket>>;
+type FreshBucket = OnceCell<Arc<Bucket>>;
 
 /// Carries out the entries of one key in their order.
-async fn delete_of_key(
-    call: &RequestContext,
+async fn delete_key_entries(
+    request: &RequestContext,
     bucket: &Arc<Bucket>,
-    fresh: &Fresh,
+    fresh: &FreshBucket,
     entries: Vec<DeleteEntry>,
 ) -> Result<Vec<DeleteOutcome>, OperationError> {
     let mut results = Vec::new();
     while let rest @ [first, ..] = &entries[results.len()..] {
-        let turn = call.coordinator().batch_turn().await;
-        let mut done = Box::pin(delete_together(call, bucket, rest)).await;
+        let turn = request.coordinator().batch_turn().await;
+        let mut done = Box::pin(delete_version_batch(request, bucket, rest)).await;
         if done.is_empty() {
-            done.push(delete_entry(call, bucket, fresh, first).await);
+            done.push(delete_entry(request, bucket, fresh, first).await);
         }
         // The time of several entries says nothing about the nodes' load.
         turn.end(matches!(done[..], [Ok(_)]));
@@ -118,14 +118,14 @@ async fn delete_of_key(
     }
     let results = entries.into_iter().zip(results);
     results
-        .map(|(entry, result)| outcome(call, bucket, entry, result))
+        .map(|(entry, result)| outcome(request, bucket, entry, result))
         .collect()
 }
 
 /// Removes the versions that the first entries name with as few proposals as possible, because each one writes the key's current
 /// body again. Returns their results, up to the first entry that must be handled alone.
-async fn delete_together(
-    call: &RequestContext,
+async fn delete_version_batch(
+    request: &RequestContext,
     bucket: &Arc<Bucket>,
     entries: &[DeleteEntry],
 ) -> Vec<Result<DeleteResult, OperationError>> {
@@ -142,21 +142,21 @@ async fn delete_together(
         let (Ok(Some(version)), Ok(condition)) = (entry.version(), condition_of(entry)) else {
             break;
         };
-        let target = call.deletion(&key, Some(&version), &condition);
-        if version.is_foreign() || call.authorize(bucket, &target).await.is_err() {
+        let target = request.deletion(&key, Some(&version), &condition);
+        if version.is_foreign() || request.authorize(bucket, &target).await.is_err() {
             break;
         }
         removals.push(VersionRemoval { version, condition });
     }
-    let object = call.gateway.objects().object(&BatchEntry, bucket, &key);
+    let object = request.gateway.objects().object(&BatchEntry, bucket, &key);
     while let rest @ [_, ..] = &removals[results.len()..] {
         match object
-            .delete_versions(rest, call.parameters.bypasses_governance)
+            .delete_versions(rest, request.parameters.bypasses_governance)
             .await
         {
             Ok(outcomes) => {
                 for deleted in outcomes.iter().flatten() {
-                    call.audit_bypass(object, deleted);
+                    request.audit_bypass(object, deleted);
                 }
                 results.extend(
                     outcomes
@@ -177,7 +177,7 @@ async fn delete_together(
 /// # Errors
 /// The bucket was deleted or replaced. That fails the whole request, not just this entry.
 fn outcome(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
     entry: DeleteEntry,
     result: Result<DeleteResult, OperationError>,
@@ -189,12 +189,12 @@ fn outcome(
         }
         other => other.map_err(|failure| {
             if let Some(why) = failure.to_log() {
-                tracing::warn!(request_id = %call.request_id, %why, "an entry of DeleteObjects failed");
+                tracing::warn!(request_id = %request.request_id, %why, "an entry of DeleteObjects failed");
             }
             refusal(&failure)
         }),
     };
-    call.note_entry(bucket, &entry, result.as_ref().err());
+    request.audit_delete_entry(bucket, &entry, result.as_ref().err());
     Ok(DeleteOutcome {
         key: entry.key,
         version_id: entry.version_id,
@@ -206,41 +206,45 @@ fn outcome(
 }
 
 async fn delete_entry(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Arc<Bucket>,
-    fresh: &Fresh,
+    fresh: &FreshBucket,
     entry: &DeleteEntry,
 ) -> Result<DeleteResult, OperationError> {
     let key = entry.object_key()?;
     let condition = condition_of(entry)?;
     let version = entry.version()?;
-    let target = call.deletion(&key, version.as_ref(), &condition);
-    let mut bucket = match call.authorize(bucket, &target).await {
+    let target = request.deletion(&key, version.as_ref(), &condition);
+    let mut bucket = match request.authorize(bucket, &target).await {
         Ok(()) => Arc::clone(bucket),
         Err(_) => {
-            let own = call.target();
-            let again = fresh.get_or_try_init(|| call.rejudge(bucket, &own)).await?;
-            call.authorize(again, &target).await?;
+            let own = request.target();
+            let again = fresh
+                .get_or_try_init(|| request.reauthorize_bucket(bucket, &own))
+                .await?;
+            request.authorize(again, &target).await?;
             Arc::clone(again)
         }
     };
     for _ in 0..ATTEMPTS_MAX {
-        let object = call.gateway.objects().object(&BatchEntry, &bucket, &key);
+        let object = request.gateway.objects().object(&BatchEntry, &bucket, &key);
         let deleting = object.delete(
             version.as_ref(),
             &condition,
-            call.parameters.bypasses_governance,
+            request.parameters.bypasses_governance,
         );
         let failure = match deleting.await {
             Err(failure) => failure,
             Ok(deleted) => {
-                call.audit_bypass(object, &deleted);
+                request.audit_bypass(object, &deleted);
                 return Ok(deleted);
             }
         };
-        match call.confirm_failure(&bucket, failure).await {
+        match request.confirm_failure(&bucket, failure).await {
             // Other entries are done and must not be repeated.
-            OperationError::BucketChanged => bucket = call.rejudge(&bucket, &target).await?,
+            OperationError::BucketChanged => {
+                bucket = request.reauthorize_bucket(&bucket, &target).await?
+            }
             OperationError::Refused(error)
                 if error.code == ErrorCode::InvalidArgument
                     && version.as_ref().is_some_and(VersionId::is_foreign) =>

@@ -19,14 +19,14 @@ use ringfort_s3::operation::Operation;
 use std::sync::Arc;
 
 /// The operations on a bucket or an object that stream no body.
-pub(super) fn act<'a>(
-    call: &'a RequestContext,
+pub(super) fn dispatch<'a>(
+    request: &'a RequestContext,
     bucket: &'a Arc<Bucket>,
     document: &'a Bytes,
 ) -> BoxFuture<'a, Result<Response, OperationError>> {
-    match call.routed.operation {
+    match request.routed.operation {
         Operation::HeadBucket => ready(Ok(head_bucket::head_bucket(bucket))).boxed(),
-        Operation::DeleteBucket => delete_bucket::delete_bucket(call, bucket).boxed(),
+        Operation::DeleteBucket => delete_bucket::delete_bucket(request, bucket).boxed(),
         Operation::GetBucketLocation => {
             ready(Ok(bucket_configuration::get_bucket_location(bucket))).boxed()
         }
@@ -34,111 +34,124 @@ pub(super) fn act<'a>(
             ready(Ok(bucket_versioning::get_bucket_versioning(bucket))).boxed()
         }
         Operation::PutBucketVersioning => {
-            bucket_versioning::put_bucket_versioning(call, bucket, document).boxed()
+            bucket_versioning::put_bucket_versioning(request, bucket, document).boxed()
         }
         Operation::GetObjectLockConfiguration => {
             ready(bucket_lock::get_object_lock_configuration(bucket)).boxed()
         }
         Operation::PutObjectLockConfiguration => {
-            bucket_lock::put_object_lock_configuration(call, bucket, document).boxed()
+            bucket_lock::put_object_lock_configuration(request, bucket, document).boxed()
         }
         Operation::GetBucketAcl => ready(Ok(access_control::get_bucket_acl(bucket))).boxed(),
         Operation::GetBucketOwnershipControls => {
             ready(bucket_ownership::get_bucket_ownership_controls(bucket)).boxed()
         }
         Operation::PutBucketOwnershipControls => {
-            bucket_ownership::put_bucket_ownership_controls(call, bucket, document).boxed()
+            bucket_ownership::put_bucket_ownership_controls(request, bucket, document).boxed()
         }
         Operation::DeleteBucketOwnershipControls => {
-            bucket_ownership::delete_bucket_ownership_controls(call, bucket).boxed()
+            bucket_ownership::delete_bucket_ownership_controls(request, bucket).boxed()
         }
         Operation::GetConfiguration(configuration) => {
-            bucket_configuration::get_configuration(call, bucket, configuration).boxed()
+            bucket_configuration::get_configuration(request, bucket, configuration).boxed()
         }
         Operation::PutConfiguration(configuration) => {
-            bucket_configuration::put_configuration(call, bucket, configuration, document).boxed()
+            bucket_configuration::put_configuration(request, bucket, configuration, document)
+                .boxed()
         }
         Operation::DeleteConfiguration(configuration) => {
-            bucket_configuration::delete_configuration(call, bucket, configuration).boxed()
+            bucket_configuration::delete_configuration(request, bucket, configuration).boxed()
         }
-        Operation::PutBucketAcl => access_control::put_bucket_acl(call, bucket, document).boxed(),
-        Operation::PutObjectAcl => access_control::put_object_acl(call, bucket, document).boxed(),
-        Operation::GetBucketTagging => bucket_tagging::get_bucket_tagging(call, bucket).boxed(),
+        Operation::PutBucketAcl => {
+            access_control::put_bucket_acl(request, bucket, document).boxed()
+        }
+        Operation::PutObjectAcl => {
+            access_control::put_object_acl(request, bucket, document).boxed()
+        }
+        Operation::GetBucketTagging => bucket_tagging::get_bucket_tagging(request, bucket).boxed(),
         Operation::PutBucketTagging => {
-            bucket_tagging::put_bucket_tagging(call, bucket, document).boxed()
+            bucket_tagging::put_bucket_tagging(request, bucket, document).boxed()
         }
         Operation::DeleteBucketTagging => {
-            bucket_tagging::delete_bucket_tagging(call, bucket).boxed()
+            bucket_tagging::delete_bucket_tagging(request, bucket).boxed()
         }
-        Operation::ListTagsForResource => resource_tags::list_tags(call, bucket).boxed(),
+        Operation::ListTagsForResource => resource_tags::list_tags(request, bucket).boxed(),
         Operation::TagResource | Operation::UntagResource => {
-            resource_tags::change_tags(call, bucket).boxed()
+            resource_tags::change_tags(request, bucket).boxed()
         }
         Operation::GetBucketLifecycleConfiguration => {
             ready(bucket_lifecycle::get_bucket_lifecycle(bucket)).boxed()
         }
         Operation::PutBucketLifecycleConfiguration => {
-            bucket_lifecycle::put_bucket_lifecycle(call, bucket, document).boxed()
+            bucket_lifecycle::put_bucket_lifecycle(request, bucket, document).boxed()
         }
         Operation::DeleteBucketLifecycle => {
-            bucket_lifecycle::delete_bucket_lifecycle(call, bucket).boxed()
+            bucket_lifecycle::delete_bucket_lifecycle(request, bucket).boxed()
         }
         Operation::GetSetting(setting) => ready(bucket_settings::get(bucket, setting)).boxed(),
         Operation::PutSetting(setting) => {
-            bucket_settings::put(call, bucket, setting, document).boxed()
+            bucket_settings::put(request, bucket, setting, document).boxed()
         }
-        Operation::DeleteSetting(setting) => bucket_settings::delete(call, bucket, setting).boxed(),
+        Operation::DeleteSetting(setting) => {
+            bucket_settings::delete(request, bucket, setting).boxed()
+        }
         Operation::GetBucketPolicy => ready(bucket_policy::get_bucket_policy(bucket)).boxed(),
         Operation::PutBucketPolicy => {
-            bucket_policy::put_bucket_policy(call, bucket, document).boxed()
+            bucket_policy::put_bucket_policy(request, bucket, document).boxed()
         }
-        Operation::DeleteBucketPolicy => bucket_policy::delete_bucket_policy(call, bucket).boxed(),
+        Operation::DeleteBucketPolicy => {
+            bucket_policy::delete_bucket_policy(request, bucket).boxed()
+        }
         Operation::GetBucketPolicyStatus => {
             ready(Ok(bucket_policy::get_bucket_policy_status(bucket))).boxed()
         }
-        Operation::ListObjects => list_objects::list_objects(call, bucket).boxed(),
-        Operation::ListObjectsV2 => list_objects::list_objects_v2(call, bucket).boxed(),
+        Operation::ListObjects => list_objects::list_objects(request, bucket).boxed(),
+        Operation::ListObjectsV2 => list_objects::list_objects_v2(request, bucket).boxed(),
         Operation::ListObjectVersions => {
-            list_object_versions::list_object_versions(call, bucket).boxed()
+            list_object_versions::list_object_versions(request, bucket).boxed()
         }
-        Operation::DeleteObjects => delete_objects::delete_objects(call, bucket, document).boxed(),
+        Operation::DeleteObjects => {
+            delete_objects::delete_objects(request, bucket, document).boxed()
+        }
         Operation::ListMultipartUploads => {
-            list_multipart_uploads::list_multipart_uploads(call, bucket).boxed()
+            list_multipart_uploads::list_multipart_uploads(request, bucket).boxed()
         }
-        Operation::CopyObject => copy_object::copy_object(call, bucket).boxed(),
+        Operation::CopyObject => copy_object::copy_object(request, bucket).boxed(),
         Operation::GetObject | Operation::HeadObject => {
-            get_object::get_object(call, bucket).boxed()
+            get_object::get_object(request, bucket).boxed()
         }
-        Operation::DeleteObject => delete_object::delete_object(call, bucket).boxed(),
+        Operation::DeleteObject => delete_object::delete_object(request, bucket).boxed(),
         Operation::GetObjectAttributes => {
-            get_object_attributes::get_object_attributes(call, bucket).boxed()
+            get_object_attributes::get_object_attributes(request, bucket).boxed()
         }
-        Operation::GetObjectAcl => access_control::get_object_acl(call, bucket).boxed(),
-        Operation::GetObjectTagging => object_tagging::get_object_tagging(call, bucket).boxed(),
-        Operation::PutObjectTagging => object_tagging::put_object_tagging(call, bucket).boxed(),
+        Operation::GetObjectAcl => access_control::get_object_acl(request, bucket).boxed(),
+        Operation::GetObjectTagging => object_tagging::get_object_tagging(request, bucket).boxed(),
+        Operation::PutObjectTagging => object_tagging::put_object_tagging(request, bucket).boxed(),
         Operation::DeleteObjectTagging => {
-            object_tagging::delete_object_tagging(call, bucket).boxed()
+            object_tagging::delete_object_tagging(request, bucket).boxed()
         }
-        Operation::GetObjectRetention => object_lock::get_object_retention(call, bucket).boxed(),
+        Operation::GetObjectRetention => object_lock::get_object_retention(request, bucket).boxed(),
         Operation::PutObjectRetention => {
-            object_lock::put_object_retention(call, bucket, document).boxed()
+            object_lock::put_object_retention(request, bucket, document).boxed()
         }
-        Operation::GetObjectLegalHold => object_lock::get_object_legal_hold(call, bucket).boxed(),
+        Operation::GetObjectLegalHold => {
+            object_lock::get_object_legal_hold(request, bucket).boxed()
+        }
         Operation::PutObjectLegalHold => {
-            object_lock::put_object_legal_hold(call, bucket, document).boxed()
+            object_lock::put_object_legal_hold(request, bucket, document).boxed()
         }
         Operation::CreateMultipartUpload => {
-            create_multipart_upload::create_multipart_upload(call, bucket).boxed()
+            create_multipart_upload::create_multipart_upload(request, bucket).boxed()
         }
-        Operation::UploadPartCopy => upload_part_copy::upload_part_copy(call, bucket).boxed(),
+        Operation::UploadPartCopy => upload_part_copy::upload_part_copy(request, bucket).boxed(),
         Operation::CompleteMultipartUpload => {
-            complete_multipart_upload::complete_multipart_upload(call, bucket, document).boxed()
+            complete_multipart_upload::complete_multipart_upload(request, bucket, document).boxed()
         }
         Operation::AbortMultipartUpload => {
-            abort_multipart_upload::abort_multipart_upload(call, bucket).boxed()
+            abort_multipart_upload::abort_multipart_upload(request, bucket).boxed()
         }
-        Operation::ListParts => list_parts::list_parts(call, bucket).boxed(),
-        Operation::GetPart => get_part::get_part(call, bucket).boxed(),
+        Operation::ListParts => list_parts::list_parts(request, bucket).boxed(),
+        Operation::GetPart => get_part::get_part(request, bucket).boxed(),
         // Handled before a bucket is looked up, or with their bodies.
         Operation::ListBuckets
         | Operation::CreateBucket

@@ -4,7 +4,7 @@
 //! connection after that.
 
 use super::expiration::put_expiration;
-use super::object_answer::{modified, write_checksums, write_not_modified, write_object};
+use super::object_headers::{modified, write_checksums, write_not_modified, write_object};
 use super::{RequestContext, put_header};
 use crate::exchange::{Response, ResponseBody, empty};
 use http::header::{CONTENT_LENGTH, HeaderValue, RANGE};
@@ -29,7 +29,7 @@ const HEADERS_USUAL: usize = 12;
 
 /// Which bytes to return, and how to describe them.
 #[derive(Debug, PartialEq, Eq)]
-struct Selected {
+struct ByteSelection {
     bytes: Range<u64>,
     is_partial: bool,
     /// Checksums of exactly these bytes, if there are any.
@@ -41,35 +41,35 @@ struct Selected {
 
 /// Returns the object, or the result of its conditions.
 pub(super) async fn get_object(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
-    let is_get = call.routed.operation == Operation::GetObject;
-    let overrides = ResponseOverrides::from_query(&call.routed.query)?;
-    overrides.refuse_if_anonymous(call.key.is_none())?;
-    let part = part_number(&call.routed.query)?;
-    if part.is_some() && call.headers().contains_key(RANGE) {
+    let is_get = request.routed.operation == Operation::GetObject;
+    let overrides = ResponseOverrides::from_query(&request.routed.query)?;
+    overrides.refuse_if_anonymous(request.key.is_none())?;
+    let part = part_number(&request.routed.query)?;
+    if part.is_some() && request.headers().contains_key(RANGE) {
         return Err(S3Error::with_message(
             ErrorCode::InvalidRequest,
             "Cannot specify both Range header and partNumber query parameter",
         )
         .into());
     }
-    let object = call.object(bucket)?;
-    let found = call.find(bucket, is_get).await?;
+    let object = request.object(bucket)?;
+    let found = request.find(bucket, is_get).await?;
     let head = &found.head;
     match evaluate_read(
-        &ReadCondition::parse(call.headers()),
+        &ReadCondition::parse(request.headers()),
         &ETag::from_text(&head.etag),
         modified(head),
-        call.now(),
+        request.now(),
     ) {
         ReadVerdict::Proceed => {}
         ReadVerdict::PreconditionFailed(header) => return Err(failed(header).into()),
         ReadVerdict::NotModified(_) => {
-            let mut answer = empty(StatusCode::NOT_MODIFIED);
-            write_not_modified(head, &overrides, answer.headers_mut());
-            return Ok(answer);
+            let mut response = empty(StatusCode::NOT_MODIFIED);
+            write_not_modified(head, &overrides, response.headers_mut());
+            return Ok(response);
         }
     }
     let selected = match part {
@@ -77,7 +77,7 @@ pub(super) async fn get_object(
             select_part(head, &object.parts_of(&found).await?, number)?
         }
         Some(number) => select_only_part(head, number)?,
-        None => select_range(head, range_of(call.headers(), head))?,
+        None => select_range(head, range_of(request.headers(), head))?,
     };
     let length = selected.bytes.end - selected.bytes.start;
     let body = if is_get && length > 0 {
@@ -88,35 +88,36 @@ pub(super) async fn get_object(
     } else {
         ResponseBody::Empty
     };
-    let mut answer = respond(call, head, &overrides, &selected, body);
-    call.hide_restricted(bucket, head, answer.headers_mut())
+    let mut response = respond(request, head, &overrides, &selected, body);
+    request
+        .hide_restricted(bucket, head, response.headers_mut())
         .await?;
-    call.put_found_version(bucket, &found, answer.headers_mut());
+    request.put_found_version(bucket, &found, response.headers_mut());
     // As on S3, omitted if a version is named, even the newest.
-    if call.routed.version.is_none() {
+    if request.routed.version.is_none() {
         let expiration = object
             .expiration(head, head.modified_ms)
             .map(expiration_text);
-        put_expiration(expiration.as_deref(), answer.headers_mut());
+        put_expiration(expiration.as_deref(), response.headers_mut());
     }
-    Ok(answer)
+    Ok(response)
 }
 
 fn respond(
-    call: &RequestContext,
+    request: &RequestContext,
     head: &ObjectHead,
     overrides: &ResponseOverrides,
-    selected: &Selected,
+    selected: &ByteSelection,
     body: ResponseBody,
 ) -> Response {
-    let mut answer = Response::new(body);
+    let mut response = Response::new(body);
     let length = selected.bytes.end - selected.bytes.start;
     // A 206 states its byte range (RFC 9110, 15.3.7.1), and an empty range cannot be expressed.
     let is_partial = selected.is_partial && length > 0;
     if is_partial {
-        *answer.status_mut() = StatusCode::PARTIAL_CONTENT;
+        *response.status_mut() = StatusCode::PARTIAL_CONTENT;
     }
-    let headers = answer.headers_mut();
+    let headers = response.headers_mut();
     headers.reserve(HEADERS_USUAL);
     write_object(head, overrides, headers);
     headers.insert(CONTENT_LENGTH, HeaderValue::from(length));
@@ -137,7 +138,7 @@ fn respond(
         );
     }
     write_checksums(
-        call.headers(),
+        request.headers(),
         &selected.checksums,
         selected.part_count,
         headers,
@@ -153,7 +154,7 @@ fn respond(
             stored_checksums::to_type(object.is_composite).name(),
         );
     }
-    answer
+    response
 }
 
 /// The range that the client asks for, if it applies to this object.
@@ -163,16 +164,16 @@ fn range_of<'a>(headers: &'a HeaderMap, head: &ObjectHead) -> Option<&'a [u8]> {
         .flatten()
 }
 
-fn select_range(head: &ObjectHead, header: Option<&[u8]>) -> Result<Selected, S3Error> {
+fn select_range(head: &ObjectHead, header: Option<&[u8]>) -> Result<ByteSelection, S3Error> {
     Ok(match resolve_range(header, head.size)? {
-        Extent::Whole => Selected {
+        Extent::Whole => ByteSelection {
             bytes: 0..head.size,
             is_partial: false,
             checksums: head.checksums.clone(),
             part_count: head.part_count,
             names_part_count: false,
         },
-        Extent::Part(range) => Selected {
+        Extent::Part(range) => ByteSelection {
             bytes: range.first()..range.last() + 1,
             is_partial: true,
             // The object's checksum does not cover a range, but an SDK would check the range against it.
@@ -188,11 +189,11 @@ fn select_range(head: &ObjectHead, header: Option<&[u8]>) -> Result<Selected, S3
 }
 
 /// An object put in one piece is its own first part.
-fn select_only_part(head: &ObjectHead, number: u16) -> Result<Selected, S3Error> {
+fn select_only_part(head: &ObjectHead, number: u16) -> Result<ByteSelection, S3Error> {
     if number > 1 {
         return Err(part_out_of_range(head, number));
     }
-    Ok(Selected {
+    Ok(ByteSelection {
         bytes: 0..head.size,
         is_partial: true,
         checksums: head.checksums.clone(),
@@ -203,7 +204,11 @@ fn select_only_part(head: &ObjectHead, number: u16) -> Result<Selected, S3Error>
 
 /// Parts count from 1 to `x-amz-mp-parts-count`, whatever numbers they were uploaded with: SDKs download an object by
 /// asking for each of them, and S3's refusal compares with the count (`ActualPartCount`).
-fn select_part(head: &ObjectHead, parts: &[PartSummary], number: u16) -> Result<Selected, S3Error> {
+fn select_part(
+    head: &ObjectHead,
+    parts: &[PartSummary],
+    number: u16,
+) -> Result<ByteSelection, S3Error> {
     let before = usize::from(number).saturating_sub(1);
     let part = parts
         .get(before)
@@ -211,7 +216,7 @@ fn select_part(head: &ObjectHead, parts: &[PartSummary], number: u16) -> Result<
     let start = parts[..before]
         .iter()
         .fold(0_u64, |sum, part| sum.saturating_add(part.size));
-    Ok(Selected {
+    Ok(ByteSelection {
         bytes: start..start.saturating_add(part.size),
         is_partial: true,
         checksums: part.checksums.clone(),

@@ -17,18 +17,18 @@ use ringfort_types::manifest::{ObjectHead, PartSummary};
 
 /// Shows the requested attributes of the object, without its body.
 pub(super) async fn get_object_attributes(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
-    let wanted = RequestedAttributes::from_headers(call.headers())?;
-    let parts_max = number(call.headers(), "x-amz-max-parts")?
+    let wanted = RequestedAttributes::from_headers(request.headers())?;
+    let parts_max = number(request.headers(), "x-amz-max-parts")?
         .unwrap_or(PAGE_MAX)
         .min(PAGE_MAX);
-    let marker = number(call.headers(), "x-amz-part-number-marker")?.unwrap_or(0);
-    let found = call.find(bucket, false).await?;
+    let marker = number(request.headers(), "x-amz-part-number-marker")?.unwrap_or(0);
+    let found = request.find(bucket, false).await?;
     let head = &found.head;
     let parts = if wanted.parts && head.part_count > 0 {
-        let parts = call.object(bucket)?.parts_of(&found).await?;
+        let parts = request.object(bucket)?.parts_of(&found).await?;
         Some(page(
             head,
             parts,
@@ -46,14 +46,14 @@ pub(super) async fn get_object_attributes(
         storage_class: labels::storage_class(&head.extensions).map(str::to_owned),
         size_bytes: head.size,
     };
-    let mut answer = xml(object_attributes(wanted, &attributes));
+    let mut response = xml(object_attributes(wanted, &attributes));
     put_header(
-        answer.headers_mut(),
+        response.headers_mut(),
         "last-modified",
         &http_date(head.modified_ms),
     );
-    call.put_found_version(bucket, &found, answer.headers_mut());
-    Ok(answer)
+    request.put_found_version(bucket, &found, response.headers_mut());
+    Ok(response)
 }
 
 /// S3 lists parts only for objects whose parts have checksums that the client chose: here, all have some. They are

@@ -1,7 +1,7 @@
 //! GetPart: one part of an upload, open or completed, by the number that it was uploaded with
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_GetPart.html>).
 
-use super::object_answer::write_checksums;
+use super::object_headers::write_checksums;
 use super::upload_part::require_number;
 use super::{RequestContext, put_header};
 use crate::exchange::{Response, ResponseBody};
@@ -34,12 +34,12 @@ struct Part {
 
 /// Returns all or a range of the part.
 pub(super) async fn get_part(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
-    let part = find(call, bucket).await?;
+    let part = find(request, bucket).await?;
     let size = part.bytes.end - part.bytes.start;
-    let range = call.headers().get(RANGE).map(HeaderValue::as_bytes);
+    let range = request.headers().get(RANGE).map(HeaderValue::as_bytes);
     let (bytes, content_range) = match resolve_range(range, size)? {
         Extent::Whole => (part.bytes.clone(), None),
         Extent::Part(range) => {
@@ -51,15 +51,15 @@ pub(super) async fn get_part(
     let body = match length {
         0 => ResponseBody::Empty,
         _ => ResponseBody::Stream {
-            stream: call.object(bucket)?.read(&part.holder, bytes).await?,
+            stream: request.object(bucket)?.read(&part.holder, bytes).await?,
             left: length,
         },
     };
-    let mut answer = Response::new(body);
+    let mut response = Response::new(body);
     if content_range.is_some() {
-        *answer.status_mut() = StatusCode::PARTIAL_CONTENT;
+        *response.status_mut() = StatusCode::PARTIAL_CONTENT;
     }
-    let headers = answer.headers_mut();
+    let headers = response.headers_mut();
     headers.insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(DEFAULT_CONTENT_TYPE));
     headers.insert(CONTENT_LENGTH, HeaderValue::from(length));
@@ -70,14 +70,18 @@ pub(super) async fn get_part(
     match content_range {
         Some(range) => put_header(headers, CONTENT_RANGE.as_str(), &range),
         // The checksum does not cover a range.
-        None => write_checksums(call.headers(), &part.checksums, 0, headers),
+        None => write_checksums(request.headers(), &part.checksums, 0, headers),
     }
-    Ok(answer)
+    Ok(response)
 }
 
-async fn find(call: &RequestContext, bucket: &Bucket) -> Result<Part, OperationError> {
-    let number = require_number(call)?;
-    let (object, id, target) = (call.object(bucket)?, call.upload_id()?, call.target());
+async fn find(request: &RequestContext, bucket: &Bucket) -> Result<Part, OperationError> {
+    let number = require_number(request)?;
+    let (object, id, target) = (
+        request.object(bucket)?,
+        request.upload_id()?,
+        request.target(),
+    );
     for _ in 0..ATTEMPTS_MAX {
         let state = object.state().await?;
         let Some(upload) = find_open(Some(&state), id) else {
@@ -88,8 +92,8 @@ async fn find(call: &RequestContext, bucket: &Bucket) -> Result<Part, OperationE
                 }
                 Err(failure) => return Err(failure),
             };
-            let context = call.context(bucket, &target, Some(&holder.head)).await?;
-            call.permit(
+            let context = request.context(bucket, &target, Some(&holder.head)).await?;
+            request.permit(
                 bucket,
                 &target,
                 &bucket.list_of(&holder.head.extensions),
@@ -98,8 +102,8 @@ async fn find(call: &RequestContext, bucket: &Bucket) -> Result<Part, OperationE
             return completed(object, holder, number).await;
         };
         // The owner of the current object says nothing about the new one.
-        let context = call.context(bucket, &target, None).await?;
-        call.permit(
+        let context = request.context(bucket, &target, None).await?;
+        request.permit(
             bucket,
             &target,
             &bucket.list_of(&upload.extensions),

@@ -10,10 +10,14 @@ pub(super) const BUCKET_ARN: &str = "x-amz-bucket-arn";
 
 /// Confirms that the bucket exists, and says where.
 pub(super) fn head_bucket(bucket: &Bucket) -> Response {
-    let mut answer = empty(StatusCode::OK);
-    put_header(answer.headers_mut(), "content-type", "application/xml");
-    put_header(answer.headers_mut(), BUCKET_ARN, &bucket.name.arn());
-    put_header(answer.headers_mut(), "x-amz-bucket-region", &bucket.region);
-    put_header(answer.headers_mut(), "x-amz-access-point-alias", "false");
-    answer
+    let mut response = empty(StatusCode::OK);
+    put_header(response.headers_mut(), "content-type", "application/xml");
+    put_header(response.headers_mut(), BUCKET_ARN, &bucket.name.arn());
+    put_header(
+        response.headers_mut(),
+        "x-amz-bucket-region",
+        &bucket.region,
+    );
+    put_header(response.headers_mut(), "x-amz-access-point-alias", "false");
+    response
 }

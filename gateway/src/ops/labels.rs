@@ -29,7 +29,7 @@ impl RequestContext {
         self.require_tags(&self.parameters.tags)?;
         labels::set_tags(&mut extensions, &self.parameters.tags);
         self.add_lock(bucket, &mut extensions)?;
-        self.add_list(bucket, &mut extensions)?;
+        self.add_acl(bucket, &mut extensions)?;
         Ok(extensions)
     }
 

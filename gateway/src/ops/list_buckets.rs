@@ -26,9 +26,9 @@ fn scope(account: &str) -> String {
 }
 
 /// Shows the buckets that the key is valid for.
-pub(super) async fn list_buckets(call: &RequestContext) -> Result<Response, OperationError> {
-    let (signer, query) = (call.signer()?, &call.routed.query);
-    match call.ask_in_account(signer, "s3:ListAllMyBuckets", "*") {
+pub(super) async fn list_buckets(request: &RequestContext) -> Result<Response, OperationError> {
+    let (signer, query) = (request.signer()?, &request.routed.query);
+    match request.decide_in_account(signer, "s3:ListAllMyBuckets", "*") {
         IdentityDecision::Allowed(_) | IdentityDecision::ByRole => {}
         IdentityDecision::Denied(_) | IdentityDecision::Silent | IdentityDecision::Outside(_) => {
             return Err(ErrorCode::AccessDenied.into());
@@ -40,15 +40,15 @@ pub(super) async fn list_buckets(call: &RequestContext) -> Result<Response, Oper
     let is_paged = PAGED.iter().any(|name| query.get_spoken(name).is_some());
     let page_max = max_buckets(query)?.or(is_paged.then_some(BUCKETS_PAGE_MAX));
     let after = match query.get_spoken("continuation-token") {
-        Some(token) => Some(read_token(call, token).await?),
+        Some(token) => Some(read_token(request, token).await?),
         None => None,
     };
     let page_max = page_max
         .and_then(|max| usize::try_from(max).ok())
         .unwrap_or(usize::MAX);
-    let names = names_for(call, signer, prefix, after.as_deref());
+    let names = names_for(request, signer, prefix, after.as_deref());
     // Each bucket takes a read, so stop at the first one that does not fit on the page.
-    let mut buckets = call.gateway.catalog().buckets_named(names);
+    let mut buckets = request.gateway.catalog().buckets_named(names);
     let mut shown = Vec::new();
     while shown.len() <= page_max
         && let Some(bucket) = buckets.try_next().await?
@@ -63,7 +63,7 @@ pub(super) async fn list_buckets(call: &RequestContext) -> Result<Response, Oper
     shown.truncate(page_max);
     let next = match shown.last().filter(|_| is_truncated) {
         Some(last) => {
-            let key = call.gateway.catalog().token_key().await?;
+            let key = request.gateway.catalog().token_key().await?;
             Some(token::seal(
                 &key,
                 &scope(&signer.owner),
@@ -83,9 +83,9 @@ pub(super) async fn list_buckets(call: &RequestContext) -> Result<Response, Oper
     })))
 }
 
-async fn read_token(call: &RequestContext, text: &str) -> Result<String, OperationError> {
-    let key = call.gateway.catalog().token_key().await?;
-    let payload = token::open(&key, &scope(call.account()), text)?;
+async fn read_token(request: &RequestContext, text: &str) -> Result<String, OperationError> {
+    let key = request.gateway.catalog().token_key().await?;
+    let payload = token::open(&key, &scope(request.account()), text)?;
     Ok(String::from_utf8(payload).map_err(|_| {
         S3Error::invalid_argument(
             "The continuation token provided is incorrect",
@@ -97,13 +97,13 @@ async fn read_token(call: &RequestContext, text: &str) -> Result<String, Operati
 
 /// The names with `prefix` and after `after`: of the buckets that the key is limited to, or else of all.
 fn names_for<'a>(
-    call: &'a RequestContext,
+    request: &'a RequestContext,
     signer: &AccessKey,
     prefix: &str,
     after: Option<&str>,
 ) -> BucketNames<'a> {
     let Some(named) = &signer.buckets else {
-        return call.gateway.catalog().bucket_names(prefix, after);
+        return request.gateway.catalog().bucket_names(prefix, after);
     };
     let mut names: Vec<BucketName> = named
         .iter()

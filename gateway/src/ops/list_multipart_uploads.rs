@@ -20,21 +20,21 @@ use ringfort_wire::message::{After, ListWhat, UploadSummary};
 
 /// Shows the open uploads of the bucket.
 pub(super) async fn list_multipart_uploads(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
-    let query = &call.routed.query;
+    let query = &request.routed.query;
     let uploads_max = max_uploads(query)?;
     let encodes_url = encodes_url(query)?;
-    let prefix = call.parameters.listing.prefix();
-    let delimiter = call.parameters.listing.delimiter();
+    let prefix = request.parameters.listing.prefix();
+    let delimiter = request.parameters.listing.delimiter();
     let key_marker = query.get("key-marker").unwrap_or("");
     let id_marker = id_marker(key_marker, query.get("upload-id-marker"))?;
-    let mut answer = ListMultipartUploads {
+    let mut response = ListMultipartUploads {
         bucket: bucket.name.as_str().to_owned(),
         key_marker: key_marker.to_owned(),
         upload_id_marker: query.get("upload-id-marker").unwrap_or("").to_owned(),
-        prefix: call.parameters.listing.prefix.clone(),
+        prefix: request.parameters.listing.prefix.clone(),
         delimiter: delimiter.map(str::to_owned),
         max_uploads: uploads_max,
         encodes_url,
@@ -42,8 +42,8 @@ pub(super) async fn list_multipart_uploads(
     };
     let limit = usize::try_from(uploads_max).unwrap_or(0);
     if limit == 0 {
-        call.confirm(bucket).await?;
-        return Ok(xml(write_uploads(&answer)));
+        request.confirm(bucket).await?;
+        return Ok(xml(write_uploads(&response)));
     }
     let after = match after_marker(key_marker, prefix, delimiter) {
         // The marker's key is listed again, for its uploads after the marker.
@@ -58,24 +58,32 @@ pub(super) async fn list_multipart_uploads(
         limit: limit + 1,
         what: ListWhat::Uploads,
     };
-    let found = call
+    let found = request
         .coordinator()
         .list_in_pieces(bucket.reference, &list)
         .await?;
     let mut rows = to_rows(found.entries, key_marker, id_marker);
-    answer.is_truncated = found.is_truncated || rows.len() > limit;
+    response.is_truncated = found.is_truncated || rows.len() > limit;
     rows.truncate(limit);
-    let last_upload = rows.iter().rfind(|row| matches!(row, Row::Upload(..)));
+    let last_upload = rows
+        .iter()
+        .rfind(|row| matches!(row, ListingRow::Upload(..)));
     // S3 names the last upload of the last page, too.
-    match rows.last().filter(|_| answer.is_truncated).or(last_upload) {
-        Some(Row::Upload(key, upload)) => {
-            answer.next_key_marker = key.clone();
-            answer.next_upload_id_marker = upload.id.to_string();
+    match rows
+        .last()
+        .filter(|_| response.is_truncated)
+        .or(last_upload)
+    {
+        Some(ListingRow::Upload(key, upload)) => {
+            response.next_key_marker = key.clone();
+            response.next_upload_id_marker = upload.id.to_string();
         }
-        Some(Row::Prefix(prefix)) => answer.next_key_marker = prefix.clone(),
+        Some(ListingRow::Prefix(prefix)) => response.next_key_marker = prefix.clone(),
         // The time was up before the next upload was found. The marker names an object, so only those who may list it get one.
-        None if answer.is_truncated => match found.next.and_then(|next| marker_of(next, &list)) {
-            Some(key) if call.may_list(bucket, &key).await => answer.next_key_marker = key.into(),
+        None if response.is_truncated => match found.next.and_then(|next| marker_of(next, &list)) {
+            Some(key) if request.may_list(bucket, &key).await => {
+                response.next_key_marker = key.into()
+            }
             _ => {
                 let why = "the listing timed out after finding only keys without uploads";
                 return Err(ReadError::NotEnoughReplicas(why.to_owned()).into());
@@ -85,11 +93,11 @@ pub(super) async fn list_multipart_uploads(
     }
     for row in rows {
         match row {
-            Row::Upload(key, upload) => answer.uploads.push(listed(bucket, key, upload)),
-            Row::Prefix(prefix) => answer.common_prefixes.push(prefix),
+            ListingRow::Upload(key, upload) => response.uploads.push(listed(bucket, key, upload)),
+            ListingRow::Prefix(prefix) => response.common_prefixes.push(prefix),
         }
     }
-    Ok(xml(write_uploads(&answer)))
+    Ok(xml(write_uploads(&response)))
 }
 
 /// The key marker that continues at `next`. A key under a common prefix is none, because it would skip all of that prefix.
@@ -119,12 +127,12 @@ fn id_marker(key_marker: &str, text: Option<&str>) -> Result<Option<UploadId>, S
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Row {
+enum ListingRow {
     Upload(String, UploadSummary),
     Prefix(String),
 }
 
-fn to_rows(entries: Vec<Listed>, key_marker: &str, id_marker: Option<UploadId>) -> Vec<Row> {
+fn to_rows(entries: Vec<Listed>, key_marker: &str, id_marker: Option<UploadId>) -> Vec<ListingRow> {
     let mut rows = Vec::new();
     for entry in entries {
         match entry {
@@ -134,9 +142,9 @@ fn to_rows(entries: Vec<Listed>, key_marker: &str, id_marker: Option<UploadId>) 
                 let shown = uploads
                     .into_iter()
                     .filter(|upload| behind.is_none_or(|marker| upload.id > marker));
-                rows.extend(shown.map(|upload| Row::Upload(key.clone(), upload)));
+                rows.extend(shown.map(|upload| ListingRow::Upload(key.clone(), upload)));
             }
-            Listed::Prefix(prefix) => rows.push(Row::Prefix(prefix)),
+            Listed::Prefix(prefix) => rows.push(ListingRow::Prefix(prefix)),
             Listed::Object { .. } | Listed::Versions(_) => {}
         }
     }
@@ -169,7 +177,6 @@ fn listed(bucket: &Bucket, key: String, upload: UploadSummary) -> ListedUpload {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
-    use ringfort_catalog::testing::key;
 
     fn upload(n: u8) -> UploadSummary {
         UploadSummary {
@@ -195,13 +202,13 @@ mod tests {
             },
         ];
         let rows = to_rows(entries, "a", Some(UploadId([1; 16])));
-        let shown = |key: &str, n| Row::Upload(key.to_owned(), upload(n));
+        let shown = |key: &str, n| ListingRow::Upload(key.to_owned(), upload(n));
         assert_eq!(
             rows,
             [
                 shown("a", 2),
                 shown("a", 3),
-                Row::Prefix("b/".to_owned()),
+                ListingRow::Prefix("b/".to_owned()),
                 shown("c", 1)
             ]
         );

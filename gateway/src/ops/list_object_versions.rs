@@ -20,18 +20,18 @@ use ringfort_wire::message::{After, ListWhat};
 
 /// Every version of every key.
 pub(super) async fn list_object_versions(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
-    let query = &call.routed.query;
+    let query = &request.routed.query;
     let version_id_marker = query.get("version-id-marker");
     let mut page = VersionsPage {
         bucket: bucket.name.as_str().to_owned(),
-        prefix: call.parameters.listing.prefix().to_owned(),
+        prefix: request.parameters.listing.prefix().to_owned(),
         key_marker: query.get("key-marker").unwrap_or("").to_owned(),
         version_id_marker: version_id_marker.unwrap_or("").to_owned(),
-        delimiter: call.parameters.listing.delimiter().map(str::to_owned),
-        max_keys: call.parameters.listing.page_size(),
+        delimiter: request.parameters.listing.delimiter().map(str::to_owned),
+        max_keys: request.parameters.listing.page_size(),
         encodes_url: encodes_url(query)?,
         ..VersionsPage::default()
     };
@@ -39,22 +39,22 @@ pub(super) async fn list_object_versions(
     let marker = marked_version(&page.key_marker, version_id_marker, has_ids)?;
     let after = after_marker(&page.key_marker, &page.prefix, page.delimiter.as_deref());
     if page.max_keys == 0 {
-        call.confirm(bucket).await?;
+        request.confirm(bucket).await?;
     } else if has_ids {
         let after = match marker {
-            Some((key, version)) => after_version(call, bucket, key, &version).await?,
+            Some((key, version)) => after_version(request, bucket, key, &version).await?,
             None => after_versions_of(after),
         };
-        add_versions(call, bucket, after, &mut page).await?;
+        add_versions(request, bucket, after, &mut page).await?;
     } else {
-        add_objects(call, bucket, after, &mut page).await?;
+        add_objects(request, bucket, after, &mut page).await?;
     }
     Ok(xml(list_versions(&page)))
 }
 
 /// Shows each object as its key's only version. Unlike a listing of versions, this works at every feature level.
 async fn add_objects(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
     after: After,
     page: &mut VersionsPage,
@@ -66,7 +66,7 @@ async fn add_objects(
         limit: usize::try_from(page.max_keys).unwrap_or(1),
         what: ListWhat::Objects,
     };
-    let found = call.coordinator().list(bucket.reference, &query).await?;
+    let found = request.coordinator().list(bucket.reference, &query).await?;
     let null = || VersionId::Null.as_str().to_owned();
     let last = found.entries.last().filter(|_| found.is_truncated);
     page.next = last.map(|last| {
@@ -88,7 +88,7 @@ async fn add_objects(
 }
 
 async fn add_versions(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
     after: AfterVersion,
     page: &mut VersionsPage,
@@ -99,7 +99,7 @@ async fn add_versions(
         delimiter: page.delimiter.clone(),
         limit: usize::try_from(page.max_keys).unwrap_or(1),
     };
-    let found = call
+    let found = request
         .coordinator()
         .list_versions(bucket.reference, &query)
         .await?;
@@ -162,7 +162,7 @@ fn marked_version(
 }
 
 async fn after_version(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
     key: ObjectKey,
     version: &VersionId,
@@ -171,7 +171,7 @@ async fn after_version(
         return Ok(AfterVersion::Version(key, id));
     }
     let row = RowKey::object(bucket.reference.id, key.clone());
-    let read = call
+    let read = request
         .coordinator()
         .read::<KeyState>(bucket.reference, &row, false)
         .await?;

@@ -15,13 +15,13 @@ use ringfort_wire::message::{After, ListWhat, ObjectSummary};
 
 /// Version 1: from `marker`.
 pub(super) async fn list_objects(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
-    let asked = Asked::parse(call, true)?;
-    let marker = call.routed.query.get("marker").unwrap_or("");
+    let asked = ListRequest::parse(request, true)?;
+    let marker = request.routed.query.get("marker").unwrap_or("");
     let after = after_marker(marker, &asked.prefix, asked.delimiter.as_deref());
-    let (page, last) = asked.page(call, bucket, after).await?;
+    let (page, last) = asked.page(request, bucket, after).await?;
     // S3 names the next marker only where folded prefixes may be the last entry; else it is the last key.
     let next = last.filter(|_| page.is_truncated && page.delimiter.is_some());
     Ok(xml(write_v1(&page, marker, next.as_ref().map(name_of))))
@@ -29,15 +29,15 @@ pub(super) async fn list_objects(
 
 /// Version 2: from a token, or from `start-after`.
 pub(super) async fn list_objects_v2(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
-    let query = &call.routed.query;
-    let asked = Asked::parse(call, fetches_owner(query))?;
+    let query = &request.routed.query;
+    let asked = ListRequest::parse(request, fetches_owner(query))?;
     let scope = format!("objects of {}", bucket.reference.id);
     let after = match query.get("continuation-token") {
         Some(text) if !text.is_empty() => {
-            let key = call.gateway.catalog().token_key().await?;
+            let key = request.gateway.catalog().token_key().await?;
             from_payload(token::open(&key, &scope, text)?)?
         }
         // An empty token counts as absent, as clients that start their loops with one expect; it is still echoed.
@@ -47,10 +47,10 @@ pub(super) async fn list_objects_v2(
         },
     };
     // A token names any position; the markers of the other forms name keys that were shown.
-    let (page, last) = asked.page_or_piece(call, bucket, after, true).await?;
+    let (page, last) = asked.page_or_piece(request, bucket, after, true).await?;
     let next = match last.filter(|_| page.is_truncated) {
         Some(last) => {
-            let key = call.gateway.catalog().token_key().await?;
+            let key = request.gateway.catalog().token_key().await?;
             Some(token::seal(&key, &scope, &to_payload(&last)))
         }
         None => None,
@@ -70,7 +70,7 @@ fn name_of(after: &After) -> &str {
     }
 }
 
-struct Asked {
+struct ListRequest {
     prefix: String,
     delimiter: Option<String>,
     max_keys: u32,
@@ -78,13 +78,13 @@ struct Asked {
     shows_owner: bool,
 }
 
-impl Asked {
-    fn parse(call: &RequestContext, shows_owner: bool) -> Result<Self, OperationError> {
-        let query = &call.routed.query;
+impl ListRequest {
+    fn parse(request: &RequestContext, shows_owner: bool) -> Result<Self, OperationError> {
+        let query = &request.routed.query;
         Ok(Self {
-            prefix: call.parameters.listing.prefix().to_owned(),
-            delimiter: call.parameters.listing.delimiter().map(str::to_owned),
-            max_keys: call.parameters.listing.page_size(),
+            prefix: request.parameters.listing.prefix().to_owned(),
+            delimiter: request.parameters.listing.delimiter().map(str::to_owned),
+            max_keys: request.parameters.listing.page_size(),
             encodes_url: encodes_url(query)?,
             shows_owner,
         })
@@ -93,17 +93,17 @@ impl Asked {
     /// One page, and the position after its last entry.
     async fn page(
         self,
-        call: &RequestContext,
+        request: &RequestContext,
         bucket: &Bucket,
         after: After,
     ) -> Result<(ListPage, Option<After>), OperationError> {
-        self.page_or_piece(call, bucket, after, false).await
+        self.page_or_piece(request, bucket, after, false).await
     }
 
-    /// As [`Asked::page`]; if a partial page is allowed, even an empty one has a position.
+    /// As [`ListRequest::page`]; if a partial page is allowed, even an empty one has a position.
     async fn page_or_piece(
         self,
-        call: &RequestContext,
+        request: &RequestContext,
         bucket: &Bucket,
         after: After,
         may_be_piece: bool,
@@ -118,7 +118,7 @@ impl Asked {
         };
         // An empty page was requested; saying "truncated" would make some clients loop forever.
         if self.max_keys == 0 {
-            call.confirm(bucket).await?;
+            request.confirm(bucket).await?;
             return Ok((page, None));
         }
         let query = ListQuery {
@@ -128,7 +128,7 @@ impl Asked {
             limit: usize::try_from(self.max_keys).unwrap_or(1),
             what: ListWhat::Objects,
         };
-        let coordinator = call.coordinator();
+        let coordinator = request.coordinator();
         let found = if may_be_piece {
             coordinator.list_in_pieces(bucket.reference, &query).await?
         } else {

@@ -13,15 +13,15 @@ use ringfort_types::labels;
 
 /// Shows the parts of an open upload.
 pub(super) async fn list_parts(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
-    let query = &call.routed.query;
+    let query = &request.routed.query;
     let parts_max = max_parts(query)?;
     let marker = part_number_marker(query)?;
     let encodes_url = encodes_url(query)?;
-    let object = call.object(bucket)?;
-    let upload = object.find_upload(call.upload_id()?).await?;
+    let object = request.object(bucket)?;
+    let upload = object.find_upload(request.upload_id()?).await?;
 
     let (parts, is_truncated) = match usize::try_from(parts_max) {
         Ok(limit @ 1..) => object.list_parts(upload.id, marker, limit).await?,
@@ -35,7 +35,7 @@ pub(super) async fn list_parts(
             stored_checksums::to_type(is_composite).name(),
         )
     });
-    let mut answer = xml(write_parts(&ListParts {
+    let mut response = xml(write_parts(&ListParts {
         bucket: bucket.name.as_str().to_owned(),
         key: object.key.as_str().to_owned(),
         upload_id: upload.id.to_string(),
@@ -60,6 +60,6 @@ pub(super) async fn list_parts(
             })
             .collect(),
     }));
-    put_abort_date(object.upload_expiration(&upload), answer.headers_mut());
-    Ok(answer)
+    put_abort_date(object.upload_expiration(&upload), response.headers_mut());
+    Ok(response)
 }

@@ -7,6 +7,7 @@ mod abort_multipart_upload;
 mod access_control;
 mod actor;
 mod admission;
+mod audit;
 mod authorize;
 mod bucket_configuration;
 mod bucket_lifecycle;
@@ -31,15 +32,14 @@ mod get_object_attributes;
 mod get_part;
 mod head_bucket;
 mod labels;
-mod lasting;
 mod list_buckets;
 mod list_multipart_uploads;
 mod list_object_versions;
 mod list_objects;
 mod list_parts;
 mod list_position;
-mod note_change;
-mod object_answer;
+mod long_running;
+mod object_headers;
 mod object_lock;
 mod object_tagging;
 mod put_object;
@@ -50,8 +50,8 @@ mod upload_part;
 mod upload_part_copy;
 mod versions;
 
-use crate::exchange::{Incoming, Response, Work, throttle};
-use crate::rate_limits::Pace;
+use crate::exchange::{RequestBody, RequestTask, Response, throttle};
+use crate::rate_limits::Throttle;
 use crate::state::Gateway;
 use admission::authorized_bucket;
 use bytes::Bytes;
@@ -96,13 +96,13 @@ pub(crate) struct RequestContext {
     copied_tags: Mutex<Tags>,
     pub(crate) request_id: String,
     /// How far it is, for those who wait for it. Only the few operations that may take long look at it.
-    pub(crate) work: LazyLock<Arc<Work>>,
+    pub(crate) work: LazyLock<Arc<RequestTask>>,
     /// Its place among the requests in hand, held also where its client does not wait any more.
     pub(crate) _permit: Arc<OwnedSemaphorePermit>,
 }
 
 /// Who sent a request.
-pub(crate) struct Sender {
+pub(crate) struct Requester {
     pub(crate) verified: VerifiedRequest,
     /// `None`: anonymous.
     pub(crate) key: Option<Arc<AccessKey>>,
@@ -115,7 +115,7 @@ impl RequestContext {
         gateway: &Arc<Gateway>,
         parts: Parts,
         routed: RoutedRequest,
-        sender: Sender,
+        sender: Requester,
         request_id: &str,
         permit: Arc<OwnedSemaphorePermit>,
     ) -> Self {
@@ -193,7 +193,7 @@ fn owner(account: &str) -> Owner {
 }
 
 /// Whether the answer describes the bucket itself, so that a cached one would not do.
-fn answers_from_catalog(operation: Operation) -> bool {
+fn reads_bucket_itself(operation: Operation) -> bool {
     matches!(
         operation,
         Operation::HeadBucket
@@ -235,113 +235,113 @@ fn answers_from_catalog(operation: Operation) -> bool {
 /// # Errors
 /// The error for the client.
 pub(crate) async fn run(
-    mut call: RequestContext,
-    mut incoming: Incoming,
+    mut request: RequestContext,
+    mut incoming: RequestBody,
 ) -> Result<Response, S3Error> {
-    let mut pace = Pace::default();
-    if let Some(key) = &call.key {
-        let limits = call.gateway.rate_limits();
-        limits.enter_key(&mut pace, key, call.routed.operation)?;
-        incoming.slow_down(&pace);
+    let mut pace = Throttle::default();
+    if let Some(key) = &request.key {
+        let limits = request.gateway.rate_limits();
+        limits.enter_key(&mut pace, key, request.routed.operation)?;
+        incoming.set_throttle(&pace);
     }
-    if !call.routed.operation.streams_body() {
-        call.verified.refuse_streaming()?;
+    if !request.routed.operation.streams_body() {
+        request.verified.refuse_streaming()?;
     }
-    let answer = if Parameters::are_in_document(call.routed.operation) {
-        let done = run_with_document(&mut call, incoming, &mut pace)
+    let response = if Parameters::are_in_document(request.routed.operation) {
+        let done = run_with_document(&mut request, incoming, &mut pace)
             .boxed()
             .await;
-        done.map_err(|failure| client_error(&call, &failure))?
+        done.map_err(|failure| client_error(&request, &failure))?
     } else {
-        let call = Arc::new(call);
-        let done = run_inner(&call, incoming, &mut pace).await;
-        done.map_err(|failure| client_error(&call, &failure))?
+        let request = Arc::new(request);
+        let done = run_inner(&request, incoming, &mut pace).await;
+        done.map_err(|failure| client_error(&request, &failure))?
     };
-    Ok(throttle(answer, pace).await)
+    Ok(throttle(response, pace).await)
 }
 
 /// Reads an object for a request that has no body.
 ///
 /// # Errors
 /// The error for the client.
-pub(crate) async fn read(call: RequestContext) -> Result<Response, S3Error> {
-    let mut pace = Pace::default();
+pub(crate) async fn read(request: RequestContext) -> Result<Response, S3Error> {
+    let mut pace = Throttle::default();
     let read = async {
-        let bucket = authorized_bucket(&call, &mut pace).await?;
-        act_on(&call, bucket, &Bytes::new()).await
+        let bucket = authorized_bucket(&request, &mut pace).await?;
+        run_in_bucket(&request, bucket, &Bytes::new()).await
     };
     let done = read.await;
-    let answer = done.map_err(|failure| client_error(&call, &failure))?;
-    Ok(throttle(answer, pace).await)
+    let response = done.map_err(|failure| client_error(&request, &failure))?;
+    Ok(throttle(response, pace).await)
 }
 
 /// Turns a failure into the error for the client, and logs its cause.
-fn client_error(call: &RequestContext, failure: &OperationError) -> S3Error {
+fn client_error(request: &RequestContext, failure: &OperationError) -> S3Error {
     if let Some(why) = failure.to_log() {
-        tracing::warn!(request_id = %call.request_id, operation = call.routed.operation.name(), %why, "a request failed");
+        tracing::warn!(request_id = %request.request_id, operation = request.routed.operation.name(), %why, "a request failed");
     }
     refusal(failure)
 }
 
 /// Reads the document first, because a policy may have conditions on what it sets.
 async fn run_with_document(
-    call: &mut RequestContext,
-    incoming: Incoming,
-    pace: &mut Pace,
+    request: &mut RequestContext,
+    incoming: RequestBody,
+    pace: &mut Throttle,
 ) -> Result<Response, OperationError> {
-    let operation = call.routed.operation;
-    let document = document(call, incoming).await?;
-    if let Err(error) = call.parameters.read_document(operation, &document) {
-        call.invalid.get_or_insert(error);
+    let operation = request.routed.operation;
+    let document = document(request, incoming).await?;
+    if let Err(error) = request.parameters.read_document(operation, &document) {
+        request.invalid.get_or_insert(error);
     }
     if operation == Operation::CreateBucket {
-        return create_bucket::create_bucket(call).boxed().await;
+        return create_bucket::create_bucket(request).boxed().await;
     }
-    let bucket = authorized_bucket(call, pace).await?;
-    act_on(call, bucket, &document).await
+    let bucket = authorized_bucket(request, pace).await?;
+    run_in_bucket(request, bucket, &document).await
 }
 
 async fn run_inner(
-    call: &Arc<RequestContext>,
-    mut incoming: Incoming,
-    pace: &mut Pace,
+    request: &Arc<RequestContext>,
+    mut incoming: RequestBody,
+    pace: &mut Throttle,
 ) -> Result<Response, OperationError> {
-    let operation = call.routed.operation;
+    let operation = request.routed.operation;
     if operation == Operation::ListBuckets {
-        refuse_content(call, &incoming)?;
-        return list_buckets::list_buckets(call).boxed().await;
+        refuse_content(request, &incoming)?;
+        return list_buckets::list_buckets(request).boxed().await;
     }
-    let bucket = authorized_bucket(call, pace).await?;
-    incoming.slow_down(pace);
+    let bucket = authorized_bucket(request, pace).await?;
+    incoming.set_throttle(pace);
     if matches!(operation, Operation::PutObject | Operation::UploadPart) {
-        return upload(call, bucket, incoming).await;
+        return upload(request, bucket, incoming).await;
     }
-    let document = document(call, incoming).await?;
-    if lasting::is_long_running(operation) {
-        return Ok(Box::pin(lasting::answer(call, bucket, document)).await?);
+    let document = document(request, incoming).await?;
+    if long_running::is_long_running(operation) {
+        return Ok(Box::pin(long_running::run(request, bucket, document)).await?);
     }
-    act_on(call, bucket, &document).await
+    run_in_bucket(request, bucket, &document).await
 }
 
 /// Runs an operation that streams a body. It can start over with a reloaded bucket until it has taken the body.
 async fn upload(
-    call: &RequestContext,
+    request: &RequestContext,
     mut bucket: Arc<Bucket>,
-    mut incoming: Incoming,
+    mut incoming: RequestBody,
 ) -> Result<Response, OperationError> {
     for _ in 0..ATTEMPTS_MAX {
-        let done = if call.routed.operation == Operation::PutObject {
-            put_object::put_object(call, &bucket, &mut incoming)
+        let done = if request.routed.operation == Operation::PutObject {
+            put_object::put_object(request, &bucket, &mut incoming)
                 .boxed()
                 .await
         } else {
-            upload_part::upload_part(call, &bucket, &mut incoming)
+            upload_part::upload_part(request, &bucket, &mut incoming)
                 .boxed()
                 .await
         };
         match done {
             Err(failure) if !incoming.is_consumed => {
-                bucket = call.retry_with(&bucket, failure).boxed().await?
+                bucket = request.retry_with(&bucket, failure).boxed().await?
             }
             done => return done,
         }
@@ -350,36 +350,39 @@ async fn upload(
 }
 
 /// Acts on the current bucket, reloading it if it changes meanwhile.
-async fn act_on(
-    call: &RequestContext,
+async fn run_in_bucket(
+    request: &RequestContext,
     mut bucket: Arc<Bucket>,
     document: &Bytes,
 ) -> Result<Response, OperationError> {
     for _ in 0..ATTEMPTS_MAX {
-        let mut failure = match dispatch::act(call, &bucket, document).await {
-            Ok(answer) => return Ok(answer),
+        let mut failure = match dispatch::dispatch(request, &bucket, document).await {
+            Ok(response) => return Ok(response),
             Err(failure) => failure,
         };
         // For a copy, the failure may concern its source, which is in another bucket.
-        if let Some(key) = &call.routed.key
-            && !call.routed.operation.is_copy()
+        if let Some(key) = &request.routed.key
+            && !request.routed.operation.is_copy()
         {
-            failure = Box::pin(call.conceal(&bucket, key, failure)).await;
+            failure = Box::pin(request.hide_if_missing(&bucket, key, failure)).await;
         }
-        bucket = call.retry_with(&bucket, failure).boxed().await?;
+        bucket = request.retry_with(&bucket, failure).boxed().await?;
     }
     Err(ErrorCode::SlowDown.into())
 }
 
 /// The document of an operation that takes one; empty for the others, which take no body at all.
-async fn document(call: &RequestContext, incoming: Incoming) -> Result<Bytes, OperationError> {
-    let operation = call.routed.operation;
+async fn document(
+    request: &RequestContext,
+    incoming: RequestBody,
+) -> Result<Bytes, OperationError> {
+    let operation = request.routed.operation;
     let bytes_max = operation.document_bytes_max();
     if bytes_max == 0 {
-        refuse_content(call, &incoming)?;
+        refuse_content(request, &incoming)?;
         return Ok(Bytes::new());
     }
-    let mut headers = call.headers().clone();
+    let mut headers = request.headers().clone();
     if operation == Operation::CompleteMultipartUpload {
         // Here they describe the new object, not the document.
         complete_multipart_upload::remove_object_checksums(&mut headers);
@@ -387,16 +390,16 @@ async fn document(call: &RequestContext, incoming: Incoming) -> Result<Bytes, Op
     if incoming.is_empty() && !headers.contains_key(CONTENT_LENGTH) {
         headers.insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
     }
-    let reader = PayloadReader::new(&call.verified, &headers, None)?;
+    let reader = PayloadReader::new(&request.verified, &headers, None)?;
     // Boxed: it holds the state of several hashes, and most requests have no document.
     Ok(Box::pin(incoming.document(reader, bytes_max)).await?)
 }
 
-fn refuse_content(call: &RequestContext, incoming: &Incoming) -> Result<(), S3Error> {
-    match call.routed.operation {
+fn refuse_content(request: &RequestContext, incoming: &RequestBody) -> Result<(), S3Error> {
+    match request.routed.operation {
         _ if incoming.is_empty() => Ok(()),
         // S3 ignores the body of a read. It is left on the connection, which closes after the answer.
-        _ if [Method::GET, Method::HEAD].contains(&call.parts.method) => Ok(()),
+        _ if [Method::GET, Method::HEAD].contains(&request.parts.method) => Ok(()),
         Operation::CopyObject | Operation::UploadPartCopy => Err(S3Error::with_message(
             ErrorCode::InvalidRequest,
             "A copy request must not have a body.",

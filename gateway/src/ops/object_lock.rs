@@ -3,7 +3,7 @@
 //! PutObjectLegalHold; and the locks that other requests carry.
 
 use super::RequestContext;
-use super::note_change::retention_in_words;
+use super::audit::retention_text;
 use crate::exchange::{Response, empty, xml};
 use bytes::Bytes;
 use http::StatusCode;
@@ -22,10 +22,10 @@ use ringfort_types::manifest::{Extensions, ObjectHead};
 
 /// Shows until when a version is retained.
 pub(super) async fn get_object_retention(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
-    show(call, bucket, |lock| {
+    show(request, bucket, |lock| {
         lock.retention.as_ref().map(write_retention)
     })
     .await
@@ -33,18 +33,21 @@ pub(super) async fn get_object_retention(
 
 /// Shows whether a legal hold is on.
 pub(super) async fn get_object_legal_hold(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
-    show(call, bucket, |lock| lock.legal_hold.map(write_legal_hold)).await
+    show(request, bucket, |lock| {
+        lock.legal_hold.map(write_legal_hold)
+    })
+    .await
 }
 
 async fn show(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
     document: impl FnOnce(&Lock) -> Option<String>,
 ) -> Result<Response, OperationError> {
-    let found = call.find(bucket, false).await?;
+    let found = request.find(bucket, false).await?;
     require_lock(bucket)?;
     let document = document(&lock(&found.head.extensions));
     Ok(xml(
@@ -54,18 +57,18 @@ async fn show(
 
 /// Changes until when a version is retained.
 pub(super) async fn put_object_retention(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
     document: &Bytes,
 ) -> Result<Response, OperationError> {
-    let retention = call.parameters.lock.retention;
-    let now_ms = call.now_ms();
+    let retention = request.parameters.lock.retention;
+    let now_ms = request.now_ms();
     if let Some(retention) = &retention {
         check_future(retention.until_ms, now_ms)?;
     }
-    let may_bypass = call.parameters.bypasses_governance;
-    let value = retention_in_words(retention.as_ref(), may_bypass);
-    change(call, bucket, document, &value, |held| {
+    let may_bypass = request.parameters.bypasses_governance;
+    let value = retention_text(retention.as_ref(), may_bypass);
+    change(request, bucket, document, &value, |held| {
         held.change(retention, now_ms, may_bypass)
             .map_err(refuse_held)?;
         Ok(Lock { retention, ..*held })
@@ -75,16 +78,16 @@ pub(super) async fn put_object_retention(
 
 /// Puts a version under a legal hold, or lifts it.
 pub(super) async fn put_object_legal_hold(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
     document: &Bytes,
 ) -> Result<Response, OperationError> {
-    let is_held = call
+    let is_held = request
         .parameters
         .lock
         .legal_hold
         .ok_or(ErrorCode::MalformedXML)?;
-    change(call, bucket, document, hold_name(is_held), |held| {
+    change(request, bucket, document, hold_name(is_held), |held| {
         Ok(Lock {
             legal_hold: Some(is_held),
             ..*held
@@ -95,15 +98,15 @@ pub(super) async fn put_object_legal_hold(
 
 /// Changes the lock of a version, and notes what it is now.
 async fn change(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
     document: &Bytes,
     value: &str,
     next: impl Fn(&Lock) -> Result<Lock, S3Error> + Send + Sync,
 ) -> Result<Response, OperationError> {
     require_lock(bucket)?;
-    let named = call.routed.version.as_ref();
-    let object = call.object(bucket)?;
+    let named = request.routed.version.as_ref();
+    let object = request.object(bucket)?;
     let invocation = object
         .invocation()
         .with_version(named)
@@ -118,7 +121,7 @@ async fn change(
     let changed = object
         .relabel(named, &WriteCondition::None, invocation, change)
         .await?;
-    call.note_change_of(bucket, object.key, &changed, value);
+    request.audit_version_change(bucket, object.key, &changed, value);
     Ok(empty(StatusCode::OK))
 }
 

@@ -15,42 +15,42 @@ use ringfort_types::manifest::ObjectHead;
 
 /// Shows the tags of an object, even if it has none.
 pub(super) async fn get_object_tagging(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
-    let found = call.find(bucket, false).await?;
-    let mut answer = xml(write_tagging(&labels::tags(&found.head.extensions)));
-    call.put_found_version(bucket, &found, answer.headers_mut());
-    Ok(answer)
+    let found = request.find(bucket, false).await?;
+    let mut response = xml(write_tagging(&labels::tags(&found.head.extensions)));
+    request.put_found_version(bucket, &found, response.headers_mut());
+    Ok(response)
 }
 
 /// Replaces all tags of an object.
 pub(super) async fn put_object_tagging(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
-    let tags = &call.parameters.tags;
-    call.require_tags(tags)?;
-    set(call, bucket, tags, StatusCode::OK).await
+    let tags = &request.parameters.tags;
+    request.require_tags(tags)?;
+    set(request, bucket, tags, StatusCode::OK).await
 }
 
 /// Removes all tags of an object. Succeeds even if there are none.
 pub(super) async fn delete_object_tagging(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
-    set(call, bucket, &Tags::new(), StatusCode::NO_CONTENT).await
+    set(request, bucket, &Tags::new(), StatusCode::NO_CONTENT).await
 }
 
 async fn set(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
     tags: &Tags,
     status: StatusCode,
 ) -> Result<Response, OperationError> {
-    let condition = call.parameters.condition.clone();
-    let named = call.routed.version.as_ref();
-    let object = call.object(bucket)?;
+    let condition = request.parameters.condition.clone();
+    let named = request.routed.version.as_ref();
+    let object = request.object(bucket)?;
     let invocation = object
         .invocation()
         .with_condition(&condition)
@@ -61,11 +61,11 @@ async fn set(
     let version = object
         .relabel(named, &condition, invocation, change)
         .await?;
-    let mut answer = empty(status);
+    let mut response = empty(status);
     if bucket.versioning != Versioning::Unversioned || named.is_some() {
-        put_version_id(&version, answer.headers_mut());
+        put_version_id(&version, response.headers_mut());
     }
-    Ok(answer)
+    Ok(response)
 }
 
 /// Gives an object these tags, and changes nothing else. Returns whether they changed.

@@ -2,7 +2,7 @@
 
 use super::versions::put_result_headers;
 use super::{RequestContext, put_header};
-use crate::exchange::{Incoming, Response, empty};
+use crate::exchange::{RequestBody, Response, empty};
 use http::StatusCode;
 use http::header::{ETAG, EXPECT};
 use ringfort_catalog::Bucket;
@@ -20,33 +20,33 @@ const FIELDS_BYTES_MAX: u64 = 40 * 1024;
 
 /// Stores the body, then makes it the object.
 pub(super) async fn put_object(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
-    body: &mut Incoming,
+    body: &mut RequestBody,
 ) -> Result<Response, OperationError> {
-    let expect = call.headers().get(EXPECT);
+    let expect = request.headers().get(EXPECT);
     let options = PutOptions {
-        headers: ObjectHeaders::from_request(call.headers())?,
-        labels: call.labels(bucket)?,
-        condition: call.parameters.condition.clone(),
+        headers: ObjectHeaders::from_request(request.headers())?,
+        labels: request.labels(bucket)?,
+        condition: request.parameters.condition.clone(),
         is_body_deferred: expect
             .is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"100-continue")),
         // The length of a form's file is only known at its end.
-        length_slack: match call.verified.payload() {
+        length_slack: match request.verified.payload() {
             PayloadMode::File(_) => FIELDS_BYTES_MAX,
             _ => 0,
         },
     };
     let decoder = Box::new(PayloadReader::new(
-        &call.verified,
-        call.headers(),
+        &request.verified,
+        request.headers(),
         Some(ChecksumAlgorithm::DEFAULT),
     )?);
-    let result = call.object(bucket)?.put(options, body, decoder).await?;
-    let mut answer = empty(StatusCode::OK);
-    let (receipt, headers) = (&result.receipt, answer.headers_mut());
+    let result = request.object(bucket)?.put(options, body, decoder).await?;
+    let mut response = empty(StatusCode::OK);
+    let (receipt, headers) = (&result.receipt, response.headers_mut());
     put_header(headers, ETAG, &ETag::from_text(&receipt.etag).quoted());
     stored_checksums::write_headers(&receipt.checksums, receipt.part_count, headers);
     put_result_headers(&result, headers);
-    Ok(answer)
+    Ok(response)
 }

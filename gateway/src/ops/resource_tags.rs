@@ -14,28 +14,32 @@ use ringfort_types::labels::Tags;
 
 /// Shows the tags, even if there are none.
 pub(super) async fn list_tags(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
-    check_named_owner(call.headers(), ACCOUNT_ID, &bucket.owner)?;
-    let tags = call.gateway.catalog().bucket_tags(bucket).await?;
+    check_named_owner(request.headers(), ACCOUNT_ID, &bucket.owner)?;
+    let tags = request.gateway.catalog().bucket_tags(bucket).await?;
     Ok(xml(write_resource_tags(&tags)))
 }
 
 /// Sets or removes the tags that the request names, and keeps all others.
 pub(super) async fn change_tags(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
-    check_named_owner(call.headers(), ACCOUNT_ID, &bucket.owner)?;
-    let (set, removed) = (&call.parameters.bucket_tags, &call.parameters.removed_tags);
-    call.require_tags(set)?;
+    check_named_owner(request.headers(), ACCOUNT_ID, &bucket.owner)?;
+    let (set, removed) = (
+        &request.parameters.bucket_tags,
+        &request.parameters.removed_tags,
+    );
+    request.require_tags(set)?;
     let change = |mut tags: Tags| {
         tags.retain(|(key, _)| !removed.contains(key) && set.iter().all(|(new, _)| new != key));
         tags.extend(set.iter().cloned());
         to_set(TagTarget::Bucket, tags).map_err(OperationError::from)
     };
-    call.gateway
+    request
+        .gateway
         .catalog()
         .change_bucket_tags(bucket, change)
         .await?;

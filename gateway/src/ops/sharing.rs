@@ -4,7 +4,7 @@
 //! Other operations that need an object's ACL or tags look them up first.
 
 use super::RequestContext;
-use super::authorize::Target;
+use super::authorize::AccessTarget;
 use ringfort_access::authorization::granted;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
@@ -17,34 +17,36 @@ use ringfort_types::access_list::AccessList;
 use std::borrow::Cow;
 
 impl RequestContext {
-    /// Whether the request is authorized by [`RequestContext::check_found`].
-    pub(super) fn is_judged_once_found(&self, bucket: &Bucket) -> bool {
+    /// Whether the request is authorized by [`RequestContext::authorize_object`].
+    pub(super) fn is_authorized_by_object(&self, bucket: &Bucket) -> bool {
         match self.routed.operation {
             Operation::GetObject
             | Operation::HeadObject
             | Operation::GetObjectAttributes
-            | Operation::GetObjectAcl => bucket.sharing.has_lists() || self.asks_for_tags(bucket),
+            | Operation::GetObjectAcl => {
+                bucket.sharing.has_lists() || self.policy_uses_tags(bucket)
+            }
             Operation::GetObjectTagging
             | Operation::GetObjectRetention
-            | Operation::GetObjectLegalHold => self.asks_for_tags(bucket),
+            | Operation::GetObjectLegalHold => self.policy_uses_tags(bucket),
             _ => false,
         }
     }
 
     /// Authorizes a read against the object that was found.
-    pub(super) async fn check_found(
+    pub(super) async fn authorize_object(
         &self,
         bucket: &Bucket,
         found: Result<ObjectVersion, OperationError>,
     ) -> Result<ObjectVersion, OperationError> {
-        if !self.is_judged_once_found(bucket) {
+        if !self.is_authorized_by_object(bucket) {
             return found;
         }
         let target = self.target();
         match found {
             Ok(found) => {
                 let context = self.context(bucket, &target, Some(&found.head)).await?;
-                let list = match is_of_object(&target) {
+                let list = match uses_object_acl(&target) {
                     true => &bucket.list_of(&found.head.extensions),
                     false => &bucket.sharing.list,
                 };
@@ -61,14 +63,14 @@ impl RequestContext {
     }
 
     /// The ACL that applies to a target; `None`: the object that would have it does not exist.
-    pub(super) async fn list_of_target<'a>(
+    pub(super) async fn acl_of_target<'a>(
         &self,
         bucket: &'a Bucket,
-        target: &Target<'_>,
+        target: &AccessTarget<'_>,
     ) -> Result<Option<Cow<'a, AccessList>>, OperationError> {
         let key = target
             .key
-            .filter(|_| bucket.sharing.has_lists() && is_of_object(target));
+            .filter(|_| bucket.sharing.has_lists() && uses_object_acl(target));
         let Some(key) = key else {
             return Ok(Some(Cow::Borrowed(&bucket.sharing.list)));
         };
@@ -84,7 +86,7 @@ impl RequestContext {
     pub(super) async fn permit_missing(
         &self,
         bucket: &Bucket,
-        target: &Target<'_>,
+        target: &AccessTarget<'_>,
         context: &Context,
     ) -> Result<(), OperationError> {
         let of_owner = AccessList::private(&bucket.owner);
@@ -102,12 +104,12 @@ impl RequestContext {
     pub(super) fn granted(
         &self,
         bucket: &Bucket,
-        target: &Target<'_>,
+        target: &AccessTarget<'_>,
         list: &AccessList,
     ) -> Vec<&'static str> {
-        let mut names = granted(bucket, list, is_of_object(target), self.key.as_deref());
+        let mut names = granted(bucket, list, uses_object_acl(target), self.key.as_deref());
         // As on AWS, a bucket policy that demands this ACL does not have to allow it separately.
-        if bucket.policy.is_some() && self.hands_over(bucket) {
+        if bucket.policy.is_some() && self.grants_owner_full_control(bucket) {
             names.push("PutObjectAcl");
         }
         names
@@ -115,7 +117,7 @@ impl RequestContext {
 }
 
 /// Whether an object's list decides, rather than the bucket's.
-fn is_of_object(target: &Target<'_>) -> bool {
+fn uses_object_acl(target: &AccessTarget<'_>) -> bool {
     let mut names = target.permissions.iter().map(|permission| permission.name);
     // A new object has no list yet.
     names.clone().all(|name| name != "PutObject") && names.any(is_by_object)

@@ -1,18 +1,20 @@
 //! Reads are judged by the object that they answer.
 
-use super::*;
+use super::RequestContext;
 use crate::config::GatewayConfig;
 use crate::state::Gateway;
-use ringfort_catalog::BucketPolicy;
-use ringfort_catalog::testing::OneNode;
-use ringfort_catalog::testing::bucket;
-use ringfort_coordinator::{Change, Coordinator, InlineBody, Proposed};
+use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::testing::{OneNode, bucket};
+use ringfort_catalog::{Bucket, BucketPolicy, Catalog};
+use ringfort_objects::{Objects, PutOptions, StreamSource, System};
 use ringfort_policy::Policy;
+use ringfort_s3::checksum::ChecksumAlgorithm;
+use ringfort_s3::error::ErrorCode;
 use ringfort_s3::meaning::ParsedRequest;
+use ringfort_s3::payload::PayloadReader;
 use ringfort_s3::sigv4::admit_anonymous;
-use ringfort_types::id::{ObjectKey, RowKey};
-use ringfort_types::labels::set_tags;
-use ringfort_types::manifest::{BodyOwner, BodyPlace, KeyState, ObjectHead};
+use ringfort_types::id::ObjectKey;
+use ringfort_types::labels::{set_tags, tags};
 use std::sync::Arc;
 
 const POLICY: &str = r#"{"Statement": {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject*",
@@ -34,7 +36,7 @@ fn get(gateway: &Arc<Gateway>, uri: &str) -> RequestContext {
     let parts = request.into_parts().0;
     let permit = Arc::clone(&gateway.requests).try_acquire_owned().unwrap();
     let routed = ParsedRequest::of(&parts, &[]).unwrap().routed;
-    let sender = crate::ops::Sender {
+    let sender = crate::ops::Requester {
         verified: admit_anonymous(&parts).unwrap(),
         key: None,
         origin: Default::default(),
@@ -43,36 +45,19 @@ fn get(gateway: &Arc<Gateway>, uri: &str) -> RequestContext {
 }
 
 /// Writes the object with this tag.
-async fn put(coordinator: Arc<Coordinator>, bucket: Bucket, level: &'static str) {
-    let row = RowKey::object(bucket.reference.id, ObjectKey::parse("k").unwrap());
-    let operation = coordinator.operation(None);
-    let mut extensions = Default::default();
-    let tags = [("level".to_owned(), level.to_owned())];
-    set_tags(&mut extensions, &tags.into_iter().collect());
-    let written =
-        coordinator.propose::<KeyState, (), _>(bucket.reference, &row, &operation, |seen| {
-            Change::Write {
-                state: KeyState {
-                    head: Some(Box::new(ObjectHead {
-                        version: seen.ballot,
-                        owner: BodyOwner::Operation(operation.id),
-                        modified_ms: 1,
-                        size: 0,
-                        etag: level.to_owned(),
-                        headers: Vec::new(),
-                        metadata: Vec::new(),
-                        checksums: Vec::new(),
-                        part_count: 0,
-                        body: BodyPlace::INLINE,
-                        extensions: extensions.clone(),
-                    })),
-                    ..KeyState::default()
-                },
-                body: InlineBody::None,
-                answer: Vec::new(),
-            }
-        });
-    assert!(matches!(written.await, Ok(Proposed::Written { .. })));
+async fn put(catalog: Catalog, bucket: Bucket, level: &'static str) {
+    let (objects, key) = (Objects::new(catalog), ObjectKey::parse("k").unwrap());
+    let mut options = PutOptions::default();
+    set_tags(
+        &mut options.labels,
+        &vec![("level".to_owned(), level.to_owned())],
+    );
+    let mut body = StreamSource(Box::pin(futures_util::stream::empty()));
+    let decoder = Box::new(PayloadReader::plain(0, ChecksumAlgorithm::DEFAULT));
+    let object = objects.object(&System, &bucket, &key);
+    Box::pin(object.put(options, &mut body, decoder))
+        .await
+        .unwrap();
 }
 
 #[tokio::test(start_paused = true)]
@@ -84,17 +69,17 @@ async fn a_read_is_judged_by_the_tags_of_what_it_answers() {
         let found = async || {
             let found = get(&gateway, uri).find(&bucket, false).await;
             found
-                .map(|found| found.head.etag)
+                .map(|found| tags(&found.head.extensions).remove(0).1)
                 .map_err(|failure| match failure {
                     OperationError::Refused(error) => error.code,
                     other => panic!("{other:?}"),
                 })
         };
-        put(node.coordinator(), bucket.clone(), "public").await;
+        put(node.catalog(), bucket.clone(), "public").await;
         assert_eq!(found().await.as_deref(), Ok("public"), "{uri}");
-        put(node.coordinator(), bucket.clone(), "private").await;
+        put(node.catalog(), bucket.clone(), "private").await;
         // It is another object as soon as it was read.
-        node.after_read("k", put(node.coordinator(), bucket.clone(), "public"));
+        node.after_read("k", put(node.catalog(), bucket.clone(), "public"));
         assert_eq!(found().await, Err(ErrorCode::AccessDenied), "{uri}");
         assert_eq!(found().await.as_deref(), Ok("public"), "{uri}");
     }
@@ -113,10 +98,10 @@ async fn a_prefix_in_the_query_does_not_show_which_keys_are_missing() {
         ("/photos/secret/x", ErrorCode::AccessDenied),
         ("/photos/secret/x?prefix=a", ErrorCode::AccessDenied),
     ] {
-        let call = get(&gateway, uri);
+        let request = get(&gateway, uri);
         let missing = ErrorCode::NoSuchKey.into();
-        let told = call.conceal(&bucket, call.object_key().unwrap(), missing);
-        match told.await {
+        let outcome = request.hide_if_missing(&bucket, request.object_key().unwrap(), missing);
+        match outcome.await {
             OperationError::Refused(error) => assert_eq!(error.code, expected, "{uri}"),
             other => panic!("{other:?}"),
         }

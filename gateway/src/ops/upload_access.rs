@@ -5,7 +5,7 @@
 //! abort its upload. Neither changes while an upload is open, so the operation need not check again.
 
 use super::RequestContext;
-use super::authorize::Target;
+use super::authorize::AccessTarget;
 use ringfort_access::authorization::identity::principal_of;
 use ringfort_access::authorization::{AccessList, Decision, NEW_OBJECT_KEYS, add_parameters};
 use ringfort_catalog::failure::OperationError;
@@ -28,18 +28,18 @@ use ringfort_types::manifest::{Extensions, OpenUpload};
 use serde::{Deserialize, Serialize};
 
 /// Older releases keep this extension of an upload without reading it.
-const INITIATION: Extension<Initiation> = Extension::new(ExtensionTag::optional(40));
+const INITIATION: Extension<UploadInitiation> = Extension::new(ExtensionTag::optional(40));
 
 /// What authorization needs to know about the request that started an upload, and cannot tell from the upload's labels.
 #[derive(Default, Serialize, Deserialize)]
-struct Initiation {
+struct UploadInitiation {
     initiator: [u8; 12],
     canned_acl: Option<String>,
     grants: Vec<Grant>,
     names_standard_class: bool,
 }
 
-impl Initiation {
+impl UploadInitiation {
     /// `None`: an older release started the upload.
     fn of(upload: &OpenUpload) -> Option<Self> {
         upload.extensions.get(INITIATION).ok()?
@@ -65,7 +65,7 @@ pub(super) fn initiation_record(key: &AccessKey, parameters: &Parameters) -> Ext
         Some(RequestedAcl::Grants(grants)) => (None, grants.clone()),
         None => (None, Vec::new()),
     };
-    let initiation = Initiation {
+    let initiation = UploadInitiation {
         initiator: identity_digest(key),
         canned_acl,
         grants,
@@ -78,7 +78,7 @@ pub(super) fn initiation_record(key: &AccessKey, parameters: &Parameters) -> Ext
 
 /// The parameters that the upload was started with.
 fn parameters_of(upload: &OpenUpload) -> Parameters {
-    let initiation = Initiation::of(upload).unwrap_or_default();
+    let initiation = UploadInitiation::of(upload).unwrap_or_default();
     let canned = initiation
         .canned_acl
         .and_then(|name| CannedAcl::parse(&name).ok());
@@ -99,13 +99,13 @@ fn parameters_of(upload: &OpenUpload) -> Parameters {
 }
 
 /// The upload that a request names.
-enum Named {
+enum UploadLookup {
     Open(Box<OpenUpload>),
     Ended,
     Unknown,
 }
 
-impl Named {
+impl UploadLookup {
     fn add_to(&self, context: &mut Context) {
         match self {
             Self::Open(upload) => {
@@ -122,7 +122,7 @@ impl RequestContext {
     pub(super) async fn authorize_upload(
         &self,
         bucket: &Bucket,
-        target: &Target<'_>,
+        target: &AccessTarget<'_>,
         mut context: Context,
     ) -> Result<(), OperationError> {
         let mut named = None;
@@ -148,12 +148,14 @@ impl RequestContext {
             None => self.named_upload(bucket).await?,
         };
         let is_initiator = match named {
-            Named::Open(upload) if upload.initiator == key.owner => {
-                Initiation::of(&upload).is_some_and(|it| it.initiator == identity_digest(key))
+            UploadLookup::Open(upload) if upload.initiator == key.owner => {
+                UploadInitiation::of(&upload).is_some_and(|it| it.initiator == identity_digest(key))
             }
             // Perhaps a retry of the initiator's abort.
-            Named::Ended => true,
-            Named::Open(_) | Named::Unknown => return Err(ErrorCode::AccessDenied.into()),
+            UploadLookup::Ended => true,
+            UploadLookup::Open(_) | UploadLookup::Unknown => {
+                return Err(ErrorCode::AccessDenied.into());
+            }
         };
         // The initiator's account has the permission as if by an ACL. The initiator itself needs only that nothing forbids it.
         let as_granted = AccessList {
@@ -173,15 +175,15 @@ impl RequestContext {
         }
     }
 
-    async fn named_upload(&self, bucket: &Bucket) -> Result<Named, OperationError> {
+    async fn named_upload(&self, bucket: &Bucket) -> Result<UploadLookup, OperationError> {
         let Ok(id) = self.upload_id() else {
-            return Ok(Named::Unknown);
+            return Ok(UploadLookup::Unknown);
         };
         let state = self.object(bucket)?.state().await?;
         Ok(match find_open(Some(&state), id) {
-            Some(upload) => Named::Open(Box::new(upload.clone())),
-            None if find_ended(Some(&state), id).is_some() => Named::Ended,
-            None => Named::Unknown,
+            Some(upload) => UploadLookup::Open(Box::new(upload.clone())),
+            None if find_ended(Some(&state), id).is_some() => UploadLookup::Ended,
+            None => UploadLookup::Unknown,
         })
     }
 }

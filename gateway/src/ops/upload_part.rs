@@ -1,7 +1,7 @@
 //! UploadPart (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_UploadPart.html>).
 
 use super::{RequestContext, put_header};
-use crate::exchange::{Incoming, Response, empty};
+use crate::exchange::{RequestBody, Response, empty};
 use http::StatusCode;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
@@ -17,44 +17,44 @@ use ringfort_types::manifest::OpenUpload;
 
 /// Stores one part.
 pub(super) async fn upload_part(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
-    body: &mut Incoming,
+    body: &mut RequestBody,
 ) -> Result<Response, OperationError> {
-    let number = require_number(call)?;
+    let number = require_number(request)?;
     // The body's format and length are checked before anything is read.
-    check_put_size(PayloadReader::new(&call.verified, call.headers(), None)?.length())?;
-    let object = call.object(bucket)?;
-    let upload = object.find_upload(call.upload_id()?).await?;
+    check_put_size(PayloadReader::new(&request.verified, request.headers(), None)?.length())?;
+    let object = request.object(bucket)?;
+    let upload = object.find_upload(request.upload_id()?).await?;
     let wanted = part_algorithm(&upload);
     let reader = Box::new(PayloadReader::new(
-        &call.verified,
-        call.headers(),
+        &request.verified,
+        request.headers(),
         Some(wanted),
     )?);
     check_algorithm(&upload, reader.checksums().algorithm())?;
     let part = object.put_part(&upload, number, body, reader).await?;
-    let mut answer = empty(StatusCode::OK);
+    let mut response = empty(StatusCode::OK);
     put_header(
-        answer.headers_mut(),
+        response.headers_mut(),
         "etag",
         &ETag::from_md5(part.md5).quoted(),
     );
     for stored in &part.checksums {
         if let Some(value) = stored_checksums::to_value(stored) {
             put_header(
-                answer.headers_mut(),
+                response.headers_mut(),
                 value.algorithm().header_name(),
                 &value.to_base64(),
             );
         }
     }
-    Ok(answer)
+    Ok(response)
 }
 
 /// `partNumber`, which routing has seen.
-pub(super) fn require_number(call: &RequestContext) -> Result<u16, OperationError> {
-    Ok(part_number(&call.routed.query)?.ok_or_else(|| {
+pub(super) fn require_number(request: &RequestContext) -> Result<u16, OperationError> {
+    Ok(part_number(&request.routed.query)?.ok_or_else(|| {
         S3Error::invalid_argument(
             "Part number must be an integer between 1 and 10000, inclusive",
             "partNumber",

@@ -14,23 +14,23 @@ use ringfort_s3::xml::write_object::copy_part;
 
 /// Stores a range of another object as one part.
 pub(super) async fn upload_part_copy(
-    call: &RequestContext,
+    request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
-    let number = require_number(call)?;
-    let named = call
+    let number = require_number(request)?;
+    let named = request
         .parameters
         .copy_source
         .as_ref()
         .ok_or(ErrorCode::InvalidArgument)?;
-    let range = call
+    let range = request
         .headers()
         .get("x-amz-copy-source-range")
         .map(|value| CopyRange::parse(value.as_bytes()))
         .transpose()?;
-    let object = call.object(bucket)?;
-    let upload = object.find_upload(call.upload_id()?).await?;
-    let source = open_source(call, bucket, named).await?;
+    let object = request.object(bucket)?;
+    let upload = object.find_upload(request.upload_id()?).await?;
+    let source = open_source(request, bucket, named).await?;
     let bytes = match range {
         Some(range) => {
             let range = range.within(source.version.head.size)?;
@@ -40,11 +40,11 @@ pub(super) async fn upload_part_copy(
     };
     let part = object.copy_part(&upload, number, &source, bytes).await?;
     let shown = stored_checksums::of_part(&upload, &part.checksums);
-    let mut answer = xml(copy_part(
+    let mut response = xml(copy_part(
         ETag::from_md5(part.md5).as_str(),
         part.modified_ms,
         &shown,
     ));
-    put_source_version(&source, answer.headers_mut());
-    Ok(answer)
+    put_source_version(&source, response.headers_mut());
+    Ok(response)
 }

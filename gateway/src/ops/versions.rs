@@ -19,7 +19,7 @@ impl RequestContext {
     ) -> Result<ObjectVersion, OperationError> {
         let object = self.object(bucket)?;
         let found = object.find(self.routed.version.as_ref(), wants_body).await;
-        self.check_found(bucket, found).await
+        self.authorize_object(bucket, found).await
     }
 
     /// Names the version in the answer, if the bucket is versioned or the client named it.

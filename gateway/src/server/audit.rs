@@ -46,7 +46,7 @@ impl PeerText {
 
 /// What is known about a request when it ends.
 #[derive(Default)]
-pub(super) struct Audit {
+pub(super) struct RequestLog {
     pub(super) request_id: String,
     /// The other end of the connection: a proxy, if there is one.
     pub(super) peer: Arc<PeerText>,
@@ -72,15 +72,15 @@ pub(super) struct Audit {
     pub(super) code: &'static str,
 }
 
-impl Audit {
-    pub(super) fn note_route(&mut self, routed: &RoutedRequest) {
+impl RequestLog {
+    pub(super) fn record_route(&mut self, routed: &RoutedRequest) {
         self.operation = routed.operation.name();
         self.bucket.clone_from(&routed.bucket);
         self.key.clone_from(&routed.key);
         self.version.clone_from(&routed.version);
     }
 
-    pub(super) fn note_key(&mut self, id: &str, is_verified: bool) {
+    pub(super) fn record_key(&mut self, id: &str, is_verified: bool) {
         if is_verified {
             self.access_key_id = Some(id.to_owned());
         } else {
@@ -88,7 +88,7 @@ impl Audit {
         }
     }
 
-    pub(super) fn note_parameters(&mut self, parameters: &Parameters) {
+    pub(super) fn record_parameters(&mut self, parameters: &Parameters) {
         if let Some(source) = &parameters.copy_source {
             let version = source
                 .version
@@ -161,12 +161,12 @@ mod tests {
         }
     }
 
-    fn audit() -> Audit {
-        Audit {
+    fn audit() -> RequestLog {
+        RequestLog {
             method: Method::GET,
             path: "/b/\"k\n\u{1b}[2J".to_owned(),
             access_key_id: Some("AKID".to_owned()),
-            ..Audit::default()
+            ..RequestLog::default()
         }
     }
 

@@ -47,13 +47,13 @@ pub(super) fn named_bucket(
 }
 
 /// A request whose answer may reach a web page or a cache.
-pub(super) struct Page {
+pub(super) struct CorsContext {
     bucket: BucketName,
     /// `None`: it is not a cross-origin request.
     asked: Option<CorsRequest>,
 }
 
-impl Page {
+impl CorsContext {
     /// `None` if the answer needs no CORS headers.
     pub(super) fn of(parts: &Parts, gateway: &Gateway) -> Option<Self> {
         let asked = CorsRequest::of(&parts.method, &parts.headers);

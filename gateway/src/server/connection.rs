@@ -1,8 +1,8 @@
 //! One client connection, from accept to close.
 
 use super::audit::PeerText;
-use super::guard::{ConnectionState, Guard, Load, Timeouts};
-use super::interim::{Interim, InterimStream};
+use super::guard::{ConnectionState, GuardedStream, LoadMonitor, Timeouts};
+use super::interim::{InterimResponses, InterimStream};
 use super::request;
 use crate::metrics::InFlight;
 use crate::state::Gateway;
@@ -40,16 +40,16 @@ pub(super) async fn serve<S>(
 {
     let _in_flight = InFlight::connection();
     let Some(Client { peer, slot }) = client else {
-        return converse(gateway, stream, Peer::default(), None, shutdown).await;
+        return serve_http(gateway, stream, Peer::default(), None, shutdown).await;
     };
-    let conversation = converse(gateway, stream, peer, Some(Arc::clone(&slot)), shutdown);
+    let conversation = serve_http(gateway, stream, peer, Some(Arc::clone(&slot)), shutdown);
     tokio::select! {
         () = conversation => {}
         () = slot.taken() => tracing::debug!(?peer, "closed a connection to make room for another"),
     }
 }
 
-async fn converse<S>(
+async fn serve_http<S>(
     gateway: Arc<Gateway>,
     stream: S,
     peer: Peer,
@@ -60,14 +60,14 @@ async fn converse<S>(
 {
     let token = hex::encode(gateway.coordinator().environment().random_id());
     let state = ConnectionState::new(token, slot);
-    let load = Load {
+    let load = LoadMonitor {
         requests: Arc::clone(&gateway.requests),
         requests_max: gateway.config().requests_max,
     };
     let timeouts = Timeouts::from(gateway.config());
-    let interim = Interim::default();
+    let interim = InterimResponses::default();
     let stream = InterimStream::new(stream, interim.clone());
-    let guard = Guard::new(stream, Arc::clone(&state), timeouts, load);
+    let guard = GuardedStream::new(stream, Arc::clone(&state), timeouts, load);
     let service_gateway = Arc::clone(&gateway);
     let peer_text = Arc::new(PeerText::of(peer.address));
     let service = service_fn(move |http_request| {

@@ -1,9 +1,9 @@
 //! PostObject (<https://docs.aws.amazon.com/AmazonS3/latest/API/RESTObjectPOST.html>): an upload from an HTML form. The form
 //! names the sender and the parameters; after that it is handled as a PutObject.
 
-use super::audit::Audit;
+use super::audit::RequestLog;
 use super::guard::ConnectionState;
-use crate::exchange::{Incoming, Response, ResponseBody};
+use crate::exchange::{RequestBody, Response, ResponseBody};
 use crate::ops;
 use crate::state::Gateway;
 use http::header::{CONTENT_TYPE, ETAG, HeaderValue, LOCATION};
@@ -33,8 +33,8 @@ pub(super) async fn post_object(
     connection: &ConnectionState,
     permit: Arc<OwnedSemaphorePermit>,
     mut parts: Parts,
-    incoming: Incoming,
-    audit: &mut Audit,
+    incoming: RequestBody,
+    audit: &mut RequestLog,
 ) -> Result<Response, S3Error> {
     let base_domains = &gateway.config().base_domains;
     let bucket = bucket_of(&parts, base_domains)?.ok_or(ErrorCode::MethodNotAllowed)?;
@@ -56,9 +56,9 @@ pub(super) async fn post_object(
             let (id, token) = (auth.access_key_id(), auth.session_token());
             let access_key = sts::signer(gateway.identities(), id, token).await?;
             let verified = gateway.verifier.verify_form(&auth, &access_key.secret);
-            audit.note_key(&access_key.id, verified.is_ok());
+            audit.record_key(&access_key.id, verified.is_ok());
             let verified = verified?;
-            connection.prove();
+            connection.mark_authenticated();
             let now_ms = gateway.coordinator().environment().now_ms();
             let policy = PostPolicy::read(auth.policy())?;
             let allowed = policy.check(&form, bucket.as_str(), now_ms)?;
@@ -84,16 +84,16 @@ pub(super) async fn post_object(
         version: None,
         query: Query::default(),
     };
-    let sender = ops::Sender {
+    let sender = ops::Requester {
         verified,
         key: access_key,
         origin: audit.origin,
     };
     let call = ops::RequestContext::new(gateway, parts, routed, sender, &audit.request_id, permit);
-    audit.note_parameters(&call.parameters);
+    audit.record_parameters(&call.parameters);
     // Boxed: this future contains those of all operations.
     let stored = Box::pin(ops::run(call, incoming)).await?;
-    Ok(told(
+    Ok(form_response(
         &form,
         &address,
         (bucket.as_str(), key.as_str()),
@@ -123,7 +123,7 @@ fn with_size(
 }
 
 /// The answer to the browser once the file is stored.
-fn told(
+fn form_response(
     form: &PostForm,
     address: &str,
     (bucket, key): (&str, &str),

@@ -31,17 +31,17 @@ static HEAD_END: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"\r\n
 
 /// What comes next on the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Next {
+enum FramingState {
     Head,
     /// This many more bytes of a body.
     Body(u64),
-    Chunk(Chunk),
+    ChunkState(ChunkState),
     /// The head was refused; nothing more is read.
     Refused,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Chunk {
+enum ChunkState {
     SizeLine,
     Data(u64),
     /// The line ending after the data.
@@ -51,7 +51,7 @@ enum Chunk {
 
 /// Why the connection cannot continue.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Broken {
+pub(super) enum FramingError {
     /// A request is refused: this is its answer, and the connection's last.
     Head {
         error: S3Error,
@@ -63,8 +63,8 @@ pub(super) enum Broken {
 
 /// The state of one connection's incoming half.
 #[derive(Debug)]
-pub(super) struct Framing {
-    next: Next,
+pub(super) struct FramingValidator {
+    next: FramingState,
     /// An incomplete head, or an incomplete line of chunk framing.
     pending: BytesMut,
     /// How much of the pending head has already been searched for its end.
@@ -72,10 +72,10 @@ pub(super) struct Framing {
     trailer_bytes: usize,
 }
 
-impl Default for Framing {
+impl Default for FramingValidator {
     fn default() -> Self {
         Self {
-            next: Next::Head,
+            next: FramingState::Head,
             pending: BytesMut::new(),
             scanned: 0,
             trailer_bytes: 0,
@@ -83,66 +83,70 @@ impl Default for Framing {
     }
 }
 
-impl Framing {
+impl FramingValidator {
     /// Whether no request has begun: closing now loses nothing.
     pub(super) fn is_idle(&self) -> bool {
-        self.next == Next::Head && self.pending.is_empty()
+        self.next == FramingState::Head && self.pending.is_empty()
     }
 
     /// Whether a head has begun but is incomplete.
     pub(super) fn is_in_head(&self) -> bool {
-        self.next == Next::Head && !self.pending.is_empty()
+        self.next == FramingState::Head && !self.pending.is_empty()
     }
 
     /// How many bytes of a body of known length are still to come.
     pub(super) fn body_left(&self) -> u64 {
         match self.next {
-            Next::Body(left) => left,
-            Next::Head | Next::Chunk(_) | Next::Refused => 0,
+            FramingState::Body(left) => left,
+            FramingState::Head | FramingState::ChunkState(_) | FramingState::Refused => 0,
         }
     }
 
-    /// Notes bytes of such a body that did not come through [`Framing::push`].
+    /// Notes bytes of such a body that did not come through [`FramingValidator::push`].
     pub(super) fn pass(&mut self, bytes: u64) {
-        if let Next::Body(left) = self.next {
+        if let FramingState::Body(left) = self.next {
             let left = left.saturating_sub(bytes);
             self.next = if left == 0 {
-                Next::Head
+                FramingState::Head
             } else {
-                Next::Body(left)
+                FramingState::Body(left)
             };
         }
     }
 
     /// Stops reading. Returns whether the pending request is a HEAD.
     pub(super) fn refuse(&mut self) -> bool {
-        self.next = Next::Refused;
+        self.next = FramingState::Refused;
         std::mem::take(&mut self.pending).starts_with(b"HEAD ")
     }
 
     /// Consumes `input`, and appends to `out` the bytes that may be forwarded.
-    pub(super) fn push(&mut self, mut input: &[u8], out: &mut BytesMut) -> Result<(), Broken> {
+    pub(super) fn push(
+        &mut self,
+        mut input: &[u8],
+        out: &mut BytesMut,
+    ) -> Result<(), FramingError> {
         while !input.is_empty() {
             match self.next {
-                Next::Head => self.push_head(&mut input, out)?,
-                Next::Body(left) => {
+                FramingState::Head => self.push_head(&mut input, out)?,
+                FramingState::Body(left) => {
                     let left = left - take(&mut input, left, out);
                     self.next = if left == 0 {
-                        Next::Head
+                        FramingState::Head
                     } else {
-                        Next::Body(left)
+                        FramingState::Body(left)
                     };
                 }
-                Next::Chunk(chunk) => self
+                FramingState::ChunkState(chunk) => self
                     .push_chunk(chunk, &mut input, out)
-                    .map_err(Broken::Body)?,
-                Next::Refused => return Ok(()),
+                    .map_err(FramingError::Body)?,
+                FramingState::Refused => return Ok(()),
             }
         }
         Ok(())
     }
 
-    fn push_head(&mut self, input: &mut &[u8], out: &mut BytesMut) -> Result<(), Broken> {
+    fn push_head(&mut self, input: &mut &[u8], out: &mut BytesMut) -> Result<(), FramingError> {
         let before = self.pending.len();
         // Enough to validate any head; the rest is checked after this head has been forwarded.
         let taken = input.len().min((HEAD_BYTES_MAX + 1).saturating_sub(before));
@@ -168,7 +172,7 @@ impl Framing {
         match checked {
             Err(error) => {
                 let is_head_request = self.refuse();
-                Err(Broken::Head {
+                Err(FramingError::Head {
                     error,
                     is_head_request,
                 })
@@ -192,38 +196,38 @@ impl Framing {
 
     fn push_chunk(
         &mut self,
-        chunk: Chunk,
+        chunk: ChunkState,
         input: &mut &[u8],
         out: &mut BytesMut,
     ) -> Result<(), &'static str> {
         let next = match chunk {
-            Chunk::Data(left) => {
+            ChunkState::Data(left) => {
                 let left = left - take(input, left, out);
                 if left > 0 {
-                    Chunk::Data(left)
+                    ChunkState::Data(left)
                 } else {
-                    Chunk::DataEnd
+                    ChunkState::DataEnd
                 }
             }
-            Chunk::SizeLine => match self.line(input, CHUNK_LINE_BYTES_MAX, out)? {
+            ChunkState::SizeLine => match self.line(input, CHUNK_LINE_BYTES_MAX, out)? {
                 None => return Ok(()),
                 Some(line) => match chunk_size(&line)? {
                     0 => {
                         self.trailer_bytes = 0;
-                        Chunk::Trailer
+                        ChunkState::Trailer
                     }
-                    size => Chunk::Data(size),
+                    size => ChunkState::Data(size),
                 },
             },
-            Chunk::DataEnd => match self.line(input, 2, out)? {
+            ChunkState::DataEnd => match self.line(input, 2, out)? {
                 None => return Ok(()),
-                Some(line) if line.is_empty() => Chunk::SizeLine,
+                Some(line) if line.is_empty() => ChunkState::SizeLine,
                 Some(_) => return Err("a chunk is longer than its declared size"),
             },
-            Chunk::Trailer => match self.line(input, TRAILER_BYTES_MAX, out)? {
+            ChunkState::Trailer => match self.line(input, TRAILER_BYTES_MAX, out)? {
                 None => return Ok(()),
                 Some(line) if line.is_empty() => {
-                    self.next = Next::Head;
+                    self.next = FramingState::Head;
                     return Ok(());
                 }
                 Some(line) => {
@@ -232,11 +236,11 @@ impl Framing {
                         return Err("the trailer is too long");
                     }
                     check_header_line(&line).map_err(|_| "a trailer line is malformed")?;
-                    Chunk::Trailer
+                    ChunkState::Trailer
                 }
             },
         };
-        self.next = Next::Chunk(next);
+        self.next = FramingState::ChunkState(next);
         Ok(())
     }
 
@@ -317,7 +321,7 @@ fn check_partial(head: &[u8]) -> Result<(), S3Error> {
 }
 
 /// Checks a complete head and returns what follows it.
-fn check_head(head: &[u8]) -> Result<Next, S3Error> {
+fn check_head(head: &[u8]) -> Result<FramingState, S3Error> {
     check_partial(head)?;
     let head = head.strip_suffix(b"\r\n\r\n").unwrap_or(head);
     let mut lines = Lines(head);
@@ -457,14 +461,14 @@ impl BodyFraming {
         Ok(())
     }
 
-    fn next(self) -> Result<Next, S3Error> {
+    fn next(self) -> Result<FramingState, S3Error> {
         match (self.length, self.is_chunked) {
             (Some(_), true) => Err(bad_request(
                 "Content-Length and Transfer-Encoding exclude each other.",
             )),
-            (None, true) => Ok(Next::Chunk(Chunk::SizeLine)),
-            (None | Some(0), false) => Ok(Next::Head),
-            (Some(length), false) => Ok(Next::Body(length)),
+            (None, true) => Ok(FramingState::ChunkState(ChunkState::SizeLine)),
+            (None | Some(0), false) => Ok(FramingState::Head),
+            (Some(length), false) => Ok(FramingState::Body(length)),
         }
     }
 }

@@ -3,8 +3,8 @@
 use super::*;
 use proptest::prelude::*;
 
-fn run(pieces: &[&[u8]]) -> (Vec<u8>, Result<(), Broken>, Framing) {
-    let mut framing = Framing::default();
+fn run(pieces: &[&[u8]]) -> (Vec<u8>, Result<(), FramingError>, FramingValidator) {
+    let mut framing = FramingValidator::default();
     let mut out = BytesMut::new();
     for piece in pieces {
         if let Err(broken) = framing.push(piece, &mut out) {
@@ -17,8 +17,8 @@ fn run(pieces: &[&[u8]]) -> (Vec<u8>, Result<(), Broken>, Framing) {
 /// The code with which the request is refused, the same whole and byte by byte.
 fn refused(request: &[u8]) -> Option<ErrorCode> {
     let code = |result| match result {
-        Err(Broken::Head { error, .. }) => Some(error.code),
-        Err(Broken::Body(_)) => panic!("the head passed"),
+        Err(FramingError::Head { error, .. }) => Some(error.code),
+        Err(FramingError::Body(_)) => panic!("the head passed"),
         Ok(()) => None,
     };
     let whole = code(run(&[request]).1);
@@ -210,7 +210,7 @@ fn rows_103_104_and_171_long_heads_are_refused_with_bounded_memory() {
     );
     let path = format!("GET /{} HTTP/1.1\r\nHost: h\r\n\r\n", "a".repeat(64 * 1024));
     assert_eq!(refused(path.as_bytes()), Some(ErrorCode::URITooLong));
-    let mut framing = Framing::default();
+    let mut framing = FramingValidator::default();
     let _ = framing.push(long(1 << 20).as_ref(), &mut BytesMut::new());
     assert!(framing.pending.capacity() <= 64 * 1024);
 }
@@ -236,9 +236,12 @@ fn a_malformed_chunked_body_is_not_followed() {
         ]
         .concat();
         let (_, result, _) = run(&[&request]);
-        assert!(matches!(result, Err(Broken::Body(_))), "{body:?}");
+        assert!(matches!(result, Err(FramingError::Body(_))), "{body:?}");
         let bytes: Vec<&[u8]> = request.chunks(1).collect();
-        assert!(matches!(run(&bytes).1, Err(Broken::Body(_))), "{body:?}");
+        assert!(
+            matches!(run(&bytes).1, Err(FramingError::Body(_))),
+            "{body:?}"
+        );
     }
 }
 

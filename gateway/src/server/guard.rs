@@ -5,7 +5,7 @@
 //! and a client that does not read its answer. The fourth, a stalled body, is up to the body's reader: only it knows that it is
 //! waiting.
 
-use super::framing::{Broken, Framing};
+use super::framing::{FramingError, FramingValidator};
 use crate::config::GatewayConfig;
 use bytes::{Buf as _, BytesMut};
 use parking_lot::Mutex;
@@ -63,16 +63,16 @@ impl ConnectionState {
     }
 
     /// Marks a request as in progress until the result is dropped.
-    pub(super) fn mark(self: &Arc<Self>) -> UnderWay {
+    pub(super) fn mark(self: &Arc<Self>) -> ActiveRequest {
         self.under_way.fetch_add(1, Ordering::Relaxed);
-        UnderWay {
+        ActiveRequest {
             connection: Arc::clone(self),
             _busy: self.slot.as_ref().map(Slot::busy),
         }
     }
 
     /// The client has signed a request with an existing key.
-    pub(super) fn prove(&self) {
+    pub(super) fn mark_authenticated(&self) {
         if let Some(slot) = &self.slot {
             slot.prove();
         }
@@ -80,12 +80,12 @@ impl ConnectionState {
 }
 
 /// A request in progress: the connection is not idle.
-pub(super) struct UnderWay {
+pub(super) struct ActiveRequest {
     connection: Arc<ConnectionState>,
     _busy: Option<Busy>,
 }
 
-impl Drop for UnderWay {
+impl Drop for ActiveRequest {
     fn drop(&mut self) {
         *self.connection.answered.lock() = Some(Instant::now());
         self.connection.under_way.fetch_sub(1, Ordering::Relaxed);
@@ -113,14 +113,14 @@ impl From<&GatewayConfig> for Timeouts {
 }
 
 /// Detects when so many requests are in flight that a slow client hurts others.
-pub(super) struct Load {
+pub(super) struct LoadMonitor {
     /// One permit for each additional request that may start.
     pub(super) requests: Arc<Semaphore>,
     /// The total number of permits.
     pub(super) requests_max: usize,
 }
 
-impl Load {
+impl LoadMonitor {
     fn is_high(&self) -> bool {
         let in_flight = self
             .requests_max
@@ -130,43 +130,43 @@ impl Load {
 }
 
 /// A write that waits for the client.
-struct Stall {
+struct WriteStall {
     since: Instant,
     timer: Pin<Box<Sleep>>,
 }
 
 /// A guarded stream.
-pub(super) struct Guard<S> {
+pub(super) struct GuardedStream<S> {
     stream: S,
     state: Arc<ConnectionState>,
     timeouts: Timeouts,
-    load: Load,
-    framing: Framing,
+    load: LoadMonitor,
+    framing: FramingValidator,
     /// Checked bytes that the library has not read yet.
     checked: BytesMut,
     buffer: Vec<u8>,
     read_timer: Pin<Box<Sleep>>,
     /// Whether the timer is running for a partial head rather than for idleness.
     times_head: bool,
-    stall: Option<Stall>,
+    stall: Option<WriteStall>,
     /// The same for a flush: TLS buffers what the client has not read.
-    flush_stall: Option<Stall>,
+    flush_stall: Option<WriteStall>,
     is_refused: bool,
 }
 
-impl<S> Guard<S> {
+impl<S> GuardedStream<S> {
     pub(super) fn new(
         stream: S,
         state: Arc<ConnectionState>,
         timeouts: Timeouts,
-        load: Load,
+        load: LoadMonitor,
     ) -> Self {
         Self {
             stream,
             state,
             timeouts,
             load,
-            framing: Framing::default(),
+            framing: FramingValidator::default(),
             checked: BytesMut::new(),
             buffer: Vec::new(),
             // A new connection is opened to send a request, so the head timeout applies to its first byte.
@@ -197,14 +197,14 @@ impl<S> Guard<S> {
     }
 
     /// Acts on the result of a framing check.
-    fn note_framing(&mut self, pushed: Result<(), Broken>) {
+    fn note_framing(&mut self, pushed: Result<(), FramingError>) {
         match pushed {
             Ok(()) => {}
-            Err(Broken::Head {
+            Err(FramingError::Head {
                 error,
                 is_head_request,
             }) => self.refuse(error, is_head_request),
-            Err(Broken::Body(why)) => {
+            Err(FramingError::Body(why)) => {
                 tracing::debug!(why, "cannot parse a chunked body");
                 self.state.is_broken.store(true, Ordering::Relaxed);
             }
@@ -267,7 +267,7 @@ impl<S> Guard<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Guard<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for GuardedStream<S> {
     fn poll_read(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -334,9 +334,9 @@ impl<S: AsyncRead + Unpin> AsyncRead for Guard<S> {
 
 /// Times out a write or flush that waits for the client, sooner under high load.
 fn poll_stall<T>(
-    stall: &mut Option<Stall>,
+    stall: &mut Option<WriteStall>,
     timeouts: Timeouts,
-    load: &Load,
+    load: &LoadMonitor,
     cx: &mut Context<'_>,
     done: Poll<io::Result<T>>,
 ) -> Poll<io::Result<T>> {
@@ -349,7 +349,7 @@ fn poll_stall<T>(
         crowded_stall: step,
         ..
     } = timeouts;
-    let stall = stall.get_or_insert_with(|| Stall {
+    let stall = stall.get_or_insert_with(|| WriteStall {
         since: Instant::now(),
         timer: Box::pin(tokio::time::sleep(step.min(longest))),
     });
@@ -367,7 +367,7 @@ fn poll_stall<T>(
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Guard<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for GuardedStream<S> {
     fn poll_write(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,

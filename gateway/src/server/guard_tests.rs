@@ -15,7 +15,7 @@ const REQUESTS_MAX: usize = 32;
 
 struct Connection {
     client: DuplexStream,
-    guard: Guard<DuplexStream>,
+    guard: GuardedStream<DuplexStream>,
     state: Arc<ConnectionState>,
     requests: Arc<Semaphore>,
 }
@@ -26,14 +26,14 @@ impl Connection {
     fn new() -> Self {
         let (client, server) = duplex(1024);
         let requests = Arc::new(Semaphore::new(REQUESTS_MAX));
-        let load = Load {
+        let load = LoadMonitor {
             requests: Arc::clone(&requests),
             requests_max: REQUESTS_MAX,
         };
         let state = ConnectionState::new(String::new(), None);
         Self {
             client,
-            guard: Guard::new(server, Arc::clone(&state), TIMEOUTS, load),
+            guard: GuardedStream::new(server, Arc::clone(&state), TIMEOUTS, load),
             state,
             requests,
         }

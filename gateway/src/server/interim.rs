@@ -19,11 +19,11 @@ const EVERY: Duration = Duration::from_secs(20);
 
 /// Tells a connection's [`InterimStream`] when to send a response.
 #[derive(Clone, Default)]
-pub(super) struct Interim {
+pub(super) struct InterimResponses {
     is_due: Arc<AtomicBool>,
 }
 
-impl Interim {
+impl InterimResponses {
     /// `None` if the request gets no interim responses. A proxy that cannot pass them on does not pass on `Expect` either.
     pub(super) fn of<B>(&self, request: &Request<B>) -> Option<Self> {
         request.headers().get(EXPECT)?;
@@ -48,13 +48,13 @@ impl Interim {
 /// Inserts an interim response at a flush. hyper flushes only when it has written all that it has.
 pub(super) struct InterimStream<S> {
     stream: S,
-    interim: Interim,
+    interim: InterimResponses,
     /// The rest of an interim response, which goes before anything else.
     unsent: &'static [u8],
 }
 
 impl<S: AsyncWrite + Unpin> InterimStream<S> {
-    pub(super) fn new(stream: S, interim: Interim) -> Self {
+    pub(super) fn new(stream: S, interim: InterimResponses) -> Self {
         Self {
             stream,
             interim,
@@ -129,7 +129,8 @@ mod tests {
     async fn interim_responses_come_whole_and_before_the_final_one() {
         // The second client reads nothing until the final response is ready.
         for (reads_after, count) in [(0, 3), (100, 1)] {
-            let ((mut client, server), interim) = (tokio::io::duplex(7), Interim::default());
+            let ((mut client, server), interim) =
+                (tokio::io::duplex(7), InterimResponses::default());
             let stream = TokioIo::new(InterimStream::new(server, interim.clone()));
             let service = hyper::service::service_fn(move |request| {
                 interim.of(&request).unwrap().until(async {

@@ -7,16 +7,16 @@ mod browser;
 mod connection;
 mod form;
 mod framing;
-mod greeting;
 mod guard;
 mod health;
 mod interim;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
-mod lasting_tests;
+mod keep_alive_tests;
 mod outgoing;
 mod query;
 mod request;
+mod tls_handshake;
 mod website;
 
 use crate::lifecycle::apply_rules;
@@ -62,10 +62,10 @@ impl Gateway {
         tls: Option<Acceptor>,
         shutdown: watch::Receiver<bool>,
     ) -> BoxFuture<()> {
-        Box::pin(self.take_connections(listener, tls, shutdown))
+        Box::pin(self.run_listener(listener, tls, shutdown))
     }
 
-    async fn take_connections(
+    async fn run_listener(
         self: Arc<Self>,
         listener: TcpListener,
         tls: Option<Acceptor>,
@@ -120,8 +120,8 @@ impl Gateway {
             };
             let slot = slots.take().await;
             let (gateway, until) = (Arc::clone(self), closing.subscribe());
-            let newcomer = greeting::Newcomer { stream, peer, slot };
-            tasks.spawn(newcomer.serve(gateway, tls.cloned(), until));
+            let accepted = tls_handshake::AcceptedConnection { stream, peer, slot };
+            tasks.spawn(accepted.serve(gateway, tls.cloned(), until));
         }
     }
 }

@@ -1,6 +1,6 @@
 //! A body being sent to a client: complete, or visibly cut short.
 
-use super::guard::UnderWay;
+use super::guard::ActiveRequest;
 use crate::exchange::ResponseBody;
 use crate::metrics;
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use std::task::{Context, Poll, ready};
 
 /// Why an answer's body was cut short. The connection is closed: a short body must not look complete.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum BrokenOff {
+pub(super) enum BodyError {
     #[error("cannot read the object: {0}")]
     Read(#[from] ringfort_coordinator::ReadError),
     #[error("the object's data does not match its size")]
@@ -22,28 +22,28 @@ pub(super) enum BrokenOff {
 }
 
 /// A body being sent to a client. Its bytes are counted, and its request is in progress until it ends.
-pub(super) struct Outgoing {
+pub(super) struct OutgoingBody {
     body: ResponseBody,
     operation: &'static str,
     request_id: String,
     sent: u64,
     /// Released with the body: when all is sent, or the client has gone.
-    _held: Option<Held>,
+    _held: Option<RequestGuards>,
 }
 
 /// What a request holds until its answer has ended.
-pub(super) type Held = (
-    UnderWay,
+pub(super) type RequestGuards = (
+    ActiveRequest,
     metrics::InFlight,
     Option<Arc<tokio::sync::OwnedSemaphorePermit>>,
 );
 
-impl Outgoing {
+impl OutgoingBody {
     pub(super) fn new(
         body: ResponseBody,
         operation: &'static str,
         request_id: String,
-        held: Held,
+        held: RequestGuards,
     ) -> Self {
         Self {
             body,
@@ -65,7 +65,7 @@ impl Outgoing {
         }
     }
 
-    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, BrokenOff>>> {
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, BodyError>>> {
         match &mut self.body {
             ResponseBody::Empty => Poll::Ready(None),
             ResponseBody::Full(bytes) => {
@@ -83,10 +83,10 @@ impl Outgoing {
                             *left = rest;
                             Ok(bytes)
                         }
-                        None => Err(BrokenOff::Length),
+                        None => Err(BodyError::Length),
                     },
-                    Some(Err(error)) => Err(BrokenOff::Read(error)),
-                    None => Err(BrokenOff::Length),
+                    Some(Err(error)) => Err(BodyError::Read(error)),
+                    None => Err(BodyError::Length),
                 };
                 Poll::Ready(Some(next))
             }
@@ -99,21 +99,21 @@ impl Outgoing {
                         }
                         Ok(bytes)
                     }
-                    None => Err(BrokenOff::Failed),
+                    None => Err(BodyError::Failed),
                 }))
             }
         }
     }
 }
 
-impl Body for Outgoing {
+impl Body for OutgoingBody {
     type Data = Bytes;
-    type Error = BrokenOff;
+    type Error = BodyError;
 
     fn poll_frame(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, BrokenOff>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         let this = self.get_mut();
         Poll::Ready(match ready!(this.poll_next(cx)) {
             None => None,
@@ -141,7 +141,7 @@ impl Body for Outgoing {
     }
 }
 
-impl Drop for Outgoing {
+impl Drop for OutgoingBody {
     fn drop(&mut self) {
         metrics::bytes_sent(self.operation, self.sent);
     }
@@ -156,14 +156,14 @@ mod tests {
     use http_body_util::BodyExt as _;
     use ringfort_coordinator::{BodyStream, ReadError};
 
-    fn outgoing(pieces: Vec<Result<Bytes, ReadError>>, left: u64) -> Outgoing {
+    fn outgoing(pieces: Vec<Result<Bytes, ReadError>>, left: u64) -> OutgoingBody {
         let stream: BodyStream = Box::pin(stream::iter(pieces));
         let held = (
             ConnectionState::new(String::new(), None).mark(),
             metrics::InFlight::request(),
             None,
         );
-        Outgoing::new(
+        OutgoingBody::new(
             ResponseBody::Stream { stream, left },
             "GetObject",
             String::new(),

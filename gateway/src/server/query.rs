@@ -1,9 +1,9 @@
 //! Recognises requests to AWS's query APIs, reads the form, checks the signature, and calls [`ringfort_access::iam`] or [`ringfort_access::sts`].
 
-use super::audit::Audit;
+use super::audit::RequestLog;
 use super::guard::ConnectionState;
-use super::request::prove;
-use crate::exchange::{Incoming, Response, ResponseBody};
+use super::request::authenticate;
+use crate::exchange::{RequestBody, Response, ResponseBody};
 use crate::state::Gateway;
 use http::Method;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
@@ -48,8 +48,8 @@ pub(super) async fn answer(
     connection: &ConnectionState,
     service: Service,
     parts: Parts,
-    incoming: Incoming,
-    audit: &mut Audit,
+    incoming: RequestBody,
+    audit: &mut RequestLog,
 ) -> Response {
     audit.operation = match service {
         Service::Sts => "STS",
@@ -70,16 +70,16 @@ async fn run(
     connection: &ConnectionState,
     service: Service,
     parts: Parts,
-    incoming: Incoming,
-    audit: &mut Audit,
+    incoming: RequestBody,
+    audit: &mut RequestLog,
 ) -> Result<(&'static str, Reply), QueryError> {
     let body = incoming.whole(FORM_BYTES_MAX).await?;
     let key = match parts.headers.contains_key(AUTHORIZATION) {
         false => None,
         true => {
             let auth = sigv4::parse_for(service, &parts, Sha256::digest(&body).into())?;
-            let (_, key) = prove(gateway, &auth, &parts, audit).await?;
-            connection.prove();
+            let (_, key) = authenticate(gateway, &auth, &parts, audit).await?;
+            connection.mark_authenticated();
             gateway.rate_limits().enter_query(&key)?;
             Some(key)
         }

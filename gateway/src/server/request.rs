@@ -2,14 +2,14 @@
 //!
 //! A handler always runs to completion: a client that disconnects during a commit must not stop it halfway.
 
-use super::audit::{Audit, PeerText};
-use super::browser::{self, Page};
+use super::audit::{PeerText, RequestLog};
+use super::browser::{self, CorsContext};
 use super::form::post_object;
 use super::guard::{ConnectionState, REFUSAL_HEADER};
 use super::health::health;
-use super::outgoing::{Held, Outgoing};
+use super::outgoing::{OutgoingBody, RequestGuards};
 use super::{query, website};
-use crate::exchange::{Incoming, Progress, Response, ResponseBody, caught};
+use crate::exchange::{BodyProgress, RequestBody, Response, ResponseBody, catch_panic};
 use crate::metrics::{self, InFlight};
 use crate::ops;
 use crate::state::Gateway;
@@ -49,17 +49,17 @@ pub(super) async fn answer(
     peer: Peer,
     peer_text: Arc<PeerText>,
     request: Request<hyper::body::Incoming>,
-) -> Result<http::Response<Outgoing>, Infallible> {
+) -> Result<http::Response<OutgoingBody>, Infallible> {
     let random = gateway.coordinator().environment().random_id();
     let origin = Origin::of(peer, request.headers(), &gateway.config().trusted_proxies);
-    let audit = Audit {
+    let audit = RequestLog {
         request_id: hex::encode_upper(&random[..8]),
         peer: peer_text,
         origin: *origin.as_ref().unwrap_or(&Origin::without_headers(peer)),
         method: request.method().clone(),
         path: request.uri().path().to_owned(),
         is_control: control::is_control(request.uri().path(), request.headers()),
-        ..Audit::default()
+        ..RequestLog::default()
     };
     let mark = connection.mark();
     let in_flight = InFlight::request();
@@ -96,7 +96,7 @@ pub(super) async fn answer(
         // Panics in handlers are caught earlier. This is a panic elsewhere, or the runtime is shutting down.
         tracing::error!(%request_id, %error, "a request's task ended early");
         metrics::panicked();
-        let mut response = http::Response::new(Outgoing::detached());
+        let mut response = http::Response::new(OutgoingBody::detached());
         *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
         response
     }))
@@ -106,16 +106,16 @@ async fn respond(
     gateway: Arc<Gateway>,
     connection: Arc<ConnectionState>,
     request: Request<hyper::body::Incoming>,
-    mut audit: Audit,
+    mut audit: RequestLog,
     odd_origin: Option<S3Error>,
-    (mark, in_flight): (super::guard::UnderWay, InFlight),
-) -> http::Response<Outgoing> {
+    (mark, in_flight): (super::guard::ActiveRequest, InFlight),
+) -> http::Response<OutgoingBody> {
     let began = Instant::now();
     let (parts, body) = request.into_parts();
     let is_head = parts.method == Method::HEAD;
     let version = parts.version;
-    let (incoming, progress) = Incoming::new(body, gateway.config());
-    let page = Page::of(&parts, &gateway);
+    let (incoming, progress) = RequestBody::new(body, gateway.config());
+    let page = CorsContext::of(&parts, &gateway);
     let mut permit = None;
     let handled = if is_refusal(&parts, &connection) {
         audit.operation = "Refused";
@@ -133,7 +133,7 @@ async fn respond(
                 permit = Some(Arc::clone(&acquired));
                 let request_id = audit.request_id.clone();
                 let handled = handle(&gateway, &connection, acquired, parts, incoming, &mut audit);
-                caught(&request_id, Box::pin(handled)).await
+                catch_panic(&request_id, Box::pin(handled)).await
             }
             Err(_) => Err(ErrorCode::SlowDown.into()),
         }
@@ -154,28 +154,28 @@ async fn respond(
         _ => None,
     };
     match outcome {
-        None => note(&audit, status, status, code, &progress, began),
+        None => record_request(&audit, status, status, code, &progress, began),
         Some(outcome) => {
             end_with_connection(&mut answer, version);
             tokio::spawn(async move {
                 let error = outcome.await;
                 let (meant, code) =
                     error.map_or((status, ""), |error| (error.status(), error.as_str()));
-                note(&audit, status, meant, code, &progress, began);
+                record_request(&audit, status, meant, code, &progress, began);
             });
         }
     }
-    let held: Held = (mark, in_flight, permit);
-    answer.map(|body| Outgoing::new(body, operation, request_id, held))
+    let held: RequestGuards = (mark, in_flight, permit);
+    answer.map(|body| OutgoingBody::new(body, operation, request_id, held))
 }
 
 /// Records a request's metrics and audit line. `meant`: the status that an error inside a 200 would have had on its own.
-fn note(
-    audit: &Audit,
+fn record_request(
+    audit: &RequestLog,
     status: u16,
     meant: u16,
     code: &'static str,
-    progress: &Progress,
+    progress: &BodyProgress,
     began: Instant,
 ) {
     let took = began.elapsed();
@@ -218,8 +218,8 @@ async fn handle(
     connection: &ConnectionState,
     permit: Arc<OwnedSemaphorePermit>,
     mut parts: Parts,
-    incoming: Incoming,
-    audit: &mut Audit,
+    incoming: RequestBody,
+    audit: &mut RequestLog,
 ) -> Result<Response, S3Error> {
     check_section_size(&parts.headers)?;
     if parts.method == Method::OPTIONS || gateway.config().is_website {
@@ -240,7 +240,7 @@ async fn handle(
     // Parsed first, for the audit line and the region. Errors are reported only after the signature is checked.
     let meaning = ParsedRequest::of(&parts, &gateway.config().base_domains);
     if let Ok(meaning) = &meaning {
-        audit.note_route(&meaning.routed);
+        audit.record_route(&meaning.routed);
     } else if !audit.is_control {
         audit.bucket = browser::named_bucket(&parts, gateway).ok().flatten();
     }
@@ -260,8 +260,8 @@ async fn handle(
             (Ok(meaning), verified, None)
         }
         auth => {
-            let (verified, key) = prove(gateway, &auth, &parts, audit).await?;
-            connection.prove();
+            let (verified, key) = authenticate(gateway, &auth, &parts, audit).await?;
+            connection.mark_authenticated();
             (meaning, verified, Some(key))
         }
     };
@@ -271,13 +271,13 @@ async fn handle(
         parts.headers = headers;
     }
     refuse_unsupported_headers(routed.operation, &parts.headers)?;
-    let sender = ops::Sender {
+    let sender = ops::Requester {
         verified,
         key,
         origin: audit.origin,
     };
     let call = ops::RequestContext::new(gateway, parts, routed, sender, &audit.request_id, permit);
-    audit.note_parameters(&call.parameters);
+    audit.record_parameters(&call.parameters);
     // Boxed: this future contains those of all operations.
     Box::pin(ops::run(call, incoming)).await
 }
@@ -286,11 +286,11 @@ async fn handle(
 ///
 /// # Errors
 /// S3's errors for a wrong signature.
-pub(super) async fn prove(
+pub(super) async fn authenticate(
     gateway: &Gateway,
     auth: &AuthRequest,
     parts: &Parts,
-    audit: &mut Audit,
+    audit: &mut RequestLog,
 ) -> Result<(VerifiedRequest, Arc<AccessKey>), S3Error> {
     gateway.verifier.check_allowed(auth)?;
     let (id, token) = (auth.access_key_id(), sigv4::session_token(parts)?);
@@ -302,7 +302,7 @@ pub(super) async fn prove(
     .await?;
     let now = UNIX_EPOCH + Duration::from_millis(gateway.coordinator().environment().now_ms());
     let verified = gateway.verifier.verify(auth, parts, &key.secret, now);
-    audit.note_key(&key.id, verified.is_ok());
+    audit.record_key(&key.id, verified.is_ok());
     Ok((verified?, key))
 }
 
@@ -312,14 +312,14 @@ fn finish(
     handled: Result<Response, S3Error>,
     is_head: bool,
     must_close: bool,
-    progress: &Progress,
-    audit: &Audit,
+    progress: &BodyProgress,
+    audit: &RequestLog,
 ) -> Response {
     let mut answer = match handled {
         Ok(answer) => answer,
         Err(error) => {
-            let mut answer = error_answer(&error, is_head, audit, gateway.host_id());
-            if let Some(region) = region_to_tell(&error, audit, &gateway.config().region)
+            let mut answer = error_response(&error, is_head, audit, gateway.host_id());
+            if let Some(region) = region_hint(&error, audit, &gateway.config().region)
                 && let Ok(region) = HeaderValue::from_str(region)
             {
                 answer.headers_mut().insert("x-amz-bucket-region", region);
@@ -347,7 +347,7 @@ fn finish(
 /// The region in which SDKs should retry. It goes in a header because the answer to a HEAD has no body. SDKs use HeadBucket to
 /// find a bucket's region, whatever their permissions. Other errors omit the header, because some SDKs treat any error that has
 /// it as a redirect.
-fn region_to_tell<'a>(error: &'a S3Error, audit: &Audit, own: &'a str) -> Option<&'a str> {
+fn region_hint<'a>(error: &'a S3Error, audit: &RequestLog, own: &'a str) -> Option<&'a str> {
     let named = error.extra.iter().find(|(name, _)| *name == "Region");
     let is_asked =
         audit.operation == Operation::HeadBucket.name() && matches!(error.status(), 400 | 403);
@@ -356,7 +356,7 @@ fn region_to_tell<'a>(error: &'a S3Error, audit: &Audit, own: &'a str) -> Option
         .or_else(|| is_asked.then_some(own))
 }
 
-fn error_answer(error: &S3Error, is_head: bool, audit: &Audit, host_id: &str) -> Response {
+fn error_response(error: &S3Error, is_head: bool, audit: &RequestLog, host_id: &str) -> Response {
     let mut answer = Response::new(ResponseBody::Empty);
     *answer.status_mut() =
         StatusCode::from_u16(error.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);

@@ -2,7 +2,7 @@
 //!
 //! Guarantee: a visitor sees what an anonymous GetObject of the same key would return, and no more.
 
-use super::audit::Audit;
+use super::audit::RequestLog;
 use crate::exchange::{Response, ResponseBody, empty};
 use crate::ops;
 use crate::state::Gateway;
@@ -38,7 +38,7 @@ const OF_BYTES: [&str; 6] = [
 ];
 
 /// One visitor's request.
-struct Visitor<'a> {
+struct WebsiteContext<'a> {
     gateway: &'a Arc<Gateway>,
     permit: Arc<OwnedSemaphorePermit>,
     parts: Parts,
@@ -51,11 +51,11 @@ pub(super) async fn visit(
     gateway: &Arc<Gateway>,
     permit: Arc<OwnedSemaphorePermit>,
     parts: Parts,
-    audit: &mut Audit,
+    audit: &mut RequestLog,
 ) -> Response {
     audit.operation = "Website";
     let is_head = parts.method == Method::HEAD;
-    let visitor = Visitor {
+    let visitor = WebsiteContext {
         gateway,
         permit,
         parts,
@@ -66,7 +66,7 @@ pub(super) async fn visit(
     answered.unwrap_or_else(|error| page(&error, is_head))
 }
 
-impl Visitor<'_> {
+impl WebsiteContext<'_> {
     async fn answer(&self) -> Result<Response, S3Error> {
         if ![Method::GET, Method::HEAD].contains(&self.parts.method) {
             return Err(S3Error::new(ErrorCode::MethodNotAllowed).with_header(ALLOW, "GET, HEAD"));
@@ -112,7 +112,7 @@ impl Visitor<'_> {
             let website = bucket.settings.website.clone();
             let website = website.ok_or(ErrorCode::NoSuchWebsiteConfiguration)?;
             if let WebsiteAction::Redirect(to) = website.begin(visit) {
-                return Ok(sent_to(&to));
+                return Ok(redirect_to(&to));
             }
             kept = Some(bucket);
         }
@@ -148,10 +148,10 @@ impl Visitor<'_> {
         if let Some((index, to)) = website.folder(visit)
             && self.get(bucket, &index, true, &whole).await.is_ok()
         {
-            return Ok(Some(sent_to(&to)));
+            return Ok(Some(redirect_to(&to)));
         }
         if let Some(to) = website.instead_of(visit, error.status()) {
-            return Ok(Some(sent_to(&to)));
+            return Ok(Some(redirect_to(&to)));
         }
         let shown = match website.error_key() {
             Some(key) => self.get(bucket, key, is_head, &whole).await.ok(),
@@ -184,7 +184,7 @@ impl Visitor<'_> {
             version: None,
             query: Query::default(),
         };
-        let sender = ops::Sender {
+        let sender = ops::Requester {
             verified: admit_anonymous(&parts)?,
             key: None,
             origin: self.origin,
@@ -215,7 +215,7 @@ fn own_redirect(answer: &Response) -> Option<Response> {
     Some(answer)
 }
 
-fn sent_to(to: &Redirect) -> Response {
+fn redirect_to(to: &Redirect) -> Response {
     let status = StatusCode::from_u16(to.status).unwrap_or(StatusCode::FOUND);
     let mut answer = empty(status);
     if let Ok(location) = HeaderValue::from_str(&to.location) {

@@ -30,13 +30,13 @@ pub struct Expiry<'a> {
 }
 
 /// Whether it is due, by the clocks of the key's replicas.
-fn is_due(fate: Option<ScheduledExpiry<'_>>, seen: &Seen<'_, KeyState>) -> bool {
-    fate.is_some_and(|fate| seen.has_reached(fate.at_ms))
+fn is_due(expiry: Option<ScheduledExpiry<'_>>, seen: &Seen<'_, KeyState>) -> bool {
+    expiry.is_some_and(|expiry| seen.has_reached(expiry.at_ms))
 }
 
 /// Whether a removal is worth a proposal: it is due, and the version is not locked.
-fn is_removable(fate: Option<ScheduledExpiry<'_>>, lock: &Lock, now_ms: u64) -> bool {
-    fate.is_some_and(|fate| fate.at_ms <= now_ms) && lock.removal(now_ms).is_ok()
+fn is_removable(expiry: Option<ScheduledExpiry<'_>>, lock: &Lock, now_ms: u64) -> bool {
+    expiry.is_some_and(|expiry| expiry.at_ms <= now_ms) && lock.removal(now_ms).is_ok()
 }
 
 impl Expiry<'_> {
@@ -49,7 +49,7 @@ impl Expiry<'_> {
     }
 
     /// Notes what a rule has deleted. `selected`: the version or upload, as a query names it.
-    fn note(&self, action: &str, rule: Option<&str>, key: &ObjectKey, selected: &str) {
+    fn audit(&self, action: &str, rule: Option<&str>, key: &ObjectKey, selected: &str) {
         AuditEvent {
             by: &format!("lifecycle rule {}", rule.unwrap_or_default()),
             account: &self.bucket.owner,
@@ -62,8 +62,9 @@ impl Expiry<'_> {
 
     /// Removes the newest version of a key, if it is an object that has expired.
     pub async fn expire_object(&self, key: &ObjectKey) -> Result<Removed, OperationError> {
-        let has_expired =
-            |head: &ObjectHead, seen: &Seen<'_, KeyState>| is_due(self.fate_of(key, head), seen);
+        let has_expired = |head: &ObjectHead, seen: &Seen<'_, KeyState>| {
+            is_due(self.object_expiry(key, head), seen)
+        };
         let outcome = self
             .object(key)
             .commit_unconditional(None, KeyMutation::DeleteIf(&has_expired))
@@ -77,8 +78,10 @@ impl Expiry<'_> {
         else {
             return Ok(Removed::default());
         };
-        let rule = self.fate_of(key, &head).map(|fate| fate.rule.id.as_str());
-        self.note("ExpireObject", rule, key, "");
+        let rule = self
+            .object_expiry(key, &head)
+            .map(|expiry| expiry.rule.id.as_str());
+        self.audit("ExpireObject", rule, key, "");
         Ok(Removed {
             objects: 1,
             bytes: head.size,
@@ -87,7 +90,7 @@ impl Expiry<'_> {
     }
 
     /// When an object that is the newest version expires.
-    fn fate_of(&self, key: &ObjectKey, head: &ObjectHead) -> Option<ScheduledExpiry<'_>> {
+    fn object_expiry(&self, key: &ObjectKey, head: &ObjectHead) -> Option<ScheduledExpiry<'_>> {
         let tags = labels::tags(&head.extensions);
         let object = RuleTarget {
             key: key.as_str(),
@@ -118,8 +121,8 @@ impl Expiry<'_> {
         } = outcome
         {
             for upload in ended_between(&before, &state) {
-                let rule = expiration(upload).map(|fate| fate.rule.id.as_str());
-                self.note(
+                let rule = expiration(upload).map(|expiry| expiry.rule.id.as_str());
+                self.audit(
                     "ExpireUpload",
                     rule,
                     key,
@@ -150,15 +153,15 @@ mod tests {
             }),
             abort_days: None,
         };
-        let fate = Some(ScheduledExpiry {
+        let expiry = Some(ScheduledExpiry {
             at_ms: 10,
             rule: &rule,
         });
         let (mut lock, free) = (Lock::default(), Lock::default());
         lock.legal_hold = Some(true);
-        assert!(is_removable(fate, &free, 10));
-        assert!(!is_removable(fate, &free, 9));
+        assert!(is_removable(expiry, &free, 10));
+        assert!(!is_removable(expiry, &free, 9));
         assert!(!is_removable(None, &free, 10));
-        assert!(!is_removable(fate, &lock, 10));
+        assert!(!is_removable(expiry, &lock, 10));
     }
 }

@@ -205,10 +205,10 @@ impl ExpiryScan<'_> {
                 continue;
             };
             for upload in uploads {
-                let fate = self
+                let expiry = self
                     .lifecycle
                     .upload_expires(self.day, &key, upload.initiated_ms);
-                found.extend(self.tell(&parsed, ExpiryKind::Upload, 0, fate));
+                found.extend(self.tell(&parsed, ExpiryKind::Upload, 0, expiry));
             }
         }
         Ok((found, next))
@@ -230,7 +230,7 @@ impl ExpiryScan<'_> {
             }),
             _ => None,
         });
-        Ok((self.judge_all(candidates.collect()).await?, next))
+        Ok((self.evaluate_all(candidates.collect()).await?, next))
     }
 
     async fn versions(
@@ -307,7 +307,7 @@ impl ExpiryScan<'_> {
             within: Some((key, id, behind)),
             ..place.clone()
         });
-        Ok((self.judge_all(candidates).await?, next))
+        Ok((self.evaluate_all(candidates).await?, next))
     }
 
     /// A delete marker with older versions below it stays. `last_id` is the version of the last candidate.
@@ -333,12 +333,12 @@ impl ExpiryScan<'_> {
         Ok(())
     }
 
-    async fn judge_all(
+    async fn evaluate_all(
         &self,
         candidates: Vec<Candidate>,
     ) -> Result<Vec<ExpiryCandidate>, ReadError> {
         let found: Vec<Option<ExpiryCandidate>> = stream::iter(candidates)
-            .map(|candidate| async move { self.judge(&candidate).await }.boxed())
+            .map(|candidate| async move { self.evaluate(&candidate).await }.boxed())
             .buffered(READS_AT_ONCE)
             .try_collect()
             .await?;
@@ -346,7 +346,7 @@ impl ExpiryScan<'_> {
     }
 
     /// Reads the tags only if they affect the result.
-    async fn judge(&self, candidate: &Candidate) -> Result<Option<ExpiryCandidate>, ReadError> {
+    async fn evaluate(&self, candidate: &Candidate) -> Result<Option<ExpiryCandidate>, ReadError> {
         let perhaps = self.found(candidate, None);
         let is_marker = candidate.size.is_none();
         if perhaps.is_none() || is_marker || !self.lifecycle.asks_for_tags(candidate.key.as_str()) {
@@ -373,7 +373,7 @@ impl ExpiryScan<'_> {
             Some(size) => RuleTarget { key, size, tags },
             None => RuleTarget::marker(key),
         };
-        let (what, fate) = match (candidate.behind, candidate.size) {
+        let (what, expiry) = match (candidate.behind, candidate.size) {
             (Some(behind), _) => (
                 ExpiryKind::OlderVersion,
                 self.lifecycle.older_expires(self.day, subject, behind),
@@ -387,7 +387,7 @@ impl ExpiryScan<'_> {
                 self.lifecycle.lone_marker_expires(self.day, key, made_ms),
             ),
         };
-        self.tell(&candidate.key, what, candidate.size.unwrap_or(0), fate)
+        self.tell(&candidate.key, what, candidate.size.unwrap_or(0), expiry)
     }
 
     fn tell(
@@ -395,15 +395,15 @@ impl ExpiryScan<'_> {
         key: &ObjectKey,
         what: ExpiryKind,
         bytes: u64,
-        fate: Option<ScheduledExpiry<'_>>,
+        expiry: Option<ScheduledExpiry<'_>>,
     ) -> Option<ExpiryCandidate> {
-        let fate = fate.filter(|fate| fate.at_ms <= self.until_ms)?;
+        let expiry = expiry.filter(|expiry| expiry.at_ms <= self.until_ms)?;
         Some(ExpiryCandidate {
             key: key.clone(),
             what,
             bytes,
-            at_ms: fate.at_ms,
-            rule: fate.rule.id.clone(),
+            at_ms: expiry.at_ms,
+            rule: expiry.rule.id.clone(),
         })
     }
 }

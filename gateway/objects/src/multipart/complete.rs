@@ -3,8 +3,8 @@
 //! One proposal checks the condition, sets the object and ends the upload. So a crash cannot fall between two steps, only one of
 //! two completions wins, and a failed condition leaves the upload open. No data moves.
 
-use crate::multipart::assemble::AssembledObject;
-use crate::multipart::{ExpectedObject, assemble, find_ended, find_open};
+use crate::multipart::assemble::{AssembledObject, assemble};
+use crate::multipart::{ExpectedObject, find_ended, find_open};
 use crate::mutation::check_condition;
 use crate::quota::{UsageDelta, usage_delta};
 use crate::{KeyMutation, NewObject, ObjectHandle, PendingChunks, PutResult, WriteReceipt};

@@ -53,14 +53,10 @@ impl ObjectHandle<'_> {
                     kind == ChecksumType::Composite,
                 )
             }),
-            extensions: options
-                .labels
-                .iter()
-                .chain(options.annotations.iter())
-                .cloned()
-                .collect(),
+            extensions: [&options.labels[..], &options.annotations[..]]
+                .concat()
+                .into(),
         };
-
         if let Some(key) = self.coordinator().new_bare_key() {
             upload.set_key(key.stored());
         }

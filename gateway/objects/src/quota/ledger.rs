@@ -121,7 +121,7 @@ impl Ledger {
     }
 
     /// Releases the room that a write reserved.
-    pub(super) fn give_back(&mut self, growth: UsageDelta) {
+    pub(super) fn release(&mut self, growth: UsageDelta) {
         self.open += -growth;
     }
 
@@ -167,7 +167,7 @@ mod tests {
         let growth = UsageDelta::of_object(60);
         assert!(ledger.take(QUOTA, growth));
         assert!(!ledger.take(QUOTA, growth));
-        ledger.give_back(growth);
+        ledger.release(growth);
         assert!(ledger.take(QUOTA, growth));
     }
 

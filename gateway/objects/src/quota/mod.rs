@@ -25,24 +25,24 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 /// How long a count or an account's quota stays fresh.
-const GOOD_FOR: Duration = Duration::from_secs(5);
+const CACHE_TTL: Duration = Duration::from_secs(5);
 /// How fresh a count must be before a write is refused.
-const GOOD_FOR_REFUSALS: Duration = Duration::from_secs(1);
+const REFUSAL_CACHE_TTL: Duration = Duration::from_secs(1);
 /// How long a write waits for a lookup or a count: a quota that cannot be looked up must not block writes.
-const PATIENCE: Duration = Duration::from_secs(2);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// How many buckets and accounts are remembered.
-const REMEMBERED: usize = 10_000;
+const CACHE_ENTRIES_MAX: usize = 10_000;
 
 /// Who has a quota.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-enum Holder {
+enum QuotaScope {
     Bucket(BucketId),
     Account(String),
 }
 
 /// What is known about a holder.
 #[derive(Debug, Default)]
-struct Held {
+struct ScopeUsage {
     ledger: Mutex<Ledger>,
     /// Locked during a count.
     counting: tokio::sync::Mutex<()>,
@@ -52,14 +52,14 @@ struct Held {
 
 /// An account's quota as of its last lookup.
 #[derive(Clone, Copy, Debug)]
-struct Known {
+struct CachedQuota {
     quota: Quota,
     at: Instant,
 }
 
 /// All buckets.
 #[derive(Clone)]
-struct Listed {
+struct BucketListing {
     began: Instant,
     ended: Instant,
     buckets: Arc<Vec<Arc<Bucket>>>,
@@ -68,24 +68,24 @@ struct Listed {
 /// The quotas that a gateway enforces.
 pub struct Quotas {
     catalog: Catalog,
-    held: Mutex<HashMap<Holder, Arc<Held>>>,
-    accounts: Mutex<HashMap<String, Known>>,
-    listed: tokio::sync::Mutex<Option<Listed>>,
+    held: Mutex<HashMap<QuotaScope, Arc<ScopeUsage>>>,
+    accounts: Mutex<HashMap<String, CachedQuota>>,
+    listed: tokio::sync::Mutex<Option<BucketListing>>,
 }
 
 /// One quota that a write must respect.
 #[derive(Clone)]
-struct Limit {
+struct QuotaLimit {
     quota: Quota,
-    holder: Holder,
-    held: Arc<Held>,
+    holder: QuotaScope,
+    held: Arc<ScopeUsage>,
     bucket: BucketRef,
 }
 
 /// The room that one write reserves. Unless it is [kept](QuotaReservation::keep_if), it is released on drop.
 #[derive(Default)]
 pub struct QuotaReservation {
-    limits: Vec<Limit>,
+    limits: Vec<QuotaLimit>,
     taken: Mutex<UsageDelta>,
 }
 
@@ -104,16 +104,16 @@ impl Quotas {
         let mut limits = Vec::new();
         if self.catalog.supports(ExtensionTag::QUOTA) {
             let account = self.of_account(&bucket.owner).await;
-            let of_bucket = Holder::Bucket(bucket.reference.id);
-            let of_account = Holder::Account(bucket.owner.clone());
+            let of_bucket = QuotaScope::Bucket(bucket.reference.id);
+            let of_account = QuotaScope::Account(bucket.owner.clone());
             for (quota, holder) in [(bucket.quota, of_bucket), (account, of_account)] {
                 if !quota.is_none() {
                     let held = self.held(&holder);
-                    if matches!(holder, Holder::Account(_)) {
+                    if matches!(holder, QuotaScope::Account(_)) {
                         let written = (bucket.reference, Instant::now());
                         held.written_to.lock().insert(bucket.reference.id, written);
                     }
-                    limits.push(Limit {
+                    limits.push(QuotaLimit {
                         quota,
                         holder,
                         held,
@@ -135,11 +135,11 @@ impl Quotas {
     /// Like [`Quotas::reservation`], but first refreshes whatever may be stale. Used before refusing a write.
     pub async fn fresh_reservation(self: &Arc<Self>, bucket: &Bucket) -> QuotaReservation {
         // If the lookup gets no answer, the known quota stands.
-        drop(timeout(PATIENCE, self.look_up(&bucket.owner)).await);
+        drop(timeout(LOOKUP_TIMEOUT, self.look_up(&bucket.owner)).await);
         let room = self.reservation(bucket).await;
         for limit in &room.limits {
-            let counting = self.count(limit, GOOD_FOR_REFUSALS);
-            drop(timeout(PATIENCE, counting).await);
+            let counting = self.count(limit, REFUSAL_CACHE_TTL);
+            drop(timeout(LOOKUP_TIMEOUT, counting).await);
         }
         room
     }
@@ -150,16 +150,16 @@ impl Quotas {
         if held.is_empty() {
             return;
         }
-        let of_bucket = held.get(&Holder::Bucket(bucket.reference.id));
-        let of_account = held.get(&Holder::Account(bucket.owner.clone()));
+        let of_bucket = held.get(&QuotaScope::Bucket(bucket.reference.id));
+        let of_account = held.get(&QuotaScope::Account(bucket.owner.clone()));
         for held in of_bucket.into_iter().chain(of_account) {
             held.ledger.lock().record(change);
         }
     }
 
-    fn held(&self, holder: &Holder) -> Arc<Held> {
+    fn held(&self, holder: &QuotaScope) -> Arc<ScopeUsage> {
         let mut all = self.held.lock();
-        if all.len() >= REMEMBERED && !all.contains_key(holder) {
+        if all.len() >= CACHE_ENTRIES_MAX && !all.contains_key(holder) {
             // Evict only those with no writes in progress; the others would lose their reservations.
             all.retain(|_, held| Arc::strong_count(held) > 1);
         }
@@ -171,19 +171,19 @@ impl Quotas {
     async fn of_account(self: &Arc<Self>, account: &str) -> Quota {
         let known = self.accounts.lock().get(account).copied();
         match known {
-            Some(known) if known.at.elapsed() < GOOD_FOR => known.quota,
+            Some(known) if known.at.elapsed() < CACHE_TTL => known.quota,
             Some(known) => {
                 // Mark it fresh, so that the next writes do not start lookups too.
-                self.know(account, known.quota);
+                self.cache_quota(account, known.quota);
                 let (quotas, account) = (Arc::clone(self), account.to_owned());
                 tokio::spawn(async move { quotas.look_up(&account).await });
                 known.quota
             }
             None => {
-                let looked_up = timeout(PATIENCE, self.look_up(account)).await;
+                let looked_up = timeout(LOOKUP_TIMEOUT, self.look_up(account)).await;
                 let quota = looked_up.unwrap_or_default();
                 // Cache it even if nobody answered, so that the next writes do not wait too.
-                self.know(account, quota);
+                self.cache_quota(account, quota);
                 quota
             }
         }
@@ -192,7 +192,7 @@ impl Quotas {
     async fn look_up(&self, account: &str) -> Quota {
         match self.catalog.account_quota(account).await {
             Ok(quota) => {
-                self.know(account, quota);
+                self.cache_quota(account, quota);
                 quota
             }
             Err(error) => {
@@ -202,25 +202,29 @@ impl Quotas {
         }
     }
 
-    fn know(&self, account: &str, quota: Quota) {
+    fn cache_quota(&self, account: &str, quota: Quota) {
         let mut accounts = self.accounts.lock();
-        if accounts.len() >= REMEMBERED {
+        if accounts.len() >= CACHE_ENTRIES_MAX {
             accounts.clear();
         }
         let at = Instant::now();
-        accounts.insert(account.to_owned(), Known { quota, at });
+        accounts.insert(account.to_owned(), CachedQuota { quota, at });
     }
 
     /// The total usage of an account's buckets. All accounts share one cached list of buckets. `None`: it is not known yet.
-    async fn of_buckets(&self, account: &str, held: &Held) -> Result<Option<Usage>, CatalogError> {
+    async fn account_usage(
+        &self,
+        account: &str,
+        held: &ScopeUsage,
+    ) -> Result<Option<Usage>, CatalogError> {
         let mut listed = self.listed.lock().await;
-        let Listed { began, buckets, .. } = match &*listed {
-            Some(known) if known.ended.elapsed() < GOOD_FOR => known.clone(),
+        let BucketListing { began, buckets, .. } = match &*listed {
+            Some(known) if known.ended.elapsed() < CACHE_TTL => known.clone(),
             _ => {
                 let began = Instant::now();
                 let buckets = Arc::new(self.catalog.list_buckets().await?);
                 listed
-                    .insert(Listed {
+                    .insert(BucketListing {
                         began,
                         ended: Instant::now(),
                         buckets,
@@ -238,27 +242,27 @@ impl Quotas {
     }
 
     /// Has the nodes count if that is due. Waits for the result only if there is no recent count.
-    async fn refresh(self: &Arc<Self>, limit: &Limit) {
+    async fn refresh(self: &Arc<Self>, limit: &QuotaLimit) {
         let (is_known, is_due) = {
             let (ledger, now) = (limit.held.ledger.lock(), Instant::now());
-            let is_known = ledger.is_counted() && !ledger.is_older_than(2 * GOOD_FOR, now);
+            let is_known = ledger.is_counted() && !ledger.is_older_than(2 * CACHE_TTL, now);
             // Writes that arrive during the first count wait for it too.
-            let is_first = !ledger.is_counted() && !ledger.is_older_than(PATIENCE, now);
-            (is_known, is_first || ledger.is_older_than(GOOD_FOR, now))
+            let is_first = !ledger.is_counted() && !ledger.is_older_than(LOOKUP_TIMEOUT, now);
+            (is_known, is_first || ledger.is_older_than(CACHE_TTL, now))
         };
         if !is_due {
             return;
         }
         let (quotas, limit) = (Arc::clone(self), limit.clone());
-        let counting = tokio::spawn(async move { quotas.count(&limit, GOOD_FOR).await });
+        let counting = tokio::spawn(async move { quotas.count(&limit, CACHE_TTL).await });
         if !is_known {
             // After the timeout, the count continues in the background.
-            drop(timeout(PATIENCE, counting).await);
+            drop(timeout(LOOKUP_TIMEOUT, counting).await);
         }
     }
 
     /// Counts again, unless a count began within `good_for`, possibly while this one waited for its turn.
-    async fn count(&self, limit: &Limit, good_for: Duration) {
+    async fn count(&self, limit: &QuotaLimit, good_for: Duration) {
         let asked = Instant::now();
         let _turn = limit.held.counting.lock().await;
         {
@@ -271,11 +275,11 @@ impl Quotas {
             ledger.begin(now);
         }
         let counted = match &limit.holder {
-            Holder::Bucket(_) => {
+            QuotaScope::Bucket(_) => {
                 let usage = self.catalog.coordinator().usage(&[limit.bucket]).await;
                 usage.into_iter().next().flatten()
             }
-            Holder::Account(account) => match self.of_buckets(account, &limit.held).await {
+            QuotaScope::Account(account) => match self.account_usage(account, &limit.held).await {
                 Ok(usage) => usage,
                 Err(error) => {
                     tracing::warn!(account, %error, "cannot look up the buckets of an account with a quota; trying again");
@@ -287,7 +291,7 @@ impl Quotas {
     }
 }
 
-impl Held {
+impl ScopeUsage {
     /// The buckets that a listing begun at this time may have missed. Forgets the others.
     fn written_since(&self, listed_at: Instant) -> Vec<BucketRef> {
         let mut written_to = self.written_to.lock();
@@ -325,11 +329,11 @@ impl QuotaReservation {
     /// # Errors
     /// `QuotaExceeded`.
     pub fn reserve(&self, growth: UsageDelta) -> Result<(), S3Error> {
-        self.give_back();
+        self.release();
         for (at, limit) in self.limits.iter().enumerate() {
             if !limit.held.ledger.lock().take(limit.quota, growth) {
                 for taken in &self.limits[..at] {
-                    taken.held.ledger.lock().give_back(growth);
+                    taken.held.ledger.lock().release(growth);
                 }
                 return Err(limit.refuse());
             }
@@ -349,35 +353,35 @@ impl QuotaReservation {
             return;
         }
         let taken = *self.taken.lock();
-        self.give_back();
+        self.release();
         for limit in &self.limits {
             limit.held.ledger.lock().record(taken);
         }
     }
 
-    fn give_back(&self) {
+    fn release(&self) {
         let taken = std::mem::take(&mut *self.taken.lock());
         for limit in &self.limits {
-            limit.held.ledger.lock().give_back(taken);
+            limit.held.ledger.lock().release(taken);
         }
     }
 }
 
 impl Drop for QuotaReservation {
     fn drop(&mut self) {
-        self.give_back();
+        self.release();
     }
 }
 
-impl Limit {
+impl QuotaLimit {
     fn fits(&self, growth: UsageDelta) -> bool {
         self.held.ledger.lock().fits(self.quota, growth)
     }
 
     fn refuse(&self) -> S3Error {
         let whose = match self.holder {
-            Holder::Bucket(_) => "bucket",
-            Holder::Account(_) => "account",
+            QuotaScope::Bucket(_) => "bucket",
+            QuotaScope::Account(_) => "account",
         };
         metrics::quota_exceeded(whose);
         S3Error::with_message(
@@ -433,7 +437,7 @@ mod tests {
                 .await
                 .unwrap();
             let bucket = catalog.bucket(&name).await.unwrap().unwrap();
-            tokio::time::advance(GOOD_FOR_REFUSALS).await;
+            tokio::time::advance(REFUSAL_CACHE_TTL).await;
             assert_eq!(
                 quotas
                     .fresh_reservation(&bucket)

@@ -20,7 +20,7 @@ use ringfort_wire::message::After;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use tokio::time::Instant;
-use version::{Checker, Outcome, Target};
+use version::{CheckOutcome, VersionChecker, VersionToCheck};
 
 /// Versions up to this size are checked several at a time.
 const SMALL_BYTES: u64 = 1 << 20;
@@ -44,7 +44,7 @@ struct Cursor {
     /// The listing continues after this version.
     after: Option<(ObjectKey, Ballot)>,
     /// A version whose remaining chunks come first.
-    unfinished: Option<Target>,
+    unfinished: Option<VersionToCheck>,
 }
 
 impl Cursor {
@@ -141,7 +141,7 @@ impl Scan {
         let name =
             BucketName::parse(&self.cursor.bucket).map_err(|_| CatalogError::NoSuchBucket)?;
         let bucket = catalog.bucket_fresh(&name).await?;
-        let checker = Checker {
+        let checker = VersionChecker {
             coordinator: catalog.coordinator(),
             bucket: bucket.ok_or(CatalogError::NoSuchBucket)?.reference,
             is_quick,
@@ -154,7 +154,7 @@ impl Scan {
         has_more.map_err(CatalogError::Read)
     }
 
-    async fn list_and_check(&mut self, checker: &Checker<'_>) -> Result<bool, ReadError> {
+    async fn list_and_check(&mut self, checker: &VersionChecker<'_>) -> Result<bool, ReadError> {
         let query = VersionQuery {
             prefix: String::new(),
             after: match self.cursor.after.clone() {
@@ -183,17 +183,21 @@ impl Scan {
     }
 
     /// Checks the versions at once, and moves the cursor up to the first one that is unfinished.
-    async fn check(&mut self, checker: &Checker<'_>, batch: &[Target]) -> Result<(), ReadError> {
+    async fn check(
+        &mut self,
+        checker: &VersionChecker<'_>,
+        batch: &[VersionToCheck],
+    ) -> Result<(), ReadError> {
         let checks: Vec<_> = batch.iter().map(|target| checker.check(target)).collect();
         let outcomes = join_all(checks).await;
         for (target, outcome) in batch.iter().zip(outcomes) {
             let mut unfinished = None;
             match outcome {
-                Ok(Outcome::Gone) => {}
-                Ok(Outcome::Read { bytes, next_chunk }) => {
+                Ok(CheckOutcome::Gone) => {}
+                Ok(CheckOutcome::Read { bytes, next_chunk }) => {
                     self.report.bytes_read += bytes;
                     self.report.versions += u64::from(next_chunk.is_none());
-                    unfinished = next_chunk.map(|first_chunk| Target {
+                    unfinished = next_chunk.map(|first_chunk| VersionToCheck {
                         first_chunk,
                         ..target.clone()
                     });
@@ -220,8 +224,8 @@ impl Scan {
 }
 
 /// The listed objects in their order: each large one alone, small ones together.
-fn batches(entries: Vec<ListedVersion>) -> Result<Vec<Vec<Target>>, ReadError> {
-    let (mut batches, mut was_small) = (Vec::<Vec<Target>>::new(), false);
+fn batches(entries: Vec<ListedVersion>) -> Result<Vec<Vec<VersionToCheck>>, ReadError> {
+    let (mut batches, mut was_small) = (Vec::<Vec<VersionToCheck>>::new(), false);
     for entry in entries {
         let ListedVersion::Version {
             key,
@@ -232,7 +236,7 @@ fn batches(entries: Vec<ListedVersion>) -> Result<Vec<Vec<Target>>, ReadError> {
         else {
             continue;
         };
-        let target = Target {
+        let target = VersionToCheck {
             key: parse_key(&key)?,
             version,
             first_chunk: 0,

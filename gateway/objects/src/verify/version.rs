@@ -14,14 +14,14 @@ const CHUNKS_AT_ONCE: usize = 4;
 
 /// A version to check.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Target {
+pub(super) struct VersionToCheck {
     pub(super) key: ObjectKey,
     pub(super) version: Version,
     /// Earlier pages have read the chunks before this one.
     pub(super) first_chunk: usize,
 }
 
-pub(super) enum Outcome {
+pub(super) enum CheckOutcome {
     /// It was deleted or overwritten after it was listed.
     Gone,
     /// So many bytes were read. `next_chunk` is set if more is left.
@@ -33,13 +33,13 @@ pub(super) enum Outcome {
 
 /// Where a version is stored.
 #[derive(PartialEq)]
-struct Stored {
+struct VersionLocation {
     row: RowKey,
     body: BodyPlace,
     size: u64,
 }
 
-pub(super) struct Checker<'a> {
+pub(super) struct VersionChecker<'a> {
     pub(super) coordinator: &'a Coordinator,
     pub(super) bucket: BucketRef,
     /// Whether to read only the last byte of each chunk.
@@ -49,15 +49,15 @@ pub(super) struct Checker<'a> {
 }
 
 /// The version has moved between its key and its row, so the next page starts it over.
-const MOVED: Outcome = Outcome::Read {
+const MOVED: CheckOutcome = CheckOutcome::Read {
     bytes: 0,
     next_chunk: Some(0),
 };
 
-impl Checker<'_> {
-    pub(super) async fn check(&self, target: &Target) -> Result<Outcome, ReadError> {
+impl VersionChecker<'_> {
+    pub(super) async fn check(&self, target: &VersionToCheck) -> Result<CheckOutcome, ReadError> {
         let Some(stored) = self.locate(target).await? else {
-            return Ok(Outcome::Gone);
+            return Ok(CheckOutcome::Gone);
         };
         let read = if stored.body.is_inline() {
             self.read_inline(target, &stored).await
@@ -68,13 +68,13 @@ impl Checker<'_> {
             return read;
         };
         match self.locate(target).await? {
-            None => Ok(Outcome::Gone),
+            None => Ok(CheckOutcome::Gone),
             Some(now) if now == stored => Err(error),
             Some(_) => Ok(MOVED),
         }
     }
 
-    async fn locate(&self, target: &Target) -> Result<Option<Stored>, ReadError> {
+    async fn locate(&self, target: &VersionToCheck) -> Result<Option<VersionLocation>, ReadError> {
         let id = target.version.id;
         let mut row = RowKey::object(self.bucket.id, target.key.clone());
         let mut state = self.read_state(&row, false).await?;
@@ -84,7 +84,7 @@ impl Checker<'_> {
             state = state.resolve_row(id, Some(older)).unwrap_or_default();
         }
         let is_there = holds(&state, target);
-        Ok(state.head.filter(|_| is_there).map(|head| Stored {
+        Ok(state.head.filter(|_| is_there).map(|head| VersionLocation {
             row,
             size: head.size,
             body: head.body,
@@ -98,18 +98,26 @@ impl Checker<'_> {
         Ok(read.await?.state.unwrap_or_default())
     }
 
-    async fn read_inline(&self, target: &Target, stored: &Stored) -> Result<Outcome, ReadError> {
+    async fn read_inline(
+        &self,
+        target: &VersionToCheck,
+        stored: &VersionLocation,
+    ) -> Result<CheckOutcome, ReadError> {
         // An inline body is in the same record as its state, so it cannot be missing.
         if !self.is_quick && !holds(&self.read_state(&stored.row, true).await?, target) {
             return Ok(MOVED);
         }
-        Ok(Outcome::Read {
+        Ok(CheckOutcome::Read {
             bytes: if self.is_quick { 0 } else { stored.size },
             next_chunk: None,
         })
     }
 
-    async fn read_chunks(&self, target: &Target, stored: &Stored) -> Result<Outcome, ReadError> {
+    async fn read_chunks(
+        &self,
+        target: &VersionToCheck,
+        stored: &VersionLocation,
+    ) -> Result<CheckOutcome, ReadError> {
         let chunks = self
             .coordinator
             .data_chunks(&stored.body, stored.size)
@@ -130,7 +138,7 @@ impl Checker<'_> {
                 break;
             }
         }
-        Ok(Outcome::Read {
+        Ok(CheckOutcome::Read {
             bytes,
             next_chunk: (next < chunks.len()).then_some(next),
         })
@@ -149,7 +157,7 @@ impl Checker<'_> {
     }
 }
 
-fn holds(state: &KeyState, target: &Target) -> bool {
+fn holds(state: &KeyState, target: &VersionToCheck) -> bool {
     let newest = state.versions().newest;
     newest.is_some_and(|newest| newest.id == target.version.id)
 }

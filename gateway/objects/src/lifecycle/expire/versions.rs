@@ -26,7 +26,7 @@ const VERSIONS_PER_PAGE: usize = 1_000;
 
 /// A version as it was listed.
 #[derive(Clone, Copy)]
-struct Listed {
+struct ScannedVersion {
     version: Version,
     /// `None` for a delete marker.
     size: Option<u64>,
@@ -36,16 +36,16 @@ struct Listed {
 
 /// A position in the walk from a key's newest version to its oldest.
 #[derive(Clone)]
-struct Position {
-    newest: Listed,
+struct ScanPosition {
+    newest: ScannedVersion,
     behind: NoncurrentPosition,
     /// The nearest noncurrent versions above that stay: as many as any rule counts, and at least one.
     kept: VecDeque<Ballot>,
     kept_max: usize,
 }
 
-impl Position {
-    fn pass(&mut self, listed: &Listed, stays: bool) {
+impl ScanPosition {
+    fn pass(&mut self, listed: &ScannedVersion, stays: bool) {
         self.behind = self.behind.next(listed.since_ms, stays);
         if stays {
             self.kept.push_front(listed.version.id);
@@ -69,10 +69,10 @@ impl Position {
 }
 
 /// What a proposal did with the first versions of a batch.
-struct Progress<'a> {
+struct BatchProgress<'a> {
     examined: usize,
-    position: Position,
-    expired: Vec<(Listed, ScheduledExpiry<'a>)>,
+    position: ScanPosition,
+    expired: Vec<(ScannedVersion, ScheduledExpiry<'a>)>,
 }
 
 impl Expiry<'_> {
@@ -120,7 +120,7 @@ impl Expiry<'_> {
         Ok(true)
     }
 
-    fn start(&self, state: &KeyState, version: Version) -> Position {
+    fn start(&self, state: &KeyState, version: Version) -> ScanPosition {
         let since_ms = state
             .predecessor()
             .map_or(version.made_ms, |it| it.replaced_ms);
@@ -130,8 +130,8 @@ impl Expiry<'_> {
             .rules
             .iter()
             .filter_map(|rule| rule.older?.newer);
-        Position {
-            newest: Listed {
+        ScanPosition {
+            newest: ScannedVersion {
                 version,
                 size,
                 since_ms,
@@ -142,7 +142,11 @@ impl Expiry<'_> {
         }
     }
 
-    async fn page_below(&self, key: &ObjectKey, id: Ballot) -> Result<Vec<Listed>, OperationError> {
+    async fn page_below(
+        &self,
+        key: &ObjectKey,
+        id: Ballot,
+    ) -> Result<Vec<ScannedVersion>, OperationError> {
         let (coordinator, reference) = (self.objects.coordinator(), self.bucket.reference);
         let found = coordinator.older_versions(reference, key, id, VERSIONS_PER_PAGE);
         let mut page = Vec::new();
@@ -151,7 +155,7 @@ impl Expiry<'_> {
                 .noncurrent_since_ms(reference, key, version)
                 .await?;
             let size = object.map(|(summary, _)| summary.size);
-            page.push(Listed {
+            page.push(ScannedVersion {
                 version,
                 size,
                 since_ms,
@@ -164,8 +168,8 @@ impl Expiry<'_> {
     async fn expire_page(
         &self,
         key: &ObjectKey,
-        mut page: &[Listed],
-        position: &mut Position,
+        mut page: &[ScannedVersion],
+        position: &mut ScanPosition,
         removed: &mut Removed,
     ) -> Result<bool, OperationError> {
         let object = self.object(key);
@@ -179,8 +183,8 @@ impl Expiry<'_> {
                 });
                 match edited.await {
                     Ok(Edited::Done(Some(progress))) => {
-                        for (listed, fate) in progress.expired {
-                            self.note_version(key, listed.version, fate);
+                        for (listed, expiry) in progress.expired {
+                            self.audit_version(key, listed.version, expiry);
                             removed.older_versions += 1;
                             removed.bytes += listed.size.unwrap_or(0);
                         }
@@ -208,12 +212,12 @@ impl Expiry<'_> {
     async fn is_candidate(
         &self,
         key: &ObjectKey,
-        listed: &Listed,
+        listed: &ScannedVersion,
         behind: NoncurrentPosition,
     ) -> Result<bool, OperationError> {
         let now_ms = self.now_ms();
-        let fate = self.fate_of_older(key, listed, None, behind);
-        if fate.is_none_or(|fate| fate.at_ms > now_ms) {
+        let expiry = self.noncurrent_expiry(key, listed, None, behind);
+        if expiry.is_none_or(|expiry| expiry.at_ms > now_ms) {
             return Ok(false);
         }
         let found =
@@ -225,8 +229,8 @@ impl Expiry<'_> {
             .and_then(|state| state.head)
             .is_none_or(|head| {
                 let tags = labels::tags(&head.extensions);
-                let fate = self.fate_of_older(key, listed, Some(&tags), behind);
-                is_removable(fate, &lock(&head.extensions), now_ms)
+                let expiry = self.noncurrent_expiry(key, listed, Some(&tags), behind);
+                is_removable(expiry, &lock(&head.extensions), now_ms)
             }))
     }
 
@@ -235,9 +239,9 @@ impl Expiry<'_> {
         &self,
         edit: &mut VersionEdit<'_>,
         key: &ObjectKey,
-        batch: &[Listed],
-        mut position: Position,
-    ) -> Result<Option<Progress<'_>>, Missing> {
+        batch: &[ScannedVersion],
+        mut position: ScanPosition,
+    ) -> Result<Option<BatchProgress<'_>>, Missing> {
         let batch = &batch[..batch.len().min(edit.removals_max())];
         let ids = batch
             .iter()
@@ -254,12 +258,16 @@ impl Expiry<'_> {
                 continue;
             };
             let tags = found.head.map(|head| labels::tags(&head.extensions));
-            let fate = self.fate_of_older(key, listed, tags.as_ref(), position.behind);
-            let is_removed = is_due(fate, edit.seen()) && edit.remove(listed.version.id)?.is_ok();
-            expired.extend(fate.filter(|_| is_removed).map(|fate| (*listed, fate)));
+            let expiry = self.noncurrent_expiry(key, listed, tags.as_ref(), position.behind);
+            let is_removed = is_due(expiry, edit.seen()) && edit.remove(listed.version.id)?.is_ok();
+            expired.extend(
+                expiry
+                    .filter(|_| is_removed)
+                    .map(|expiry| (*listed, expiry)),
+            );
             position.pass(listed, !is_removed);
         }
-        Ok(Some(Progress {
+        Ok(Some(BatchProgress {
             examined: batch.len(),
             position,
             expired,
@@ -267,10 +275,10 @@ impl Expiry<'_> {
     }
 
     /// When an older version expires. Without `tags`, the earliest time that any tags would give.
-    fn fate_of_older(
+    fn noncurrent_expiry(
         &self,
         key: &ObjectKey,
-        listed: &Listed,
+        listed: &ScannedVersion,
         tags: Option<&Tags>,
         behind: NoncurrentPosition,
     ) -> Option<ScheduledExpiry<'_>> {
@@ -288,29 +296,29 @@ impl Expiry<'_> {
         key: &ObjectKey,
         marker: Version,
     ) -> Result<bool, OperationError> {
-        let fate = self
+        let expiry = self
             .lifecycle
             .lone_marker_expires(self.day, key.as_str(), marker.made_ms);
-        let Some(fate) = fate.filter(|fate| fate.at_ms <= self.now_ms()) else {
+        let Some(expiry) = expiry.filter(|expiry| expiry.at_ms <= self.now_ms()) else {
             return Ok(false);
         };
         let (object, operation) = (self.object(key), self.objects.coordinator().operation(None));
         let edited = object.commit_edit(operation, &WriteCondition::None, |edit| {
-            Ok(is_due(Some(fate), edit.seen())
+            Ok(is_due(Some(expiry), edit.seen())
                 && edit.is_newest(marker.id)
                 && edit.second_newest()?.is_none()
                 && edit.remove(marker.id)?.is_ok())
         });
         let is_removed = edited.await? == Edited::Done(true);
         if is_removed {
-            self.note_version(key, marker, fate);
+            self.audit_version(key, marker, expiry);
         }
         Ok(is_removed)
     }
 
-    fn note_version(&self, key: &ObjectKey, version: Version, fate: ScheduledExpiry<'_>) {
+    fn audit_version(&self, key: &ObjectKey, version: Version, expiry: ScheduledExpiry<'_>) {
         let version = format!("?versionId={}", VersionId::of(version).as_str());
-        self.note("ExpireVersion", Some(&fate.rule.id), key, &version);
+        self.audit("ExpireVersion", Some(&expiry.rule.id), key, &version);
     }
 }
 

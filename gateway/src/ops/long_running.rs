@@ -8,9 +8,10 @@
 //! The work runs in its own task. An SDK's retry with the same invocation id waits for that same work. Without an id, the work
 //! stops when its client disconnects, because a retry would start it over.
 
-use super::{RequestContext, act_on, client_error};
+use super::{RequestContext, client_error, run_in_bucket};
 use crate::exchange::{
-    JUDGED_WITHIN, KeepAliveBody, MOMENT, Made, Response, ResponseBody, Waiting, caught, xml,
+    BufferedResponse, CHECKING_WAIT, KeepAliveBody, RESULT_WAIT, Response, ResponseBody,
+    TaskWaiter, catch_panic, xml,
 };
 use bytes::Bytes;
 use http::HeaderValue;
@@ -24,11 +25,11 @@ use tokio::time::Instant;
 
 /// Whether the operation is answered this way.
 pub(super) fn is_long_running(operation: Operation) -> bool {
-    has_errors_inside(operation) || operation == Operation::DeleteObjects
+    embeds_errors(operation) || operation == Operation::DeleteObjects
 }
 
 /// Whether SDKs look for an error inside a 200. If they do not, an error aborts the answer.
-fn has_errors_inside(operation: Operation) -> bool {
+fn embeds_errors(operation: Operation) -> bool {
     matches!(
         operation,
         Operation::CopyObject | Operation::UploadPartCopy | Operation::CompleteMultipartUpload
@@ -36,50 +37,56 @@ fn has_errors_inside(operation: Operation) -> bool {
 }
 
 /// How long the answer is held back. A new version's id is the ballot of the final write, so an early answer lacks that header.
-fn held_back(operation: Operation, versioning: Versioning) -> Duration {
+fn response_delay(operation: Operation, versioning: Versioning) -> Duration {
     match (operation, versioning) {
         (Operation::CopyObject | Operation::CompleteMultipartUpload, Versioning::Enabled) => {
-            JUDGED_WITHIN
+            CHECKING_WAIT
         }
-        _ => MOMENT,
+        _ => RESULT_WAIT,
     }
 }
 
 /// Does what the request asks, and answers in time.
-pub(super) async fn answer(
-    call: &Arc<RequestContext>,
+pub(super) async fn run(
+    request: &Arc<RequestContext>,
     bucket: Arc<Bucket>,
     document: Bytes,
 ) -> Result<Response, S3Error> {
     let began = Instant::now();
-    let invocation = call.request_digest(&bucket, &document);
-    let limit = held_back(call.routed.operation, bucket.versioning);
-    let own = Arc::clone(call);
+    let invocation = request.request_digest(&bucket, &document);
+    let limit = response_delay(request.routed.operation, bucket.versioning);
+    let own = Arc::clone(request);
     let run = async move {
-        caught(&own.request_id, async {
-            let done = act_on(&own, bucket, &document).await;
+        catch_panic(&own.request_id, async {
+            let done = run_in_bucket(&own, bucket, &document).await;
             done.map_err(|failure| client_error(&own, &failure))
-                .and_then(Made::of)
+                .and_then(BufferedResponse::of)
         })
         .await
     };
-    let mut waiting = call.gateway.works().enter(invocation, &call.work, run);
+    let mut waiting = request
+        .gateway
+        .tasks()
+        .enter(invocation, &request.work, run);
     match waiting.within(began, limit).await {
-        Some(outcome) => outcome.map(Made::into_answer),
+        Some(outcome) => outcome.map(BufferedResponse::into_response),
         None => {
-            let has_errors_inside = has_errors_inside(call.routed.operation);
-            let (path, request_id) = (call.parts.uri.path().to_owned(), call.request_id.clone());
-            let host_id = call.gateway.host_id().to_owned();
-            Ok(answer_meanwhile(waiting, move |error| {
-                has_errors_inside.then(|| error.to_xml(&path, &request_id, &host_id))
+            let embeds_errors = embeds_errors(request.routed.operation);
+            let (path, request_id) = (
+                request.parts.uri.path().to_owned(),
+                request.request_id.clone(),
+            );
+            let host_id = request.gateway.host_id().to_owned();
+            Ok(keep_alive_response(waiting, move |error| {
+                embeds_errors.then(|| error.to_xml(&path, &request_id, &host_id))
             }))
         }
     }
 }
 
 /// Status 200 now, and the document when it is ready. `inside`: renders an error as a document, if clients look for one.
-fn answer_meanwhile(
-    waiting: Waiting,
+fn keep_alive_response(
+    waiting: TaskWaiter,
     inside: impl FnOnce(S3Error) -> Option<String> + Send + 'static,
 ) -> Response {
     let watched = waiting.watch();
@@ -90,72 +97,78 @@ fn answer_meanwhile(
         }
     };
     let error = async move { watched.await.err().map(|error| error.code) };
-    let mut answer = xml(String::new());
-    *answer.body_mut() = ResponseBody::Lasting(KeepAliveBody::new(document, error));
+    let mut response = xml(String::new());
+    *response.body_mut() = ResponseBody::Lasting(KeepAliveBody::new(document, error));
     // nginx buffers small answers until they are complete, and strips this header.
-    answer
+    response
         .headers_mut()
         .insert("x-accel-buffering", HeaderValue::from_static("no"));
-    answer
+    response
 }
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
-    use crate::exchange::{Work, WorkRegistry};
+    use crate::exchange::{RequestTask, TaskRegistry};
     use ringfort_catalog::failure::OperationError;
     use ringfort_s3::error::ErrorCode;
 
     #[test]
     fn only_an_answer_with_a_new_version_id_is_held_back_longer() {
         for operation in [Operation::CopyObject, Operation::CompleteMultipartUpload] {
-            assert_eq!(held_back(operation, Versioning::Enabled), JUDGED_WITHIN);
-            assert_eq!(held_back(operation, Versioning::Suspended), MOMENT);
+            assert_eq!(
+                response_delay(operation, Versioning::Enabled),
+                CHECKING_WAIT
+            );
+            assert_eq!(
+                response_delay(operation, Versioning::Suspended),
+                RESULT_WAIT
+            );
         }
         assert_eq!(
-            held_back(Operation::UploadPartCopy, Versioning::Enabled),
-            MOMENT
+            response_delay(Operation::UploadPartCopy, Versioning::Enabled),
+            RESULT_WAIT
         );
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_client_without_an_invocation_id_keeps_its_copy_alive() {
-        let (works, own): (Arc<WorkRegistry>, Arc<Work>) = (Arc::default(), Arc::default());
+        let (tasks, own): (Arc<TaskRegistry>, Arc<RequestTask>) = (Arc::default(), Arc::default());
         let work = Arc::clone(&own);
         let copying = async move {
             let slow = async {
                 tokio::time::sleep(Duration::from_secs(60)).await;
                 Ok(())
             };
-            let copied = work.while_wanted(slow).await;
+            let copied = work.run_while_awaited(slow).await;
             copied.map_err(|_| S3Error::new(ErrorCode::RequestTimeout))?;
-            Made::of(xml("copy".to_owned()))
+            BufferedResponse::of(xml("copy".to_owned()))
         };
-        let mut answer = answer_meanwhile(works.enter(None, &own, copying), |_| None);
-        let ResponseBody::Lasting(lasting) = answer.body_mut() else {
+        let mut response = keep_alive_response(tasks.enter(None, &own, copying), |_| None);
+        let ResponseBody::Lasting(long_running) = response.body_mut() else {
             panic!("the work is not done");
         };
-        assert_eq!(lasting.take_outcome().unwrap().await, None);
+        assert_eq!(long_running.take_outcome().unwrap().await, None);
     }
 
     #[tokio::test(start_paused = true)]
     async fn whoever_notes_the_outcome_does_not_keep_the_work_alive() {
-        let (works, own): (Arc<WorkRegistry>, Arc<Work>) = (Arc::default(), Arc::default());
+        let (tasks, own): (Arc<TaskRegistry>, Arc<RequestTask>) = (Arc::default(), Arc::default());
         let work = Arc::clone(&own);
         let copying = async move {
             let copied = work
-                .while_wanted(std::future::pending::<Result<(), OperationError>>())
+                .run_while_awaited(std::future::pending::<Result<(), OperationError>>())
                 .await;
             copied.map_err(|_| S3Error::new(ErrorCode::RequestTimeout))?;
-            Made::of(xml("copy".to_owned()))
+            BufferedResponse::of(xml("copy".to_owned()))
         };
-        let mut answer = answer_meanwhile(works.enter(None, &own, copying), |_| None);
-        let ResponseBody::Lasting(lasting) = answer.body_mut() else {
+        let mut response = keep_alive_response(tasks.enter(None, &own, copying), |_| None);
+        let ResponseBody::Lasting(long_running) = response.body_mut() else {
             panic!("the work is not done");
         };
-        let noted = lasting.take_outcome().unwrap();
-        drop(answer);
+        let noted = long_running.take_outcome().unwrap();
+        drop(response);
         assert_eq!(noted.await, Some(ErrorCode::RequestTimeout));
     }
 }

@@ -1,6 +1,6 @@
 //! The answer that an operation returns for an S3 request.
 
-use super::lasting::KeepAliveBody;
+use super::keep_alive::KeepAliveBody;
 use bytes::Bytes;
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderValue};
@@ -49,16 +49,16 @@ impl ResponseBody {
 
 /// An answer without a body.
 pub(crate) fn empty(status: StatusCode) -> Response {
-    let mut answer = Response::new(ResponseBody::Empty);
-    *answer.status_mut() = status;
-    answer
+    let mut response = Response::new(ResponseBody::Empty);
+    *response.status_mut() = status;
+    response
 }
 
 /// A document as an answer.
 pub(crate) fn xml(document: String) -> Response {
-    let mut answer = Response::new(ResponseBody::Full(document.into()));
-    answer
+    let mut response = Response::new(ResponseBody::Full(document.into()));
+    response
         .headers_mut()
         .insert(CONTENT_TYPE, HeaderValue::from_static("application/xml"));
-    answer
+    response
 }

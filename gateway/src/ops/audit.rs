@@ -15,12 +15,12 @@ use ringfort_types::locks::{BucketLock, RetentionPeriod, lock};
 
 impl RequestContext {
     /// Notes that the request has changed a bucket.
-    pub(super) fn note_change(&self, bucket: &Bucket, value: &str) {
+    pub(super) fn audit_change(&self, bucket: &Bucket, value: &str) {
         self.note(bucket.name.as_str(), value);
     }
 
     /// Notes that the request has changed a version of an object.
-    pub(super) fn note_change_of(
+    pub(super) fn audit_version_change(
         &self,
         bucket: &Bucket,
         key: &ObjectKey,
@@ -38,17 +38,22 @@ impl RequestContext {
             && let (Some(version), Some(head)) = (&deleted.version, &deleted.head)
             && lock(&head.extensions).removal(self.now_ms()).is_err()
         {
-            self.note_change_of(
+            self.audit_version_change(
                 object.bucket,
                 object.key,
                 version,
-                &retention_in_words(None, true),
+                &retention_text(None, true),
             );
         }
     }
 
     /// Notes the outcome of one entry of DeleteObjects.
-    pub(super) fn note_entry(&self, bucket: &Bucket, entry: &DeleteEntry, error: Option<&S3Error>) {
+    pub(super) fn audit_delete_entry(
+        &self,
+        bucket: &Bucket,
+        entry: &DeleteEntry,
+        error: Option<&S3Error>,
+    ) {
         tracing::info!(
             target: "ringfort::audit",
             request_id = self.request_id.as_str(),
@@ -76,7 +81,7 @@ impl RequestContext {
 }
 
 /// A retention in one line, and whether its change may have ended governance early.
-pub(super) fn retention_in_words(retention: Option<&Retention>, is_bypass: bool) -> String {
+pub(super) fn retention_text(retention: Option<&Retention>, is_bypass: bool) -> String {
     let mut words = match retention {
         None => "none".to_owned(),
         Some(it) => format!("{} until {}", mode_name(it.mode), iso8601(it.until_ms)),
@@ -88,7 +93,7 @@ pub(super) fn retention_in_words(retention: Option<&Retention>, is_bypass: bool)
 }
 
 /// A bucket's object lock in one line.
-pub(super) fn lock_in_words(lock: &BucketLock) -> String {
+pub(super) fn lock_text(lock: &BucketLock) -> String {
     let Some(default) = &lock.default else {
         return "no default retention".to_owned();
     };

@@ -19,13 +19,13 @@ use tokio::sync::watch;
 const TLS_1_3: u16 = 0x0304;
 
 /// A connection that was just accepted.
-pub(super) struct Newcomer {
+pub(super) struct AcceptedConnection {
     pub(super) stream: TcpStream,
     pub(super) peer: SocketAddr,
     pub(super) slot: Arc<Slot>,
 }
 
-impl Newcomer {
+impl AcceptedConnection {
     /// Serves the connection until it ends. On shutdown, finishes the current request first.
     pub(super) async fn serve(
         self,

@@ -17,23 +17,23 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
 /// How long an answer is held back so that its status can still reflect the outcome.
-pub(crate) const MOMENT: Duration = Duration::from_secs(5);
+pub(crate) const RESULT_WAIT: Duration = Duration::from_secs(5);
 /// The same while the request may still be refused: shorter than any SDK's timeout (AWS SDK for Java: 30 s).
-pub(crate) const JUDGED_WITHIN: Duration = Duration::from_secs(20);
+pub(crate) const CHECKING_WAIT: Duration = Duration::from_secs(20);
 /// How long a slow success is kept for a client that has timed out and retries.
-const KEPT: Duration = Duration::from_secs(60);
+const RESULT_TTL: Duration = Duration::from_secs(60);
 
 /// The progress of a request's work.
 #[derive(Clone, Debug, Default)]
-pub(crate) enum Stage {
+pub(crate) enum TaskStage {
     /// It may still be refused.
     #[default]
-    Judged,
+    Checking,
     Working,
-    Done(Result<Made, S3Error>),
+    Done(Result<BufferedResponse, S3Error>),
 }
 
-impl Stage {
+impl TaskStage {
     fn is_done(&self) -> bool {
         matches!(self, Self::Done(_))
     }
@@ -41,14 +41,14 @@ impl Stage {
 
 /// A successful answer.
 #[derive(Clone, Debug)]
-pub(crate) struct Made {
+pub(crate) struct BufferedResponse {
     headers: HeaderMap,
     pub(crate) document: Bytes,
 }
 
-impl Made {
-    pub(crate) fn of(answer: Response) -> Result<Self, S3Error> {
-        let (head, body) = answer.into_parts();
+impl BufferedResponse {
+    pub(crate) fn of(response: Response) -> Result<Self, S3Error> {
+        let (head, body) = response.into_parts();
         match body {
             ResponseBody::Full(document) => Ok(Self {
                 headers: head.headers,
@@ -58,29 +58,29 @@ impl Made {
         }
     }
 
-    pub(crate) fn into_answer(self) -> Response {
-        let mut answer = Response::new(ResponseBody::Full(self.document));
-        *answer.headers_mut() = self.headers;
-        answer
+    pub(crate) fn into_response(self) -> Response {
+        let mut response = Response::new(ResponseBody::Full(self.document));
+        *response.headers_mut() = self.headers;
+        response
     }
 }
 
 /// The work of a request.
 #[derive(Default)]
-pub(crate) struct Work {
-    stage: watch::Sender<Stage>,
+pub(crate) struct RequestTask {
+    stage: watch::Sender<TaskStage>,
     /// Has one receiver for each caller that is waiting for the outcome or may come back for it.
     wanted: watch::Sender<()>,
 }
 
-impl Work {
+impl RequestTask {
     /// Marks the request as accepted: from here on it may take a long time.
     pub(crate) fn begin(&self) {
-        self.stage.send_replace(Stage::Working);
+        self.stage.send_replace(TaskStage::Working);
     }
 
-    fn waiting(&self) -> Waiting {
-        Waiting {
+    fn waiting(&self) -> TaskWaiter {
+        TaskWaiter {
             stage: self.stage.subscribe(),
             _wants: self.wanted.subscribe(),
         }
@@ -88,7 +88,7 @@ impl Work {
 
     /// Runs `work` for as long as somebody is waiting for the outcome or may come back for it. `work` must be safe to cancel at
     /// any point.
-    pub(crate) async fn while_wanted<T>(
+    pub(crate) async fn run_while_awaited<T>(
         &self,
         work: impl Future<Output = Result<T, OperationError>>,
     ) -> Result<T, OperationError> {
@@ -102,49 +102,49 @@ impl Work {
 
 /// A caller waiting for an outcome.
 #[derive(Clone)]
-pub(crate) struct Waiting {
-    stage: watch::Receiver<Stage>,
+pub(crate) struct TaskWaiter {
+    stage: watch::Receiver<TaskStage>,
     _wants: watch::Receiver<()>,
 }
 
-impl Waiting {
+impl TaskWaiter {
     /// The outcome, if it is ready before something must be sent to the client. Work that can no longer be refused gets `limit`.
     pub(crate) async fn within(
         &mut self,
         began: Instant,
         limit: Duration,
-    ) -> Option<Result<Made, S3Error>> {
-        let is_begun = |stage: &Stage| !matches!(stage, Stage::Judged);
-        let begun = timeout_at(began + JUDGED_WITHIN, self.stage.wait_for(is_begun)).await;
+    ) -> Option<Result<BufferedResponse, S3Error>> {
+        let is_begun = |stage: &TaskStage| !matches!(stage, TaskStage::Checking);
+        let begun = timeout_at(began + CHECKING_WAIT, self.stage.wait_for(is_begun)).await;
         if begun.is_ok_and(|begun| begun.is_ok()) {
-            let done = self.stage.wait_for(Stage::is_done);
+            let done = self.stage.wait_for(TaskStage::is_done);
             // Done, timed out or shutting down: the stage tells which.
             let _ = timeout_at(began + limit, done).await;
         }
-        self.so_far()
+        self.try_outcome()
     }
 
-    fn so_far(&self) -> Option<Result<Made, S3Error>> {
+    fn try_outcome(&self) -> Option<Result<BufferedResponse, S3Error>> {
         match &*self.stage.borrow() {
-            Stage::Done(outcome) => Some(outcome.clone()),
-            Stage::Judged | Stage::Working => None,
+            TaskStage::Done(outcome) => Some(outcome.clone()),
+            TaskStage::Checking | TaskStage::Working => None,
         }
     }
 
     /// The outcome. The work stays wanted until this future ends or is dropped.
-    pub(crate) async fn outcome(self) -> Result<Made, S3Error> {
+    pub(crate) async fn outcome(self) -> Result<BufferedResponse, S3Error> {
         self.watch().await
     }
 
     /// The outcome, for an observer that is no reason to keep working.
-    pub(crate) fn watch(&self) -> impl Future<Output = Result<Made, S3Error>> + use<> {
+    pub(crate) fn watch(&self) -> impl Future<Output = Result<BufferedResponse, S3Error>> + use<> {
         outcome(self.stage.clone())
     }
 }
 
-async fn outcome(mut stage: watch::Receiver<Stage>) -> Result<Made, S3Error> {
-    match stage.wait_for(Stage::is_done).await.as_deref() {
-        Ok(Stage::Done(outcome)) => outcome.clone(),
+async fn outcome(mut stage: watch::Receiver<TaskStage>) -> Result<BufferedResponse, S3Error> {
+    match stage.wait_for(TaskStage::is_done).await.as_deref() {
+        Ok(TaskStage::Done(outcome)) => outcome.clone(),
         // The task ended without an outcome: the process is shutting down.
         Ok(_) | Err(_) => Err(ErrorCode::InternalError.into()),
     }
@@ -152,57 +152,57 @@ async fn outcome(mut stage: watch::Receiver<Stage>) -> Result<Made, S3Error> {
 
 /// Work in progress and recent successes, by the call that asked for them.
 #[derive(Default)]
-pub(crate) struct WorkRegistry(Mutex<HashMap<InvocationDigest, Waiting>>);
+pub(crate) struct TaskRegistry(Mutex<HashMap<InvocationDigest, TaskWaiter>>);
 
-impl WorkRegistry {
+impl TaskRegistry {
     /// Starts the work, unless an earlier attempt of the same call already has.
     pub(crate) fn enter(
         self: &Arc<Self>,
         call: Option<InvocationDigest>,
-        own: &Arc<Work>,
-        run: impl Future<Output = Result<Made, S3Error>> + Send + 'static,
-    ) -> Waiting {
+        own: &Arc<RequestTask>,
+        run: impl Future<Output = Result<BufferedResponse, S3Error>> + Send + 'static,
+    ) -> TaskWaiter {
         let waiting = own.waiting();
         if let Some(call) = call {
-            let mut works = self.0.lock();
-            if let Some(earlier) = works.get(&call)
-                && !matches!(&*earlier.stage.borrow(), Stage::Done(Err(_)))
+            let mut tasks = self.0.lock();
+            if let Some(earlier) = tasks.get(&call)
+                && !matches!(&*earlier.stage.borrow(), TaskStage::Done(Err(_)))
             {
                 return earlier.clone();
             }
-            works.insert(call, waiting.clone());
+            tasks.insert(call, waiting.clone());
         }
-        let (works, own) = (Arc::clone(self), Arc::clone(own));
+        let (tasks, own) = (Arc::clone(self), Arc::clone(own));
         tokio::spawn(async move {
             let began = Instant::now();
             let outcome = run.await;
-            let is_kept = outcome.is_ok() && began.elapsed() >= MOMENT;
-            own.stage.send_replace(Stage::Done(outcome));
+            let is_kept = outcome.is_ok() && began.elapsed() >= RESULT_WAIT;
+            own.stage.send_replace(TaskStage::Done(outcome));
             if let Some(call) = call {
                 if is_kept {
-                    sleep(KEPT).await;
+                    sleep(RESULT_TTL).await;
                 }
-                works.leave(&call, &own);
+                tasks.leave(&call, &own);
             }
         });
         waiting
     }
 
-    fn leave(&self, call: &InvocationDigest, own: &Work) {
-        let mut works = self.0.lock();
+    fn leave(&self, call: &InvocationDigest, own: &RequestTask) {
+        let mut tasks = self.0.lock();
         let stage = own.stage.subscribe();
         // After a failure, a later attempt may have replaced the entry.
-        if works
+        if tasks
             .get(call)
             .is_some_and(|kept| kept.stage.same_channel(&stage))
         {
-            works.remove(call);
+            tasks.remove(call);
         }
     }
 }
 
 /// A panic in a handler is a bug: it is logged, not shown to the client.
-pub(crate) async fn caught<T>(
+pub(crate) async fn catch_panic<T>(
     request_id: &str,
     work: impl Future<Output = Result<T, S3Error>>,
 ) -> Result<T, S3Error> {
@@ -220,6 +220,6 @@ pub(crate) async fn caught<T>(
 }
 
 #[cfg(test)]
-#[path = "work_tests.rs"]
+#[path = "task_tests.rs"]
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests;

@@ -6,17 +6,17 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 const CALL: Option<InvocationDigest> = Some([7; 16]);
 
-fn made(document: &'static str) -> Result<Made, S3Error> {
-    Made::of(xml(document.to_owned()))
+fn made(document: &'static str) -> Result<BufferedResponse, S3Error> {
+    BufferedResponse::of(xml(document.to_owned()))
 }
 
 /// Work that begins at once and takes so long; each run is counted.
 fn run(
     runs: &Arc<AtomicUsize>,
-    own: &Arc<Work>,
+    own: &Arc<RequestTask>,
     takes: Duration,
-    outcome: Result<Made, S3Error>,
-) -> impl Future<Output = Result<Made, S3Error>> + use<> {
+    outcome: Result<BufferedResponse, S3Error>,
+) -> impl Future<Output = Result<BufferedResponse, S3Error>> + use<> {
     let (runs, own) = (Arc::clone(runs), Arc::clone(own));
     async move {
         runs.fetch_add(1, Ordering::Relaxed);
@@ -26,31 +26,31 @@ fn run(
     }
 }
 
-async fn document_of(waiting: Waiting) -> Bytes {
+async fn document_of(waiting: TaskWaiter) -> Bytes {
     waiting.outcome().await.unwrap().document
 }
 
 #[tokio::test(start_paused = true)]
 async fn what_ends_within_a_moment_has_its_own_status_and_what_lasts_is_begun_with_200() {
     let refused = Err(S3Error::new(ErrorCode::NoSuchKey));
-    for (takes, is_told) in [(MOMENT / 2, true), (2 * MOMENT, false)] {
-        let (works, own, runs) = (Arc::default(), Arc::default(), Arc::default());
+    for (takes, is_told) in [(RESULT_WAIT / 2, true), (2 * RESULT_WAIT, false)] {
+        let (tasks, own, runs) = (Arc::default(), Arc::default(), Arc::default());
         let work = run(&runs, &own, takes, refused.clone());
-        let mut waiting = WorkRegistry::enter(&works, None, &own, work);
+        let mut waiting = TaskRegistry::enter(&tasks, None, &own, work);
         let began = Instant::now();
-        let outcome = waiting.within(began, MOMENT).await;
+        let outcome = waiting.within(began, RESULT_WAIT).await;
         assert_eq!(outcome.is_some(), is_told);
-        assert!(began.elapsed() < MOMENT + Duration::from_secs(1));
+        assert!(began.elapsed() < RESULT_WAIT + Duration::from_secs(1));
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_answer_whose_headers_matter_is_held_back_longer_but_not_until_clients_give_up() {
-    for (takes, is_told) in [(3 * MOMENT, true), (2 * JUDGED_WITHIN, false)] {
-        let (works, own, runs) = (Arc::default(), Arc::default(), Arc::default());
+    for (takes, is_told) in [(3 * RESULT_WAIT, true), (2 * CHECKING_WAIT, false)] {
+        let (tasks, own, runs) = (Arc::default(), Arc::default(), Arc::default());
         let work = run(&runs, &own, takes, made("copy"));
-        let mut waiting = WorkRegistry::enter(&works, None, &own, work);
-        let outcome = waiting.within(Instant::now(), JUDGED_WITHIN).await;
+        let mut waiting = TaskRegistry::enter(&tasks, None, &own, work);
+        let outcome = waiting.within(Instant::now(), CHECKING_WAIT).await;
         assert_eq!(outcome.is_some(), is_told);
     }
 }
@@ -58,49 +58,49 @@ async fn an_answer_whose_headers_matter_is_held_back_longer_but_not_until_client
 /// An SDK takes an error inside a 200 for a fault of the server, and sends the whole request again.
 #[tokio::test(start_paused = true)]
 async fn a_refusal_that_is_found_late_still_has_its_own_status() {
-    let (works, own) = (Arc::default(), Arc::default());
+    let (tasks, own) = (Arc::default(), Arc::default());
     let judging = async {
-        sleep(3 * MOMENT).await;
+        sleep(3 * RESULT_WAIT).await;
         Err(ErrorCode::PreconditionFailed.into())
     };
-    let mut waiting = WorkRegistry::enter(&works, None, &own, judging);
-    let outcome = waiting.within(Instant::now(), MOMENT).await.unwrap();
+    let mut waiting = TaskRegistry::enter(&tasks, None, &own, judging);
+    let outcome = waiting.within(Instant::now(), RESULT_WAIT).await.unwrap();
     assert_eq!(outcome.unwrap_err().code, ErrorCode::PreconditionFailed);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_later_try_of_the_same_call_meets_the_first_or_its_success() {
-    let works: Arc<WorkRegistry> = Arc::default();
+    let tasks: Arc<TaskRegistry> = Arc::default();
     let runs = Arc::default();
     let ask = |call, document| {
         let own = Arc::default();
-        let work = run(&runs, &own, 10 * MOMENT, made(document));
-        works.enter(call, &own, work)
+        let work = run(&runs, &own, 10 * RESULT_WAIT, made(document));
+        tasks.enter(call, &own, work)
     };
     let first = ask(CALL, "first");
     let another = ask(Some([8; 16]), "another");
-    sleep(MOMENT).await;
+    sleep(RESULT_WAIT).await;
     // Its client has given up.
     drop(first);
     assert_eq!(document_of(ask(CALL, "second")).await, "first");
     assert_eq!(document_of(another).await, "another");
-    sleep(KEPT / 2).await;
+    sleep(RESULT_TTL / 2).await;
     assert_eq!(document_of(ask(CALL, "third")).await, "first");
-    sleep(KEPT).await;
-    assert!(works.0.lock().is_empty(), "nothing is kept for ever");
+    sleep(RESULT_TTL).await;
+    assert!(tasks.0.lock().is_empty(), "nothing is kept for ever");
     assert_eq!(document_of(ask(CALL, "fourth")).await, "fourth");
     assert_eq!(runs.load(Ordering::Relaxed), 3);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_try_behind_a_failure_begins_anew() {
-    let works: Arc<WorkRegistry> = Arc::default();
+    let tasks: Arc<TaskRegistry> = Arc::default();
     let runs = Arc::default();
     for _ in 0..2 {
         let own = Arc::default();
         let failure = Err(S3Error::new(ErrorCode::ServiceUnavailable));
-        let work = run(&runs, &own, 2 * MOMENT, failure);
-        let waiting = works.enter(CALL, &own, work);
+        let work = run(&runs, &own, 2 * RESULT_WAIT, failure);
+        let waiting = tasks.enter(CALL, &own, work);
         assert!(waiting.watch().await.is_err());
     }
     assert_eq!(runs.load(Ordering::Relaxed), 2);
@@ -108,25 +108,28 @@ async fn a_try_behind_a_failure_begins_anew() {
 
 #[tokio::test(start_paused = true)]
 async fn work_that_nobody_can_come_back_for_ends_with_its_client() {
-    for (call, goes_on) in [(None, false), (CALL, true)] {
-        let works: Arc<WorkRegistry> = Arc::default();
-        let own: Arc<Work> = Arc::default();
+    for (call, start_next_window) in [(None, false), (CALL, true)] {
+        let tasks: Arc<TaskRegistry> = Arc::default();
+        let own: Arc<RequestTask> = Arc::default();
         let copied = Arc::new(AtomicUsize::new(0));
         let (work, count) = (Arc::clone(&own), Arc::clone(&copied));
         let copying = async move {
             let copy = async {
-                sleep(10 * MOMENT).await;
+                sleep(10 * RESULT_WAIT).await;
                 count.fetch_add(1, Ordering::Relaxed);
                 Ok(())
             };
-            let copied = work.while_wanted(copy).await;
+            let copied = work.run_while_awaited(copy).await;
             copied.map_err(|_| S3Error::new(ErrorCode::RequestTimeout))?;
             made("copy")
         };
-        let waiting = works.enter(call, &own, copying);
-        sleep(MOMENT).await;
+        let waiting = tasks.enter(call, &own, copying);
+        sleep(RESULT_WAIT).await;
         drop(waiting);
-        sleep(10 * MOMENT).await;
-        assert_eq!(copied.load(Ordering::Relaxed), usize::from(goes_on));
+        sleep(10 * RESULT_WAIT).await;
+        assert_eq!(
+            copied.load(Ordering::Relaxed),
+            usize::from(start_next_window)
+        );
     }
 }
