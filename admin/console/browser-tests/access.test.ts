@@ -1,0 +1,131 @@
+import { execFileSync } from "node:child_process";
+import { expect, test } from "vitest";
+import { EXAMPLE_POLICY } from "../src/policy/documents";
+import {
+  api,
+  choose,
+  createReader,
+  dialog,
+  field,
+  fill,
+  follow,
+  page,
+  press,
+  region,
+  see,
+  setup,
+  signIn,
+  snippet,
+  submit,
+  visit,
+} from "./browser";
+
+async function create(section: string, noun: string, Name: string) {
+  await follow(section);
+  await press(`Create ${noun}`);
+  await submit("Create", { Name });
+  await follow(Name);
+}
+
+async function remove(noun: string) {
+  await press(`Delete ${noun}`);
+  await submit(`Delete ${noun}`);
+}
+
+test("a policy reaches a user through a group, and all can be deleted again", async () => {
+  await api("PUT", "s3/my-bucket");
+  await signIn(setup.key);
+  await createReader("ann");
+  await create("Policies", "policy", "writing");
+  // One more than IAM keeps.
+  for (const version of [2, 3, 4, 5, 6]) {
+    await fill({ "Policy document": EXAMPLE_POLICY.replace("GetObject", "PutObject").replace("/*", `/${version}/*`) });
+    await press("Save policy");
+    await see("Policy saved");
+    await page.reload();
+  }
+  await create("Groups", "group", "staff");
+  await press("Attach");
+  await field("Policy").selectOption("writing");
+  await submit("Attach");
+  await press("Add user");
+  await submit("Add", { User: "ann" });
+  await follow("Why denied?");
+  await field("Who").selectOption("user");
+  await fill({ "User name": "ann", Action: "s3:PutObject", Bucket: "my-bucket", "Object key": "6/a" });
+  await press("Explain");
+  await see(/^Allowed$/, region("Decision"));
+
+  await create("Roles", "role", "backup");
+  expect(JSON.parse(await field("Trust policy").inputValue())).toHaveProperty("Statement");
+  await remove("role");
+  await visit(["users", "ann"]);
+  await press("Add");
+  await submit("Save", { Name: "extra" });
+  await choose("extra", "Edit");
+  expect(await field("Policy document").inputValue()).toBe(EXAMPLE_POLICY);
+  await submit("Cancel");
+  await remove("user");
+  await visit(["groups", "staff"]);
+  await remove("group");
+  await follow("Policies");
+  await follow("writing");
+  await remove("policy");
+  expect(await api("GET", "identities/root")).not.toMatch(/"(ann|staff|writing)"/);
+});
+
+test("the lines for a new key work until it is disabled", async () => {
+  await signIn(setup.key);
+  await follow("Access keys");
+  await press("Create key");
+  await fill({ Name: "script" });
+  await press("Create");
+  const id = await snippet("access key ID");
+  await page.getByRole("tab", { name: "boto3" }).click();
+  const script = await snippet("lines for boto3");
+  const run = () => execFileSync(setup.python, ["-c", script], { stdio: "pipe" });
+  run();
+  await submit("Done");
+  await choose(id, "Disable");
+  await submit("Disable");
+  expect(run).toThrow("InvalidAccessKeyId");
+  await choose(id, "Delete");
+  await submit("Delete key");
+  expect(await api("GET", "keys")).not.toContain(id);
+});
+
+test("the admin token acts in the chosen account", async () => {
+  await api("POST", "keys", {}, '{"role": "admin", "owner": "tenant"}', { "content-type": "application/json" });
+  await signIn();
+  await follow("Buckets");
+  await field("Account").selectOption("tenant");
+  await page.waitForURL(/account=tenant/);
+  await press("Create bucket");
+  await submit("Create", { Name: "rented" });
+  expect(JSON.parse(await api("GET", "buckets/rented")).owner).toBe("tenant");
+});
+
+test("a read-only operator sees the cluster and cannot change it", async () => {
+  const key = JSON.parse(
+    execFileSync(
+      setup.binary,
+      [
+        "operator",
+        "add",
+        "watcher",
+        "--read-only",
+        "--json",
+        "--admin-endpoint",
+        setup.admin,
+        "--admin-token",
+        setup.token,
+      ],
+      { encoding: "utf8" },
+    ),
+  );
+  await signIn([key.access_key, key.secret_key]);
+  await follow("Nodes");
+  await choose("n2", "Start maintenance");
+  await see("To copy");
+  expect(await dialog().getByRole("button", { name: "Apply" }).isDisabled()).toBe(true);
+});

@@ -1,0 +1,114 @@
+import { expect, test } from "vitest";
+import {
+  api,
+  choose,
+  dialog,
+  field,
+  file,
+  fill,
+  follow,
+  page,
+  press,
+  put,
+  region,
+  see,
+  setup,
+  signIn,
+  submit,
+  upload,
+  visit,
+} from "./browser";
+
+async function openTab(bucket: string, tab: string) {
+  await api("PUT", `s3/${bucket}`);
+  await put(bucket, "logs/a");
+  await put(bucket, "other");
+  await signIn();
+  await visit(["buckets", bucket, tab]);
+}
+
+test("a prefix becomes public and private again, and the editor marks errors", async () => {
+  await openTab("site", "policy");
+  const statuses = () =>
+    Promise.all(["logs/a", "other"].map(async (key) => (await fetch(`${setup.s3}/site/${key}`)).status));
+  const deny =
+    '{"Version": "2012-10-17", "Statement": {"Effect": "Deny", "Principal": "*",\n"Action": "s3:DeleteObject",\n"Resource": "arn:aws:s3:::site/*"}}';
+  await fill({ "Policy document": deny.replace("Delete", "Delet") });
+  await see("Line 2, column");
+  expect(await page.locator('.editor-line[data-tone="bad"]').textContent()).toContain("DeletObject");
+  await fill({ "Policy document": deny });
+  await press("Save policy");
+  await see("Policy saved");
+  await press("Make public");
+  await submit("Make public", { "Only keys that start with": "logs/", "Type “site” to confirm": "site" });
+  expect(await statuses()).toEqual([200, 403]);
+  await press("Make private");
+  await submit("Make private");
+  expect(await statuses()).toEqual([403, 403]);
+  expect(await api("GET", "s3/site", { policy: "" })).toContain("Deny");
+});
+
+test("lifecycle and CORS rules are stored, and editing keeps their filters", async () => {
+  await openTab("rules", "lifecycle");
+  await press("Add rule");
+  await dialog().getByText("Tags, sizes and more").click();
+  await fill({ Name: "old logs", Prefix: "logs/", Objects: "30", "Larger than (bytes)": "2" });
+  await press("Preview");
+  await see("1 object", dialog());
+  expect(await api("GET", "buckets/rules/lifecycle")).not.toContain("old logs");
+  await submit("Save");
+  await see("1 object", region("Preview"));
+  await choose("old logs", "Edit");
+  await fill({ Objects: "60" });
+  await press("Preview");
+  await submit("Save");
+  expect(JSON.parse(await api("GET", "buckets/rules/lifecycle")).rules).toMatchObject([
+    { id: "old logs", prefix: "logs/", size_above: 2, expire_days: 60 },
+  ]);
+  await choose("old logs", "Delete");
+  await submit("Delete rule");
+  await see("No lifecycle rules");
+
+  await follow("CORS");
+  await see("No CORS rules");
+  await press("Add rule");
+  await submit("Save", { Origins: "https://a.example, https://b.example" });
+  const preflight = await fetch(`${setup.s3}/rules/other`, {
+    method: "OPTIONS",
+    headers: { origin: "https://b.example", "access-control-request-method": "GET" },
+  });
+  expect(preflight.status).toBe(200);
+});
+
+test("a bucket gets versions, a lock and a quota, and is emptied and deleted", async () => {
+  await openTab("doomed", "settings");
+  await press("Enable", region("Versioning"));
+  await submit("Enable");
+  await put("doomed", "other", "again");
+  await api("POST", "s3/doomed", { "x-key": "open upload", uploads: "" });
+  await press("Enable", region("Object lock"));
+  await field("Retention of new versions").selectOption("GOVERNANCE");
+  await submit("Save", { Period: "2" });
+  await see("New versions stay for 2 days");
+  await press("Edit", region("Usage and quota"));
+  await submit("Save", { Size: "1.5 GiB" });
+  await see("of 1.5 GiB");
+  await press("Empty bucket");
+  await submit("Empty bucket", { "Type “doomed” to confirm": "doomed" });
+  expect(await api("GET", "s3/doomed", { uploads: "" })).not.toContain("<Upload>");
+  await press("Delete bucket");
+  await submit("Delete bucket");
+  expect(await api("GET", "s3")).not.toContain("doomed");
+});
+
+test("default encryption applies to uploads", async () => {
+  await openTab("sealed", "settings");
+  await press("Edit", region("Encryption"));
+  await field("Method").selectOption("AES256");
+  await submit("Save");
+  await see("SSE-S3");
+  await follow("Objects");
+  await upload("Upload files", file("secret", "text"));
+  await follow("secret");
+  await see("AES256", region("Details"));
+});

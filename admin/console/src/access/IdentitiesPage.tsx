@@ -1,0 +1,121 @@
+import { IdCard, Plus, User, Users } from "lucide-react";
+import { useRef } from "react";
+import { dateTime } from "../lib/format";
+import { policyOf } from "../policy/documents";
+import { PolicyEditor } from "../policy/PolicyEditor";
+import { text } from "../s3/xml";
+import { useSession } from "../session/session";
+import { Button } from "../ui/Button";
+import { FormDialog, openDialog } from "../ui/Dialog";
+import type { FormValues } from "../ui/Form";
+import { Checkbox, Field, Select } from "../ui/fields";
+import { NameLink, Page } from "../ui/layout";
+import { Empty, Loaded } from "../ui/states";
+import { FilteredTable } from "../ui/Table";
+import { iam, identityHref, type Kind, nameParameter, useIamList } from "./iam";
+import { createUserKey } from "./UserKeys";
+
+const KINDS = {
+  User: { icon: User, summary: "People and programs, each with their own keys and policies." },
+  Group: { icon: Users, summary: "A group gives its policies to all its users." },
+  Role: { icon: IdCard, summary: "Temporary access, for single sign-on and for other accounts." },
+};
+
+export function IdentitiesPage({ kind }: { kind: Kind }) {
+  const list = useIamList(`List${kind}s`);
+  const { icon, summary } = KINDS[kind];
+  const noun = kind.toLowerCase();
+  const nameOf = (member: Element) => text(member, `${kind}Name`);
+  return (
+    <Page
+      title={`${kind}s`}
+      summary={summary}
+      actions={
+        <Button icon={Plus} variant="primary" onPress={() => openDialog(<CreateIdentity kind={kind} />)}>
+          Create {noun}
+        </Button>
+      }
+    >
+      <Loaded query={list}>
+        {(rows) => (
+          <FilteredTable
+            label={`${kind}s`}
+            rows={rows}
+            rowKey={nameOf}
+            empty={
+              <Empty icon={icon} title={`No ${noun}s yet`}>
+                Create a {noun}, and choose what it may do.
+              </Empty>
+            }
+            columns={[
+              {
+                title: "Name",
+                cell: (row) => <NameLink icon={icon} name={nameOf(row)} to={identityHref(kind, nameOf(row))} />,
+              },
+              {
+                title: "ARN",
+                isWideOnly: true,
+                cell: (row) => (
+                  <code className="muted">
+                    <bdi>{text(row, "Arn")}</bdi>
+                  </code>
+                ),
+              },
+              {
+                title: "Created",
+                kind: "number",
+                isWideOnly: true,
+                cell: (row) => <span className="muted">{dateTime(text(row, "CreateDate"))}</span>,
+              },
+            ]}
+          />
+        )}
+      </Loaded>
+    </Page>
+  );
+}
+
+function CreateIdentity({ kind }: { kind: Kind }) {
+  const { account } = useSession();
+  // If a later step fails, the next attempt continues with the identity that exists.
+  const created = useRef<string>(null);
+  async function create(values: FormValues) {
+    const name = values.text("name").trim();
+    const own = nameParameter({ kind, name });
+    if (created.current !== name)
+      await iam(`Create${kind}`, { ...own, AssumeRolePolicyDocument: values.text("document") || undefined });
+    created.current = name;
+    if (values.text("policy"))
+      await iam(`Attach${kind}Policy`, { ...own, PolicyArn: `arn:aws:iam::aws:policy/${values.text("policy")}` });
+    if (values.has("key")) await createUserKey(name);
+  }
+  return (
+    <FormDialog title={`Create a ${kind.toLowerCase()}`} submit="Create" onSubmit={create}>
+      <Field label="Name" name="name" isRequired autoFocus hint="Letters, digits and + = , . @ _ -" />
+      <Select
+        label="Permissions"
+        name="policy"
+        hint="You can add finer policies afterwards."
+        options={[
+          ["", "None yet"],
+          ["AmazonS3ReadOnlyAccess", "Read all buckets"],
+          ["AmazonS3FullAccess", "Full access to all buckets"],
+          ["AdministratorAccess", "Administer this account"],
+        ]}
+      />
+      {kind === "User" && (
+        <Checkbox name="key" label="Create an access key" hint="The user needs one to sign in." defaultChecked />
+      )}
+      {kind === "Role" && (
+        <PolicyEditor
+          kind="trust"
+          initial={policyOf({
+            Effect: "Allow",
+            Principal: { AWS: `arn:aws:iam::${account}:root` },
+            Action: "sts:AssumeRole",
+          })}
+        />
+      )}
+    </FormDialog>
+  );
+}

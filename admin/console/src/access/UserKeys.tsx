@@ -1,0 +1,62 @@
+import { Plus } from "lucide-react";
+import { dateTime } from "../lib/format";
+import { text } from "../s3/xml";
+import { Button } from "../ui/Button";
+import { confirmAction, openDialog } from "../ui/Dialog";
+import { Card } from "../ui/layout";
+import { Badge } from "../ui/status";
+import { iam, useIamList } from "./iam";
+import { KeyMenu, NewKey } from "./keyDialogs";
+import { MemberList } from "./MemberList";
+
+export async function createUserKey(UserName?: string) {
+  const key = await iam("CreateAccessKey", { UserName });
+  openDialog(<NewKey id={text(key, "AccessKeyId")} secret={text(key, "SecretAccessKey")} />);
+}
+
+/** The keys of a user, or else one's own. */
+export function UserKeys({ user }: { user?: string }) {
+  const keys = useIamList("ListAccessKeys", { UserName: user });
+  const create = () =>
+    confirmAction({
+      title: "Create an access key",
+      submit: "Create",
+      isDestructive: false,
+      effect: `The key can do all that ${user ?? "you"} may do.`,
+      onSubmit: () => createUserKey(user),
+    });
+  return (
+    <Card
+      title={user ? "Access keys" : "Your keys"}
+      actions={
+        keys.data && (
+          <Button icon={Plus} onPress={create}>
+            Create key
+          </Button>
+        )
+      }
+    >
+      <MemberList query={keys}>
+        {(key) => {
+          const own = { UserName: user, AccessKeyId: text(key, "AccessKeyId") };
+          const isActive = text(key, "Status") === "Active";
+          return (
+            <>
+              <div className="row">
+                <code>{own.AccessKeyId}</code>
+                <Badge tone={isActive ? "good" : "neutral"}>{isActive ? "Enabled" : "Disabled"}</Badge>
+                <small>Created {dateTime(text(key, "CreateDate"))}</small>
+              </div>
+              <KeyMenu
+                id={own.AccessKeyId}
+                isActive={isActive}
+                onToggle={() => iam("UpdateAccessKey", { ...own, Status: isActive ? "Inactive" : "Active" })}
+                onDelete={() => iam("DeleteAccessKey", own)}
+              />
+            </>
+          );
+        }}
+      </MemberList>
+    </Card>
+  );
+}

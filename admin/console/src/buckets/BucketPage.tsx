@@ -1,0 +1,52 @@
+import { href } from "../lib/route";
+import { ObjectBrowser } from "../objects/ObjectBrowser";
+import { useIsPublic, useSetting, versioning } from "../s3/settings";
+import { Page } from "../ui/layout";
+import { Badge } from "../ui/status";
+import { CorsTab } from "./CorsTab";
+import { LifecycleTab } from "./LifecycleTab";
+import { PolicyTab } from "./PolicyTab";
+import { describeUsage, useBucketInfo } from "./queries";
+import { SettingsTab } from "./SettingsTab";
+
+const TABS = [
+  { id: "objects", label: "Objects", View: ObjectBrowser },
+  { id: "settings", label: "Settings", View: SettingsTab },
+  { id: "policy", label: "Policy", View: PolicyTab },
+  { id: "lifecycle", label: "Lifecycle", View: LifecycleTab },
+  { id: "cors", label: "CORS", View: CorsTab },
+] as const;
+
+export function BucketPage({ bucket, tab }: { bucket: string; tab?: string }) {
+  const current = TABS.find(({ id }) => id === tab) ?? TABS[0];
+  const usage = useBucketInfo(bucket).data?.usage;
+  const versions = useSetting(versioning, bucket).data;
+  const isPublic = useIsPublic(bucket).data;
+  return (
+    <Page
+      title={bucket}
+      parents={[["Buckets", href(["buckets"])]]}
+      actions={
+        <>
+          {usage && (
+            <span className="muted">
+              {describeUsage(usage)}
+              {versions && " and versions"}
+            </span>
+          )}
+          {versions === "Enabled" && <Badge tone="accent">Versioned</Badge>}
+          {isPublic && <Badge tone="warn">Public</Badge>}
+        </>
+      }
+    >
+      <nav className="tabs" aria-label="Bucket">
+        {TABS.map(({ id, label }) => (
+          <a key={id} href={href(["buckets", bucket, id])} aria-current={id === current.id ? "page" : undefined}>
+            {label}
+          </a>
+        ))}
+      </nav>
+      <current.View bucket={bucket} />
+    </Page>
+  );
+}

@@ -1,0 +1,63 @@
+import { href, navigate } from "../lib/route";
+import { useBulkDelete } from "../objects/useBulkDelete";
+import { listVersions, walk } from "../s3/list";
+import { abortAllUploads } from "../s3/multipart";
+import { s3 } from "../s3/request";
+import { Button } from "../ui/Button";
+import { confirmAction, FormDialog, openDialog } from "../ui/Dialog";
+import { TypeToConfirm } from "../ui/fields";
+import { Card } from "../ui/layout";
+import { Notice } from "../ui/status";
+import { describeUsage, useBucketInfo } from "./queries";
+
+export function RemovalCard({ bucket }: { bucket: string }) {
+  const remove = () =>
+    confirmAction({
+      title: `Delete ${bucket}?`,
+      submit: "Delete bucket",
+      done: "Bucket deleted",
+      effect: "Its policy, settings and unfinished uploads will be lost, and any account can take its name.",
+      onSubmit: () => s3("DELETE", "DeleteBucket", { bucket }).then(() => navigate(href(["buckets"]))),
+    });
+  return (
+    <Card
+      title="Empty or delete"
+      summary="Only an empty bucket can be deleted."
+      actions={
+        <>
+          <Button variant="danger" onPress={() => openDialog(<EmptyBucket bucket={bucket} />)}>
+            Empty bucket
+          </Button>
+          <Button variant="danger" onPress={remove}>
+            Delete bucket
+          </Button>
+        </>
+      }
+    />
+  );
+}
+
+function EmptyBucket({ bucket }: { bucket: string }) {
+  const usage = useBucketInfo(bucket).data?.usage;
+  const deletion = useBulkDelete(bucket);
+  async function* everything(signal: AbortSignal) {
+    yield* walk(listVersions, bucket, "", signal);
+    await abortAllUploads(bucket, signal);
+  }
+  return (
+    <FormDialog
+      title={`Empty ${bucket}?`}
+      submit="Empty bucket"
+      done="Bucket emptied"
+      isDestructive
+      onSubmit={() => deletion.run(everything)}
+    >
+      <Notice tone="bad">
+        All objects, older versions and unfinished uploads will be lost for good
+        {usage && `: about ${describeUsage(usage)}`}. Locked versions stay.
+      </Notice>
+      <TypeToConfirm word={bucket} />
+      {deletion.status}
+    </FormDialog>
+  );
+}

@@ -1,0 +1,22 @@
+import { capitalize } from "../lib/format";
+import { Notice, Prose } from "../ui/status";
+import type { Finding } from "./health";
+
+/** What `ringfort doctor` finds. */
+export function Findings({ findings }: { findings: Finding[] }) {
+  if (findings.length === 0) return null;
+  return (
+    <section className="stack tight" aria-label="Findings">
+      {findings.map(({ is_problem, what, remedy }) => (
+        <Notice key={what} tone={is_problem ? "warn" : "neutral"}>
+          <p>
+            <strong>{is_problem ? "Problem" : "Note"}:</strong> <Prose text={what} />
+          </p>
+          <p className="muted">
+            <Prose text={capitalize(remedy)} />
+          </p>
+        </Notice>
+      ))}
+    </section>
+  );
+}

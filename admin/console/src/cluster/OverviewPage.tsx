@@ -1,0 +1,74 @@
+import { ShieldAlert, ShieldCheck, ShieldEllipsis } from "lucide-react";
+import { admin, unwrap } from "../api/admin";
+import { bytes, capitalize, dateTime, number, sum } from "../lib/format";
+import { Page } from "../ui/layout";
+import { Loaded } from "../ui/states";
+import { Notice, Prose } from "../ui/status";
+import { Findings } from "./Findings";
+import { clusterVerdict, type Finding, type Status } from "./health";
+import { Moves } from "./Moves";
+import { useLive } from "./queries";
+import { Topology } from "./Topology";
+import { Traffic } from "./Traffic";
+
+export function OverviewPage() {
+  const query = useLive("health", () =>
+    Promise.all([unwrap(admin.GET("/admin/v1/status")), unwrap(admin.GET("/admin/v1/doctor"))]),
+  );
+  return (
+    <Page title="Overview" actions={query.data && <small>Ringfort {query.data[0].release}</small>}>
+      <Loaded query={query}>
+        {([status, { findings }]) =>
+          query.isError ? (
+            <Notice tone="warn">
+              <h2>The state of your data is unknown</h2>
+              <p>This server last answered on {dateTime(query.dataUpdatedAt)}. Every other node has a console, too.</p>
+            </Notice>
+          ) : (
+            <>
+              <Verdict findings={findings} status={status} />
+              <Findings findings={findings} />
+              <Moves status={status} />
+              <Topology status={status} />
+              <Traffic />
+            </>
+          )
+        }
+      </Loaded>
+    </Page>
+  );
+}
+
+function Verdict({ status, findings }: { status: Status; findings: Finding[] }) {
+  const { nodes, replication } = status;
+  const [tone, headline] = clusterVerdict(status, findings);
+  const calmIcon = tone === "good" ? <ShieldCheck /> : <ShieldEllipsis />;
+  const hosts = new Set(nodes.map(({ address }) => address.replace(/:\d+$/, "")));
+  const figures = {
+    "Nodes up": `${nodes.filter((node) => node.is_reachable).length} of ${nodes.length}`,
+    Replicas: number(status.replicas),
+    "On disks": bytes(sum(nodes.flatMap((node) => node.disks).map((disk) => disk.live_bytes))),
+  };
+  return (
+    <section className="card verdict" data-tone={tone} aria-label="Is my data safe?">
+      <div className="row nowrap">
+        {tone === "bad" || tone === "warn" ? <ShieldAlert /> : calmIcon}
+        <div>
+          <h2 aria-live="polite">{headline}</h2>
+          <p className="muted">
+            <Prose text={capitalize(replication.sentence || status.reason)} />
+          </p>
+          {hosts.size === 1 && <p className="muted">All of it is on one machine, so keep a copy elsewhere.</p>}
+        </div>
+      </div>
+      <dl className="figures">
+        {Object.entries(figures).map(([name, value]) => (
+          <div key={name}>
+            <dt>{name}</dt>
+            <dd>{value}</dd>
+          </div>
+        ))}
+      </dl>
+    </section>
+  );
+}

@@ -1,0 +1,90 @@
+import { useQuery } from "@tanstack/react-query";
+import { admin, type Received, type Schemas, unwrap } from "../api/admin";
+import { bytes, capitalize, count, duration } from "../lib/format";
+import { useSession } from "../session/session";
+import { FormDialog } from "../ui/Dialog";
+import { Facts } from "../ui/layout";
+import { Loaded } from "../ui/states";
+import { Notice, Prose } from "../ui/status";
+import { Table } from "../ui/Table";
+
+export type Change = Schemas["WantedChange"];
+
+export const changeLayout = (change: Change) =>
+  unwrap(admin.POST("/admin/v1/layout/changes", { body: { changes: [change] } }));
+
+const planLayout = (change: Change) => unwrap(admin.POST("/admin/v1/layout/plan", { body: { changes: [change] } }));
+
+/** What must still hold when the user agrees. Sizes change with every write. */
+const outcome = (plan?: Received<"LayoutPlan">) => JSON.stringify([plan?.after, plan?.warnings.length]);
+
+export function PlanDialog({ title, effect, change }: { title: string; effect: string; change: Change }) {
+  const mayApply = useSession().can("ChangeLayout");
+  const plan = useQuery({ queryKey: ["plan", change], gcTime: 0, queryFn: () => planLayout(change) });
+  async function apply() {
+    if (outcome(await planLayout(change)) !== outcome(plan.data))
+      throw new Error("The cluster has changed meanwhile. Check the new plan, then apply it.");
+    await changeLayout(change);
+  }
+  return (
+    <FormDialog
+      title={title}
+      submit="Apply"
+      done="Layout changed"
+      isDisabled={!plan.isSuccess || !mayApply}
+      isDestructive={Boolean(plan.data?.warnings.length)}
+      onSubmit={apply}
+    >
+      <p>{effect}</p>
+      <Loaded query={plan}>{details}</Loaded>
+      {!mayApply && <Notice tone="info">You may see plans, but not apply them.</Notice>}
+    </FormDialog>
+  );
+}
+
+function details(plan: Received<"LayoutPlan">) {
+  return (
+    <>
+      {plan.warnings.map((warning) => (
+        <Notice key={warning} tone="warn">
+          <p>
+            <Prose text={capitalize(warning)} />
+          </p>
+        </Notice>
+      ))}
+      <Facts
+        facts={{
+          "To copy": plan.replicas > 0 ? `${bytes(plan.bytes)} in ${count(plan.replicas, "replica")}` : "Nothing",
+          Duration:
+            plan.replicas > 0 &&
+            `About ${duration(Math.max(plan.seconds, 1))}, at ${bytes(plan.node_bytes_per_s)}/s into each node`,
+          Afterwards: `Each partition is on at least ${count(plan.after.nodes, "node")} in ${count(plan.after.zones, "zone")}`,
+        }}
+      />
+      {plan.disks.length > 0 && (
+        <Table
+          label="Plan"
+          rows={plan.disks}
+          rowKey={({ disk }) => disk}
+          columns={[
+            {
+              title: "Disk",
+              cell: ({ node, disk }) => (
+                <>
+                  {node} <code className="muted">{disk.slice(0, 8)}</code>
+                </>
+              ),
+            },
+            {
+              title: "Partitions",
+              kind: "number",
+              cell: (disk) => `${disk.partitions_before} → ${disk.partitions_after}`,
+            },
+            { title: "In", kind: "number", cell: (disk) => bytes(disk.bytes_in) },
+            { title: "Out", kind: "number", isWideOnly: true, cell: (disk) => bytes(disk.bytes_out) },
+          ]}
+        />
+      )}
+    </>
+  );
+}

@@ -1,0 +1,114 @@
+import { useQuery } from "@tanstack/react-query";
+import { Download, FileX, Link, Trash2 } from "lucide-react";
+import { bytes, count, dateTime } from "../lib/format";
+import { href, navigate } from "../lib/route";
+import { baseName, headObject } from "../s3/object";
+import type { HeaderMap, ObjectRef } from "../s3/request";
+import { objectLock, useSetting, versioning } from "../s3/settings";
+import { Button } from "../ui/Button";
+import { openDialog } from "../ui/Dialog";
+import { Card, Facts, Page } from "../ui/layout";
+import { Empty, Loaded } from "../ui/states";
+import { Notice } from "../ui/status";
+import { DeleteObjects } from "./DeleteObjects";
+import { download } from "./download";
+import { folderCrumbs, folderHref, objectHref, parentFolder } from "./links";
+import { Preview } from "./Preview";
+import { Protection } from "./Protection";
+import { ShareObject } from "./ShareObject";
+import { Tags } from "./Tags";
+import { Versions } from "./Versions";
+
+export function ObjectPage({ object }: { object: ObjectRef }) {
+  const { bucket, key, version } = object;
+  const head = useQuery({ queryKey: ["object", object], gcTime: 0, queryFn: () => headObject(object) });
+  const hasVersions = useSetting(versioning, bucket).data || head.data?.["x-amz-version-id"];
+  const hasLock =
+    useSetting(objectLock, bucket).data ||
+    head.data?.["x-amz-object-lock-mode"] ||
+    head.data?.["x-amz-object-lock-legal-hold"];
+  const size = Number(head.data?.["content-length"] ?? 0);
+  const remove = () =>
+    openDialog(
+      <DeleteObjects
+        bucket={bucket}
+        entries={[{ kind: "object", key, size, isLatest: true, modified: "" }]}
+        onDeleted={() => navigate(folderHref(bucket, parentFolder(key)))}
+      />,
+    );
+  return (
+    <Page
+      title={baseName(key)}
+      parents={[["Buckets", href(["buckets"])], ...folderCrumbs(bucket, key)]}
+      actions={
+        head.data && (
+          <>
+            {!version && (
+              <Button icon={Trash2} variant="danger" onPress={remove}>
+                Delete
+              </Button>
+            )}
+            <Button icon={Link} onPress={() => openDialog(<ShareObject object={object} />)}>
+              Share
+            </Button>
+            <Button icon={Download} variant="primary" onPress={() => download(object)}>
+              Download
+            </Button>
+          </>
+        )
+      }
+    >
+      {version && (
+        <Notice tone="info">
+          <p>
+            You are looking at one version. <a href={objectHref({ bucket, key })}>Go to the current object</a>
+          </p>
+        </Notice>
+      )}
+      <Loaded query={head}>
+        {(headers) =>
+          headers ? (
+            <div className="columns even">
+              <Card title="Preview">
+                <Preview key={headers.etag} object={object} headers={headers} />
+              </Card>
+              <div className="stack">
+                <Details object={object} headers={headers} size={size} />
+                <Tags object={object} />
+                {hasLock && (
+                  <Protection object={{ bucket, key, version: headers["x-amz-version-id"] }} headers={headers} />
+                )}
+              </div>
+            </div>
+          ) : (
+            <Empty icon={FileX} title="No such object">
+              It was deleted, or it never existed.
+            </Empty>
+          )
+        }
+      </Loaded>
+      {hasVersions && <Versions object={object} />}
+    </Page>
+  );
+}
+
+function Details({ object, headers, size }: { object: ObjectRef; headers: HeaderMap; size: number }) {
+  return (
+    <Card title="Details">
+      <Facts
+        facts={{
+          Address: `s3://${object.bucket}/${object.key}`,
+          Size: size < 1024 ? count(size, "byte") : `${bytes(size)} (${count(size, "byte")})`,
+          Type: headers["content-type"],
+          Modified: dateTime(headers["last-modified"] ?? ""),
+          ETag: <code>{headers.etag}</code>,
+          "Storage class": headers["x-amz-storage-class"] ?? "STANDARD",
+          Encryption: headers["x-amz-server-side-encryption"] ?? "None",
+          "KMS key": headers["x-amz-server-side-encryption-aws-kms-key-id"],
+          Expires: headers["x-amz-expiration"] && dateTime(headers["x-amz-expiration"].split('"')[1] ?? ""),
+          ...Object.fromEntries(Object.entries(headers).filter(([name]) => name.startsWith("x-amz-meta-"))),
+        }}
+      />
+    </Card>
+  );
+}

@@ -1,0 +1,33 @@
+interface Statement {
+  Sid?: string;
+  Effect?: string;
+  Principal?: unknown;
+  [element: string]: unknown;
+}
+
+export const pretty = (value: unknown) => JSON.stringify(value, null, 2);
+
+export const policyOf = (...Statement: Statement[]) => pretty({ Version: "2012-10-17", Statement });
+
+export const EXAMPLE_POLICY = policyOf({
+  Effect: "Allow",
+  Action: ["s3:ListBucket", "s3:GetObject"],
+  Resource: ["arn:aws:s3:::my-bucket", "arn:aws:s3:::my-bucket/*"],
+});
+
+export const statementsOf = (document: string): Statement[] =>
+  document ? [JSON.parse(document).Statement].flat() : [];
+
+/** The document with other statements. Without any, there is no policy. */
+export function withStatements(document: string, Statement: Statement[]): string {
+  if (Statement.length === 0) return "";
+  return document ? pretty({ ...JSON.parse(document), Statement }) : policyOf(...Statement);
+}
+
+export function withPublicRead(document: string, bucket: string, prefix: string): string {
+  const literal = prefix.replace(/[*?$]/g, (character) => `\${${character}}`);
+  return withStatements(document, [
+    ...statementsOf(document),
+    { Effect: "Allow", Principal: "*", Action: "s3:GetObject", Resource: `arn:aws:s3:::${bucket}/${literal}*` },
+  ]);
+}

@@ -1,0 +1,57 @@
+import { readTags, tagElements } from "./object";
+import { xmlSetting } from "./settings";
+import { all, text, writeXml, type XmlTree } from "./xml";
+
+/** Numbers stay text, as in the document and the form. Empty means "not set". */
+const readRule = (rule: Element) => ({
+  id: text(rule, "ID"),
+  isEnabled: text(rule, "Status") === "Enabled",
+  prefix: text(rule, "Prefix"),
+  tags: readTags(rule),
+  sizeAbove: text(rule, "ObjectSizeGreaterThan"),
+  sizeBelow: text(rule, "ObjectSizeLessThan"),
+  expireDays: text(rule, "Expiration > Days"),
+  expireDate: text(rule, "Expiration > Date").slice(0, 10),
+  removesMarkers: text(rule, "ExpiredObjectDeleteMarker") === "true",
+  olderDays: text(rule, "NoncurrentDays"),
+  olderKept: text(rule, "NewerNoncurrentVersions"),
+  abortDays: text(rule, "DaysAfterInitiation"),
+});
+
+export type LifecycleRule = ReturnType<typeof readRule>;
+
+function withoutEmpty(tree: XmlTree): XmlTree | undefined {
+  const entries = Object.entries(tree).filter(([, value]) => value);
+  return entries.length > 0 ? Object.fromEntries(entries) : undefined;
+}
+
+function writeRule(rule: LifecycleRule): XmlTree {
+  const filter = {
+    ...withoutEmpty({ Prefix: rule.prefix, ObjectSizeGreaterThan: rule.sizeAbove, ObjectSizeLessThan: rule.sizeBelow }),
+    Tag: tagElements(rule.tags),
+  };
+  return {
+    ID: rule.id,
+    Status: rule.isEnabled ? "Enabled" : "Disabled",
+    Filter: Object.values(filter).flat().length > 1 ? { And: filter } : filter,
+    Expiration: withoutEmpty({
+      Days: rule.expireDays,
+      Date: rule.expireDate && `${rule.expireDate}T00:00:00Z`,
+      ExpiredObjectDeleteMarker: rule.removesMarkers,
+    }),
+    NoncurrentVersionExpiration: withoutEmpty({
+      NoncurrentDays: rule.olderDays,
+      NewerNoncurrentVersions: rule.olderKept,
+    }),
+    AbortIncompleteMultipartUpload: withoutEmpty({ DaysAfterInitiation: rule.abortDays }),
+  };
+}
+
+export const ruleDocument = (rule: LifecycleRule) => writeXml({ LifecycleConfiguration: { Rule: writeRule(rule) } });
+
+export const lifecycle = xmlSetting(
+  "lifecycle",
+  "LifecycleConfiguration",
+  (root) => all(root, "Rule").map(readRule),
+  (rules) => (rules.length > 0 ? { LifecycleConfiguration: { Rule: rules.map(writeRule) } } : null),
+);

@@ -1,0 +1,142 @@
+// A bucket's settings, each a subresource of S3 with a plain value.
+
+import { useQuery } from "@tanstack/react-query";
+import { hasStatus } from "../api/error";
+import { s3, s3Xml } from "./request";
+import { all, text, texts, type XmlTree } from "./xml";
+
+export interface Setting<T> {
+  name: string;
+  get(bucket: string): Promise<T>;
+  put(bucket: string, value: T): Promise<unknown>;
+}
+
+export function useSetting<T>(setting: Setting<T>, bucket: string) {
+  return useQuery({ queryKey: ["setting", bucket, setting.name], queryFn: () => setting.get(bucket) });
+}
+
+function nullIfUnset(error: unknown): null {
+  if (hasStatus(error, 404) && error.code !== "NoSuchBucket") return null;
+  throw error;
+}
+
+/** `null` stands for "not set" in both directions. `permission` is the name after `s3:Get` and `s3:Put`. */
+export function xmlSetting<T>(
+  name: string,
+  permission: string,
+  read: (root: Element | null) => T,
+  write: (value: T) => XmlTree | null,
+): Setting<T> {
+  const query = { [name]: "" };
+  return {
+    name,
+    get: async (bucket) => read(await s3Xml("GET", `Get${permission}`, { bucket }, { query }).catch(nullIfUnset)),
+    put(bucket, value) {
+      const xml = write(value) ?? undefined;
+      return s3(xml ? "PUT" : "DELETE", `Put${permission}`, { bucket }, { query, xml });
+    },
+  };
+}
+
+/** `Enabled`, `Suspended`, or empty if it was never enabled. */
+export const versioning = xmlSetting(
+  "versioning",
+  "BucketVersioning",
+  (root) => text(root, "Status"),
+  (Status) => ({ VersioningConfiguration: { Status } }),
+);
+
+export const objectLock = xmlSetting(
+  "object-lock",
+  "BucketObjectLockConfiguration",
+  (root) =>
+    root && {
+      mode: text(root, "Mode"),
+      period: text(root, "Days, Years"),
+      unit: text(root, "Years") ? "Years" : "Days",
+    },
+  (lock) => ({
+    ObjectLockConfiguration: {
+      ObjectLockEnabled: "Enabled",
+      Rule: lock?.mode ? { DefaultRetention: { Mode: lock.mode, [lock.unit]: lock.period } } : undefined,
+    },
+  }),
+);
+
+export const encryption = xmlSetting(
+  "encryption",
+  "EncryptionConfiguration",
+  (root) => ({
+    algorithm: text(root, "SSEAlgorithm"),
+    key: text(root, "KMSMasterKeyID"),
+    bucketKey: text(root, "BucketKeyEnabled"),
+    blocked: texts(root, "EncryptionType"),
+  }),
+  ({ algorithm, key, bucketKey, blocked }) =>
+    algorithm || blocked.length > 0
+      ? {
+          ServerSideEncryptionConfiguration: {
+            Rule: {
+              ApplyServerSideEncryptionByDefault: algorithm
+                ? { SSEAlgorithm: algorithm, KMSMasterKeyID: key || undefined }
+                : undefined,
+              BucketKeyEnabled: bucketKey || undefined,
+              BlockedEncryptionTypes: blocked.length > 0 ? { EncryptionType: blocked } : undefined,
+            },
+          },
+        }
+      : null,
+);
+
+const readCorsRule = (rule: Element) => ({
+  ID: text(rule, "ID") || undefined,
+  AllowedOrigin: texts(rule, "AllowedOrigin"),
+  AllowedMethod: texts(rule, "AllowedMethod"),
+  AllowedHeader: texts(rule, "AllowedHeader"),
+  ExposeHeader: texts(rule, "ExposeHeader"),
+  MaxAgeSeconds: text(rule, "MaxAgeSeconds") || undefined,
+});
+
+export type CorsRule = ReturnType<typeof readCorsRule>;
+
+export const cors = xmlSetting(
+  "cors",
+  "BucketCORS",
+  (root) => all(root, "CORSRule").map(readCorsRule),
+  (rules) => (rules.length > 0 ? { CORSConfiguration: { CORSRule: rules } } : null),
+);
+
+export const policy: Setting<string> = {
+  name: "policy",
+  get: async (bucket) =>
+    (await s3("GET", "GetBucketPolicy", { bucket }, { query: { policy: "" } }).catch(nullIfUnset))?.body ?? "",
+  put: (bucket, body) =>
+    body
+      ? s3("PUT", "PutBucketPolicy", { bucket }, { query: { policy: "" }, body })
+      : s3("DELETE", "DeleteBucketPolicy", { bucket }, { query: { policy: "" } }),
+};
+
+export function useIsPublic(bucket: string) {
+  return useQuery({
+    queryKey: ["public", bucket],
+    async queryFn() {
+      const root = await s3Xml("GET", "GetBucketPolicyStatus", { bucket }, { query: { policyStatus: "" } }).catch(
+        nullIfUnset,
+      );
+      return text(root, "IsPublic").toLowerCase() === "true";
+    },
+  });
+}
+
+/** Adds, replaces or removes one rule. It reads the list again, to keep what others have changed since it was shown. */
+export async function changeRule<T>(
+  setting: Setting<T[]>,
+  bucket: string,
+  before: T | undefined,
+  after: T | undefined,
+) {
+  const rules = await setting.get(bucket);
+  const index = before ? rules.findIndex((rule) => JSON.stringify(rule) === JSON.stringify(before)) : rules.length;
+  if (index < 0) throw new Error("Someone else has changed this rule. Close this dialog and look at it again.");
+  await setting.put(bucket, after ? rules.toSpliced(index, 1, after) : rules.toSpliced(index, 1));
+}

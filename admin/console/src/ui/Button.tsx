@@ -1,0 +1,70 @@
+import { Ellipsis, type LucideIcon } from "lucide-react";
+import type { ReactNode } from "react";
+import {
+  Button as AriaButton,
+  type ButtonProps,
+  Menu,
+  MenuItem,
+  MenuTrigger,
+  Popover,
+  Tooltip,
+  TooltipTrigger,
+} from "react-aria-components";
+
+interface Props extends ButtonProps {
+  /** `danger` leads to a confirmation; `destructive` confirms. */
+  variant?: "primary" | "danger" | "destructive";
+  icon?: LucideIcon;
+  children: ReactNode;
+}
+
+export function Button({ variant, icon: Icon, children, isPending, onPress, ...props }: Props) {
+  // React Aria's own pending state leaves a dangling label behind when its dialog closes.
+  return (
+    <AriaButton
+      className={`button ${variant ?? ""}`}
+      aria-disabled={isPending}
+      onPress={isPending ? undefined : onPress}
+      {...props}
+    >
+      {Icon && <Icon />}
+      {children}
+    </AriaButton>
+  );
+}
+
+export function IconButton({ icon: Icon, label, ...props }: ButtonProps & { icon: LucideIcon; label: string }) {
+  return (
+    <TooltipTrigger delay={500}>
+      <AriaButton className="button icon" aria-label={label} {...props}>
+        <Icon />
+      </AriaButton>
+      <Tooltip className="tooltip" offset={4}>
+        {label}
+      </Tooltip>
+    </TooltipTrigger>
+  );
+}
+
+/** Actions by their labels. Those that are `false` are left out. */
+export function ActionMenu({ label, actions }: { label: string; actions: Record<string, false | (() => void)> }) {
+  return (
+    <MenuTrigger>
+      <AriaButton className="button icon" aria-label={label}>
+        <Ellipsis />
+      </AriaButton>
+      <Popover className="menu" placement="bottom end">
+        <Menu>
+          {Object.entries(actions).map(
+            ([name, run]) =>
+              run && (
+                <MenuItem key={name} onAction={run}>
+                  {name}
+                </MenuItem>
+              ),
+          )}
+        </Menu>
+      </Popover>
+    </MenuTrigger>
+  );
+}

@@ -1,0 +1,70 @@
+import { useMutation } from "@tanstack/react-query";
+import type { ReactNode } from "react";
+import { Form as AriaForm } from "react-aria-components";
+import { refresh } from "../api/cache";
+import { Button } from "./Button";
+import { Failure } from "./states";
+import { toast } from "./Toast";
+
+export class FormValues extends FormData {
+  text(name: string): string {
+    return String(this.get(name) ?? "");
+  }
+
+  pairs(): [string, string][] {
+    const values = this.getAll("pair-value");
+    return this.getAll("pair-name").map((name, index) => [String(name), String(values[index])]);
+  }
+}
+
+export interface FormProps {
+  submit: string;
+  onSubmit: (values: FormValues) => Promise<unknown>;
+  /** Announced after success. */
+  done?: string;
+  isDestructive?: boolean;
+  isDisabled?: boolean;
+  children?: ReactNode;
+}
+
+/** Sends once at a time, and keeps the input if the server refuses it. */
+export function Form({
+  submit,
+  onSubmit,
+  done,
+  isDestructive,
+  isDisabled,
+  children,
+  onSuccess,
+  onCancel,
+}: FormProps & { onSuccess?: () => void; onCancel?: () => void }) {
+  const mutation = useMutation({
+    mutationFn: onSubmit,
+    onSuccess: () => done && toast(done),
+    // A change that failed may have taken effect in part.
+    onSettled: () => void refresh(),
+  });
+  return (
+    <AriaForm
+      className="stack"
+      onSubmit={(event) => {
+        event.preventDefault();
+        if (!mutation.isPending) mutation.mutate(new FormValues(event.currentTarget), { onSuccess });
+      }}
+    >
+      {children}
+      {mutation.error && <Failure error={mutation.error} />}
+      <div className="row end">
+        {onCancel && <Button onPress={onCancel}>{mutation.isPending ? "Close" : "Cancel"}</Button>}
+        <Button
+          type="submit"
+          variant={isDestructive ? "destructive" : "primary"}
+          isDisabled={isDisabled}
+          isPending={mutation.isPending}
+        >
+          {submit}
+        </Button>
+      </div>
+    </AriaForm>
+  );
+}

@@ -1,0 +1,114 @@
+import { ChevronLeft, ChevronRight, SearchX } from "lucide-react";
+import { type ReactNode, useState } from "react";
+import { Button } from "./Button";
+import { Search } from "./fields";
+import { Empty } from "./states";
+
+export interface Column<T> {
+  title: string;
+  cell: (row: T) => ReactNode;
+  /** Shown instead of the title. */
+  header?: ReactNode;
+  kind?: "number" | "controls";
+  isWideOnly?: boolean;
+}
+
+interface Props<T> {
+  label: string;
+  rows: T[];
+  rowKey: (row: T) => string;
+  columns: (Column<T> | false)[];
+}
+
+export function Table<T>({ label, rows, rowKey, columns }: Props<T>) {
+  const shown = columns.filter((column) => column !== false);
+  const classOf = (column: Column<T>) => `${column.kind ?? ""} ${column.isWideOnly ? "wide-only" : ""}`;
+  return (
+    <div className="table">
+      <table aria-label={label}>
+        <thead>
+          <tr>
+            {shown.map((column) => (
+              <th key={column.title} className={classOf(column)}>
+                {column.header ?? (
+                  <span className={column.kind === "controls" ? "visually-hidden" : ""}>{column.title}</span>
+                )}
+              </th>
+            ))}
+          </tr>
+        </thead>
+        <tbody>
+          {rows.map((row) => (
+            <tr key={rowKey(row)}>
+              {shown.map((column) => (
+                <td key={column.title} className={classOf(column)}>
+                  {column.cell(row)}
+                </td>
+              ))}
+            </tr>
+          ))}
+        </tbody>
+      </table>
+    </div>
+  );
+}
+
+const PAGE_ROWS = 50;
+
+/** A list that is loaded whole, with a filter on `rowKey` and pages. */
+export function FilteredTable<T>({ rows, empty, ...table }: Props<T> & { empty: ReactNode }) {
+  const [filter, setFilter] = useState("");
+  const [offset, setOffset] = useState(0);
+  if (rows.length === 0) return empty;
+  const matches = rows.filter((row) => table.rowKey(row).toLowerCase().includes(filter.toLowerCase()));
+  const start = offset < matches.length ? offset : 0;
+  const end = start + PAGE_ROWS;
+  return (
+    <>
+      <div className="row">
+        <Search
+          label={`Filter ${table.label.toLowerCase()}`}
+          value={filter}
+          onChange={(text) => {
+            setFilter(text);
+            setOffset(0);
+          }}
+        />
+      </div>
+      {matches.length > 0 ? (
+        <Table {...table} rows={matches.slice(start, end)} />
+      ) : (
+        <Empty icon={SearchX} title="No matches">
+          No name contains “{filter}”.
+        </Empty>
+      )}
+      <Pager
+        onPrevious={start > 0 && (() => setOffset(start - PAGE_ROWS))}
+        onNext={end < matches.length && (() => setOffset(end))}
+      />
+    </>
+  );
+}
+
+export function Pager({
+  onPrevious,
+  onNext,
+  previous = "Previous",
+}: {
+  onPrevious: false | (() => void);
+  onNext: false | (() => void);
+  previous?: string;
+}) {
+  if (!onPrevious && !onNext) return null;
+  return (
+    <div className="row end">
+      <Button icon={ChevronLeft} isDisabled={!onPrevious} onPress={onPrevious || undefined}>
+        {previous}
+      </Button>
+      <Button isDisabled={!onNext} onPress={onNext || undefined}>
+        Next
+        <ChevronRight />
+      </Button>
+    </div>
+  );
+}

@@ -1,0 +1,138 @@
+import { hasStatus, messageOf } from "../api/error";
+import { sum } from "../lib/format";
+import { abortUpload, completeUpload, createUpload, partRanges } from "../s3/multipart";
+import { headObject } from "../s3/object";
+import { type HeaderMap, type ObjectRef, s3 } from "../s3/request";
+
+const PART_BYTES = 8 * 1024 ** 2;
+const PARTS_AT_ONCE = 2;
+
+/** One file on its way into a bucket. After a failure, `run` sends only the parts that are missing. */
+export class Upload {
+  private static lastId = 0;
+  readonly id = ++Upload.lastId;
+  /** `committing`: the server has every byte, so it is too late to cancel. `exists`: the user must allow a replacement. */
+  state: "waiting" | "sending" | "committing" | "done" | "exists" | "failed" | "cancelled" = "waiting";
+  error?: Error;
+  private uploadId?: string;
+  private etags: string[] = [];
+  private progress: number[] = [];
+  private controller = new AbortController();
+
+  constructor(
+    readonly object: ObjectRef,
+    readonly file: Blob,
+    public mayReplace: boolean,
+    private readonly onChange: () => void,
+  ) {}
+
+  get sentBytes() {
+    return this.state === "done" ? this.file.size : sum(this.progress);
+  }
+
+  get isActive() {
+    return this.state === "waiting" || this.state === "sending" || this.state === "committing";
+  }
+
+  async run() {
+    this.controller = new AbortController();
+    this.error = undefined;
+    this.enter("sending");
+    try {
+      if (!this.mayReplace && (await this.exists())) return this.enter("exists");
+      await (this.file.size > PART_BYTES ? this.sendParts() : this.sendWhole());
+      this.enter("done");
+    } catch (error) {
+      if (this.controller.signal.aborted) return this.discard();
+      if (hasStatus(error, 412)) return this.enter("exists");
+      // A lifecycle rule or another client has aborted the upload.
+      if (hasStatus(error, 404)) this.forgetParts();
+      this.error = error instanceof Error ? error : new Error(String(error));
+      this.enter("failed");
+    }
+  }
+
+  async cancel() {
+    if (this.state === "sending") this.controller.abort();
+    else if (this.state !== "done" && this.state !== "committing") await this.discard();
+  }
+
+  /** Saves sending a file in vain. `If-None-Match` is what protects the object, also from those who may not read it. */
+  private async exists() {
+    return (await headObject(this.object).catch(() => null)) !== null;
+  }
+
+  private get condition(): HeaderMap {
+    return this.mayReplace ? {} : { "if-none-match": "*" };
+  }
+
+  private get contentType(): HeaderMap {
+    return { "content-type": this.file.type || "application/octet-stream" };
+  }
+
+  private async sendWhole() {
+    await s3("PUT", "PutObject", this.object, {
+      body: this.file,
+      headers: { ...this.contentType, ...this.condition },
+      signal: this.controller.signal,
+      onProgress: (bytes) => {
+        this.progress = [bytes];
+        this.enter(bytes === this.file.size ? "committing" : "sending");
+      },
+    });
+  }
+
+  private async sendParts() {
+    this.uploadId ??= await createUpload(this.object, this.contentType);
+    const missing = [...partRanges(this.file.size, PART_BYTES).entries()].filter(([index]) => !this.etags[index]);
+    const errors: unknown[] = [];
+    const work = async () => {
+      for (let part = missing.shift(); part && errors.length === 0; part = missing.shift()) {
+        const [index, range] = part;
+        await this.sendPart(index, this.file.slice(...range)).catch((error) => errors.push(error));
+      }
+    };
+    await Promise.all(Array.from({ length: PARTS_AT_ONCE }, work));
+    if (errors.length > 0) throw errors[0];
+    this.controller.signal.throwIfAborted();
+    this.enter("committing");
+    await completeUpload(this.object, this.uploadId, this.etags, this.condition);
+  }
+
+  private async sendPart(index: number, body: Blob) {
+    const { headers } = await s3("PUT", "PutObject", this.object, {
+      query: { uploadId: this.uploadId, partNumber: String(index + 1) },
+      body,
+      signal: this.controller.signal,
+      onProgress: (bytes) => {
+        this.progress[index] = bytes;
+        this.onChange();
+      },
+    });
+    this.etags[index] = headers.etag ?? "";
+  }
+
+  private async discard() {
+    const { uploadId } = this;
+    this.forgetParts();
+    this.error = undefined;
+    this.enter("cancelled");
+    try {
+      if (uploadId) await abortUpload(this.object, uploadId);
+    } catch (error) {
+      this.error = new Error(`The parts that were sent still take up space. ${messageOf(error)}`);
+      this.onChange();
+    }
+  }
+
+  private forgetParts() {
+    this.uploadId = undefined;
+    this.etags = [];
+    this.progress = [];
+  }
+
+  private enter(state: Upload["state"]) {
+    this.state = state;
+    this.onChange();
+  }
+}

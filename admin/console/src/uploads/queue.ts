@@ -1,0 +1,71 @@
+// The uploads of this tab. They continue while the user moves between views.
+
+import { cache } from "../api/cache";
+import { createStore } from "../lib/store";
+import { versioning } from "../s3/settings";
+import { Upload } from "./Upload";
+
+/** With two parts each, this leaves two of a browser's six connections for the views. */
+const FILES_AT_ONCE = 2;
+
+export interface PickedFile {
+  path: string;
+  file: File;
+}
+
+const snapshot = createStore<Upload[]>([]);
+const waiting = new Set<Upload>();
+let uploads: Upload[] = [];
+let workers = 0;
+let timer: number | undefined;
+
+export const useUploads = snapshot.useValue;
+
+export async function enqueue(bucket: string, prefix: string, files: PickedFile[]) {
+  // Replacing loses nothing only if versioning is known to be on.
+  const mayReplace = (await versioning.get(bucket).catch(() => "")) === "Enabled";
+  const added = files.map(({ path, file }) => new Upload({ bucket, key: prefix + path }, file, mayReplace, publish));
+  uploads = uploads.concat(added);
+  start(added);
+}
+
+/** Starts uploads, or tries them again. One that found its name taken now replaces the object. */
+export function start(chosen: Upload[]) {
+  for (const upload of chosen) {
+    if (["sending", "committing", "done"].includes(upload.state)) continue;
+    upload.mayReplace ||= upload.state === "exists";
+    upload.state = "waiting";
+    waiting.add(upload);
+  }
+  while (workers < FILES_AT_ONCE && waiting.size > 0) void work();
+  publish();
+}
+
+export const cancelUploads = () => Promise.all(uploads.map((upload) => upload.cancel()));
+
+export async function clearUploads() {
+  const cancelled = cancelUploads();
+  uploads = [];
+  snapshot.set([]);
+  await cancelled;
+}
+
+async function work() {
+  workers++;
+  for (const upload of waiting) {
+    waiting.delete(upload);
+    if (upload.state === "waiting") await upload.run();
+  }
+  workers--;
+  // A first load that is under way may have missed the upload, and invalidating alone would not restart it.
+  await cache.cancelQueries({ queryKey: ["folder"] });
+  await cache.invalidateQueries({ queryKey: ["folder"] });
+}
+
+function publish() {
+  if (timer) return;
+  timer = window.setTimeout(() => {
+    timer = undefined;
+    snapshot.set([...uploads]);
+  }, 150);
+}

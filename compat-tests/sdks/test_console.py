@@ -1,0 +1,94 @@
+"""The console in Chromium, behind a proxy with a path prefix. The scenarios are in admin/console/browser-tests."""
+
+import http.client
+import json
+import os
+import shutil
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+import pytest
+from harness.clients import s3_client
+from harness.cluster import Cluster
+from harness.ports import free_ports
+
+CONSOLE = Path(__file__).resolve().parents[2] / "admin" / "console"
+VITEST = CONSOLE / "node_modules" / ".bin" / "vitest"
+CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser")
+WRITERS = 16
+
+pytestmark = [
+    pytest.mark.skipif(not CHROMIUM, reason="Chromium is not installed"),
+    pytest.mark.skipif(not VITEST.exists(), reason="run `npm ci` in admin/console"),
+    pytest.mark.skipif("RINGFORT_ENDPOINTS" in os.environ, reason="needs a cluster of its own"),
+]
+
+
+@contextmanager
+def three_nodes(**settings):
+    settings = {"RINGFORT_PARTITIONS": "256", "RINGFORT_BACK_AFTER": "2s", **settings}
+    cluster = Cluster(gateways=1, settings=settings).start()
+    try:
+        yield cluster
+        assert not cluster.panics()
+    finally:
+        cluster.stop()
+
+
+def run_scenario(name, cluster):
+    setup = {
+        "chromium": CHROMIUM,
+        "python": sys.executable,
+        "binary": cluster.binary,
+        "folder": str(cluster.folder),
+        "admin": f"http://{cluster.gateway_admin[0]}",
+        "s3": cluster.endpoints[0],
+        "token": cluster.admin_token,
+        "key": [cluster.keys.access_key, cluster.keys.secret_key],
+        "node": {"pid": cluster.nodes[-1].pid, "argv": [str(word) for word in cluster.nodes[-1].restart_argv]},
+        "freePorts": free_ports(2),
+    }
+    argv = [VITEST, "run", "--config", "browser-tests/vitest.config.ts", f"browser-tests/{name}.test.ts"]
+    # Chromium names downloads by the locale.
+    env = {**cluster.env, "CONSOLE_SETUP": json.dumps(setup), "LC_ALL": "C.UTF-8", "NO_COLOR": "1"}
+    code = subprocess.run(argv, cwd=CONSOLE, env=env, check=False).returncode
+    assert code == 0
+
+
+def fill_folders(cluster):
+    """Writes without signatures, which is several times as fast as boto3."""
+    s3 = s3_client(cluster.endpoints[0], cluster.keys)
+    s3.create_bucket(Bucket="scale")
+    statement = {"Effect": "Allow", "Principal": "*", "Action": "s3:PutObject", "Resource": "arn:aws:s3:::scale/*"}
+    s3.put_bucket_policy(Bucket="scale", Policy=json.dumps({"Version": "2012-10-17", "Statement": statement}))
+    keys = [f"{folder}/{i:06}" for folder, count in (("small", 1000), ("large", 100_000)) for i in range(count)]
+
+    def write(first):
+        with closing(http.client.HTTPConnection(cluster.endpoints[0].removeprefix("http://"))) as connection:
+            for key in keys[first::WRITERS]:
+                connection.request("PUT", f"/scale/{key}", b"")
+                response = connection.getresponse()
+                assert (response.status, response.read()) == (200, b"")
+
+    with ThreadPoolExecutor(WRITERS) as pool:
+        list(pool.map(write, range(WRITERS)))
+
+
+def test_basics():
+    with three_nodes() as cluster:
+        run_scenario("basics", cluster)
+
+
+@pytest.mark.parametrize("name", ["objects", "buckets", "access", "names", "views", "journey", "nodes"])
+def test_scenario(name):
+    with three_nodes() as cluster:
+        run_scenario(name, cluster)
+
+
+def test_scenario_with_a_large_folder():
+    with three_nodes() as cluster:
+        fill_folders(cluster)
+        run_scenario("scale", cluster)
