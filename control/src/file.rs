@@ -52,6 +52,8 @@ pub enum Kind {
     Recovery = 6,
     /// Which start of a server wrote a copy of its layout.
     Term = 7,
+    /// The built-in encryption keys.
+    Keyring = 9,
 }
 
 /// A file could not be read or written.

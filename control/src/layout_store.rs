@@ -6,7 +6,7 @@
 
 use crate::file::{self, FileError, Kind, Secrecy};
 use crate::file_threads::FileThreads;
-use crate::mirror::Mirror;
+use crate::mirror::{Mirror, Target};
 use crate::sealed;
 use parking_lot::Mutex;
 use ringfort_ring::id::ClusterId;
@@ -110,6 +110,10 @@ impl LayoutStore {
     /// If it is called twice.
     pub fn mirror_with(&self, mirror: Mirror) {
         assert!(self.mirror.set(mirror).is_ok(), "a process has one mirror");
+    }
+
+    pub(crate) fn mirror_targets(&self) -> Option<Vec<Target>> {
+        self.mirror.get().map(|mirror| mirror.targets.clone())
     }
 
     pub(crate) fn is_mirrored(&self) -> bool {

@@ -15,6 +15,7 @@ pub mod file;
 mod file_threads;
 pub mod follow;
 pub mod horizons;
+pub mod keyring;
 pub mod layout_store;
 pub mod mirror;
 pub mod plane;

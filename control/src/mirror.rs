@@ -41,6 +41,7 @@ pub struct Target {
 pub struct Mirror {
     shared: Arc<Shared>,
     node: NodeId,
+    pub(crate) targets: Vec<Target>,
 }
 
 #[derive(Debug)]
@@ -97,7 +98,11 @@ impl Mirror {
             state: Mutex::new(state),
             changed: Condvar::new(),
         });
-        let mirror = Self { shared, node };
+        let mirror = Self {
+            shared,
+            node,
+            targets: targets.clone(),
+        };
         for (at, target) in targets.into_iter().enumerate() {
             let shared = Arc::clone(&mirror.shared);
             let thread = std::thread::Builder::new().name("layout-mirror".to_owned());

@@ -11,7 +11,7 @@ use crate::file::{self, FileError, Secrecy};
 use std::path::Path;
 
 /// The suffix of the second copy's name.
-const SECOND: &str = "new";
+pub(crate) const SECOND: &str = "new";
 
 /// Makes sealed bytes durable in both copies. Blocks.
 ///

@@ -9,6 +9,7 @@ use crate::claims::Claims;
 use crate::entries;
 use crate::file::FileError;
 use crate::file_threads::FileThreads;
+use crate::keyring::Keyring;
 use crate::layout_store::{LayoutError, LayoutStore};
 use crate::plane::{ControlError, ControlPlane};
 use crate::recovery::RecoveryStore;
@@ -20,7 +21,7 @@ use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{
     ChangeLayoutReply, ControlAcceptReply, ControlPrepareReply, ControlStandingReply, JoinReply,
     JoinRequest, NoteRecoveryReply, OfferLayoutReply, OfferLayoutRequest, ReleasesReply, Request,
-    Response, Role, SurveyRecoveryReply, SurveyRecoveryRequest, TakeRecoveryReply,
+    Response, Role, StoreKeysReply, SurveyRecoveryReply, SurveyRecoveryRequest, TakeRecoveryReply,
 };
 use ringfort_wire::release::Release;
 use ringfort_wire::transport::{BoxFuture, ConnectedMember, Peer, Service};
@@ -66,6 +67,7 @@ pub struct ControlService {
     authority: Option<Arc<Authority>>,
     admission: Option<Arc<Admission>>,
     control: Option<ControlDoor>,
+    keyring: Option<Arc<Keyring>>,
     callers: Callers,
     threads: FileThreads,
 }
@@ -85,6 +87,7 @@ impl ControlService {
             authority,
             admission: None,
             control: None,
+            keyring: None,
             callers: Callers::default(),
             threads: FileThreads::default(),
         }
@@ -94,6 +97,13 @@ impl ControlService {
     #[must_use]
     pub fn with_admission(mut self, admission: Arc<Admission>) -> Self {
         self.admission = Some(admission);
+        self
+    }
+
+    /// Also keeps the built-in encryption keys.
+    #[must_use]
+    pub fn with_keyring(mut self, keyring: Arc<Keyring>) -> Self {
+        self.keyring = Some(keyring);
         self
     }
 
@@ -190,6 +200,28 @@ impl Service for ControlService {
                     let control = control.ok_or_else(|| unavailable("no control register"))?;
                     let reply = survey(&control, &threads, inner.as_ref(), peer, asked).await?;
                     Ok((Response::SurveyRecovery(reply), Payload::new()))
+                })
+            }
+            (Request::FetchKeys(asked), _) => {
+                let keyring = self
+                    .keyring
+                    .clone()
+                    .ok_or_else(|| unavailable("no keyring"));
+                Box::pin(async move {
+                    Ok((
+                        Response::FetchKeys(keyring?.fetch(&asked).await),
+                        Payload::new(),
+                    ))
+                })
+            }
+            (Request::StoreKeys(asked), _) => {
+                let keyring = self
+                    .keyring
+                    .clone()
+                    .ok_or_else(|| unavailable("no keyring"));
+                Box::pin(async move {
+                    keyring?.store(asked.entries).await?;
+                    Ok((Response::StoreKeys(StoreKeysReply {}), Payload::new()))
                 })
             }
             (Request::Releases(_), _) => {
@@ -484,7 +516,8 @@ mod tests {
             ballot: Ballot::ZERO,
             known: (Era(0), 1),
         });
-        for request in [ping(), prepare] {
+        let keys = Request::FetchKeys(ringfort_wire::message::FetchKeysRequest { unless: None });
+        for request in [ping(), prepare, keys] {
             let refusal = ask(Peer::Stranger, request).await.unwrap_err();
             assert_eq!(refusal.code, NodeErrorCode::Unauthorised);
         }

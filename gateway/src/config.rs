@@ -2,6 +2,7 @@
 
 use ringfort_access::oidc::Issuer;
 
+use ringfort_kms::KmsConfig;
 use ringfort_s3::origin::Network;
 use ringfort_s3::ownership::ObjectOwnership;
 use std::time::Duration;
@@ -25,6 +26,8 @@ pub struct GatewayConfig {
     pub oidc_issuers: Vec<Issuer>,
     /// Their tokens must name one of these audiences.
     pub oidc_audiences: Vec<String>,
+    /// Where encryption keys come from.
+    pub kms: KmsConfig,
     /// Connections served at once. One more evicts an unauthenticated or idle one.
     pub connections_max: usize,
     /// Requests handled at once; further ones get 503 SlowDown.
@@ -64,6 +67,7 @@ impl Default for GatewayConfig {
             default_object_ownership: ObjectOwnership::default(),
             oidc_issuers: Vec::new(),
             oidc_audiences: Vec::new(),
+            kms: KmsConfig::default(),
             connections_max: 4096,
             requests_max: 1024,
             head_timeout: Duration::from_secs(10),

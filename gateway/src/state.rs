@@ -39,7 +39,8 @@ impl Gateway {
         if config.allow_signature_v2 {
             verifier = verifier.allowing_version_2(config.base_domains.clone());
         }
-        let catalog = Catalog::new(Arc::clone(&coordinator), &config.region);
+        let catalog =
+            Catalog::with_kms(Arc::clone(&coordinator), &config.region, config.kms.clone());
         Arc::new(Self {
             objects: Objects::new(catalog.clone()).with_lifecycle_day(config.lifecycle_day),
             rate_limits: Arc::new(RateLimits::new(config.requests_max)),

@@ -14,6 +14,7 @@ use ringfort_control::conductor::{Conductor, ConductorSettings};
 use ringfort_control::file::{FileError, create_folder};
 use ringfort_control::follow::{AskLayout, follow_layout_job};
 use ringfort_control::horizons::Horizons;
+use ringfort_control::keyring::{Keyring, shares_device};
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_control::plane::{ControlOptions, ControlPlane, Introduce};
 use ringfort_control::recover::Recoverer;
@@ -24,6 +25,7 @@ use ringfort_jobs::JobRunner;
 use ringfort_ring::id::NodeId;
 use ringfort_wire::authority::Authority as CertificateAuthority;
 use ringfort_wire::environment::Environment;
+use ringfort_wire::link::Pulse;
 use ringfort_wire::local::{LocalTransport, SwitchTransport};
 use ringfort_wire::transport::{BoxFuture, Service, Transport};
 use std::path::{Path, PathBuf};
@@ -47,6 +49,8 @@ pub struct OpenNode {
     node: Arc<Node>,
     folder: PathBuf,
     acceptor: Arc<ControlAcceptor>,
+    /// Whether the folder is on the file system of a disk.
+    shares_device: bool,
 }
 
 impl OpenNode {
@@ -61,12 +65,13 @@ impl OpenNode {
         environment: Environment,
         layouts: &Arc<LayoutStore>,
     ) -> Result<Self, OpenError> {
-        let acceptor = Self::prepare(folder, &config, layouts)?;
+        let (acceptor, shares_device) = Self::prepare(folder, &config, layouts)?;
         let node = Node::open(config, environment, layouts.subscribe())?;
         Ok(Self {
             node,
             folder: folder.to_owned(),
             acceptor,
+            shares_device,
         })
     }
 
@@ -81,12 +86,13 @@ impl OpenNode {
         environment: Environment,
         layouts: &Arc<LayoutStore>,
     ) -> Result<Self, OpenError> {
-        let acceptor = Self::prepare(folder, &config, layouts)?;
+        let (acceptor, shares_device) = Self::prepare(folder, &config, layouts)?;
         let node = Node::open_on(disks, config, environment, layouts.subscribe())?;
         Ok(Self {
             node,
             folder: folder.to_owned(),
             acceptor,
+            shares_device,
         })
     }
 
@@ -94,17 +100,17 @@ impl OpenNode {
         folder: &Path,
         config: &NodeConfig,
         layouts: &Arc<LayoutStore>,
-    ) -> Result<Arc<ControlAcceptor>, FileError> {
+    ) -> Result<(Arc<ControlAcceptor>, bool), FileError> {
         create_folder(folder)?;
         let acceptor = ControlAcceptor::open(folder, config.id, Arc::clone(layouts))?;
-        for disk in config
+        let disks = config
             .disks
             .iter()
-            .filter(|it| !config.awaited.contains(it))
-        {
+            .filter(|it| !config.awaited.contains(it));
+        for disk in disks.clone() {
             create_folder(disk)?;
         }
-        Ok(Arc::new(acceptor))
+        Ok((Arc::new(acceptor), shares_device(folder, disks)))
     }
 
     /// The node.
@@ -261,7 +267,14 @@ impl Assembly {
         let recovery = Arc::new(recovery);
         let mut jobs = self.jobs_of(&open.node, stops);
         let authority = admitting.as_ref().and_then(|by| by.authority.clone());
+        let keyring = Arc::new(Keyring::new(
+            &open.folder,
+            &self.options.layouts,
+            open.shares_device,
+        ));
+        jobs.push(self.copy_keys(open.node.id(), Arc::clone(&keyring), stops));
         let mut service = ControlService::new(open.node.clone(), authority)
+            .with_keyring(keyring)
             .with_control(self.door(&open, &recovery));
         let admission = admitting.map(|by| Arc::new(self.admission(&open, by)));
         if let Some(admission) = &admission {
@@ -367,6 +380,22 @@ impl Assembly {
             environment: self.options.environment.clone(),
             held: by.held.map_or_else(OnceLock::new, OnceLock::from),
         }
+    }
+
+    fn copy_keys(
+        &self,
+        node: NodeId,
+        keyring: Arc<Keyring>,
+        stops: &watch::Receiver<bool>,
+    ) -> BoxFuture<()> {
+        let layouts = Arc::clone(&self.options.layouts);
+        let transport = Arc::clone(&self.transport);
+        let pulse = Pulse::new(self.options.environment.now_ms());
+        let runner = self.coordinator.jobs().for_node(node);
+        supervised(&runner, "copy-keys", stops, move |stops| {
+            let (layouts, transport) = (Arc::clone(&layouts), Arc::clone(&transport));
+            Arc::clone(&keyring).replicate(node, layouts, transport, pulse, stops)
+        })
     }
 
     /// A node's jobs: watching the other nodes, announcing its disks, and maintaining them.

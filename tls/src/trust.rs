@@ -72,6 +72,12 @@ impl Trust {
         Ok(Self(TlsConnector::from(Arc::new(config))))
     }
 
+    /// The configuration, for a client that opens its own connections.
+    #[must_use]
+    pub fn client_config(&self) -> ClientConfig {
+        ClientConfig::clone(self.0.config())
+    }
+
     /// Makes sure that the other end is `host`, a name or an address (IPv6 in brackets or without).
     ///
     /// # Errors

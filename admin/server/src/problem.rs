@@ -99,9 +99,10 @@ impl From<CatalogError> for ProblemAnswer {
             CatalogError::Write(WriteError::OutcomeUnknown(_)) => {
                 (StatusCode::SERVICE_UNAVAILABLE, "OutcomeUnknown")
             }
-            CatalogError::Read(_) | CatalogError::Write(_) | CatalogError::Busy => {
-                (StatusCode::SERVICE_UNAVAILABLE, "Unavailable")
-            }
+            CatalogError::Read(_)
+            | CatalogError::Write(_)
+            | CatalogError::Busy
+            | CatalogError::Kms(_) => (StatusCode::SERVICE_UNAVAILABLE, "Unavailable"),
         };
         if status.is_server_error() {
             tracing::warn!(%error, "an admin request failed");

@@ -14,7 +14,7 @@ use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use std::fmt;
 use std::sync::Arc;
 
-const PREFIX: &str = "key/";
+pub(super) const PREFIX: &str = "key/";
 pub(super) const ATTEMPTS_MAX: usize = 16;
 pub(super) const READS_AT_ONCE: usize = 16;
 pub(super) const NAMES_A_PAGE: usize = 1000;
@@ -23,7 +23,7 @@ pub(super) const NAMES_A_PAGE: usize = 1000;
 pub struct AccessKey {
     /// Its public half.
     pub id: String,
-    /// Its secret half.
+    /// Its secret half. Only [`Catalog::access_key`] and a creation unseal it; elsewhere it may be empty.
     pub secret: String,
     /// A display name.
     pub name: String,
@@ -172,14 +172,16 @@ impl Catalog {
         for _ in 0..ATTEMPTS_MAX {
             let found: RegisterValue<KeyRecord> = self.registers.read(&register).await?;
             if let Some(known) = &found.record {
-                return match is_same_key(known, &record) {
-                    true => to_key(known.clone()),
+                let known = self.unseal(&register, known.clone()).await?;
+                return match is_same_key(&known, &record) {
+                    true => to_key(known),
                     false => Err(CatalogError::KeyExists),
                 };
             }
+            let sealed = self.seal(&register, record.clone()).await?;
             if self
                 .registers
-                .swap(&register, &found, Some(&record))
+                .swap(&register, &found, Some(&sealed))
                 .await?
                 == CasOutcome::Done
             {

@@ -2,6 +2,7 @@
 
 use super::record::RecordError;
 use ringfort_coordinator::{ReadError, WriteError};
+use ringfort_kms::KmsError;
 
 /// Why a catalog operation failed or was refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -20,6 +21,9 @@ pub enum CatalogError {
         /// Why.
         source: RecordError,
     },
+    /// A credential could not be sealed or opened.
+    #[error("{0}")]
+    Kms(KmsError),
     /// Concurrent changes kept winning. This request changed nothing.
     #[error("nothing was changed: concurrent changes kept winning; try again")]
     Busy,
@@ -47,4 +51,13 @@ pub enum CatalogError {
     /// The request is invalid.
     #[error("{0}")]
     Invalid(String),
+}
+
+impl From<KmsError> for CatalogError {
+    fn from(error: KmsError) -> Self {
+        match error {
+            KmsError::Write(error) => Self::Write(error),
+            other => Self::Kms(other),
+        }
+    }
 }

@@ -141,6 +141,10 @@ fn catalog_refusal(error: &CatalogError) -> S3Error {
     match error {
         CatalogError::Read(error) => read_refusal(error),
         CatalogError::Write(error) => write_refusal(error),
+        CatalogError::Kms(error) => S3Error::with_message(
+            ErrorCode::ServiceUnavailable,
+            format!("A key is not available: {error}."),
+        ),
         CatalogError::Busy => ErrorCode::SlowDown.into(),
         CatalogError::NoSuchBucket => ErrorCode::NoSuchBucket.into(),
         CatalogError::BucketNotEmpty => ErrorCode::BucketNotEmpty.into(),

@@ -62,7 +62,10 @@ impl Catalog {
         let found: RegisterValue<KeyRecord> = self.registers.read(&register).await?;
         let key = match found.record {
             // Like the key itself, its policies are read after the turn was taken.
-            Some(record) => self.with_principal(to_key(record)?).boxed().await?,
+            Some(record) => {
+                let key = to_key(self.unseal(&register, record).await?)?;
+                self.with_principal(key).boxed().await?
+            }
             None => None,
         };
         let key = key.map(Arc::new);

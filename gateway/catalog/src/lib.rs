@@ -13,6 +13,7 @@ mod bucket_grants;
 mod bucket_register;
 mod bucket_tags;
 mod buckets;
+mod credentials;
 mod emptiness;
 mod error;
 pub mod failure;
@@ -22,6 +23,7 @@ mod join_tokens;
 mod key_cache;
 mod key_lookup;
 mod key_rules;
+mod kms_registry;
 mod lifecycle_jobs;
 mod object_lock;
 mod quota;
@@ -62,6 +64,7 @@ use key_cache::KeyCache;
 use quick_cache::sync::Cache;
 use registers::Registers;
 use ringfort_coordinator::Coordinator;
+use ringfort_kms::{Kms, KmsConfig};
 use ringfort_policy::Policy;
 use ringfort_ring::id::Generation;
 use ringfort_s3::names::BucketName;
@@ -86,6 +89,7 @@ const REMOVALS_REMEMBERED: usize = 1_000;
 #[derive(Clone)]
 pub struct Catalog {
     registers: Registers,
+    kms: Kms,
     coordinator: Arc<Coordinator>,
     live: Arc<Cache<BucketName, Arc<Bucket>>>,
     bucket_reads: Arc<Cache<BucketName, Arc<bucket_cache::SingleFlight>>>,
@@ -104,8 +108,17 @@ impl Catalog {
     /// A catalog over this coordinator. New buckets are in `region`.
     #[must_use]
     pub fn new(coordinator: Arc<Coordinator>, region: &str) -> Self {
+        Self::with_kms(coordinator, region, KmsConfig::default())
+    }
+
+    /// The same, with keys from a file or Vault.
+    #[must_use]
+    pub fn with_kms(coordinator: Arc<Coordinator>, region: &str, kms: KmsConfig) -> Self {
+        let registers = Registers::new(Arc::clone(&coordinator));
+        let registry = Arc::new(kms_registry::KmsRegistry(registers.clone()));
         Self {
-            registers: Registers::new(Arc::clone(&coordinator)),
+            registers,
+            kms: Kms::new(Arc::clone(&coordinator), registry, kms),
             coordinator,
             live: Arc::new(Cache::new(BUCKETS_CACHED)),
             bucket_reads: Arc::new(Cache::new(BUCKETS_CACHED)),
@@ -124,6 +137,12 @@ impl Catalog {
     #[must_use]
     pub fn region(&self) -> &str {
         &self.region
+    }
+
+    /// The encryption keys.
+    #[must_use]
+    pub fn kms(&self) -> &Kms {
+        &self.kms
     }
 
     /// The coordinator that it reads and writes through.

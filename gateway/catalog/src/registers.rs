@@ -15,7 +15,7 @@ use ringfort_types::manifest::{BodyOwner, BodyPlace, KeyState, ObjectHead};
 use ringfort_wire::message::{After, ListWhat};
 use std::sync::Arc;
 
-const FOLDERS_A_PAGE: usize = 1000;
+const NAMES_A_PAGE: usize = 1000;
 
 /// What a register held when it was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -154,6 +154,20 @@ impl Registers {
         Ok((names, page.is_truncated))
     }
 
+    /// All pages of [`Registers::names`].
+    pub(super) async fn all_names(&self, prefix: &str) -> Result<Vec<String>, CatalogError> {
+        let mut all: Vec<String> = Vec::new();
+        loop {
+            let after = all.last().map(String::as_str);
+            let (names, is_truncated) = self.names(prefix, after, NAMES_A_PAGE).await?;
+            let is_last = !is_truncated || names.is_empty();
+            all.extend(names);
+            if is_last {
+                return Ok(all);
+            }
+        }
+    }
+
     /// The distinct prefixes of register names, up to the first slash after `prefix`, in byte order.
     pub(super) async fn folders(&self, prefix: &str) -> Result<Vec<String>, CatalogError> {
         let (mut folders, mut after) = (Vec::new(), After::Start);
@@ -162,7 +176,7 @@ impl Registers {
                 prefix: prefix.to_owned(),
                 after,
                 delimiter: Some("/".to_owned()),
-                limit: FOLDERS_A_PAGE,
+                limit: NAMES_A_PAGE,
                 what: ListWhat::Objects,
             };
             let page = self.coordinator.list(BucketRef::SYSTEM, &query).await?;

@@ -137,7 +137,8 @@ impl Catalog {
                         return Ok(None);
                     };
                     let bytes = if name.starts_with("key/") {
-                        self.with_bucket_owners(&stored).await?
+                        let plain = self.unseal_for_backup(&name, &stored).await?;
+                        self.with_bucket_owners(&plain).await?
                     } else {
                         stored.to_vec()
                     };

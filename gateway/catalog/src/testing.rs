@@ -21,8 +21,9 @@ use ringfort_types::manifest::KeyState;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::error::{CallError, NodeError, NodeErrorCode};
 use ringfort_wire::message::{
-    AcceptReply, After, DiskUsage, ListEntry, ListReply, ListRequest, ObjectSummary, PingReply,
-    PrepareReply, ReadReply, Request, Response, Usage, UsageReply, UsageRequest,
+    AcceptReply, After, DiskUsage, FetchKeysReply, KeyringEntry, ListEntry, ListReply, ListRequest,
+    ObjectSummary, PingReply, PrepareReply, ReadReply, Request, Response, StoreKeysReply, Usage,
+    UsageReply, UsageRequest,
 };
 use ringfort_wire::transport::{BoxFuture, Lane, Transport};
 use std::collections::BTreeMap;
@@ -63,6 +64,7 @@ struct Interruption {
 #[derive(Default)]
 struct Inner {
     rows: Mutex<BTreeMap<RowKey, Stored>>,
+    keyring: Mutex<Vec<KeyringEntry>>,
     interruption: Mutex<Option<Interruption>>,
     /// The register that takes no new value for now.
     is_stuck: Mutex<Option<String>>,
@@ -194,6 +196,15 @@ impl OneNode {
                 };
                 Ok((Response::Read(reply), row.body.clone()))
             }
+            Request::StoreKeys(request) => {
+                self.0.keyring.lock().extend(request.entries);
+                plain(Response::StoreKeys(StoreKeysReply {}))
+            }
+            Request::FetchKeys(_) => plain(Response::FetchKeys(FetchKeysReply {
+                entries: self.0.keyring.lock().clone(),
+                is_durable: true,
+                shares_device: false,
+            })),
             Request::Usage(request) => plain(Response::Usage(usage(&request))),
             Request::Ping(_) => plain(Response::Ping(PingReply {
                 clock_ms: now_ms,

@@ -50,7 +50,7 @@ impl Catalog {
         for _ in 0..ATTEMPTS_MAX {
             let found: RegisterValue<SecretRecord> = self.registers.read(register).await?;
             if let Some(record) = found.record {
-                let key: Arc<[u8]> = record.secret.into();
+                let key: Arc<[u8]> = self.unseal(register, record).await?.secret.into();
                 return Ok(Arc::clone(known.get_or_init(|| key)));
             }
             let mut secret = vec![0; KEY_BYTES];
@@ -59,6 +59,7 @@ impl Catalog {
                 secret,
                 extensions: Default::default(),
             };
+            let record = self.seal(register, record).await?;
             // Read again either way: the register holds the key, whoever wrote it.
             let (CasOutcome::Done | CasOutcome::Changed) =
                 self.registers.swap(register, &found, Some(&record)).await?;

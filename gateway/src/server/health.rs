@@ -34,6 +34,11 @@ pub(super) fn ready(gateway: &Gateway) -> (StatusCode, ResponseBody) {
         return (StatusCode::SERVICE_UNAVAILABLE, text("shutting down"));
     }
     let readiness = gateway.coordinator().readiness();
+    if readiness.takes_traffic
+        && let Some(why) = gateway.catalog().kms().why_unready()
+    {
+        return (StatusCode::SERVICE_UNAVAILABLE, text(&why));
+    }
     let status = if readiness.takes_traffic {
         StatusCode::OK
     } else {

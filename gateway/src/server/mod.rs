@@ -36,6 +36,12 @@ impl Gateway {
     /// Starts all background tasks. They run until `shutdown` turns true.
     pub fn start_background(self: &Arc<Self>, shutdown: &watch::Receiver<bool>) {
         let jobs = self.coordinator().jobs();
+        self.start_token_renewal(shutdown);
+        let catalog = self.catalog().clone();
+        jobs.spawn("seal-credentials", shutdown, move || {
+            let catalog = catalog.clone();
+            async move { catalog.keep_credentials_sealed().await }
+        });
         let (catalog, until) = (self.catalog().clone(), shutdown.clone());
         jobs.spawn("watch-access-keys", shutdown, move || {
             let (catalog, until) = (catalog.clone(), until.clone());
@@ -50,6 +56,17 @@ impl Gateway {
         jobs.spawn("lifecycle", shutdown, move || {
             apply_rules(Arc::clone(&gateway))
         });
+    }
+
+    /// Renews the Vault token, if there is one. A node that serves no S3 needs only this task.
+    pub fn start_token_renewal(&self, shutdown: &watch::Receiver<bool>) {
+        if self.config().kms.vault.is_some() {
+            let (jobs, kms) = (self.coordinator().jobs(), self.catalog().kms().clone());
+            jobs.spawn("renew-vault-token", shutdown, move || {
+                let kms = kms.clone();
+                async move { kms.keep_token_alive().await }
+            });
+        }
     }
 
     /// Serves S3 and the health paths until `shutdown` turns true. Then `/health/ready` fails, and shortly afterwards new

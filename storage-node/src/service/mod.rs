@@ -212,6 +212,8 @@ async fn answer(node: &Node, peer: &Peer, request: Request, payload: Payload) ->
         | Request::TakeRecovery(_)
         | Request::NoteRecovery(_)
         | Request::FetchAuthority(_)
+        | Request::FetchKeys(_)
+        | Request::StoreKeys(_)
         | Request::Releases(_) => Err(NodeError::new(
             NodeErrorCode::Unavailable,
             "this request is for the control service, not the storage node",

@@ -9,6 +9,7 @@ mod control;
 mod garbage;
 mod health;
 mod jobs;
+mod keyring;
 mod list;
 mod recovery;
 mod register;
@@ -27,6 +28,7 @@ pub use control::*;
 pub use garbage::*;
 pub use health::*;
 pub use jobs::*;
+pub use keyring::*;
 pub use list::*;
 pub use recovery::*;
 pub use register::*;
@@ -219,6 +221,10 @@ requests! {
     56 NoteRecovery(NoteRecoveryRequest) -> NoteRecoveryReply;
     /// Hand over the certificate authority.
     57 FetchAuthority(FetchAuthorityRequest) -> FetchAuthorityReply;
+    /// Hand over the built-in encryption keys. Requires feature level 3.
+    90 FetchKeys(FetchKeysRequest) -> FetchKeysReply;
+    /// Add built-in encryption keys. Requires feature level 3.
+    91 StoreKeys(StoreKeysRequest) -> StoreKeysReply;
     /// A node's state in the control register.
     58 ControlStanding(ControlStandingRequest) -> ControlStandingReply;
     /// How much do buckets hold?

@@ -29,6 +29,8 @@ impl Request {
             | Self::Ping(_)
             | Self::GetLayout(_)
             | Self::ChangeLayout(_)
+            | Self::FetchKeys(_)
+            | Self::StoreKeys(_)
             | Self::NodeStatus(_)
             | Self::NodeHealth(_)
             | Self::ClusterHealth(_)

@@ -315,7 +315,7 @@ fn plain() -> Filling {
 }
 
 /// A number here is never changed and never given to another kind; new kinds are added.
-const KINDS: [(u16, &str); 52] = [
+const KINDS: [(u16, &str); 54] = [
     (1, "Prepare"),
     (2, "Accept"),
     (3, "Read"),
@@ -360,6 +360,8 @@ const KINDS: [(u16, &str); 52] = [
     (55, "TakeRecovery"),
     (56, "NoteRecovery"),
     (57, "FetchAuthority"),
+    (90, "FetchKeys"),
+    (91, "StoreKeys"),
     (58, "ControlStanding"),
     (59, "Usage"),
     (60, "Releases"),

@@ -77,6 +77,8 @@ extension_tags! {
     OVERRIDES = 3 / 1;
     /// The key that seals the parts of an upload.
     UPLOAD_KEY = 3 / 80;
+    /// The secret of a catalog record, sealed under the master key.
+    SEALED_SECRET = 3 / 90;
 }
 
 impl ExtensionTag {

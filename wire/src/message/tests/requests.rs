@@ -210,6 +210,16 @@ impl Filling {
                 },
             }),
             Request::FetchAuthority(FetchAuthorityRequest {}),
+            Request::FetchKeys(FetchKeysRequest {
+                unless: self.flag.then_some([7; 32]),
+            }),
+            Request::StoreKeys(StoreKeysRequest {
+                entries: vec![KeyringEntry {
+                    name: self.text.clone(),
+                    generation: 1,
+                    material: [7; 32],
+                }],
+            }),
             Request::ControlStanding(ControlStandingRequest {}),
             Request::Usage(UsageRequest {
                 buckets: vec![self.bucket()],

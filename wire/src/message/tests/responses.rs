@@ -256,6 +256,16 @@ impl Filling {
                 admin_token_hash: self.digest(),
             }),
             Response::FetchAuthority(FetchAuthorityReply::Refused(self.text.clone())),
+            Response::FetchKeys(FetchKeysReply {
+                entries: vec![KeyringEntry {
+                    name: self.text.clone(),
+                    generation: 1,
+                    material: [7; 32],
+                }],
+                is_durable: self.flag,
+                shares_device: !self.flag,
+            }),
+            Response::StoreKeys(StoreKeysReply {}),
             Response::ControlStanding(ControlStandingReply {
                 is_lost: self.flag,
                 accepted: self.flag.then(|| Era(self.u32())),

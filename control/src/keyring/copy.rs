@@ -1,0 +1,97 @@
+//! The file `keyring` in one folder: a sealed file with the cluster's id and the entries, as postcard.
+
+use super::Entries;
+use crate::file::{self, FileError, Kind, Secrecy};
+use crate::mirror::Target;
+use crate::sealed;
+use ringfort_ring::id::ClusterId;
+use ringfort_wire::blocking::spawn_blocking;
+use ringfort_wire::message::KeyringEntry;
+use std::path::Path;
+use std::sync::Arc;
+use tokio::sync::Mutex;
+
+const FILE_NAME: &str = "keyring";
+const FORMAT_VERSION: u8 = 1;
+
+type Content = (ClusterId, Vec<KeyringEntry>);
+
+pub(super) struct KeyringFile {
+    /// Locked during a merge, so a hung disk takes only one thread.
+    target: Arc<Mutex<Target>>,
+    cluster: ClusterId,
+}
+
+impl KeyringFile {
+    pub(super) fn new(target: Target, cluster: ClusterId) -> Self {
+        Self {
+            target: Arc::new(Mutex::new(target)),
+            cluster,
+        }
+    }
+
+    /// Leaves the union of the file and `entries` in both. Once it has started, it completes even if the caller leaves.
+    pub(super) async fn merge(&self, entries: Entries) -> Result<(), String> {
+        let (target, cluster) = (Arc::clone(&self.target).lock_owned().await, self.cluster);
+        let merging = spawn_blocking(move || merge(&target, cluster, &entries));
+        merging.await.map_err(|error| error.to_string())?
+    }
+}
+
+fn merge(target: &Target, cluster: ClusterId, entries: &Entries) -> Result<(), String> {
+    let path = target.folder.join(FILE_NAME);
+    if !target.marker.exists() {
+        return Err(format!("the disk of {} is missing", path.display()));
+    }
+    let mut intact = Vec::new();
+    // Both copies are read before anything is written, so a read-only or full disk still yields its keys.
+    let second = file::beside(&path, sealed::SECOND);
+    let found = [&path, &second].map(|copy| (copy, read(copy)));
+    for (_, content) in &found {
+        if let Ok(Some((owner, held))) = content {
+            if *owner != cluster {
+                return Err(format!("{} belongs to another store", path.display()));
+            }
+            entries.lock().extend(held.iter().cloned());
+            intact.push(held.len());
+        }
+    }
+    if intact.is_empty() {
+        for (copy, content) in found {
+            if let Err(damage) = content {
+                set_aside(copy, &damage).map_err(|error| error.to_string())?;
+            }
+        }
+    }
+    let all: Vec<KeyringEntry> = entries.lock().iter().cloned().collect();
+    if all.is_empty() || intact == [all.len(); 2] {
+        return Ok(());
+    }
+    let body = postcard::to_allocvec(&(cluster, all))
+        .expect("serialising plain data to a vector does not fail");
+    let bytes = file::seal(Kind::Keyring, FORMAT_VERSION, &body);
+    file::create_folder(&target.folder)
+        .and_then(|()| sealed::write(&path, &bytes, Secrecy::Secret))
+        .map_err(|error| error.to_string())
+}
+
+fn read(path: &Path) -> Result<Option<Content>, FileError> {
+    let Some(bytes) = file::read(path)? else {
+        return Ok(None);
+    };
+    let damaged = |why: &str| file::damaged(path, why);
+    let (version, body) = file::unseal(Kind::Keyring, &bytes).map_err(damaged)?;
+    if version != FORMAT_VERSION {
+        return Err(damaged("its format version is unknown"));
+    }
+    let content = postcard::from_bytes(body).map(Some);
+    content.map_err(|error| damaged(&error.to_string()))
+}
+
+/// Keeps the bytes of a damaged file: they may hold the last copy of a key.
+fn set_aside(path: &Path, damage: &FileError) -> Result<(), FileError> {
+    let bytes = file::read(path)?.unwrap_or_default();
+    let kept = file::beside(path, &format!("damaged-{:08x}", crc32c::crc32c(&bytes)));
+    tracing::error!(%damage, kept = %kept.display(), "the keyring is damaged; it is filled again from other disks and nodes");
+    file::write_durably(&kept, &bytes, Secrecy::Secret)
+}

@@ -1,0 +1,356 @@
+//! Seals secret access keys and the cluster's token keys under the master key, from feature level 3 on.
+//!
+//! A sealed record has an empty secret and an [`ExtensionTag::SEALED_SECRET`]. Gateways seal older records in the background, and seal all
+//! of them again after a rotation. The seeds of roles stay as they are: they are useless without the session key.
+
+use super::Catalog;
+use super::access_keys::{self, ATTEMPTS_MAX, READS_AT_ONCE};
+use super::error::CatalogError;
+use super::record::{self, KeyRecord, Record, SecretRecord, read_extension};
+use super::registers::CasOutcome;
+use futures_util::FutureExt as _;
+use futures_util::stream::{self, StreamExt as _};
+use ringfort_jobs::report;
+use ringfort_kms::{Fingerprint, KeyName, KmsError, SealedSecret};
+use ringfort_types::extensions::{Extension, Extensions};
+use ringfort_types::form::ExtensionTag;
+use ringfort_wire::link::Pulse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::Instant;
+
+const SEALED: Extension<SealedSecret> = Extension::new(ExtensionTag::SEALED_SECRET);
+const SECRETS: &str = "secret/";
+const CHECK_EVERY: Duration = Duration::from_secs(5);
+const RETRY_EVERY: Duration = Duration::from_millis(500);
+/// Catches a record that a slow request wrote after the last pass.
+const RESEAL_EVERY: Duration = Duration::from_secs(3600);
+
+/// A record with a secret.
+pub(super) trait Credential: Record {
+    /// Puts in another secret, and returns the old one.
+    fn replace_secret(&mut self, secret: &[u8]) -> Vec<u8>;
+    fn extensions_mut(&mut self) -> &mut Extensions;
+}
+
+impl Credential for KeyRecord {
+    fn replace_secret(&mut self, secret: &[u8]) -> Vec<u8> {
+        // Nothing is lost: only text is ever sealed here.
+        let secret = String::from_utf8_lossy(secret).into_owned();
+        std::mem::replace(&mut self.secret, secret).into_bytes()
+    }
+
+    fn extensions_mut(&mut self) -> &mut Extensions {
+        &mut self.extensions
+    }
+}
+
+impl Credential for SecretRecord {
+    fn replace_secret(&mut self, secret: &[u8]) -> Vec<u8> {
+        std::mem::replace(&mut self.secret, secret.to_vec())
+    }
+
+    fn extensions_mut(&mut self) -> &mut Extensions {
+        &mut self.extensions
+    }
+}
+
+impl Catalog {
+    /// Keeps the master key loaded, and all credentials sealed under its current generation. Never returns.
+    pub async fn keep_credentials_sealed(&self) {
+        let pulse = Pulse::new(self.coordinator.environment().now_ms());
+        let mut last_pass: Option<(Fingerprint, Instant)> = None;
+        loop {
+            let pause = match self.kms.prepare().await {
+                Ok(master) => {
+                    let current = master.fingerprint;
+                    if last_pass
+                        .is_none_or(|(key, at)| key != current || at.elapsed() > RESEAL_EVERY)
+                    {
+                        match self.reseal_credentials().await {
+                            Ok(_) => last_pass = Some((current, Instant::now())),
+                            Err(error) => report::error(&error),
+                        }
+                    }
+                    CHECK_EVERY
+                }
+                Err(KmsError::LevelTooLow) => RETRY_EVERY,
+                Err(error) => {
+                    report::error(&error);
+                    RETRY_EVERY
+                }
+            };
+            report::pass_finished();
+            pulse.wait(pause).await;
+        }
+    }
+
+    /// Seals every credential under the master key's current generation. Returns the registers that cannot be opened.
+    ///
+    /// # Errors
+    /// If registers or keys cannot be reached now. It is safe to repeat the call.
+    pub async fn reseal_credentials(&self) -> Result<Vec<String>, CatalogError> {
+        let current = self.kms.current(&KeyName::master()).await?.fingerprint;
+        let reseal = |register: String| {
+            async move {
+                let outcome = if register.starts_with(SECRETS) {
+                    self.reseal::<SecretRecord>(&register, current).await
+                } else {
+                    self.reseal::<KeyRecord>(&register, current).await
+                };
+                (register, outcome)
+            }
+            .boxed()
+        };
+        let registers = self.credential_registers().await?;
+        let mut outcomes = stream::iter(registers).map(reseal).buffered(READS_AT_ONCE);
+        let mut unreadable = Vec::new();
+        while let Some((register, outcome)) = outcomes.next().await {
+            match outcome {
+                Err(
+                    error @ (CatalogError::Kms(KmsError::KeyMissing(_) | KmsError::Corrupt(_))
+                    | CatalogError::Record { .. }),
+                ) => {
+                    tracing::error!(%error, register, "cannot open a credential");
+                    unreadable.push(register);
+                }
+                other => other?,
+            }
+        }
+        Ok(unreadable)
+    }
+
+    /// Deletes those of the registers that hold token keys, so that new ones are created. This ends sessions and listings.
+    ///
+    /// # Errors
+    /// If a register could not be changed.
+    pub async fn discard_token_keys(&self, registers: &[String]) -> Result<(), CatalogError> {
+        for register in registers.iter().filter(|it| it.starts_with(SECRETS)) {
+            let found = self.registers.read::<SecretRecord>(register).await?;
+            // If it has changed, another process could open it.
+            self.registers.swap(register, &found, None).await?;
+        }
+        Ok(())
+    }
+
+    /// How many credentials each generation seals; under `None`, how many are not sealed.
+    ///
+    /// # Errors
+    /// If a register could not be read.
+    pub async fn count_credentials(
+        &self,
+    ) -> Result<BTreeMap<Option<Fingerprint>, u64>, CatalogError> {
+        let read = |register: String| {
+            async move {
+                let extensions = if register.starts_with(SECRETS) {
+                    self.registers
+                        .read::<SecretRecord>(&register)
+                        .await?
+                        .record
+                        .map(|it| it.extensions)
+                } else {
+                    self.registers
+                        .read::<KeyRecord>(&register)
+                        .await?
+                        .record
+                        .map(|it| it.extensions)
+                };
+                extensions
+                    .map(|it| sealed_secret(&register, &it))
+                    .transpose()
+            }
+            .boxed()
+        };
+        let registers = self.credential_registers().await?;
+        let mut found = stream::iter(registers).map(read).buffered(READS_AT_ONCE);
+        let mut counts = BTreeMap::new();
+        while let Some(credential) = found.next().await {
+            if let Some(sealed) = credential? {
+                *counts
+                    .entry(sealed.map(|it| it.key.fingerprint))
+                    .or_default() += 1;
+            }
+        }
+        Ok(counts)
+    }
+
+    /// A record with its secret, as it is to be stored.
+    pub(super) async fn seal<T: Credential>(
+        &self,
+        register: &str,
+        plain: T,
+    ) -> Result<T, CatalogError> {
+        let mut record = plain.clone();
+        let secret = record.replace_secret(&[]);
+        let sealed = match self.kms.seal_secret(register, &secret).await {
+            Err(KmsError::LevelTooLow) => return Ok(plain),
+            sealed => sealed?,
+        };
+        record.extensions_mut().set(SEALED, Some(&sealed));
+        Ok(record)
+    }
+
+    /// A stored record, with its secret.
+    pub(super) async fn unseal<T: Credential>(
+        &self,
+        register: &str,
+        mut record: T,
+    ) -> Result<T, CatalogError> {
+        if let Some(sealed) = sealed_secret(register, record.extensions())? {
+            let secret = self.kms.open_secret(register, &sealed).await?;
+            record.replace_secret(&secret);
+            record.extensions_mut().set(SEALED, None);
+        }
+        Ok(record)
+    }
+
+    /// An access key's record for a backup, which must restore without this cluster's master key.
+    pub(super) async fn unseal_for_backup(
+        &self,
+        register: &str,
+        stored: &[u8],
+    ) -> Result<Vec<u8>, CatalogError> {
+        match record::decode::<KeyRecord>(stored) {
+            Ok(record) => Ok(record::encode(&self.unseal(register, record).await?)),
+            // A backup also keeps records that this release cannot read.
+            Err(_) => Ok(stored.to_vec()),
+        }
+    }
+
+    async fn credential_registers(&self) -> Result<Vec<String>, CatalogError> {
+        let mut registers = self.registers.all_names(access_keys::PREFIX).await?;
+        registers.extend(self.registers.all_names(SECRETS).await?);
+        Ok(registers)
+    }
+
+    async fn reseal<T: Credential>(
+        &self,
+        register: &str,
+        current: Fingerprint,
+    ) -> Result<(), CatalogError> {
+        for _ in 0..ATTEMPTS_MAX {
+            let found = self.registers.read::<T>(register).await?;
+            let Some(record) = found.record.clone() else {
+                return Ok(());
+            };
+            if sealed_secret(register, record.extensions())?
+                .is_some_and(|it| it.key.fingerprint == current)
+            {
+                return Ok(());
+            }
+            let plain = self.unseal(register, record).await?;
+            let record = self.seal(register, plain).await?;
+            if self.registers.swap(register, &found, Some(&record)).await? == CasOutcome::Done {
+                return Ok(());
+            }
+        }
+        Err(CatalogError::Busy)
+    }
+}
+
+fn sealed_secret(
+    register: &str,
+    extensions: &Extensions,
+) -> Result<Option<SealedSecret>, CatalogError> {
+    let sealed = read_extension(extensions, SEALED, "the sealed secret");
+    sealed.map_err(|source| CatalogError::Record {
+        register: register.to_owned(),
+        source,
+    })
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+    use crate::testing::{OneNode, layout};
+    use crate::{BackupEntry, NewKey, Role};
+    use ringfort_coordinator::{Coordinator, CoordinatorOptions};
+    use ringfort_ring::level::Level;
+    use ringfort_wire::environment::Environment;
+    use std::sync::Arc;
+
+    fn at_level_2(node: &OneNode) -> Catalog {
+        let (_, known) = tokio::sync::watch::channel(Some(Arc::new(layout(Level(2)))));
+        let (node, options) = (Arc::new(node.clone()), CoordinatorOptions::default());
+        Catalog::new(
+            Arc::new(Coordinator::new(node, known, Environment::os(), options)),
+            "us-east-1",
+        )
+    }
+
+    async fn is_in_the_clear(catalog: &Catalog, secret: &[u8]) -> bool {
+        let mut stored = Vec::new();
+        for register in catalog.registers.all_names("").await.unwrap() {
+            stored.extend(
+                catalog
+                    .registers
+                    .read_raw(&register)
+                    .await
+                    .unwrap()
+                    .unwrap()
+                    .1,
+            );
+        }
+        stored.windows(secret.len()).any(|window| window == secret)
+    }
+
+    #[tokio::test]
+    async fn credentials_are_sealed_from_level_3_on() {
+        for is_upgraded in [false, true] {
+            let node = OneNode::default();
+            let first = if is_upgraded {
+                at_level_2(&node)
+            } else {
+                node.catalog()
+            };
+            let key = first.create_key(NewKey::drawn(Role::Admin)).await.unwrap();
+            let session_key = first.session_key().await.unwrap();
+            let secrets = [key.secret.as_bytes(), &session_key[..]];
+            for secret in secrets {
+                assert_eq!(is_in_the_clear(&first, secret).await, is_upgraded);
+            }
+            assert_eq!(node.catalog().reseal_credentials().await, Ok(Vec::new()));
+            for secret in secrets {
+                assert!(!is_in_the_clear(&first, secret).await);
+            }
+            let other = node.catalog();
+            assert_eq!(
+                other.access_key(&key.id).await.unwrap().unwrap().secret,
+                key.secret
+            );
+            assert_eq!(other.session_key().await.unwrap(), session_key);
+        }
+    }
+
+    #[tokio::test]
+    async fn sealing_does_not_bring_back_a_deleted_key() {
+        let node = OneNode::default();
+        let key = at_level_2(&node)
+            .create_key(NewKey::drawn(Role::Admin))
+            .await
+            .unwrap();
+        let (other, id) = (node.catalog(), key.id.clone());
+        node.after_read(&format!("key/{id}"), async move {
+            other.forget_key(&id).await.unwrap()
+        });
+        node.catalog().reseal_credentials().await.unwrap();
+        assert!(node.was_interrupted());
+        assert_eq!(node.catalog().access_key(&key.id).await, Ok(None));
+    }
+
+    #[tokio::test]
+    async fn a_backup_restores_without_the_master_key() {
+        let catalog = OneNode::default().catalog();
+        let key = catalog
+            .create_key(NewKey::drawn(Role::Admin))
+            .await
+            .unwrap();
+        let (saved, _) = catalog.save_registers(None, 100).await.unwrap();
+        let (name, _, value) = saved.iter().find(|it| it.0.starts_with("key/")).unwrap();
+        let Ok(BackupEntry::Key(restored, ..)) = BackupEntry::read(name, value) else {
+            panic!("the record is an access key");
+        };
+        assert_eq!(restored.secret, Some(key.secret));
+    }
+}

@@ -1,0 +1,77 @@
+//! The records of encryption keys, at `kms/<name>`.
+
+use super::access_keys::READS_AT_ONCE;
+use super::error::CatalogError;
+use super::record::{Record, records};
+use super::registers::{CasOutcome, Registers};
+use futures_util::future::{BoxFuture, FutureExt as _};
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use ringfort_kms::{KeyName, KmsError, NamedKey, Registry};
+use ringfort_types::manifest::Extensions;
+use serde::{Deserialize, Serialize};
+
+const PREFIX: &str = "kms/";
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+struct KmsRecord {
+    key: NamedKey,
+    extensions: Extensions,
+}
+
+records!(KmsRecord);
+
+pub(super) struct KmsRegistry(pub(super) Registers);
+
+impl KmsRegistry {
+    async fn read_register(&self, register: String) -> Result<Option<NamedKey>, KmsError> {
+        let found = self.0.read::<KmsRecord>(&register).await.map_err(to_kms)?;
+        Ok(found.record.map(|record| record.key))
+    }
+}
+
+impl Registry for KmsRegistry {
+    fn read<'a>(&'a self, name: &'a KeyName) -> BoxFuture<'a, Result<Option<NamedKey>, KmsError>> {
+        self.read_register(format!("{PREFIX}{name}")).boxed()
+    }
+
+    fn swap<'a>(
+        &'a self,
+        expected: Option<&'a NamedKey>,
+        new: &'a NamedKey,
+    ) -> BoxFuture<'a, Result<bool, KmsError>> {
+        Box::pin(async move {
+            let register = format!("{PREFIX}{}", new.name());
+            let found = self.0.read::<KmsRecord>(&register).await.map_err(to_kms)?;
+            let known = found.record.as_ref();
+            if known.map(|record| &record.key) != expected {
+                return Ok(false);
+            }
+            let record = KmsRecord {
+                key: new.clone(),
+                extensions: known.map(|it| it.extensions.clone()).unwrap_or_default(),
+            };
+            let swapped = self.0.swap(&register, &found, Some(&record)).await;
+            Ok(swapped.map_err(to_kms)? == CasOutcome::Done)
+        })
+    }
+
+    fn list(&self) -> BoxFuture<'_, Result<Vec<NamedKey>, KmsError>> {
+        Box::pin(async move {
+            let registers = self.0.all_names(PREFIX).await.map_err(to_kms)?;
+            let found: Vec<Option<NamedKey>> = stream::iter(registers)
+                .map(|register| self.read_register(register).boxed())
+                .buffered(READS_AT_ONCE)
+                .try_collect()
+                .await?;
+            Ok(found.into_iter().flatten().collect())
+        })
+    }
+}
+
+fn to_kms(error: CatalogError) -> KmsError {
+    match error {
+        CatalogError::Write(error) => KmsError::Write(error),
+        CatalogError::Record { .. } => KmsError::Corrupt(error.to_string()),
+        other => KmsError::Cluster(other.to_string()),
+    }
+}

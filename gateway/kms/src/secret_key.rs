@@ -1,0 +1,132 @@
+//! A key of 256 bits, and all the cryptography of this crate.
+//!
+//! ```text
+//! derive(key, label, input) = HMAC-SHA256(key, label | 0x00 | input)
+//! fingerprint(key)          = the first 16 bytes of derive(key, "ringfort fingerprint", "")
+//! seal(key, context, plain) = salt (16) | AES-256-GCM(derive(key, "ringfort seal", salt), nonce 0, aad context, plain) | tag (16)
+//! ```
+
+use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use aws_lc_rs::hmac;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use ringfort_wire::environment::Environment;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use subtle::ConstantTimeEq as _;
+use zeroize::Zeroizing;
+
+const KEY_BYTES: usize = 32;
+const SALT_BYTES: usize = 16;
+const FINGERPRINT_BYTES: usize = 16;
+
+/// Key material. It is never printed, and is erased when dropped.
+#[derive(Clone)]
+pub struct SecretKey(Zeroizing<[u8; KEY_BYTES]>);
+
+/// Identifies key material without revealing it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Fingerprint([u8; FINGERPRINT_BYTES]);
+
+impl SecretKey {
+    /// A key with these bytes.
+    #[must_use]
+    pub fn new(bytes: [u8; KEY_BYTES]) -> Self {
+        Self(Zeroizing::new(bytes))
+    }
+
+    /// A new key.
+    #[must_use]
+    pub fn random(environment: &Environment) -> Self {
+        let mut key = Self::new([0; KEY_BYTES]);
+        environment.fill(key.0.as_mut_slice());
+        key
+    }
+
+    /// Reads 32 bytes in hexadecimal or base64.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        let bytes = hex::decode(text).or_else(|_| STANDARD.decode(text));
+        Self::from_slice(&Zeroizing::new(bytes.ok()?))
+    }
+
+    pub(crate) fn from_slice(bytes: &[u8]) -> Option<Self> {
+        bytes.try_into().ok().map(Self::new)
+    }
+
+    pub(crate) fn to_base64(&self) -> String {
+        STANDARD.encode(self.as_bytes())
+    }
+
+    /// Its bytes.
+    #[must_use]
+    pub fn as_bytes(&self) -> &[u8; KEY_BYTES] {
+        &self.0
+    }
+
+    /// Its fingerprint.
+    #[must_use]
+    pub fn fingerprint(&self) -> Fingerprint {
+        let derived = self.derive("ringfort fingerprint", &[]);
+        Fingerprint(std::array::from_fn(|at| derived.0[at]))
+    }
+
+    /// Encrypts a value that fits in memory. It opens only with the same `context`.
+    #[must_use]
+    pub fn seal(&self, context: &[u8], plain: &[u8], environment: &Environment) -> Vec<u8> {
+        let salt: [u8; SALT_BYTES] = environment.random_id();
+        let (cipher, nonce) = self.cipher(&salt);
+        let mut sealed = [&salt[..], plain].concat();
+        let tag = cipher
+            .seal_in_place_separate_tag(nonce, Aad::from(context), &mut sealed[SALT_BYTES..])
+            .expect("the value is far below the limit of AES-GCM");
+        sealed.extend_from_slice(tag.as_ref());
+        sealed
+    }
+
+    /// Decrypts a sealed value; `None` if the key, the context or a byte differs.
+    #[must_use]
+    pub fn open(&self, context: &[u8], sealed: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+        let (salt, rest) = sealed.split_first_chunk()?;
+        let (cipher, nonce) = self.cipher(salt);
+        let mut plain = Zeroizing::new(rest.to_vec());
+        let opened = cipher.open_in_place(nonce, Aad::from(context), &mut plain);
+        let length = opened.ok()?.len();
+        plain.truncate(length);
+        Some(plain)
+    }
+
+    pub(crate) fn derive(&self, label: &str, input: &[u8]) -> Self {
+        let key = hmac::Key::new(hmac::HMAC_SHA256, self.as_bytes());
+        let tag = hmac::sign(&key, &[label.as_bytes(), &[0], input].concat());
+        Self::from_slice(tag.as_ref()).expect("HMAC-SHA256 yields 32 bytes")
+    }
+
+    /// Each salt yields a key that seals once, so the nonce can be fixed.
+    fn cipher(&self, salt: &[u8; SALT_BYTES]) -> (LessSafeKey, Nonce) {
+        let derived = self.derive("ringfort seal", salt);
+        let key = UnboundKey::new(&AES_256_GCM, derived.as_bytes()).expect("the key has 32 bytes");
+        let nonce = Nonce::assume_unique_for_key([0; NONCE_LEN]);
+        (LessSafeKey::new(key), nonce)
+    }
+}
+
+impl PartialEq for SecretKey {
+    fn eq(&self, other: &Self) -> bool {
+        self.0[..].ct_eq(&other.0[..]).into()
+    }
+}
+
+impl Eq for SecretKey {}
+
+impl fmt::Debug for SecretKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("SecretKey(..)")
+    }
+}
+
+impl fmt::Display for Fingerprint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&hex::encode(self.0))
+    }
+}

@@ -1,0 +1,192 @@
+//! Finds and creates key material in the three places that keep it. Nothing is cached or recorded here.
+
+use crate::built_in::BuiltInStore;
+use crate::config::SecretText;
+use crate::error::KmsError;
+use crate::key_file::KeyFile;
+use crate::name::KeyName;
+use crate::registry::{Generation, KeyVersion, Location, NamedKey, Source};
+use crate::secret_key::SecretKey;
+use crate::vault::Vault;
+use ringfort_wire::environment::Environment;
+use ringfort_wire::message::KeyringEntry;
+
+const KEY_FILE: &str = "the key file";
+
+pub(crate) struct Sources {
+    pub(crate) built_in: BuiltInStore,
+    pub(crate) key_file: Option<SecretText>,
+    pub(crate) vault: Option<Vault>,
+    pub(crate) environment: Environment,
+}
+
+impl Sources {
+    /// A generation's material, checked against its fingerprint.
+    pub(crate) async fn load(&self, key: &KeyVersion) -> Result<SecretKey, KmsError> {
+        if let Location::Vault(wrapped) = &key.location {
+            let vault = self.vault.as_ref().ok_or_else(|| self.missing(key))?;
+            return vault.decrypt(key, wrapped).await;
+        }
+        // Exports and imports move keys between the file and the nodes, so either may have it.
+        let file = self.file().await;
+        if let Some(found) = file.as_ref().ok().and_then(|it| it.find(key.fingerprint)) {
+            return Ok(found.clone());
+        }
+        match self.built_in.find(key).await {
+            Ok(Some(found)) => Ok(found),
+            Err(error) if key.source() == Source::BuiltIn => Err(error),
+            Ok(None) | Err(_) => Err(file.err().unwrap_or_else(|| self.missing(key))),
+        }
+    }
+
+    pub(crate) fn missing(&self, key: &KeyVersion) -> KmsError {
+        KmsError::KeyMissing(match key.source() {
+            Source::BuiltIn => format!("no node has {key}: restore it with `ringfort kms import`"),
+            Source::File if self.key_file.is_some() => {
+                format!("the key file does not contain {key}: put its line back")
+            }
+            Source::File => {
+                format!("{key} is in a key file, but this process has no --kms-key-file")
+            }
+            Source::Vault => format!("{key} is in Vault, but this process has no --vault-address"),
+        })
+    }
+
+    /// The key file; empty if none is set.
+    pub(crate) async fn file(&self) -> Result<KeyFile, KmsError> {
+        let Some(file) = &self.key_file else {
+            return Ok(KeyFile::default());
+        };
+        KeyFile::parse(&file.read(KEY_FILE).await?)
+            .map_err(|why| KmsError::Unavailable(format!("cannot use {KEY_FILE}: {why}")))
+    }
+
+    pub(crate) fn vault(&self) -> Result<&Vault, KmsError> {
+        let unset = || KmsError::Invalid("this process has no --vault-address".to_owned());
+        self.vault.as_ref().ok_or_else(unset)
+    }
+
+    /// Where this process's settings put a new key of this name.
+    pub(crate) async fn preferred(&self, name: &KeyName) -> Result<Source, KmsError> {
+        Ok(if self.file().await?.newest(name).is_some() {
+            Source::File
+        } else if self.vault.is_some() {
+            Source::Vault
+        } else {
+            Source::BuiltIn
+        })
+    }
+
+    /// The record for a key that has none, if a source already has the key: an operator has put it there, or a recovery has lost
+    /// its record.
+    pub(crate) async fn discover(&self, name: &KeyName) -> Result<Option<NamedKey>, KmsError> {
+        let external = match self.preferred(name).await? {
+            Source::File => Some(self.create(name, 1, Source::File).await?),
+            Source::Vault => {
+                self.derive_from_vault(name, 1, self.vault()?.transit_key(name))
+                    .await?
+            }
+            Source::BuiltIn => None,
+        };
+        if let Some(generation) = external {
+            return NamedKey::with(None, generation).map(Some);
+        }
+        let mut entries = self.built_in.entries().await?;
+        entries.retain(|entry| entry.name == name.as_str());
+        let mut record = None;
+        for entry in &entries {
+            let material = SecretKey::new(entry.material);
+            let generation = self.generation(name, entry.generation, &material, Location::BuiltIn);
+            record = Some(NamedKey::with(record.as_ref(), generation)?);
+        }
+        if record.is_some() {
+            // An interrupted creation may have left them on a single node.
+            self.built_in.store(entries.into_iter().collect()).await?;
+        }
+        Ok(record)
+    }
+
+    /// A new generation. Its material is safe in `source` when this returns.
+    pub(crate) async fn create(
+        &self,
+        name: &KeyName,
+        number: u32,
+        source: Source,
+    ) -> Result<Generation, KmsError> {
+        match source {
+            Source::BuiltIn => {
+                let material = SecretKey::random(&self.environment);
+                self.built_in
+                    .store(vec![entry(name, number, &material)])
+                    .await?;
+                Ok(self.generation(name, number, &material, Location::BuiltIn))
+            }
+            Source::File => {
+                let file = self.file().await?;
+                let material = file.newest(name).ok_or_else(|| needs_line(name))?;
+                Ok(self.generation(name, number, material, Location::File))
+            }
+            Source::Vault => {
+                let vault = self.vault()?;
+                let transit_key = vault.transit_key(name);
+                // A token may have the right to use keys, but not to create them.
+                if let Some(generation) = self.derive_from_vault(name, number, transit_key).await? {
+                    return Ok(generation);
+                }
+                vault.create(transit_key).await?;
+                let generation = self.derive_from_vault(name, number, transit_key).await?;
+                generation.ok_or_else(|| KmsError::NoSuchKey(name.clone()))
+            }
+        }
+    }
+
+    /// A new generation under the latest version of a transit key, if that exists.
+    pub(crate) async fn derive_from_vault(
+        &self,
+        name: &KeyName,
+        number: u32,
+        transit_key: &KeyName,
+    ) -> Result<Option<Generation>, KmsError> {
+        let Some((material, wrapped)) = self.vault()?.generate(transit_key).await? else {
+            return Ok(None);
+        };
+        let generation = self.generation(name, number, &material, Location::Vault(wrapped));
+        // Never record what this token cannot get back.
+        self.load(&generation.key).await?;
+        Ok(Some(generation))
+    }
+
+    fn generation(
+        &self,
+        name: &KeyName,
+        number: u32,
+        material: &SecretKey,
+        location: Location,
+    ) -> Generation {
+        Generation {
+            key: KeyVersion {
+                name: name.clone(),
+                generation: number,
+                fingerprint: material.fingerprint(),
+                location,
+            },
+            created_ms: self.environment.now_ms(),
+            is_used: false,
+            is_exported: false,
+        }
+    }
+}
+
+pub(crate) fn entry(name: &KeyName, generation: u32, material: &SecretKey) -> KeyringEntry {
+    KeyringEntry {
+        name: name.to_string(),
+        generation,
+        material: *material.as_bytes(),
+    }
+}
+
+pub(crate) fn needs_line(name: &KeyName) -> KmsError {
+    KmsError::Invalid(format!(
+        "first append a line `{name}:KEY` to the --kms-key-file of every process, with a new key from `openssl rand -base64 32`"
+    ))
+}
