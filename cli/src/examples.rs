@@ -1,8 +1,10 @@
 //! The examples in `deploy` are valid for this release, and fit together.
 #![allow(clippy::unwrap_used, reason = "test code")]
 
-use crate::settings::{self, Span};
-use crate::{gateway::GatewayArgs, node::NodeArgs, server::ServerArgs};
+use crate::process::gateway::GatewayArgs;
+use crate::process::node::NodeArgs;
+use crate::process::server::ServerArgs;
+use crate::settings::{self, DurationArg};
 use ringfort_gateway::config::GatewayConfig;
 
 #[test]
@@ -39,7 +41,7 @@ fn the_nodes_unit_waits_for_the_disks_of_its_settings_and_opens_them() {
 fn the_proxy_waits_for_a_client_as_long_as_a_gateway_does() {
     let proxy = include_str!("../../deploy/haproxy/haproxy.cfg");
     let lines = proxy.lines().map(str::trim);
-    let waits: Vec<Span> = lines
+    let waits: Vec<DurationArg> = lines
         .filter_map(|line| line.strip_prefix("timeout client ")?.parse().ok())
         .collect();
     assert!(waits[0].0 >= GatewayConfig::default().download_stall_timeout);

@@ -221,12 +221,17 @@ pub(crate) fn write_admin_token(folder: &Path, token: &str) -> Result<(), Failur
         .map_err(Failure::failed)
 }
 
+/// The folder's remembered settings.
+pub(crate) fn remembered_path(data: &Path) -> PathBuf {
+    data.join("settings.json")
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "test code")]
 mod tests {
     use super::*;
-    use crate::member::{self, Membership};
-    use crate::node::NodeArgs;
+    use crate::process::member::{self, Membership};
+    use crate::process::node::NodeArgs;
     use ringfort_ring::id::ClusterId;
     use ringfort_wire::message::Role;
 

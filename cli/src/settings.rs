@@ -259,11 +259,11 @@ pub(crate) fn layered<T: Serialize + DeserializeOwned>(layers: &[&T]) -> Result<
 
 /// A span of time as it is written: `30s`, `500ms`, `1.5s`, `2m`, `12h`, `14d`; a bare number is seconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Span(pub Duration);
+pub(crate) struct DurationArg(pub Duration);
 
 const NO_SPAN: &str = "a duration is a number and a unit: 500ms, 30s, 2m, 12h, 14d";
 
-impl FromStr for Span {
+impl FromStr for DurationArg {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -287,23 +287,23 @@ impl FromStr for Span {
 }
 
 /// Whether milliseconds may have been meant.
-fn is_bare_and_long(text: &str, span: Span) -> bool {
+fn is_bare_and_long(text: &str, span: DurationArg) -> bool {
     !text.ends_with(|c: char| c.is_ascii_alphabetic()) && span.0 >= Duration::from_secs(1_000)
 }
 
-impl fmt::Display for Span {
+impl fmt::Display for DurationArg {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}ms", self.0.as_millis())
     }
 }
 
-impl Serialize for Span {
+impl Serialize for DurationArg {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(self)
     }
 }
 
-impl<'de> Deserialize<'de> for Span {
+impl<'de> Deserialize<'de> for DurationArg {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         #[derive(Deserialize)]
         #[serde(untagged)]
@@ -328,6 +328,25 @@ impl<'de> Deserialize<'de> for Span {
     }
 }
 
+/// The folder named, wherever it is named.
+pub(crate) fn data_folder(data: Option<&PathBuf>) -> Result<PathBuf, Failure> {
+    let data = data
+        .ok_or_else(|| Failure::usage("no data folder: give --data FOLDER (or RINGFORT_DATA)"))?;
+    if data.is_file() {
+        return Err(Failure::usage(format!(
+            "--data {} is a file: give a folder",
+            data.display()
+        )));
+    }
+    folder(data).map(Path::to_owned)
+}
+
+/// Makes a path absolute.
+pub(crate) fn absolute(path: &Path) -> Result<PathBuf, Failure> {
+    std::path::absolute(folder(path)?)
+        .map_err(|error| Failure::usage(format!("`{}` is not a folder: {error}", path.display())))
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
@@ -337,7 +356,7 @@ mod tests {
     #[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
     struct Some3 {
         listen: Option<String>,
-        drain_delay: Option<Span>,
+        drain_delay: Option<DurationArg>,
         base_domain: Vec<String>,
     }
 
@@ -362,7 +381,7 @@ mod tests {
     #[test]
     fn an_unknown_key_is_refused_by_name() {
         let read: Some3 = parse("listen = 'a'\ndrain-delay = 2\n").unwrap();
-        assert_eq!(read.drain_delay, Some(Span(Duration::from_secs(2))));
+        assert_eq!(read.drain_delay, Some(DurationArg(Duration::from_secs(2))));
         let refusal = parse::<Some3>("lisen = 'a'").unwrap_err();
         assert!(refusal.contains("lisen"), "{refusal}");
     }
@@ -384,7 +403,7 @@ mod tests {
         struct Some4 {
             nodes: Option<u16>,
             base_domain: Option<Vec<String>>,
-            drain_delay: Option<Span>,
+            drain_delay: Option<DurationArg>,
         }
         let refusal = |text| parse::<Some4>(text).unwrap_err();
         assert!(refusal("nodes =\u{a0}3").contains("no-break space"));
@@ -448,7 +467,7 @@ mod tests {
 
     #[test]
     fn a_span_is_a_number_and_a_unit() {
-        let ms = |text: &str| text.parse::<Span>().map(|span| span.0.as_millis());
+        let ms = |text: &str| text.parse::<DurationArg>().map(|span| span.0.as_millis());
         assert_eq!(ms("500ms"), Ok(500));
         assert_eq!(ms("1.5s"), Ok(1_500));
         assert_eq!(ms("2m"), Ok(120_000));
@@ -468,7 +487,7 @@ mod tests {
             let path = folder.path().join("node.toml");
             let wide: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
             write_durably(&path, &wide, Secrecy::Plain).unwrap();
-            read_file::<crate::node::NodeArgs>(&path)
+            read_file::<crate::process::node::NodeArgs>(&path)
         };
         let plain = read("disk = ['/a']\nzone = 'z'\nout-after = '5m'").unwrap();
         assert_eq!(

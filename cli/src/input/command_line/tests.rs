@@ -1,5 +1,5 @@
 use super::*;
-use crate::Cli;
+use crate::commands::Cli;
 use clap::CommandFactory as _;
 
 fn run(words: &[&str], name: &str, value: &str) -> Result<(ArgMatches, Notes), String> {

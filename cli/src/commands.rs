@@ -1,0 +1,139 @@
+//! The command line, with one module for each command.
+
+mod admin_args;
+mod admin_token;
+mod backup;
+mod bucket;
+mod cluster;
+mod config;
+mod doctor;
+mod identity;
+mod key;
+mod layout;
+mod lifecycle;
+mod node;
+mod output;
+mod policy;
+mod poller;
+mod quota;
+mod rate_limit;
+mod rebuild;
+mod recover;
+mod repair;
+mod role;
+mod scrub;
+mod status;
+mod verify;
+
+use crate::failure::Failure;
+use crate::logging;
+use crate::process::{gateway, server};
+use clap::{CommandFactory, Parser, Subcommand};
+use std::process::ExitCode;
+
+/// An S3-compatible, replicated object store.
+#[derive(Parser)]
+#[command(name = "ringfort", version, propagate_version = true)]
+pub(crate) struct Cli {
+    #[command(flatten)]
+    pub(crate) log: logging::LogArgs,
+    #[command(subcommand)]
+    pub(crate) command: Command,
+}
+
+#[derive(Subcommand)]
+pub(crate) enum Command {
+    /// Run a storage node and a gateway in one process
+    Server(server::ServerArgs),
+    /// Run a storage node
+    Node(node::NodeCommand),
+    /// Run an S3 gateway
+    Gateway(gateway::GatewayArgs),
+    /// Create a cluster of separate processes; manage join tokens and the admin token
+    #[command(subcommand)]
+    Cluster(cluster::ClusterCommand),
+    /// Check settings without starting anything
+    #[command(subcommand)]
+    Config(config::ConfigCommand),
+    /// Show nodes, disks and replication
+    Status(status::StatusArgs),
+    /// Show what is wrong with the cluster, and what to do
+    Doctor(doctor::DoctorArgs),
+    /// Compare all replicas now and repair differences
+    Repair(repair::RepairArgs),
+    /// Read back everything on the disks and repair damage
+    Scrub(scrub::ScrubArgs),
+    /// Read back everything on the disks, and check that every object can be read
+    Verify(verify::VerifyArgs),
+    /// Show and change which disks hold which data
+    #[command(subcommand)]
+    Layout(layout::LayoutCommand),
+    /// Continue after a majority is lost for good. Acknowledged writes may be lost
+    ///
+    /// Set --admin-endpoint to the admin port of a surviving storage node.
+    UnsafeRecover(recover::RecoverArgs),
+    /// Back up the metadata (not the objects' data), verify a backup, restore buckets and access keys
+    #[command(subcommand)]
+    Backup(backup::BackupCommand),
+    /// Create, list, limit, disable and delete access keys
+    #[command(subcommand)]
+    Key(key::KeyCommand),
+    /// Create, list and delete roles, which give temporary credentials
+    #[command(subcommand)]
+    Role(role::RoleCommand),
+    /// Show buckets, their usage and lifecycle rules; set quotas and rate limits
+    #[command(subcommand)]
+    Bucket(bucket::BucketCommand),
+    /// Show accounts and their quotas, and set quotas
+    #[command(subcommand)]
+    Account(quota::AccountCommand),
+    /// Create, list and delete users
+    #[command(subcommand)]
+    User(identity::UserCommand),
+    /// Create, list and delete groups, and add or remove their users
+    #[command(subcommand)]
+    Group(identity::GroupCommand),
+    /// Manage the policies of users and groups; explain why a request is allowed or denied
+    #[command(subcommand)]
+    Policy(policy::PolicyCommand),
+    /// Print a completion script for a shell
+    Completions {
+        /// The shell
+        shell: clap_complete::Shell,
+    },
+}
+
+/// Runs a command to its end.
+pub(crate) async fn run(command: Command) -> Result<ExitCode, Failure> {
+    match command {
+        Command::Server(args) => Box::pin(server::run(args)).await,
+        Command::Node(command) => Box::pin(node::run(command)).await,
+        Command::Gateway(args) => Box::pin(gateway::run(args)).await,
+        Command::Cluster(command) => cluster::run(command).await,
+        Command::Config(command) => config::run(command).await,
+        Command::Status(args) => status::run(args).await,
+        Command::Doctor(args) => doctor::run(args).await,
+        Command::Repair(args) => repair::run(args).await,
+        Command::Scrub(args) => scrub::run(&args, true).await,
+        Command::Verify(args) => verify::run(args).await,
+        Command::Layout(command) => layout::run(command).await,
+        Command::UnsafeRecover(args) => recover::run(args).await,
+        Command::Backup(command) => backup::run(command).await,
+        Command::Key(command) => key::run(command).await,
+        Command::Role(command) => role::run(command).await,
+        Command::Bucket(command) => bucket::run(command).await,
+        Command::Account(command) => quota::run(command).await,
+        Command::User(command) => identity::run_user(command).await,
+        Command::Group(command) => identity::run_group(command).await,
+        Command::Policy(command) => policy::run(command).await,
+        Command::Completions { shell } => {
+            clap_complete::generate(
+                shell,
+                &mut Cli::command(),
+                "ringfort",
+                &mut std::io::stdout(),
+            );
+            Ok(ExitCode::SUCCESS)
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! The options of every command that calls a running process through its admin API.
+
+use crate::failure::Failure;
+use crate::input::text;
+use crate::process::admin_endpoint::AdminEndpoint;
+use crate::process::admin_token;
+use crate::process::tls;
+use crate::secrets;
+use crate::settings::whole_folders;
+use clap::Args;
+use ringfort_admin::client::AdminClient;
+use ringfort_control::file;
+use ringfort_tls::Trust;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+
+/// Where `ringfort server` keeps everything, if it was started here.
+const DEFAULT_DATA: &str = "ringfort-data";
+/// The default admin port of a server or a gateway.
+const DEFAULT_ENDPOINT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9001);
+
+/// Whom to ask, and as whom.
+#[derive(Args, Clone)]
+pub(crate) struct AdminArgs {
+    /// The admin API of any process of the cluster [default: that of the process in --data, or http://127.0.0.1:9001]
+    #[arg(long, env = "RINGFORT_ADMIN_ENDPOINT")]
+    admin_endpoint: Option<String>,
+    /// The admin token
+    #[arg(long, env = "RINGFORT_ADMIN_TOKEN", hide_env_values = true)]
+    admin_token: Option<String>,
+    /// A file that contains the admin token
+    #[arg(long, env = "RINGFORT_ADMIN_TOKEN_FILE")]
+    admin_token_file: Option<PathBuf>,
+    /// The data folder of a server, or of a node of the control set; it replaces the admin token
+    #[arg(long, env = "RINGFORT_DATA", value_delimiter = ',')]
+    data: Vec<PathBuf>,
+    /// The certificate authorities to trust for an https:// --admin-endpoint, in PEM [default: the machine's, and that of
+    /// --tls-self-signed in --data]
+    #[arg(long, env = "RINGFORT_CA_FILE")]
+    ca_file: Option<PathBuf>,
+    /// Print JSON
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+impl AdminArgs {
+    /// A client.
+    pub(crate) fn client(&self) -> Result<AdminClient, Failure> {
+        let token = self.token()?;
+        let local = self.local_endpoint();
+        let url = self
+            .admin_endpoint
+            .clone()
+            .or(local.as_ref().map(AdminEndpoint::url));
+        let url = url.unwrap_or_else(|| format!("http://{DEFAULT_ENDPOINT}"));
+        // Plain quotes may be part of a token that an older release stored, so the server decides about those.
+        let token = if token.is_ascii() {
+            &token
+        } else {
+            text::unquote(&token)
+        };
+        let client = AdminClient::new(&url, token).map_err(Failure::usage)?;
+        if !client.is_secure() {
+            return Ok(client);
+        }
+        let trust = local.map_or_else(|| self.trust(), |local| local.trust())?;
+        Ok(client.trusting(trust))
+    }
+
+    /// Without `--admin-endpoint`, that of `--data`, or of the default folder if the token comes from there.
+    fn local_endpoint(&self) -> Option<AdminEndpoint> {
+        let has_token = self.admin_token.is_some() || self.admin_token_file.is_some();
+        let data = self.data().or((!has_token).then(|| DEFAULT_DATA.into()));
+        AdminEndpoint::of_folder(
+            &data.filter(|_| self.admin_endpoint.is_none())?,
+            DEFAULT_ENDPOINT,
+        )
+    }
+
+    /// The folder with the token: the first one of a store.
+    fn data(&self) -> Option<PathBuf> {
+        crate::process::server::folder_for_commands(&whole_folders(&self.data))
+    }
+
+    fn trust(&self) -> Result<Trust, Failure> {
+        if let Some(path) = &self.ca_file {
+            let pem = file::read(path).map_err(Failure::start)?;
+            let pem =
+                pem.ok_or_else(|| Failure::usage(format!("there is no file {}", path.display())))?;
+            return Trust::only(&pem)
+                .map_err(|unfit| Failure::usage(format!("{} {unfit}", path.display())));
+        }
+        let data = self.data();
+        let data = data.as_deref().unwrap_or(Path::new(DEFAULT_DATA));
+        let made = file::read(&tls::authority_path(data)).map_err(Failure::start)?;
+        Trust::system_and(made.as_deref()).map_err(|_| {
+            Failure::usage("this machine trusts no certificate authority: name one with --ca-file")
+        })
+    }
+
+    fn token(&self) -> Result<String, Failure> {
+        let is_empty = |token: &str| text::unquote(token).is_empty();
+        let token = self.admin_token.as_deref();
+        let token = token.filter(|token| self.admin_token_file.is_none() || !is_empty(token));
+        match (token, &self.admin_token_file) {
+            (Some(_), Some(_)) => Err(Failure::usage(
+                "give either --admin-token or --admin-token-file, not both",
+            )),
+            (Some(token), None) if is_empty(token) => Err(Failure::usage(
+                "--admin-token (RINGFORT_ADMIN_TOKEN) is empty: give the token, or leave it out",
+            )),
+            (Some(token), None) => Ok(text::trim(token).to_owned()),
+            (None, Some(path)) => secrets::read_secret(path),
+            (None, None) => match self.data() {
+                Some(data) => admin_token::of_folder(&data),
+                // Where `ringfort server` keeps it, if it was started here.
+                None => admin_token::of_folder(DEFAULT_DATA.as_ref()).map_err(|_| {
+                    Failure::usage(
+                        "no admin token: give --admin-token (or RINGFORT_ADMIN_TOKEN), or --data with the folder of a server \
+                         or of a node of the control set",
+                    )
+                }),
+            },
+        }
+    }
+}

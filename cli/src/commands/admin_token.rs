@@ -1,0 +1,94 @@
+//! `ringfort cluster admin-token`. It needs only access to the folder, so that a lost token can be replaced, too.
+
+use crate::failure::Failure;
+use crate::folder;
+use crate::input::text::unquote;
+use crate::process::admin_token::{CHARS_MIN, is_usable};
+use crate::process::member;
+use crate::secrets;
+use crate::settings::{data_folder, whole_folders};
+use clap::Args;
+use ringfort_admin_server::hash_token;
+use ringfort_wire::environment::Environment;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+/// Whose token, and which.
+#[derive(Args)]
+pub(crate) struct AdminTokenArgs {
+    /// The data folder of a node, a gateway or `ringfort server`
+    #[arg(long, env = "RINGFORT_DATA", value_delimiter = ',', required = true)]
+    data: Vec<PathBuf>,
+    /// A file that contains the new token [default: one is generated]
+    #[arg(long, env = "RINGFORT_ADMIN_TOKEN_FILE")]
+    admin_token_file: Option<PathBuf>,
+}
+
+/// Replaces the token of a folder.
+pub(crate) fn replace_token(args: &AdminTokenArgs) -> Result<ExitCode, Failure> {
+    // The first folder of a store has the token.
+    let data = &data_folder(whole_folders(&args.data).first())?;
+    let token = match &args.admin_token_file {
+        Some(path) => unquote(&secrets::read_secret(path)?).to_owned(),
+        None => folder::draw_token(&Environment::os()),
+    };
+    if !is_usable(&token) {
+        return Err(Failure::usage(format!(
+            "an admin token needs at least {CHARS_MIN} characters, all printable ASCII; without --admin-token-file, one is generated"
+        )));
+    }
+    // `ringfort server` goes by the file alone.
+    if !data.join("server.json").exists() {
+        member::exchange_admin_token(data, hash_token(&token))?;
+    }
+    folder::write_admin_token(data, &token)?;
+    let file = folder::admin_token_path(data);
+    anstream::println!(
+        "The new admin token is in {file}. This process uses it from its next start.\n\
+         Give every other process of the cluster the same token, then restart them one after the other:\n\n  ringfort \
+         cluster admin-token --data FOLDER --admin-token-file {file}",
+        file = file.display()
+    );
+    Ok(ExitCode::SUCCESS)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+    use crate::process::member::Membership;
+    use ringfort_ring::id::ClusterId;
+    use ringfort_wire::message::Role;
+
+    #[test]
+    fn a_lost_token_is_replaced_by_whoever_has_the_folder() {
+        let folder = tempfile::tempdir().unwrap();
+        let data = folder.path().to_owned();
+        let args = |data: &std::path::Path, file: Option<PathBuf>| AdminTokenArgs {
+            data: vec![data.to_owned(), PathBuf::from("further")],
+            admin_token_file: file,
+        };
+        assert!(replace_token(&args(&data, None)).is_err());
+        let cluster = ClusterId::from_u128(1);
+        let member = Membership::new(cluster, Role::Gateway, Vec::new(), [3; 32]);
+        member.save(&data).unwrap();
+        replace_token(&args(&data, None)).unwrap();
+        let file = crate::folder::admin_token_path(&data);
+        let token = secrets::read_secret(&file).unwrap();
+        let kept = |data| member::load(data, Role::Gateway).unwrap().unwrap();
+        assert_eq!(kept(&data).admin_token_hash().unwrap(), hash_token(&token));
+        let given = tempfile::tempdir().unwrap();
+        let exchange_for = |text: String| {
+            folder::write_admin_token(given.path(), &text).unwrap();
+            replace_token(&args(&data, Some(folder::admin_token_path(given.path()))))
+        };
+        assert!(exchange_for(format!("\u{feff}'{token}'\r")).is_ok());
+        assert!(exchange_for(format!("{token}é")).is_err());
+        assert_eq!(kept(&data).admin_token_hash().unwrap(), hash_token(&token));
+        // The next process gets the same.
+        let other = tempfile::tempdir().unwrap();
+        member.save(other.path()).unwrap();
+        replace_token(&args(other.path(), Some(file))).unwrap();
+        assert_eq!(kept(other.path()), kept(&data));
+    }
+}

@@ -1,0 +1,398 @@
+//! `ringfort backup`: a cluster's metadata in one file, without object data.
+
+mod file;
+
+use crate::commands::admin_args::AdminArgs;
+use crate::commands::output::{bytes, moment, print_json};
+use crate::failure::Failure;
+use clap::{Args, Subcommand};
+use file::{BackupHeader, BackupWriter, BucketHead, Object, Register, Section};
+use ringfort_admin::backup::{RestoreRequest, SavedRegister};
+use ringfort_admin::client::AdminError;
+use ringfort_ring::layout::Layout;
+use ringfort_s3::names::VersionId;
+use ringfort_s3::object_lock::mode_name;
+use ringfort_s3::versioning::id_text;
+use ringfort_types::id::ObjectKey;
+use ringfort_types::manifest::KeyState;
+use ringfort_types::{labels, locks};
+use serde::Serialize;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+/// What to do with backups.
+#[derive(Subcommand)]
+pub(crate) enum BackupCommand {
+    /// Write the layout, buckets, access keys and the index of all objects to a file, without the objects' data. The file
+    /// contains the SECRETS of all access keys: protect it
+    Metadata(MetadataArgs),
+    /// Verify a backup and show its contents
+    Show(ShowArgs),
+    /// Restore buckets and access keys into a new cluster. The buckets are empty and have new ids. Objects, the layout
+    /// and open uploads are NOT restored
+    Restore(RestoreArgs),
+}
+
+/// Where to.
+#[derive(Args)]
+pub(crate) struct MetadataArgs {
+    /// The file to create; it must not exist
+    #[arg(long, short)]
+    output: PathBuf,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+/// Which backup.
+#[derive(Args)]
+pub(crate) struct ShowArgs {
+    /// The backup file
+    file: PathBuf,
+    /// Also list every object: bucket, key, size, ETag, ballot, chunks
+    #[arg(long)]
+    objects: bool,
+    /// List every version and delete marker with its tags and lock instead, as one line of JSON each
+    #[arg(long, conflicts_with = "objects")]
+    versions: bool,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+/// Which backup, and what of it.
+#[derive(Args)]
+pub(crate) struct RestoreArgs {
+    /// The backup file
+    file: PathBuf,
+    /// Restore the buckets (without objects), access keys, users, groups, roles and managed policies
+    #[arg(long, required = true)]
+    buckets_and_keys: bool,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+/// What is in a backup.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+struct BackupSummary {
+    cluster_id: String,
+    release: String,
+    begun_ms: u64,
+    era: u32,
+    layout_version: u64,
+    nodes: u64,
+    disks: u64,
+    partitions: u64,
+    buckets: u64,
+    access_keys: u64,
+    other_registers: u64,
+    objects: u64,
+    /// Of buckets with versions.
+    delete_markers: u64,
+    object_bytes: u64,
+    chunks: u64,
+    /// Objects whose list of chunks is in chunks itself, and so not in the file.
+    listed_elsewhere: u64,
+}
+
+/// Runs the command.
+pub(crate) async fn run(command: BackupCommand) -> Result<ExitCode, Failure> {
+    match command {
+        BackupCommand::Metadata(args) => metadata(&args).await?,
+        BackupCommand::Show(args) => show(&args)?,
+        BackupCommand::Restore(args) => restore(&args).await?,
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn metadata(args: &MetadataArgs) -> Result<(), Failure> {
+    let client = args.admin.client()?;
+    let about = client.backup_layout().await.map_err(Failure::failed)?;
+    let mut writer = BackupWriter::begin(&args.output)?;
+    writer.section(&Section::About(BackupHeader {
+        cluster_id: about.cluster_id,
+        release: about.release,
+        begun_ms: about.at_ms,
+        era: about.era,
+        layout_version: about.version,
+    }))?;
+    writer.section(&Section::Layout(of_hex(&about.layout)?))?;
+    let mut after = None;
+    loop {
+        let page = client
+            .backup_registers(after.as_deref())
+            .await
+            .map_err(Failure::failed)?;
+        for register in page.registers {
+            writer.section(&Section::Register(Register {
+                record: of_hex(&register.record)?,
+                name: register.name,
+                ballot: register.ballot,
+            }))?;
+        }
+        match page.next {
+            Some(next) => after = Some(next),
+            None => break,
+        }
+    }
+    let list = client.list_buckets().await.map_err(Failure::failed)?;
+    for bucket in list.buckets {
+        writer.section(&Section::Bucket(BucketHead {
+            name: bucket.name.clone(),
+            id: bucket.id,
+        }))?;
+        let mut after = None;
+        loop {
+            let page = match client.backup_objects(&bucket.name, after.as_deref()).await {
+                // It was deleted after the listing, so it has no objects left to save.
+                Err(AdminError::Refused { problem, .. }) if problem.code == "NoSuchBucket" => break,
+                page => page.map_err(Failure::failed)?,
+            };
+            let objects: Result<Vec<Object>, Failure> = page
+                .objects
+                .into_iter()
+                .map(|object| {
+                    Ok(Object {
+                        state: of_hex(&object.state)?,
+                        key: object.key,
+                        ballot: object.ballot,
+                    })
+                })
+                .collect();
+            let objects = objects?;
+            if !objects.is_empty() {
+                writer.section(&Section::Objects(objects))?;
+            }
+            match page.next {
+                Some(next) => after = Some(next),
+                None => break,
+            }
+        }
+    }
+    writer.finish()?;
+    let contents = contents_of(&args.output, |_, _| {})?;
+    if args.admin.json {
+        return print_json(&contents);
+    }
+    print_contents(&contents);
+    anstream::println!(
+        "\n{} contains the secrets of all access keys: protect it",
+        args.output.display()
+    );
+    Ok(())
+}
+
+fn of_hex(text: &str) -> Result<Vec<u8>, Failure> {
+    hex::decode(text).map_err(|_| Failure::failed("the server's answer is malformed"))
+}
+
+fn show(args: &ShowArgs) -> Result<(), Failure> {
+    let contents = contents_of(&args.file, |bucket, object| {
+        if args.objects {
+            print_object(bucket, object);
+        } else if args.versions {
+            print_version(bucket, object);
+        }
+    })?;
+    if args.versions {
+        return Ok(());
+    }
+    if args.json {
+        return print_json(&contents);
+    }
+    print_contents(&contents);
+    Ok(())
+}
+
+fn print_object(bucket: &str, object: &Object) {
+    let Ok(state) = KeyState::decode(&object.state) else {
+        return;
+    };
+    let Some(head) = state.head else { return };
+    let chunks: Vec<String> = head
+        .body
+        .named_chunks()
+        .map(|chunk| hex::encode(chunk.id.0))
+        .collect();
+    let row = ObjectKey::parse_row(&object.key);
+    let name = match row.as_ref().map(ObjectKey::split) {
+        Some((key, Some(id))) => format!("{key}?versionId={}", id_text(id)),
+        _ => object.key.clone(),
+    };
+    anstream::println!(
+        "{bucket}/{name}\t{}\t{}\t{}\t{}",
+        head.size,
+        head.etag,
+        object.ballot,
+        chunks.join(",")
+    );
+}
+
+fn print_version(bucket: &str, object: &Object) {
+    // `count_object` has already refused a state that cannot be decoded.
+    let state = KeyState::decode(&object.state).unwrap_or_default();
+    let Some((row, version)) = ObjectKey::parse_row(&object.key).zip(state.versions().newest)
+    else {
+        return;
+    };
+    let (key, older) = row.split();
+    let head = state.head.as_deref();
+    let lock = head
+        .map(|head| locks::lock(&head.extensions))
+        .unwrap_or_default();
+    let tags = head
+        .map(|head| labels::tags(&head.extensions))
+        .unwrap_or_default();
+    let line = serde_json::json!({
+        "bucket": bucket,
+        "key": key,
+        "version_id": VersionId::of(version).as_str(),
+        "is_latest": older.is_none(),
+        "is_delete_marker": head.is_none(),
+        "modified_ms": version.made_ms,
+        "size": head.map(|head| head.size),
+        "etag": head.map(|head| &head.etag),
+        "tags": BTreeMap::from_iter(tags),
+        "retention_mode": lock.retention.map(|it| mode_name(it.mode)),
+        "retain_until_ms": lock.retention.map(|it| it.until_ms),
+        "legal_hold": lock.legal_hold == Some(true),
+    });
+    anstream::println!("{line}");
+}
+
+/// Reads all of a backup, and counts.
+fn contents_of(
+    path: &std::path::Path,
+    mut each: impl FnMut(&str, &Object),
+) -> Result<BackupSummary, Failure> {
+    let mut contents = BackupSummary::default();
+    let mut bucket = String::new();
+    file::read(path, |section| {
+        match section {
+            Section::About(about) => {
+                contents.cluster_id = about.cluster_id;
+                contents.release = about.release;
+                contents.begun_ms = about.begun_ms;
+                contents.era = about.era;
+                contents.layout_version = about.layout_version;
+            }
+            Section::Layout(layout) => {
+                let layout: Layout = postcard::from_bytes(&layout).map_err(|error| {
+                    Failure::failed(format!("the layout is malformed: {error}"))
+                })?;
+                contents.nodes = layout.nodes.len() as u64;
+                contents.disks = layout.disks.len() as u64;
+                contents.partitions = layout.standard_partitions().into();
+            }
+            Section::Register(register) => {
+                let count = match register.name.split_once('/') {
+                    Some(("bucket", _)) => &mut contents.buckets,
+                    Some(("key", _)) => &mut contents.access_keys,
+                    _ => &mut contents.other_registers,
+                };
+                *count += 1;
+            }
+            Section::Bucket(head) => bucket = head.name,
+            Section::Objects(objects) => {
+                for object in &objects {
+                    count_object(&mut contents, object)?;
+                    each(&bucket, object);
+                }
+            }
+        }
+        Ok(())
+    })?;
+    Ok(contents)
+}
+
+fn count_object(contents: &mut BackupSummary, object: &Object) -> Result<(), Failure> {
+    let state = KeyState::decode(&object.state)
+        .map_err(|error| Failure::failed(format!("{}: {error}", object.key)))?;
+    if state.is_marked() {
+        contents.delete_markers += 1;
+        return Ok(());
+    }
+    let head = state
+        .head
+        .ok_or_else(|| Failure::failed(format!("{}: not an object", object.key)))?;
+    contents.objects += 1;
+    contents.object_bytes += head.size;
+    contents.chunks += head.body.named_chunks().len() as u64;
+    contents.listed_elsewhere += u64::from(head.body.has_external_list());
+    Ok(())
+}
+
+fn print_contents(contents: &BackupSummary) {
+    anstream::println!("cluster      {}", contents.cluster_id);
+    anstream::println!(
+        "created      {}  by release {}",
+        moment(contents.begun_ms),
+        contents.release
+    );
+    anstream::println!(
+        "layout       era {}, version {}: {} nodes, {} disks, {} partitions",
+        contents.era,
+        contents.layout_version,
+        contents.nodes,
+        contents.disks,
+        contents.partitions
+    );
+    anstream::println!("buckets      {}", contents.buckets);
+    anstream::println!("access keys  {}", contents.access_keys);
+    anstream::println!(
+        "objects      {} with {}, in {} chunks listed here",
+        contents.objects,
+        bytes(contents.object_bytes),
+        contents.chunks
+    );
+    if contents.listed_elsewhere > 0 {
+        anstream::println!(
+            "             {} of them are so large that their lists of chunks are not in this file",
+            contents.listed_elsewhere
+        );
+    }
+    anstream::println!("all checksums match");
+}
+
+async fn restore(args: &RestoreArgs) -> Result<(), Failure> {
+    let mut registers = Vec::new();
+    // All of it is verified before anything is restored.
+    file::read(&args.file, |section| {
+        if let Section::Register(register) = section {
+            registers.push(SavedRegister {
+                name: register.name,
+                ballot: register.ballot,
+                record: hex::encode(register.record),
+            });
+        }
+        Ok(())
+    })?;
+    registers.retain(|register| {
+        let kinds = ["bucket/", "key/", "account/", "identity/"];
+        kinds.iter().any(|kind| register.name.starts_with(kind))
+    });
+    let client = args.admin.client()?;
+    let restored = client
+        .restore(&RestoreRequest { registers })
+        .await
+        .map_err(Failure::failed)?;
+    if args.admin.json {
+        print_json(&restored)?;
+    } else {
+        anstream::println!(
+            "buckets: {} created, {} already there; access keys: {} created, {} already there",
+            restored.buckets_made,
+            restored.buckets_there,
+            restored.keys_made,
+            restored.keys_there
+        );
+        for problem in &restored.problems {
+            anstream::println!("not restored: {problem}");
+        }
+        anstream::println!("the buckets are empty: objects are not restored");
+    }
+    match restored.problems.is_empty() {
+        true => Ok(()),
+        false => Err(Failure::failed("not everything could be restored")),
+    }
+}

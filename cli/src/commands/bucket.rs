@@ -1,0 +1,102 @@
+//! `ringfort bucket`: all accounts' buckets, as an operator sees them.
+
+use crate::commands::admin_args::AdminArgs;
+use crate::commands::lifecycle::{self, LifecycleArgs};
+use crate::commands::output::{moment, print_json, print_table, printable};
+use crate::commands::quota::{self, QuotaArgs, usage_in_words};
+use crate::commands::rate_limit::{self, RateLimitArgs};
+use crate::failure::Failure;
+use clap::{Args, Subcommand};
+use std::process::ExitCode;
+
+/// What to do with buckets.
+#[derive(Subcommand)]
+pub(crate) enum BucketCommand {
+    /// List the buckets of all accounts
+    List(AdminArgs),
+    /// Show one bucket
+    Info(InfoArgs),
+    /// Show a bucket's lifecycle rules, or what they will delete
+    Lifecycle(LifecycleArgs),
+    /// Show or set the quota of a bucket
+    Quota(QuotaArgs),
+    /// Show or set a bucket's rate limit: requests and bytes per second
+    Limit(RateLimitArgs),
+}
+
+/// Which bucket.
+#[derive(Args)]
+pub(crate) struct InfoArgs {
+    /// The bucket's name
+    name: String,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+/// Runs the command.
+pub(crate) async fn run(command: BucketCommand) -> Result<ExitCode, Failure> {
+    match command {
+        BucketCommand::List(admin) => list(&admin).await?,
+        BucketCommand::Info(args) => info(&args).await?,
+        BucketCommand::Lifecycle(args) => lifecycle::run(&args).await?,
+        BucketCommand::Quota(args) => quota::run_of_bucket(&args).await?,
+        BucketCommand::Limit(args) => rate_limit::run_of_bucket(&args).await?,
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn list(admin: &AdminArgs) -> Result<(), Failure> {
+    let list = admin
+        .client()?
+        .list_buckets()
+        .await
+        .map_err(Failure::failed)?;
+    if admin.json {
+        return print_json(&list);
+    }
+    let rows = list.buckets.into_iter().map(|bucket| {
+        let [objects, size] = usage_in_words(bucket.usage);
+        let quota = quota::in_words(&bucket.quota);
+        let created = moment(bucket.created_ms);
+        let limit = rate_limit::in_words(&bucket.rate_limit);
+        vec![
+            bucket.name,
+            bucket.owner,
+            created,
+            objects,
+            size,
+            quota,
+            limit,
+        ]
+    });
+    let header = [
+        "BUCKET", "ACCOUNT", "CREATED", "OBJECTS", "SIZE", "QUOTA", "LIMIT",
+    ];
+    print_table(&header, rows.collect());
+    Ok(())
+}
+
+async fn info(args: &InfoArgs) -> Result<(), Failure> {
+    let bucket = args
+        .admin
+        .client()?
+        .bucket(&args.name)
+        .await
+        .map_err(Failure::failed)?;
+    if args.admin.json {
+        return print_json(&bucket);
+    }
+    anstream::println!("bucket      {}", printable(&bucket.name));
+    anstream::println!("id          {}", bucket.id);
+    anstream::println!("account     {}", printable(&bucket.owner));
+    anstream::println!("created     {}", moment(bucket.created_ms));
+    anstream::println!("generation  {}", bucket.generation);
+    anstream::println!("shards      {}", bucket.shards);
+    let [objects, size] = usage_in_words(bucket.usage);
+    anstream::println!("objects     {objects}");
+    anstream::println!("size        {size}");
+    anstream::println!("quota       {}", quota::in_words(&bucket.quota));
+    let limit = rate_limit::in_words(&bucket.rate_limit);
+    anstream::println!("limit       {limit}");
+    Ok(())
+}

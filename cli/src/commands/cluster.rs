@@ -1,0 +1,336 @@
+//! `ringfort cluster`: creates a cluster of separate processes, and tokens to join it.
+
+use super::admin_token::{AdminTokenArgs, replace_token};
+use crate::commands::admin_args::AdminArgs;
+use crate::commands::output::print_json;
+use crate::failure::Failure;
+use crate::folder::{self, RootKey};
+use crate::process::admin_token;
+use crate::process::member;
+use crate::process::node::{NodeArgs, NodeSettings};
+use crate::secrets;
+use crate::settings::{DurationArg, listen_at};
+use clap::{Args, Subcommand, ValueEnum};
+use ringfort_admin::message::{CreateToken, TokenRole};
+use ringfort_admin_server::hash_token;
+use ringfort_control::authority::{Authority, ClusterPlan, Member, check_sizes};
+use ringfort_control::token::JoinToken;
+use ringfort_wire::environment::Environment;
+use ringfort_wire::message::Role;
+use serde::Serialize;
+use std::io::IsTerminal as _;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+/// What to do with a cluster.
+#[derive(Subcommand)]
+pub(crate) enum ClusterCommand {
+    /// Create a cluster in the folder of its first node
+    Init(InitArgs),
+    /// Create a join token, which admits one process. Ask a storage node: --admin-endpoint is its --admin-listen
+    Token(TokenArgs),
+    /// Replace the admin token of a process, even if the old one is lost
+    AdminToken(AdminTokenArgs),
+    /// Revoke an unused join token
+    RevokeToken(RevokeArgs),
+}
+
+/// What the cluster is to be.
+#[derive(Args)]
+pub(crate) struct InitArgs {
+    /// The data folder of the first node
+    #[arg(long, env = "RINGFORT_DATA")]
+    data: PathBuf,
+    /// Where the first node listens for other processes
+    #[arg(long, env = "RINGFORT_LISTEN", default_value = "127.0.0.1:9010", value_parser = listen_at)]
+    listen: SocketAddr,
+    /// Where the first node serves the admin API, /metrics and /health
+    #[arg(long, env = "RINGFORT_ADMIN_LISTEN", default_value = "127.0.0.1:9011", value_parser = listen_at)]
+    admin_listen: SocketAddr,
+    /// The first node's name
+    #[arg(long, env = "RINGFORT_NAME", default_value = "n1")]
+    name: String,
+    /// The first node's zone (failure domain)
+    #[arg(long, env = "RINGFORT_ZONE")]
+    zone: Option<String>,
+    /// Where other processes reach --listen, HOST:PORT [default: --listen]
+    #[arg(long, env = "RINGFORT_ADVERTISE")]
+    advertise: Option<String>,
+    /// A folder for a disk of the first node (repeatable) [default: disk1 in --data]
+    #[arg(long, env = "RINGFORT_DISK", value_delimiter = ',')]
+    disk: Vec<PathBuf>,
+    /// Number of storage nodes; the cluster serves requests once all have joined
+    #[arg(long, env = "RINGFORT_NODES", default_value_t = 3)]
+    nodes: u16,
+    /// Number of replicas: 1, 3 or 5
+    #[arg(long, env = "RINGFORT_REPLICAS", default_value_t = 3)]
+    replicas: u8,
+    /// Number of partitions; cannot be changed later
+    #[arg(long, env = "RINGFORT_PARTITIONS", default_value_t = 4096)]
+    partitions: u32,
+    /// Number of join tokens for gateways
+    #[arg(long, env = "RINGFORT_GATEWAYS", default_value_t = 1)]
+    gateways: u16,
+    /// Print JSON, with all keys and tokens: keep it out of logs
+    #[arg(long)]
+    json: bool,
+}
+
+/// For whom a token is.
+#[derive(Args)]
+pub(crate) struct TokenArgs {
+    /// What the token admits
+    #[arg(long, value_enum)]
+    role: RoleArg,
+    /// How long the token is valid [default: 7d]
+    #[arg(long)]
+    valid_for: Option<DurationArg>,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+/// Which token is revoked.
+#[derive(Args)]
+pub(crate) struct RevokeArgs {
+    /// The join token
+    #[arg(long, env = "RINGFORT_JOIN", hide_env_values = true)]
+    join: Option<String>,
+    /// A file that contains the join token
+    #[arg(long, env = "RINGFORT_JOIN_FILE")]
+    join_file: Option<PathBuf>,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum RoleArg {
+    Node,
+    Gateway,
+}
+
+#[derive(Serialize)]
+struct CreatedCluster {
+    cluster_id: String,
+    access_key: String,
+    secret_key: String,
+    #[serde(skip)]
+    is_key_given: bool,
+    admin_token: String,
+    #[serde(skip)]
+    is_token_given: bool,
+    join_tokens: JoinTokenList,
+}
+
+#[derive(Serialize)]
+struct JoinTokenList {
+    nodes: Vec<String>,
+    gateways: Vec<String>,
+}
+
+/// Runs the command.
+pub(crate) async fn run(command: ClusterCommand) -> Result<ExitCode, Failure> {
+    match command {
+        ClusterCommand::Init(args) => init(&args),
+        ClusterCommand::Token(args) => token(args).await,
+        ClusterCommand::AdminToken(args) => replace_token(&args),
+        ClusterCommand::RevokeToken(args) => revoke_token(args).await,
+    }
+}
+
+/// The cluster exists from the moment that the authority's state is written; before, the same command can be repeated,
+/// and afterwards it is refused.
+fn init(args: &InitArgs) -> Result<ExitCode, Failure> {
+    check_sizes(args.nodes, args.replicas, args.partitions).map_err(Failure::usage)?;
+    let data = &args.data;
+    let environment = Environment::os();
+    let _lock = folder::open(data)?;
+    if Authority::exists(data).map_err(Failure::start)? {
+        return Err(Failure::usage(format!(
+            "{data} already contains a cluster: start it with `ringfort node --data {data}`. The first access key is in \
+             {data}/root-key.json, the admin token in {data}/admin-token. `ringfort cluster token` creates more join tokens",
+            data = data.display()
+        )));
+    }
+    if member::load(data, Role::Node)?.is_some() {
+        return Err(Failure::usage(format!(
+            "{} already belongs to a member of a cluster: choose another --data folder",
+            data.display()
+        )));
+    }
+    let id = member::own_id(data, &environment)?;
+    let node = NodeArgs {
+        listen: Some(args.listen),
+        admin_listen: Some(args.admin_listen),
+        name: Some(args.name.clone()),
+        zone: args.zone.clone(),
+        advertise: args.advertise.clone(),
+        disk: args.disk.clone(),
+        ..NodeArgs::default()
+    };
+    let settings = NodeSettings::new(&node, data, id)?;
+    let key = first_access_key(data, &environment)?;
+    let admin_token = admin_token::read_or_create(data, &environment)?;
+    let admin_token_hash = hash_token(&admin_token);
+    settings.remember()?;
+    let plan = ClusterPlan {
+        nodes: args.nodes,
+        replicas: args.replicas,
+        partitions: args.partitions,
+        bootstrap: Member {
+            id,
+            role: Role::Node,
+            name: settings.name.clone(),
+            address: settings.advertise.clone(),
+            zone: settings.zone.clone(),
+            disks: Vec::new(),
+            key_digest: [0; 32],
+        },
+        admin_token_hash,
+    };
+    let made =
+        Authority::create(data, &plan, args.gateways, &environment).map_err(Failure::start)?;
+    member::become_member(data, id, &settings.advertise, admin_token_hash)?;
+    let texts = |role: Role| -> Vec<String> {
+        let of_role = made.tokens.iter().filter(|token| token.role == role);
+        of_role.map(JoinToken::to_string).collect()
+    };
+    let answer = CreatedCluster {
+        cluster_id: made.cluster.to_string(),
+        access_key: key.access_key,
+        secret_key: key.secret_key,
+        is_key_given: key.is_given,
+        is_token_given: admin_token::is_given(&admin_token),
+        admin_token,
+        join_tokens: JoinTokenList {
+            nodes: texts(Role::Node),
+            gateways: texts(Role::Gateway),
+        },
+    };
+    if args.json {
+        print_json(&answer)?;
+    } else {
+        print_made(&answer, data);
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn first_access_key(data: &Path, environment: &Environment) -> Result<RootKey, Failure> {
+    // A crashed init has left one: what it may have shown stays true.
+    if let Some(kept) = folder::root_key(data)? {
+        return Ok(kept);
+    }
+    let given = secrets::root_keys(&secrets::environment)?.filter(|given| given.is_ours);
+    folder::create_root_key(data, given, environment)
+}
+
+fn print_made(made: &CreatedCluster, data: &Path) {
+    anstream::println!("Created cluster {}.\n", made.cluster_id);
+    anstream::println!("{}", keys_of(made, data, std::io::stdout().is_terminal()));
+    anstream::println!("Start the first node, then the others, each with its own token:\n");
+    anstream::println!("  ringfort node --data {}", data.display());
+    for token in &made.join_tokens.nodes {
+        anstream::println!(
+            "  ringfort node --data FOLDER --listen HOST:PORT --admin-listen HOST:PORT --name NAME --join {token}"
+        );
+    }
+    for token in &made.join_tokens.gateways {
+        anstream::println!(
+            "  ringfort gateway --data FOLDER --listen HOST:PORT --admin-listen HOST:PORT --join {token}"
+        );
+    }
+}
+
+/// Shows generated keys on a terminal; otherwise only says where they are, because the output may be a log.
+fn keys_of(made: &CreatedCluster, data: &Path, is_terminal: bool) -> String {
+    let key = RootKey {
+        access_key: made.access_key.clone(),
+        secret_key: made.secret_key.clone(),
+        is_given: made.is_key_given,
+    };
+    let keys = match is_terminal && folder::is_drawn(&key) {
+        true => format!(
+            "  access key   {}\n  secret key   {}",
+            key.access_key, key.secret_key
+        ),
+        false => format!(
+            "  access key   in {}",
+            folder::root_key_path(data).display()
+        ),
+    };
+    let admin_token = match is_terminal && !made.is_token_given {
+        true => made.admin_token.clone(),
+        false => format!("in {}", folder::admin_token_path(data).display()),
+    };
+    format!("{keys}\n  admin token  {admin_token}\n")
+}
+
+async fn token(args: TokenArgs) -> Result<ExitCode, Failure> {
+    let role = match args.role {
+        RoleArg::Node => TokenRole::Node,
+        RoleArg::Gateway => TokenRole::Gateway,
+    };
+    let wanted = CreateToken {
+        role,
+        valid_for_s: args.valid_for.map(|span| span.0.as_secs()),
+    };
+    let created = args
+        .admin
+        .client()?
+        .create_token(wanted)
+        .await
+        .map_err(Failure::failed)?;
+    if args.admin.json {
+        print_json(&created)?;
+    } else {
+        anstream::println!("{}", created.token);
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn revoke_token(args: RevokeArgs) -> Result<ExitCode, Failure> {
+    let token = member::token(args.join.as_deref(), args.join_file.as_deref(), false)?;
+    let token = token.ok_or_else(|| Failure::usage("no token: give --join or --join-file"))?;
+    let revoked = args.admin.client()?.revoke_token(token.to_string()).await;
+    let revoked = revoked.map_err(Failure::failed)?;
+    if args.admin.json {
+        print_json(&revoked)?;
+    } else {
+        anstream::println!("The token is revoked.");
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_log_learns_where_the_keys_are_and_not_what() {
+        let key = folder::draw_key(&Environment::os());
+        let made = CreatedCluster {
+            cluster_id: "c".to_owned(),
+            access_key: key.access_key.clone(),
+            secret_key: key.secret_key.clone(),
+            is_key_given: false,
+            admin_token: "the-admin-token".to_owned(),
+            is_token_given: false,
+            join_tokens: JoinTokenList {
+                nodes: Vec::new(),
+                gateways: Vec::new(),
+            },
+        };
+        let shown = keys_of(&made, Path::new("/d"), true);
+        assert!(shown.contains(&key.secret_key) && shown.contains("the-admin-token"));
+        let logged = keys_of(&made, Path::new("/d"), false);
+        assert!(!logged.contains(&key.secret_key) && !logged.contains("the-admin-token"));
+        assert!(logged.contains("/d/root-key.json") && logged.contains("/d/admin-token"));
+        let given = CreatedCluster {
+            is_key_given: true,
+            is_token_given: true,
+            ..made
+        };
+        let shown = keys_of(&given, Path::new("/d"), true);
+        assert!(!shown.contains(&key.secret_key) && !shown.contains("the-admin-token"));
+    }
+}

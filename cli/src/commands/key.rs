@@ -1,0 +1,239 @@
+//! `ringfort key`: access keys and their rights.
+
+use crate::commands::admin_args::AdminArgs;
+use crate::commands::output::{moment, print_json, print_table, printable};
+use crate::commands::policy::read_identity_policy;
+use crate::commands::rate_limit::{self, RateLimitArgs};
+use crate::failure::Failure;
+use crate::secrets;
+use crate::settings::DurationArg;
+use clap::{Args, Subcommand, ValueEnum};
+use ringfort_admin::identity::KeyStatus;
+use ringfort_admin::message::{CreateKey, KeyInfo, KeyRole};
+use ringfort_wire::environment::Environment;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+/// What to do with access keys.
+#[derive(Subcommand)]
+pub(crate) enum KeyCommand {
+    /// Create a key; its secret is shown only once
+    Create(CreateArgs),
+    /// List the keys, without secrets
+    List(AdminArgs),
+    /// Show or set how many requests and bytes per second a key can use
+    Limit(RateLimitArgs),
+    /// Disable a key; when the command returns, no gateway accepts it
+    Disable(DeleteArgs),
+    /// Enable a disabled key
+    Enable(DeleteArgs),
+    /// Delete a key; when the command returns, no gateway accepts it
+    Delete(DeleteArgs),
+}
+
+/// The key to make.
+#[derive(Args)]
+pub(crate) struct CreateArgs {
+    /// A descriptive name
+    #[arg(long, default_value = "")]
+    name: String,
+    /// The role: what the key can do
+    #[arg(long, value_enum, default_value_t = RoleArg::ReadWrite)]
+    role: RoleArg,
+    /// Only this bucket (repeatable) [default: all buckets of its account]
+    #[arg(long = "bucket", value_name = "BUCKET")]
+    buckets: Vec<String>,
+    /// Create the key for this user of the account; the user's policies define what it can do
+    #[arg(long, conflicts_with_all = ["role", "buckets", "name"])]
+    user: Option<String>,
+    /// Time until the key expires, such as 12h or 30d [default: it does not expire]
+    #[arg(long, value_name = "TIME")]
+    expires_in: Option<DurationArg>,
+    /// A file with a policy (JSON, as on AWS) that limits the key: it can do only what this policy also allows
+    #[arg(long, value_name = "FILE")]
+    policy_file: Option<PathBuf>,
+    /// The account of the key, which also owns the buckets that the key creates [default: root]
+    #[arg(long, visible_alias = "account")]
+    owner: Option<String>,
+    /// The access key id [default: generated]
+    #[arg(long, requires = "secret_key_file")]
+    access_key: Option<String>,
+    /// A file that contains the secret key [default: generated]
+    #[arg(long, requires = "access_key")]
+    secret_key_file: Option<PathBuf>,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+/// The key that is meant.
+#[derive(Args)]
+pub(crate) struct DeleteArgs {
+    /// The access key id
+    access_key: String,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum RoleArg {
+    Admin,
+    ReadWrite,
+    ReadOnly,
+}
+
+/// Runs the command.
+pub(crate) async fn run(command: KeyCommand) -> Result<ExitCode, Failure> {
+    match command {
+        KeyCommand::Create(args) => create(args).await?,
+        KeyCommand::List(admin) => list(&admin).await?,
+        KeyCommand::Limit(args) => rate_limit::run_of_key(&args).await?,
+        KeyCommand::Disable(args) => set_active(&args, false).await?,
+        KeyCommand::Enable(args) => set_active(&args, true).await?,
+        KeyCommand::Delete(args) => delete(&args).await?,
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn create(args: CreateArgs) -> Result<(), Failure> {
+    let now_ms = Environment::os().now_ms();
+    let expires_ms = args.expires_in.map(|span| {
+        let span_ms = u64::try_from(span.0.as_millis()).unwrap_or(u64::MAX);
+        now_ms.saturating_add(span_ms)
+    });
+    let wanted = CreateKey {
+        name: args.name,
+        role: match args.role {
+            _ if args.user.is_some() => KeyRole::ByPolicy,
+            RoleArg::Admin => KeyRole::Admin,
+            RoleArg::ReadWrite => KeyRole::ReadWrite,
+            RoleArg::ReadOnly => KeyRole::ReadOnly,
+        },
+        user: args.user,
+        expires_ms,
+        policy: args
+            .policy_file
+            .as_deref()
+            .map(read_identity_policy)
+            .transpose()?,
+        buckets: Some(args.buckets).filter(|buckets| !buckets.is_empty()),
+        owner: args.owner,
+        access_key: args.access_key,
+        secret_key: args
+            .secret_key_file
+            .as_deref()
+            .map(secrets::read_secret)
+            .transpose()?,
+    };
+    let created = args
+        .admin
+        .client()?
+        .create_key(&wanted)
+        .await
+        .map_err(Failure::failed)?;
+    if args.admin.json {
+        return print_json(&created);
+    }
+    anstream::println!("access key  {}", created.access_key);
+    anstream::println!("secret key  {}   (shown only once)", created.secret_key);
+    let account = printable(&created.owner);
+    if created.role == KeyRole::ByPolicy {
+        anstream::println!("user        {}", printable(&created.name));
+        anstream::println!("account     {account}");
+        return Ok(());
+    }
+    anstream::println!("role        {}", created.role.as_str());
+    anstream::println!("account     {account}");
+    let buckets = buckets(created.buckets.as_deref());
+    anstream::println!("buckets     {}", printable(&buckets));
+    Ok(())
+}
+
+async fn list(admin: &AdminArgs) -> Result<(), Failure> {
+    let list = admin.client()?.list_keys().await.map_err(Failure::failed)?;
+    if admin.json {
+        return print_json(&list);
+    }
+    let rows = list.keys.into_iter().map(|key| {
+        let limit = rate_limit::in_words(&key.rate_limit);
+        let (terms, buckets) = (terms(&key), buckets_of(&key));
+        vec![
+            key.access_key,
+            key.name,
+            key.role.as_str().to_owned(),
+            key.owner,
+            buckets,
+            moment(key.created_ms),
+            terms,
+            limit,
+        ]
+    });
+    print_table(
+        &[
+            "ACCESS KEY",
+            "NAME",
+            "ROLE",
+            "ACCOUNT",
+            "BUCKETS",
+            "CREATED",
+            "RESTRICTIONS",
+            "LIMIT",
+        ],
+        rows.collect(),
+    );
+    Ok(())
+}
+
+async fn delete(args: &DeleteArgs) -> Result<(), Failure> {
+    let deleted = args
+        .admin
+        .client()?
+        .delete_key(&args.access_key)
+        .await
+        .map_err(Failure::failed)?;
+    if args.admin.json {
+        return print_json(&deleted);
+    }
+    anstream::println!("deleted {}", deleted.deleted);
+    Ok(())
+}
+
+async fn set_active(args: &DeleteArgs, is_active: bool) -> Result<(), Failure> {
+    let client = args.admin.client()?;
+    let status = KeyStatus { is_active };
+    let set = client.set_key_status(&args.access_key, status).await;
+    let status = set.map_err(Failure::failed)?;
+    if args.admin.json {
+        return print_json(&status);
+    }
+    let word = if is_active { "enabled" } else { "disabled" };
+    anstream::println!("{word} {}", printable(&args.access_key));
+    Ok(())
+}
+
+/// What limits a key beside its role and its buckets.
+fn terms(key: &KeyInfo) -> String {
+    let off = key.is_inactive.then(|| "disabled".to_owned());
+    let until = key
+        .expires_ms
+        .map(|until| format!("expires {}", moment(until)));
+    let policy = key
+        .policy
+        .as_ref()
+        .map(|_| "limited by a policy".to_owned());
+    let all: Vec<String> = off.into_iter().chain(until).chain(policy).collect();
+    all.join(", ")
+}
+
+fn buckets_of(key: &KeyInfo) -> String {
+    match key.role {
+        KeyRole::ByPolicy => "by its user's policies".to_owned(),
+        _ => buckets(key.buckets.as_deref()),
+    }
+}
+
+fn buckets(buckets: Option<&[String]>) -> String {
+    match buckets {
+        None => "all buckets of its account".to_owned(),
+        Some(buckets) => buckets.join(", "),
+    }
+}

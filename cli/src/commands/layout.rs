@@ -1,0 +1,402 @@
+//! `ringfort layout`: which disks hold which partitions, what a change would move, and changes.
+//!
+//! `plan` and `apply` take the same flags: what was previewed is what is done.
+
+mod control;
+mod paper;
+mod table;
+mod values;
+pub(super) mod wait;
+
+use crate::commands::admin_args::AdminArgs;
+use crate::commands::output::print_json;
+use crate::failure::Failure;
+use clap::{Args, Subcommand};
+use control::{ControlConstraints, control_for};
+use ringfort_admin::change::{ChangeRequest, WantedChange};
+use ringfort_admin::client::AdminClient;
+use ringfort_admin::message::NodeState;
+use std::io::{BufRead, IsTerminal, Write};
+use std::process::ExitCode;
+use std::time::Duration;
+use table::{print_layout, print_plan};
+use values::{Class, Size, Weight, Zone};
+use wait::until_moved;
+
+/// A node that has not answered when it was asked so often does not respond.
+const SILENT_AFTER: u32 = 10;
+const ASK_EVERY: Duration = Duration::from_secs(1);
+
+/// What to do with the layout.
+#[derive(Subcommand)]
+pub(crate) enum LayoutCommand {
+    /// Show nodes, disks, weights and shares
+    Show(AdminArgs),
+    /// Show what a change would move, and change nothing. Without a change, show what is left of current moves
+    Plan(Box<PlanArgs>),
+    /// Show what a change would move, ask for confirmation, and make the change
+    Apply(Box<ApplyArgs>),
+    /// Stop moves that only balance or empty a node; repairs continue
+    Pause(AdminArgs),
+    /// Continue paused moves
+    Resume(AdminArgs),
+    /// Undo current moves and the last change of weights, then pause; repairs continue
+    Abort(AdminArgs),
+}
+
+/// The changes.
+#[derive(Args)]
+#[command(next_help_heading = "Changes")]
+struct ChangeArgs {
+    /// Use a node or disk: its size becomes its weight, and it gets data (repeatable)
+    #[arg(long = "use", value_name = "NODE|DISK")]
+    used: Vec<String>,
+    /// Set the weight of a disk: the data is distributed by weight, and 0 empties the disk (repeatable)
+    #[arg(long, value_name = "DISK=SIZE")]
+    weight: Vec<Weight>,
+    /// Empty a node or disk (repeatable)
+    #[arg(long, value_name = "NODE|DISK")]
+    drain: Vec<String>,
+    /// Move a node to another zone (repeatable)
+    #[arg(long, value_name = "NODE=ZONE")]
+    zone: Vec<Zone>,
+    /// Keep the data of a node in place, however long the node is down (repeatable)
+    #[arg(long, value_name = "NODE")]
+    maintenance: Vec<String>,
+    /// End the maintenance of a node, or take it back in (repeatable)
+    #[arg(long = "in", value_name = "NODE")]
+    back: Vec<String>,
+    /// Give up a lost node or disk, and rebuild its replicas elsewhere; a disk never comes back (repeatable)
+    #[arg(long, value_name = "NODE|DISK")]
+    out: Vec<String>,
+    /// Set the number of replicas: 1, 3 or 5
+    #[arg(long, value_name = "N")]
+    replicas: Option<u8>,
+    /// Choose the control set, the nodes that decide the layout: 1, 3 or 5, separated by commas
+    #[arg(long, value_name = "NODE,…", value_delimiter = ',')]
+    control: Vec<String>,
+    /// Raise the feature level: allow stored formats that older releases cannot read. This cannot be undone
+    #[arg(long, value_name = "N")]
+    level: Option<u8>,
+    /// Define a storage class: REDUCED_REDUNDANCY:replicas=1, ONEZONE_IA:zone=a,zone=b, or GLACIER:standard to undo it
+    /// (repeatable)
+    #[arg(long, value_name = "CLASS:RULE")]
+    class: Vec<Class>,
+    /// Remove an empty node or disk from the layout (repeatable)
+    #[arg(long, value_name = "NODE|DISK")]
+    remove: Vec<String>,
+}
+
+/// A plan.
+#[derive(Args)]
+pub(crate) struct PlanArgs {
+    /// The speed that the estimated duration assumes, in bytes per second into each node [default: 64MiB]
+    #[arg(long, value_name = "SIZE")]
+    rate: Option<Size>,
+    /// Plan an imaginary cluster instead of the running one: nodes=300,disks=4,zones=5,partitions=65536,add=1
+    #[arg(long, value_name = "NAME=NUMBER,…")]
+    paper: Option<paper::PaperCluster>,
+    #[command(flatten)]
+    admin: AdminArgs,
+    #[command(flatten)]
+    changes: ChangeArgs,
+}
+
+/// A change to make.
+#[derive(Args)]
+pub(crate) struct ApplyArgs {
+    /// The speed that the estimated duration assumes, in bytes per second into each node [default: 64MiB]
+    #[arg(long, value_name = "SIZE")]
+    rate: Option<Size>,
+    /// Do not ask for confirmation
+    #[arg(long, short)]
+    yes: bool,
+    /// Return when everything has moved. Without a change, wait for the current moves
+    #[arg(long)]
+    wait: bool,
+    #[command(flatten)]
+    admin: AdminArgs,
+    #[command(flatten)]
+    changes: ChangeArgs,
+}
+
+impl ChangeArgs {
+    /// What is asked. Disks are given weights before others are drained, and what leaves does so last.
+    fn request(&self, rate: Option<Size>) -> ChangeRequest {
+        let what = |names: &[String], make: fn(String) -> WantedChange| -> Vec<WantedChange> {
+            names.iter().cloned().map(make).collect()
+        };
+        let used = self.used.iter().map(|name| without_all(name).to_owned());
+        let used: Vec<String> = used.collect();
+        let weights = self
+            .weight
+            .iter()
+            .map(|Weight(disk, size)| WantedChange::Weight {
+                disk: disk.clone(),
+                bytes: size.0,
+            });
+        let zones = self.zone.iter().map(|Zone(node, zone)| WantedChange::Zone {
+            node: node.clone(),
+            zone: zone.clone(),
+        });
+        let control = (!self.control.is_empty()).then(|| WantedChange::Control {
+            nodes: self.control.clone(),
+        });
+        let changes = what(&used, |what| WantedChange::Use { what })
+            .into_iter()
+            .chain(weights)
+            .chain(what(&self.drain, |what| WantedChange::Drain { what }))
+            .chain(zones)
+            .chain(what(&self.maintenance, |node| WantedChange::Maintenance {
+                node,
+            }))
+            .chain(what(&self.back, |node| WantedChange::In { node }))
+            .chain(what(&self.out, |what| WantedChange::Out { what }))
+            .chain(self.replicas.map(|count| WantedChange::Replicas { count }))
+            .chain(control)
+            .chain(self.level.map(|to| WantedChange::Level { to }))
+            .chain(self.class.iter().map(|class| class.0.clone()))
+            .chain(what(&self.remove, |what| WantedChange::Remove { what }))
+            .collect();
+        ChangeRequest {
+            changes,
+            node_bytes_per_s: rate.map(|rate| rate.0),
+        }
+    }
+}
+
+/// `n4=all` means the same as `n4`.
+fn without_all(name: &str) -> &str {
+    name.strip_suffix("=all").unwrap_or(name)
+}
+
+/// The nodes that do not respond. One that has just joined may need a moment.
+async fn silent_nodes(client: &AdminClient) -> Result<Vec<NodeState>, Failure> {
+    let mut asked = 0;
+    loop {
+        let status = client.status().await.map_err(Failure::failed)?;
+        let mut silent = status.nodes;
+        silent.retain(|node| !node.is_reachable && node.watch.standing != "out");
+        asked += 1;
+        if silent.is_empty() || asked == SILENT_AFTER {
+            return Ok(silent);
+        }
+        tokio::time::sleep(ASK_EVERY).await;
+    }
+}
+
+/// Adds the control set that goes with a new number of replicas, unless the operator chooses one.
+async fn complete(
+    changes: &ChangeArgs,
+    request: &mut ChangeRequest,
+    client: &AdminClient,
+) -> Result<(), Failure> {
+    let Some(replicas) = changes.replicas.filter(|_| changes.control.is_empty()) else {
+        return Ok(());
+    };
+    let layout = client.layout().await.map_err(Failure::failed)?;
+    let silent = silent_nodes(client).await?;
+    let weighed = changes.weight.iter().filter(|weight| weight.1.0 > 0);
+    let used = changes.used.iter().map(|name| without_all(name));
+    let leaving = [&changes.drain, &changes.out, &changes.remove];
+    let around = ControlConstraints {
+        silent: silent.iter().map(|node| node.id.as_str()).collect(),
+        leaving: leaving.into_iter().flatten().map(String::as_str).collect(),
+        used: used
+            .chain(weighed.map(|weight| weight.0.as_str()))
+            .collect(),
+    };
+    let control = control_for(&layout, replicas, &around);
+    let size = control.as_ref().map_or(layout.control.len(), Vec::len);
+    if size < usize::from(replicas) && !silent.is_empty() {
+        let names: Vec<&str> = silent.iter().map(|node| node.name.as_str()).collect();
+        anstream::eprintln!(
+            "warning: the control set will have {size} nodes, because {} does not respond: enlarge it later with `ringfort layout \
+             apply --control`",
+            names.join(", ")
+        );
+    }
+    if let Some(nodes) = control {
+        // First, so that it is checked against the nodes as they are now.
+        request.changes.insert(0, WantedChange::Control { nodes });
+    }
+    Ok(())
+}
+
+/// Runs the command.
+pub(crate) async fn run(command: LayoutCommand) -> Result<ExitCode, Failure> {
+    match command {
+        LayoutCommand::Show(admin) => show(&admin).await?,
+        LayoutCommand::Plan(args) => plan(&args).await?,
+        LayoutCommand::Apply(args) => apply(&args).await?,
+        LayoutCommand::Pause(admin) => {
+            let said = "balancing is paused; repairs continue";
+            change(&admin, &only(WantedChange::Pause), said).await?;
+        }
+        LayoutCommand::Resume(admin) => {
+            change(&admin, &only(WantedChange::Resume), "balancing continues").await?;
+        }
+        LayoutCommand::Abort(admin) => {
+            let said = "current moves and the last change of weights are undone, and balancing is paused; repairs \
+                        continue. `ringfort layout resume` moves back what had already moved";
+            change(&admin, &only(WantedChange::Abort), said).await?;
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn only(change: WantedChange) -> ChangeRequest {
+    ChangeRequest {
+        changes: vec![change],
+        node_bytes_per_s: None,
+    }
+}
+
+async fn show(admin: &AdminArgs) -> Result<(), Failure> {
+    let layout = admin.client()?.layout().await.map_err(Failure::failed)?;
+    if admin.json {
+        return print_json(&layout);
+    }
+    print_layout(&layout);
+    Ok(())
+}
+
+async fn plan(args: &PlanArgs) -> Result<(), Failure> {
+    let mut request = args.changes.request(args.rate);
+    if let Some(paper) = &args.paper {
+        if !request.changes.is_empty() {
+            return Err(Failure::usage(
+                "--paper plans an imaginary cluster: give its changes there, as add=1 or drain=1",
+            ));
+        }
+        return paper::plan(paper, args.rate, args.admin.json);
+    }
+    let client = args.admin.client()?;
+    complete(&args.changes, &mut request, &client).await?;
+    let plan = client
+        .plan_layout(&request)
+        .await
+        .map_err(Failure::failed)?;
+    if args.admin.json {
+        return print_json(&plan);
+    }
+    print_plan(&plan);
+    Ok(())
+}
+
+async fn apply(args: &ApplyArgs) -> Result<(), Failure> {
+    let mut request = args.changes.request(args.rate);
+    if request.changes.is_empty() && args.wait {
+        return until_moved(&args.admin.client()?).await;
+    }
+    if request.changes.is_empty() {
+        return Err(Failure::usage(
+            "no change given: see `ringfort layout apply --help`",
+        ));
+    }
+    if !args.yes && (args.admin.json || !std::io::stdin().is_terminal()) {
+        return Err(Failure::usage(
+            "cannot ask for confirmation: check the change with `ringfort layout plan` and the same flags, then add --yes",
+        ));
+    }
+    let client = args.admin.client()?;
+    complete(&args.changes, &mut request, &client).await?;
+    let plan = client.plan_layout(&request).await;
+    if args.yes {
+        // The process that is asked may know an older layout, and is not the one that judges the change.
+        for warning in plan.iter().flat_map(|plan| &plan.warnings) {
+            anstream::eprintln!("warning: {warning}");
+        }
+    } else {
+        print_plan(&plan.map_err(Failure::failed)?);
+        if !is_agreed()? {
+            anstream::println!("nothing was changed");
+            return Ok(());
+        }
+    }
+    let said = "`ringfort layout plan` shows what is left to move";
+    change(&args.admin, &request, said).await?;
+    if args.wait {
+        until_moved(&client).await?;
+    }
+    Ok(())
+}
+
+/// Asks on the terminal. Anything but yes is no.
+fn is_agreed() -> Result<bool, Failure> {
+    anstream::print!("\nMake this change? [y/N] ");
+    std::io::stdout().flush().map_err(Failure::failed)?;
+    let mut answer = String::new();
+    let mut input = std::io::stdin().lock();
+    input.read_line(&mut answer).map_err(Failure::failed)?;
+    Ok(matches!(
+        answer.trim().to_ascii_lowercase().as_str(),
+        "y" | "yes"
+    ))
+}
+
+async fn change(admin: &AdminArgs, request: &ChangeRequest, said: &str) -> Result<(), Failure> {
+    let client = admin.client()?;
+    let changed = client
+        .change_layout(request)
+        .await
+        .map_err(Failure::failed)?;
+    if admin.json {
+        return print_json(&changed);
+    }
+    anstream::println!("layout version {}: {said}", changed.version);
+    Ok(())
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+    use clap::Parser;
+
+    #[derive(Parser)]
+    struct Flags {
+        #[command(flatten)]
+        changes: ChangeArgs,
+    }
+
+    #[test]
+    fn flags_become_changes_in_an_order_that_works() {
+        let flags = Flags::parse_from([
+            "x",
+            "--remove",
+            "n0",
+            "--drain",
+            "n1",
+            "--use",
+            "n4=all",
+            "--weight",
+            "1a2b3c4d=1TiB",
+            "--zone",
+            "n2=z",
+            "--control",
+            "n1,n2,n3",
+            "--replicas",
+            "5",
+            "--in",
+            "n5",
+            "--level",
+            "1",
+        ]);
+        let request = flags.changes.request(Some(Size(7)));
+        let text = serde_json::to_value(&request).unwrap();
+        let expected = serde_json::json!({"node_bytes_per_s": 7, "changes": [
+            {"use": {"what": "n4"}},
+            {"weight": {"disk": "1a2b3c4d", "bytes": 1_u64 << 40}},
+            {"drain": {"what": "n1"}},
+            {"zone": {"node": "n2", "zone": "z"}},
+            {"in": {"node": "n5"}},
+            {"replicas": {"count": 5}},
+            {"control": {"nodes": ["n1", "n2", "n3"]}},
+            {"level": {"to": 1}},
+            {"remove": {"what": "n0"}},
+        ]});
+        assert_eq!(text, expected);
+        assert!(Flags::try_parse_from(["x", "--weight", "1a2b"]).is_err());
+    }
+}

@@ -1,0 +1,139 @@
+//! Picks the control set if none is given. It grows with the number of replicas, so that both survive as many lost nodes.
+
+use ringfort_admin::layout::{LayoutNode, LayoutState};
+
+/// What the choice takes into account: nodes and disks, as an operator names them.
+#[derive(Default)]
+pub(crate) struct ControlConstraints<'a> {
+    /// Nodes that do not respond.
+    pub(crate) silent: Vec<&'a str>,
+    /// What the same change drains, puts out or removes.
+    pub(crate) leaving: Vec<&'a str>,
+    /// What it gives weight.
+    pub(crate) used: Vec<&'a str>,
+}
+
+/// The ids of a control set for so many replicas: its present members, and further nodes. Nodes that hold data are preferred,
+/// then nodes in zones without a member. `None`: the set is large enough or is being changed already, or there are no nodes for
+/// it.
+pub(crate) fn control_for(
+    layout: &LayoutState,
+    replicas: u8,
+    around: &ControlConstraints<'_>,
+) -> Option<Vec<String>> {
+    let is_control = |node: &&LayoutNode| layout.control.contains(&node.name);
+    let mut control: Vec<&LayoutNode> = layout.nodes.iter().filter(is_control).collect();
+    let mut others: Vec<&LayoutNode> = layout.nodes.iter().collect();
+    let stays = |node: &LayoutNode| {
+        let is_leaving = |what: &&str| is_named(node, what) || has_disk(node, what);
+        !around.silent.iter().any(|what| is_named(node, what))
+            && !around.leaving.iter().any(is_leaving)
+    };
+    others.retain(|node| !is_control(node) && node.standing == "in" && stays(node));
+    let is_unused = |node: &LayoutNode| {
+        let is_used = |what: &&str| is_named(node, what) || has_disk(node, what);
+        node.disks.iter().all(|disk| disk.weight_bytes == 0) && !around.used.iter().any(is_used)
+    };
+    let most = usize::from(replicas).min(control.len() + others.len());
+    // An even number outlives no more than the odd one below it.
+    let size = most.saturating_sub(usize::from(most.is_multiple_of(2)));
+    if size <= control.len() || !layout.control_before.is_empty() {
+        return None;
+    }
+    while control.len() < size {
+        let is_beside_one = |node: &LayoutNode| control.iter().any(|one| one.zone == node.zone);
+        let rank = |at: &usize| (is_unused(others[*at]), is_beside_one(others[*at]), *at);
+        let next = (0..others.len()).min_by_key(rank)?;
+        control.push(others.remove(next));
+    }
+    Some(control.iter().map(|node| node.id.clone()).collect())
+}
+
+fn is_named(node: &LayoutNode, what: &str) -> bool {
+    node.name == what || node.id == what
+}
+
+/// Whether a disk of the node is meant, by its id or the first digits of it.
+fn has_disk(node: &LayoutNode, what: &str) -> bool {
+    let what = what.to_ascii_lowercase();
+    what.len() >= 8 && node.disks.iter().any(|disk| disk.id.starts_with(&what))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+
+    fn layout(control: &[&str], nodes: &[(&str, &str, &str)]) -> LayoutState {
+        let node = |(name, zone, standing): &(&str, &str, &str)| {
+            serde_json::json!({
+                "id": format!("id-{name}"), "name": name, "zone": zone, "address": "a:1", "standing": standing, "disks": []
+            })
+        };
+        let nodes: Vec<_> = nodes.iter().map(node).collect();
+        let layout = serde_json::json!({
+            "cluster_id": "c", "era": 0, "version": 1, "replicas": 1, "level": 1, "partitions": 1, "moving": 0,
+            "is_balancing_paused": false, "control": control, "control_before": [], "nodes": nodes,
+            "evenness": {
+                "off_weight": 0, "off_share": 0, "nodes": 1, "zones": 1, "zones_possible": 1, "incomplete": 0
+            }
+        });
+        serde_json::from_value(layout).unwrap()
+    }
+
+    #[test]
+    fn the_control_set_grows_with_the_number_of_copies() {
+        let nodes = [
+            ("n1", "a", "in"),
+            ("n2", "a", "in"),
+            ("n3", "b", "in"),
+            ("n4", "c", "in"),
+        ];
+        let control_for = |layout: &LayoutState, replicas| {
+            super::control_for(layout, replicas, &ControlConstraints::default())
+        };
+        let four = layout(&["n1"], &nodes);
+        let ids = |names: &[&str]| Some(names.iter().map(|name| format!("id-{name}")).collect());
+        assert_eq!(control_for(&four, 3), ids(&["n1", "n3", "n4"]));
+        assert_eq!(control_for(&four, 5), ids(&["n1", "n3", "n4"]));
+        assert_eq!(control_for(&four, 1), None);
+        assert_eq!(control_for(&four, 0), None);
+        assert_eq!(control_for(&layout(&["n1"], &nodes[..2]), 3), None);
+        let mut without = nodes;
+        without[2].2 = "out";
+        assert_eq!(
+            control_for(&layout(&["n1"], &without), 3),
+            ids(&["n1", "n4", "n2"])
+        );
+        let mut changing = four;
+        changing.control_before = vec!["n2".to_owned()];
+        assert_eq!(control_for(&changing, 3), None);
+    }
+
+    #[test]
+    fn nodes_that_leave_or_are_silent_are_not_chosen_and_nodes_with_data_are_preferred() {
+        let nodes = ["n1", "n2", "n3", "n4", "n5"].map(|name| (name, "a", "in"));
+        let five = layout(&["n1"], &nodes);
+        let chosen = |around: ControlConstraints<'_>| {
+            control_for(&five, 3, &around).map(|ids| ids.join(" "))
+        };
+        let ids = |text: &str| Some(text.to_owned());
+        let leaving = ControlConstraints {
+            leaving: vec!["n2"],
+            silent: vec!["id-n3"],
+            ..ControlConstraints::default()
+        };
+        assert_eq!(chosen(leaving), ids("id-n1 id-n4 id-n5"));
+        let used = ControlConstraints {
+            used: vec!["n5", "n3"],
+            ..ControlConstraints::default()
+        };
+        assert_eq!(chosen(used), ids("id-n1 id-n3 id-n5"));
+        // Two nodes can lose no more than one can.
+        let alone = ControlConstraints {
+            silent: vec!["id-n3", "id-n4", "id-n5"],
+            ..ControlConstraints::default()
+        };
+        assert_eq!(chosen(alone), None);
+    }
+}

@@ -1,0 +1,187 @@
+//! How the layout and a plan look on a terminal.
+
+use crate::commands::output::{bytes, print_table, span};
+use ringfort_admin::layout::{
+    Evenness, LayoutClass, LayoutDisk, LayoutNode, LayoutPlan, LayoutState,
+};
+
+/// Disks that a plan lists; of more, the busiest.
+const DISKS_MAX: usize = 30;
+
+/// Shows a layout.
+pub(crate) fn print_layout(layout: &LayoutState) {
+    anstream::println!("cluster     {}", layout.cluster_id);
+    anstream::println!(
+        "layout      version {}, era {}, feature level {}",
+        layout.version,
+        layout.era,
+        layout.level
+    );
+    anstream::println!(
+        "partitions  {} with {} replicas, {} moving{}",
+        layout.partitions,
+        layout.replicas,
+        layout.moving,
+        match layout.is_balancing_paused {
+            true => "; balancing is PAUSED",
+            false => "",
+        }
+    );
+    for class in &layout.classes {
+        anstream::println!("class       {}", class_line(class));
+    }
+    let before = match layout.control_before.is_empty() {
+        true => String::new(),
+        false => format!(", replacing {}", layout.control_before.join(", ")),
+    };
+    anstream::println!("control set {}{before}", layout.control.join(", "));
+    anstream::println!("balance     {}", balance(&layout.evenness));
+    anstream::println!("copies      {}\n", apart(&layout.evenness));
+    let header = [
+        "NODE",
+        "ZONE",
+        "STATE",
+        "DISK",
+        "WEIGHT",
+        "SIZE",
+        "PARTITIONS",
+        "SHARE",
+        "TO COPY",
+    ];
+    let rows = layout.nodes.iter().flat_map(|node| {
+        let disks = node.disks.iter();
+        disks.map(move |disk| disk_row(node, disk))
+    });
+    print_table(&header, rows.collect());
+}
+
+fn class_line(class: &LayoutClass) -> String {
+    let replicas = match class.replicas {
+        None => "as many replicas as STANDARD".to_owned(),
+        Some(1) => "one replica".to_owned(),
+        Some(more) => format!("{more} replicas"),
+    };
+    let zones = match class.zones.is_empty() {
+        true => "any zone".to_owned(),
+        false => class.zones.join(", "),
+    };
+    format!(
+        "{}: {replicas}, in {zones}; {} partitions of its own",
+        class.name, class.partitions
+    )
+}
+
+fn disk_row(node: &LayoutNode, disk: &LayoutDisk) -> Vec<String> {
+    let standing = match disk.standing.as_str() {
+        "in" => node.standing.clone(),
+        _ => format!("disk {}", disk.standing),
+    };
+    vec![
+        node.name.clone(),
+        if node.zone.is_empty() {
+            "-"
+        } else {
+            &node.zone
+        }
+        .to_owned(),
+        standing,
+        disk.id.chars().take(8).collect(),
+        bytes(disk.weight_bytes),
+        bytes(disk.size_bytes),
+        disk.partitions.to_string(),
+        disk.share.to_string(),
+        disk.coming.to_string(),
+    ]
+}
+
+/// Hundredths of a percent, as people read them.
+pub(crate) fn percent(hundredths: u64) -> String {
+    format!("{}.{:02} %", hundredths / 100, hundredths % 100)
+}
+
+fn balance(evenness: &Evenness) -> String {
+    format!(
+        "every disk is within {} of its share by weight, and within {} of what the zones allow",
+        percent(evenness.off_weight),
+        percent(evenness.off_share)
+    )
+}
+
+fn apart(evenness: &Evenness) -> String {
+    let is_kept = evenness.zones >= evenness.zones_possible;
+    let mut text = format!(
+        "each partition is on at least {} nodes and in at least {} of {} possible zones: the zone rule is {}",
+        evenness.nodes,
+        evenness.zones,
+        evenness.zones_possible,
+        if is_kept { "kept" } else { "VIOLATED" }
+    );
+    if evenness.incomplete > 0 {
+        text += &format!("; {} partitions LACK REPLICAS", evenness.incomplete);
+    }
+    text
+}
+
+/// Shows a plan.
+pub(crate) fn print_plan(plan: &LayoutPlan) {
+    if plan.replicas == 0 {
+        anstream::println!("nothing moves");
+    } else {
+        anstream::println!(
+            "moves       {} replicas of {} partitions; the minimum for this balance is {}",
+            plan.replicas,
+            plan.partitions,
+            plan.replicas_least
+        );
+        anstream::println!(
+            "data        {}, about {} per replica",
+            bytes(plan.bytes),
+            bytes(plan.replica_bytes)
+        );
+        anstream::println!(
+            "duration    {}: {} into the busiest node at {} per second",
+            span(plan.seconds),
+            bytes(plan.busiest_node_bytes),
+            bytes(plan.node_bytes_per_s)
+        );
+    }
+    anstream::println!("now         {}", balance(&plan.before));
+    anstream::println!("afterwards  {}", balance(&plan.after));
+    anstream::println!("copies      {}", apart(&plan.after));
+    for warning in &plan.warnings {
+        anstream::println!("WARNING     {warning}");
+    }
+    if plan.disks.is_empty() {
+        return;
+    }
+    let mut disks: Vec<_> = plan.disks.iter().collect();
+    if disks.len() > DISKS_MAX {
+        disks.sort_by_key(|disk| std::cmp::Reverse(disk.bytes_in.max(disk.bytes_out)));
+        disks.truncate(DISKS_MAX);
+        let all = plan.disks.len();
+        anstream::println!("\nThe busiest {DISKS_MAX} of {all} disks (--json shows all):");
+    } else {
+        anstream::println!();
+    }
+    let header = [
+        "NODE",
+        "DISK",
+        "WEIGHT",
+        "PARTITIONS",
+        "AFTERWARDS",
+        "IN",
+        "OUT",
+    ];
+    let rows = disks.into_iter().map(|disk| {
+        vec![
+            disk.node.clone(),
+            disk.disk.chars().take(8).collect(),
+            bytes(disk.weight_bytes),
+            disk.partitions_before.to_string(),
+            disk.partitions_after.to_string(),
+            bytes(disk.bytes_in),
+            bytes(disk.bytes_out),
+        ]
+    });
+    print_table(&header, rows.collect());
+}

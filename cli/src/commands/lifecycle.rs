@@ -1,0 +1,185 @@
+//! `ringfort bucket lifecycle`: a bucket's rules, and what they will remove.
+
+use crate::commands::admin_args::AdminArgs;
+use crate::commands::output::{bytes, moment, print_json, print_table};
+use crate::failure::Failure;
+use clap::Args;
+use ringfort_admin::lifecycle::{LifecycleRule, LifecycleRules, PreviewGroup};
+use serde::Serialize;
+use std::collections::BTreeMap;
+
+/// Whose rules.
+#[derive(Args)]
+pub(crate) struct LifecycleArgs {
+    /// The bucket's name
+    name: String,
+    /// Show what the rules will delete, how much, and when. Reads the whole bucket and deletes nothing
+    #[arg(long)]
+    preview: bool,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+/// What the rules of a bucket will remove.
+#[derive(Default, Serialize)]
+struct Preview {
+    groups: Vec<PreviewGroup>,
+}
+
+/// Runs the command.
+pub(crate) async fn run(args: &LifecycleArgs) -> Result<(), Failure> {
+    let client = args.admin.client()?;
+    if !args.preview {
+        let rules = client.lifecycle(&args.name).await;
+        return show_rules(args, &rules.map_err(Failure::failed)?);
+    }
+    let mut merged: BTreeMap<(Option<u64>, String, String), (u64, u64)> = BTreeMap::new();
+    let mut place = None;
+    loop {
+        let page = client.preview_lifecycle(&args.name, place).await;
+        let page = page.map_err(Failure::failed)?;
+        for group in page.groups {
+            let key = (group.at_ms, group.rule, group.what);
+            let (count, bytes) = merged.entry(key).or_default();
+            *count += group.count;
+            *bytes = bytes.saturating_add(group.bytes);
+        }
+        place = page.next;
+        if place.is_none() {
+            break;
+        }
+    }
+    let groups = merged.into_iter();
+    let groups = groups.map(|((at_ms, rule, what), (count, bytes))| PreviewGroup {
+        at_ms,
+        rule,
+        what,
+        count,
+        bytes,
+    });
+    show_preview(
+        args,
+        &Preview {
+            groups: groups.collect(),
+        },
+    )
+}
+
+fn show_rules(args: &LifecycleArgs, rules: &LifecycleRules) -> Result<(), Failure> {
+    if args.admin.json {
+        return print_json(rules);
+    }
+    if rules.rules.is_empty() {
+        anstream::println!("{} has no lifecycle rules", args.name);
+        return Ok(());
+    }
+    let rows = rules.rules.iter().map(|rule| {
+        let status = if rule.is_enabled {
+            "enabled"
+        } else {
+            "disabled"
+        };
+        vec![
+            rule.id.clone(),
+            status.to_owned(),
+            scope_of(rule),
+            effect_of(rule),
+        ]
+    });
+    print_table(&["RULE", "STATUS", "FOR", "DELETES"], rows.collect());
+    Ok(())
+}
+
+fn show_preview(args: &LifecycleArgs, preview: &Preview) -> Result<(), Failure> {
+    if args.admin.json {
+        return print_json(preview);
+    }
+    if preview.groups.is_empty() {
+        anstream::println!(
+            "the lifecycle rules of {} will delete nothing of what is there now",
+            args.name
+        );
+        return Ok(());
+    }
+    let rows = preview.groups.iter().map(|group| {
+        vec![
+            group.at_ms.map_or("next run".to_owned(), moment),
+            group.rule.clone(),
+            group.what.replace('-', " "),
+            group.count.to_string(),
+            bytes(group.bytes),
+        ]
+    });
+    print_table(&["WHEN", "RULE", "WHAT", "COUNT", "SIZE"], rows.collect());
+    Ok(())
+}
+
+/// Which objects a rule is for.
+fn scope_of(rule: &LifecycleRule) -> String {
+    let mut conditions = Vec::new();
+    if !rule.prefix.is_empty() {
+        conditions.push(format!("{}*", rule.prefix));
+    }
+    let tags = rule.tags.iter();
+    conditions.extend(tags.map(|(key, value)| format!("tag {key}={value}")));
+    conditions.extend(
+        rule.size_above
+            .map(|size| format!("more than {size} bytes")),
+    );
+    conditions.extend(
+        rule.size_below
+            .map(|size| format!("fewer than {size} bytes")),
+    );
+    match conditions.is_empty() {
+        true => "all objects".to_owned(),
+        false => conditions.join(", "),
+    }
+}
+
+fn effect_of(rule: &LifecycleRule) -> String {
+    let mut effects = Vec::new();
+    effects.extend(
+        rule.expire_days
+            .map(|days| format!("objects after {days}d")),
+    );
+    let from = rule.expire_from_ms;
+    effects.extend(from.map(|from_ms| format!("objects from {}", moment(from_ms))));
+    effects.extend(rule.older_days.map(|days| {
+        let kept = rule
+            .older_kept
+            .map(|kept| format!(" except the newest {kept}"));
+        format!("older versions after {days}d{}", kept.unwrap_or_default())
+    }));
+    if rule.removes_lone_markers {
+        effects.push("delete markers without versions".to_owned());
+    }
+    effects.extend(
+        rule.abort_days
+            .map(|days| format!("unfinished uploads after {days}d")),
+    );
+    effects.join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rule_reads_as_a_sentence() {
+        let rule = LifecycleRule {
+            prefix: "logs/".to_owned(),
+            tags: vec![("a".to_owned(), "b".to_owned())],
+            size_above: Some(5),
+            expire_days: Some(30),
+            older_days: Some(3),
+            older_kept: Some(2),
+            ..LifecycleRule::default()
+        };
+        assert_eq!(scope_of(&rule), "logs/*, tag a=b, more than 5 bytes");
+        assert_eq!(
+            effect_of(&rule),
+            "objects after 30d, older versions after 3d except the newest 2"
+        );
+        assert_eq!(scope_of(&LifecycleRule::default()), "all objects");
+    }
+}

@@ -1,0 +1,70 @@
+//! What commands print: JSON, tables, and text that is safe for a terminal.
+
+use crate::failure::Failure;
+use comfy_table::{ContentArrangement, Table, presets};
+pub(crate) use ringfort_admin::figures::{bytes, moment, span};
+use serde::Serialize;
+use std::borrow::Cow;
+
+/// Answers in JSON.
+pub(crate) fn print_json<T: Serialize>(value: &T) -> Result<(), Failure> {
+    let text = serde_json::to_string_pretty(value).map_err(Failure::failed)?;
+    anstream::println!("{text}");
+    Ok(())
+}
+
+/// Answers as a table.
+pub(crate) fn print_table(header: &[&str], rows: Vec<Vec<String>>) {
+    anstream::println!("{}", table(header, &rows));
+}
+
+fn table(header: &[&str], rows: &[Vec<String>]) -> String {
+    let mut table = Table::new();
+    table
+        .load_style(presets::NOTHING)
+        .set_content_arrangement(ContentArrangement::Disabled)
+        .set_header(header.iter().copied());
+    for row in rows {
+        table.add_row(row.iter().map(|cell| printable(cell)));
+    }
+    table.trim_fmt()
+}
+
+/// A text that clients may have chosen, as a terminal may get it: with codes in place of control characters, and of those that
+/// turn the direction of writing.
+pub(crate) fn printable(text: &str) -> Cow<'_, str> {
+    if !text.contains(is_control) {
+        return Cow::Borrowed(text);
+    }
+    let mut shown = String::with_capacity(text.len());
+    for character in text.chars() {
+        match is_control(character) {
+            true => shown.extend(character.escape_default()),
+            false => shown.push(character),
+        }
+    }
+    Cow::Owned(shown)
+}
+
+fn is_control(character: char) -> bool {
+    let turns = matches!(
+        character,
+        '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}'
+    );
+    turns || character.is_control()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_clients_have_named_does_not_steer_the_terminal() {
+        let rule = "a\u{1b}[2Jb\r\nc\u{9b}d\u{202e}e".to_owned();
+        let shown = table(&["RULE", "FOR"], &[vec![rule, "größe/नमस्ते*".to_owned()]]);
+        assert_eq!(shown.lines().count(), 2);
+        assert!(!shown.replace('\n', "").contains(is_control));
+        assert!(shown.contains(r"a\u{1b}[2Jb\r\nc\u{9b}d\u{202e}e"));
+        assert!(shown.contains("größe/नमस्ते*"));
+    }
+}

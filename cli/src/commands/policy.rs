@@ -1,0 +1,234 @@
+//! `ringfort policy`: managed policies, and who may do what with a bucket, and why.
+
+use crate::commands::admin_args::AdminArgs;
+use crate::commands::identity::{AccountArgs, NameArgs, change, read_document};
+use crate::commands::output::{moment, print_json, print_table, printable};
+use crate::failure::Failure;
+use clap::{Args, Subcommand};
+use ringfort_admin::identity::{Holder, IdentityChange};
+use ringfort_admin::policy::{ExplainRequest, ExplainedStatement};
+use ringfort_policy::Policy;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+/// What to do with policies.
+#[derive(Subcommand)]
+pub(crate) enum PolicyCommand {
+    /// Create a managed policy, or replace its document
+    Set(SetArgs),
+    /// List the managed policies of an account
+    List(AccountArgs),
+    /// Print the document of a managed policy
+    Show(NameArgs),
+    /// Delete a managed policy; it must not be attached to a user, group or role
+    Delete(NameArgs),
+    /// Attach a managed policy to a user or a group
+    Attach(HolderArgs),
+    /// Detach a managed policy from a user or a group
+    Detach(HolderArgs),
+    /// Show whether a request is allowed, and which statement decides
+    Explain(ExplainArgs),
+}
+
+/// A policy and its document.
+#[derive(Args)]
+pub(crate) struct SetArgs {
+    /// Its name
+    name: String,
+    /// A file with the policy (JSON, as on AWS)
+    #[arg(long)]
+    file: PathBuf,
+    #[command(flatten)]
+    account: AccountArgs,
+}
+
+/// A policy, and who has it.
+#[derive(Args)]
+pub(crate) struct HolderArgs {
+    /// The name of a managed policy of the account or of AWS, such as AmazonS3ReadOnlyAccess
+    name: String,
+    /// The user
+    #[arg(long, required_unless_present = "group", conflicts_with = "group")]
+    user: Option<String>,
+    /// The group
+    #[arg(long)]
+    group: Option<String>,
+    #[command(flatten)]
+    account: AccountArgs,
+}
+
+impl HolderArgs {
+    fn holder(&self) -> Holder {
+        match (&self.user, &self.group) {
+            (Some(user), _) => Holder::User(user.clone()),
+            (None, group) => Holder::Group(group.clone().unwrap_or_default()),
+        }
+    }
+}
+
+/// The request to explain.
+#[derive(Args)]
+pub(crate) struct ExplainArgs {
+    /// The bucket, or an object in it: BUCKET or BUCKET/KEY
+    target: String,
+    /// The action, as in policies: s3:GetObject, s3:ListBucket, …
+    #[arg(long)]
+    action: String,
+    /// The access key that signs the request [default: none; the request is anonymous]
+    #[arg(long)]
+    access_key: Option<String>,
+    /// A condition key of the request and its value, such as aws:SourceIp=10.0.0.1 (repeatable)
+    #[arg(long = "condition", value_name = "KEY=VALUE", value_parser = read_condition)]
+    conditions: Vec<(String, String)>,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+fn read_condition(text: &str) -> Result<(String, String), String> {
+    match text.split_once('=') {
+        Some((key, value)) if key.contains(':') => Ok((key.to_owned(), value.to_owned())),
+        _ => Err("use KEY=VALUE, such as aws:SourceIp=10.0.0.1".to_owned()),
+    }
+}
+
+/// Runs the command.
+pub(crate) async fn run(command: PolicyCommand) -> Result<ExitCode, Failure> {
+    let args = match command {
+        PolicyCommand::Explain(args) => args,
+        PolicyCommand::Set(SetArgs {
+            name,
+            file,
+            account,
+        }) => {
+            let document = read_identity_policy(&file)?;
+            return change(&account, &IdentityChange::SetPolicy { name, document }).await;
+        }
+        PolicyCommand::List(account) => return list(&account).await,
+        PolicyCommand::Show(args) => return show(&args).await,
+        PolicyCommand::Delete(NameArgs { name, account }) => {
+            return change(&account, &IdentityChange::DeletePolicy { name }).await;
+        }
+        PolicyCommand::Attach(args) => {
+            let (policy, to) = (args.name.clone(), args.holder());
+            return change(&args.account, &IdentityChange::Attach { policy, to }).await;
+        }
+        PolicyCommand::Detach(args) => {
+            let (policy, from) = (args.name.clone(), args.holder());
+            return change(&args.account, &IdentityChange::Detach { policy, from }).await;
+        }
+    };
+    explain(args).await
+}
+
+/// Reads the policy of a user, a role or a key from a file, and warns of actions without effect. The gateway reports errors.
+pub(crate) fn read_identity_policy(path: &Path) -> Result<String, Failure> {
+    let document = read_document(path)?;
+    if let Ok(policy) = Policy::parse_of_identity(&document) {
+        for warning in policy.diagnostics.warnings {
+            anstream::eprintln!("warning: {}: {warning}", path.display());
+        }
+    }
+    Ok(document)
+}
+
+async fn list(account: &AccountArgs) -> Result<ExitCode, Failure> {
+    let listed = account.list().await?;
+    if account.admin.json {
+        print_json(&listed.policies)?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let rows = listed.policies.into_iter().map(|policy| {
+        let has = |held: &[String]| held.contains(&policy.name);
+        let users = listed.users.iter().filter(|user| has(&user.attached));
+        let groups = listed.groups.iter().filter(|group| has(&group.attached));
+        let names: Vec<&str> = users.chain(groups).map(|it| it.name.as_str()).collect();
+        let changed = moment(policy.updated_ms);
+        vec![policy.name.clone(), names.join(", "), changed]
+    });
+    print_table(&["POLICY", "ATTACHED TO", "CHANGED"], rows.collect());
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn show(args: &NameArgs) -> Result<ExitCode, Failure> {
+    let listed = args.account.list().await?;
+    let found = listed
+        .policies
+        .into_iter()
+        .find(|it| it.name.eq_ignore_ascii_case(&args.name));
+    let policy = found
+        .ok_or_else(|| Failure::failed(format!("there is no policy {}", printable(&args.name))))?;
+    match args.account.admin.json {
+        true => print_json(&policy)?,
+        false => anstream::println!("{}", policy.document),
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn explain(args: ExplainArgs) -> Result<ExitCode, Failure> {
+    let (bucket, key) = match args.target.split_once('/') {
+        Some((bucket, key)) if !key.is_empty() => (bucket, Some(key.to_owned())),
+        _ => (args.target.trim_end_matches('/'), None),
+    };
+    let request = ExplainRequest {
+        access_key: args.access_key,
+        action: args.action,
+        key,
+        conditions: args.conditions,
+    };
+    let client = args.admin.client()?;
+    let explained = client.explain_policy(bucket, &request).await;
+    let explained = explained.map_err(Failure::failed)?;
+    if args.admin.json {
+        print_json(&explained)?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let outcome = if explained.is_allowed {
+        "allowed"
+    } else {
+        "denied"
+    };
+    anstream::println!("{outcome}: {}", printable(&explained.reason));
+    if !explained.statements.is_empty() {
+        let rows = explained.statements.into_iter().map(row);
+        let header = ["POLICY", "STATEMENT", "LINE", "EFFECT", "APPLIES"];
+        print_table(&header, rows.collect());
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn row(statement: ExplainedStatement) -> Vec<String> {
+    let name = match statement.sid {
+        Some(sid) => format!("{} {sid}", statement.number),
+        None => statement.number.to_string(),
+    };
+    let applies = match statement.mismatch {
+        None => "yes".to_owned(),
+        Some(mismatch) => format!("no: {mismatch}"),
+    };
+    let policy = statement.policy;
+    vec![
+        policy.unwrap_or_else(|| "the bucket's policy".to_owned()),
+        name,
+        statement.line.to_string(),
+        statement.effect,
+        applies,
+    ]
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_condition_is_a_key_and_a_value() {
+        let read = read_condition("aws:Referer=https://a/?b=c").unwrap();
+        assert_eq!(
+            read,
+            ("aws:Referer".to_owned(), "https://a/?b=c".to_owned())
+        );
+        for wrong in ["aws:SourceIp", "ip=1", "=", ""] {
+            assert!(read_condition(wrong).is_err(), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,193 @@
+//! `ringfort bucket quota` and `ringfort account`: quotas.
+
+use crate::commands::admin_args::AdminArgs;
+use crate::commands::output::{bytes, print_json, print_table, printable};
+use crate::failure::Failure;
+use clap::{Args, Subcommand};
+use ringfort_admin::quota::{AccountInfo, QuotaInfo, UsageInfo};
+use std::process::ExitCode;
+
+/// What to do with accounts.
+#[derive(Subcommand)]
+pub(crate) enum AccountCommand {
+    /// Show accounts with the usage of their buckets and their quotas
+    List(AdminArgs),
+    /// Show or set the quota for all buckets of an account together
+    Quota(QuotaArgs),
+}
+
+/// Whose quota, and what it becomes.
+#[derive(Args)]
+pub(crate) struct QuotaArgs {
+    /// Its name
+    name: String,
+    /// The maximum total size: 500GB, 10GiB, or `none` for no limit [default: unchanged]
+    #[arg(long, value_name = "SIZE", value_parser = size)]
+    bytes: Option<Limit>,
+    /// The maximum number of objects, counting each version, or `none` for no limit [default: unchanged]
+    #[arg(long, value_name = "COUNT", value_parser = count)]
+    objects: Option<Limit>,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+/// A limit, or none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Limit(pub(crate) Option<u64>);
+
+/// Runs `ringfort account`.
+pub(crate) async fn run(command: AccountCommand) -> Result<ExitCode, Failure> {
+    match command {
+        AccountCommand::List(admin) => list(&admin).await?,
+        AccountCommand::Quota(args) => {
+            let client = args.admin.client()?;
+            let accounts = client.list_accounts().await.map_err(Failure::failed)?;
+            let mut accounts = accounts.accounts.into_iter();
+            let there = accounts.find(|account| account.name == args.name);
+            let now = there.map(|account| account.quota).unwrap_or_default();
+            if let Some(wanted) = args.wanted(now) {
+                let set = client.set_account_quota(&args.name, &wanted).await;
+                set.map_err(Failure::failed)?;
+            }
+            show(&args, now)?;
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Runs `ringfort bucket quota`.
+pub(crate) async fn run_of_bucket(args: &QuotaArgs) -> Result<(), Failure> {
+    let client = args.admin.client()?;
+    let bucket = client.bucket(&args.name).await.map_err(Failure::failed)?;
+    if let Some(wanted) = args.wanted(bucket.quota) {
+        let set = client.set_bucket_quota(&args.name, &wanted).await;
+        set.map_err(Failure::failed)?;
+    }
+    show(args, bucket.quota)
+}
+
+async fn list(admin: &AdminArgs) -> Result<(), Failure> {
+    let list = admin.client()?.list_accounts().await;
+    let list = list.map_err(Failure::failed)?;
+    if admin.json {
+        return print_json(&list);
+    }
+    let rows = list.accounts.into_iter().map(|account| {
+        let AccountInfo {
+            name,
+            buckets,
+            usage,
+            quota,
+        } = account;
+        let [objects, size] = usage_in_words(usage);
+        vec![name, buckets.to_string(), objects, size, in_words(&quota)]
+    });
+    let header = ["ACCOUNT", "BUCKETS", "OBJECTS", "SIZE", "QUOTA"];
+    print_table(&header, rows.collect());
+    Ok(())
+}
+
+fn show(args: &QuotaArgs, before: QuotaInfo) -> Result<(), Failure> {
+    let quota = args.wanted(before).unwrap_or(before);
+    if args.admin.json {
+        return print_json(&quota);
+    }
+    let name = printable(&args.name);
+    anstream::println!("the quota of {name}: {}", in_words(&quota));
+    Ok(())
+}
+
+impl QuotaArgs {
+    /// What the quota becomes; `None`: nothing was said.
+    fn wanted(&self, now: QuotaInfo) -> Option<QuotaInfo> {
+        let is_said = self.bytes.is_some() || self.objects.is_some();
+        is_said.then(|| QuotaInfo {
+            bytes: self.bytes.map_or(now.bytes, |limit| limit.0),
+            objects: self.objects.map_or(now.objects, |limit| limit.0),
+        })
+    }
+}
+
+/// Objects and bytes, as tables show them.
+pub(crate) fn usage_in_words(usage: Option<UsageInfo>) -> [String; 2] {
+    match usage {
+        Some(usage) => [usage.objects.to_string(), bytes(usage.bytes)],
+        None => ["counting".to_owned(), "counting".to_owned()],
+    }
+}
+
+/// A quota as people read it.
+pub(crate) fn in_words(quota: &QuotaInfo) -> String {
+    let objects = quota.objects.map(|limit| format!("{limit} objects"));
+    let bytes = quota.bytes.map(bytes);
+    let limits: Vec<String> = bytes.into_iter().chain(objects).collect();
+    match limits.is_empty() {
+        true => "none".to_owned(),
+        false => limits.join(", "),
+    }
+}
+
+/// Reads a number, or `none`.
+pub(crate) fn count(text: &str) -> Result<Limit, String> {
+    if text == "none" {
+        return Ok(Limit(None));
+    }
+    let count = text.parse().map(|count| Limit(Some(count)));
+    count.map_err(|_| "give a whole number, or `none`".to_owned())
+}
+
+/// Reads a number of bytes, or `none`.
+pub(crate) fn size(text: &str) -> Result<Limit, String> {
+    const WRONG: &str = "give a number of bytes, with a unit if you like: 500GB, 10GiB, or `none`";
+    if text == "none" {
+        return Ok(Limit(None));
+    }
+    let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
+    let unit = text[digits.len()..].to_ascii_uppercase();
+    let (letter, base) = match unit.strip_suffix("IB") {
+        Some(letter) => (letter, 1024_u64),
+        None => (unit.strip_suffix('B').unwrap_or(&unit), 1000),
+    };
+    let power = ["", "K", "M", "G", "T", "P"]
+        .iter()
+        .position(|it| *it == letter);
+    let power = power
+        .and_then(|power| u32::try_from(power).ok())
+        .ok_or(WRONG)?;
+    let number: u64 = digits.trim_end().parse().map_err(|_| WRONG)?;
+    let size = number.checked_mul(base.pow(power));
+    size.map(|size| Limit(Some(size)))
+        .ok_or_else(|| "that is more than any cluster holds".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_are_taken_as_people_write_them() {
+        let of = |text| size(text).map(|limit| limit.0);
+        assert_eq!(of("1234"), Ok(Some(1_234)));
+        assert_eq!(of("500GB"), Ok(Some(500_000_000_000)));
+        assert_eq!(of("10GiB"), Ok(Some(10 << 30)));
+        assert_eq!(of("10gib"), Ok(Some(10 << 30)));
+        assert_eq!(of("2T"), Ok(Some(2_000_000_000_000)));
+        assert_eq!(of("0"), Ok(Some(0)));
+        assert_eq!(of("none"), Ok(None));
+        for bad in ["", "GB", "-1", "1.5GB", "10XB", "99999999PB", "ä"] {
+            assert!(of(bad).is_err(), "{bad}");
+        }
+        assert!(count("1e3").is_err());
+        assert_eq!(count("7"), Ok(Limit(Some(7))));
+    }
+
+    #[test]
+    fn a_quota_reads_as_limits() {
+        let quota = QuotaInfo {
+            objects: Some(5),
+            bytes: Some(10 << 30),
+        };
+        assert_eq!(in_words(&quota), "10.0 GiB, 5 objects");
+        assert_eq!(in_words(&QuotaInfo::default()), "none");
+    }
+}

@@ -1,0 +1,168 @@
+//! `ringfort node rebuild-index`: the index of every disk of a folder, rebuilt from its segments alone.
+//!
+//! A node does this itself if it doubts its index; this command is for an operator who does. Nothing is lost
+//! by it: the index says nothing that the segments do not. If a segment file is gone, the disk gives up its identity, and
+//! its partitions are copied to it again when the node runs.
+
+use crate::commands::output::{print_json, print_table};
+use crate::failure::Failure;
+use crate::folder;
+use crate::process::node;
+use crate::settings::{data_folder, whole_folders};
+use clap::Args;
+use ringfort_engine::disk::os::OsDisk;
+use ringfort_engine::{Engine, EngineOptions, EngineStats, RecoveryReport};
+use ringfort_wire::blocking::spawn_blocking;
+use serde::Serialize;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::sync::Arc;
+
+/// Whose index.
+#[derive(Args)]
+pub(crate) struct RebuildArgs {
+    /// The data folder of a stopped node, or of a stopped `ringfort server`
+    #[arg(long, env = "RINGFORT_DATA", value_delimiter = ',')]
+    data: Vec<PathBuf>,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+/// A disk whose index was rebuilt.
+#[derive(Serialize)]
+struct RebuiltDisk {
+    disk: String,
+    folder: PathBuf,
+    rows: u64,
+    chunks: u64,
+    records_read: u64,
+    rotten: usize,
+    missing_segments: usize,
+    lost_partitions: usize,
+}
+
+/// Runs the command.
+pub(crate) async fn run(args: RebuildArgs) -> Result<ExitCode, Failure> {
+    // The first folder of a store remembers the others.
+    let data = data_folder(whole_folders(&args.data).first())?;
+    if !data.is_dir() {
+        let no = format!("the folder {} does not exist", data.display());
+        return Err(Failure::usage(no));
+    }
+    let disks = disks_of(&data)?;
+    // Held to the end: neither a node nor a second rebuild may open the disks meanwhile.
+    let lock = folder::open(&data)?;
+    let mut rebuilt = Vec::new();
+    for folder in disks {
+        let at = folder.clone();
+        let (engine, report) = spawn_blocking(move || rebuild(&at))
+            .await
+            .map_err(Failure::failed)??;
+        // So that the next start has nothing to replay.
+        engine.checkpoint().await.map_err(Failure::failed)?;
+        rebuilt.push(in_figures(&engine, folder, &report));
+    }
+    drop(lock);
+    if args.json {
+        print_json(&rebuilt)?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let header = [
+        "DISK",
+        "FOLDER",
+        "ROWS",
+        "CHUNKS",
+        "RECORDS READ",
+        "DAMAGED",
+        "MISSING FILES",
+        "LOST PARTITIONS",
+    ];
+    let rows = rebuilt.into_iter().map(|it| {
+        vec![
+            it.disk,
+            it.folder.display().to_string(),
+            it.rows.to_string(),
+            it.chunks.to_string(),
+            it.records_read.to_string(),
+            it.rotten.to_string(),
+            it.missing_segments.to_string(),
+            it.lost_partitions.to_string(),
+        ]
+    });
+    print_table(&header, rows.collect());
+    Ok(ExitCode::SUCCESS)
+}
+
+fn rebuild(folder: &Path) -> Result<(Engine, RecoveryReport), Failure> {
+    let named = |why: &dyn std::fmt::Display| format!("disk {}: {why}", folder.display());
+    let disk = OsDisk::open(folder).map_err(|error| Failure::failed(named(&error)))?;
+    Engine::rebuild_index(Arc::new(disk), EngineOptions::default())
+        .map_err(|error| Failure::failed(named(&error)))
+}
+
+fn in_figures(engine: &Engine, folder: PathBuf, report: &RecoveryReport) -> RebuiltDisk {
+    let EngineStats {
+        rows,
+        parts,
+        chunks,
+        ..
+    } = engine.stats();
+    RebuiltDisk {
+        disk: engine.disk_id().to_string(),
+        folder,
+        rows: rows + parts,
+        chunks,
+        records_read: report.records_replayed,
+        rotten: report.rot.len(),
+        missing_segments: report.missing_segments.len(),
+        lost_partitions: report.lost_partitions.len(),
+    }
+}
+
+/// The disks that a folder's settings name.
+fn disks_of(data: &Path) -> Result<Vec<PathBuf>, Failure> {
+    let in_process = crate::process::server::disks_of(data)?;
+    if !in_process.is_empty() {
+        return Ok(in_process);
+    }
+    let disks = node::remembered_disks(data)?;
+    // Opening would make an absent folder.
+    if let Some(absent) = disks.iter().find(|disk| !disk.is_dir()) {
+        return Err(Failure::usage(format!(
+            "the disk folder {} does not exist: is {} the --data folder of a node?",
+            absent.display(),
+            data.display()
+        )));
+    }
+    Ok(disks)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+    use ringfort_ring::id::{ClusterId, DiskId};
+
+    #[tokio::test]
+    async fn an_index_is_built_anew_from_the_segments() {
+        let folder = tempfile::tempdir().unwrap();
+        let disk = folder.path().join("disk1");
+        let os = Arc::new(OsDisk::open(&disk).unwrap());
+        let ids = (DiskId([1; 16]), ClusterId([2; 16]));
+        let engine = Engine::create(os, ids.0, ids.1, EngineOptions::default()).unwrap();
+        drop(engine);
+        let args = |data: &Path| RebuildArgs {
+            data: vec![data.to_owned(), PathBuf::from("further")],
+            json: true,
+        };
+        run(args(folder.path())).await.unwrap();
+        assert!(disk.join("index.redb").is_file());
+        // An invalid folder is reported and left unchanged.
+        let other = tempfile::tempdir().unwrap();
+        let refusal = run(args(other.path())).await.unwrap_err();
+        assert!(refusal.message.contains("does not exist"), "{refusal}");
+        let left = std::fs::read_dir(other.path()).unwrap();
+        assert_eq!(left.count(), 0);
+    }
+}

@@ -1,0 +1,292 @@
+//! `ringfort unsafe-recover`: permanently gives up what is lost, when no majority is left to continue.
+//!
+//! It says first what may be lost, and does nothing without a typed phrase or the cluster's id.
+
+use crate::commands::admin_args::AdminArgs;
+use crate::commands::output::{moment, print_json};
+use crate::failure::Failure;
+use clap::Args;
+use ringfort_admin::recovery::{RecoveryDone, RecoveryHistory, RecoveryPlan, RecoveryRequest};
+use std::io::{BufRead, IsTerminal, Write};
+use std::process::ExitCode;
+
+/// What is given up; nothing, where everybody is there and the control set still cannot decide. Ask a storage node that is
+/// left (--admin-endpoint is its --admin-listen).
+#[derive(Args)]
+pub(crate) struct RecoverArgs {
+    /// A node with its disks, or a disk, that is lost for good (repeatable); none if only the control set or a storage class is stuck
+    #[arg(long, value_name = "NODE|DISK")]
+    give_up: Vec<String>,
+    /// The new control set, if the old one has lost its majority: 1, 3 or 5 nodes, separated by commas [default: as many
+    /// as before, if enough are left]
+    #[arg(long, value_name = "NODE,…", value_delimiter = ',')]
+    control: Vec<String>,
+    /// Replace a recovery that was started and can no longer be finished
+    #[arg(long)]
+    abandon: bool,
+    /// Only show what would happen
+    #[arg(long)]
+    dry_run: bool,
+    /// Confirm with the cluster's id instead of answering the prompt
+    #[arg(long, value_name = "CLUSTER_ID")]
+    confirm: Option<String>,
+    /// List earlier recoveries, and do nothing else
+    #[arg(long, conflicts_with_all = ["give_up", "confirm", "dry_run"])]
+    history: bool,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+/// Runs the command.
+pub(crate) async fn run(args: RecoverArgs) -> Result<ExitCode, Failure> {
+    let client = args.admin.client()?;
+    if args.history {
+        let history = client.recoveries().await.map_err(Failure::failed)?;
+        match args.admin.json {
+            true => print_json(&history)?,
+            false => print_history(&history),
+        }
+        return Ok(ExitCode::SUCCESS);
+    }
+    let mut wanted = RecoveryRequest {
+        give_up: args.give_up.clone(),
+        control: args.control.clone(),
+        abandon: args.abandon,
+        confirm: args.confirm.clone(),
+    };
+    if args.confirm.is_none() || args.dry_run {
+        let plan = client
+            .plan_recovery(&wanted)
+            .await
+            .map_err(Failure::failed)?;
+        match args.admin.json {
+            true => print_json(&plan)?,
+            false => print_plan(&plan),
+        }
+        if args.dry_run || plan.is_done {
+            return Ok(ExitCode::SUCCESS);
+        }
+        if !plan.obstacles.is_empty() {
+            return Err(Failure::failed(
+                "nothing was done: solve the problems above first",
+            ));
+        }
+        if args.admin.json || !std::io::stdin().is_terminal() {
+            return Err(Failure::usage(
+                "nothing was done, because this run cannot prompt: read the above, then confirm with --confirm and the \
+                 cluster's id",
+            ));
+        }
+        if !is_agreed(&plan)? {
+            anstream::println!("nothing was done");
+            return Ok(ExitCode::SUCCESS);
+        }
+        wanted.confirm = Some(plan.cluster_id);
+    }
+    let done = client.recover(&wanted).await.map_err(Failure::failed)?;
+    match args.admin.json {
+        true => print_json(&done)?,
+        false => print_done(&done),
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn phrase(plan: &RecoveryPlan) -> String {
+    match plan.given_up.is_empty() {
+        true => "begin a new era".to_owned(),
+        false => format!("give up {}", plan.given_up.join(" ")),
+    }
+}
+
+fn is_agreed(plan: &RecoveryPlan) -> Result<bool, Failure> {
+    let phrase = phrase(plan);
+    anstream::print!("\nTo continue, type `{phrase}`: ");
+    std::io::stdout().flush().map_err(Failure::failed)?;
+    let mut answer = String::new();
+    let mut input = std::io::stdin().lock();
+    input.read_line(&mut answer).map_err(Failure::failed)?;
+    Ok(answer.trim() == phrase)
+}
+
+fn print_plan(plan: &RecoveryPlan) {
+    if plan.is_done {
+        anstream::println!(
+            "{} already given up: nothing is left to do",
+            plan.given_up.join(", ")
+        );
+        return;
+    }
+    for line in warnings(plan) {
+        anstream::println!("{line}");
+    }
+}
+
+/// What an operator has to know first, line by line.
+fn warnings(plan: &RecoveryPlan) -> Vec<String> {
+    let given_up = match plan.given_up.is_empty() {
+        true => "nothing".to_owned(),
+        false => plan.given_up.join(", "),
+    };
+    let mut lines = vec![
+        format!(
+            "Cluster {}: to be given up for good: {given_up}",
+            plan.cluster_id
+        ),
+        format!(
+            "Era {} begins with layout version {}.",
+            plan.era, plan.version
+        ),
+    ];
+    lines.push(match plan.is_by_control {
+        true => "The control set has a majority and decides.".to_owned(),
+        false => format!(
+            "The control set can no longer decide. It is replaced by {}",
+            plan.control.join(", ")
+        ),
+    });
+    if plan.resumes {
+        lines.push("This finishes a recovery that was started before.".to_owned());
+    }
+    lines.push(format!(
+        "Of {} partitions, {} have a majority left and lose nothing{}.",
+        plan.partitions,
+        plan.untouched + plan.turned_back,
+        if plan.turned_back > 0 {
+            " (some moves are undone)"
+        } else {
+            ""
+        }
+    ));
+    for count in &plan.survivors {
+        lines.push(format!(
+            "{} partitions have {} of {} replicas left, and continue with what these have.",
+            count.partitions, count.left, count.of
+        ));
+    }
+    if plan.newcomers > 0 {
+        lines.push(format!(
+            "{} partitions were moving, and only replicas that were still copying are left: what they had not copied yet is \
+             LOST, possibly everything.",
+            plan.newcomers
+        ));
+    }
+    if !plan.empty.is_empty() {
+        let first: Vec<String> = plan.empty.iter().take(20).map(u32::to_string).collect();
+        let more = if plan.empty.len() > 20 { ", …" } else { "" };
+        lines.push(format!(
+            "{} partitions have no replica left and start EMPTY: {}{more}",
+            plan.empty.len(),
+            first.join(", ")
+        ));
+    }
+    lines.push(format!("Buckets and access keys: {}.", plan.system));
+    for class in &plan.classes {
+        lines.push(format!(
+            "Objects of the class {class} whose data is LOST stay listed, but can never be read: overwrite or delete them."
+        ));
+    }
+    let loses = !plan.survivors.is_empty() || plan.newcomers > 0 || !plan.empty.is_empty();
+    if loses && !plan.are_keys_kept {
+        lines.push("In the partitions without a majority:".to_owned());
+        lines.push(
+            "  - acknowledged writes that the remaining replicas missed are LOST;".to_owned(),
+        );
+        lines.push(
+            "  - so are retentions and legal holds that they missed; those that they know stay in force;"
+                .to_owned(),
+        );
+        lines.push(
+            "  - a write that was answered with 5xx may turn out differently from what a client has already seen;"
+                .to_owned(),
+        );
+        lines
+            .push("  - deleted objects, removed buckets and access keys may come back;".to_owned());
+        lines.push(
+            "  - some objects may have lost a part of their data: reading them fails.".to_owned(),
+        );
+    }
+    lines.push(
+        "Nodes and disks that are given up never vote again, even if they come back. Gateways that are cut off together \
+         with them may still answer clients: stop these gateways."
+            .to_owned(),
+    );
+    if !plan.silent.is_empty() {
+        lines.push(format!(
+            "Remaining nodes that do not answer: {}",
+            plan.silent.join(", ")
+        ));
+    }
+    for obstacle in &plan.obstacles {
+        lines.push(format!("Problem: {obstacle}"));
+    }
+    lines
+}
+
+fn print_done(done: &RecoveryDone) {
+    anstream::println!(
+        "era {} has begun with layout version {}: {}",
+        done.account.era,
+        done.account.version,
+        done.account.what
+    );
+    anstream::println!("informed: {}", done.told.join(", "));
+    if !done.untold.is_empty() {
+        anstream::println!(
+            "not informed yet, because they do not answer: {}",
+            done.untold.join(", ")
+        );
+    }
+    anstream::println!("missing replicas are being rebuilt: see `ringfort status`");
+}
+
+fn print_history(history: &RecoveryHistory) {
+    if history.recoveries.is_empty() {
+        anstream::println!("this node knows of no recovery");
+    }
+    for entry in &history.recoveries {
+        anstream::println!(
+            "{}  era {}  version {}  {}",
+            moment(entry.at_ms),
+            entry.era,
+            entry.version,
+            entry.what
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringfort_admin::recovery::SurvivorCount;
+
+    #[test]
+    fn what_may_be_lost_is_said_only_where_something_may_be() {
+        let mut plan = RecoveryPlan {
+            given_up: vec!["n1".to_owned(), "n2".to_owned()],
+            partitions: 9,
+            untouched: 9,
+            is_by_control: true,
+            ..RecoveryPlan::default()
+        };
+        let text = |plan: &RecoveryPlan| warnings(plan).join("\n");
+        assert!(!text(&plan).contains("LOST"));
+        plan.untouched = 6;
+        plan.survivors.push(SurvivorCount {
+            left: 1,
+            of: 3,
+            partitions: 2,
+        });
+        plan.empty.push(7);
+        let said = text(&plan);
+        for word in [
+            "LOST",
+            "1 of 3 replicas",
+            "EMPTY: 7",
+            "come back",
+            "differently",
+        ] {
+            assert!(said.contains(word), "{word}: {said}");
+        }
+        assert_eq!(phrase(&plan), "give up n1 n2");
+    }
+}

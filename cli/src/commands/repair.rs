@@ -1,0 +1,302 @@
+//! `ringfort repair`: every node compares all its data with the other replicas now, and repairs the differences.
+//! Exit code 1 if something was left undone.
+
+use crate::commands::admin_args::AdminArgs;
+use crate::commands::output::print_json;
+use crate::commands::poller::TaskPoller;
+use crate::failure::{FAILED, Failure};
+use clap::Args;
+use indicatif::{ProgressBar, ProgressStyle};
+use ringfort_admin::client::{AdminClient, AdminError};
+use ringfort_admin::health::{NodeRepairState, RepairState};
+use serde::Serialize;
+use std::process::ExitCode;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// For how long a node may say nothing, or owe the same chunks, before it is no longer waited for.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// What to do.
+#[derive(Args)]
+pub(crate) struct RepairArgs {
+    /// Start the comparison and return at once
+    #[arg(long)]
+    no_wait: bool,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+/// What it came to.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+struct RepairReport {
+    nodes: usize,
+    replicas_compared: u64,
+    rows_compared: u64,
+    replicas_differing: u64,
+    rows_mended: u64,
+    chunks_noted: u64,
+    chunks_missing: u64,
+    failed: u64,
+    /// Nodes on which steps failed, or chunks are missing.
+    failed_on: Vec<String>,
+    /// Nodes that did not answer, and compare when they are back.
+    away: Vec<String>,
+    /// Nodes that answer now, but missed the order. They may lack chunks.
+    late: Vec<String>,
+}
+
+/// Runs the command.
+pub(crate) async fn run(args: RepairArgs) -> Result<ExitCode, Failure> {
+    let client = args.admin.client()?;
+    let order = TaskPoller::begin();
+    let started = client.start_repair().await.map_err(Failure::failed)?;
+    if args.no_wait {
+        if args.admin.json {
+            print_json(&started)?;
+        } else {
+            let names: Vec<_> = started
+                .nodes
+                .iter()
+                .map(|(name, _)| name.as_str())
+                .collect();
+            anstream::println!("started on {}", names.join(", "));
+        }
+        return Ok(ExitCode::SUCCESS);
+    }
+    let outcome = wait(&client, order, &started.nodes).await?;
+    if args.admin.json {
+        print_json(&outcome)?;
+    } else {
+        anstream::println!(
+            "{} nodes compared {} replicas with {} rows. {} replicas differed: {} rows repaired, {} chunks fetched, {} \
+             chunks still missing, {} steps failed",
+            outcome.nodes,
+            outcome.replicas_compared,
+            outcome.rows_compared,
+            outcome.replicas_differing,
+            outcome.rows_mended,
+            outcome.chunks_noted.saturating_sub(outcome.chunks_missing),
+            outcome.chunks_missing,
+            outcome.failed
+        );
+        if !outcome.away.is_empty() {
+            anstream::println!(
+                "{} did not answer: their replicas are compared when they are back",
+                outcome.away.join(", ")
+            );
+        }
+        if !outcome.late.is_empty() {
+            anstream::println!(
+                "{} came back too late to take part: run `ringfort repair` again",
+                outcome.late.join(", ")
+            );
+        }
+        if !outcome.failed_on.is_empty() {
+            anstream::println!(
+                "not everything could be repaired on {}: another replica did not answer (`ringfort doctor` names it \
+                 if it is still down)",
+                outcome.failed_on.join(", ")
+            );
+        }
+    }
+    Ok(match outcome.failed + outcome.chunks_missing {
+        0 if outcome.late.is_empty() => ExitCode::SUCCESS,
+        _ => ExitCode::from(FAILED),
+    })
+}
+
+async fn wait(
+    client: &AdminClient,
+    mut order: TaskPoller,
+    started: &[(String, u64)],
+) -> Result<RepairReport, Failure> {
+    // Drawn on standard error, and only if that is a terminal.
+    let bar = ProgressBar::new(0);
+    let style = ProgressStyle::with_template("{bar:30} {percent:>3}%  {msg}");
+    bar.set_style(style.map_err(Failure::failed)?);
+    let mut heard = Instant::now();
+    let mut missing_before = None;
+    loop {
+        let mut awaited = Vec::new();
+        let silence = match client.repair().await {
+            Ok(state) => match look(&state, started) {
+                RepairProgress::Silent(why) => Some(why),
+                RepairProgress::UnderWay { busy, done, total } => {
+                    awaited = busy;
+                    heard = Instant::now();
+                    bar.set_length(total);
+                    bar.set_position(done);
+                    bar.set_message(format!("{done} of {total} replicas compared"));
+                    None
+                }
+                RepairProgress::Compared(outcome) if outcome.chunks_missing == 0 => {
+                    bar.finish_and_clear();
+                    return Ok(outcome);
+                }
+                RepairProgress::Compared(outcome) => {
+                    let missing = outcome.chunks_missing;
+                    bar.set_message(format!("fetching {missing} chunks"));
+                    if missing_before != Some(missing) {
+                        missing_before = Some(missing);
+                        heard = Instant::now();
+                    }
+                    if heard.elapsed() > PATIENCE {
+                        bar.abandon();
+                        return Ok(outcome);
+                    }
+                    None
+                }
+            },
+            Err(error @ AdminError::Unreachable { .. }) => Some(error.to_string()),
+            Err(error) => return Err(Failure::failed(error)),
+        };
+        if let Some(why) = silence.filter(|_| heard.elapsed() > PATIENCE) {
+            bar.abandon();
+            return Err(Failure::failed(format!("{why}; the other nodes continue")));
+        }
+        order.pause(client, &awaited).await?;
+    }
+}
+
+/// How far it is.
+#[derive(Debug, PartialEq, Eq)]
+enum RepairProgress {
+    UnderWay {
+        /// The nodes that have not finished.
+        busy: Vec<String>,
+        done: u64,
+        total: u64,
+    },
+    /// All have compared; chunks may be missing yet.
+    Compared(RepairReport),
+    /// Somebody does not answer.
+    Silent(String),
+}
+
+fn look(state: &RepairState, started: &[(String, u64)]) -> RepairProgress {
+    let mut outcome = RepairReport::default();
+    for node in &state.nodes {
+        if !started.iter().any(|(name, _)| *name == node.name) {
+            match node.error {
+                Some(_) => outcome.away.push(node.name.clone()),
+                None => outcome.late.push(node.name.clone()),
+            }
+        }
+    }
+    let (mut done, mut total, mut busy) = (0, 0, Vec::new());
+    for (name, number) in started {
+        let node = state.nodes.iter().find(|node| node.name == *name);
+        let Some(node) = node.filter(|node| node.error.is_none()) else {
+            let why = node.and_then(|node| node.error.clone());
+            let why = why.unwrap_or_else(|| "it is missing from the answer".to_owned());
+            return RepairProgress::Silent(format!("node {name}: {why}"));
+        };
+        // A later one covers as much.
+        if node.last >= *number {
+            done += node.compared;
+            total += node.compared;
+            add(&mut outcome, node);
+            continue;
+        }
+        busy.push(name.clone());
+        if node.current.is_some_and(|current| current >= *number) {
+            done += node.replicas_done.min(node.replicas_total);
+        }
+        total += node.replicas_total;
+    }
+    match busy.is_empty() {
+        true => RepairProgress::Compared(outcome),
+        false => RepairProgress::UnderWay { busy, done, total },
+    }
+}
+
+fn add(outcome: &mut RepairReport, node: &NodeRepairState) {
+    outcome.nodes += 1;
+    outcome.replicas_compared += node.compared;
+    outcome.rows_compared += node.rows;
+    outcome.replicas_differing += node.differing;
+    outcome.rows_mended += node.rows_mended;
+    outcome.chunks_noted += node.chunks_noted;
+    outcome.chunks_missing += node.missing_chunks;
+    outcome.failed += node.failed;
+    if node.failed + node.missing_chunks > 0 {
+        outcome.failed_on.push(node.name.clone());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn node(name: &str, current: Option<u64>, last: u64) -> NodeRepairState {
+        NodeRepairState {
+            name: name.to_owned(),
+            current,
+            last,
+            replicas_done: 3,
+            replicas_total: 10,
+            compared: 10,
+            differing: 2,
+            rows_mended: 4,
+            rows: 100,
+            ..NodeRepairState::default()
+        }
+    }
+
+    #[test]
+    fn it_is_done_when_all_have_ended_the_comparison_that_was_ordered() {
+        let started = [("n1".to_owned(), 2), ("n2".to_owned(), 5)];
+        let of = |nodes: Vec<NodeRepairState>| look(&RepairState { nodes }, &started);
+        let under_way = of(vec![node("n1", None, 2), node("n2", Some(5), 4)]);
+        assert_eq!(
+            under_way,
+            RepairProgress::UnderWay {
+                busy: vec!["n2".to_owned()],
+                done: 13,
+                total: 20
+            }
+        );
+        // One that began before the request does not count.
+        let before = of(vec![node("n1", Some(1), 0), node("n2", None, 4)]);
+        let busy = vec!["n1".to_owned(), "n2".to_owned()];
+        assert_eq!(
+            before,
+            RepairProgress::UnderWay {
+                busy,
+                done: 0,
+                total: 20
+            }
+        );
+        let RepairProgress::Compared(outcome) =
+            of(vec![node("n1", Some(3), 2), node("n2", None, 6)])
+        else {
+            panic!("both have ended it")
+        };
+        assert_eq!(
+            (outcome.nodes, outcome.rows_compared, outcome.rows_mended),
+            (2, 200, 8)
+        );
+        assert!(matches!(
+            of(vec![node("n1", None, 2)]),
+            RepairProgress::Silent(_)
+        ));
+        let mut troubled = node("n2", None, 5);
+        troubled.failed = 1;
+        let mut silent = node("n3", None, 0);
+        silent.error = Some("timed out".to_owned());
+        let RepairProgress::Compared(outcome) = of(vec![
+            node("n1", None, 2),
+            troubled,
+            silent,
+            node("n4", None, 0),
+        ]) else {
+            panic!("those that were asked have ended it")
+        };
+        assert_eq!(outcome.late, ["n4"]);
+        assert_eq!(
+            (outcome.failed_on, outcome.away),
+            (vec!["n2".to_owned()], vec!["n3".to_owned()])
+        );
+    }
+}

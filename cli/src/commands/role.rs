@@ -1,0 +1,143 @@
+//! `ringfort role`: roles that users and programs assume for temporary credentials.
+
+use crate::commands::admin_args::AdminArgs;
+use crate::commands::identity::{AccountArgs, NameArgs, read_document};
+use crate::commands::output::{moment, print_json, print_table, printable, span};
+use crate::commands::policy::read_identity_policy;
+use crate::failure::Failure;
+use crate::settings::DurationArg;
+use clap::{Args, Subcommand};
+use ringfort_admin::role::{RoleInfo, RolePolicy};
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+/// What to do with roles.
+#[derive(Subcommand)]
+pub(crate) enum RoleCommand {
+    /// Create a role
+    Create(CreateArgs),
+    /// List the roles of an account
+    List(AccountArgs),
+    /// Show a role with its policies
+    Show(NameArgs),
+    /// Delete a role and its policies, and end its sessions
+    Delete(NameArgs),
+}
+
+/// The role to create.
+#[derive(Args)]
+pub(crate) struct CreateArgs {
+    /// Its name
+    name: String,
+    /// A file with the trust policy, which defines who can assume the role
+    #[arg(long, value_name = "FILE")]
+    trust: PathBuf,
+    /// A file with a policy that defines what sessions can do; the file's name becomes the policy's name (repeatable)
+    #[arg(long = "policy", value_name = "FILE")]
+    policies: Vec<PathBuf>,
+    /// The longest duration of a session, 1h to 12h
+    #[arg(long, default_value = "1h")]
+    max_session: DurationArg,
+    /// A description
+    #[arg(long, default_value = "")]
+    description: String,
+    #[command(flatten)]
+    account: AccountArgs,
+}
+
+/// Runs the command.
+pub(crate) async fn run(command: RoleCommand) -> Result<ExitCode, Failure> {
+    match command {
+        RoleCommand::Create(args) => create(args).await?,
+        RoleCommand::List(args) => list(&args).await?,
+        RoleCommand::Show(NameArgs { name, account }) => {
+            let AccountArgs { account, admin } = account;
+            let found = admin.client()?.role(&account, &name).await;
+            show(&admin, &found.map_err(Failure::failed)?)?;
+        }
+        RoleCommand::Delete(NameArgs { name, account }) => {
+            let AccountArgs { account, admin } = account;
+            let deleted = admin.client()?.delete_role(&account, &name).await;
+            let deleted = deleted.map_err(Failure::failed)?;
+            if admin.json {
+                print_json(&deleted)?;
+            } else {
+                anstream::println!("deleted {}", printable(&deleted.deleted));
+            }
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn create(args: CreateArgs) -> Result<(), Failure> {
+    let AccountArgs { account, admin } = args.account;
+    let policies = args.policies.iter().map(|path| {
+        let name = path.file_stem().unwrap_or_default().to_string_lossy();
+        Ok(RolePolicy {
+            name: name.into_owned(),
+            document: read_identity_policy(path)?,
+        })
+    });
+    let wanted = RoleInfo {
+        arn: String::new(),
+        account,
+        name: args.name,
+        description: args.description,
+        session_max_s: u32::try_from(args.max_session.0.as_secs()).unwrap_or(u32::MAX),
+        created_ms: 0,
+        trust: read_document(&args.trust)?,
+        policies: policies.collect::<Result<_, Failure>>()?,
+        attached: Vec::new(),
+    };
+    let created = admin.client()?.create_role(&wanted).await;
+    show(&admin, &created.map_err(Failure::failed)?)
+}
+
+async fn list(args: &AccountArgs) -> Result<(), Failure> {
+    let list = args.admin.client()?.list_roles(&args.account).await;
+    let list = list.map_err(Failure::failed)?;
+    if args.admin.json {
+        return print_json(&list);
+    }
+    let rows = list.roles.into_iter().map(|role| {
+        vec![
+            role.name,
+            (role.policies.len() + role.attached.len()).to_string(),
+            span(u64::from(role.session_max_s)),
+            moment(role.created_ms),
+            role.description,
+        ]
+    });
+    let header = ["ROLE", "POLICIES", "MAX SESSION", "CREATED", "DESCRIPTION"];
+    print_table(&header, rows.collect());
+    Ok(())
+}
+
+fn show(admin: &AdminArgs, role: &RoleInfo) -> Result<(), Failure> {
+    if admin.json {
+        return print_json(role);
+    }
+    anstream::println!("role         {}", printable(&role.name));
+    anstream::println!("arn          {}", printable(&role.arn));
+    anstream::println!("max session  {}", span(u64::from(role.session_max_s)));
+    anstream::println!("created      {}", moment(role.created_ms));
+    if !role.description.is_empty() {
+        anstream::println!("description  {}", printable(&role.description));
+    }
+    if !role.attached.is_empty() {
+        let attached = role.attached.join(", ");
+        anstream::println!("managed      {}", printable(&attached));
+    }
+    anstream::println!("\ntrust policy:\n{}", shown(&role.trust));
+    for policy in &role.policies {
+        let (name, document) = (printable(&policy.name), shown(&policy.document));
+        anstream::println!("\npolicy {name}:\n{document}");
+    }
+    Ok(())
+}
+
+/// A document with its line breaks, and without what else could steer a terminal.
+fn shown(document: &str) -> String {
+    let lines = document.lines().map(printable);
+    lines.collect::<Vec<_>>().join("\n")
+}

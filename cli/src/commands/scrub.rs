@@ -1,0 +1,298 @@
+//! `ringfort scrub` and `ringfort verify`: every byte on the disks read back, now. Exit code 1 if something was left
+//! undone, or if `verify` found anything.
+
+use crate::commands::admin_args::AdminArgs;
+use crate::commands::output::{bytes, print_json, print_table};
+use crate::commands::poller::TaskPoller;
+use crate::failure::{FAILED, Failure};
+use clap::Args;
+use indicatif::{ProgressBar, ProgressStyle};
+use ringfort_admin::client::{AdminClient, AdminError};
+use ringfort_admin::message::{
+    DiskScrubState, ScrubPassState, ScrubState, StartScrub, StartedPass,
+};
+use serde::Serialize;
+use std::process::ExitCode;
+use std::time::Duration;
+
+/// For how long a node may say nothing before it is no longer waited for.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// What to read.
+#[derive(Args)]
+pub(crate) struct ScrubArgs {
+    /// Only the disks of this node [default: all nodes]
+    #[arg(long)]
+    pub(crate) node: Option<String>,
+    /// Wait until everything is read, and show what was found
+    #[arg(long)]
+    pub(crate) wait: bool,
+    /// At most this many MiB per second on each node [default: 64]
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
+    pub(crate) rate_mib: Option<u64>,
+    #[command(flatten)]
+    pub(crate) admin: AdminArgs,
+}
+
+/// A pass that has ended.
+#[derive(Serialize)]
+struct FinishedScrub {
+    node: String,
+    disk: String,
+    #[serde(flatten)]
+    pass: ScrubPassState,
+}
+
+/// Runs the command.
+pub(crate) async fn run(args: &ScrubArgs, is_mending: bool) -> Result<ExitCode, Failure> {
+    let client = args.admin.client()?;
+    let wanted = StartScrub {
+        node: args.node.clone(),
+        rate_mib: args.rate_mib,
+        is_mending,
+    };
+    let order = TaskPoller::begin();
+    let started = client.start_scrub(&wanted).await.map_err(Failure::failed)?;
+    let is_on_all = started.not_on.is_empty();
+    if !is_on_all {
+        anstream::eprintln!(
+            "not started on {}: run the command again when all nodes answer",
+            started.not_on.join(", ")
+        );
+    }
+    let code = |is_well: bool| match is_well && is_on_all {
+        true => ExitCode::SUCCESS,
+        false => ExitCode::from(FAILED),
+    };
+    if !args.wait {
+        if args.admin.json {
+            print_json(&started)?;
+            return Ok(code(true));
+        }
+        let rows = started
+            .passes
+            .into_iter()
+            .map(|pass| vec![pass.node, pass.disk, pass.number.to_string()]);
+        print_table(&["NODE", "DISK", "PASS"], rows.collect());
+        anstream::println!("started; `ringfort status` shows the progress");
+        return Ok(code(true));
+    }
+    let ended = wait(&client, order, &started.passes).await?;
+    let is_well = ended.iter().all(|it| {
+        let left = match is_mending {
+            true => it.pass.found.saturating_sub(it.pass.mended),
+            false => it.pass.found,
+        };
+        left == 0 && it.pass.trouble.is_none()
+    });
+    if args.admin.json {
+        print_json(&ended)?;
+    } else {
+        print_ended(&ended);
+    }
+    Ok(code(is_well))
+}
+
+/// Waits for all of these passes.
+async fn wait(
+    client: &AdminClient,
+    mut order: TaskPoller,
+    passes: &[StartedPass],
+) -> Result<Vec<FinishedScrub>, Failure> {
+    // Drawn on standard error, and only if that is a terminal.
+    let bar = ProgressBar::new(0);
+    let style = ProgressStyle::with_template("{bar:30} {percent:>3}%  {msg}");
+    bar.set_style(style.map_err(Failure::failed)?);
+    let mut heard = tokio::time::Instant::now();
+    loop {
+        let mut awaited = Vec::new();
+        let silence = match client.scrub().await {
+            Ok(state) => match look(&state, passes) {
+                ScrubProgress::Ended(ended) => {
+                    bar.finish_and_clear();
+                    return Ok(ended);
+                }
+                ScrubProgress::UnderWay {
+                    busy,
+                    bytes_done,
+                    bytes_expected,
+                    found,
+                    mended,
+                } => {
+                    awaited = busy;
+                    heard = tokio::time::Instant::now();
+                    bar.set_length(bytes_expected);
+                    bar.set_position(bytes_done);
+                    bar.set_message(format!(
+                        "{} of {} read, {found} damaged, {mended} repaired",
+                        bytes(bytes_done),
+                        bytes(bytes_expected)
+                    ));
+                    None
+                }
+                ScrubProgress::Silent(why) => Some(why),
+            },
+            Err(error @ AdminError::Unreachable { .. }) => Some(error.to_string()),
+            Err(error) => return Err(Failure::failed(error)),
+        };
+        if let Some(why) = silence.filter(|_| heard.elapsed() > PATIENCE) {
+            bar.abandon();
+            return Err(Failure::failed(format!(
+                "{why}; the scrub continues on the other nodes, and `ringfort status` shows the progress"
+            )));
+        }
+        order.pause(client, &awaited).await?;
+    }
+}
+
+/// How far the passes are.
+enum ScrubProgress {
+    FinishedScrub(Vec<FinishedScrub>),
+    UnderWay {
+        /// The nodes that have not finished.
+        busy: Vec<String>,
+        bytes_done: u64,
+        bytes_expected: u64,
+        found: u64,
+        mended: u64,
+    },
+    /// Somebody does not answer.
+    Silent(String),
+}
+
+fn look(state: &ScrubState, passes: &[StartedPass]) -> ScrubProgress {
+    let (mut ended, mut busy) = (Vec::new(), Vec::new());
+    let (mut bytes_done, mut bytes_expected, mut found, mut mended) = (0, 0, 0, 0);
+    for started in passes {
+        let node = state.nodes.iter().find(|node| node.name == started.node);
+        let disk = node.and_then(|node| node.disks.iter().find(|it| it.disk == started.disk));
+        let Some(disk) = disk else {
+            let why = node.and_then(|node| node.error.clone());
+            let why = why.unwrap_or_else(|| "the disk is missing from its answer".to_owned());
+            return ScrubProgress::Silent(format!("node {}: {why}", started.node));
+        };
+        let DiskScrubState { current, last, .. } = disk;
+        // A later one of the same disk says as much.
+        let last = last.as_ref().filter(|it| it.number >= started.number);
+        if let Some(pass) = last {
+            ended.push(FinishedScrub {
+                node: started.node.clone(),
+                disk: started.disk.clone(),
+                pass: pass.clone(),
+            });
+        } else {
+            busy.push(started.node.clone());
+        }
+        if let Some(pass) = last.or(current.as_ref()) {
+            bytes_done += pass.bytes.min(pass.bytes_expected);
+            bytes_expected += pass.bytes_expected;
+            found += pass.found;
+            mended += pass.mended;
+        }
+    }
+    if busy.is_empty() {
+        return ScrubProgress::Ended(ended);
+    }
+    ScrubProgress::UnderWay {
+        busy,
+        bytes_done,
+        bytes_expected,
+        found,
+        mended,
+    }
+}
+
+fn print_ended(ended: &[FinishedScrub]) {
+    let header = [
+        "NODE",
+        "DISK",
+        "READ",
+        "RECORDS",
+        "BAD ROWS",
+        "BAD CHUNKS",
+        "BAD METADATA",
+        "OTHER",
+        "DAMAGED",
+        "REPAIRED",
+    ];
+    let rows = ended.iter().map(|it| {
+        vec![
+            it.node.clone(),
+            it.disk.get(..8).unwrap_or(&it.disk).to_owned(),
+            bytes(it.pass.bytes),
+            it.pass.records.to_string(),
+            it.pass.rotten_rows.to_string(),
+            it.pass.rotten_chunks.to_string(),
+            it.pass.rotten_facts.to_string(),
+            it.pass.bad_places.to_string(),
+            it.pass.found.to_string(),
+            it.pass.mended.to_string(),
+        ]
+    });
+    print_table(&header, rows.collect());
+    for it in ended {
+        if let Some(trouble) = &it.pass.trouble {
+            anstream::println!("node {}: {trouble}", it.node);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringfort_admin::message::NodeScrubState;
+
+    fn pass(number: u64) -> ScrubPassState {
+        ScrubPassState {
+            number,
+            bytes: 30,
+            bytes_expected: 100,
+            found: 2,
+            mended: 1,
+            ..ScrubPassState::default()
+        }
+    }
+
+    fn state(current: Option<u64>, last: Option<u64>) -> ScrubState {
+        let disk = DiskScrubState {
+            disk: "d".to_owned(),
+            current: current.map(pass),
+            last: last.map(pass),
+            next_ms: 0,
+        };
+        ScrubState {
+            nodes: vec![NodeScrubState {
+                name: "n".to_owned(),
+                error: None,
+                disks: vec![disk],
+            }],
+        }
+    }
+
+    #[test]
+    fn an_older_pass_of_the_disk_is_not_the_one_waited_for() {
+        let passes = [StartedPass {
+            node: "n".to_owned(),
+            disk: "d".to_owned(),
+            number: 5,
+        }];
+        let done = |state: &ScrubState| match look(state, &passes) {
+            ScrubProgress::Ended(ended) => Some(ended.len()),
+            ScrubProgress::UnderWay { .. } | ScrubProgress::Silent(_) => None,
+        };
+        assert_eq!(done(&state(Some(5), Some(4))), None);
+        assert_eq!(done(&state(None, Some(4))), None);
+        assert_eq!(done(&state(None, Some(5))), Some(1));
+        assert_eq!(done(&state(Some(7), Some(6))), Some(1));
+        let silent = ScrubState { nodes: Vec::new() };
+        assert!(matches!(look(&silent, &passes), ScrubProgress::Silent(_)));
+        assert!(matches!(
+            look(&state(Some(5), None), &passes),
+            ScrubProgress::UnderWay {
+                bytes_done: 30,
+                bytes_expected: 100,
+                found: 2,
+                mended: 1, busy } if busy == ["n"]
+        ));
+    }
+}

@@ -1,0 +1,367 @@
+//! `ringfort status`: nodes, disks, partitions, and what is wrong with them. Exit code 1 if the cluster is not
+//! ready, so that a script can wait for it.
+
+use crate::commands::admin_args::AdminArgs;
+use crate::commands::layout::wait;
+use crate::commands::output::{bytes, moment, print_json, print_table, span};
+use crate::failure::{FAILED, Failure};
+use clap::Args;
+use ringfort_admin::health::{ControlState, ReplicationState};
+use ringfort_admin::layout::LayoutPlan;
+use ringfort_admin::message::{ClusterStatus, DiskState, NodeState};
+use std::process::ExitCode;
+
+/// Whom to ask.
+#[derive(Args)]
+pub(crate) struct StatusArgs {
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+/// Runs the command.
+pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, Failure> {
+    let client = args.admin.client()?;
+    let status = client.status().await.map_err(Failure::failed)?;
+    if args.admin.json {
+        print_json(&status)?;
+    } else {
+        print_status(&status);
+        let left = wait::left(&client).await;
+        if let Some(line) = left.ok().as_ref().and_then(still_to_move) {
+            anstream::println!("\n{line}");
+        }
+    }
+    Ok(match status.is_ready {
+        true => ExitCode::SUCCESS,
+        false => ExitCode::from(FAILED),
+    })
+}
+
+/// What is left to move, if anything. Between two waves, "0 moving" alone would look like the end.
+fn still_to_move(left: &LayoutPlan) -> Option<String> {
+    (left.replicas > 0).then(|| wait::in_words(left))
+}
+
+fn print_status(status: &ClusterStatus) {
+    let (partitions, replication) = (&status.partitions, &status.replication);
+    anstream::println!(
+        "replicated  {}: {}",
+        is_replicated(replication),
+        replication.sentence
+    );
+    anstream::println!(
+        "cluster     {}",
+        status.cluster_id.as_deref().unwrap_or("(not formed yet)")
+    );
+    anstream::println!(
+        "state       {}: {}",
+        if status.is_ready {
+            "ready"
+        } else {
+            "NOT READY"
+        },
+        status.reason
+    );
+    anstream::println!(
+        "layout      version {}, era {}, {} replicas",
+        status.layout_version,
+        status.era,
+        status.replicas
+    );
+    anstream::println!("features    level {}", status.features.sentence());
+    anstream::println!(
+        "partitions  {}: {} whole, {} degraded, {} without quorum, {} moving",
+        partitions.total,
+        partitions.whole,
+        partitions.degraded,
+        partitions.without_quorum,
+        partitions.moving
+    );
+    if replication.is_balancing_paused {
+        let waiting = replication.paused_moves.unwrap_or(0);
+        anstream::println!(
+            "moves       PAUSED: {waiting} replicas are waiting (`ringfort layout resume` continues)"
+        );
+    }
+    for bad in &status.bad_disks {
+        anstream::println!(
+            "bad disk    {} of {} {}",
+            short(&bad.disk),
+            bad.node,
+            bad.why
+        );
+    }
+    anstream::println!("control set {}", deciding(&status.control));
+    anstream::println!();
+    let header = [
+        "NODE", "ZONE", "ADDRESS", "STATE", "SINCE", "UPTIME", "RELEASE", "LAYOUT", "CLOCK",
+    ];
+    print_table(&header, status.nodes.iter().map(node_row).collect());
+    anstream::println!();
+    let header = [
+        "DISK",
+        "NODE",
+        "STATE",
+        "PARTITIONS",
+        "ROWS",
+        "CHUNKS",
+        "DATA",
+        "GARBAGE",
+        "FREE",
+        "MISSING",
+        "FSYNC",
+    ];
+    let disks = status
+        .nodes
+        .iter()
+        .flat_map(|node| node.disks.iter().map(move |disk| disk_row(node, disk)));
+    print_table(&header, disks.collect());
+    let scrubs: Vec<_> = status
+        .nodes
+        .iter()
+        .flat_map(|node| {
+            node.disks
+                .iter()
+                .filter_map(move |disk| scrub_row(node, disk))
+        })
+        .collect();
+    if !scrubs.is_empty() {
+        anstream::println!();
+        let header = [
+            "SCRUB OF", "NODE", "NOW", "LAST", "RECORDS", "READ", "DAMAGED", "REPAIRED", "NEXT",
+        ];
+        print_table(&header, scrubs);
+    }
+    anstream::println!();
+    let header = [
+        "GARBAGE ON",
+        "RUNS",
+        "TOMBSTONES",
+        "DROPPED",
+        "EMPTIED",
+        "ORPHANS",
+        "CHUNKS",
+        "BYTES",
+        "WAITING",
+        "FAILED",
+    ];
+    print_table(
+        &header,
+        status.nodes.iter().filter_map(garbage_row).collect(),
+    );
+    for disk in status.nodes.iter().flat_map(|node| &node.disks) {
+        let last = disk.scrub.as_ref().and_then(|scrub| scrub.last.as_ref());
+        if let Some(trouble) = last.and_then(|last| last.trouble.as_ref()) {
+            anstream::println!("disk {}: last scrub: {trouble}", short(&disk.id));
+        }
+        for line in &disk.recovery {
+            anstream::println!("disk {}: {line}", short(&disk.id));
+        }
+    }
+}
+
+/// Where nothing is known to lack, and not everything was compared yet, as in a cluster's first minute, it is no "no".
+fn is_replicated(replication: &ReplicationState) -> &'static str {
+    let lacks =
+        replication.partitions_short + replication.missing_chunks + replication.hints_waiting;
+    match replication.is_whole {
+        true => "YES",
+        false if replication.seen_by.is_none() => "UNKNOWN",
+        false if lacks == 0 && replication.differing.is_empty() => "BEING COMPARED",
+        false => "NO",
+    }
+}
+
+fn short(id: &str) -> &str {
+    id.get(..8).unwrap_or(id)
+}
+
+fn node_row(node: &NodeState) -> Vec<String> {
+    let or_dash = |value: Option<String>| value.unwrap_or_else(|| "-".to_owned());
+    vec![
+        node.name.clone(),
+        or_dash(Some(node.zone.clone()).filter(|zone| !zone.is_empty())),
+        node.address.clone(),
+        match &node.error {
+            None => node.watch.word(node.is_reachable),
+            Some(why) => format!(
+                "{} ({why})",
+                node.watch.word(node.is_reachable).to_uppercase()
+            ),
+        },
+        match node.watch.condition.as_deref() {
+            None | Some("up") => "-".to_owned(),
+            Some(_) => moment(node.watch.since_ms),
+        },
+        or_dash(node.uptime_s.map(span)),
+        or_dash(node.release.clone()),
+        or_dash(node.layout_version.map(|version| version.to_string())),
+        or_dash(node.watch.clock_ahead_ms.map(|ms| format!("{ms:+} ms"))),
+    ]
+}
+
+fn scrub_row(node: &NodeState, disk: &DiskState) -> Option<Vec<String>> {
+    let scrub = disk.scrub.as_ref()?;
+    let now = match &scrub.current {
+        None => "-".to_owned(),
+        Some(pass) => {
+            let percent = pass.bytes.saturating_mul(100) / pass.bytes_expected.max(1);
+            let what = if pass.is_mending {
+                "scrubs"
+            } else {
+                "verifies"
+            };
+            format!("{what}, {}%", percent.min(100))
+        }
+    };
+    let mut row = vec![short(&disk.id).to_owned(), node.name.clone(), now];
+    match &scrub.last {
+        None => row.extend(std::iter::repeat_n("-".to_owned(), 5)),
+        Some(last) => row.extend([
+            moment(last.started_ms),
+            last.records.to_string(),
+            bytes(last.bytes),
+            last.found.to_string(),
+            last.mended.to_string(),
+        ]),
+    }
+    row.push(match scrub.next_ms {
+        0 => "now".to_owned(),
+        next_ms => moment(next_ms),
+    });
+    Some(row)
+}
+
+fn garbage_row(node: &NodeState) -> Option<Vec<String>> {
+    let it = node.garbage.as_ref()?;
+    Some(vec![
+        node.name.clone(),
+        it.passes.to_string(),
+        it.tombstones.to_string(),
+        it.rows_dropped.to_string(),
+        it.rows_emptied.to_string(),
+        it.orphans.to_string(),
+        it.chunks_deleted.to_string(),
+        bytes(it.chunk_bytes_deleted),
+        it.partitions_waiting.to_string(),
+        it.failed.to_string(),
+    ])
+}
+
+/// Who decides the layout, and whether they answer.
+fn deciding(control: &ControlState) -> String {
+    let members = control.members.iter().map(|name| {
+        if control.answering.contains(name) {
+            name.clone()
+        } else if control.lost.contains(name) || control.recovering.contains(name) {
+            format!("{name} (cannot decide: see `ringfort doctor`)")
+        } else {
+            format!("{name} (does not answer)")
+        }
+    });
+    members.collect::<Vec<_>>().join(", ")
+}
+
+/// What a disk is, in a word or two.
+fn disk_state(node: &NodeState, disk: &DiskState) -> String {
+    let health = disk.health.as_ref();
+    if let Some(why) = &disk.writes_closed {
+        format!("NO WRITES ({why})")
+    } else if disk.standing == "out" {
+        "OUT".to_owned()
+    } else if !node.is_reachable {
+        "unknown".to_owned()
+    } else if !disk.is_in_layout {
+        "not in the layout".to_owned()
+    } else if health.is_some_and(|health| health.is_full) {
+        "FULL".to_owned()
+    } else if health.is_some_and(|health| health.slow_since_ms.is_some()) {
+        "SLOW".to_owned()
+    } else {
+        "serves".to_owned()
+    }
+}
+
+fn disk_row(node: &NodeState, disk: &DiskState) -> Vec<String> {
+    let state = disk_state(node, disk);
+    let mut row = vec![
+        short(&disk.id).to_owned(),
+        node.name.clone(),
+        state,
+        disk.partitions.to_string(),
+    ];
+    if node.is_reachable {
+        row.extend([
+            disk.rows.to_string(),
+            disk.chunks.to_string(),
+            bytes(disk.live_bytes),
+            bytes(disk.garbage_bytes),
+            format!("{} of {}", bytes(disk.free_bytes), bytes(disk.total_bytes)),
+            disk.missing_chunks.to_string(),
+            match disk.health.as_ref().filter(|health| health.syncs > 0) {
+                None => "-".to_owned(),
+                Some(health) => format!("{} ms", health.sync_median_us.div_ceil(1_000)),
+            },
+        ]);
+    } else {
+        row.extend(std::iter::repeat_n("-".to_owned(), 7));
+    }
+    row
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringfort_admin::layout::Evenness;
+
+    #[test]
+    fn what_is_left_to_move_is_told_until_nothing_is() {
+        let even = Evenness {
+            off_weight: 0,
+            off_share: 0,
+            nodes: 3,
+            zones: 1,
+            zones_possible: 1,
+            incomplete: 0,
+        };
+        let left = |partitions, replicas| LayoutPlan {
+            version: 1,
+            partitions,
+            replicas,
+            replicas_least: replicas,
+            replica_bytes: 0,
+            bytes: 0,
+            busiest_node_bytes: 0,
+            node_bytes_per_s: 1,
+            seconds: 0,
+            before: even,
+            after: even,
+            disks: Vec::new(),
+            warnings: Vec::new(),
+        };
+        let line = still_to_move(&left(1633, 1700)).unwrap_or_default();
+        let told = "1633 partitions still have to move: 1700 replicas";
+        assert!(line.starts_with(told), "{line}");
+        assert_eq!(still_to_move(&left(0, 0)), None);
+    }
+
+    #[test]
+    fn a_cluster_that_is_only_uncompared_is_not_called_unreplicated() {
+        let verdict = |change: fn(&mut ReplicationState)| {
+            let mut replication = ReplicationState {
+                seen_by: Some("n1".to_owned()),
+                uncompared: vec!["n2".to_owned()],
+                ..ReplicationState::default()
+            };
+            change(&mut replication);
+            is_replicated(&replication)
+        };
+        assert_eq!(verdict(|_| {}), "BEING COMPARED");
+        assert_eq!(verdict(|it| it.is_whole = true), "YES");
+        assert_eq!(verdict(|it| it.seen_by = None), "UNKNOWN");
+        assert_eq!(verdict(|it| it.partitions_short = 1), "NO");
+        assert_eq!(verdict(|it| it.missing_chunks = 1), "NO");
+        assert_eq!(verdict(|it| it.hints_waiting = 1), "NO");
+        assert_eq!(verdict(|it| it.differing.push("n2".to_owned())), "NO");
+    }
+}

@@ -1,0 +1,82 @@
+//! The first access key reaches the catalog despite crashes: it is saved in the folder before it is proposed, a retry
+//! proposes the same key, and a marker file says when it is done. So an operator may delete it later.
+
+use crate::failure::Failure;
+use crate::folder::{self, RootKey};
+use ringfort_catalog::audit::AuditEvent;
+use ringfort_catalog::{Catalog, CatalogError, NewKey, Role};
+use ringfort_control::file::{self, Secrecy};
+use ringfort_coordinator::WriteError;
+use std::path::Path;
+use std::time::Duration;
+
+/// The account of the first key.
+pub(crate) const ROOT_ACCOUNT: &str = "root";
+const AGAIN_AFTER: Duration = Duration::from_millis(250);
+
+/// Whether the first key still has to reach the catalog.
+pub(crate) fn is_owed(folder: &Path) -> Result<bool, Failure> {
+    let made = file::read(&folder.join("root-key.made")).map_err(Failure::start)?;
+    Ok(made.is_none() && folder::root_key(folder)?.is_some())
+}
+
+/// Proposes the folder's first key until a quorum has it; it is safe to cancel: the next start continues.
+pub(crate) async fn propose(folder: &Path, catalog: &Catalog) -> Result<(), Failure> {
+    if !is_owed(folder)? {
+        return Ok(());
+    }
+    let Some(key) = folder::root_key(folder)? else {
+        return Ok(());
+    };
+    let mut last = String::new();
+    loop {
+        match catalog.create_key(spec(&key)).await {
+            Ok(_) => break,
+            Err(error @ (CatalogError::KeyExists | CatalogError::Invalid(_))) => {
+                return Err(Failure::failed(format!(
+                    "cannot create the first access key {}: {error}",
+                    key.access_key
+                )));
+            }
+            Err(error) => {
+                // A cluster that forms says so many times a second.
+                let why = error.to_string();
+                if why != last {
+                    match error {
+                        CatalogError::Write(WriteError::Full) => tracing::warn!(
+                            "the disks are too full to create the first access key: free some space, or lower --disk-reserve-mib"
+                        ),
+                        _ => {
+                            tracing::info!(%why, "waiting for a quorum to create the first access key")
+                        }
+                    }
+                    last = why;
+                }
+                tokio::time::sleep(AGAIN_AFTER).await;
+            }
+        }
+    }
+    let mark = folder.join("root-key.made");
+    file::write_durably(&mark, b"", Secrecy::Plain).map_err(Failure::failed)?;
+    AuditEvent {
+        by: "first start",
+        account: ROOT_ACCOUNT,
+        action: "CreateAccessKey",
+        what: &key.access_key,
+        value: Role::Admin.name(),
+        ..AuditEvent::default()
+    }
+    .write();
+    Ok(())
+}
+
+fn spec(key: &RootKey) -> NewKey {
+    NewKey {
+        id: Some(key.access_key.clone()),
+        secret: Some(key.secret_key.clone()),
+        name: "root".to_owned(),
+        role: Role::Admin,
+        buckets: None,
+        owner: Some(ROOT_ACCOUNT.to_owned()),
+    }
+}

@@ -1,0 +1,253 @@
+//! The settings for serving S3, which `ringfort gateway`, `ringfort node` and `ringfort server` share.
+
+use crate::failure::Failure;
+use crate::process::drain::DrainOptions;
+use crate::process::oidc;
+use crate::process::s3::check_websites;
+use crate::process::tls::{self, TlsSettings};
+use crate::settings::{self, DurationArg};
+use clap::Args;
+use ringfort_gateway::config::GatewayConfig;
+use serde::{Deserialize, Serialize};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+/// The beginnings of the settings that also have an effect on a node that serves no S3.
+const ADMIN_PORT_SETTINGS: &[&str] = &["tls-", "lifecycle-day"];
+
+/// Adds the shared settings to a subcommand's own, then passes the struct to the inner macro: `with_storage_settings!` or
+/// `with_nothing_else!`. serde's `flatten` cannot do this, because it does not reject unknown keys.
+///
+/// Gateways and nodes store these fields in `settings.json`, and older releases reject keys that they do not know. So a new
+/// field needs `skip_serializing_if`.
+macro_rules! with_gateway_settings {
+    ($inner:ident! { $(#[$of_struct:meta])* struct $name:ident { $($own:tt)* } }) => {
+        with_gateway_settings! {
+            @ $inner $(#[$of_struct])* struct $name { $($own)* }
+            /// A PEM file with the TLS certificate for the S3 and admin ports, and the intermediate certificates (repeatable:
+            /// clients get the certificate for the host name that they request)
+            #[arg(long, env = "RINGFORT_TLS_CERT", value_delimiter = ',')]
+            #[serde(skip_serializing_if = "Vec::is_empty")]
+            tls_cert: Vec<std::path::PathBuf>,
+            /// The private key of each --tls-cert [default: in the same file]
+            #[arg(long, env = "RINGFORT_TLS_KEY", value_delimiter = ',')]
+            #[serde(skip_serializing_if = "Vec::is_empty")]
+            tls_key: Vec<std::path::PathBuf>,
+            /// Serve TLS with a certificate that is generated in --data, for trying it out
+            #[arg(long, env = "RINGFORT_TLS_SELF_SIGNED")]
+            #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            tls_self_signed: Option<bool>,
+            /// A proxy from which X-Forwarded-For, X-Forwarded-Proto and Forwarded are accepted: an address, or a network
+            /// such as 10.0.0.0/8 (repeatable)
+            #[arg(long, env = "RINGFORT_TRUSTED_PROXY", value_delimiter = ',')]
+            #[serde(skip_serializing_if = "Vec::is_empty")]
+            trusted_proxy: Vec<String>,
+            /// The region in the signatures of clients [default: us-east-1]
+            #[arg(long, env = "RINGFORT_REGION", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            region: Option<String>,
+            /// A domain for virtual-host-style requests, to `<bucket>.<domain>` (repeatable)
+            #[arg(long, env = "RINGFORT_BASE_DOMAIN", value_delimiter = ',')]
+            #[serde(skip_serializing_if = "Vec::is_empty")]
+            base_domain: Vec<String>,
+            /// Also accept Signature Version 2, which is less secure
+            #[arg(long, env = "RINGFORT_ALLOW_SIGNATURE_V2")]
+            #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            allow_signature_v2: Option<bool>,
+            /// Where static websites are served; the port must differ from the S3 port
+            #[arg(long, env = "RINGFORT_WEBSITE_LISTEN", value_parser = $crate::settings::listen_at)]
+            #[serde(deserialize_with = "crate::settings::read_listen_at", skip_serializing_if = "Option::is_none")]
+            website_listen: Option<std::net::SocketAddr>,
+            /// A domain under which `<bucket>.<domain>` is the bucket's website (repeatable)
+            #[arg(long, env = "RINGFORT_WEBSITE_DOMAIN", value_delimiter = ',')]
+            #[serde(skip_serializing_if = "Vec::is_empty")]
+            website_domain: Vec<String>,
+            /// The object ownership of new buckets: BucketOwnerEnforced, BucketOwnerPreferred or ObjectWriter. The last two
+            /// enable access control lists [default: BucketOwnerEnforced]
+            #[arg(long, env = "RINGFORT_DEFAULT_OBJECT_OWNERSHIP")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            default_object_ownership: Option<String>,
+            /// The issuer URL of an OpenID Connect provider; its users can get temporary credentials (repeatable)
+            #[arg(long, env = "RINGFORT_OIDC_ISSUER", value_delimiter = ',')]
+            #[serde(skip_serializing_if = "Vec::is_empty")]
+            oidc_issuer: Vec<String>,
+            /// This cluster's client id at the OpenID Connect provider; tokens must be issued for it (repeatable)
+            #[arg(long, env = "RINGFORT_OIDC_AUDIENCE", value_delimiter = ',')]
+            #[serde(skip_serializing_if = "Vec::is_empty")]
+            oidc_audience: Vec<String>,
+            /// How long a client may stop reading a response before it is disconnected [default: 5m]
+            #[arg(long, env = "RINGFORT_DOWNLOAD_STALL_TIMEOUT")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            download_stall_timeout: Option<$crate::settings::DurationArg>,
+            /// For tests: the length of a day for lifecycle rules; must be the same on every gateway [default: 24h]
+            #[arg(long, env = "RINGFORT_LIFECYCLE_DAY")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            lifecycle_day: Option<$crate::settings::DurationArg>,
+        }
+    };
+    (
+        @ $inner:ident $(#[$of_struct:meta])* struct $name:ident { $($own:tt)* }
+        $($(#[$($of_field:tt)*])* $field:ident: $container:ident<$value:ty>,)*
+    ) => {
+        $inner! {
+            $(#[$of_struct])*
+            struct $name {
+                $($own)*
+                $($(#[$($of_field)*])* pub(crate) $field: $container<$value>,)*
+            }
+        }
+
+        impl From<&$name> for $crate::process::gateway_settings::GatewayFlags {
+            fn from(all: &$name) -> Self {
+                Self { $($field: Clone::clone(&all.$field),)* }
+            }
+        }
+    };
+}
+pub(crate) use with_gateway_settings;
+
+/// Defines the struct without adding more settings.
+macro_rules! with_nothing_else {
+    ($(#[$of_struct:meta])* struct $name:ident { $($fields:tt)* }) => {
+        $(#[$of_struct])*
+        pub(crate) struct $name { $($fields)* }
+    };
+}
+pub(crate) use with_nothing_else;
+
+with_gateway_settings! { with_nothing_else! {
+    /// Only the shared settings, as given.
+    #[derive(Args, Clone, Debug, Default, Serialize, Deserialize)]
+    #[serde(rename_all = "kebab-case", default)]
+    struct GatewayFlags {}
+}}
+
+impl GatewayFlags {
+    /// Validates the settings and fills in the defaults.
+    pub(crate) fn config(&self, drain: DrainOptions) -> Result<GatewayConfig, Failure> {
+        settings::check_region(self.region.as_deref())?;
+        settings::check_base_domains(&self.base_domain)?;
+        check_websites(self.website_listen, &self.website_domain)?;
+        let defaults = GatewayConfig::default();
+        let ownership = self.default_object_ownership.as_deref();
+        Ok(GatewayConfig {
+            region: self.region.as_ref().unwrap_or(&defaults.region).clone(),
+            base_domains: self.base_domain.clone(),
+            allow_signature_v2: self.allow_signature_v2.unwrap_or_default(),
+            shutdown_grace: drain.timeout,
+            download_stall_timeout: download_stall_timeout(self.download_stall_timeout)?,
+            lifecycle_day: lifecycle_day(self.lifecycle_day)?,
+            trusted_proxies: settings::trusted_proxies(&self.trusted_proxy)?,
+            default_object_ownership: settings::object_ownership(ownership)?,
+            oidc_issuers: oidc::issuers(&self.oidc_issuer, &self.oidc_audience)?,
+            oidc_audiences: self.oidc_audience.clone(),
+            ..defaults
+        })
+    }
+
+    /// The TLS settings, with their files checked.
+    pub(crate) fn tls(&self) -> Result<TlsSettings, Failure> {
+        let tls = TlsSettings::new(&self.tls_cert, &self.tls_key, self.tls_self_signed)?;
+        tls.check()?;
+        Ok(tls)
+    }
+
+    /// The names for a self-signed certificate.
+    pub(crate) fn tls_names(&self, listeners: &[SocketAddr]) -> Vec<String> {
+        tls::names(
+            &[&self.base_domain[..], &self.website_domain].concat(),
+            listeners,
+        )
+    }
+
+    /// Refuses the settings that have no effect on a node without `--s3-listen`. Variables are dropped with a warning instead,
+    /// because nodes and gateways often share an environment file.
+    pub(crate) fn without_s3(&self, is_set: impl Fn(&str) -> bool) -> Result<Self, Failure> {
+        let given = serde_json::to_value(self).map_err(Failure::failed)?;
+        let mut kept = serde_json::Map::new();
+        for (key, value) in given.as_object().into_iter().flatten() {
+            let variable = format!("RINGFORT_{}", key.to_uppercase().replace('-', "_"));
+            if ADMIN_PORT_SETTINGS.iter().any(|it| key.starts_with(it)) {
+                kept.insert(key.clone(), value.clone());
+            } else if is_set(&variable) {
+                tracing::warn!("ignoring {variable}, because this node has no --s3-listen");
+            } else {
+                return Err(Failure::usage(format!(
+                    "--{key} needs --s3-listen, the address where this node serves S3"
+                )));
+            }
+        }
+        serde_json::from_value(kept.into()).map_err(Failure::failed)
+    }
+}
+
+/// How long a client may stop reading a response, from settings.
+fn download_stall_timeout(given: Option<DurationArg>) -> Result<Duration, Failure> {
+    let timeout = given.map_or(GatewayConfig::default().download_stall_timeout, |span| {
+        span.0
+    });
+    if timeout < Duration::from_secs(1) {
+        return Err(Failure::usage(
+            "--download-stall-timeout must be at least 1s",
+        ));
+    }
+    Ok(timeout)
+}
+
+/// How long a day of lifecycle rules lasts, from settings.
+fn lifecycle_day(given: Option<DurationArg>) -> Result<Duration, Failure> {
+    let day = Duration::from_hours(24);
+    match given {
+        None => Ok(day),
+        Some(span) if (Duration::from_secs(1)..=day).contains(&span.0) => Ok(span.0),
+        Some(_) => Err(Failure::usage(
+            "--lifecycle-day is for tests and must be 1s to 24h; without it, a day has 24 hours",
+        )),
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::GatewayFlags;
+    use crate::process::gateway::GatewayArgs;
+    use crate::process::node::NodeArgs;
+    use crate::process::server::ServerArgs;
+    use crate::settings::parse;
+
+    #[test]
+    fn a_node_without_s3_takes_no_setting_that_would_have_no_effect() {
+        let flags = |text| GatewayFlags::from(&parse::<NodeArgs>(text).unwrap());
+        let both = flags("tls-self-signed = true\nwebsite-listen = ':80'");
+        let refusal = both.without_s3(|_| false).unwrap_err().message;
+        assert!(refusal.starts_with("--website-listen needs --s3-listen"));
+        let kept = both
+            .without_s3(|name| name == "RINGFORT_WEBSITE_LISTEN")
+            .unwrap();
+        assert_eq!(
+            (kept.tls_self_signed, kept.website_listen),
+            (Some(true), None)
+        );
+    }
+
+    #[test]
+    fn an_absent_setting_leaves_no_key_that_an_older_release_would_reject() {
+        assert_eq!(
+            serde_json::to_string(&GatewayFlags::default()).unwrap(),
+            "{}"
+        );
+    }
+
+    #[test]
+    fn each_command_accepts_shared_keys_and_rejects_those_of_the_other() {
+        let shared = "listen = ':9000'\ntls-self-signed = true\nlifecycle-day = '3s'";
+        assert!(parse::<GatewayArgs>(shared).is_ok());
+        assert!(parse::<ServerArgs>(shared).is_ok());
+        let refusal = parse::<GatewayArgs>("nodes = 3").unwrap_err();
+        assert!(refusal.contains("unknown field `nodes`"), "{refusal}");
+        let refusal = parse::<ServerArgs>("join = 'token'").unwrap_err();
+        assert!(refusal.contains("unknown field `join`"), "{refusal}");
+    }
+}

@@ -1,0 +1,201 @@
+//! The node's side of `ringfort unsafe-recover`.
+
+use ringfort_admin::recovery::{
+    RecoveryDone, RecoveryEntry, RecoveryHistory, RecoveryPlan, RecoveryRequest, SurvivorCount,
+};
+use ringfort_admin_server::Recover;
+use ringfort_catalog::Catalog;
+use ringfort_control::recover::{Outlook, Recoverer, Wanted};
+use ringfort_control::recovery::RecoveryStore;
+use ringfort_ring::id::{NodeId, PartitionId};
+use ringfort_ring::layout::Layout;
+use ringfort_ring::placement::partition_of_shard;
+use ringfort_ring::recover::Fate;
+use ringfort_wire::blocking::wait_in_place;
+use ringfort_wire::message::RecoveryAccount;
+use ringfort_wire::transport::BoxFuture;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Carries out recoveries for a storage node's admin API.
+pub(crate) struct NodeRecovery {
+    pub(crate) recoverer: Arc<Recoverer>,
+    pub(crate) catalog: Catalog,
+    pub(crate) store: Arc<RecoveryStore>,
+}
+
+impl Recover for NodeRecovery {
+    fn plan(&self, wanted: RecoveryRequest) -> BoxFuture<Result<RecoveryPlan, String>> {
+        let recoverer = Arc::clone(&self.recoverer);
+        Box::pin(async move {
+            let resolved = resolve(&recoverer, &wanted)?;
+            let outlook = recoverer.look(&resolved).await?;
+            Ok(plan_of(&outlook, &wanted))
+        })
+    }
+
+    fn carry_out(&self, wanted: RecoveryRequest) -> BoxFuture<Result<RecoveryDone, String>> {
+        let (recoverer, catalog) = (Arc::clone(&self.recoverer), self.catalog.clone());
+        Box::pin(async move {
+            let resolved = resolve(&recoverer, &wanted)?;
+            let done = recoverer.carry_out(&resolved).await?;
+            tokio::spawn(overtake_generations(catalog));
+            let layout = recoverer
+                .layouts
+                .current()
+                .ok_or("the cluster has no layout yet")?;
+            let names = |nodes: &[NodeId]| nodes.iter().map(|node| name(&layout, *node)).collect();
+            Ok(RecoveryDone {
+                account: entry(&done.account),
+                told: names(&done.told),
+                untold: names(&done.untold),
+            })
+        })
+    }
+
+    fn history(&self) -> RecoveryHistory {
+        RecoveryHistory {
+            recoveries: wait_in_place(|| self.store.accounts())
+                .iter()
+                .map(entry)
+                .collect(),
+        }
+    }
+
+    fn cluster_id(&self) -> String {
+        self.recoverer.layouts.cluster().to_string()
+    }
+}
+
+/// Moves every bucket's rules past what nodes may hold of them, once there is a quorum of everything. The same command again
+/// does it again, should this process end before.
+async fn overtake_generations(catalog: Catalog) {
+    const AGAIN_AFTER: Duration = Duration::from_secs(2);
+    const TRIES_MAX: u32 = 300;
+    for _ in 0..TRIES_MAX {
+        match catalog.overtake_generations().await {
+            Ok(buckets) => {
+                tracing::info!(
+                    buckets,
+                    "raised the generations of all buckets after the recovery"
+                );
+                return;
+            }
+            Err(error) => {
+                tracing::debug!(%error, "cannot raise the generations of all buckets yet")
+            }
+        }
+        tokio::time::sleep(AGAIN_AFTER).await;
+    }
+    tracing::error!(
+        "cannot raise the generations of all buckets after the recovery: run the same `ringfort unsafe-recover` again, or \
+         requests may get 503"
+    );
+}
+
+fn resolve(recoverer: &Recoverer, wanted: &RecoveryRequest) -> Result<Wanted, String> {
+    let layout = recoverer
+        .layouts
+        .current()
+        .ok_or("the cluster has no layout yet: there is nothing to give up")?;
+    let (nodes, disks, control) = wanted.resolve(&layout)?;
+    Ok(Wanted {
+        nodes: nodes.into_iter().collect(),
+        disks: disks.into_iter().collect(),
+        control,
+        abandons: wanted.abandon,
+    })
+}
+
+fn entry(account: &RecoveryAccount) -> RecoveryEntry {
+    RecoveryEntry {
+        era: account.era,
+        version: account.version,
+        at_ms: account.at_ms,
+        what: account.what.clone(),
+    }
+}
+
+fn name(layout: &Layout, node: NodeId) -> String {
+    let entry = layout.node(node);
+    entry.map_or_else(|| node.to_string(), |(_, entry)| entry.name.clone())
+}
+
+fn plan_of(outlook: &Outlook, wanted: &RecoveryRequest) -> RecoveryPlan {
+    let (base, next) = (&outlook.base, &outlook.recovery.layout);
+    let fates = &outlook.recovery.fates;
+    let names = |nodes: &[NodeId]| nodes.iter().map(|node| name(base, *node)).collect();
+    let count = |wanted: Fate| fates.iter().filter(|fate| **fate == wanted).count() as u64;
+    let mut survivors: BTreeMap<(u64, u64), u64> = BTreeMap::new();
+    let (mut newcomers, mut empty) = (0, Vec::new());
+    for ((number, row), fate) in (0_u32..).zip(&base.rows).zip(fates) {
+        match fate {
+            Fate::Survivors(left) => {
+                *survivors
+                    .entry((*left as u64, row.deciders().len() as u64))
+                    .or_default() += 1;
+            }
+            Fate::Newcomers(_) => newcomers += 1,
+            Fate::Empty => empty.push(number),
+            Fate::Untouched | Fate::TurnedBack => {}
+        }
+    }
+    let short = (0..).map(PartitionId).zip(fates);
+    let short = short.filter(|(_, fate)| !matches!(fate, Fate::Untouched | Fate::TurnedBack));
+    // `None` stands for the standard partitions.
+    let mut pools: Vec<_> = short.map(|(at, _)| Some(base.class_of(at)?.name)).collect();
+    pools.dedup();
+    RecoveryPlan {
+        classes: pools.iter().flatten().map(ToString::to_string).collect(),
+        are_keys_kept: !pools.contains(&None),
+        cluster_id: base.cluster.to_string(),
+        era: next.era.0,
+        version: next.version,
+        given_up: wanted.give_up.clone(),
+        is_by_control: outlook.is_by_control,
+        control: names(&next.control_ids().0),
+        partitions: base.rows.len() as u64,
+        untouched: count(Fate::Untouched),
+        turned_back: count(Fate::TurnedBack),
+        survivors: survivors
+            .into_iter()
+            .map(|((left, of), partitions)| SurvivorCount {
+                left,
+                of,
+                partitions,
+            })
+            .collect(),
+        newcomers,
+        empty,
+        system: system_fate(base, fates),
+        silent: names(&outlook.silent),
+        obstacles: outlook.obstacles.clone(),
+        resumes: outlook.resumes,
+        is_done: outlook.is_done,
+    }
+}
+
+/// What becomes of the system bucket: without it there are no buckets and no keys.
+fn system_fate(base: &Layout, fates: &[Fate]) -> String {
+    let PartitionId(number) = partition_of_shard(
+        [0; 16],
+        ringfort_ring::id::Shard(0),
+        base.standard_partitions(),
+    );
+    let fate = usize::try_from(number).ok().and_then(|at| fates.get(at));
+    match fate {
+        Some(Fate::Untouched | Fate::TurnedBack) => "all are kept".to_owned(),
+        Some(Fate::Survivors(_)) => {
+            "kept as the remaining replicas have them; the newest changes may be lost".to_owned()
+        }
+        Some(Fate::Newcomers(_)) => {
+            "only what had been copied is left, and much may be LOST: check them, and restore them from a backup (`ringfort \
+             backup restore`)"
+                .to_owned()
+        }
+        Some(Fate::Empty) | None => {
+            "ALL LOST: restore them from a backup (`ringfort backup restore`) afterwards".to_owned()
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Tells from their files what the folders of `--data` are, and refuses those that do not fit together.
+
+use crate::failure::Failure;
+use ringfort_engine::disk::os::NEW_DISK;
+use std::path::{Path, PathBuf};
+
+/// Where a further disk has copies of the server's own files.
+pub(super) const FOLDER: &str = "store";
+/// Each disk has this file.
+pub(super) const ANCHOR: &str = "anchor";
+
+/// Refuses folders in the wrong order: a further disk cannot be the first folder, nor the other way round.
+pub(super) fn check_order(folders: &[PathBuf]) -> Result<(), Failure> {
+    let (first, further) = (&folders[0], &folders[1..]);
+    let is_further = is_disk(first) || has_copy(first);
+    if is_further && !first.join("server.json").exists() {
+        return Err(Failure::usage(format!(
+            "{} is a further disk of a server: name the first folder of that server before it",
+            first.display()
+        )));
+    }
+    let is_first = |folder: &&PathBuf| {
+        let files = ["server.json", "membership.json"];
+        files.iter().any(|name| folder.join(name).exists())
+    };
+    match further.iter().find(is_first) {
+        None => Ok(()),
+        Some(folder) => Err(Failure::usage(format!(
+            "{} is the first folder of a server or a node: name it first, or give an empty folder as a further disk",
+            folder.display()
+        ))),
+    }
+}
+
+/// Refuses to create a store where the folders say that there was one. Looks only at names: another process may use them.
+pub(super) fn check_new(folders: &[PathBuf]) -> Result<(), Failure> {
+    let (first, further) = (&folders[0], &folders[1..]);
+    // Their copies are about to be restored.
+    if further.iter().any(|folder| has_copy(folder)) {
+        return Ok(());
+    }
+    let disk = first.join("disk1");
+    if is_disk(&disk) {
+        return Err(Failure::usage(format!(
+            "{} is a disk of a store, but {} does not contain that store's own files: name the store's other folders with \
+             --data, too, or restore a copy of the files",
+            disk.display(),
+            first.display()
+        )));
+    }
+    if let Some(new) = [&disk, first]
+        .into_iter()
+        .find(|it| it.join(NEW_DISK).exists())
+    {
+        return Err(Failure::usage(format!(
+            "{}/{NEW_DISK} says that a disk of a store was replaced, but not of which store: name the store's other folders \
+             with --data, too. To create a new store, remove the file",
+            new.display()
+        )));
+    }
+    match further.iter().find(|folder| is_disk(folder)) {
+        None => Ok(()),
+        Some(folder) => Err(Failure::usage(format!(
+            "{} is a disk of another store: name the first folder of that store before it, or give an empty folder",
+            folder.display()
+        ))),
+    }
+}
+
+fn is_disk(folder: &Path) -> bool {
+    folder.join(ANCHOR).exists()
+}
+
+/// Whether a further folder has copies of a store's own files.
+pub(super) fn has_copy(folder: &Path) -> bool {
+    folder.join(FOLDER).join("server.json").exists()
+}
