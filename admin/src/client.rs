@@ -1,4 +1,4 @@
-//! A client of the admin API: one connection per call, bounded in time and size.
+//! A client of the admin API: one connection per call, bounded in time and size. It never uses a proxy, which could read the token.
 
 use crate::change::{ChangeRequest, LAYOUT_CHANGES_PATH, LAYOUT_PLAN_PATH};
 use crate::health::{DOCTOR_PATH, Diagnosis, REPAIR_PATH, RepairStarted, RepairState};
@@ -10,14 +10,12 @@ use crate::message::{
 };
 use bytes::Bytes;
 use http::{Method, Request, Uri, header};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper_util::rt::TokioIo;
+use ringfort_http_client::{HttpClient, HttpError, Limits, PooledClient, Proxies};
 use ringfort_tls::Trust;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 
 /// A status of thousands of disks is far below.
 const ANSWER_MAX_BYTES: usize = 64 << 20;
@@ -84,7 +82,7 @@ pub struct AdminClient {
     token: String,
     pub(crate) timeout: Duration,
     is_secure: bool,
-    trust: Option<Trust>,
+    http: Arc<dyn HttpClient>,
 }
 
 impl std::fmt::Debug for AdminClient {
@@ -94,7 +92,7 @@ impl std::fmt::Debug for AdminClient {
 }
 
 impl AdminClient {
-    /// A client of an endpoint such as `http://127.0.0.1:9001`. One of `https://` has to be told whom to trust.
+    /// A client of an endpoint such as `http://127.0.0.1:9001`. It trusts the machine's authorities.
     ///
     /// # Errors
     /// The endpoint is not one: it has a path, for instance.
@@ -120,7 +118,7 @@ impl AdminClient {
             token: token.to_owned(),
             timeout: Duration::from_secs(30),
             is_secure,
-            trust: None,
+            http: Arc::new(PooledClient::new(None, Proxies::Never)),
         })
     }
 
@@ -133,7 +131,7 @@ impl AdminClient {
     /// The same client, which believes these servers.
     #[must_use]
     pub fn trusting(mut self, trust: Trust) -> Self {
-        self.trust = Some(trust);
+        self.http = Arc::new(PooledClient::new(Some(trust), Proxies::Never));
         self
     }
 
@@ -314,13 +312,15 @@ impl AdminClient {
         path: &str,
         body: Vec<u8>,
     ) -> Result<(u16, Bytes), AdminError> {
+        let scheme = if self.is_secure { "https" } else { "http" };
         let request = Request::builder()
             .method(method)
-            .uri(path)
-            .header(header::HOST, &self.authority)
+            .uri(format!("{scheme}://{}{path}", self.authority))
+            // The server limits the age of a connection, so a reused one could end in the middle of a call.
+            .header(header::CONNECTION, "close")
             .header(header::AUTHORIZATION, format!("Bearer {}", self.token))
             .header(header::CONTENT_TYPE, "application/json")
-            .body(Full::new(Bytes::from(body)))
+            .body(Bytes::from(body))
             // A token with a line break in it, for one.
             .map_err(|_| AdminError::Refused {
                 status: 401,
@@ -330,46 +330,24 @@ impl AdminClient {
                         .to_owned(),
                 },
             })?;
-        let stream = TcpStream::connect(&self.authority)
-            .await
-            .map_err(|error| self.unreachable(error))?;
-        if !self.is_secure {
-            return self.converse(stream, request).await;
-        }
-        let Some(trust) = &self.trust else {
-            return Err(self.untrusted("no certificate authority is trusted"));
+        let limits = Limits {
+            timeout: self.timeout,
+            body_bytes_max: ANSWER_MAX_BYTES,
         };
-        let host = self.authority.rsplit_once(':').map_or("", |(host, _)| host);
-        let stream = trust.connect(host, stream).await;
-        let stream = stream.map_err(|error| self.untrusted(error))?;
-        self.converse(stream, request).await
-    }
-
-    async fn converse<S>(
-        &self,
-        stream: S,
-        request: Request<Full<Bytes>>,
-    ) -> Result<(u16, Bytes), AdminError>
-    where
-        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    {
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
-            .await
-            .map_err(|error| self.unreachable(error))?;
-        let driving = tokio::spawn(connection);
-        let response = sender
-            .send_request(request)
-            .await
-            .map_err(|error| self.unreachable(error))?;
-        let status = response.status().as_u16();
-        let body = Limited::new(response.into_body(), ANSWER_MAX_BYTES);
-        let bytes = body
-            .collect()
-            .await
-            .map_err(|error| self.foreign(error))?
-            .to_bytes();
-        driving.abort();
-        Ok((status, bytes))
+        match self.http.send(request, limits).await {
+            Ok(response) => Ok((response.status().as_u16(), response.into_body())),
+            Err(HttpError::TimedOut) => Err(self.unreachable("timed out")),
+            Err(HttpError::Unreachable(why)) => Err(self.unreachable(why)),
+            Err(HttpError::Untrusted(why)) => Err(self.untrusted(why)),
+            Err(error @ HttpError::TooLarge(_)) => Err(self.foreign(error)),
+            Err(HttpError::InvalidRequest(message)) => Err(AdminError::Refused {
+                status: 400,
+                problem: Problem {
+                    code: "Invalid".to_owned(),
+                    message,
+                },
+            }),
+        }
     }
 
     fn unreachable(&self, why: impl std::fmt::Display) -> AdminError {

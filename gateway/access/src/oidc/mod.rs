@@ -16,6 +16,8 @@ pub use issuer::Issuer;
 use jwt::{ProviderKey, UnverifiedClaims};
 use keys::{KeyLookup, KeySetCache};
 use parking_lot::Mutex;
+use ringfort_http_client::{HttpClient, PooledClient};
+use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -54,6 +56,7 @@ pub struct Providers {
 
 struct Provider {
     issuer: Issuer,
+    http: Arc<dyn HttpClient>,
     keys: Mutex<KeySetCache>,
     /// Held while the provider is queried: other callers wait for the result.
     asking: tokio::sync::Mutex<()>,
@@ -108,6 +111,7 @@ impl Provider {
     fn new(issuer: &Issuer) -> Self {
         Self {
             issuer: issuer.clone(),
+            http: Arc::new(PooledClient::default()),
             keys: Mutex::default(),
             asking: tokio::sync::Mutex::default(),
             waiting: Semaphore::new(WAITING_MAX),
@@ -142,7 +146,7 @@ impl Provider {
         if is_answered || !self.keys.lock().may_ask(began) {
             return self.without_asking(known);
         }
-        let answer = fetch::keys(&self.issuer).await;
+        let answer = fetch::keys(self.http.as_ref(), &self.issuer).await;
         self.keys.lock().note_answer(began);
         match answer {
             Ok(found) => {
