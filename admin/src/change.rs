@@ -74,6 +74,11 @@ pub enum WantedChange {
         /// The node or disk.
         what: String,
     },
+    /// The certificate of a gateway, or of a node that has left the layout, stops working.
+    Revoke {
+        /// The whole id of the process.
+        id: String,
+    },
     /// N.
     Replicas {
         /// 1, 3 or 5.
@@ -177,6 +182,7 @@ impl WantedChange {
                 Named::Node(node) => Change::RemoveNode { node },
                 Named::Disk(disk) => Change::RemoveDisk { disk: disk.id },
             },
+            Self::Revoke { id } => Change::Revoke(process_named(layout, id)?),
             Self::Replicas { count } => Change::SetReplicas(*count),
             Self::Control { nodes } => Change::SetControl {
                 nodes: nodes
@@ -213,6 +219,15 @@ fn give_up(layout: &Layout, disk: DiskId) -> Result<One, String> {
              for good, run `ringfort unsafe-recover --give-up {disk}`"
         )),
     }
+}
+
+fn process_named(layout: &Layout, id: &str) -> Result<NodeId, String> {
+    let found = NodeId::parse(id).or_else(|| node_named(layout, id).ok());
+    found.ok_or_else(|| {
+        format!(
+            "\"{id:.64}\" is not the id of a process: give all 32 digits, from `ringfort status` or from identity.json in its folder"
+        )
+    })
 }
 
 fn class_named(name: &str) -> Result<ClassName, String> {

@@ -13,7 +13,7 @@ pub use scrub::{
     StartScrub, StartedPass,
 };
 pub use status::{
-    ClusterStatus, DiskState, GarbageState, NodeState, PartitionsStatus, STATUS_PATH,
+    ClusterStatus, DiskState, GarbageState, GatewayState, NodeState, PartitionsStatus, STATUS_PATH,
 };
 pub use tokens::{
     CreateToken, CreatedToken, RevokeToken, TOKEN_REVOKED_PATH, TOKENS_PATH, TokenRole,

@@ -1,5 +1,7 @@
 //! Routes a node's requests. Join, which strangers may send, goes to the authority if this node has it. Members' requests about
 //! the control register and releases are answered here. Everything else goes to the node, and only from members.
+//!
+//! Each request is checked against the revoked certificates, so a revocation also ends the use of open connections.
 
 use crate::acceptor::{AcceptorError, ControlAcceptor};
 use crate::admission::Admission;
@@ -15,6 +17,7 @@ use crate::plane::{ControlError, ControlPlane};
 use crate::recovery::RecoveryStore;
 use bytes::Bytes;
 use ringfort_ring::control::place;
+use ringfort_ring::id::NodeId;
 use ringfort_ring::layout::Layout;
 use ringfort_types::id::Payload;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
@@ -57,6 +60,9 @@ pub struct ControlDoor {
     /// Which recovery the node has accepted.
     pub recovery: Arc<RecoveryStore>,
 }
+
+/// What a process with a revoked certificate is told.
+pub const REVOKED: &str = "the certificate of this process is revoked: to use the machine again, join with an empty folder and a new token";
 
 /// A joiner does not wait any longer, so the answer must come sooner.
 const JOIN_MAX: Duration = Duration::from_secs(7);
@@ -116,6 +122,14 @@ impl ControlService {
 }
 
 impl ControlService {
+    /// Whether the certificate of another process is revoked.
+    fn is_revoked(&self, id: NodeId) -> bool {
+        self.control.as_ref().is_some_and(|control| {
+            let layout = control.layouts.current();
+            layout.is_some_and(|it| it.revoked.contains(&id)) && id != control.acceptor.node()
+        })
+    }
+
     /// Whether [`Admission`] handles a join: the cluster has formed, and the token is not one that only the bootstrap node
     /// knows.
     fn admits_by_itself(&self, join: &JoinRequest) -> bool {
@@ -135,6 +149,12 @@ impl Service for ControlService {
         payload: Payload,
     ) -> BoxFuture<Result<(Response, Payload), NodeError>> {
         match (request, &peer) {
+            // The layout tells a process that it was removed.
+            (request, Peer::Node(id) | Peer::Gateway(id))
+                if self.is_revoked(*id) && !matches!(request, Request::GetLayout(_)) =>
+            {
+                Box::pin(async { Err(NodeError::new(NodeErrorCode::Unauthorised, REVOKED)) })
+            }
             (request, Peer::Gateway(_)) if !request.may_come_from_gateways() => {
                 let what = format!("a gateway may not ask for {}", request.name());
                 Box::pin(async { Err(NodeError::new(NodeErrorCode::Unauthorised, what)) })
@@ -147,6 +167,10 @@ impl Service for ControlService {
                     let reply = off_thread(&threads, move || admission.hand_over(to)).await?;
                     Ok((Response::FetchAuthority(reply), Payload::new()))
                 })
+            }
+            (Request::Join(join), _) if self.is_revoked(join.id) => {
+                let reply = JoinReply::Refused(REVOKED.to_owned());
+                Box::pin(async { Ok((Response::Join(reply), Payload::new())) })
             }
             (Request::Join(join), _) if self.admits_by_itself(&join) => {
                 let admission = self.admission.clone();
@@ -225,9 +249,11 @@ impl Service for ControlService {
                 })
             }
             (Request::Releases(_), _) => {
+                let mut callers = self.callers.list(Instant::now());
+                callers.retain(|caller| !self.is_revoked(caller.id));
                 let reply = ReleasesReply {
                     own: Release::own(),
-                    callers: self.callers.list(Instant::now()),
+                    callers,
                 };
                 Box::pin(async { Ok((Response::Releases(reply), Payload::new())) })
             }
@@ -480,10 +506,12 @@ async fn admit(
 mod tests {
     use super::*;
     use crate::layout_store::tests::layout;
+    use crate::plane::ControlOptions;
+    use crate::plane::tests::cluster::{self, Cluster, id};
     use ringfort_ring::ballot::Ballot;
-    use ringfort_ring::id::{Era, NodeId};
+    use ringfort_ring::id::Era;
     use ringfort_wire::message::{
-        ControlPrepareRequest, FetchAuthorityRequest, PingReply, PingRequest,
+        ControlPrepareRequest, FetchAuthorityRequest, GetLayoutRequest, PingReply, PingRequest,
     };
 
     struct Inner;
@@ -502,6 +530,22 @@ mod tests {
                 serving: Vec::new(),
             };
             Box::pin(async { Ok((Response::Ping(reply), payload)) })
+        }
+    }
+
+    #[tokio::test]
+    async fn a_revoked_process_gets_only_the_layout() {
+        let mut layout = cluster::layout(1, 1, &[1]);
+        layout.level = ringfort_ring::revocation::LEVEL;
+        layout.revoked.insert(id(9));
+        let cluster = Cluster::start(&layout, ControlOptions::default(), |_| Arc::new(Inner));
+        let ask = |peer, request| cluster.at(1).service.handle(peer, request, Payload::new());
+        for role in [Peer::Node, Peer::Gateway] {
+            let ping = || Request::Ping(PingRequest {});
+            assert!(ask(role(id(8)), ping()).await.is_ok());
+            assert_eq!(ask(role(id(9)), ping()).await.unwrap_err().message, REVOKED);
+            let layout = Request::GetLayout(GetLayoutRequest { have_version: 0 });
+            assert!(ask(role(id(9)), layout).await.is_ok());
         }
     }
 

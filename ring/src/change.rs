@@ -82,6 +82,8 @@ pub enum Change<Inner> {
         /// Its replicas and zones.
         rule: ClassRule,
     },
+    /// Revokes the certificate of a gateway, or of a node that is no longer in the tables.
+    Revoke(NodeId),
 }
 
 /// What is drained.
@@ -244,6 +246,9 @@ impl<Inner: Step> Step for Change<Inner> {
             Self::SetControl { nodes } => set_control(layout, nodes)?,
             Self::SetLevel(level) => set_level(layout, *level)?,
             Self::SetClass { name, rule } => class::define(layout, *name, rule)?,
+            Self::Revoke(id) => {
+                layout.revoked.insert(*id);
+            }
             Self::Apply(changes) => {
                 // Every change starts from the same version, so the resulting rows and control set all carry the one new version.
                 let version = layout.version;
@@ -271,6 +276,7 @@ impl<Inner: Step> Step for Change<Inner> {
             | Self::DiskOut { .. }
             | Self::Pause
             | Self::Resume
+            | Self::Revoke(_)
             | Self::SetLevel(_) => false,
             Self::Apply(changes) => changes.iter().any(Step::is_wish),
         }

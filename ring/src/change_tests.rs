@@ -289,3 +289,24 @@ fn changes_have_their_bytes() {
         .collect();
     assert!(postcard::from_bytes::<LayoutChange>(&nested).is_err());
 }
+
+#[test]
+fn certificates_are_revoked_from_level_3() {
+    let mut layout = layout();
+    let remove = LayoutChange::RemoveNode { node: node(4) };
+    let revoke = |number| LayoutChange::Revoke(node(number));
+    layout.level = Level(2);
+    assert!(apply(&layout, &remove).unwrap().revoked.is_empty());
+    assert!(refusal(&layout, &revoke(9)).contains("--level 3"));
+
+    layout.level = Level(3);
+    assert!(refusal(&layout, &revoke(1)).contains("--remove"));
+    let mut layout = apply(&apply(&layout, &revoke(9)).unwrap(), &remove).unwrap();
+    assert_eq!(layout.revoked, [node(4), node(9)].into());
+    assert_eq!(refusal(&layout, &revoke(9)), UNCHANGED);
+    for is_paused in [false, true] {
+        layout.is_balancing_paused = is_paused;
+        let bytes = postcard::to_allocvec(&(&layout, 7_u8)).unwrap();
+        assert_eq!(postcard::from_bytes(&bytes), Ok((layout.clone(), 7_u8)));
+    }
+}

@@ -292,6 +292,7 @@ impl Layout {
             disks,
             rows: rows.cloned().collect(),
             classes: Vec::new(),
+            revoked: alloc::collections::BTreeSet::new(),
             ..*self
         }
     }

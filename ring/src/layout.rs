@@ -26,6 +26,7 @@ mod bytes;
 /// - the version is 1 or more, and N is 1, 3 or 5;
 /// - this release supports the feature level;
 /// - storage classes are distinct, and leave at least one standard partition;
+/// - no node of the table is revoked;
 /// - the control set is 1, 3 or 5 distinct nodes of the table.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Layout {
@@ -55,6 +56,8 @@ pub struct Layout {
     pub rows: Vec<Row>,
     /// The storage classes that an operator has defined, oldest first.
     pub classes: Vec<StorageClass>,
+    /// The nodes and gateways whose certificates no longer count.
+    pub revoked: BTreeSet<NodeId>,
 }
 
 /// A storage node.
@@ -266,6 +269,7 @@ impl Layout {
             disks: Vec::new(),
             rows: Vec::new(),
             classes: Vec::new(),
+            revoked: BTreeSet::new(),
         }
     }
 
@@ -448,6 +452,7 @@ impl Layout {
     /// # Errors
     /// A description of the first invariant that is violated.
     pub fn check(&self) -> Result<(), LayoutError> {
+        crate::revocation::check(self)?;
         let fail = |what: &'static str| Err(LayoutError::from(what));
         if self.nodes.is_empty() || self.disks.is_empty() || self.rows.is_empty() {
             return fail("a layout needs a node, a disk and a partition");

@@ -21,4 +21,5 @@ pub mod quorum;
 pub mod rate;
 pub mod recover;
 pub mod register;
+pub mod revocation;
 pub mod topology;

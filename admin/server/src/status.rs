@@ -4,12 +4,15 @@ use super::{Context, health, scrub};
 use axum::Json;
 use axum::extract::State;
 use ringfort_admin::message::{
-    ClusterStatus, DiskState, GarbageState, NodeState, PartitionsStatus,
+    ClusterStatus, DiskState, GarbageState, GatewayState, NodeState, PartitionsStatus,
 };
+use ringfort_coordinator::Coordinator;
 use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_ring::layout::{Layout, Member, Members};
 use ringfort_wire::error::CallError;
-use ringfort_wire::message::{DiskStatus, GarbageStatusReply, NodeStatusReply};
+use ringfort_wire::message::{
+    DiskStatus, GarbageStatusReply, NodeStatusReply, ReleasesRequest, Role,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 type Replies = Vec<(NodeId, Result<NodeStatusReply, CallError>)>;
@@ -24,13 +27,14 @@ pub(super) async fn gather(context: &Context) -> ClusterStatus {
     let readiness = coordinator.readiness();
     let mut status = match coordinator.layout() {
         Some(layout) => {
-            let (replies, scrubs, garbage, gathered, paused_moves, features) = tokio::join!(
+            let (replies, scrubs, garbage, gathered, paused_moves, features, gateways) = tokio::join!(
                 coordinator.node_statuses(),
                 scrub::of_disks(coordinator),
                 coordinator.garbage_statuses(),
                 health::gather(coordinator, &layout),
                 health::paused_moves(&layout),
                 health::features(coordinator, &layout),
+                gateways(coordinator, &layout),
             );
             let mut status = of_layout(&layout, replies);
             for disk in status.nodes.iter_mut().flat_map(|node| &mut node.disks) {
@@ -39,6 +43,8 @@ pub(super) async fn gather(context: &Context) -> ClusterStatus {
             add_garbage(&mut status, garbage);
             status.replication.paused_moves = paused_moves;
             status.features = features;
+            status.gateways = gateways;
+            status.revoked = layout.revoked.iter().map(NodeId::to_string).collect();
             health::hints_waiting(coordinator, &mut status.replication);
             gathered.add_to(&mut status, &layout);
             status
@@ -49,6 +55,22 @@ pub(super) async fn gather(context: &Context) -> ClusterStatus {
     status.reason = readiness.reason;
     status.at_ms = coordinator.environment().now_ms();
     status
+}
+
+/// The gateways that the nodes have seen lately.
+async fn gateways(coordinator: &Coordinator, layout: &Layout) -> Vec<GatewayState> {
+    let replies = coordinator.ask_all_nodes(&ReleasesRequest {}).await;
+    let replies = replies.into_iter().filter_map(|(_, reply)| reply.ok());
+    let mut callers: Vec<_> = replies.flat_map(|reply| reply.callers).collect();
+    callers.retain(|it| it.role == Role::Gateway && !layout.revoked.contains(&it.id));
+    callers.sort_by_key(|it| (it.id, it.left_s_ago, it.met_ms_ago));
+    callers.dedup_by_key(|it| it.id);
+    let gateways = callers.into_iter().map(|it| GatewayState {
+        id: it.id.to_string(),
+        address: it.address,
+        is_connected: it.left_s_ago.is_none(),
+    });
+    gateways.collect()
 }
 
 fn add_garbage(status: &mut ClusterStatus, garbage: Vec<(NodeId, GarbageStatusReply)>) {

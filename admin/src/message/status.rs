@@ -45,6 +45,23 @@ pub struct ClusterStatus {
     /// The feature level, and whether it can be raised.
     #[serde(default)]
     pub features: FeatureState,
+    /// The separate gateways that are connected, or were in the last ten minutes.
+    #[serde(default)]
+    pub gateways: Vec<GatewayState>,
+    /// The ids of the processes whose certificates are revoked.
+    #[serde(default)]
+    pub revoked: Vec<String>,
+}
+
+/// A gateway that runs as a separate process.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GatewayState {
+    /// Its id.
+    pub id: String,
+    /// Where it calls from.
+    pub address: String,
+    /// Whether it has a connection to a node.
+    pub is_connected: bool,
 }
 
 /// How many partitions have how much of what they need.

@@ -11,6 +11,8 @@ use crate::process::node::{NodeArgs, NodeSettings};
 use crate::secrets;
 use crate::settings::{DurationArg, listen_at};
 use clap::{Args, Subcommand, ValueEnum};
+use ringfort_admin::change::{ChangeRequest, WantedChange};
+use ringfort_admin::layout::Changed;
 use ringfort_admin::message::{CreateToken, TokenRole};
 use ringfort_admin_server::hash_token;
 use ringfort_control::authority::{Authority, ClusterPlan, Member, check_sizes};
@@ -34,6 +36,17 @@ pub(crate) enum ClusterCommand {
     AdminToken(AdminTokenArgs),
     /// Revoke an unused join token
     RevokeToken(RevokeArgs),
+    /// Shut out a gateway for good. A node's certificate is revoked when it is removed from the layout
+    RevokeCertificate(RevokeCertificateArgs),
+}
+
+/// Whose certificate is revoked.
+#[derive(Args)]
+pub(crate) struct RevokeCertificateArgs {
+    /// The id of the process, from `ringfort status` or from identity.json in its folder
+    id: String,
+    #[command(flatten)]
+    admin: AdminArgs,
 }
 
 /// What the cluster is to be.
@@ -135,6 +148,7 @@ pub(crate) async fn run(command: ClusterCommand) -> Result<ExitCode, Failure> {
         ClusterCommand::Token(args) => token(args).await,
         ClusterCommand::AdminToken(args) => replace_token(&args),
         ClusterCommand::RevokeToken(args) => revoke_token(args).await,
+        ClusterCommand::RevokeCertificate(args) => revoke_certificate(args).await,
     }
 }
 
@@ -297,6 +311,35 @@ async fn revoke_token(args: RevokeArgs) -> Result<ExitCode, Failure> {
         print_json(&revoked)?;
     } else {
         anstream::println!("The token is revoked.");
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn revoke_certificate(args: RevokeCertificateArgs) -> Result<ExitCode, Failure> {
+    let (client, id) = (args.admin.client()?, args.id.trim().to_ascii_lowercase());
+    let status = client.status().await.map_err(Failure::failed)?;
+    let mut changed = Changed {
+        version: status.layout_version,
+    };
+    if !status.revoked.contains(&id) {
+        let request = ChangeRequest {
+            changes: vec![WantedChange::Revoke { id: id.clone() }],
+            node_bytes_per_s: None,
+        };
+        changed = client
+            .change_layout(&request)
+            .await
+            .map_err(Failure::failed)?;
+        if !status.gateways.iter().any(|gateway| gateway.id == id) {
+            anstream::eprintln!(
+                "warning: no gateway with this id has connected in the last ten minutes: check the id"
+            );
+        }
+    }
+    if args.admin.json {
+        print_json(&changed)?;
+    } else {
+        anstream::println!("The certificate of {id} is revoked.");
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -82,7 +82,7 @@ struct ChangeArgs {
     /// (repeatable)
     #[arg(long, value_name = "CLASS:RULE")]
     class: Vec<Class>,
-    /// Remove an empty node or disk from the layout (repeatable)
+    /// Remove an empty node or disk from the layout; a node's certificate stops working (repeatable)
     #[arg(long, value_name = "NODE|DISK")]
     remove: Vec<String>,
 }

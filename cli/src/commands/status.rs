@@ -8,7 +8,7 @@ use crate::failure::{FAILED, Failure};
 use clap::Args;
 use ringfort_admin::health::{ControlState, ReplicationState};
 use ringfort_admin::layout::LayoutPlan;
-use ringfort_admin::message::{ClusterStatus, DiskState, NodeState};
+use ringfort_admin::message::{ClusterStatus, DiskState, GatewayState, NodeState};
 use std::process::ExitCode;
 
 /// Whom to ask.
@@ -97,6 +97,7 @@ fn print_status(status: &ClusterStatus) {
         "NODE", "ZONE", "ADDRESS", "STATE", "SINCE", "UPTIME", "RELEASE", "LAYOUT", "CLOCK",
     ];
     print_table(&header, status.nodes.iter().map(node_row).collect());
+    print_gateways(&status.gateways);
     anstream::println!();
     let header = [
         "DISK",
@@ -307,6 +308,18 @@ fn disk_row(node: &NodeState, disk: &DiskState) -> Vec<String> {
         row.extend(std::iter::repeat_n("-".to_owned(), 7));
     }
     row
+}
+
+fn print_gateways(gateways: &[GatewayState]) {
+    if gateways.is_empty() {
+        return;
+    }
+    let rows = gateways.iter().map(|it| {
+        let state = if it.is_connected { "connected" } else { "gone" };
+        vec![it.id.clone(), it.address.clone(), state.to_owned()]
+    });
+    anstream::println!();
+    print_table(&["GATEWAY", "CALLS FROM", "STATE"], rows.collect());
 }
 
 #[cfg(test)]

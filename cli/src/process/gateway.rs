@@ -11,6 +11,7 @@ use crate::process::gateway_settings::{GatewayFlags, with_gateway_settings, with
 use crate::process::listen::{self, AdminListener};
 use crate::process::member;
 use crate::process::metrics::{self, Metrics};
+use crate::process::removed;
 use crate::process::s3::{S3Listeners, gateway_ready};
 use crate::process::tls::Tls;
 use crate::settings::{self, DurationArg, data_folder, listen_at, read_listen_at};
@@ -234,7 +235,7 @@ pub(crate) async fn run(flags: GatewayArgs) -> Result<ExitCode, Failure> {
             None,
         ),
         metrics,
-        gateway_ready(&gateway),
+        removed::unless_revoked(&layouts, id, gateway_ready(&gateway)),
     );
     let s3 = s3.serve(&gateway, acceptor).await?;
     admin_listener.show(routes);

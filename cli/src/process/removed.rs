@@ -1,6 +1,8 @@
-//! A node that was removed from the layout says so: it keeps running, but gets no requests.
+//! A node or gateway that was removed from the cluster says so: it keeps running, but gets no requests.
 
+use crate::process::listen::ReadinessCheck;
 use ringfort_control::layout_store::LayoutStore;
+use ringfort_control::service::REVOKED;
 use ringfort_ring::id::NodeId;
 use ringfort_ring::layout::Layout;
 use std::sync::Arc;
@@ -37,6 +39,21 @@ pub(crate) async fn tell(
         () = watching => {}
         _ = shutdown.wait_for(|ends| *ends) => {}
     }
+}
+
+/// `ready`, unless the certificate of this process is revoked.
+pub(crate) fn unless_revoked(
+    layouts: &Arc<LayoutStore>,
+    id: NodeId,
+    ready: ReadinessCheck,
+) -> ReadinessCheck {
+    let layouts = Arc::clone(layouts);
+    Arc::new(move || {
+        if layouts.current().is_some_and(|it| it.revoked.contains(&id)) {
+            return Box::pin(std::future::ready((false, REVOKED.to_owned())));
+        }
+        ready()
+    })
 }
 
 /// Whether a layout names a node; before there is one, none lacks it.

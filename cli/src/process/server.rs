@@ -273,7 +273,7 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
             .merge(recovery)
             .layer(axum::Extension(foreign)),
         metrics,
-        server_ready(&gateway, &is_serving),
+        removed::unless_revoked(&layouts, ids[0], server_ready(&gateway, &is_serving)),
     );
     admin_listener.show(routes);
 

@@ -43,7 +43,9 @@ pub fn remove_node(layout: &Layout, node: NodeId) -> Result<Layout, LayoutError>
         )
         .into());
     }
-    Ok(without(layout, |at| at == index, is_of_node))
+    let mut next = without(layout, |at| at == index, is_of_node);
+    crate::revocation::note_removal(&mut next, node);
+    Ok(next)
 }
 
 /// The successor of `layout` without a disk.

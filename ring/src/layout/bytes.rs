@@ -1,5 +1,5 @@
 //! The encoding of a layout: its fields in order, as postcard writes them, except that N and the feature level share a byte.
-//! Storage classes are encoded only from the level that introduced them.
+//! Storage classes are encoded only from the level that introduced them, and revoked ids only if there are any.
 //!
 //! The first release has no levels and reads that byte as N, which must be 1, 3 or 5. So it accepts layouts of level 0, whose
 //! encoding is unchanged, and refuses all others, wherever they come from.
@@ -8,6 +8,7 @@ use super::{DiskEntry, Layout, NodeEntry, Row};
 use crate::class;
 use crate::id::{ClusterId, Epoch, Era};
 use crate::level::Level;
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::fmt;
 use serde::de::{Error as _, SeqAccess, Visitor};
@@ -17,18 +18,19 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 const LEVEL_SHIFT: u32 = 3;
 const REPLICAS_MASK: u8 = (1 << LEVEL_SHIFT) - 1;
 
-#[derive(Serialize, Deserialize)]
-#[serde(remote = "Layout")]
+const IS_BALANCING_PAUSED: u8 = 1;
+const HAS_REVOKED: u8 = 2;
+
+#[derive(Deserialize)]
 struct Fields {
     cluster: ClusterId,
     era: Era,
     version: u64,
-    #[serde(getter = "replicas_and_level")]
     replicas_and_level: u8,
     control_epoch: Epoch,
     control: Vec<u16>,
     control_before: Vec<u16>,
-    is_balancing_paused: bool,
+    flags: u8,
     nodes: Vec<NodeEntry>,
     disks: Vec<DiskEntry>,
     rows: Vec<Row>,
@@ -50,32 +52,40 @@ impl From<Fields> for Layout {
             control_epoch: read.control_epoch,
             control: read.control,
             control_before: read.control_before,
-            is_balancing_paused: read.is_balancing_paused,
+            is_balancing_paused: read.flags & IS_BALANCING_PAUSED != 0,
             nodes: read.nodes,
             disks: read.disks,
             rows: read.rows,
             classes: Vec::new(),
+            revoked: BTreeSet::new(),
         }
     }
 }
 
-/// [`Fields`] of a layout, as one element of a tuple.
-struct FieldsOf<'a>(&'a Layout);
-
-impl Serialize for FieldsOf<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        Fields::serialize(self.0, serializer)
-    }
-}
-
-#[derive(Deserialize)]
-struct WithoutClasses(#[serde(with = "Fields")] Layout);
-
 impl Serialize for Layout {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match self.level >= class::LEVEL {
-            true => (FieldsOf(self), &self.classes).serialize(serializer),
-            false => FieldsOf(self).serialize(serializer),
+        let has_revoked = !self.revoked.is_empty();
+        let flags = u8::from(self.is_balancing_paused) * IS_BALANCING_PAUSED
+            + u8::from(has_revoked) * HAS_REVOKED;
+        let fields = (
+            self.cluster,
+            self.era,
+            self.version,
+            replicas_and_level(self),
+            self.control_epoch,
+            &self.control,
+            &self.control_before,
+            flags,
+            &self.nodes,
+            &self.disks,
+            &self.rows,
+        );
+        if has_revoked {
+            (fields, &self.classes, &self.revoked).serialize(serializer)
+        } else if self.level >= class::LEVEL {
+            (fields, &self.classes).serialize(serializer)
+        } else {
+            fields.serialize(serializer)
         }
     }
 }
@@ -91,9 +101,20 @@ impl<'de> Visitor<'de> for LayoutVisitor {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut parts: A) -> Result<Layout, A::Error> {
         let missing = |at| A::Error::invalid_length(at, &self);
-        let WithoutClasses(mut layout) = parts.next_element()?.ok_or_else(|| missing(0))?;
-        if layout.level >= class::LEVEL {
+        let fields: Fields = parts.next_element()?.ok_or_else(|| missing(0))?;
+        if fields.flags & !(IS_BALANCING_PAUSED | HAS_REVOKED) != 0 {
+            return Err(A::Error::custom("unknown flags"));
+        }
+        let has_revoked = fields.flags & HAS_REVOKED != 0;
+        let mut layout = Layout::from(fields);
+        if has_revoked || layout.level >= class::LEVEL {
             layout.classes = parts.next_element()?.ok_or_else(|| missing(1))?;
+        }
+        if has_revoked {
+            layout.revoked = parts.next_element()?.ok_or_else(|| missing(2))?;
+            if layout.revoked.is_empty() {
+                return Err(missing(2));
+            }
         }
         Ok(layout)
     }
@@ -101,6 +122,6 @@ impl<'de> Visitor<'de> for LayoutVisitor {
 
 impl<'de> Deserialize<'de> for Layout {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_tuple(2, LayoutVisitor)
+        deserializer.deserialize_tuple(3, LayoutVisitor)
     }
 }

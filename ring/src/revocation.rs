@@ -1,0 +1,41 @@
+//! Revoked certificates. The layout lists their ids, so every node learns of them and knows them after a restart. Certificates
+//! never expire, so an id stays listed for good.
+
+use crate::id::NodeId;
+use crate::layout::{Layout, LayoutError};
+use crate::level::Level;
+use alloc::format;
+
+/// The feature level from which a layout can list revoked ids.
+pub const LEVEL: Level = Level(3);
+
+/// One MiB of ids.
+const REVOKED_MAX: usize = 65_536;
+
+/// The rules for the list, as part of [`Layout::check`].
+pub(crate) fn check(layout: &Layout) -> Result<(), LayoutError> {
+    if layout.level < LEVEL && !layout.revoked.is_empty() {
+        return Err(format!(
+            "revoking a certificate needs feature level {LEVEL}: raise it with `ringfort layout apply --level {LEVEL}`"
+        )
+        .into());
+    }
+    if layout.revoked.len() > REVOKED_MAX {
+        return Err(format!("at most {REVOKED_MAX} certificates can be revoked").into());
+    }
+    match layout.nodes.iter().find(|it| layout.revoked.contains(&it.id)) {
+        None => Ok(()),
+        Some(node) => Err(format!(
+            "{0} is a node of the layout: `ringfort layout apply --remove {0}` removes it and revokes its certificate",
+            node.name
+        )
+        .into()),
+    }
+}
+
+/// Revokes the certificate of a node that has left the tables, if the feature level allows it.
+pub(crate) fn note_removal(layout: &mut Layout, node: NodeId) {
+    if layout.level >= LEVEL {
+        layout.revoked.insert(node);
+    }
+}
