@@ -287,3 +287,33 @@ def test_settings_are_checked_without_a_start(tmp_path, words, code, says):
     found, said = check_settings(tmp_path, *words)
     assert found == code and says in said, said
     assert os.listdir(tmp_path) == ["wrong.toml"]
+
+
+def test_any_folder_of_a_server_replaces_its_admin_token(tmp_path):
+    store = Store(tmp_path, disks=("a", "b", "c")).start()
+    homes = [store.data, *(disk / "store" for disk in store.disks[1:])]
+
+    def replace(folder):
+        argv = [store.binary, "cluster", "admin-token", "--data", folder]
+        return subprocess.run(argv, capture_output=True, text=True, check=True).stderr
+
+    def tokens():
+        return {(home / "admin-token").read_text() for home in homes if home.exists()}
+
+    try:
+        wait_until(lambda: all((home / "server.json").exists() for home in homes), "the copies", 60)
+        store.stop()
+        old = tokens()
+        replace(store.disks[2])
+        new = tokens()
+        assert len(new) == 1 and new != old
+        store.start().ringfort("key", "list")
+        store.stop()
+        # A copy of a folder is not the server.
+        replace(shutil.copytree(store.disks[1], tmp_path / "backup"))
+        assert tokens() == new
+        store.data.rename(tmp_path / "away")
+        assert "may return with the old token" in replace(store.disks[1])
+        assert len(tokens()) == 1 and tokens() != new
+    finally:
+        store.process.terminate()

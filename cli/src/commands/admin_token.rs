@@ -5,6 +5,7 @@ use crate::folder;
 use crate::input::text::unquote;
 use crate::process::admin_token::{CHARS_MIN, is_usable};
 use crate::process::member;
+use crate::process::server;
 use crate::secrets;
 use crate::settings::{data_folder, whole_folders};
 use clap::Args;
@@ -26,8 +27,9 @@ pub(crate) struct AdminTokenArgs {
 
 /// Replaces the token of a folder.
 pub(crate) fn replace_token(args: &AdminTokenArgs) -> Result<ExitCode, Failure> {
-    // The first folder of a store has the token.
-    let data = &data_folder(whole_folders(&args.data).first())?;
+    let named = whole_folders(&args.data);
+    let (homes, missing) = server::all_homes(&named).unwrap_or_default();
+    let data = &data_folder(homes.first().or(named.first()))?;
     let token = match &args.admin_token_file {
         Some(path) => unquote(&secrets::read_secret(path)?).to_owned(),
         None => folder::draw_token(&Environment::os()),
@@ -42,6 +44,17 @@ pub(crate) fn replace_token(args: &AdminTokenArgs) -> Result<ExitCode, Failure> 
         member::exchange_admin_token(data, hash_token(&token))?;
     }
     folder::write_admin_token(data, &token)?;
+    for copy in homes.iter().skip(1) {
+        if let Err(error) = folder::write_admin_token(copy, &token) {
+            anstream::eprintln!("warning: a copy keeps the old token: {error}");
+        }
+    }
+    for home in missing {
+        anstream::eprintln!(
+            "warning: {} is missing and may return with the old token: run this command again when it is back",
+            home.display()
+        );
+    }
     let file = folder::admin_token_path(data);
     anstream::println!(
         "The new admin token is in {file}. This process uses it from its next start.\n\

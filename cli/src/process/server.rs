@@ -34,7 +34,7 @@ use crate::process::tls::Tls;
 use crate::settings::{are_right, folder as settings_folder, layered, read_file, whole_folders};
 use axum::Router;
 use home::Home;
-pub(crate) use home::for_commands as folder_for_commands;
+pub(crate) use home::{all_homes, for_commands as folder_for_commands};
 use keys::first_access_key;
 pub(crate) use manifest::disks_of;
 use network::ClusterNetwork;

@@ -134,14 +134,14 @@ impl Home {
         let Some(base) = base.filter(|_| !has_first || !awaited.is_empty()) else {
             return Ok(());
         };
-        let counts =
-            |copy: &LayoutCopy| copy.is_mirrored() && copy.layout.cluster == base.layout.cluster;
-        let first_counts =
-            has_first && matches!(LayoutCopy::read(&self.first), Ok(Some(copy)) if counts(&copy));
-        let present =
-            usize::from(first_counts) + self.copies.iter().filter(|(_, copy)| counts(copy)).count();
+        let first = has_first
+            .then(|| LayoutCopy::read(&self.first).ok().flatten())
+            .flatten();
+        let in_first = spare::count_mirrored(&base.layout, &first);
+        let present = in_first
+            + spare::count_mirrored(&base.layout, self.copies.iter().map(|(_, copy)| copy));
         let total = remembered(self.path()).len() + 1;
-        if is_majority(present, total, first_counts) {
+        if is_majority(present, total, in_first > 0) {
             return Ok(());
         }
         Err(Failure::failed(format!(
@@ -197,6 +197,29 @@ pub(crate) fn for_commands(named: &[PathBuf]) -> Option<PathBuf> {
         .iter()
         .find_map(|it| probe::one(it, own_or_copy).flatten());
     found.or_else(|| named.first().cloned())
+}
+
+/// All folders from which the server of these `--data` folders may run, the first one first. Those that are away are returned
+/// separately. `None` if the folders are not a server's.
+pub(crate) fn all_homes(named: &[PathBuf]) -> Option<(Vec<PathBuf>, Vec<PathBuf>)> {
+    let manifest =
+        |home: &Path| probe::one(home, |it| file::read(&it.join(MADE)).ok().flatten()).flatten();
+    let found = absolute(&for_commands(named)?).ok()?;
+    let own = manifest(&found)?;
+    let kept = folder::read_json::<NodeArgs>(&remembered_path(&found));
+    let kept = kept.ok().flatten().unwrap_or_default();
+    let copies = kept.disk.iter().skip(1).map(|disk| disk.join(FOLDER));
+    let mut homes: Vec<_> = kept.data.into_iter().chain(copies).collect();
+    let real = |home: &Path| probe::one(home, |it| it.canonicalize().ok()).flatten();
+    // A store that was moved or copied remembers folders that are not its own.
+    if !homes.iter().any(|home| real(home) == real(&found)) {
+        homes = named.chunks(1).filter_map(for_commands).collect();
+    }
+    Some(
+        homes
+            .into_iter()
+            .partition(|home| manifest(home).as_ref() == Some(&own)),
+    )
 }
 
 /// The further disks of earlier starts. Opening the store reports damaged settings.

@@ -11,7 +11,7 @@ use crate::folder;
 use ringfort_control::acceptor::ControlAcceptor;
 use ringfort_control::file::{self, FileError, Secrecy};
 use ringfort_control::layout_store::look_at_layout;
-use ringfort_control::mirror::LayoutCopy;
+use ringfort_control::mirror::{LayoutCopy, is_majority};
 use ringfort_engine::disk::os::NEW_DISK;
 use ringfort_ring::id::DiskId;
 use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout};
@@ -119,17 +119,27 @@ pub(super) fn restore(folders: &[PathBuf]) -> Result<(), Failure> {
 
 /// Whether the server is its cluster's only node, and so many copies are left that one has the newest layout.
 fn keeps_vote(layout: &Layout, further: &[PathBuf]) -> bool {
-    let copies = further
+    let copies: Vec<_> = further
         .iter()
-        .filter_map(|disk| LayoutCopy::read(&disk.join(FOLDER)).ok().flatten());
-    let mirrored = copies.filter(LayoutCopy::is_mirrored).count();
+        .filter_map(|disk| LayoutCopy::read(&disk.join(FOLDER)).ok().flatten())
+        .collect();
+    let mirrored = count_mirrored(layout, &copies);
     let counted = layout
         .disks
         .iter()
         .filter(|it| it.standing == DiskStanding::In);
     layout.nodes.len() == 1
         && layout.replicas > 1
-        && 2 * mirrored > counted.count().max(further.len() + 1)
+        && is_majority(mirrored, counted.count().max(further.len() + 1), false)
+}
+
+/// How many copies count towards a majority: those that the mirror of this layout's cluster has written.
+pub(super) fn count_mirrored<'a>(
+    layout: &Layout,
+    copies: impl IntoIterator<Item = &'a LayoutCopy>,
+) -> usize {
+    let counts = |copy: &&LayoutCopy| copy.is_mirrored() && copy.layout.cluster == layout.cluster;
+    copies.into_iter().filter(counts).count()
 }
 
 /// The layout of a copy whose files can be used.
