@@ -19,6 +19,7 @@ mod quota;
 mod rate_limit;
 mod rebuild;
 mod recover;
+mod reference;
 mod repair;
 mod role;
 mod scrub;
@@ -96,6 +97,12 @@ pub(crate) enum Command {
     /// Manage the policies of users and groups; explain why a request is allowed or denied
     #[command(subcommand)]
     Policy(policy::PolicyCommand),
+    /// Write the reference of settings, commands and metrics as Markdown
+    #[command(hide = true)]
+    Reference {
+        /// The folder for the pages
+        folder: std::path::PathBuf,
+    },
     /// Print a completion script for a shell
     Completions {
         /// The shell
@@ -126,6 +133,7 @@ pub(crate) async fn run(command: Command) -> Result<ExitCode, Failure> {
         Command::User(command) => identity::run_user(command).await,
         Command::Group(command) => identity::run_group(command).await,
         Command::Policy(command) => policy::run(command).await,
+        Command::Reference { folder } => reference::run(&Cli::command(), &folder),
         Command::Completions { shell } => {
             clap_complete::generate(
                 shell,

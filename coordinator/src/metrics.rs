@@ -12,11 +12,12 @@ pub const PARTITIONS: &str = "ringfort_partitions";
 pub fn describe() {
     describe_gauge!(
         HINTS_WAITING,
-        "Writes that a replica missed and has not received yet, by kind."
+        "Writes that a replica missed and has not received yet. Labels: `kind` (`rows`, `chunks`)."
     );
     describe_gauge!(
         PARTITIONS,
-        "Partitions by state, as this process sees the nodes."
+        "Partitions, as this process saw them within the last half second. Labels: `state` (`whole`, `degraded`: a majority \
+         is available, `without_quorum`: requests get 503, `moving`: also counted in another state)."
     );
 }
 

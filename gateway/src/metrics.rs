@@ -45,40 +45,53 @@ const STATUSES_OF_ALL: [u16; 6] = [400, 403, 404, 500, 501, 503];
 
 /// Describes each metric to the recorder. Call once per process, after the recorder is installed.
 pub fn describe() {
-    describe_counter!(REQUESTS, "Answered requests, by operation and status.");
+    describe_counter!(
+        REQUESTS,
+        "Completed requests. An error in the body of a 200 counts with its own status. Labels: `operation`, `status`."
+    );
     describe_histogram!(
         REQUEST_SECONDS,
         Unit::Seconds,
-        "Time until the headers of the answer, by operation."
+        "Time until the response headers are ready; for long requests, until the work is done. Labels: `operation`."
     );
-    describe_gauge!(REQUESTS_IN_FLIGHT, "Current requests.");
+    describe_gauge!(
+        REQUESTS_IN_FLIGHT,
+        "Requests in progress, until the last byte of the response."
+    );
     describe_counter!(
         BYTES_RECEIVED,
         Unit::Bytes,
-        "Bytes of request bodies, by operation."
+        "Bytes of request bodies. Labels: `operation`."
     );
     describe_counter!(
         BYTES_SENT,
         Unit::Bytes,
-        "Bytes of answer bodies, by operation."
+        "Bytes of response bodies. Labels: `operation`."
     );
     describe_gauge!(CONNECTIONS, "Open connections.");
     describe_counter!(PANICS, "Requests that panicked; each is a bug.");
     describe_counter!(HEADS_REFUSED, "Requests rejected for their HTTP framing.");
-    describe_counter!(HANDSHAKES_FAILED, "Connections whose TLS handshake failed.");
-    describe_counter!(ANSWERS_CUT, "Answers whose body broke off.");
+    describe_counter!(
+        HANDSHAKES_FAILED,
+        "Failed TLS handshakes: the client sent plain HTTP, rejected the certificate or sent nothing."
+    );
+    describe_counter!(
+        ANSWERS_CUT,
+        "Responses that ended before the body was complete."
+    );
     describe_counter!(
         LIFECYCLE_REMOVED,
-        "What lifecycle rules have removed, by kind."
+        "Objects, versions, delete markers and uploads that rules have removed. Labels: `what` (`object`, `older-version`, \
+         `delete-marker`, `upload`)."
     );
     describe_counter!(
         LIFECYCLE_REMOVED_BYTES,
         Unit::Bytes,
-        "Bytes of objects and versions that lifecycle rules have removed."
+        "Bytes of the objects and versions that rules have removed."
     );
     describe_counter!(
         LIFECYCLE_FAILED,
-        "Keys that lifecycle rules skipped until the next day, and interruptions."
+        "Keys that were skipped until the next day, and interrupted runs; the log has the reason."
     );
     describe_counter!(
         QUOTA_EXCEEDED,
@@ -86,7 +99,8 @@ pub fn describe() {
     );
     describe_counter!(
         RATE_LIMITED,
-        "Requests that a rate limit refused or slowed down, by whose it is."
+        "Requests that a rate limit refused with `503 SlowDown`, or whose body it slowed down. Labels: `of` (`key`, \
+         `bucket`), `effect` (`refused`, `slowed`)."
     );
     ringfort_coordinator::metrics::describe();
     begin_at_zero();

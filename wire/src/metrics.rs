@@ -30,30 +30,42 @@ pub const CUT: &str = "ringfort_wire_cut_total";
 
 /// Registers the metrics' descriptions. Call it once, after the recorder is installed.
 pub fn describe() {
-    describe_counter!(CALLS, "Calls to other processes.");
+    describe_counter!(
+        CALLS,
+        "Calls to other processes. Labels: `request`, `lane`, `outcome` (`ok`, `refused`, `unreachable`, `timed_out`)."
+    );
     describe_histogram!(
         CALL_SECONDS,
         Unit::Seconds,
-        "Time until the answer of a call to another process."
+        "Time until the response. Labels: `request`, `lane`."
     );
-    describe_counter!(SERVED, "Answered calls of other processes.");
+    describe_counter!(
+        SERVED,
+        "Answered calls. Labels: `request`, `lane`, `outcome` (`ok`, `refused`, `expired`, `panicked`)."
+    );
     describe_histogram!(
         SERVE_SECONDS,
         Unit::Seconds,
-        "Time to answer calls of other processes."
+        "Time to answer. Labels: `request`, `lane`."
     );
-    describe_counter!(SENT_BYTES, Unit::Bytes, "Bytes sent to other processes.");
+    describe_counter!(SENT_BYTES, Unit::Bytes, "Bytes sent. Labels: `lane`.");
     describe_counter!(
         RECEIVED_BYTES,
         Unit::Bytes,
-        "Bytes received from other processes, without frame headers."
+        "Bytes received, without frame headers. Labels: `lane`."
     );
-    describe_gauge!(CONNECTIONS, "Open connections to other processes.");
+    describe_gauge!(
+        CONNECTIONS,
+        "Open connections to other processes. Labels: `lane`."
+    );
     describe_counter!(
         CONNECT_FAILURES,
-        "Failed attempts to connect to another process."
+        "Failed connection attempts. Labels: `lane`."
     );
-    describe_counter!(CUT, "Connections closed by this process's listener.");
+    describe_counter!(
+        CUT,
+        "Connections closed by the listener. Labels: `reason` (`handshake`, `stranger`, `broken`)."
+    );
 }
 
 /// Request kinds below this number have their series cached.

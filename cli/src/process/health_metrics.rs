@@ -44,35 +44,37 @@ pub(crate) fn describe() {
     describe_gauge!(
         SHORT_SECONDS,
         Unit::Seconds,
-        "For how long replicas have been missing; 0: none is."
+        "How long replicas have been missing, as far as this node knows; 0: none is missing."
     );
     describe_gauge!(
         WITHOUT_QUORUM,
         "Partitions without a majority: their keys return 503."
     );
-    describe_gauge!(
-        MENDING,
-        "Speed of copying in the last half minute, in bytes per second."
-    );
+    describe_gauge!(MENDING, "Repair speed over the last 30 seconds.");
     describe_gauge!(
         LEFT_SECONDS,
         Unit::Seconds,
-        "Estimated time until all replicas are rebuilt; 0: none is missing; -1: unknown."
+        "Estimated time until all replicas are rebuilt; 0: none is missing; -1: unknown, because nothing is being copied or \
+         the repair is waiting for a node."
     );
     describe_gauge!(
         UNCOMPARED,
-        "Nodes that have not compared their data since the last node was away, or are repairing differences."
+        "Nodes that have not compared their data with other replicas since a node was last unavailable, or that are \
+         repairing differences."
     );
-    describe_gauge!(NODES, "Nodes by condition.");
+    describe_gauge!(
+        NODES,
+        "Nodes, as a node of the control set sees them. Labels: `condition` (`up`, `suspect`, `down`, `returning`)."
+    );
     describe_gauge!(
         SYNC_MEDIAN,
         Unit::Seconds,
-        "Median fsync time of the last ten seconds; 0: there was none."
+        "Median fsync time of the last ten seconds; 0 if there was no fsync. Labels: `disk`."
     );
-    describe_counter!(SYNCS, "Group commits, each with one fsync.");
+    describe_counter!(SYNCS, "Group commits, each with one fsync. Labels: `disk`.");
     describe_gauge!(
         DISK_FULL,
-        "1: less than the reserve is free, and the disk takes no new bodies."
+        "1: less than the reserve is free, and the disk accepts no new object data. Labels: `disk`."
     );
     describe_gauge!(SLOW_DISKS, "Disks with slow fsyncs.");
 }

@@ -87,7 +87,7 @@ const GC_FAILED: &str = "ringfort_gc_failed";
 const BUILD_INFO: &str = "ringfort_build_info";
 
 /// Upper bounds of every histogram of seconds.
-const SECONDS: [f64; 14] = [
+pub(crate) const SECONDS: [f64; 14] = [
     0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 20.0,
 ];
 
@@ -119,34 +119,50 @@ pub(crate) fn install() -> Result<PrometheusHandle, Failure> {
         .map_err(no)?
         .install_recorder()
         .map_err(no)?;
-    ringfort_wire::metrics::describe();
+    describe();
     begin_at_zero();
+    gauge!(BUILD_INFO, "release" => env!("CARGO_PKG_VERSION")).set(1.0);
+    Ok(recorder)
+}
+
+/// Describes every metric. The reference lists what is described here.
+pub(crate) fn describe() {
+    ringfort_gateway::metrics::describe();
+    ringfort_wire::metrics::describe();
+    crate::process::tls::describe_metrics();
     crate::process::health_metrics::describe();
     describe_gauge!(
         DISK_FREE_BYTES,
         Unit::Bytes,
-        "Free space of the file system."
+        "Free space of the file system. Labels: `disk`."
     );
-    describe_gauge!(DISK_TOTAL_BYTES, Unit::Bytes, "Size of the file system.");
-    describe_gauge!(DISK_LIVE_BYTES, Unit::Bytes, "Data in use.");
+    describe_gauge!(
+        DISK_TOTAL_BYTES,
+        Unit::Bytes,
+        "Size of the file system. Labels: `disk`."
+    );
+    describe_gauge!(DISK_LIVE_BYTES, Unit::Bytes, "Data in use. Labels: `disk`.");
     describe_gauge!(
         DISK_GARBAGE_BYTES,
         Unit::Bytes,
-        "Data that compaction will free."
+        "Data that compaction will free. Labels: `disk`."
     );
-    describe_gauge!(
-        DISK_ROWS,
-        "Keys, including deleted ones that are still remembered."
-    );
-    describe_gauge!(DISK_CHUNKS, "Chunks.");
+    describe_gauge!(DISK_ROWS, "Keys, including tombstones. Labels: `disk`.");
+    describe_gauge!(DISK_CHUNKS, "Chunks. Labels: `disk`.");
     describe_gauge!(
         DISK_MISSING_CHUNKS,
-        "Chunks that the disk should have and is fetching."
+        "Chunks that the disk should have and is fetching. Labels: `disk`."
     );
-    describe_gauge!(DISK_WRITES_CLOSED, "1: the disk takes no writes.");
+    describe_gauge!(
+        DISK_WRITES_CLOSED,
+        "1: the disk takes no writes. Labels: `disk`."
+    );
     describe_counter!(SWEEPS, "Completed sweeps: comparisons with other replicas.");
-    describe_counter!(SWEEP_COMPARED, "Replicas that sweeps compared.");
-    describe_counter!(SWEEP_ROWS_MENDED, "Rows that sweeps repaired.");
+    describe_counter!(
+        SWEEP_COMPARED,
+        "Compared replicas, including those that were equal and have not changed."
+    );
+    describe_counter!(SWEEP_ROWS_MENDED, "Repaired rows.");
     describe_counter!(
         SWEEP_CHUNKS_NOTED,
         "Chunks that a replica was told to fetch."
@@ -160,62 +176,70 @@ pub(crate) fn install() -> Result<PrometheusHandle, Failure> {
         SWEEP_FAILED,
         "Comparisons and repairs that failed in the last sweep."
     );
-    describe_counter!(SCRUB_RECORDS, "Records that scrubs read.");
-    describe_counter!(SCRUB_BYTES, Unit::Bytes, "Bytes that scrubs read.");
-    describe_counter!(SCRUB_FOUND, "Damage that scrubs found, by kind.");
-    describe_counter!(SCRUB_MENDED, "Damage that was repaired.");
-    describe_gauge!(SCRUB_UNMENDED, "Damage that the last scrub did not repair.");
+    describe_counter!(SCRUB_RECORDS, "Records read. Labels: `disk`.");
+    describe_counter!(SCRUB_BYTES, Unit::Bytes, "Bytes read. Labels: `disk`.");
+    describe_counter!(
+        SCRUB_FOUND,
+        "Damage found: `row`, `chunk`, `fact` (a floor, bound, epoch or generation), `place` (unused bytes, the anchor, the \
+         index). Labels: `disk`, `kind`."
+    );
+    describe_counter!(SCRUB_MENDED, "Repaired damage. Labels: `disk`.");
+    describe_gauge!(
+        SCRUB_UNMENDED,
+        "Damage that the last scrub could not repair; after `ringfort verify`, all damage that it found. Labels: `disk`."
+    );
     describe_gauge!(
         SCRUB_LAST,
         Unit::Seconds,
-        "Start of the last completed scrub, in seconds since 1970."
+        "Start of the last completed scrub, in seconds since 1970; absent before the first. Labels: `disk`."
     );
-    describe_counter!(
-        JOIN_PARTITIONS,
-        "Partitions that new members have copied completely."
-    );
-    describe_counter!(JOIN_ROWS, "Rows that new members have copied.");
-    describe_counter!(JOIN_CHUNKS, "Chunks that new members have copied.");
-    describe_counter!(JOIN_BYTES, Unit::Bytes, "Bytes of these rows and chunks.");
+    describe_counter!(JOIN_PARTITIONS, "Partitions copied completely.");
+    describe_counter!(JOIN_ROWS, "Copied rows.");
+    describe_counter!(JOIN_CHUNKS, "Copied chunks.");
+    describe_counter!(JOIN_BYTES, Unit::Bytes, "Bytes of copied rows and chunks.");
     describe_counter!(
         JOIN_SETTLED,
-        "Rows with an undecided write, settled before copying."
+        "Rows with an undecided write, whose outcome was decided before copying."
     );
     describe_garbage();
-    describe_gauge!(BUILD_INFO, "Always 1, with the release as a label.");
-    gauge!(BUILD_INFO, "release" => env!("CARGO_PKG_VERSION")).set(1.0);
-    Ok(recorder)
+    describe_gauge!(BUILD_INFO, "Always 1. Labels: `release`.");
 }
 
 fn describe_garbage() {
-    describe_counter!(GC_PASSES, "Completed garbage collections.");
-    describe_gauge!(GC_TOMBSTONES, "Deleted rows that are still remembered.");
-    describe_counter!(
-        GC_ROWS_DROPPED,
-        "Deleted rows that were dropped from all replicas."
+    describe_counter!(GC_PASSES, "Completed collections.");
+    describe_gauge!(
+        GC_TOMBSTONES,
+        "Tombstones that are still stored; each is counted by one node only."
     );
-    describe_counter!(GC_FLOORS_RAISED, "Partitions whose floor was raised.");
+    describe_counter!(GC_ROWS_DROPPED, "Tombstones dropped from all replicas.");
+    describe_counter!(
+        GC_FLOORS_RAISED,
+        "Partitions whose floor was raised to drop tombstones."
+    );
     describe_gauge!(
         GC_PARTITIONS_WAITING,
-        "Partitions that the last collection skipped because a member was away or behind."
+        "Partitions that were skipped because a replica was unavailable or behind."
     );
     describe_counter!(
         GC_PARTS_EMPTIED,
-        "Parts of ended uploads that were emptied."
+        "Parts of ended uploads replaced by tombstones."
     );
-    describe_counter!(GC_ROWS_BURIED, "Rows of removed buckets that were emptied.");
+    describe_counter!(
+        GC_ROWS_BURIED,
+        "Rows of removed buckets replaced by tombstones."
+    );
     describe_counter!(
         GC_ORPHANS,
-        "Unfinished writes and uploads whose chunks were found."
+        "Unfinished writes and uploads that had left chunks behind; each disk counts its own."
     );
     describe_counter!(
         GC_CHUNKS_DELETED,
-        "Chunks of unfinished writes and uploads, deleted on all replicas."
+        "Chunks of unfinished writes and uploads that were deleted on all replicas."
     );
     describe_counter!(
         GC_CHUNK_BYTES_DELETED,
         Unit::Bytes,
-        "Bytes of these chunks, of one replica each."
+        "Bytes of the deleted chunks of unfinished writes and uploads, counting each chunk once."
     );
     describe_gauge!(GC_FAILED, "Failed steps of the last collection.");
 }

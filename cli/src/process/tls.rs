@@ -203,11 +203,6 @@ impl Tls {
         environment: Environment,
         mut stops: watch::Receiver<bool>,
     ) {
-        describe_gauge!(
-            CERTIFICATE_ENDS,
-            Unit::Seconds,
-            "When a certificate expires, in seconds since 1970."
-        );
         loop {
             let now_s = environment.now_ms() / 1_000;
             let looking = spawn_blocking(move || {
@@ -355,6 +350,15 @@ pub(crate) fn names(base_domains: &[String], listeners: &[SocketAddr]) -> Vec<St
     names.sort();
     names.dedup();
     names
+}
+
+/// Describes the metric of certificates.
+pub(crate) fn describe_metrics() {
+    describe_gauge!(
+        CERTIFICATE_ENDS,
+        Unit::Seconds,
+        "When the certificate in use expires, in seconds since 1970. Labels: `certificate` (its file)."
+    );
 }
 
 #[cfg(test)]
