@@ -147,7 +147,7 @@ async fn wait(
 
 /// How far the passes are.
 enum ScrubProgress {
-    FinishedScrub(Vec<FinishedScrub>),
+    Ended(Vec<FinishedScrub>),
     UnderWay {
         /// The nodes that have not finished.
         busy: Vec<String>,

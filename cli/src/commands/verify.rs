@@ -36,7 +36,7 @@ pub(crate) struct VerifyArgs {
 
 /// The JSON of `--objects`.
 #[derive(Serialize)]
-struct VerifyReport<'a> {
+struct VerifyOutput<'a> {
     #[serde(flatten)]
     report: &'a VerifyReport,
     /// Whether every bucket was checked to its end.
@@ -76,7 +76,7 @@ pub(crate) async fn run(args: VerifyArgs) -> Result<ExitCode, Failure> {
     let (client, mut report) = (args.scrub.admin.client()?, VerifyReport::default());
     let ended = check_objects(&client, request, &args.scrub, &mut report).await;
     if is_json && args.objects {
-        print_json(&VerifyReport {
+        print_json(&VerifyOutput {
             report: &report,
             is_complete: ended.is_ok() && report.unchecked.is_empty(),
         })?;
