@@ -4,6 +4,7 @@ use crate::client::{AdminClient, AdminError, segment};
 use http::Method;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
+use utoipa::ToSchema;
 
 /// The path of the layout as a backup has it.
 pub const BACKUP_LAYOUT_PATH: &str = "/admin/v1/backup/layout";
@@ -15,7 +16,7 @@ pub const BACKUP_OBJECTS_PATH: &str = "/admin/v1/backup/objects";
 pub const RESTORE_PATH: &str = "/admin/v1/backup/restore";
 
 /// The layout.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SavedLayout {
     /// The cluster's id.
     pub cluster_id: String,
@@ -32,7 +33,7 @@ pub struct SavedLayout {
 }
 
 /// Where a page continues.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PageRequest {
     /// Behind this name; `None`: at the beginning.
     #[serde(default)]
@@ -40,7 +41,7 @@ pub struct PageRequest {
 }
 
 /// A register of the system bucket. It may hold a secret.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SavedRegister {
     /// Its name.
     pub name: String,
@@ -58,7 +59,7 @@ impl std::fmt::Debug for SavedRegister {
 }
 
 /// Registers, by rising name.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RegisterPage {
     /// They.
     pub registers: Vec<SavedRegister>,
@@ -67,7 +68,7 @@ pub struct RegisterPage {
 }
 
 /// An object's key and value.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SavedObject {
     /// Its key.
     pub key: String,
@@ -78,7 +79,7 @@ pub struct SavedObject {
 }
 
 /// Objects, by rising key.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ObjectPage {
     /// They.
     pub objects: Vec<SavedObject>,
@@ -87,14 +88,14 @@ pub struct ObjectPage {
 }
 
 /// Buckets and access keys to bring back.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RestoreRequest {
     /// Their registers.
     pub registers: Vec<SavedRegister>,
 }
 
 /// What was restored.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Restored {
     /// Buckets that were made.
     pub buckets_made: u64,

@@ -9,6 +9,7 @@ use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout, NodeStanding};
 use ringfort_ring::level::Level;
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 /// The path of a preview.
 pub const LAYOUT_PLAN_PATH: &str = "/admin/v1/layout/plan";
@@ -16,7 +17,7 @@ pub const LAYOUT_PLAN_PATH: &str = "/admin/v1/layout/plan";
 pub const LAYOUT_CHANGES_PATH: &str = "/admin/v1/layout/changes";
 
 /// Changes, all of them or none.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ChangeRequest {
     /// In this order. None at all, in a plan: what is in progress.
@@ -27,7 +28,7 @@ pub struct ChangeRequest {
 }
 
 /// One change.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub enum WantedChange {
     /// The disks of a node, or one disk, get their whole size as weight.

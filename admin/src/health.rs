@@ -3,6 +3,7 @@
 
 use crate::figures::{bytes, moment, span};
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 /// The path of comparisons of all replicas: GET shows them, POST begins one.
 pub const REPAIR_PATH: &str = "/admin/v1/repair";
@@ -10,7 +11,7 @@ pub const REPAIR_PATH: &str = "/admin/v1/repair";
 pub const DOCTOR_PATH: &str = "/admin/v1/doctor";
 
 /// Whether everything is on all its replicas.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReplicationState {
     /// Whether every object is on all its replicas, as far as all nodes that must know say so.
     pub is_whole: bool,
@@ -62,7 +63,7 @@ pub struct ReplicationState {
 }
 
 /// The feature level: which stored forms may be written, because every process can read them.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FeatureState {
     /// The cluster's.
     pub level: u8,
@@ -114,7 +115,7 @@ impl FeatureState {
 }
 
 /// What the layout, the other nodes and its clock say of a node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeWatchState {
     /// `in`, `maintenance` or `out`, as the layout has it.
     pub standing: String,
@@ -157,7 +158,7 @@ impl NodeWatchState {
 }
 
 /// What a node measures of a disk.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DiskHealthState {
     /// Group commits synced in the last ten seconds.
     pub syncs: u64,
@@ -174,7 +175,7 @@ pub struct DiskHealthState {
 }
 
 /// A disk that an operator has to look at.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BadDisk {
     /// Its node's name.
     pub node: String,
@@ -185,7 +186,7 @@ pub struct BadDisk {
 }
 
 /// Who decides the layout.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ControlState {
     /// The names of the nodes that do.
     pub members: Vec<String>,
@@ -201,7 +202,7 @@ pub struct ControlState {
 }
 
 /// Something that is wrong, or may be soon.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Finding {
     /// What kind of thing, for programs.
     pub code: String,
@@ -218,7 +219,7 @@ pub struct Finding {
 }
 
 /// What is wrong with a cluster.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Diagnosis {
     /// The process' release.
     pub release: String,
@@ -232,21 +233,21 @@ pub struct Diagnosis {
 }
 
 /// Comparisons that were begun.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RepairStarted {
     /// The nodes, with the number of the comparison that each will make.
     pub nodes: Vec<(String, u64)>,
 }
 
 /// The comparisons of all nodes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RepairState {
     /// The nodes.
     pub nodes: Vec<NodeRepairState>,
 }
 
 /// The ordered comparisons of a node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeRepairState {
     /// Its name.
     pub name: String,

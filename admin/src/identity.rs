@@ -4,12 +4,13 @@ use crate::client::{AdminClient, AdminError, segment};
 use crate::message::KEYS_PATH;
 use http::Method;
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 /// Followed by an account: GET shows its users, groups and policies, POST changes one.
 pub const IDENTITIES_PATH: &str = "/admin/v1/identities";
 
 /// The users, groups and managed policies of an account.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct IdentityList {
     /// Its name.
     pub account: String,
@@ -24,7 +25,7 @@ pub struct IdentityList {
 }
 
 /// A user or a group.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct IdentityInfo {
     /// Its name.
     pub name: String,
@@ -45,7 +46,7 @@ pub struct IdentityInfo {
 }
 
 /// A policy of a user or a group by itself.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct InlinePolicy {
     /// Its name.
     pub name: String,
@@ -54,7 +55,7 @@ pub struct InlinePolicy {
 }
 
 /// A managed policy.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PolicyInfo {
     /// Its name.
     pub name: String,
@@ -71,7 +72,7 @@ pub struct PolicyInfo {
 }
 
 /// A change of an account's users, groups or policies.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "change", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum IdentityChange {
     /// Make a user, which may do nothing yet.
@@ -83,6 +84,15 @@ pub enum IdentityChange {
     DeleteUser {
         /// Its name.
         name: String,
+    },
+    /// Creates or replaces an inline policy of a user.
+    SetUserPolicy {
+        /// The user.
+        user: String,
+        /// The policy's name.
+        name: String,
+        /// The policy.
+        document: String,
     },
     /// Make a group.
     CreateGroup {
@@ -137,7 +147,7 @@ pub enum IdentityChange {
 }
 
 /// Who has a policy.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Holder {
     /// The user of this name.
@@ -147,7 +157,7 @@ pub enum Holder {
 }
 
 /// A change that was made.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct IdentityChanged {
     /// The account.
     pub account: String,
@@ -156,7 +166,7 @@ pub struct IdentityChanged {
 }
 
 /// Whether an access key can be used.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct KeyStatus {
     /// Whether it can.

@@ -5,6 +5,7 @@ use ringfort_ring::id::DiskId;
 use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding, Row};
 use ringfort_ring::plan::{Preview, Standing, standing};
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 /// The path of the layout.
 pub const LAYOUT_PATH: &str = "/admin/v1/layout";
@@ -13,7 +14,7 @@ pub const LAYOUT_PATH: &str = "/admin/v1/layout";
 pub const NODE_BYTES_PER_S: u64 = 64 << 20;
 
 /// The layout.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LayoutState {
     /// The cluster's id.
     pub cluster_id: String,
@@ -46,7 +47,7 @@ pub struct LayoutState {
 }
 
 /// A storage class of the layout.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LayoutClass {
     /// S3's name.
     pub name: String,
@@ -59,7 +60,7 @@ pub struct LayoutClass {
 }
 
 /// A node of the layout.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LayoutNode {
     /// Its id.
     pub id: String,
@@ -76,7 +77,7 @@ pub struct LayoutNode {
 }
 
 /// A disk of the layout.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LayoutDisk {
     /// Its id.
     pub id: String,
@@ -97,7 +98,7 @@ pub struct LayoutDisk {
 }
 
 /// How even a layout is, and how far apart its copies are.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Evenness {
     /// The largest deviation of a disk from its share by weight alone, in hundredths of a percent.
     pub off_weight: u64,
@@ -114,7 +115,7 @@ pub struct Evenness {
 }
 
 /// The effects of a change.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LayoutPlan {
     /// The version that it was computed for.
     pub version: u64,
@@ -145,7 +146,7 @@ pub struct LayoutPlan {
 }
 
 /// What it means for one disk.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PlannedDisk {
     /// Its node's name.
     pub node: String,
@@ -164,7 +165,7 @@ pub struct PlannedDisk {
 }
 
 /// A change that was made.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Changed {
     /// The layout's version that has it.
     pub version: u64,

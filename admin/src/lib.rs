@@ -17,5 +17,6 @@ pub mod policy;
 pub mod quota;
 pub mod rate_limit;
 pub mod recovery;
+pub mod rights;
 pub mod role;
 pub mod verify;

@@ -4,6 +4,7 @@ use crate::client::{AdminClient, AdminError, segment};
 use crate::message::BUCKETS_PATH;
 use http::Method;
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 /// What follows a bucket's path for its rules.
 pub const LIFECYCLE_PATH: &str = "lifecycle";
@@ -11,14 +12,14 @@ pub const LIFECYCLE_PATH: &str = "lifecycle";
 pub const PREVIEW_PATH: &str = "lifecycle/preview";
 
 /// The rules of a bucket.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LifecycleRules {
     /// As they were set; none: the bucket has no rules.
     pub rules: Vec<LifecycleRule>,
 }
 
 /// A rule.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LifecycleRule {
     /// Its id.
     pub id: String,
@@ -47,15 +48,18 @@ pub struct LifecycleRule {
 }
 
 /// Where a preview continues.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PreviewRequest {
     /// As the page before said; `None`: at the beginning.
     #[serde(default)]
     pub place: Option<String>,
+    /// Rules to preview instead of the stored ones, in S3's XML.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub document: Option<String>,
 }
 
 /// A page of a preview. The pages of a bucket add up.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PreviewPage {
     /// What goes.
     pub groups: Vec<PreviewGroup>,
@@ -64,7 +68,7 @@ pub struct PreviewPage {
 }
 
 /// What goes at the same time by the same rule.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PreviewGroup {
     /// When, in milliseconds since 1970; `None`: as soon as rules are applied again.
     pub at_ms: Option<u64>,
@@ -98,7 +102,10 @@ impl AdminClient {
         place: Option<String>,
     ) -> Result<PreviewPage, AdminError> {
         let path = format!("{BUCKETS_PATH}/{}/{PREVIEW_PATH}", segment(bucket));
-        let request = PreviewRequest { place };
+        let request = PreviewRequest {
+            place,
+            document: None,
+        };
         self.call(Method::POST, &path, Some(&request)).await
     }
 }

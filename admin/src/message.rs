@@ -20,12 +20,13 @@ pub use tokens::{
 };
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 /// The code of a process that is starting: ask again.
 pub const STARTING: &str = "Starting";
 
 /// A refusal: a code for programs and a sentence for people.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Problem {
     /// Stable, for programs.
     pub code: String,
@@ -34,7 +35,7 @@ pub struct Problem {
 }
 
 /// A deletion, done.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Deleted {
     /// What was deleted.
     pub deleted: String,

@@ -4,16 +4,20 @@ use crate::client::{AdminClient, AdminError, segment};
 use crate::message::BUCKETS_PATH;
 use http::Method;
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 /// What follows a bucket's path for an explanation.
 pub const EXPLAIN_PATH: &str = "policy/explain";
 
 /// A request to be explained. Nothing is done.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ExplainRequest {
     /// The requester; `None`: anonymous.
     #[serde(default)]
     pub access_key: Option<String>,
+    /// Instead of an access key: a user of the bucket's account.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
     /// The permission, such as `s3:GetObject`.
     pub action: String,
     /// The object; `None`: the bucket itself.
@@ -25,7 +29,7 @@ pub struct ExplainRequest {
 }
 
 /// What would be decided.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Explanation {
     /// Whether the request is allowed.
     pub is_allowed: bool,
@@ -36,7 +40,7 @@ pub struct Explanation {
 }
 
 /// A statement, and whether it is for the request.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ExplainedStatement {
     /// Whose policy it is in, in words; `None`: the bucket's.
     #[serde(default)]

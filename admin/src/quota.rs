@@ -4,6 +4,7 @@ use crate::client::{AdminClient, AdminError, segment};
 use crate::message::BUCKETS_PATH;
 use http::Method;
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 /// The path of the accounts.
 pub const ACCOUNTS_PATH: &str = "/admin/v1/accounts";
@@ -11,7 +12,7 @@ pub const ACCOUNTS_PATH: &str = "/admin/v1/accounts";
 pub const QUOTA_PATH: &str = "quota";
 
 /// Objects and bytes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct UsageInfo {
     /// Objects, each version for itself.
     pub objects: u64,
@@ -20,7 +21,7 @@ pub struct UsageInfo {
 }
 
 /// How much may be held.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct QuotaInfo {
     /// Objects; `None`: any number.
@@ -32,7 +33,7 @@ pub struct QuotaInfo {
 }
 
 /// An account.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AccountInfo {
     /// Its name.
     pub name: String,
@@ -45,7 +46,7 @@ pub struct AccountInfo {
 }
 
 /// The accounts.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AccountList {
     /// By name.
     pub accounts: Vec<AccountInfo>,

@@ -4,12 +4,13 @@ use crate::client::{AdminClient, AdminError, segment};
 use crate::message::{BUCKETS_PATH, KEYS_PATH};
 use http::Method;
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 /// What follows the path of an access key or a bucket: PUT sets its rate limit.
 pub const RATE_LIMIT_PATH: &str = "limit";
 
 /// How much may pass in a second, through each gateway.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RateLimitInfo {
     /// Requests; `None`: any number.

@@ -6,6 +6,7 @@ use http::Method;
 use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_ring::layout::Layout;
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 /// The path of recoveries: GET shows those that were, POST carries one out.
 pub const RECOVERY_PATH: &str = "/admin/v1/recovery";
@@ -13,7 +14,7 @@ pub const RECOVERY_PATH: &str = "/admin/v1/recovery";
 pub const RECOVERY_PLAN_PATH: &str = "/admin/v1/recovery/plan";
 
 /// What is to be given up.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RecoveryRequest {
     /// Nodes by name or id, disks by id or its first 8 digits.
@@ -30,7 +31,7 @@ pub struct RecoveryRequest {
 }
 
 /// The effects of giving up.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RecoveryPlan {
     /// The cluster's id: what confirms it.
     pub cluster_id: String,
@@ -76,7 +77,7 @@ pub struct RecoveryPlan {
 }
 
 /// Partitions of which so many replicas are left.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SurvivorCount {
     /// Replicas left.
     pub left: u64,
@@ -87,7 +88,7 @@ pub struct SurvivorCount {
 }
 
 /// A recovery that is in effect.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RecoveryDone {
     /// Its account.
     pub account: RecoveryEntry,
@@ -98,7 +99,7 @@ pub struct RecoveryDone {
 }
 
 /// A recovery that was.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RecoveryEntry {
     /// The era that it began.
     pub era: u32,
@@ -111,7 +112,7 @@ pub struct RecoveryEntry {
 }
 
 /// The recoveries that a node has heard of, oldest first.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RecoveryHistory {
     /// They.
     pub recoveries: Vec<RecoveryEntry>,

@@ -4,12 +4,13 @@ use crate::client::{AdminClient, AdminError, segment};
 use crate::message::Deleted;
 use http::Method;
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 /// The path of the roles; behind it, an account, and the name of one.
 pub const ROLES_PATH: &str = "/admin/v1/roles";
 
 /// A role of an account.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RoleInfo {
     /// Its ARN.
     #[serde(default)]
@@ -37,7 +38,7 @@ pub struct RoleInfo {
 }
 
 /// A policy of a role.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RolePolicy {
     /// Its name.
     pub name: String,
@@ -46,7 +47,7 @@ pub struct RolePolicy {
 }
 
 /// The roles.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RoleList {
     /// By name.
     pub roles: Vec<RoleInfo>,

@@ -4,6 +4,7 @@ use crate::client::{AdminClient, AdminError};
 use http::Method;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
+use utoipa::ToSchema;
 
 /// `POST` checks one page.
 pub const VERIFY_PATH: &str = "/admin/v1/verify";
@@ -12,7 +13,7 @@ pub const VERIFY_PATH: &str = "/admin/v1/verify";
 const PAGE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Which page to check.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct VerifyRequest {
     /// Only this bucket; `None`: all.
@@ -24,7 +25,7 @@ pub struct VerifyRequest {
 }
 
 /// One page of the check.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VerifyPage {
     /// What it found.
     #[serde(flatten)]
@@ -34,7 +35,7 @@ pub struct VerifyPage {
 }
 
 /// What one page or several have found.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VerifyReport {
     /// How many versions were checked, without delete markers.
     pub versions: u64,
@@ -47,7 +48,7 @@ pub struct VerifyReport {
 }
 
 /// A version that exists, but cannot be read.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct UnreadableVersion {
     /// Its bucket.
     pub bucket: String,
@@ -60,7 +61,7 @@ pub struct UnreadableVersion {
 }
 
 /// A bucket of which some versions were not checked.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct UncheckedBucket {
     /// Its name.
     pub bucket: String,

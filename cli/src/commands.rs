@@ -12,6 +12,7 @@ mod key;
 mod layout;
 mod lifecycle;
 mod node;
+mod operator;
 mod output;
 mod policy;
 mod poller;
@@ -88,6 +89,9 @@ pub(crate) enum Command {
     /// Show accounts and their quotas, and set quotas
     #[command(subcommand)]
     Account(quota::AccountCommand),
+    /// Grant and revoke rights to run the cluster
+    #[command(subcommand)]
+    Operator(operator::OperatorCommand),
     /// Create, list and delete users
     #[command(subcommand)]
     User(identity::UserCommand),
@@ -130,6 +134,7 @@ pub(crate) async fn run(command: Command) -> Result<ExitCode, Failure> {
         Command::Role(command) => role::run(command).await,
         Command::Bucket(command) => bucket::run(command).await,
         Command::Account(command) => quota::run(command).await,
+        Command::Operator(command) => operator::run(command).await,
         Command::User(command) => identity::run_user(command).await,
         Command::Group(command) => identity::run_group(command).await,
         Command::Policy(command) => policy::run(command).await,

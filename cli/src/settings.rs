@@ -21,7 +21,14 @@ use std::str::FromStr;
 use std::time::Duration;
 
 /// The keys of a settings file whose values are paths.
-const PATH_KEYS: [&str; 5] = ["data", "disk", "join-file", "tls-cert", "tls-key"];
+const PATH_KEYS: [&str; 6] = [
+    "data",
+    "disk",
+    "join-file",
+    "tls-cert",
+    "tls-key",
+    "oidc-client-secret-file",
+];
 
 /// Reads a settings file.
 pub(crate) fn read_file<T: Serialize + DeserializeOwned>(path: &Path) -> Result<T, Failure> {

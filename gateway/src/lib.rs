@@ -8,5 +8,6 @@ pub mod ops;
 mod rate_limits;
 pub mod server;
 mod state;
+pub mod traffic;
 
 pub use state::Gateway;

@@ -207,17 +207,20 @@ pub fn request_done(operation: &'static str, status: u16, took: Duration) {
         (requests(operation, status), seconds)
     });
     count.increment(1);
+    crate::traffic::count_request(operation, status, took);
     seconds.record(took.as_secs_f64());
 }
 
 /// Bytes of a request's body.
 pub fn bytes_received(operation: &'static str, bytes: u64) {
     count_bytes(BYTES_RECEIVED, operation, bytes);
+    crate::traffic::count_received(bytes);
 }
 
 /// Bytes of an answer's body.
 pub fn bytes_sent(operation: &'static str, bytes: u64) {
     count_bytes(BYTES_SENT, operation, bytes);
+    crate::traffic::count_sent(operation, bytes);
 }
 
 fn count_bytes(name: &'static str, operation: &'static str, bytes: u64) {

@@ -25,7 +25,7 @@ use ringfort_wire::environment::Environment;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::link::Pulse;
 use ringfort_wire::message::{
-    DiskScrub, DiskStatus, JobStatus, StartScrubReply, StartScrubRequest,
+    DiskScrub, DiskStatus, JobStatus, StartScrubReply, StartScrubRequest, TrafficHistory,
 };
 use std::io;
 use std::path::{Path, PathBuf};
@@ -118,6 +118,7 @@ struct Inner {
     coordinator: OnceLock<Arc<Coordinator>>,
     scrubs: Arc<Mutex<Board>>,
     scrub_ordered: Notify,
+    traffic: Mutex<TrafficHistory>,
     garbage: Mutex<GarbageTotals>,
     gateway_reports: GatewayReports,
     started: Instant,
@@ -181,6 +182,7 @@ impl Node {
                 coordinator: OnceLock::new(),
                 scrubs,
                 scrub_ordered: Notify::new(),
+                traffic: Mutex::default(),
                 garbage: Mutex::default(),
                 gateway_reports: GatewayReports::default(),
                 started: Instant::now(),
@@ -286,6 +288,11 @@ impl Node {
         drop(board);
         self.inner.scrub_ordered.notify_one();
         StartScrubReply { passes }
+    }
+
+    /// The S3 traffic that gateways have reported.
+    pub(crate) fn traffic(&self) -> &Mutex<TrafficHistory> {
+        &self.inner.traffic
     }
 
     /// What garbage collection has found and done since the node started.

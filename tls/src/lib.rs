@@ -25,3 +25,12 @@ use std::sync::Arc;
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(aws_lc_rs::default_provider())
 }
+
+/// A connection's version of TLS, as policies name it. An [`Acceptor`] offers only these two.
+#[must_use]
+pub fn version_name(connection: &rustls::ServerConnection) -> &'static str {
+    match connection.protocol_version() {
+        Some(rustls::ProtocolVersion::TLSv1_3) => "1.3",
+        _ => "1.2",
+    }
+}

@@ -1,8 +1,8 @@
 //! Backs up and restores metadata. Every value is read from a quorum, as a client would read it.
 
-use super::origin::AdminPeer;
-use super::problem::{Body, ProblemAnswer};
-use super::{Context, quotas, rate_limits};
+use crate::caller::Caller;
+use crate::error::{ApiError, JsonBody};
+use crate::{AdminState, quotas, rate_limits};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -32,19 +32,19 @@ const READS_AT_ONCE: usize = 16;
 /// How often a page starts over because its bucket's settings have changed.
 const ATTEMPTS_MAX: usize = 16;
 
-pub(super) async fn layout(
-    State(context): State<Context>,
-) -> Result<Json<SavedLayout>, ProblemAnswer> {
-    let coordinator = &context.coordinator;
+/// Exports the layout.
+#[utoipa::path(get, path = "/admin/v1/backup/layout", responses((status = 200, body = SavedLayout)))]
+pub(crate) async fn layout(State(state): State<AdminState>) -> Result<Json<SavedLayout>, ApiError> {
+    let coordinator = &state.coordinator;
     let layout = coordinator.layout().ok_or_else(|| {
-        ProblemAnswer::new(
+        ApiError::new(
             StatusCode::CONFLICT,
             "NoLayout",
             "the cluster has no layout yet",
         )
     })?;
     let bytes = postcard::to_allocvec(&*layout).map_err(|error| {
-        ProblemAnswer::new(
+        ApiError::new(
             StatusCode::INTERNAL_SERVER_ERROR,
             "Failed",
             error.to_string(),
@@ -60,11 +60,14 @@ pub(super) async fn layout(
     }))
 }
 
-pub(super) async fn registers(
-    State(context): State<Context>,
-    Body(page): Body<PageRequest>,
-) -> Result<Json<RegisterPage>, ProblemAnswer> {
-    let catalog = &context.catalog;
+/// Exports a page of buckets, users and keys, secrets included.
+#[utoipa::path(post, path = "/admin/v1/backup/registers", request_body = PageRequest,
+    responses((status = 200, body = RegisterPage)))]
+pub(crate) async fn registers(
+    State(state): State<AdminState>,
+    JsonBody(page): JsonBody<PageRequest>,
+) -> Result<Json<RegisterPage>, ApiError> {
+    let catalog = &state.catalog;
     let (found, next) = catalog.save_registers(page.after.as_deref(), PAGE).await?;
     let registers = found
         .into_iter()
@@ -78,16 +81,19 @@ pub(super) async fn registers(
     Ok(Json(RegisterPage { registers, next }))
 }
 
-pub(super) async fn objects(
-    State(context): State<Context>,
+/// Exports a page of a bucket's object metadata.
+#[utoipa::path(post, path = "/admin/v1/backup/objects/{name}", request_body = PageRequest,
+    responses((status = 200, body = ObjectPage)))]
+pub(crate) async fn objects(
+    State(state): State<AdminState>,
     Path(name): Path<String>,
-    Body(page): Body<PageRequest>,
-) -> Result<Json<ObjectPage>, ProblemAnswer> {
+    JsonBody(page): JsonBody<PageRequest>,
+) -> Result<Json<ObjectPage>, ApiError> {
     let name = BucketName::parse(&name).map_err(|_| CatalogError::NoSuchBucket)?;
     for _ in 0..ATTEMPTS_MAX {
-        let bucket = context.catalog.bucket_fresh(&name).await?;
+        let bucket = state.catalog.bucket_fresh(&name).await?;
         let bucket = bucket.ok_or(CatalogError::NoSuchBucket)?;
-        match object_page(&context.coordinator, &bucket, page.after.clone()).await {
+        match object_page(&state.coordinator, &bucket, page.after.clone()).await {
             Err(ReadError::BucketChanged) => {}
             read => return Ok(Json(read.map_err(CatalogError::Read)?)),
         }
@@ -165,14 +171,14 @@ async fn save_object(
 /// Recreates a bucket with its settings, but empty. Returns the reason if that fails.
 async fn restore_bucket(
     catalog: &Catalog,
-    peer: AdminPeer,
+    caller: &Caller,
     saved: BucketBackup,
     restored: &mut Restored,
 ) -> Option<String> {
     match catalog.restore_bucket(&saved).await {
         Ok(CreateOutcome::New(_)) => {
             restored.buckets_made += 1;
-            peer.changed(&saved.owner, "RestoreBucket", saved.name.as_str(), "");
+            caller.changed(&saved.owner, "RestoreBucket", saved.name.as_str(), "");
         }
         Ok(CreateOutcome::AlreadyYours(_)) => restored.buckets_there += 1,
         Ok(CreateOutcome::Exists) => {
@@ -185,14 +191,14 @@ async fn restore_bucket(
 
 /// Writes what was created to the audit log. Returns the reason if the creation failed.
 fn note_made(
-    peer: AdminPeer,
+    caller: &Caller,
     made: Result<bool, IdentityError>,
     account: &str,
     action: &str,
     what: &str,
 ) -> Option<String> {
     match made {
-        Ok(true) => peer.changed(account, action, what, ""),
+        Ok(true) => caller.changed(account, action, what, ""),
         Ok(false) => {}
         Err(error) => return Some(error.to_string()),
     }
@@ -202,7 +208,7 @@ fn note_made(
 /// Recreates an access key with its terms and its rate limit. Returns the reason if that fails.
 async fn restore_key(
     catalog: &Catalog,
-    peer: AdminPeer,
+    caller: &Caller,
     (key, terms, limit): (NewKey, KeyTerms, RateLimit),
     restored: &mut Restored,
 ) -> Option<String> {
@@ -222,7 +228,7 @@ async fn restore_key(
         return None;
     }
     restored.keys_made += 1;
-    peer.changed(&made.owner, "CreateAccessKey", &id, made.role.name());
+    caller.changed(&made.owner, "CreateAccessKey", &id, made.role.name());
     None
 }
 
@@ -292,19 +298,22 @@ async fn rows(
     ))
 }
 
-pub(super) async fn restore(
-    State(context): State<Context>,
-    peer: AdminPeer,
-    Body(wanted): Body<RestoreRequest>,
-) -> Result<Json<Restored>, ProblemAnswer> {
-    let catalog = &context.catalog;
+/// Restores buckets, users and keys.
+#[utoipa::path(post, path = "/admin/v1/backup/restore", request_body = RestoreRequest,
+    responses((status = 200, body = Restored)))]
+pub(crate) async fn restore(
+    State(state): State<AdminState>,
+    caller: Caller,
+    JsonBody(request): JsonBody<RestoreRequest>,
+) -> Result<Json<Restored>, ApiError> {
+    let catalog = &state.catalog;
     let (mut restored, mut known) = (Restored::default(), KnownIds::default());
-    for register in wanted.registers {
+    for register in request.registers {
         let record = hex::decode(&register.record).unwrap_or_default();
         let problem = match BackupEntry::read(&register.name, &record) {
             Err(why) => Some(why),
             Ok(BackupEntry::Bucket(bucket)) => {
-                restore_bucket(catalog, peer, *bucket, &mut restored).await
+                restore_bucket(catalog, &caller, *bucket, &mut restored).await
             }
             Ok(BackupEntry::Identity(kind, identity)) => {
                 let made = catalog.restore_identity(kind, &identity, &mut known).await;
@@ -314,18 +323,18 @@ pub(super) async fn restore(
                     IdentityKind::Role => "CreateRole",
                 };
                 let what = format!("{}/{}", kind.name(), identity.name);
-                note_made(peer, made, &identity.account, action, &what)
+                note_made(&caller, made, &identity.account, action, &what)
             }
             Ok(BackupEntry::Policy(policy)) => {
                 let made = catalog.restore_policy(&policy).await;
                 let what = format!("policy/{}", policy.name);
-                note_made(peer, made, &policy.account, "CreatePolicy", &what)
+                note_made(&caller, made, &policy.account, "CreatePolicy", &what)
             }
             Ok(BackupEntry::Account(account, quota)) => match quotas::why_none(catalog) {
                 None => match catalog.set_account_quota(&account, quota).await {
                     Ok(()) => {
                         let value = quotas::in_words(quota.objects, "objects", quota.bytes);
-                        peer.changed(&account, "SetAccountQuota", &account, &value);
+                        caller.changed(&account, "SetAccountQuota", &account, &value);
                         None
                     }
                     Err(error) => Some(error.to_string()),
@@ -333,7 +342,7 @@ pub(super) async fn restore(
                 Some(why) => Some(why.to_owned()),
             },
             Ok(BackupEntry::Key(key, terms, limit)) => {
-                restore_key(catalog, peer, (*key, terms, limit), &mut restored).await
+                restore_key(catalog, &caller, (*key, terms, limit), &mut restored).await
             }
         };
         if let Some(why) = problem {

@@ -5,7 +5,7 @@ use ringfort_admin::health::BadDisk;
 use ringfort_admin::message::NodeState;
 
 /// The disks that need an operator's attention, and why.
-pub(super) fn bad_disks(nodes: &[NodeState]) -> Vec<BadDisk> {
+pub(crate) fn bad_disks(nodes: &[NodeState]) -> Vec<BadDisk> {
     let mut bad = Vec::new();
     for node in nodes {
         for disk in &node.disks {
@@ -88,7 +88,7 @@ mod tests {
                 ..DiskHealthState::default()
             });
         });
-        let wanted = "takes no writes: a sync failed; is full; has been slow since 1970-01-01T00:00:00Z: 301 ms per fsync";
-        assert_eq!(both, wanted);
+        let request = "takes no writes: a sync failed; is full; has been slow since 1970-01-01T00:00:00Z: 301 ms per fsync";
+        assert_eq!(both, request);
     }
 }

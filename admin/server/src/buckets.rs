@@ -1,37 +1,59 @@
 //! The operator's view of the buckets of all accounts.
 
-use super::Context;
-use super::problem::ProblemAnswer;
-use super::quotas::{self, usage_of};
-use super::rate_limits;
+use crate::AdminState;
+use crate::caller::Caller;
+use crate::error::ApiError;
+use crate::quotas::{self, usage_of};
+use crate::rate_limits;
 use axum::Json;
 use axum::extract::{Path, State};
 use ringfort_admin::message::{BucketInfo, BucketList};
 use ringfort_admin::quota::UsageInfo;
 use ringfort_catalog::{Bucket, CatalogError};
 use ringfort_s3::names::BucketName;
+use std::sync::Arc;
 
-pub(super) async fn list(
-    State(context): State<Context>,
-) -> Result<Json<BucketList>, ProblemAnswer> {
-    let buckets = context.catalog.list_buckets().await?;
+/// Lists buckets with their usage and limits.
+#[utoipa::path(get, path = "/admin/v1/buckets", responses((status = 200, body = BucketList)))]
+pub(crate) async fn list(
+    State(state): State<AdminState>,
+    caller: Caller,
+) -> Result<Json<BucketList>, ApiError> {
+    let mut buckets = state.catalog.list_buckets().await?;
+    buckets.retain(|bucket| caller.may_read(&bucket.owner));
     let references: Vec<_> = buckets.iter().map(|bucket| bucket.reference).collect();
-    let usage = usage_of(&context.coordinator, &references).await;
+    let usage = usage_of(&state.coordinator, &references).await;
     let buckets = buckets.iter().zip(usage);
     Ok(Json(BucketList {
         buckets: buckets.map(|(it, usage)| to_info(it, usage)).collect(),
     }))
 }
 
-pub(super) async fn info(
-    State(context): State<Context>,
+/// Shows a bucket's usage and limits.
+#[utoipa::path(get, path = "/admin/v1/buckets/{name}", responses((status = 200, body = BucketInfo)))]
+pub(crate) async fn info(
+    State(state): State<AdminState>,
     Path(name): Path<String>,
-) -> Result<Json<BucketInfo>, ProblemAnswer> {
-    let name = BucketName::parse(&name).map_err(|_| CatalogError::NoSuchBucket)?;
-    let bucket = context.catalog.bucket_fresh(&name).await?;
-    let bucket = bucket.ok_or(CatalogError::NoSuchBucket)?;
-    let usage = usage_of(&context.coordinator, &[bucket.reference]).await;
+) -> Result<Json<BucketInfo>, ApiError> {
+    let bucket = find(&state, &name).await?;
+    let usage = usage_of(&state.coordinator, &[bucket.reference]).await;
     Ok(Json(to_info(&bucket, usage.into_iter().next().flatten())))
+}
+
+pub(crate) async fn find(state: &AdminState, name: &str) -> Result<Arc<Bucket>, ApiError> {
+    Ok(lookup(state, name)
+        .await?
+        .ok_or(CatalogError::NoSuchBucket)?)
+}
+
+pub(crate) async fn lookup(
+    state: &AdminState,
+    name: &str,
+) -> Result<Option<Arc<Bucket>>, ApiError> {
+    let Ok(name) = BucketName::parse(name) else {
+        return Ok(None);
+    };
+    Ok(Box::pin(state.catalog.bucket_fresh(&name)).await?)
 }
 
 fn to_info(bucket: &Bucket, usage: Option<UsageInfo>) -> BucketInfo {

@@ -1,8 +1,8 @@
 //! The cluster's health: what the conductor sees, what nodes measure, and the conclusions drawn from both.
 
-use super::Context;
-use super::bad_disks::bad_disks;
-use super::status;
+use crate::AdminState;
+use crate::bad_disks::bad_disks;
+use crate::status;
 use axum::Json;
 use axum::extract::{Extension, State};
 use ringfort_admin::doctor::{diagnose, foreign_caller};
@@ -32,7 +32,7 @@ use std::sync::Arc;
 const STALE_MS: u64 = 30_000;
 
 /// What the nodes report.
-pub(super) struct Gathered {
+pub(crate) struct Gathered {
     measured: BTreeMap<NodeId, Measured>,
     seen: Option<(NodeId, ClusterHealth)>,
     answering: Vec<NodeId>,
@@ -47,7 +47,7 @@ struct Measured {
 }
 
 /// Asks all nodes for their measurements, and the control set for its view of the cluster.
-pub(super) async fn gather(coordinator: &Coordinator, layout: &Layout) -> Gathered {
+pub(crate) async fn gather(coordinator: &Coordinator, layout: &Layout) -> Gathered {
     let measured = layout.nodes.iter().map(|node| async {
         let environment = coordinator.environment();
         let before_ms = environment.now_ms();
@@ -114,7 +114,7 @@ fn freshest(seen: Vec<(NodeId, ClusterHealth)>) -> Option<(NodeId, ClusterHealth
 
 impl Gathered {
     /// Adds the nodes' reports to a status.
-    pub(super) fn add_to(&self, status: &mut ClusterStatus, layout: &Layout) {
+    pub(crate) fn add_to(&self, status: &mut ClusterStatus, layout: &Layout) {
         let disks: BTreeMap<String, &DiskEntry> = layout
             .disks
             .iter()
@@ -277,7 +277,7 @@ impl Gathered {
     }
 }
 
-pub(super) fn name_of(layout: &Layout, id: NodeId) -> String {
+pub(crate) fn name_of(layout: &Layout, id: NodeId) -> String {
     let node = layout.nodes.iter().find(|node| node.id == id);
     node.map_or_else(|| id.to_string(), |node| node.name.clone())
 }
@@ -292,7 +292,7 @@ const fn condition_name(condition: NodeCondition) -> &'static str {
 }
 
 /// The feature level, and what prevents raising it to the newest that this release supports.
-pub(super) async fn features(coordinator: &Coordinator, layout: &Layout) -> FeatureState {
+pub(crate) async fn features(coordinator: &Coordinator, layout: &Layout) -> FeatureState {
     let (level, newest) = (layout.level, Level::NEWEST);
     let obstacles = if level < newest {
         let replies = coordinator.ask_all_nodes(&ReleasesRequest {}).await;
@@ -308,7 +308,7 @@ pub(super) async fn features(coordinator: &Coordinator, layout: &Layout) -> Feat
 }
 
 /// How many replicas would be created if balancing were not paused. This takes a second for a large layout.
-pub(super) async fn paused_moves(layout: &Arc<Layout>) -> Option<u64> {
+pub(crate) async fn paused_moves(layout: &Arc<Layout>) -> Option<u64> {
     if !layout.is_balancing_paused {
         return None;
     }
@@ -317,12 +317,14 @@ pub(super) async fn paused_moves(layout: &Arc<Layout>) -> Option<u64> {
     counted.await.ok()
 }
 
-pub(super) async fn doctor(
-    State(context): State<Context>,
+/// Lists problems and their remedies.
+#[utoipa::path(get, path = "/admin/v1/doctor", responses((status = 200, body = Diagnosis)))]
+pub(crate) async fn doctor(
+    State(state): State<AdminState>,
     foreign: Option<Extension<Arc<ForeignCalls>>>,
 ) -> Json<Diagnosis> {
     let caller = foreign.and_then(|calls| calls.caller(tokio::time::Instant::now()));
-    let status = status::gather(&context).await;
+    let status = status::gather(&state).await;
     Json(Diagnosis {
         findings: caller
             .map(foreign_caller)
@@ -336,7 +338,7 @@ pub(super) async fn doctor(
 }
 
 /// Rows and chunks that replicas missed while this process wrote.
-pub(super) fn hints_waiting(coordinator: &Coordinator, replication: &mut ReplicationState) {
+pub(crate) fn hints_waiting(coordinator: &Coordinator, replication: &mut ReplicationState) {
     let (rows, chunks) = coordinator.hints_waiting();
     let wide = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
     replication.hints_waiting = wide(rows).saturating_add(wide(chunks));

@@ -1,21 +1,22 @@
 //! Users, groups and managed policies of accounts.
 
-use super::Context;
-use super::origin::AdminPeer;
-use super::problem::{Body, ProblemAnswer};
+use crate::AdminState;
+use crate::caller::Caller;
+use crate::error::{ApiError, JsonBody};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use ringfort_admin::identity::{
     Holder, IdentityChange, IdentityChanged, IdentityInfo, IdentityList, InlinePolicy, PolicyInfo,
 };
+use ringfort_admin::rights::OPERATORS_ACCOUNT;
 use ringfort_catalog::{
     Catalog, Identity, IdentityError, IdentityKind, IdentityRef, ManagedPolicy, NewIdentity,
 };
 use ringfort_policy::account_id;
 use std::collections::HashMap;
 
-impl From<IdentityError> for ProblemAnswer {
+impl From<IdentityError> for ApiError {
     fn from(error: IdentityError) -> Self {
         let (status, code) = match &error {
             IdentityError::NoSuchEntity(_) => (StatusCode::NOT_FOUND, "NoSuchEntity"),
@@ -30,11 +31,13 @@ impl From<IdentityError> for ProblemAnswer {
     }
 }
 
-pub(super) async fn list(
-    State(context): State<Context>,
+/// Lists an account's users, groups and managed policies.
+#[utoipa::path(get, path = "/admin/v1/identities/{account}", responses((status = 200, body = IdentityList)))]
+pub(crate) async fn list(
+    State(state): State<AdminState>,
     Path(account): Path<String>,
-) -> Result<Json<IdentityList>, ProblemAnswer> {
-    let catalog = &context.catalog;
+) -> Result<Json<IdentityList>, ApiError> {
+    let catalog = &state.catalog;
     let users = catalog.identities(&account, IdentityKind::User).await?;
     let groups = catalog.identities(&account, IdentityKind::Group).await?;
     let policies = catalog.managed_policies(&account).await?;
@@ -97,15 +100,18 @@ fn policy_info(policy: ManagedPolicy) -> PolicyInfo {
     }
 }
 
-pub(super) async fn change(
-    State(context): State<Context>,
-    peer: AdminPeer,
+/// Changes a user, a group or a managed policy.
+#[utoipa::path(post, path = "/admin/v1/identities/{account}", request_body = IdentityChange,
+    responses((status = 200, body = IdentityChanged)))]
+pub(crate) async fn change(
+    State(state): State<AdminState>,
+    caller: Caller,
     Path(account): Path<String>,
-    Body(change): Body<IdentityChange>,
-) -> Result<Json<IdentityChanged>, ProblemAnswer> {
-    let catalog = &context.catalog;
-    if !catalog.has_account(&account).await? {
-        return Err(ProblemAnswer::new(
+    JsonBody(change): JsonBody<IdentityChange>,
+) -> Result<Json<IdentityChanged>, ApiError> {
+    let catalog = &state.catalog;
+    if account != OPERATORS_ACCOUNT && !catalog.has_account(&account).await? {
+        return Err(ApiError::new(
             StatusCode::NOT_FOUND,
             "NoSuchAccount",
             format!(
@@ -113,14 +119,14 @@ pub(super) async fn change(
             ),
         ));
     }
-    let (action, done) = make(catalog, &account, &change).await?;
+    let (action, done) = apply(catalog, &account, &change).await?;
     let (what, value) = in_audit_log(&change);
-    peer.changed(&account, action, &what, value);
+    caller.changed(&account, action, &what, value);
     Ok(Json(IdentityChanged { account, done }))
 }
 
 /// Applies the change. Returns AWS's name for it, and a description of what was done.
-async fn make(
+async fn apply(
     catalog: &Catalog,
     account: &str,
     change: &IdentityChange,
@@ -143,6 +149,16 @@ async fn make(
                 "DeleteUser",
                 format!("deleted user {name} and its access keys"),
             )
+        }
+        IdentityChange::SetUserPolicy {
+            user,
+            name,
+            document,
+        } => {
+            catalog
+                .put_inline((account, IdentityKind::User, user), name, document)
+                .await?;
+            ("PutUserPolicy", format!("set policy {name} of user {user}"))
         }
         IdentityChange::CreateGroup { name } => {
             let made = catalog.create_identity(account, IdentityKind::Group, new(name));
@@ -220,6 +236,13 @@ fn in_audit_log(change: &IdentityChange) -> (String, &str) {
         | IdentityChange::RemoveFromGroup { user, group } => format!("user/{user} group/{group}"),
         IdentityChange::SetPolicy { name, document } => {
             return (format!("policy/{name}"), document);
+        }
+        IdentityChange::SetUserPolicy {
+            user,
+            name,
+            document,
+        } => {
+            return (format!("user/{user} policy/{name}"), document);
         }
         IdentityChange::DeletePolicy { name } => format!("policy/{name}"),
         IdentityChange::Attach { policy, to: whose }

@@ -1,38 +1,52 @@
 //! Access keys: create, list, delete.
 
-use super::Context;
-use super::origin::AdminPeer;
-use super::problem::{Body, ProblemAnswer};
-use super::rate_limits;
+use crate::AdminState;
+use crate::caller::{Caller, DEFAULT_ACCOUNT};
+use crate::error::{ApiError, JsonBody};
+use crate::rate_limits;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use ringfort_admin::identity::KeyStatus;
 use ringfort_admin::message::{CreateKey, CreatedKey, Deleted, KeyInfo, KeyList, KeyRole};
+use ringfort_admin::rights::Right;
 use ringfort_catalog::{AccessKey, Catalog, CatalogError, KeyTerms, NewKey, Role};
 use ringfort_policy::Policy;
 
-pub(super) async fn create(
-    State(context): State<Context>,
-    peer: AdminPeer,
-    Body(wanted): Body<CreateKey>,
-) -> Result<(StatusCode, Json<CreatedKey>), ProblemAnswer> {
-    let catalog = &context.catalog;
+/// Creates an access key and returns its secret.
+#[utoipa::path(post, path = "/admin/v1/keys", request_body = CreateKey,
+    responses((status = 201, body = CreatedKey)))]
+pub(crate) async fn create(
+    State(state): State<AdminState>,
+    caller: Caller,
+    JsonBody(request): JsonBody<CreateKey>,
+) -> Result<(StatusCode, Json<CreatedKey>), ApiError> {
+    let catalog = &state.catalog;
+    let account = request
+        .owner
+        .as_deref()
+        .or(caller.administered_account())
+        .unwrap_or(DEFAULT_ACCOUNT);
+    caller.require_for(Right::ManageAccounts, account)?;
+    // A list of buckets can reach into other accounts, and all accounts share one space of ids.
+    if request.buckets.is_some() || request.access_key.is_some() || request.secret_key.is_some() {
+        caller.require(Right::ManageAccounts)?;
+    }
     let terms = KeyTerms {
-        expires_ms: wanted.expires_ms,
-        policy: wanted.policy,
+        expires_ms: request.expires_ms,
+        policy: request.policy,
         ..KeyTerms::default()
     };
-    check_terms(&terms, context.coordinator.environment().now_ms())?;
+    check_terms(&terms, state.coordinator.environment().now_ms())?;
     let spec = NewKey {
-        id: wanted.access_key,
-        secret: wanted.secret_key,
-        name: wanted.name,
-        role: to_role(wanted.role),
-        buckets: wanted.buckets,
-        owner: wanted.owner,
+        id: request.access_key,
+        secret: request.secret_key,
+        name: request.name,
+        role: to_role(request.role),
+        buckets: request.buckets,
+        owner: Some(account.to_owned()),
     };
-    let key = match (wanted.user, wanted.role) {
+    let key = match (request.user, request.role) {
         (None, KeyRole::ByPolicy) => {
             return Err(invalid(
                 "a key with the role by-policy must belong to a user: name the user",
@@ -40,11 +54,16 @@ pub(super) async fn create(
         }
         (None, _) => {
             catalog.check_key_name(&spec).await?;
-            catalog.create_key_with(spec, terms).await?
+            // An administrator must not escape its rate limit through a new key.
+            let administrator = caller
+                .key
+                .as_ref()
+                .filter(|_| !caller.has(Right::ManageAccounts));
+            let limit = administrator.map(|key| key.rate_limit).unwrap_or_default();
+            catalog.create_limited_key(spec, terms, limit).await?
         }
         (Some(user), KeyRole::ByPolicy) if spec.buckets.is_none() => {
-            let account = spec.owner.clone().unwrap_or_else(|| "root".to_owned());
-            let made = catalog.create_user_key(&account, &user, spec, terms);
+            let made = catalog.create_user_key(account, &user, spec, terms);
             made.await?
         }
         (Some(_), _) => {
@@ -58,7 +77,7 @@ pub(super) async fn create(
         Some(user) => format!("{} user/{}", key.id, user.name),
         None => key.id.clone(),
     };
-    peer.changed(&key.owner, "CreateAccessKey", &what, key.role.name());
+    caller.changed(&key.owner, "CreateAccessKey", &what, key.role.name());
     let created = CreatedKey {
         role: of_role(key.role),
         access_key: key.id,
@@ -70,37 +89,51 @@ pub(super) async fn create(
     Ok((StatusCode::CREATED, Json(created)))
 }
 
-pub(super) async fn list(State(context): State<Context>) -> Result<Json<KeyList>, ProblemAnswer> {
-    let mut keys = context.catalog.list_keys().await?;
+/// Lists access keys, without their secrets.
+#[utoipa::path(get, path = "/admin/v1/keys", responses((status = 200, body = KeyList)))]
+pub(crate) async fn list(
+    State(state): State<AdminState>,
+    caller: Caller,
+) -> Result<Json<KeyList>, ApiError> {
+    let mut keys = state.catalog.list_keys().await?;
+    keys.retain(|key| caller.may_read(&key.owner));
     keys.sort_by(|a, b| a.id.cmp(&b.id));
     Ok(Json(KeyList {
         keys: keys.into_iter().map(to_info).collect(),
     }))
 }
 
-pub(super) async fn delete(
-    State(context): State<Context>,
-    peer: AdminPeer,
+/// Revokes an access key.
+#[utoipa::path(delete, path = "/admin/v1/keys/{id}", responses((status = 200, body = Deleted)))]
+pub(crate) async fn delete(
+    State(state): State<AdminState>,
+    caller: Caller,
     Path(id): Path<String>,
-) -> Result<Json<Deleted>, ProblemAnswer> {
-    let catalog = context.catalog;
+) -> Result<Json<Deleted>, ApiError> {
+    let catalog = state.catalog;
+    authorize_change(&catalog, &caller, &id).await?;
     let account = account_unless_last(&catalog, &id).await?;
     catalog.delete_any_key(&id).await?;
     tracing::info!(access_key = %id, "deleted an access key");
-    peer.changed(&account, "DeleteAccessKey", &id, "");
+    caller.changed(&account, "DeleteAccessKey", &id, "");
     Ok(Json(Deleted { deleted: id }))
 }
 
-pub(super) async fn set_status(
-    State(context): State<Context>,
-    peer: AdminPeer,
+/// Enables or disables an access key.
+#[utoipa::path(put, path = "/admin/v1/keys/{id}", request_body = KeyStatus,
+    responses((status = 200, body = KeyStatus)))]
+pub(crate) async fn set_status(
+    State(state): State<AdminState>,
+    caller: Caller,
     Path(id): Path<String>,
-    Body(status): Body<KeyStatus>,
-) -> Result<Json<KeyStatus>, ProblemAnswer> {
-    let catalog = context.catalog;
-    let account = match status.is_active {
-        true => catalog.stored_key(&id).await?.map(|key| key.owner),
-        false => Some(account_unless_last(&catalog, &id).await?),
+    JsonBody(status): JsonBody<KeyStatus>,
+) -> Result<Json<KeyStatus>, ApiError> {
+    let catalog = state.catalog;
+    authorize_change(&catalog, &caller, &id).await?;
+    let account = if status.is_active {
+        catalog.stored_key(&id).await?.map(|key| key.owner)
+    } else {
+        Some(account_unless_last(&catalog, &id).await?)
     };
     catalog.set_key_active(&id, status.is_active).await?;
     let word = if status.is_active {
@@ -108,21 +141,42 @@ pub(super) async fn set_status(
     } else {
         "Inactive"
     };
-    peer.changed(&account.unwrap_or_default(), "UpdateAccessKey", &id, word);
+    caller.changed(&account.unwrap_or_default(), "UpdateAccessKey", &id, word);
     Ok(Json(status))
 }
 
+async fn authorize_change(catalog: &Catalog, caller: &Caller, id: &str) -> Result<(), ApiError> {
+    match catalog.stored_key(id).await? {
+        Some(key) => {
+            if key.buckets.is_some() {
+                caller.require(Right::ManageAccounts)?;
+            }
+            caller.require_for(Right::ManageAccounts, &key.owner)
+        }
+        // The change reports the unknown key, and first finishes a revocation that was interrupted.
+        None if caller.has(Right::ManageAccounts) => Ok(()),
+        None => Err(CatalogError::NoSuchKey.into()),
+    }
+}
+
+/// Whether the key has full rights in its account, for good.
+pub(crate) fn is_unrestricted(key: &AccessKey) -> bool {
+    key.role == Role::Admin && key.buckets.is_none() && key.terms.are_plain()
+}
+
 /// The account of a key. Refuses the last key with full rights, so that a mistake cannot lock everybody out.
-async fn account_unless_last(catalog: &Catalog, id: &str) -> Result<String, ProblemAnswer> {
-    let is_lasting =
-        |key: &AccessKey| key.role == Role::Admin && key.buckets.is_none() && key.terms.are_plain();
+async fn account_unless_last(catalog: &Catalog, id: &str) -> Result<String, ApiError> {
     let keys = catalog.list_keys().await?;
     let Some(key) = keys.iter().find(|key| key.id == id) else {
         // The change that follows reports the unknown key.
         return Ok(String::new());
     };
-    if is_lasting(key) && !keys.iter().any(|other| other.id != id && is_lasting(other)) {
-        return Err(ProblemAnswer::new(
+    if is_unrestricted(key)
+        && !keys
+            .iter()
+            .any(|other| other.id != id && is_unrestricted(other))
+    {
+        return Err(ApiError::new(
             StatusCode::CONFLICT,
             "LastAdminKey",
             "this is the last key with the role admin and without a list of buckets: create another one first, with `ringfort key create --role admin`",
@@ -131,7 +185,7 @@ async fn account_unless_last(catalog: &Catalog, id: &str) -> Result<String, Prob
     Ok(key.owner.clone())
 }
 
-fn check_terms(terms: &KeyTerms, now_ms: u64) -> Result<(), ProblemAnswer> {
+fn check_terms(terms: &KeyTerms, now_ms: u64) -> Result<(), ApiError> {
     if terms.expires_ms.is_some_and(|until_ms| until_ms <= now_ms) {
         return Err(invalid("the key would expire at once: choose a later time"));
     }
@@ -142,7 +196,7 @@ fn check_terms(terms: &KeyTerms, now_ms: u64) -> Result<(), ProblemAnswer> {
     }
 }
 
-fn invalid(message: impl Into<String>) -> ProblemAnswer {
+fn invalid(message: impl Into<String>) -> ApiError {
     CatalogError::Invalid(message.into()).into()
 }
 

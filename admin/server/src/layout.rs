@@ -1,7 +1,8 @@
 //! Shows the layout, previews changes and applies them.
 
-use super::Context;
-use super::problem::{Body, ProblemAnswer};
+use crate::AdminState;
+use crate::caller::Caller;
+use crate::error::{ApiError, JsonBody};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -41,27 +42,30 @@ pub fn by_the_control_set(coordinator: Arc<Coordinator>) -> ChangeLayout {
     })
 }
 
-pub(super) async fn show(
-    State(context): State<Context>,
-) -> Result<Json<LayoutState>, ProblemAnswer> {
-    let layout = current(&context)?;
+/// Shows the layout.
+#[utoipa::path(get, path = "/admin/v1/layout", responses((status = 200, body = LayoutState)))]
+pub(crate) async fn show(State(state): State<AdminState>) -> Result<Json<LayoutState>, ApiError> {
+    let layout = current(&state)?;
     off_thread(move || LayoutState::new(&layout)).await
 }
 
-pub(super) async fn plan(
-    State(context): State<Context>,
-    Body(wanted): Body<ChangeRequest>,
-) -> Result<Json<LayoutPlan>, ProblemAnswer> {
-    let layout = current(&context)?;
-    let next = if wanted.changes.is_empty() {
+/// Shows what a layout change would move.
+#[utoipa::path(post, path = "/admin/v1/layout/plan", request_body = ChangeRequest,
+    responses((status = 200, body = LayoutPlan)))]
+pub(crate) async fn plan(
+    State(state): State<AdminState>,
+    JsonBody(request): JsonBody<ChangeRequest>,
+) -> Result<Json<LayoutPlan>, ApiError> {
+    let layout = current(&state)?;
+    let next = if request.changes.is_empty() {
         Layout::clone(&layout)
     } else {
-        let change = wanted.resolve(&layout).map_err(invalid)?;
+        let change = request.resolve(&layout).map_err(invalid)?;
         apply(&layout, &change).map_err(|why| refused(why.to_string()))?
     };
-    let statuses = context.coordinator.node_statuses().await;
+    let statuses = state.coordinator.node_statuses().await;
     let replica_bytes = replica_bytes(&layout, &statuses);
-    let rate = wanted.node_bytes_per_s.unwrap_or(NODE_BYTES_PER_S);
+    let rate = request.node_bytes_per_s.unwrap_or(NODE_BYTES_PER_S);
     let present = present_put_out(&layout, &next, &statuses);
     off_thread(move || {
         let preview = preview(&layout, &next, |_| replica_bytes);
@@ -78,27 +82,37 @@ pub(super) async fn plan(
     .await
 }
 
-pub(super) async fn change(
-    State(context): State<Context>,
-    Body(wanted): Body<ChangeRequest>,
-) -> Result<Json<Changed>, ProblemAnswer> {
-    let layout = current(&context)?;
-    let change = wanted.resolve(&layout).map_err(invalid)?;
+/// Changes the layout.
+#[utoipa::path(post, path = "/admin/v1/layout/changes", request_body = ChangeRequest,
+    responses((status = 200, body = Changed)))]
+pub(crate) async fn change(
+    State(state): State<AdminState>,
+    caller: Caller,
+    JsonBody(request): JsonBody<ChangeRequest>,
+) -> Result<Json<Changed>, ApiError> {
+    let layout = current(&state)?;
+    let change = request.resolve(&layout).map_err(invalid)?;
     // Leave validation to the deciding node: the layout known here may be slightly stale and lack the previous change.
-    let change_layout = context.change_layout.ok_or_else(|| {
+    let change_layout = state.change_layout.ok_or_else(|| {
         refused(
             "this process cannot change the layout: ask the admin API of a storage node".to_owned(),
         )
     })?;
     let changed = change_layout(change).await;
     let version = changed.map_err(|why| refused(in_names(&layout, why)))?;
-    tracing::info!(version, change = ?wanted.changes, "changed the layout");
+    tracing::info!(version, change = ?request.changes, "changed the layout");
+    caller.changed(
+        "",
+        "ChangeLayout",
+        &format!("version {version}"),
+        &serde_json::json!(request.changes).to_string(),
+    );
     Ok(Json(Changed { version }))
 }
 
-fn current(context: &Context) -> Result<Arc<Layout>, ProblemAnswer> {
-    context.coordinator.layout().ok_or_else(|| {
-        ProblemAnswer::new(
+fn current(state: &AdminState) -> Result<Arc<Layout>, ApiError> {
+    state.coordinator.layout().ok_or_else(|| {
+        ApiError::new(
             StatusCode::CONFLICT,
             "NoLayout",
             "the cluster has no layout yet: not all nodes have joined",
@@ -106,21 +120,21 @@ fn current(context: &Context) -> Result<Arc<Layout>, ProblemAnswer> {
     })
 }
 
-fn invalid(why: String) -> ProblemAnswer {
-    ProblemAnswer::new(StatusCode::BAD_REQUEST, "Invalid", why)
+fn invalid(why: String) -> ApiError {
+    ApiError::new(StatusCode::BAD_REQUEST, "Invalid", why)
 }
 
-fn refused(why: String) -> ProblemAnswer {
-    ProblemAnswer::new(StatusCode::CONFLICT, "Refused", why)
+fn refused(why: String) -> ApiError {
+    ApiError::new(StatusCode::CONFLICT, "Refused", why)
 }
 
 /// Runs `think` off the threads that serve requests: a large layout takes a second to compute.
 async fn off_thread<T: Send + 'static>(
     think: impl FnOnce() -> T + Send + 'static,
-) -> Result<Json<T>, ProblemAnswer> {
+) -> Result<Json<T>, ApiError> {
     match spawn_blocking(think).await {
         Ok(answer) => Ok(Json(answer)),
-        Err(error) => Err(ProblemAnswer::new(
+        Err(error) => Err(ApiError::new(
             StatusCode::INTERNAL_SERVER_ERROR,
             "Failed",
             format!("cannot compute the layout: {error}"),

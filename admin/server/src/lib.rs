@@ -1,158 +1,95 @@
-//! The admin API's handlers: state of the cluster, its layout, access keys, buckets, join tokens.
+//! The admin API and the web console's files.
 //!
-//! Guarantees: nothing is answered without the bearer token; a refusal is a code and a sentence; an access key's secret appears
+//! Guarantees: every route states who may call it ([`routes`]); an error is a code and a sentence; an access key's secret appears
 //! only when the key is created and in a backup. Not included: the listener, `/metrics` and `/health`, which the process mounts
 //! alongside these routes.
 
-mod access;
+mod auth;
 mod backup;
 mod bad_disks;
 mod buckets;
+mod caller;
+mod console;
+mod error;
 mod health;
 mod identities;
 mod keys;
+mod layers;
 mod layout;
 mod lifecycle;
-mod origin;
+mod openapi;
 mod policy;
-mod problem;
+mod policy_validation;
 mod quotas;
 mod rate_limits;
 mod recovery;
 mod repair;
 mod roles;
+mod route_table;
+mod routes;
+mod s3;
 mod scrub;
 mod status;
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests;
 mod tokens;
+mod traffic;
 mod verify;
 
-pub use access::{AdminAccess, hash_token};
+pub use auth::token::{AdminAccess, hash_token};
 pub use layout::{ChangeLayout, by_the_control_set};
-pub use origin::AdminPeer;
-pub use recovery::{Recover, recovery_router};
+pub use recovery::Recover;
+pub use s3::share::parse_endpoint;
+pub use s3::{ConnectS3, S3Backend};
 pub use tokens::{IssueToken, JoinTokens, RevokeJoinToken};
+pub use traffic::TrafficReporter;
 
 use axum::Router;
-use axum::extract::DefaultBodyLimit;
-use axum::http::Uri;
-use axum::middleware;
-use axum::routing::{delete, get, post, put};
-use problem::ProblemAnswer;
-use ringfort_admin::backup::{
-    BACKUP_LAYOUT_PATH, BACKUP_OBJECTS_PATH, BACKUP_REGISTERS_PATH, RESTORE_PATH,
-};
-use ringfort_admin::change::{LAYOUT_CHANGES_PATH, LAYOUT_PLAN_PATH};
-use ringfort_admin::health::{DOCTOR_PATH, REPAIR_PATH};
-use ringfort_admin::identity::IDENTITIES_PATH;
-use ringfort_admin::layout::LAYOUT_PATH;
-use ringfort_admin::lifecycle::{LIFECYCLE_PATH, PREVIEW_PATH};
-use ringfort_admin::message::{
-    BUCKETS_PATH, KEYS_PATH, SCRUB_PATH, STATUS_PATH, TOKEN_REVOKED_PATH, TOKENS_PATH,
-};
-use ringfort_admin::policy::EXPLAIN_PATH;
-use ringfort_admin::quota::{ACCOUNTS_PATH, QUOTA_PATH};
-use ringfort_admin::rate_limit::RATE_LIMIT_PATH;
-use ringfort_admin::recovery::RECOVERY_PATH;
-use ringfort_admin::role::ROLES_PATH;
-use ringfort_admin::verify::VERIFY_PATH;
+use ringfort_access::IdentityService;
 use ringfort_catalog::Catalog;
 use ringfort_coordinator::Coordinator;
+use ringfort_s3::origin::Network;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The largest request is a key with a list of buckets, except for a restore, which sends all buckets and keys at once.
-const BODY_MAX_BYTES: usize = 256 << 10;
-const RESTORE_MAX_BYTES: usize = 64 << 20;
-
+/// What the admin API needs from its process. Cheap to clone.
 #[derive(Clone)]
-struct Context {
-    catalog: Catalog,
-    coordinator: Arc<Coordinator>,
+pub struct AdminState {
+    /// Buckets, keys and users.
+    pub catalog: Catalog,
+    /// The catalog's coordinator.
+    pub coordinator: Arc<Coordinator>,
+    /// Resolves credentials.
+    pub identities: Arc<IdentityService>,
+    /// Verifies the admin token.
+    pub access: AdminAccess,
+    /// The process's gateway.
+    pub s3: S3Backend,
+    /// The process's own traffic.
+    pub traffic: TrafficReporter,
+    /// Proxies that may report a client's address and scheme.
+    pub trusted_proxies: Arc<[Network]>,
+    /// The console's secret at OpenID Connect providers; `None` for a public client.
+    pub oidc_client_secret: Option<Arc<str>>,
     /// What counts as a day for lifecycle rules.
-    lifecycle_day: Duration,
-    join_tokens: Option<JoinTokens>,
-    change_layout: Option<ChangeLayout>,
+    pub lifecycle_day: Duration,
+    /// Set only on storage nodes.
+    pub join_tokens: Option<JoinTokens>,
+    /// Set if the process can reach whoever decides the layout.
+    pub change_layout: Option<ChangeLayout>,
+    /// Set only on storage nodes.
+    pub recover: Option<Arc<dyn Recover>>,
 }
 
-/// The routes of the admin API. `join_tokens` is set only on storage nodes, and `change_layout` only if the process can reach
-/// whoever decides the layout. A storage node adds its [`ringfort_wire::foreign::ForeignCalls`] as an extension, for `doctor`.
-pub fn router(
-    catalog: Catalog,
-    lifecycle_day: Duration,
-    access: AdminAccess,
-    join_tokens: Option<JoinTokens>,
-    change_layout: Option<ChangeLayout>,
-) -> Router {
-    let context = Context {
-        coordinator: Arc::clone(catalog.coordinator()),
-        catalog,
-        lifecycle_day,
-        join_tokens,
-        change_layout,
-    };
-    let key_path = format!("{KEYS_PATH}/{{id}}");
-    let role_path = format!("{ROLES_PATH}/{{account}}/{{name}}");
-    let objects_path = format!("{BACKUP_OBJECTS_PATH}/{{name}}");
-    let bucket_path = format!("{BUCKETS_PATH}/{{name}}");
-    let lifecycle_path = format!("{bucket_path}/{LIFECYCLE_PATH}");
-    let bucket_quota_path = format!("{bucket_path}/{QUOTA_PATH}");
-    let account_quota_path = format!("{ACCOUNTS_PATH}/{{name}}/{QUOTA_PATH}");
-    let key_limit_path = format!("{key_path}/{RATE_LIMIT_PATH}");
-    let bucket_limit_path = format!("{bucket_path}/{RATE_LIMIT_PATH}");
-    let preview_path = format!("{bucket_path}/{PREVIEW_PATH}");
-    let explain_path = format!("{bucket_path}/{EXPLAIN_PATH}");
-    Router::new()
-        .route(STATUS_PATH, get(status::status))
-        .route(KEYS_PATH, get(keys::list).post(keys::create))
-        .route(&key_path, delete(keys::delete).put(keys::set_status))
-        .route(&key_limit_path, put(rate_limits::set_of_key))
-        .route(
-            &format!("{IDENTITIES_PATH}/{{account}}"),
-            get(identities::list).post(identities::change),
-        )
-        .route(
-            &format!("{ROLES_PATH}/{{account}}"),
-            get(roles::list).post(roles::create),
-        )
-        .route(&role_path, get(roles::show).delete(roles::delete))
-        .route(BUCKETS_PATH, get(buckets::list))
-        .route(&bucket_path, get(buckets::info))
-        .route(&lifecycle_path, get(lifecycle::rules))
-        .route(&preview_path, post(lifecycle::preview))
-        .route(&bucket_quota_path, put(quotas::set_of_bucket))
-        .route(&bucket_limit_path, put(rate_limits::set_of_bucket))
-        .route(ACCOUNTS_PATH, get(quotas::accounts))
-        .route(&account_quota_path, put(quotas::set_of_account))
-        .route(&explain_path, post(policy::explain))
-        .route(SCRUB_PATH, get(scrub::show).post(scrub::start))
-        .route(VERIFY_PATH, post(verify::page))
-        .route(DOCTOR_PATH, get(health::doctor))
-        .route(
-            REPAIR_PATH,
-            get(repair::show_repair).post(repair::start_repair),
-        )
-        .route(BACKUP_LAYOUT_PATH, get(backup::layout))
-        .route(BACKUP_REGISTERS_PATH, post(backup::registers))
-        .route(&objects_path, post(backup::objects))
-        .route(
-            RESTORE_PATH,
-            post(backup::restore).layer(DefaultBodyLimit::max(RESTORE_MAX_BYTES)),
-        )
-        .route(TOKENS_PATH, post(tokens::create))
-        .route(TOKEN_REVOKED_PATH, post(tokens::revoke))
-        .route(LAYOUT_PATH, get(layout::show))
-        .route(LAYOUT_PLAN_PATH, post(layout::plan))
-        .route(LAYOUT_CHANGES_PATH, post(layout::change))
-        .method_not_allowed_fallback(async || ProblemAnswer::method_not_allowed())
-        .fallback(
-            async |uri: Uri| match uri.path().starts_with(RECOVERY_PATH) {
-                true => ProblemAnswer::no_part_in_recovery(),
-                false => ProblemAnswer::no_such_route(),
-            },
-        )
-        .layer(DefaultBodyLimit::max(BODY_MAX_BYTES))
-        // Before all routes, so that a caller without the token cannot even learn which routes exist.
-        .layer(middleware::from_fn_with_state(access, access::check_token))
-        .layer(middleware::from_fn(origin::audit_request))
-        .with_state(context)
+impl AdminState {
+    fn now_ms(&self) -> u64 {
+        self.coordinator.environment().now_ms()
+    }
+}
+
+/// The admin API and the console. The listener adds a [`ringfort_s3::origin::Peer`] to each request's extensions. A storage node
+/// also adds its [`ringfort_wire::foreign::ForeignCalls`], for `doctor`.
+pub fn router(state: AdminState) -> Router {
+    routes::table().into_router(state).merge(console::router())
 }

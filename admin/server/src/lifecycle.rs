@@ -1,49 +1,62 @@
 //! A bucket's lifecycle rules, and what they will remove. Nothing is changed here.
 
-use super::Context;
-use super::problem::{Body, ProblemAnswer};
+use crate::AdminState;
+use crate::buckets::find;
+use crate::caller::Caller;
+use crate::error::{ApiError, JsonBody};
+use crate::policy::allows;
 use axum::Json;
 use axum::extract::{Path, State};
 use ringfort_admin::lifecycle::{
     LifecycleRule, LifecycleRules, PreviewGroup, PreviewPage, PreviewRequest,
 };
+use ringfort_admin::rights::Right;
 use ringfort_catalog::{Bucket, CatalogError};
 use ringfort_objects::lifecycle::{ExpiryCandidate, ExpiryKind, ExpiryScan, ScanCursor};
-use ringfort_s3::lifecycle::{Expiration, LifecycleDay, Rule};
-use ringfort_s3::names::BucketName;
+use ringfort_s3::lifecycle::{Expiration, Lifecycle, LifecycleDay, Rule, TransitionMinimumSize};
+use ringfort_s3::xml::lifecycle::read_lifecycle;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// A page ends after this long, well before its client times out.
-const PAGE_TAKES: Duration = Duration::from_secs(2);
+const PAGE_BUDGET: Duration = Duration::from_secs(2);
 
-pub(super) async fn rules(
-    State(context): State<Context>,
+/// Lists a bucket's lifecycle rules.
+#[utoipa::path(get, path = "/admin/v1/buckets/{name}/lifecycle", responses((status = 200, body = LifecycleRules)))]
+pub(crate) async fn rules(
+    State(state): State<AdminState>,
     Path(name): Path<String>,
-) -> Result<Json<LifecycleRules>, ProblemAnswer> {
-    let bucket = find(&context, &name).await?;
+) -> Result<Json<LifecycleRules>, ApiError> {
+    let bucket = find(&state, &name).await?;
     let rules = bucket.lifecycle.iter().flat_map(|it| &it.rules);
     Ok(Json(LifecycleRules {
         rules: rules.map(to_info).collect(),
     }))
 }
 
-pub(super) async fn preview(
-    State(context): State<Context>,
+/// Counts what the lifecycle rules will remove, one page at a time.
+#[utoipa::path(post, path = "/admin/v1/buckets/{name}/lifecycle/preview", request_body = PreviewRequest,
+    responses((status = 200, body = PreviewPage)))]
+pub(crate) async fn preview(
+    State(state): State<AdminState>,
+    caller: Caller,
     Path(name): Path<String>,
-    Body(request): Body<PreviewRequest>,
-) -> Result<Json<PreviewPage>, ProblemAnswer> {
-    let bucket = find(&context, &name).await?;
-    let Some(lifecycle) = &bucket.lifecycle else {
+    JsonBody(request): JsonBody<PreviewRequest>,
+) -> Result<Json<PreviewPage>, ApiError> {
+    let bucket = find(&state, &name).await?;
+    let draft = request
+        .document
+        .map(|document| parse_draft(&state, &caller, &bucket, &document))
+        .transpose()?;
+    let Some(lifecycle) = draft.as_ref().or(bucket.lifecycle.as_deref()) else {
         return Ok(Json(PreviewPage::default()));
     };
     let survey = ExpiryScan {
-        coordinator: &context.coordinator,
+        coordinator: &state.coordinator,
         bucket: &bucket,
         lifecycle,
-        day: LifecycleDay::lasting(context.lifecycle_day),
+        day: LifecycleDay::lasting(state.lifecycle_day),
         until_ms: u64::MAX,
     };
     let given = request.place.and_then(|place| hex::decode(place).ok());
@@ -57,7 +70,7 @@ pub(super) async fn preview(
             .into_iter()
             .for_each(|found| groups.add(found, now_ms));
         match page.next {
-            Some(next) if began.elapsed() < PAGE_TAKES => place = next,
+            Some(next) if began.elapsed() < PAGE_BUDGET => place = next,
             next => {
                 return Ok(Json(PreviewPage {
                     groups: groups.finish(),
@@ -68,10 +81,34 @@ pub(super) async fn preview(
     }
 }
 
-async fn find(context: &Context, name: &str) -> Result<Arc<Bucket>, ProblemAnswer> {
-    let name = BucketName::parse(name).map_err(|_| CatalogError::NoSuchBucket)?;
-    let bucket = context.catalog.bucket_fresh(&name).await?;
-    Ok(bucket.ok_or(CatalogError::NoSuchBucket)?)
+/// Filters reveal the tags of objects, so trying rules needs the permission to store them.
+fn parse_draft(
+    state: &AdminState,
+    caller: &Caller,
+    bucket: &Bucket,
+    document: &str,
+) -> Result<Lifecycle, ApiError> {
+    let may_store = |key| {
+        allows(
+            &caller.client.facts(state, key),
+            bucket,
+            "s3:PutLifecycleConfiguration",
+        )
+    };
+    if !caller.key.as_deref().is_some_and(may_store) {
+        caller.require(Right::InspectObjects)?;
+    }
+    let mut unnamed = 0;
+    let new_id = || {
+        unnamed += 1;
+        format!("unnamed rule {unnamed}")
+    };
+    read_lifecycle(
+        document.as_bytes(),
+        TransitionMinimumSize::default(),
+        new_id,
+    )
+    .map_err(|error| ApiError::invalid(error.message))
 }
 
 /// The count and bytes of what is removed, grouped by time and rule.

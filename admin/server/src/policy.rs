@@ -1,7 +1,10 @@
 //! Explains who may do what with a bucket. Changes nothing and reads no object.
 
-use super::Context;
-use super::problem::{Body, ProblemAnswer};
+use crate::AdminState;
+use crate::buckets;
+use crate::caller::Caller;
+use crate::error::{ApiError, JsonBody};
+use crate::s3::token_key;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
@@ -10,33 +13,134 @@ use ringfort_access::authorization::{
     AccessList, AccessRequest, Decision, Permission, RequestFacts, decide, granted, request_to,
 };
 use ringfort_admin::policy::{ExplainRequest, ExplainedStatement, Explanation};
-use ringfort_catalog::{AccessKey, Bucket, CatalogError, NamedPolicy};
-use ringfort_policy::{Effect, Request, Statement, Verdict};
+use ringfort_admin::rights::Right;
+use ringfort_catalog::{AccessKey, Bucket, CatalogError, IdentityKind, IdentityRef, NamedPolicy};
+use ringfort_policy::{Effect, Policy, Request, Statement, Verdict};
 use ringfort_s3::access_list::allows::is_by_object;
-use ringfort_s3::names::BucketName;
 use ringfort_s3::sigv4::SignatureInfo;
+use std::sync::Arc;
 
-pub(super) async fn explain(
-    State(context): State<Context>,
+/// Explains whether a request would be allowed.
+#[utoipa::path(post, path = "/admin/v1/buckets/{name}/policy/explain", request_body = ExplainRequest,
+    responses((status = 200, body = Explanation)))]
+pub(crate) async fn explain(
+    State(state): State<AdminState>,
+    caller: Caller,
     Path(name): Path<String>,
-    Body(request): Body<ExplainRequest>,
-) -> Result<Json<Explanation>, ProblemAnswer> {
-    let catalog = &context.catalog;
-    let name = BucketName::parse(&name).map_err(|_| CatalogError::NoSuchBucket)?;
-    let bucket = catalog.bucket_fresh(&name).await?;
-    let bucket = bucket.ok_or(CatalogError::NoSuchBucket)?;
-    let requester = match &request.access_key {
-        None => None,
-        Some(id) => Some(
-            catalog
+    JsonBody(request): JsonBody<ExplainRequest>,
+) -> Result<Json<Explanation>, ApiError> {
+    let bucket = buckets::find(&state, &name).await?;
+    let requester = match (&request.access_key, &request.user) {
+        (None, None) => None,
+        (Some(id), None) => Some(
+            state
+                .catalog
                 .access_key(id)
                 .await?
                 .ok_or(CatalogError::NoSuchKey)?,
         ),
+        (None, Some(user)) => Some(key_of_user(&state, &bucket.owner, user).await?),
+        (Some(_), Some(_)) => {
+            return Err(ApiError::invalid("give an access key or a user, not both"));
+        }
     };
-    let requester = requester.as_deref();
+    if let Some(key) = &requester {
+        caller.require_for(Right::ReadAccounts, &key.owner)?;
+    }
+    let facts = RequestFacts {
+        requester: requester.as_deref(),
+        signing: SignatureInfo::default(),
+        is_presigned: false,
+        is_form: false,
+        headers: &HeaderMap::new(),
+        address: None,
+        is_encrypted: false,
+        now_ms: state.now_ms(),
+        region: &bucket.region,
+    };
+    evaluate(&facts, &bucket, &request, true).map(Json)
+}
+
+/// Explains whether the caller's own request would be allowed.
+///
+/// The statements of the bucket's policy appear only if the caller may read that policy. Others can give only the `s3:` conditions
+/// that a request could set.
+#[utoipa::path(post, path = "/admin/v1/buckets/{name}/policy/explain-self", request_body = ExplainRequest,
+    responses((status = 200, body = Explanation)))]
+pub(crate) async fn explain_self(
+    State(state): State<AdminState>,
+    caller: Caller,
+    Path(name): Path<String>,
+    JsonBody(request): JsonBody<ExplainRequest>,
+) -> Result<Json<Explanation>, ApiError> {
+    if request.access_key.is_some() || request.user.is_some() {
+        return Err(ApiError::invalid(
+            "this route explains the caller's own requests: give no access key or user",
+        ));
+    }
+    let bucket = buckets::find(&state, &name).await?;
+    let key = caller
+        .key
+        .clone()
+        .unwrap_or_else(|| token_key(Some(&bucket.owner)));
+    let facts = caller.client.facts(&state, &key);
+    let shows_policy = allows(&facts, &bucket, "s3:GetBucketPolicy");
+    if !shows_policy
+        && !request
+            .conditions
+            .iter()
+            .all(|(key, _)| key.starts_with("s3:"))
+    {
+        return Err(ApiError::access_denied(
+            "trying conditions other than s3:… needs s3:GetBucketPolicy",
+        ));
+    }
+    evaluate(&facts, &bucket, &request, shows_policy).map(Json)
+}
+
+/// Whether the requester has an S3 permission for the bucket itself.
+pub(crate) fn allows(facts: &RequestFacts<'_>, bucket: &Bucket, action: &str) -> bool {
+    let request = ExplainRequest {
+        action: action.to_owned(),
+        ..ExplainRequest::default()
+    };
+    evaluate(facts, bucket, &request, false).is_ok_and(|explanation| explanation.is_allowed)
+}
+
+/// What any plain access key of the user would be.
+async fn key_of_user(
+    state: &AdminState,
+    account: &str,
+    name: &str,
+) -> Result<Arc<AccessKey>, ApiError> {
+    let user = state
+        .catalog
+        .identity(account, IdentityKind::User, name)
+        .await?;
+    let mut key = Arc::unwrap_or_clone(token_key(Some(account)));
+    key.terms.user = Some(IdentityRef {
+        name: user.name,
+        id: user.id,
+    });
+    Ok(Arc::new(
+        state
+            .catalog
+            .with_principal(key)
+            .await?
+            .ok_or(CatalogError::NoSuchKey)?,
+    ))
+}
+
+/// `shows_policy`: whether the explanation may quote the bucket's policy.
+fn evaluate(
+    facts: &RequestFacts<'_>,
+    bucket: &Bucket,
+    request: &ExplainRequest,
+    shows_policy: bool,
+) -> Result<Explanation, ApiError> {
+    let requester = facts.requester;
     let permission = Permission::find(&request.action).ok_or_else(|| {
-        ProblemAnswer::new(
+        ApiError::new(
             StatusCode::BAD_REQUEST,
             "Invalid",
             format!(
@@ -45,25 +149,14 @@ pub(super) async fn explain(
             ),
         )
     })?;
-    let facts = RequestFacts {
-        requester,
-        signing: SignatureInfo::default(),
-        is_presigned: false,
-        is_form: false,
-        headers: &HeaderMap::new(),
-        address: None,
-        is_encrypted: false,
-        now_ms: context.coordinator.environment().now_ms(),
-        region: &bucket.region,
-    };
-    let mut values = facts.context(&bucket);
+    let mut values = facts.context(bucket);
     for (key, _) in &request.conditions {
         values.remove(key);
     }
     for (key, value) in &request.conditions {
         values.add(key, value.as_str());
     }
-    let asked = request_to(permission, &bucket, request.key.as_deref());
+    let asked = request_to(permission, bucket, request.key.as_deref());
     let asked = asked.with(requester, &values);
     let rules = bucket.policy.as_ref().map(|policy| &policy.rules);
     let is_by_list_of_object =
@@ -71,18 +164,20 @@ pub(super) async fn explain(
     let decision = decide(&AccessRequest {
         requester,
         permission,
-        bucket: &bucket,
+        bucket,
         policy: rules.map_or(Verdict::Silent, |rules| rules.judge(&asked)),
         own: requester.map_or(IdentityDecision::ByRole, |key| identity::ask(key, &asked)),
         access_list: &AccessList {
             owner: &bucket.owner,
-            granted: match is_by_list_of_object {
-                true => Vec::new(),
-                false => granted(&bucket, &bucket.sharing.list, false, requester),
+            granted: if is_by_list_of_object {
+                Vec::new()
+            } else {
+                granted(bucket, &bucket.sharing.list, false, requester)
             },
         },
     });
-    let mut reason = reason(decision, &bucket, requester);
+    let rules = rules.filter(|_| shows_policy);
+    let mut reason = reason(decision, rules, requester);
     if is_by_list_of_object && is_open(decision) {
         reason.push_str("; the object's ACL was not read, and can change this");
     }
@@ -100,11 +195,11 @@ pub(super) async fn explain(
     for named in own {
         statements.extend(explain(Some(&named.name), &named.rules.statements));
     }
-    Ok(Json(Explanation {
+    Ok(Explanation {
         is_allowed: decision.is_allowed(),
         reason,
         statements,
-    }))
+    })
 }
 
 /// Whether an object's owner or its access list could still change the decision.
@@ -139,17 +234,16 @@ fn explain_one(
     }
 }
 
-fn reason(decision: Decision, bucket: &Bucket, requester: Option<&AccessKey>) -> String {
+fn reason(decision: Decision, rules: Option<&Policy>, requester: Option<&AccessKey>) -> String {
     let name = |policy: &str, statements: &[Statement], index: usize| {
         let statement = statements.get(index);
         let (sid, line) = statement.map_or((None, 0), |it| (it.sid.as_deref(), it.line));
         let sid = sid.map(|sid| format!("{sid:?}, ")).unwrap_or_default();
         format!("statement {} of {policy} ({sid}line {line})", index + 1)
     };
-    let named = |index: usize| {
-        let policy = bucket.policy.as_ref();
-        let statements = policy.map_or(&[][..], |policy| &policy.rules.statements);
-        name("the bucket's policy", statements, index)
+    let named = |index: usize| match rules {
+        Some(rules) => name("the bucket's policy", &rules.statements, index),
+        None => "the bucket's policy".to_owned(),
     };
     let own_policy = |is_limit: bool, index: usize| -> Option<&NamedPolicy> {
         let own = requester.and_then(identity::principal_of)?;

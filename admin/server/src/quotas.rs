@@ -1,8 +1,8 @@
 //! The usage and quotas of buckets and accounts.
 
-use super::Context;
-use super::origin::AdminPeer;
-use super::problem::{Body, ProblemAnswer};
+use crate::AdminState;
+use crate::caller::Caller;
+use crate::error::{ApiError, JsonBody};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -17,44 +17,53 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// How long to wait for nodes that are still counting. Ends well before the client times out.
-const PATIENCE: Duration = Duration::from_secs(5);
-const AGAIN_AFTER: Duration = Duration::from_millis(100);
+const USAGE_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-pub(super) async fn set_of_bucket(
-    State(context): State<Context>,
-    peer: AdminPeer,
+/// Sets a bucket's quota.
+#[utoipa::path(put, path = "/admin/v1/buckets/{name}/quota", request_body = QuotaInfo,
+    responses((status = 200, body = QuotaInfo)))]
+pub(crate) async fn set_of_bucket(
+    State(state): State<AdminState>,
+    caller: Caller,
     Path(name): Path<String>,
-    Body(wanted): Body<QuotaInfo>,
-) -> Result<Json<QuotaInfo>, ProblemAnswer> {
-    check_level(&context.catalog)?;
+    JsonBody(request): JsonBody<QuotaInfo>,
+) -> Result<Json<QuotaInfo>, ApiError> {
+    check_level(&state.catalog)?;
     let name = BucketName::parse(&name).map_err(|_| CatalogError::NoSuchBucket)?;
-    let bucket = context.catalog.bucket_fresh(&name).await?;
+    let bucket = state.catalog.bucket_fresh(&name).await?;
     let bucket = bucket.ok_or(CatalogError::NoSuchBucket)?;
-    let quota = of_info(wanted);
-    context.catalog.set_bucket_quota(&bucket, quota).await?;
+    let quota = of_info(request);
+    state.catalog.set_bucket_quota(&bucket, quota).await?;
     let value = in_words(quota.objects, "objects", quota.bytes);
-    peer.changed(&bucket.owner, "SetBucketQuota", name.as_str(), &value);
-    Ok(Json(wanted))
+    caller.changed(&bucket.owner, "SetBucketQuota", name.as_str(), &value);
+    Ok(Json(request))
 }
 
-pub(super) async fn set_of_account(
-    State(context): State<Context>,
-    peer: AdminPeer,
+/// Sets an account's quota.
+#[utoipa::path(put, path = "/admin/v1/accounts/{name}/quota", request_body = QuotaInfo,
+    responses((status = 200, body = QuotaInfo)))]
+pub(crate) async fn set_of_account(
+    State(state): State<AdminState>,
+    caller: Caller,
     Path(account): Path<String>,
-    Body(wanted): Body<QuotaInfo>,
-) -> Result<Json<QuotaInfo>, ProblemAnswer> {
-    check_level(&context.catalog)?;
-    let quota = of_info(wanted);
-    context.catalog.set_account_quota(&account, quota).await?;
+    JsonBody(request): JsonBody<QuotaInfo>,
+) -> Result<Json<QuotaInfo>, ApiError> {
+    check_level(&state.catalog)?;
+    let quota = of_info(request);
+    state.catalog.set_account_quota(&account, quota).await?;
     let value = in_words(quota.objects, "objects", quota.bytes);
-    peer.changed(&account, "SetAccountQuota", &account, &value);
-    Ok(Json(wanted))
+    caller.changed(&account, "SetAccountQuota", &account, &value);
+    Ok(Json(request))
 }
 
-pub(super) async fn accounts(
-    State(context): State<Context>,
-) -> Result<Json<AccountList>, ProblemAnswer> {
-    let catalog = &context.catalog;
+/// Lists accounts with their usage and quotas.
+#[utoipa::path(get, path = "/admin/v1/accounts", responses((status = 200, body = AccountList)))]
+pub(crate) async fn accounts(
+    State(state): State<AdminState>,
+    caller: Caller,
+) -> Result<Json<AccountList>, ApiError> {
+    let catalog = &state.catalog;
     let mut accounts: BTreeMap<String, AccountInfo> = BTreeMap::new();
     let of = |accounts: &mut BTreeMap<String, AccountInfo>, name: &str| {
         let begin = || AccountInfo {
@@ -76,7 +85,12 @@ pub(super) async fn accounts(
         let quota = to_info(quota);
         accounts.insert(name, AccountInfo { quota, ..account });
     }
-    let buckets = catalog.list_buckets().await?;
+    for name in catalog.accounts_with_identities().await? {
+        of(&mut accounts, &name);
+    }
+    accounts.retain(|name, _| caller.may_read(name));
+    let mut buckets = catalog.list_buckets().await?;
+    buckets.retain(|bucket| caller.may_read(&bucket.owner));
     let references: Vec<BucketRef> = buckets.iter().map(|bucket| bucket.reference).collect();
     let usage = usage_of(catalog.coordinator(), &references).await;
     for (bucket, usage) in buckets.iter().zip(usage) {
@@ -94,34 +108,34 @@ pub(super) async fn accounts(
 }
 
 /// How much each bucket holds; `None`: the nodes are still counting.
-pub(super) async fn usage_of(
+pub(crate) async fn usage_of(
     coordinator: &Coordinator,
     buckets: &[BucketRef],
 ) -> Vec<Option<UsageInfo>> {
     let began = Instant::now();
     loop {
         let usage = coordinator.usage(buckets).await;
-        if usage.iter().all(Option::is_some) || began.elapsed() >= PATIENCE {
+        if usage.iter().all(Option::is_some) || began.elapsed() >= USAGE_TIMEOUT {
             let to_info = |Usage { objects, bytes }| UsageInfo { objects, bytes };
             return usage.into_iter().map(|usage| usage.map(to_info)).collect();
         }
-        sleep(AGAIN_AFTER).await;
+        sleep(RETRY_INTERVAL).await;
     }
 }
 
 /// Why quotas are not available yet, if they are not.
-pub(super) fn why_none(catalog: &Catalog) -> Option<&'static str> {
+pub(crate) fn why_none(catalog: &Catalog) -> Option<&'static str> {
     let may_be = catalog.supports(ExtensionTag::QUOTA);
     (!may_be).then_some("quotas need feature level 1: ringfort layout apply --level 1")
 }
 
-fn check_level(catalog: &Catalog) -> Result<(), ProblemAnswer> {
-    let refuse = |why| ProblemAnswer::new(StatusCode::CONFLICT, "FeatureLevel", why);
+fn check_level(catalog: &Catalog) -> Result<(), ApiError> {
+    let refuse = |why| ApiError::new(StatusCode::CONFLICT, "FeatureLevel", why);
     why_none(catalog).map_or(Ok(()), |why| Err(refuse(why)))
 }
 
 /// A quota or a rate limit, formatted for the audit log.
-pub(super) fn in_words(count: Option<u64>, of: &str, bytes: Option<u64>) -> String {
+pub(crate) fn in_words(count: Option<u64>, of: &str, bytes: Option<u64>) -> String {
     let count = count.map(|count| format!("{count} {of}"));
     let bytes = bytes.map(|bytes| format!("{bytes} bytes"));
     let limits: Vec<String> = count.into_iter().chain(bytes).collect();
@@ -131,7 +145,7 @@ pub(super) fn in_words(count: Option<u64>, of: &str, bytes: Option<u64>) -> Stri
     }
 }
 
-pub(super) fn to_info(quota: Quota) -> QuotaInfo {
+pub(crate) fn to_info(quota: Quota) -> QuotaInfo {
     QuotaInfo {
         objects: quota.objects,
         bytes: quota.bytes,

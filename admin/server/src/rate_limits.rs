@@ -1,9 +1,9 @@
 //! The rate limits of access keys and buckets.
 
-use super::Context;
-use super::origin::AdminPeer;
-use super::problem::{Body, ProblemAnswer};
-use super::quotas::in_words;
+use crate::AdminState;
+use crate::caller::Caller;
+use crate::error::{ApiError, JsonBody};
+use crate::quotas::in_words;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -12,50 +12,56 @@ use ringfort_catalog::{Catalog, CatalogError, RateLimit};
 use ringfort_s3::names::BucketName;
 use ringfort_types::form::ExtensionTag;
 
-pub(super) async fn set_of_bucket(
-    State(context): State<Context>,
-    peer: AdminPeer,
+/// Sets a bucket's rate limit.
+#[utoipa::path(put, path = "/admin/v1/buckets/{name}/limit", request_body = RateLimitInfo,
+    responses((status = 200, body = RateLimitInfo)))]
+pub(crate) async fn set_of_bucket(
+    State(state): State<AdminState>,
+    caller: Caller,
     Path(name): Path<String>,
-    Body(wanted): Body<RateLimitInfo>,
-) -> Result<Json<RateLimitInfo>, ProblemAnswer> {
-    let catalog = &context.catalog;
+    JsonBody(request): JsonBody<RateLimitInfo>,
+) -> Result<Json<RateLimitInfo>, ApiError> {
+    let catalog = &state.catalog;
     check_level(catalog)?;
     let name = BucketName::parse(&name).map_err(|_| CatalogError::NoSuchBucket)?;
     let bucket = catalog.bucket_fresh(&name).await?;
     let bucket = bucket.ok_or(CatalogError::NoSuchBucket)?;
-    let limit = of_info(wanted);
+    let limit = of_info(request);
     catalog.set_bucket_rate_limit(&bucket, limit).await?;
     let value = in_words(limit.requests, "requests", limit.bytes);
-    peer.changed(&bucket.owner, "SetBucketLimit", name.as_str(), &value);
-    Ok(Json(wanted))
+    caller.changed(&bucket.owner, "SetBucketLimit", name.as_str(), &value);
+    Ok(Json(request))
 }
 
-pub(super) async fn set_of_key(
-    State(context): State<Context>,
-    peer: AdminPeer,
+/// Sets an access key's rate limit.
+#[utoipa::path(put, path = "/admin/v1/keys/{id}/limit", request_body = RateLimitInfo,
+    responses((status = 200, body = RateLimitInfo)))]
+pub(crate) async fn set_of_key(
+    State(state): State<AdminState>,
+    caller: Caller,
     Path(id): Path<String>,
-    Body(wanted): Body<RateLimitInfo>,
-) -> Result<Json<RateLimitInfo>, ProblemAnswer> {
-    check_level(&context.catalog)?;
-    let limit = of_info(wanted);
-    let account = context.catalog.set_key_rate_limit(&id, limit).await?;
+    JsonBody(request): JsonBody<RateLimitInfo>,
+) -> Result<Json<RateLimitInfo>, ApiError> {
+    check_level(&state.catalog)?;
+    let limit = of_info(request);
+    let account = state.catalog.set_key_rate_limit(&id, limit).await?;
     let value = in_words(limit.requests, "requests", limit.bytes);
-    peer.changed(&account, "SetAccessKeyLimit", &id, &value);
-    Ok(Json(wanted))
+    caller.changed(&account, "SetAccessKeyLimit", &id, &value);
+    Ok(Json(request))
 }
 
 /// Why rate limits are not available yet, if they are not.
-pub(super) fn why_none(catalog: &Catalog) -> Option<&'static str> {
+pub(crate) fn why_none(catalog: &Catalog) -> Option<&'static str> {
     let may_be = catalog.supports(ExtensionTag::RATE_LIMIT);
     (!may_be).then_some("rate limits need feature level 1: ringfort layout apply --level 1")
 }
 
-fn check_level(catalog: &Catalog) -> Result<(), ProblemAnswer> {
-    let refuse = |why| ProblemAnswer::new(StatusCode::CONFLICT, "FeatureLevel", why);
+fn check_level(catalog: &Catalog) -> Result<(), ApiError> {
+    let refuse = |why| ApiError::new(StatusCode::CONFLICT, "FeatureLevel", why);
     why_none(catalog).map_or(Ok(()), |why| Err(refuse(why)))
 }
 
-pub(super) fn to_info(limit: RateLimit) -> RateLimitInfo {
+pub(crate) fn to_info(limit: RateLimit) -> RateLimitInfo {
     RateLimitInfo {
         requests: limit.requests,
         bytes: limit.bytes,

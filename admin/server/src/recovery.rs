@@ -1,67 +1,78 @@
 //! Gives up lost data for good. The implementation is passed in: only a storage node can do it.
 
-use super::access::{self, AdminAccess};
-use super::problem::{Body, ProblemAnswer};
-use axum::extract::State;
+use crate::AdminState;
+use crate::error::{ApiError, JsonBody};
+use axum::Json;
+use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
-use axum::routing::{get, post};
-use axum::{Json, Router, middleware};
-use ringfort_admin::recovery::{
-    RECOVERY_PATH, RECOVERY_PLAN_PATH, RecoveryDone, RecoveryHistory, RecoveryPlan, RecoveryRequest,
-};
+use axum::http::request::Parts;
+use ringfort_admin::recovery::{RecoveryDone, RecoveryHistory, RecoveryPlan, RecoveryRequest};
 use ringfort_wire::transport::BoxFuture;
 use std::sync::Arc;
 
 /// Gives up lost data, on a surviving node.
 pub trait Recover: Send + Sync {
     /// What the recovery would do, or why that cannot be determined.
-    fn plan(&self, wanted: RecoveryRequest) -> BoxFuture<Result<RecoveryPlan, String>>;
+    fn plan(&self, request: RecoveryRequest) -> BoxFuture<Result<RecoveryPlan, String>>;
     /// Performs a recovery that has been confirmed, or returns why it cannot.
-    fn carry_out(&self, wanted: RecoveryRequest) -> BoxFuture<Result<RecoveryDone, String>>;
+    fn carry_out(&self, request: RecoveryRequest) -> BoxFuture<Result<RecoveryDone, String>>;
     /// What was given up before.
     fn history(&self) -> RecoveryHistory;
     /// The cluster's id, which an operator must give to confirm a recovery.
     fn cluster_id(&self) -> String;
 }
 
-/// The recovery routes, to be mounted alongside those of [`super::router`], behind the same token.
-pub fn recovery_router(access: AdminAccess, recover: Arc<dyn Recover>) -> Router {
-    Router::new()
-        .route(RECOVERY_PATH, get(history).post(carry_out))
-        .route(RECOVERY_PLAN_PATH, post(plan))
-        .layer(middleware::from_fn_with_state(access, access::check_token))
-        .layer(middleware::from_fn(super::origin::audit_request))
-        .with_state(recover)
+/// The process's [`Recover`].
+pub(crate) struct Recoverer(Arc<dyn Recover>);
+
+impl FromRequestParts<AdminState> for Recoverer {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(_: &mut Parts, state: &AdminState) -> Result<Self, ApiError> {
+        state
+            .recover
+            .clone()
+            .map(Self)
+            .ok_or_else(ApiError::no_part_in_recovery)
+    }
 }
 
-async fn history(State(recover): State<Arc<dyn Recover>>) -> Json<RecoveryHistory> {
+/// Lists earlier recoveries.
+#[utoipa::path(get, path = "/admin/v1/recovery", responses((status = 200, body = RecoveryHistory)))]
+pub(crate) async fn history(Recoverer(recover): Recoverer) -> Json<RecoveryHistory> {
     Json(recover.history())
 }
 
-async fn plan(
-    State(recover): State<Arc<dyn Recover>>,
-    Body(wanted): Body<RecoveryRequest>,
-) -> Result<Json<RecoveryPlan>, ProblemAnswer> {
-    recover.plan(wanted).await.map(Json).map_err(refused)
+/// Shows what a recovery would give up.
+#[utoipa::path(post, path = "/admin/v1/recovery/plan", request_body = RecoveryRequest,
+    responses((status = 200, body = RecoveryPlan)))]
+pub(crate) async fn plan(
+    Recoverer(recover): Recoverer,
+    JsonBody(request): JsonBody<RecoveryRequest>,
+) -> Result<Json<RecoveryPlan>, ApiError> {
+    recover.plan(request).await.map(Json).map_err(refused)
 }
 
-async fn carry_out(
-    State(recover): State<Arc<dyn Recover>>,
-    Body(wanted): Body<RecoveryRequest>,
-) -> Result<Json<RecoveryDone>, ProblemAnswer> {
-    if wanted.confirm.as_deref() != Some(recover.cluster_id().as_str()) {
+/// Gives up lost data for good.
+#[utoipa::path(post, path = "/admin/v1/recovery", request_body = RecoveryRequest,
+    responses((status = 200, body = RecoveryDone)))]
+pub(crate) async fn carry_out(
+    Recoverer(recover): Recoverer,
+    JsonBody(request): JsonBody<RecoveryRequest>,
+) -> Result<Json<RecoveryDone>, ApiError> {
+    if request.confirm.as_deref() != Some(recover.cluster_id().as_str()) {
         return Err(refused(
             "giving up is final: confirm it with the cluster's id (--confirm)".to_owned(),
         ));
     }
     // Runs to completion even if the caller disconnects. If it is interrupted, repeating the request finishes it.
-    let doing = tokio::spawn(async move { recover.carry_out(wanted).await });
+    let doing = tokio::spawn(async move { recover.carry_out(request).await });
     let done = doing.await.unwrap_or_else(|_| {
         Err("the recovery was interrupted: run the same command again to finish it".to_owned())
     });
     done.map(Json).map_err(refused)
 }
 
-fn refused(why: String) -> ProblemAnswer {
-    ProblemAnswer::new(StatusCode::CONFLICT, "Refused", why)
+fn refused(why: String) -> ApiError {
+    ApiError::new(StatusCode::CONFLICT, "Refused", why)
 }

@@ -1,19 +1,21 @@
 //! Starts a repair on all nodes, and shows its progress.
 
-use super::Context;
-use super::health::name_of;
-use super::problem::ProblemAnswer;
+use crate::AdminState;
+use crate::error::ApiError;
+use crate::health::name_of;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use ringfort_admin::health::{NodeRepairState, RepairStarted, RepairState};
 use ringfort_wire::message::{RepairStatusRequest, StartRepairRequest};
 
-pub(super) async fn start_repair(
-    State(context): State<Context>,
-) -> Result<(StatusCode, Json<RepairStarted>), ProblemAnswer> {
-    let coordinator = &context.coordinator;
-    let layout = coordinator.layout().ok_or_else(ProblemAnswer::not_formed)?;
+/// Starts comparing all replicas.
+#[utoipa::path(post, path = "/admin/v1/repair", responses((status = 202, body = RepairStarted)))]
+pub(crate) async fn start_repair(
+    State(state): State<AdminState>,
+) -> Result<(StatusCode, Json<RepairStarted>), ApiError> {
+    let coordinator = &state.coordinator;
+    let layout = coordinator.layout().ok_or_else(ApiError::not_formed)?;
     let replies = coordinator.ask_all_nodes(&StartRepairRequest {}).await;
     let mut nodes = Vec::new();
     for (id, reply) in replies {
@@ -23,7 +25,7 @@ pub(super) async fn start_repair(
         }
     }
     if nodes.is_empty() {
-        return Err(ProblemAnswer::new(
+        return Err(ApiError::new(
             StatusCode::SERVICE_UNAVAILABLE,
             "Unavailable",
             "no node answers",
@@ -32,11 +34,13 @@ pub(super) async fn start_repair(
     Ok((StatusCode::ACCEPTED, Json(RepairStarted { nodes })))
 }
 
-pub(super) async fn show_repair(
-    State(context): State<Context>,
-) -> Result<Json<RepairState>, ProblemAnswer> {
-    let coordinator = &context.coordinator;
-    let layout = coordinator.layout().ok_or_else(ProblemAnswer::not_formed)?;
+/// Shows the progress and findings of a repair.
+#[utoipa::path(get, path = "/admin/v1/repair", responses((status = 200, body = RepairState)))]
+pub(crate) async fn show_repair(
+    State(state): State<AdminState>,
+) -> Result<Json<RepairState>, ApiError> {
+    let coordinator = &state.coordinator;
+    let layout = coordinator.layout().ok_or_else(ApiError::not_formed)?;
     let replies = coordinator.ask_all_nodes(&RepairStatusRequest {}).await;
     let nodes = replies.into_iter().map(|(id, reply)| {
         let name = name_of(&layout, id);

@@ -1,8 +1,8 @@
 //! Roles that can be assumed: create, list, show, delete.
 
-use super::Context;
-use super::origin::AdminPeer;
-use super::problem::{Body, ProblemAnswer};
+use crate::AdminState;
+use crate::caller::Caller;
+use crate::error::{ApiError, JsonBody};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -12,63 +12,72 @@ use ringfort_catalog::{Identity, IdentityKind, IdentityRef, NewIdentity, RoleTer
 
 const KIND: IdentityKind = IdentityKind::Role;
 
-pub(super) async fn create(
-    State(context): State<Context>,
-    peer: AdminPeer,
+/// Creates a role.
+#[utoipa::path(post, path = "/admin/v1/roles/{account}", request_body = RoleInfo,
+    responses((status = 201, body = RoleInfo)))]
+pub(crate) async fn create(
+    State(state): State<AdminState>,
+    caller: Caller,
     Path(account): Path<String>,
-    Body(wanted): Body<RoleInfo>,
-) -> Result<(StatusCode, Json<RoleInfo>), ProblemAnswer> {
-    let catalog = &context.catalog;
+    JsonBody(request): JsonBody<RoleInfo>,
+) -> Result<(StatusCode, Json<RoleInfo>), ApiError> {
+    let catalog = &state.catalog;
     let new = NewIdentity {
-        name: wanted.name,
+        name: request.name,
         ..NewIdentity::default()
     };
-    let trust = wanted.trust.clone();
+    let trust = request.trust.clone();
     let terms = RoleTerms {
-        trust: wanted.trust,
-        session_max_s: wanted.session_max_s,
-        description: wanted.description,
+        trust: request.trust,
+        session_max_s: request.session_max_s,
+        description: request.description,
     };
-    let policies = wanted.policies.into_iter();
+    let policies = request.policies.into_iter();
     let policies = policies.map(|policy| (policy.name, policy.document));
     let created = catalog.create_role(&account, new, terms, policies.collect());
     let role = created.await?;
     let what = format!("role/{}", role.name);
-    peer.changed(&account, "CreateRole", &what, &trust);
+    caller.changed(&account, "CreateRole", &what, &trust);
     Ok((StatusCode::CREATED, Json(to_info(role)?)))
 }
 
-pub(super) async fn list(
-    State(context): State<Context>,
+/// Lists an account's roles.
+#[utoipa::path(get, path = "/admin/v1/roles/{account}", responses((status = 200, body = RoleList)))]
+pub(crate) async fn list(
+    State(state): State<AdminState>,
     Path(account): Path<String>,
-) -> Result<Json<RoleList>, ProblemAnswer> {
-    let roles = context.catalog.identities(&account, KIND).await?;
+) -> Result<Json<RoleList>, ApiError> {
+    let roles = state.catalog.identities(&account, KIND).await?;
     let roles = roles.into_iter().map(to_info);
     Ok(Json(RoleList {
         roles: roles.collect::<Result<_, _>>()?,
     }))
 }
 
-pub(super) async fn show(
-    State(context): State<Context>,
+/// Shows a role.
+#[utoipa::path(get, path = "/admin/v1/roles/{account}/{name}", responses((status = 200, body = RoleInfo)))]
+pub(crate) async fn show(
+    State(state): State<AdminState>,
     Path((account, name)): Path<(String, String)>,
-) -> Result<Json<RoleInfo>, ProblemAnswer> {
-    let role = context.catalog.identity(&account, KIND, &name).await?;
+) -> Result<Json<RoleInfo>, ApiError> {
+    let role = state.catalog.identity(&account, KIND, &name).await?;
     Ok(Json(to_info(role)?))
 }
 
-pub(super) async fn delete(
-    State(context): State<Context>,
-    peer: AdminPeer,
+/// Deletes a role and ends its sessions.
+#[utoipa::path(delete, path = "/admin/v1/roles/{account}/{name}", responses((status = 200, body = Deleted)))]
+pub(crate) async fn delete(
+    State(state): State<AdminState>,
+    caller: Caller,
     Path((account, name)): Path<(String, String)>,
-) -> Result<Json<Deleted>, ProblemAnswer> {
-    let catalog = &context.catalog;
+) -> Result<Json<Deleted>, ApiError> {
+    let catalog = &state.catalog;
     catalog.purge_identity(&account, KIND, &name).await?;
-    peer.changed(&account, "DeleteRole", &format!("role/{name}"), "");
+    caller.changed(&account, "DeleteRole", &format!("role/{name}"), "");
     Ok(Json(Deleted { deleted: name }))
 }
 
-fn to_info(role: Identity) -> Result<RoleInfo, ProblemAnswer> {
+fn to_info(role: Identity) -> Result<RoleInfo, ApiError> {
     let terms = role.role_terms()?;
     let arn = role.arn(KIND);
     let policies = role.inline.into_iter();

@@ -1,7 +1,7 @@
 //! Starts a scrub, in which every node reads its disks back, and shows its progress.
 
-use super::Context;
-use super::problem::{Body, ProblemAnswer};
+use crate::AdminState;
+use crate::error::{ApiError, JsonBody};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -13,11 +13,11 @@ use ringfort_coordinator::Coordinator;
 use ringfort_wire::message::{DiskScrub, ScrubPass, ScrubStatusRequest, StartScrubRequest};
 use std::collections::BTreeMap;
 
-pub(super) async fn show(
-    State(context): State<Context>,
-) -> Result<Json<ScrubState>, ProblemAnswer> {
-    let coordinator = &context.coordinator;
-    let layout = coordinator.layout().ok_or_else(ProblemAnswer::not_formed)?;
+/// Shows the progress and findings of scrubs.
+#[utoipa::path(get, path = "/admin/v1/scrub", responses((status = 200, body = ScrubState)))]
+pub(crate) async fn show(State(state): State<AdminState>) -> Result<Json<ScrubState>, ApiError> {
+    let coordinator = &state.coordinator;
+    let layout = coordinator.layout().ok_or_else(ApiError::not_formed)?;
     let replies = coordinator.ask_all_nodes(&ScrubStatusRequest {}).await;
     let nodes = replies.into_iter().map(|(id, reply)| {
         let node = layout.nodes.iter().find(|node| node.id == id);
@@ -40,14 +40,17 @@ pub(super) async fn show(
     }))
 }
 
-pub(super) async fn start(
-    State(context): State<Context>,
-    Body(wanted): Body<StartScrub>,
-) -> Result<(StatusCode, Json<ScrubStarted>), ProblemAnswer> {
-    let coordinator = &context.coordinator;
-    let layout = coordinator.layout().ok_or_else(ProblemAnswer::not_formed)?;
+/// Starts a scrub.
+#[utoipa::path(post, path = "/admin/v1/scrub", request_body = StartScrub,
+    responses((status = 202, body = ScrubStarted)))]
+pub(crate) async fn start(
+    State(state): State<AdminState>,
+    JsonBody(wanted): JsonBody<StartScrub>,
+) -> Result<(StatusCode, Json<ScrubStarted>), ApiError> {
+    let coordinator = &state.coordinator;
+    let layout = coordinator.layout().ok_or_else(ApiError::not_formed)?;
     if wanted.rate_mib == Some(0) {
-        return Err(ProblemAnswer::new(
+        return Err(ApiError::new(
             StatusCode::BAD_REQUEST,
             "Invalid",
             "the rate must be at least 1 MiB per second",
@@ -65,7 +68,7 @@ pub(super) async fn start(
         .collect();
     if nodes.is_empty() {
         let name = wanted.node.unwrap_or_default();
-        return Err(ProblemAnswer::new(
+        return Err(ApiError::new(
             StatusCode::NOT_FOUND,
             "NoSuchNode",
             format!("no node is called {name}: `ringfort status` lists them"),
@@ -90,7 +93,7 @@ pub(super) async fn start(
         }
     }
     if passes.is_empty() {
-        return Err(ProblemAnswer::new(
+        return Err(ApiError::new(
             StatusCode::SERVICE_UNAVAILABLE,
             "Unavailable",
             format!("not started on {}", silent.join(", ")),
@@ -104,7 +107,7 @@ pub(super) async fn start(
 }
 
 /// The scrubs of all disks whose nodes answer, by disk.
-pub(super) async fn of_disks(coordinator: &Coordinator) -> BTreeMap<String, DiskScrubState> {
+pub(crate) async fn of_disks(coordinator: &Coordinator) -> BTreeMap<String, DiskScrubState> {
     let replies = coordinator.ask_all_nodes(&ScrubStatusRequest {}).await;
     let disks = replies.into_iter().filter_map(|(_, reply)| reply.ok());
     disks

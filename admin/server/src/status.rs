@@ -1,6 +1,6 @@
 //! The cluster's state: the layout, what each node reports now, and what that means for the partitions.
 
-use super::{Context, health, scrub};
+use crate::{AdminState, health, scrub};
 use axum::Json;
 use axum::extract::State;
 use ringfort_admin::message::{
@@ -17,13 +17,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 type Replies = Vec<(NodeId, Result<NodeStatusReply, CallError>)>;
 
-pub(super) async fn status(State(context): State<Context>) -> Json<ClusterStatus> {
-    Json(gather(&context).await)
+/// Shows the state of nodes, disks and partitions.
+#[utoipa::path(get, path = "/admin/v1/status", responses((status = 200, body = ClusterStatus)))]
+pub(crate) async fn status(State(state): State<AdminState>) -> Json<ClusterStatus> {
+    Json(gather(&state).await)
 }
 
 /// Asks all nodes, and builds the status from those that answer.
-pub(super) async fn gather(context: &Context) -> ClusterStatus {
-    let coordinator = &context.coordinator;
+pub(crate) async fn gather(state: &AdminState) -> ClusterStatus {
+    let coordinator = &state.coordinator;
     let readiness = coordinator.readiness();
     let mut status = match coordinator.layout() {
         Some(layout) => {

@@ -1,7 +1,7 @@
 //! Join tokens. The control members, which hold the cluster's authority, create and revoke them.
 
-use super::Context;
-use super::problem::{Body, ProblemAnswer};
+use crate::AdminState;
+use crate::error::{ApiError, JsonBody};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -27,12 +27,12 @@ pub struct JoinTokens {
     pub revoke: RevokeJoinToken,
 }
 
-fn refusal(message: String) -> ProblemAnswer {
-    ProblemAnswer::new(StatusCode::CONFLICT, "NoToken", message)
+fn refusal(message: String) -> ApiError {
+    ApiError::new(StatusCode::CONFLICT, "NoToken", message)
 }
 
-impl Context {
-    fn join_tokens(self) -> Result<JoinTokens, ProblemAnswer> {
+impl AdminState {
+    fn join_tokens(self) -> Result<JoinTokens, ApiError> {
         self.join_tokens.ok_or_else(|| {
             refusal(
                 "this process does not manage join tokens: ask a storage node of the control set (--admin-endpoint is its \
@@ -43,12 +43,15 @@ impl Context {
     }
 }
 
-pub(super) async fn create(
-    State(context): State<Context>,
-    Body(wanted): Body<CreateToken>,
-) -> Result<(StatusCode, Json<CreatedToken>), ProblemAnswer> {
-    let issue = context.join_tokens()?.issue;
-    let (role, valid_for) = (wanted.role, wanted.valid_for_s.map(Duration::from_secs));
+/// Creates a join token.
+#[utoipa::path(post, path = "/admin/v1/tokens", request_body = CreateToken,
+    responses((status = 201, body = CreatedToken)))]
+pub(crate) async fn create(
+    State(state): State<AdminState>,
+    JsonBody(request): JsonBody<CreateToken>,
+) -> Result<(StatusCode, Json<CreatedToken>), ApiError> {
+    let issue = state.join_tokens()?.issue;
+    let (role, valid_for) = (request.role, request.valid_for_s.map(Duration::from_secs));
     let drawn = spawn_blocking(move || issue(role, valid_for)).await;
     let token = drawn
         .unwrap_or_else(|_| Err("the token could not be created".to_owned()))
@@ -56,12 +59,15 @@ pub(super) async fn create(
     Ok((StatusCode::CREATED, Json(CreatedToken { token, role })))
 }
 
-pub(super) async fn revoke(
-    State(context): State<Context>,
-    Body(wanted): Body<RevokeToken>,
-) -> Result<Json<Deleted>, ProblemAnswer> {
-    let revoke = context.join_tokens()?.revoke;
-    revoke(wanted.token).await.map_err(refusal)?;
+/// Revokes a join token.
+#[utoipa::path(post, path = "/admin/v1/tokens/revoked", request_body = RevokeToken,
+    responses((status = 200, body = Deleted)))]
+pub(crate) async fn revoke(
+    State(state): State<AdminState>,
+    JsonBody(request): JsonBody<RevokeToken>,
+) -> Result<Json<Deleted>, ApiError> {
+    let revoke = state.join_tokens()?.revoke;
+    revoke(request.token).await.map_err(refusal)?;
     // Do not echo the token: answers end up in logs.
     let deleted = "the join token".to_owned();
     Ok(Json(Deleted { deleted }))

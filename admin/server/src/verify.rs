@@ -1,7 +1,7 @@
 //! Checks that a page of versions can be read.
 
-use super::Context;
-use super::problem::{Body, ProblemAnswer};
+use crate::AdminState;
+use crate::error::{ApiError, JsonBody};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -12,14 +12,17 @@ use std::time::Duration;
 /// A page starts no more reads after this long.
 const PAGE_BUDGET: Duration = Duration::from_secs(2);
 
-pub(super) async fn page(
-    State(context): State<Context>,
-    Body(request): Body<VerifyRequest>,
-) -> Result<Json<VerifyPage>, ProblemAnswer> {
-    match verify_page(&context.catalog, &request, PAGE_BUDGET).await {
+/// Checks that a page of versions can be read.
+#[utoipa::path(post, path = "/admin/v1/verify", request_body = VerifyRequest,
+    responses((status = 200, body = VerifyPage)))]
+pub(crate) async fn page(
+    State(state): State<AdminState>,
+    JsonBody(request): JsonBody<VerifyRequest>,
+) -> Result<Json<VerifyPage>, ApiError> {
+    match verify_page(&state.catalog, &request, PAGE_BUDGET).await {
         Ok(page) => Ok(Json(page)),
         Err(VerifyError::Catalog(error)) => Err(error.into()),
-        Err(error @ VerifyError::Cursor) => Err(ProblemAnswer::new(
+        Err(error @ VerifyError::Cursor) => Err(ApiError::new(
             StatusCode::BAD_REQUEST,
             "Invalid",
             error.to_string(),

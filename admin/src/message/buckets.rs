@@ -3,12 +3,13 @@
 use crate::quota::{QuotaInfo, UsageInfo};
 use crate::rate_limit::RateLimitInfo;
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 /// The path of the buckets.
 pub const BUCKETS_PATH: &str = "/admin/v1/buckets";
 
 /// A bucket.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BucketInfo {
     /// Its name.
     pub name: String,
@@ -34,7 +35,7 @@ pub struct BucketInfo {
 }
 
 /// The buckets.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BucketList {
     /// By name.
     pub buckets: Vec<BucketInfo>,

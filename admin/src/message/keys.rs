@@ -2,12 +2,13 @@
 
 use crate::rate_limit::RateLimitInfo;
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 /// The path of the access keys.
 pub const KEYS_PATH: &str = "/admin/v1/keys";
 
 /// What a key may do.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum KeyRole {
     /// Everything, buckets included.
@@ -42,7 +43,7 @@ impl KeyRole {
 }
 
 /// Make an access key.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CreateKey {
     /// For people.
@@ -74,7 +75,7 @@ pub struct CreateKey {
 }
 
 /// A key just made: the only answer that ever shows a secret.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CreatedKey {
     /// Its public half.
     pub access_key: String,
@@ -99,7 +100,7 @@ impl std::fmt::Debug for CreatedKey {
 }
 
 /// A key, without its secret.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct KeyInfo {
     /// Its public half.
     pub access_key: String,
@@ -131,7 +132,7 @@ pub struct KeyInfo {
 }
 
 /// The access keys.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct KeyList {
     /// By access key.
     pub keys: Vec<KeyInfo>,

@@ -1,12 +1,13 @@
 //! The messages that start scrubs and show their progress.
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 /// The path of scrubs: GET shows them, POST begins them.
 pub const SCRUB_PATH: &str = "/admin/v1/scrub";
 
 /// The scrubs of a disk.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DiskScrubState {
     /// The disk.
     pub disk: String,
@@ -19,7 +20,7 @@ pub struct DiskScrubState {
 }
 
 /// One reading of everything on a disk.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ScrubPassState {
     /// Rises with each pass of the disk.
     pub number: u64,
@@ -54,7 +55,7 @@ pub struct ScrubPassState {
 }
 
 /// Begin to read everything back.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StartScrub {
     /// Only on the node of this name; `None`: on all.
@@ -68,7 +69,7 @@ pub struct StartScrub {
 }
 
 /// Scrubs that were begun.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ScrubStarted {
     /// A disk each.
     pub passes: Vec<StartedPass>,
@@ -78,7 +79,7 @@ pub struct ScrubStarted {
 }
 
 /// A pass that was begun.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StartedPass {
     /// The node's name.
     pub node: String,
@@ -89,14 +90,14 @@ pub struct StartedPass {
 }
 
 /// The scrubs of all nodes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ScrubState {
     /// The nodes.
     pub nodes: Vec<NodeScrubState>,
 }
 
 /// The scrubs of a node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeScrubState {
     /// Its name.
     pub name: String,

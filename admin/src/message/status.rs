@@ -5,12 +5,13 @@ use crate::health::{
     BadDisk, ControlState, DiskHealthState, FeatureState, NodeWatchState, ReplicationState,
 };
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 /// The path of the cluster's state.
 pub const STATUS_PATH: &str = "/admin/v1/status";
 
 /// The cluster, as one process sees it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ClusterStatus {
     /// The cluster's id; `None` until the first layout is there.
     pub cluster_id: Option<String>,
@@ -54,7 +55,7 @@ pub struct ClusterStatus {
 }
 
 /// A gateway that runs as a separate process.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GatewayState {
     /// Its id.
     pub id: String,
@@ -65,7 +66,7 @@ pub struct GatewayState {
 }
 
 /// How many partitions have how much of what they need.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PartitionsStatus {
     /// All.
     pub total: u64,
@@ -80,7 +81,7 @@ pub struct PartitionsStatus {
 }
 
 /// A storage node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeState {
     /// Its id.
     pub id: String,
@@ -111,7 +112,7 @@ pub struct NodeState {
 }
 
 /// What a node has collected since it started, but for what says otherwise.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GarbageState {
     /// Passes over all that it holds.
     pub passes: u64,
@@ -134,7 +135,7 @@ pub struct GarbageState {
 }
 
 /// A disk.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DiskState {
     /// Its id.
     pub id: String,

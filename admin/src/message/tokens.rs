@@ -1,6 +1,7 @@
 //! The messages that create and revoke join tokens.
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 /// The path of the join tokens.
 pub const TOKENS_PATH: &str = "/admin/v1/tokens";
@@ -8,7 +9,7 @@ pub const TOKENS_PATH: &str = "/admin/v1/tokens";
 pub const TOKEN_REVOKED_PATH: &str = "/admin/v1/tokens/revoked";
 
 /// The role that a token admits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum TokenRole {
     /// A storage node.
@@ -18,7 +19,7 @@ pub enum TokenRole {
 }
 
 /// Make a join token.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CreateToken {
     /// For what.
@@ -29,7 +30,7 @@ pub struct CreateToken {
 }
 
 /// Make a join token worth nothing.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RevokeToken {
     /// The token.
@@ -37,7 +38,7 @@ pub struct RevokeToken {
 }
 
 /// A join token, good once.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CreatedToken {
     /// The token.
     pub token: String,

@@ -25,7 +25,7 @@ pub(crate) struct AdminArgs {
     /// The admin API of any process of the cluster [default: that of the process in --data, or http://127.0.0.1:9001]
     #[arg(long, env = "RINGFORT_ADMIN_ENDPOINT")]
     admin_endpoint: Option<String>,
-    /// The admin token
+    /// The admin token, or an operator's ACCESS_KEY:SECRET_KEY
     #[arg(long, env = "RINGFORT_ADMIN_TOKEN", hide_env_values = true)]
     admin_token: Option<String>,
     /// A file that contains the admin token

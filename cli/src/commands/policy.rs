@@ -170,6 +170,7 @@ async fn explain(args: ExplainArgs) -> Result<ExitCode, Failure> {
         _ => (args.target.trim_end_matches('/'), None),
     };
     let request = ExplainRequest {
+        user: None,
         access_key: args.access_key,
         action: args.action,
         key,

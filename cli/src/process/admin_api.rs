@@ -1,21 +1,83 @@
-//! The admin API, as every kind of process serves it.
+//! The admin API and the console, as every kind of process serves them.
 
+use crate::failure::Failure;
+use crate::process::gateway_settings::GatewayFlags;
+use crate::process::s3::S3Listeners;
+use crate::secrets::read_secret;
 use axum::Router;
-use ringfort_admin_server::{AdminAccess, JoinTokens, by_the_control_set};
-use ringfort_gateway::Gateway;
+use ringfort_admin_server::{
+    AdminAccess, AdminState, JoinTokens, Recover, S3Backend, TrafficReporter, by_the_control_set,
+    parse_endpoint,
+};
+use ringfort_gateway::{Gateway, traffic};
 use std::sync::Arc;
 
-/// Its routes. Only a process that admits members has `join_tokens`.
-pub(super) fn router(
-    gateway: &Arc<Gateway>,
-    access: AdminAccess,
-    join_tokens: Option<JoinTokens>,
-) -> Router {
-    ringfort_admin_server::router(
-        gateway.catalog().clone(),
-        gateway.config().lifecycle_day,
-        access,
-        join_tokens,
-        Some(by_the_control_set(Arc::clone(gateway.coordinator()))),
-    )
+/// Their settings, validated.
+pub(super) struct AdminApi {
+    public_url: Option<Arc<str>>,
+    oidc_client_secret: Option<Arc<str>>,
+    s3_port: Option<u16>,
+}
+
+impl AdminApi {
+    pub(super) fn new(flags: &GatewayFlags) -> Result<Self, Failure> {
+        let public_url = flags.public_url.as_deref().map(|url| {
+            let (scheme, host) = parse_endpoint(url).ok_or_else(|| {
+                Failure::usage(
+                    "--public-url must be a URL without a path, such as https://s3.example.com",
+                )
+            })?;
+            Ok::<_, Failure>(format!("{scheme}://{host}").into())
+        });
+        let secret_file = flags.oidc_client_secret_file.as_deref();
+        if secret_file.is_some() && flags.oidc_issuer.is_empty() {
+            return Err(Failure::usage(
+                "--oidc-client-secret-file needs --oidc-issuer, the URL of the provider",
+            ));
+        }
+        Ok(Self {
+            public_url: public_url.transpose()?,
+            oidc_client_secret: secret_file.map(read_secret).transpose()?.map(Arc::from),
+            s3_port: None,
+        })
+    }
+
+    /// Tells the console where this process serves S3.
+    pub(super) fn advertise(&mut self, s3: &S3Listeners) {
+        self.s3_port = Some(s3.address().port());
+    }
+
+    /// Starts reporting traffic, and returns the routes. Only a storage node has `join_tokens` and `recover`.
+    pub(super) fn start(
+        self,
+        gateway: &Arc<Gateway>,
+        access: AdminAccess,
+        join_tokens: Option<JoinTokens>,
+        recover: Option<Arc<dyn Recover>>,
+    ) -> Router {
+        let (coordinator, backend) = (gateway.coordinator(), Arc::clone(gateway));
+        let reporter = TrafficReporter::default();
+        let job = (reporter.clone(), Arc::clone(coordinator));
+        tokio::spawn(coordinator.jobs().supervise("traffic-report", move || {
+            job.0.clone().run(Arc::clone(&job.1), traffic::take)
+        }));
+        ringfort_admin_server::router(AdminState {
+            catalog: gateway.catalog().clone(),
+            coordinator: Arc::clone(coordinator),
+            identities: Arc::clone(gateway.identities()),
+            access,
+            s3: S3Backend {
+                connect: Arc::new(move |peer, key| Arc::clone(&backend).connect_as(peer, key)),
+                port: self.s3_port,
+                public_url: self.public_url,
+            },
+            traffic: reporter,
+            trusted_proxies: gateway.config().trusted_proxies.clone().into(),
+            oidc_client_secret: self.oidc_client_secret,
+            lifecycle_day: gateway.config().lifecycle_day,
+            join_tokens,
+            change_layout: Some(by_the_control_set(Arc::clone(coordinator))),
+            recover,
+        })
+    }
 }

@@ -103,6 +103,7 @@ pub(crate) async fn run(flags: GatewayArgs) -> Result<ExitCode, Failure> {
     let drain_options = DrainOptions::new(args.drain_delay, args.drain_timeout);
     let gateway_flags = GatewayFlags::from(&args);
     let config = gateway_flags.config(drain_options)?;
+    let mut admin = admin_api::AdminApi::new(&gateway_flags)?;
     let tls = gateway_flags.tls()?;
     let membership = member::load(&data, Role::Gateway)?;
     let token = member::token(
@@ -143,6 +144,8 @@ pub(crate) async fn run(flags: GatewayArgs) -> Result<ExitCode, Failure> {
     let (stop_all, all_stops) = watch::channel(false);
     let admin_listener = listen::bind("--admin-listen", admin_at).await?;
     admin_endpoint::record(&data, &admin_listener, tls.as_ref());
+    let console = listen::console_url(&admin_listener, tls.as_ref())?;
+    admin.advertise(&s3);
     let admin_listener = AdminListener::open(
         admin_listener,
         acceptor.clone(),
@@ -229,9 +232,10 @@ pub(crate) async fn run(flags: GatewayArgs) -> Result<ExitCode, Failure> {
     let metrics = Metrics::new(recorder, Vec::new());
     tokio::spawn(metrics.clone().keep_up());
     let routes = listen::routes(
-        admin_api::router(
+        admin.start(
             &gateway,
             admin_token::access(membership.admin_token_hash()?, Some(&identity)),
+            None,
             None,
         ),
         metrics,
@@ -239,7 +243,7 @@ pub(crate) async fn run(flags: GatewayArgs) -> Result<ExitCode, Failure> {
     );
     let s3 = s3.serve(&gateway, acceptor).await?;
     admin_listener.show(routes);
-    tracing::info!(listen = %listen_at, admin = %admin_at, "the gateway is running");
+    tracing::info!(listen = %listen_at, admin = %admin_at, %console, "the gateway is running");
 
     let name = signals.next().await;
     tracing::info!(signal = name, "stopping");

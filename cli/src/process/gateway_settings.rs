@@ -13,7 +13,15 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 /// The beginnings of the settings that also have an effect on a node that serves no S3.
-const ADMIN_PORT_SETTINGS: &[&str] = &["tls-", "lifecycle-day"];
+const ADMIN_PORT_SETTINGS: &[&str] = &[
+    "tls-",
+    "lifecycle-day",
+    "oidc-",
+    "public-url",
+    "region",
+    "trusted-proxy",
+    "default-object-ownership",
+];
 
 /// Adds the shared settings to a subcommand's own, then passes the struct to the inner macro: `with_storage_settings!` or
 /// `with_nothing_else!`. serde's `flatten` cannot do this, because it does not reject unknown keys.
@@ -77,6 +85,14 @@ macro_rules! with_gateway_settings {
             #[arg(long, env = "RINGFORT_OIDC_AUDIENCE", value_delimiter = ',')]
             #[serde(skip_serializing_if = "Vec::is_empty")]
             oidc_audience: Vec<String>,
+            /// A file with the console's client secret at the first --oidc-issuer; a public client needs none
+            #[arg(long, env = "RINGFORT_OIDC_CLIENT_SECRET_FILE")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            oidc_client_secret_file: Option<std::path::PathBuf>,
+            /// The URL at which clients reach S3, for the console's share links [default: the console's host and the S3 port]
+            #[arg(long, env = "RINGFORT_PUBLIC_URL")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            public_url: Option<String>,
             /// How long a client may stop reading a response before it is disconnected [default: 5m]
             #[arg(long, env = "RINGFORT_DOWNLOAD_STALL_TIMEOUT")]
             #[serde(skip_serializing_if = "Option::is_none")]

@@ -1,10 +1,11 @@
-//! The admin listener: `/admin/v1/…` behind the admin token, `/metrics` and `/health/*` open. It answers from the start:
+//! The admin listener: `/admin/v1/…` with credentials; `/console/`, `/metrics` and `/health/*` open. It answers from the start:
 //! a process that reads its disks, or waits to be admitted, is alive, and says why it is not ready.
 //!
 //! hyper is set up by hand, because axum's own server never times out a client with slow headers.
 
 use crate::failure::Failure;
 use crate::process::metrics::Metrics;
+use crate::process::tls::Tls;
 use axum::http::{Request, StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::get;
@@ -14,7 +15,7 @@ use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use ringfort_admin::message::{Problem, STARTING};
-use ringfort_admin_server::AdminPeer;
+use ringfort_s3::origin::Peer;
 use ringfort_tls::slots::{Slot, Slots};
 use ringfort_tls::{Acceptor, Greeted, refuse_http};
 use std::io;
@@ -32,7 +33,7 @@ const CONNECTIONS_MAX: usize = 128;
 const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// hyper's least is 8 KiB.
 const HEAD_MAX_BYTES: usize = 32 << 10;
-/// No admin request takes longer, and an idle connection need not stay.
+/// An older connection closes after its current request, which may be a long transfer.
 const CONNECTION_MAX: Duration = Duration::from_secs(120);
 
 /// After an error of accept: out of descriptors, for one; without a pause this would burn a core.
@@ -51,6 +52,22 @@ pub(crate) async fn bind(flag: &str, address: SocketAddr) -> Result<TcpListener,
             "cannot listen on {address} ({error}): {cause} Choose another {flag}"
         ))
     })
+}
+
+/// Where a client on this machine reaches a bound address.
+pub(crate) fn local_url(mut address: SocketAddr, tls: Option<&Tls>) -> String {
+    if address.ip().is_unspecified() {
+        address.set_ip([127, 0, 0, 1].into());
+    }
+    match tls.map(|tls| tls.host(address.ip())) {
+        None => format!("http://{address}"),
+        Some(None) => format!("https://{address}"),
+        Some(Some(host)) => format!("https://{host}:{}", address.port()),
+    }
+}
+
+pub(crate) fn console_url(admin: &TcpListener, tls: Option<&Tls>) -> Result<String, Failure> {
+    Ok(local_url(admin.local_addr().map_err(Failure::failed)?, tls) + "/console/")
 }
 
 /// Rejects two flags that need the same port. Unlike a port that another process holds, no retry can fix that.
@@ -214,8 +231,8 @@ async fn serve(
         tokio::spawn(async move {
             let conversation = greet(stream, tls, routes, Arc::clone(&slot));
             tokio::select! {
-                served = tokio::time::timeout(CONNECTION_MAX, conversation) => {
-                    if let Ok(Err(error)) = served {
+                served = conversation => {
+                    if let Err(error) = served {
                         tracing::debug!(%error, "an admin connection broke");
                     }
                 }
@@ -232,12 +249,29 @@ async fn greet(
     routes: Router,
     slot: Arc<Slot>,
 ) -> io::Result<()> {
-    let peer = AdminPeer(stream.peer_addr().ok());
+    // Streamed responses must not wait for a delayed acknowledgement.
+    stream.set_nodelay(true)?;
+    let peer = Peer {
+        address: stream.peer_addr().ok(),
+        tls_version: None,
+    };
     let Some(tls) = tls else {
         return converse(stream, routes, slot, peer).await;
     };
     match tokio::time::timeout(HEAD_TIMEOUT, tls.greet(stream)).await?? {
-        Greeted::Tls(stream) => converse(*stream, routes, slot, peer).await,
+        Greeted::Tls(stream) => {
+            let tls_version = Some(ringfort_tls::version_name(stream.get_ref().1));
+            converse(
+                *stream,
+                routes,
+                slot,
+                Peer {
+                    tls_version,
+                    ..peer
+                },
+            )
+            .await
+        }
         Greeted::Http(stream) => {
             let problem = Problem {
                 code: "NeedsTls".to_owned(),
@@ -251,7 +285,7 @@ async fn greet(
     }
 }
 
-async fn converse<S>(stream: S, routes: Router, slot: Arc<Slot>, peer: AdminPeer) -> io::Result<()>
+async fn converse<S>(stream: S, routes: Router, slot: Arc<Slot>, peer: Peer) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
@@ -268,13 +302,16 @@ where
             answer
         }
     });
-    hyper::server::conn::http1::Builder::new()
+    let mut connection = hyper::server::conn::http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HEAD_TIMEOUT)
         .max_buf_size(HEAD_MAX_BYTES)
-        .serve_connection(TokioIo::new(stream), service)
-        .await
-        .map_err(io::Error::other)
+        .serve_connection(TokioIo::new(stream), service);
+    if let Ok(ended) = tokio::time::timeout(CONNECTION_MAX, &mut connection).await {
+        return ended.map_err(io::Error::other);
+    }
+    Pin::new(&mut connection).graceful_shutdown();
+    connection.await.map_err(io::Error::other)
 }
 
 #[cfg(test)]

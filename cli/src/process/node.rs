@@ -60,6 +60,7 @@ pub(crate) async fn run(flags: NodeArgs) -> Result<ExitCode, Failure> {
     let storage = StorageSettings::from(&args);
     let gateway_flags = gateway_flags(&args)?;
     let config = gateway_flags.config(storage.drain())?;
+    let admin = admin_api::AdminApi::new(&gateway_flags)?;
     let tls = gateway_flags.tls()?;
     if is_check {
         let membership = member::load(&data, Role::Node)?;
@@ -114,6 +115,7 @@ pub(crate) async fn run(flags: NodeArgs) -> Result<ExitCode, Failure> {
     let (stop_all, all_stops) = watch::channel(false);
     let admin_listener = listen::bind("--admin-listen", settings.admin_listen).await?;
     admin_endpoint::record(&data, &admin_listener, tls.as_ref());
+    let console = listen::console_url(&admin_listener, tls.as_ref())?;
     let admin_listener = AdminListener::open(
         admin_listener,
         acceptor.clone(),
@@ -162,6 +164,8 @@ pub(crate) async fn run(flags: NodeArgs) -> Result<ExitCode, Failure> {
         authority.hand_out_admin_token(membership.admin_token_hash()?);
     }
     let code = Box::pin(serve_until_signal(OpenedProcess {
+        admin,
+        console,
         storage,
         config,
         s3,
@@ -204,6 +208,9 @@ fn open_authority(
 }
 
 struct OpenedProcess {
+    admin: admin_api::AdminApi,
+    /// The console's URL.
+    console: String,
     storage: StorageSettings,
     config: GatewayConfig,
     s3: Option<S3Listeners>,
@@ -224,6 +231,8 @@ struct OpenedProcess {
 
 async fn serve_until_signal(running: OpenedProcess) -> Result<ExitCode, Failure> {
     let OpenedProcess {
+        mut admin,
+        console,
         storage,
         config,
         s3,
@@ -329,17 +338,15 @@ async fn serve_until_signal(running: OpenedProcess) -> Result<ExitCode, Failure>
     let mut ready = node_ready(&node, &coordinator, &is_draining, &owes_key);
     let mut s3_server = None;
     if let Some(listeners) = s3 {
+        admin.advertise(&listeners);
         gateway.start_background(&all_stops);
         tracing::info!(listen = %listeners.address(), "serving S3");
         s3_server = Some(listeners.serve(&gateway, acceptor).await?);
         ready = readiness::both(ready, gateway_ready(&gateway));
     }
     let routes = listen::routes(
-        admin_api::router(&gateway, access.clone(), join_tokens)
-            .merge(ringfort_admin_server::recovery_router(
-                access,
-                Arc::new(recoverer),
-            ))
+        admin
+            .start(&gateway, access, join_tokens, Some(Arc::new(recoverer)))
             .layer(for_doctor),
         metrics,
         ready,
@@ -355,8 +362,7 @@ async fn serve_until_signal(running: OpenedProcess) -> Result<ExitCode, Failure>
             }
         });
     }
-    tracing::info!(name = %settings.name, listen = %settings.listen, admin = %settings.admin_listen, "the storage node is \
-                                                                                                      running");
+    tracing::info!(name = %settings.name, listen = %settings.listen, admin = %settings.admin_listen, %console, "the storage node is running");
 
     let name = signals.next().await;
     tracing::info!(signal = name, "stopping");

@@ -32,12 +32,12 @@ use crate::process::s3::{S3Listeners, gateway_ready};
 use crate::process::storage::StorageSettings;
 use crate::process::tls::Tls;
 use crate::settings::{are_right, folder as settings_folder, layered, read_file, whole_folders};
-use axum::Router;
 use home::Home;
 pub(crate) use home::{all_homes, for_commands as folder_for_commands};
 use keys::first_access_key;
 pub(crate) use manifest::disks_of;
 use network::ClusterNetwork;
+use ringfort_admin_server::Recover;
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_coordinator::CoordinatorOptions;
 use ringfort_gateway::Gateway;
@@ -73,6 +73,7 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
     let drain_options = storage.drain();
     let gateway_flags = GatewayFlags::from(&args);
     let config = gateway_flags.config(drain_options)?;
+    let mut admin = admin_api::AdminApi::new(&gateway_flags)?;
     let tls = gateway_flags.tls()?;
     let mut folders = whole_folders(&args.data);
     if folders.is_empty() {
@@ -126,6 +127,7 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
     .await?;
     let admin_listener = listen::bind("--admin-listen", admin_listen).await?;
     admin_endpoint::record(&data, &admin_listener, tls.as_ref());
+    admin.advertise(&s3);
     let endpoint = Endpoint::new(
         s3.address(),
         admin_listener.local_addr().unwrap_or(admin_listen),
@@ -243,7 +245,7 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
     tokio::spawn(metrics.clone().keep_up());
     // Recoveries and join tokens are only for a store.
     let interface = interfaces.pop().filter(|_| made.is_store);
-    let (mut join_tokens, mut recovery) = (None, Router::new());
+    let (mut join_tokens, mut recovery) = (None, None);
     if let Some((service, admission, store)) = interface {
         join_tokens = Some(admission.map_or_else(network::no_tokens, |admission| {
             join_tokens::join_tokens(None, admission)
@@ -254,7 +256,7 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
             catalog,
             store,
         };
-        recovery = ringfort_admin_server::recovery_router(access.clone(), Arc::new(at_node));
+        recovery = Some(Arc::new(at_node) as Arc<dyn Recover>);
         if let Some(network) = network {
             let (drain_max, stops) = (drain_options.timeout, serving_stops.clone());
             let serving = network.serve(
@@ -269,8 +271,8 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
     }
     let is_serving = Arc::new(AtomicBool::new(false));
     let routes = listen::routes(
-        admin_api::router(&gateway, access, join_tokens)
-            .merge(recovery)
+        admin
+            .start(&gateway, access, join_tokens, recovery)
             .layer(axum::Extension(foreign)),
         metrics,
         removed::unless_revoked(&layouts, ids[0], server_ready(&gateway, &is_serving)),

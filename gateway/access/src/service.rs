@@ -38,6 +38,12 @@ impl IdentityService {
         &self.catalog
     }
 
+    /// The configured OpenID Connect providers.
+    #[must_use]
+    pub fn oidc_issuers(&self) -> &[Issuer] {
+        &self.oidc_issuers
+    }
+
     pub(crate) fn now_ms(&self) -> u64 {
         self.catalog.coordinator().environment().now_ms()
     }

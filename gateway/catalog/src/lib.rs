@@ -35,6 +35,7 @@ mod saved;
 mod session;
 mod settings;
 mod sharing;
+mod sign_outs;
 mod strangers;
 #[allow(clippy::unwrap_used, reason = "test code")]
 pub mod testing;

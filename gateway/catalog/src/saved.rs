@@ -128,8 +128,9 @@ impl Catalog {
         after: Option<&str>,
         limit: usize,
     ) -> Result<(Vec<RegisterBackup>, Option<String>), CatalogError> {
-        let (names, is_truncated) = self.registers.names("", after, limit).await?;
+        let (mut names, is_truncated) = self.registers.names("", after, limit).await?;
         let next = names.last().cloned().filter(|_| is_truncated);
+        names.retain(|name| !name.starts_with(crate::sign_outs::PREFIX));
         let read: Vec<Option<RegisterBackup>> = stream::iter(names)
             .map(|name| {
                 async move {

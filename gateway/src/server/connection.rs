@@ -10,11 +10,12 @@ use futures_util::FutureExt as _;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use ringfort_catalog::AccessKey;
 use ringfort_s3::origin::Peer;
 use ringfort_tls::slots::Slot;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, DuplexStream};
 use tokio::sync::watch;
 
 /// How much to read and discard from a client that is still sending after its answer is complete, so that a reset does not
@@ -40,12 +41,37 @@ pub(super) async fn serve<S>(
 {
     let _in_flight = InFlight::connection();
     let Some(Client { peer, slot }) = client else {
-        return serve_http(gateway, stream, Peer::default(), None, shutdown).await;
+        return serve_http(gateway, stream, Peer::default(), None, None, shutdown).await;
     };
-    let conversation = serve_http(gateway, stream, peer, Some(Arc::clone(&slot)), shutdown);
+    let conversation = serve_http(
+        gateway,
+        stream,
+        peer,
+        Some(Arc::clone(&slot)),
+        None,
+        shutdown,
+    );
     tokio::select! {
         () = conversation => {}
         () = slot.taken() => tracing::debug!(?peer, "closed a connection to make room for another"),
+    }
+}
+
+/// The key of a request from [`Gateway::connect_as`].
+#[derive(Clone)]
+pub(super) struct DelegatedKey(pub(super) Arc<AccessKey>);
+
+impl Gateway {
+    /// Opens an in-memory connection for a client that the caller has authenticated. Its requests must be signed with `key`,
+    /// which is not looked up again.
+    pub fn connect_as(self: Arc<Self>, peer: Peer, key: Arc<AccessKey>) -> DuplexStream {
+        let (client, server) = tokio::io::duplex(256 * 1024);
+        tokio::spawn(async move {
+            // The client ends the connection.
+            let (_open, shutdown) = watch::channel(false);
+            serve_http(self, server, peer, None, Some(key), shutdown).await;
+        });
+        client
     }
 }
 
@@ -54,6 +80,7 @@ async fn serve_http<S>(
     stream: S,
     peer: Peer,
     slot: Option<Arc<Slot>>,
+    key: Option<Arc<AccessKey>>,
     mut shutdown: watch::Receiver<bool>,
 ) where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -70,16 +97,23 @@ async fn serve_http<S>(
     let guard = GuardedStream::new(stream, Arc::clone(&state), timeouts, load);
     let service_gateway = Arc::clone(&gateway);
     let peer_text = Arc::new(PeerText::of(peer.address));
-    let service = service_fn(move |http_request| {
-        let (gateway, state) = (Arc::clone(&service_gateway), Arc::clone(&state));
-        let text = Arc::clone(&peer_text);
-        let interim = interim.of(&http_request);
-        let answer = request::answer(gateway, state, peer, text, http_request);
-        match interim {
-            Some(interim) => interim.until(answer).boxed(),
-            None => answer.boxed(),
-        }
-    });
+    let service = service_fn(
+        move |mut http_request: http::Request<hyper::body::Incoming>| {
+            if let Some(key) = &key {
+                http_request
+                    .extensions_mut()
+                    .insert(DelegatedKey(Arc::clone(key)));
+            }
+            let (gateway, state) = (Arc::clone(&service_gateway), Arc::clone(&state));
+            let text = Arc::clone(&peer_text);
+            let interim = interim.of(&http_request);
+            let answer = request::answer(gateway, state, peer, text, http_request);
+            match interim {
+                Some(interim) => interim.until(answer).boxed(),
+                None => answer.boxed(),
+            }
+        },
+    );
     let mut connection = http1::Builder::new()
         .timer(TokioTimer::new())
         // A client may close its side after its last request and still wait for the answers. If it is really gone, writes to it

@@ -4,6 +4,7 @@
 
 use super::audit::{PeerText, RequestLog};
 use super::browser::{self, CorsContext};
+use super::connection::DelegatedKey;
 use super::form::post_object;
 use super::guard::{ConnectionState, REFUSAL_HEADER};
 use super::health::health;
@@ -294,12 +295,17 @@ pub(super) async fn authenticate(
 ) -> Result<(VerifiedRequest, Arc<AccessKey>), S3Error> {
     gateway.verifier.check_allowed(auth)?;
     let (id, token) = (auth.access_key_id(), sigv4::session_token(parts)?);
-    let key = sts::signer(
-        gateway.identities(),
-        id.unwrap_or_default(),
-        token.as_deref(),
-    )
-    .await?;
+    let key = match parts.extensions.get() {
+        Some(DelegatedKey(key)) => Arc::clone(key),
+        None => {
+            sts::signer(
+                gateway.identities(),
+                id.unwrap_or_default(),
+                token.as_deref(),
+            )
+            .await?
+        }
+    };
     let now = UNIX_EPOCH + Duration::from_millis(gateway.coordinator().environment().now_ms());
     let verified = gateway.verifier.verify(auth, parts, &key.secret, now);
     audit.record_key(&key.id, verified.is_ok());

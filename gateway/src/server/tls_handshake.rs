@@ -15,9 +15,6 @@ use std::sync::Arc;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 
-/// The version's number in a handshake (RFC 8446, 4.2.1).
-const TLS_1_3: u16 = 0x0304;
-
 /// A connection that was just accepted.
 pub(super) struct AcceptedConnection {
     pub(super) stream: TcpStream,
@@ -52,11 +49,7 @@ impl AcceptedConnection {
         };
         match greeted {
             Ok(Ok(Greeted::Tls(stream))) => {
-                // The listener offers only these two.
-                let version = match stream.get_ref().1.protocol_version().map(u16::from) {
-                    Some(TLS_1_3) => "1.3",
-                    _ => "1.2",
-                };
+                let version = ringfort_tls::version_name(stream.get_ref().1);
                 connection::serve(gateway, *stream, client(slot, Some(version)), shutdown).await;
             }
             Ok(Ok(Greeted::Http(stream))) => {

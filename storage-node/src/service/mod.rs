@@ -17,9 +17,9 @@ use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{
     AcceptRequest, DeleteChunksReply, DeleteChunksRequest, DigestsReply, GarbageStatusReply,
     GetLayoutReply, LeafSet, NodeStatusReply, NoteChunksReply, PingReply, PrepareRequest,
-    RaiseReply, RaiseRequest, ReadRequest, Request, Response, ScrubStatusReply, Sealed,
-    StoreChunkReply, StoreChunkRequest, SurveyRecoveryReply, SyncStatusReply, VerifyChunkReply,
-    WithdrawReply, WithdrawRequest,
+    RaiseReply, RaiseRequest, ReadRequest, ReportTrafficReply, Request, Response, ScrubStatusReply,
+    Sealed, StoreChunkReply, StoreChunkRequest, SurveyRecoveryReply, SyncStatusReply,
+    VerifyChunkReply, WithdrawReply, WithdrawRequest,
 };
 use ringfort_wire::transport::{BoxFuture, Peer, Service};
 use std::sync::Arc;
@@ -186,6 +186,13 @@ async fn answer(node: &Node, peer: &Peer, request: Request, payload: Payload) ->
         }
         Request::NodeHealth(_) => plain(Response::NodeHealth(health::node_health(node))),
         Request::ClusterHealth(_) => plain(Response::ClusterHealth(health::cluster_health(node))),
+        Request::ReportTraffic(report) => {
+            node.traffic()
+                .lock()
+                .record(&report, node.environment().now_ms());
+            plain(Response::ReportTraffic(ReportTrafficReply {}))
+        }
+        Request::ReadTraffic(_) => plain(Response::ReadTraffic(node.traffic().lock().clone())),
         Request::StartRepair(_) => plain(Response::StartRepair(health::start_repair(node))),
         Request::RepairStatus(_) => plain(Response::RepairStatus(health::repair_status(node))),
         Request::Usage(request) => plain(Response::Usage(usage::usage(node, &request).await?)),

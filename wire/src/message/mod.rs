@@ -19,6 +19,7 @@ mod rights;
 mod scrub;
 mod summary;
 mod sync;
+mod traffic;
 mod usage;
 mod versions;
 
@@ -37,6 +38,7 @@ pub use repair::*;
 pub use scrub::*;
 pub use summary::{ObjectSummary, UploadSummary};
 pub use sync::*;
+pub use traffic::*;
 pub use usage::*;
 pub use versions::{AmendedSummary, VersionsSummary};
 
@@ -241,6 +243,10 @@ requests! {
     70 ListJobs(ListJobsRequest) -> ListJobsReply;
     /// Remember a gateway's background jobs.
     71 ReportJobs(ReportJobsRequest) -> ReportJobsReply;
+    /// Add a gateway's recent traffic to the node's history. Requires feature level 3.
+    120 ReportTraffic(ReportTrafficRequest) -> ReportTrafficReply;
+    /// That history. Requires feature level 3.
+    121 ReadTraffic(ReadTrafficRequest) -> TrafficHistory;
     /// Are you there, and what time is it?
     20 Ping(PingRequest) -> PingReply;
     /// The layout that a process knows.

@@ -41,6 +41,8 @@ impl Request {
             | Self::ReportJobs(_)
             | Self::StartScrub(_)
             | Self::ScrubStatus(_)
+            | Self::ReportTraffic(_)
+            | Self::ReadTraffic(_)
             | Self::StartRepair(_)
             | Self::RepairStatus(_)
             | Self::Usage(_) => true,

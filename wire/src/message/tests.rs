@@ -371,6 +371,8 @@ const KINDS: [(u16, &str); 54] = [
     (63, "Withdraw"),
     (70, "ListJobs"),
     (71, "ReportJobs"),
+    (120, "ReportTraffic"),
+    (121, "ReadTraffic"),
 ];
 
 #[test]

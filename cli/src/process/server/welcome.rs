@@ -5,6 +5,7 @@
 
 use super::store::Store;
 use crate::folder::{self, RootKey};
+use crate::process::listen::local_url;
 use crate::process::tls::Tls;
 use ringfort_admin::figures::bytes;
 use ringfort_gateway::config::GatewayConfig;
@@ -25,18 +26,7 @@ pub(super) struct Endpoint {
 impl Endpoint {
     /// From the addresses as bound (a port of 0 has become one).
     pub(super) fn new(s3: SocketAddr, admin: SocketAddr, tls: Option<&Tls>) -> Self {
-        let url = |address: SocketAddr| {
-            // An unspecified address is not one to connect to.
-            let local = match address.ip().is_unspecified() {
-                true => SocketAddr::from(([127, 0, 0, 1], address.port())),
-                false => address,
-            };
-            match tls.map(|tls| tls.host(local.ip())) {
-                None => format!("http://{local}"),
-                Some(None) => format!("https://{local}"),
-                Some(Some(host)) => format!("https://{host}:{}", local.port()),
-            }
-        };
+        let url = |address| local_url(address, tls);
         let authority = tls.and_then(Tls::authority);
         Self {
             s3: url(s3),
@@ -155,6 +145,7 @@ Ringfort {release} {state}.
   S3 endpoint   {s3}
 {keys}
   region        {region}
+  console       {admin}/console/
   admin API     {admin}   (token in {data}/admin-token)
   data          {data}{replicas}{authority}
 {lines}

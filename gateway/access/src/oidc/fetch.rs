@@ -10,7 +10,7 @@ use serde::Deserialize;
 use std::error::Error;
 use std::time::Duration;
 
-const LIMITS: Limits = Limits {
+pub(super) const LIMITS: Limits = Limits {
     timeout: Duration::from_secs(5),
     body_bytes_max: 256 * 1024,
 };
@@ -44,7 +44,11 @@ pub(super) async fn keys(
     Ok(keys)
 }
 
-async fn document(http: &dyn HttpClient, issuer: &Issuer, url: &str) -> Result<Bytes, Failed> {
+pub(super) async fn document(
+    http: &dyn HttpClient,
+    issuer: &Issuer,
+    url: &str,
+) -> Result<Bytes, Failed> {
     let read = get(http, issuer, url).await;
     read.map_err(|why| format!("{url}: {why}").into())
 }

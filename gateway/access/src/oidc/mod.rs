@@ -4,6 +4,7 @@
 //! Only providers that the operator has configured are ever asked, and a token says no more than which of them to take. Their keys
 //! are kept ([`keys`]) and fetched within bounds ([`fetch`]); what a token says is judged in [`jwt`].
 
+mod code_flow;
 mod fetch;
 mod issuer;
 mod jwt;
@@ -12,6 +13,8 @@ mod keys;
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod testing;
 
+pub(crate) use code_flow::encode_form;
+pub use code_flow::{CodeFlow, CodeFlowError};
 pub use issuer::Issuer;
 use jwt::{ProviderKey, UnverifiedClaims};
 use keys::{KeyLookup, KeySetCache};
@@ -33,6 +36,14 @@ pub struct WebIdentity {
     pub(crate) audiences: Vec<String>,
     /// The other claims by name; a list has an entry for each value.
     pub claims: Vec<(String, String)>,
+}
+
+impl WebIdentity {
+    /// The first value of a claim.
+    pub(crate) fn claim(&self, name: &str) -> Option<&str> {
+        let found = self.claims.iter().find(|(known, _)| known == name);
+        found.map(|(_, value)| value.as_str())
+    }
 }
 
 /// Why a token is rejected.
@@ -61,6 +72,7 @@ struct Provider {
     /// Held while the provider is queried: other callers wait for the result.
     asking: tokio::sync::Mutex<()>,
     waiting: Semaphore,
+    discovery: code_flow::DiscoveryCache,
 }
 
 impl Providers {
@@ -115,6 +127,7 @@ impl Provider {
             keys: Mutex::default(),
             asking: tokio::sync::Mutex::default(),
             waiting: Semaphore::new(WAITING_MAX),
+            discovery: code_flow::DiscoveryCache::default(),
         }
     }
 

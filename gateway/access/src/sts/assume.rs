@@ -39,6 +39,13 @@ pub(super) enum Requester<'a> {
     },
 }
 
+/// New temporary credentials, and the reply that carries them.
+pub(super) struct Issued {
+    pub(super) reply: Reply,
+    pub(super) access_key_id: String,
+    pub(super) token: String,
+}
+
 /// The parameters that all ways of assuming a role share.
 pub(super) struct AssumeRoleParameters<'a> {
     pub(super) arn: &'a str,
@@ -78,7 +85,7 @@ impl<'a> AssumeRoleParameters<'a> {
         role: &Identity,
         most_s: u64,
         requester: Requester<'_>,
-    ) -> Result<Reply, QueryError> {
+    ) -> Result<Issued, QueryError> {
         let lasts_s = duration(&call.form, DEFAULT_S, LEAST_S..=most_s)?;
         let (key, provider, is_limited) = match requester {
             Requester::Key(key) => {
@@ -104,7 +111,7 @@ impl<'a> AssumeRoleParameters<'a> {
                 .await?,
             ..Trailer::default()
         };
-        let mut reply = issue(
+        let mut issued = issue(
             call,
             requester,
             source,
@@ -113,6 +120,7 @@ impl<'a> AssumeRoleParameters<'a> {
             lasts_s,
         )
         .await?;
+        let reply = &mut issued.reply;
         reply.within("AssumedRoleUser", |user| {
             let arn = session_arn(&account_id(&role.account), &role.name, self.session);
             user.text("Arn", &arn);
@@ -122,7 +130,7 @@ impl<'a> AssumeRoleParameters<'a> {
             let percent = (limit.len() * 100).div_ceil(POLICY_CHARS_MAX).min(100);
             reply.text("PackedPolicySize", &percent.to_string());
         }
-        Ok(reply)
+        Ok(issued)
     }
 }
 
@@ -136,7 +144,7 @@ fn refuse_unsupported(form: &QueryParameters) -> Result<(), QueryError> {
     )))
 }
 
-fn is_session_name(name: &str) -> bool {
+pub(super) fn is_session_name(name: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_+=,.@-".contains(&byte);
     (2..=64).contains(&name.len()) && name.bytes().all(is_allowed)
 }
@@ -167,7 +175,7 @@ async fn issue(
     mut trailer: Trailer,
     secret: &[u8],
     lasts_s: u64,
-) -> Result<Reply, QueryError> {
+) -> Result<Issued, QueryError> {
     let key = call.service.catalog().session_key().await?;
     match requester {
         Requester::Key(starter) => {
@@ -208,7 +216,11 @@ async fn issue(
         credentials.text("SessionToken", &token);
         credentials.time("Expiration", claims.expires_ms);
     });
-    Ok(reply)
+    Ok(Issued {
+        reply,
+        access_key_id: claims.access_key_id,
+        token,
+    })
 }
 
 /// The latest expiry for credentials that this key obtains. Nothing outlasts an expiring access key, even through several roles.
@@ -295,7 +307,10 @@ pub(super) async fn assume_role(call: &QueryRequest, key: &AccessKey) -> Result<
         None => role_max_s,
     };
     let requester = Requester::Key(key);
-    wanted.issue(call, &role, most_s, requester).await
+    wanted
+        .issue(call, &role, most_s, requester)
+        .await
+        .map(|issued| issued.reply)
 }
 
 /// Within an account, a trust policy that covers the requester directly is enough. If it only trusts the account, or the role
@@ -341,7 +356,9 @@ async fn assume_no_role(call: &QueryRequest, key: &AccessKey) -> Result<Reply, Q
     };
     let lasts_s = duration(&call.form, DEFAULT_S, LEAST_S..=PLAIN_MAX_S)?;
     let (source, secret) = (SessionSource::Key(key.id.clone()), key.secret.as_bytes());
-    issue(call, Requester::Key(key), source, trailer, secret, lasts_s).await
+    issue(call, Requester::Key(key), source, trailer, secret, lasts_s)
+        .await
+        .map(|issued| issued.reply)
 }
 
 /// Gives an access key temporary credentials with its own rights.
@@ -371,6 +388,7 @@ pub(super) async fn get_session_token(
         lasts_s,
     )
     .await
+    .map(|issued| issued.reply)
 }
 
 #[cfg(test)]

@@ -8,10 +8,12 @@
 mod assume;
 mod requester;
 mod session_policies;
+mod sign_in;
 mod token;
 mod web_identity;
 
 pub use requester::signer;
+pub use sign_in::{WebSignIn, sign_in};
 
 use crate::query_api::{Action, QueryError, QueryRequest, Reply};
 use futures_util::FutureExt as _;

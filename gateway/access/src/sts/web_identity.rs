@@ -1,10 +1,10 @@
 //! AssumeRoleWithWebIdentity (<https://docs.aws.amazon.com/STS/latest/APIReference/API_AssumeRoleWithWebIdentity.html>): a caller
 //! with a token from an OpenID Connect provider needs no access key.
 
-use super::assume::{AssumeRoleParameters, Requester};
+use super::assume::{AssumeRoleParameters, Issued, Requester};
 use crate::oidc::{TokenError, WebIdentity};
 use crate::query_api::{QueryError, QueryRequest, Reply};
-use ringfort_catalog::IdentityKind;
+use ringfort_catalog::{Identity as Role, IdentityKind};
 use ringfort_policy::{Caller, Grant, Request, Verdict, Who};
 
 impl From<TokenError> for QueryError {
@@ -28,13 +28,30 @@ pub(super) async fn assume_role(call: &QueryRequest) -> Result<Reply, QueryError
     }
     let token = call.form.require("WebIdentityToken")?;
     let providers = &call.service.oidc_providers;
+    let person = providers.identify(token, call.now_ms()).await?;
+    let denied = || QueryError::denied("Not authorized to perform sts:AssumeRoleWithWebIdentity");
+    let role = wanted.role(call).await?.ok_or_else(denied)?;
+    let claims = admitted_claims(call, &role, &person, wanted.session)?.ok_or_else(denied)?;
+    let mut reply = issue(call, &wanted, &role, &person, &claims).await?.reply;
+    let audience = claims.iter().find(|(name, _)| name == "aud");
+    reply.optional("SubjectFromWebIdentityToken", person.claim("sub"));
+    reply.optional("Audience", audience.map(|(_, value)| value.as_str()));
+    reply.text("Provider", &person.provider);
+    Ok(reply)
+}
+
+/// The person's claims, with the audience for which the role trusts them; `None` if it does not.
+pub(super) fn admitted_claims(
+    call: &QueryRequest,
+    role: &Role,
+    person: &WebIdentity,
+    session: &str,
+) -> Result<Option<Vec<(String, String)>>, QueryError> {
     let WebIdentity {
         provider,
         audiences,
         claims,
-    } = &providers.identify(token, call.now_ms()).await?;
-    let denied = || QueryError::denied("Not authorized to perform sts:AssumeRoleWithWebIdentity");
-    let role = wanted.role(call).await?.ok_or_else(denied)?;
+    } = person;
     let (trust, mut admitted) = (role.trust()?, None);
     // Conditions see one audience at a time. One must be allowed, and none denied.
     for audience in audiences {
@@ -42,7 +59,7 @@ pub(super) async fn assume_role(call: &QueryRequest) -> Result<Reply, QueryError
         claims.push(("aud".to_owned(), audience.clone()));
         // Even if the request is signed, the signer is not the one asking for the role.
         let mut context = call.context(None, &role.account, &role.tags);
-        context.add("sts:RoleSessionName", wanted.session);
+        context.add("sts:RoleSessionName", session);
         context.add_claims(provider, &claims);
         let verdict = trust.judge(&Request {
             caller: Some(Caller {
@@ -55,26 +72,27 @@ pub(super) async fn assume_role(call: &QueryRequest) -> Result<Reply, QueryError
             context: &context,
         });
         match verdict {
-            Verdict::Denied(_) => return Err(denied()),
+            Verdict::Denied(_) => return Ok(None),
             Verdict::Allowed(_, Grant::User) => admitted = admitted.or(Some(claims)),
             // Trusting everyone does not include a provider's users: the policy must name the provider.
             Verdict::Allowed(..) | Verdict::Silent => {}
         }
     }
-    let claims = &admitted.ok_or_else(denied)?;
+    Ok(admitted)
+}
+
+pub(super) async fn issue(
+    call: &QueryRequest,
+    wanted: &AssumeRoleParameters<'_>,
+    role: &Role,
+    person: &WebIdentity,
+    claims: &[(String, String)],
+) -> Result<Issued, QueryError> {
     let most_s = u64::from(role.role_terms()?.session_max_s);
-    let claim = |name| {
-        let found = claims.iter().find(|(known, _)| known == name);
-        found.map(|(_, value)| value.as_str())
-    };
     let requester = Requester::Person {
-        provider,
+        provider: &person.provider,
         claims,
-        subject: claim("sub").unwrap_or_default(),
+        subject: person.claim("sub").unwrap_or_default(),
     };
-    let mut reply = wanted.issue(call, &role, most_s, requester).await?;
-    reply.optional("SubjectFromWebIdentityToken", claim("sub"));
-    reply.optional("Audience", claim("aud"));
-    reply.text("Provider", provider);
-    Ok(reply)
+    wanted.issue(call, role, most_s, requester).await
 }

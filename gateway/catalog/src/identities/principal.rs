@@ -39,7 +39,7 @@ pub struct Principal {
 
 impl Catalog {
     /// The key with its policies loaded. `None`: its user no longer exists.
-    pub(crate) async fn with_principal(
+    pub async fn with_principal(
         &self,
         mut key: AccessKey,
     ) -> Result<Option<AccessKey>, CatalogError> {

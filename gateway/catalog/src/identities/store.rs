@@ -114,7 +114,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If the registers could not be listed.
-    pub(crate) async fn accounts_with_identities(&self) -> Result<Vec<String>, CatalogError> {
+    pub async fn accounts_with_identities(&self) -> Result<Vec<String>, CatalogError> {
         let folders = self.registers.folders(PREFIX).await?;
         Ok(folders.iter().filter_map(|it| account_of(it)).collect())
     }

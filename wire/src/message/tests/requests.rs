@@ -243,6 +243,11 @@ impl Filling {
                 name: self.text.clone(),
                 jobs: self.jobs(),
             }),
+            Request::ReportTraffic(ReportTrafficRequest {
+                interval: self.number,
+                counts: Box::default(),
+            }),
+            Request::ReadTraffic(ReadTrafficRequest {}),
         ]
     }
 }

@@ -310,6 +310,10 @@ impl Filling {
                 gateways: Vec::new(),
             }),
             Response::ReportJobs(ReportJobsReply {}),
+            Response::ReportTraffic(ReportTrafficReply {}),
+            Response::ReadTraffic(TrafficHistory(
+                [(self.number, TrafficCounts::default())].into(),
+            )),
         ]
     }
 

@@ -1,4 +1,4 @@
-//! A refusal of the admin API: status, code, sentence.
+//! An error of the admin API: status, code, sentence.
 
 use axum::Json;
 use axum::extract::{FromRequest, Request};
@@ -10,14 +10,14 @@ use ringfort_coordinator::WriteError;
 use serde::de::DeserializeOwned;
 
 #[derive(Debug)]
-pub(super) struct ProblemAnswer {
-    status: StatusCode,
+pub(crate) struct ApiError {
+    pub(crate) status: StatusCode,
     code: &'static str,
     message: String,
 }
 
-impl ProblemAnswer {
-    pub(super) fn new(status: StatusCode, code: &'static str, message: impl Into<String>) -> Self {
+impl ApiError {
+    pub(crate) fn new(status: StatusCode, code: &'static str, message: impl Into<String>) -> Self {
         Self {
             status,
             code,
@@ -25,23 +25,41 @@ impl ProblemAnswer {
         }
     }
 
-    pub(super) fn unauthorised() -> Self {
-        Self::new(
-            StatusCode::UNAUTHORIZED,
-            "Unauthorised",
+    pub(crate) fn invalid(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, "Invalid", message)
+    }
+
+    pub(crate) fn unauthenticated(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::UNAUTHORIZED, "Unauthorised", message)
+    }
+
+    pub(crate) fn access_denied(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::FORBIDDEN, "AccessDenied", message)
+    }
+
+    pub(crate) fn unavailable(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, "Unavailable", message)
+    }
+
+    pub(crate) fn outcome_unknown(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, "OutcomeUnknown", message)
+    }
+
+    pub(crate) fn timed_out() -> Self {
+        Self::outcome_unknown("the request took too long: check its effect before you repeat it")
+    }
+
+    pub(crate) fn unauthorised() -> Self {
+        Self::unauthenticated(
             "the admin token is missing or wrong: give --admin-token, or RINGFORT_ADMIN_TOKEN",
         )
     }
 
-    pub(super) fn not_formed() -> Self {
-        Self::new(
-            StatusCode::SERVICE_UNAVAILABLE,
-            "Unavailable",
-            "the cluster has not formed yet",
-        )
+    pub(crate) fn not_formed() -> Self {
+        Self::unavailable("the cluster has not formed yet")
     }
 
-    pub(super) fn no_part_in_recovery() -> Self {
+    pub(crate) fn no_part_in_recovery() -> Self {
         Self::new(
             StatusCode::CONFLICT,
             "Refused",
@@ -49,7 +67,7 @@ impl ProblemAnswer {
         )
     }
 
-    pub(super) fn no_such_route() -> Self {
+    pub(crate) fn no_such_route() -> Self {
         Self::new(
             StatusCode::NOT_FOUND,
             "NoSuchRoute",
@@ -57,7 +75,7 @@ impl ProblemAnswer {
         )
     }
 
-    pub(super) fn method_not_allowed() -> Self {
+    pub(crate) fn method_not_allowed() -> Self {
         Self::new(
             StatusCode::METHOD_NOT_ALLOWED,
             "MethodNotAllowed",
@@ -66,7 +84,7 @@ impl ProblemAnswer {
     }
 }
 
-impl IntoResponse for ProblemAnswer {
+impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         let problem = Problem {
             code: self.code.to_owned(),
@@ -84,7 +102,7 @@ impl IntoResponse for ProblemAnswer {
     }
 }
 
-impl From<CatalogError> for ProblemAnswer {
+impl From<CatalogError> for ApiError {
     fn from(error: CatalogError) -> Self {
         let (status, code) = match &error {
             CatalogError::NoSuchBucket => (StatusCode::NOT_FOUND, "NoSuchBucket"),
@@ -112,15 +130,15 @@ impl From<CatalogError> for ProblemAnswer {
 }
 
 /// A JSON body; a bad one is refused as a [`Problem`].
-pub(super) struct Body<T>(pub(super) T);
+pub(crate) struct JsonBody<T>(pub(crate) T);
 
-impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for Body<T> {
-    type Rejection = ProblemAnswer;
+impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for JsonBody<T> {
+    type Rejection = ApiError;
 
-    async fn from_request(request: Request, state: &S) -> Result<Self, ProblemAnswer> {
+    async fn from_request(request: Request, state: &S) -> Result<Self, ApiError> {
         match Json::<T>::from_request(request, state).await {
             Ok(Json(body)) => Ok(Self(body)),
-            Err(rejection) => Err(ProblemAnswer::new(
+            Err(rejection) => Err(ApiError::new(
                 rejection.status(),
                 "Malformed",
                 rejection.body_text(),

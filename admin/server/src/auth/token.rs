@@ -1,12 +1,8 @@
 //! The admin token: known to processes only as its hash, compared in constant time. A token that the cluster's authority has signed
 //! stands in for it, so that the cluster can be managed after the machine with the token is lost.
 
-use super::problem::ProblemAnswer;
-use axum::extract::{Request, State};
+use axum::http::HeaderMap;
 use axum::http::header::AUTHORIZATION;
-use axum::middleware::Next;
-use axum::response::{IntoResponse, Response};
-use ringfort_tls::slots::Slot;
 use ringfort_wire::authority::is_signed_admin_token;
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
@@ -18,7 +14,7 @@ pub fn hash_token(token: &str) -> [u8; 32] {
     Sha256::digest(token.as_bytes()).into()
 }
 
-/// Who may use the admin API.
+/// Verifies the admin token.
 #[derive(Clone)]
 pub struct AdminAccess {
     /// See [`hash_token`].
@@ -28,7 +24,7 @@ pub struct AdminAccess {
 }
 
 impl AdminAccess {
-    fn accepts(&self, token: &str) -> bool {
+    pub(super) fn accepts(&self, token: &str) -> bool {
         let is_the_token = |token: &str| bool::from(hash_token(token).ct_eq(&self.token_hash));
         // Env files leave quotes around a value. A client cannot drop them, because older releases stored them with the token.
         let unquoted = ['"', '\'']
@@ -36,50 +32,25 @@ impl AdminAccess {
             .find_map(|quote| token.strip_prefix(quote)?.strip_suffix(quote));
         let is_signed_by =
             |authority: &[u8]| is_signed_admin_token(token, authority, &self.token_hash);
-        is_the_token(token)
-            || unquoted.map(str::trim).is_some_and(is_the_token)
-            || self.authority.as_deref().is_some_and(is_signed_by)
+        !token.is_empty()
+            && (is_the_token(token)
+                || unquoted.map(str::trim).is_some_and(is_the_token)
+                || self.authority.as_deref().is_some_and(is_signed_by))
     }
 }
 
-pub(super) async fn check_token(
-    State(access): State<AdminAccess>,
-    request: Request,
-    next: Next,
-) -> Response {
-    if is_authorised(&request, &access) {
-        if let Some(slot) = request.extensions().get::<Arc<Slot>>() {
-            slot.prove();
-        }
-        next.run(request).await
-    } else {
-        ProblemAnswer::unauthorised().into_response()
-    }
-}
-
-/// Two headers count as none, so that nobody has to guess which one applies.
-fn is_authorised(request: &Request, access: &AdminAccess) -> bool {
-    let mut values = request.headers().get_all(AUTHORIZATION).iter();
-    let (Some(value), None) = (values.next(), values.next()) else {
-        return false;
-    };
-    let token = value
-        .to_str()
-        .ok()
-        .and_then(|value| value.split_once(' '))
-        .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))
-        .map(|(_, token)| token.trim());
-    match token {
-        Some(token) if !token.is_empty() => access.accepts(token),
-        _ => false,
-    }
+/// The bearer token. Two headers count as none, so that nobody has to guess which one applies.
+pub(super) fn bearer(headers: &HeaderMap) -> Option<&str> {
+    let mut values = headers.get_all(AUTHORIZATION).iter();
+    let value = values.next().filter(|_| values.next().is_none())?;
+    let (scheme, token) = value.to_str().ok()?.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
-    use axum::body::Body;
     use ringfort_ring::id::ClusterId;
     use ringfort_wire::authority::Authority;
 
@@ -90,12 +61,11 @@ mod tests {
         }
     }
 
-    fn request(values: &[&str]) -> Request {
-        let mut request = Request::builder();
-        for value in values {
-            request = request.header(AUTHORIZATION, *value);
-        }
-        request.body(Body::empty()).unwrap()
+    fn is_authorised(values: &[&str], access: &AdminAccess) -> bool {
+        let headers = values
+            .iter()
+            .map(|value| (AUTHORIZATION, value.parse().unwrap()));
+        bearer(&headers.collect()).is_some_and(|token| access.accepts(token))
     }
 
     #[test]
@@ -107,7 +77,7 @@ mod tests {
             "Bearer  s3cret ",
             "Bearer 's3cret'",
         ] {
-            assert!(is_authorised(&request(&[good]), &access), "{good}");
+            assert!(is_authorised(&[good], &access), "{good}");
         }
         for bad in [
             "",
@@ -118,15 +88,12 @@ mod tests {
             "Bearer s3cre",
             "Bearer s3cret2",
         ] {
-            assert!(!is_authorised(&request(&[bad]), &access), "{bad}");
+            assert!(!is_authorised(&[bad], &access), "{bad}");
         }
-        assert!(!is_authorised(&request(&[]), &access));
-        assert!(!is_authorised(
-            &request(&["Bearer s3cret", "Bearer s3cret"]),
-            &access
-        ));
+        assert!(!is_authorised(&[], &access));
+        assert!(!is_authorised(&["Bearer s3cret", "Bearer s3cret"], &access));
         // An empty token is refused even if its hash matches.
-        assert!(!is_authorised(&request(&["Bearer "]), &by_token("")));
+        assert!(!is_authorised(&["Bearer "], &by_token("")));
     }
 
     #[test]

@@ -1,0 +1,155 @@
+//! Signing in and out.
+
+use super::session::{self, Credential};
+use super::{oidc, verify_key};
+use crate::AdminState;
+use crate::caller::{Caller, Client, DEFAULT_ACCOUNT};
+use crate::error::{ApiError, JsonBody};
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// The ways to sign in, besides an access key and the admin token.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct SignInMethods {
+    /// The URLs of OpenID Connect providers.
+    oidc_issuers: Vec<String>,
+}
+
+/// Credentials for a new session.
+#[derive(Deserialize, ToSchema)]
+#[serde(tag = "method", rename_all = "lowercase", deny_unknown_fields)]
+pub(crate) enum SignIn {
+    /// An access key.
+    Key {
+        access_key: String,
+        secret_key: String,
+    },
+    /// The admin token.
+    Token { token: String },
+    /// The parameters that an OpenID Connect provider added to the redirect URI.
+    Oidc { code: String, state: String },
+}
+
+/// How the caller signed in.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum SessionKind {
+    Token,
+    Key,
+    Oidc,
+}
+
+/// The caller and their rights.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct SessionInfo {
+    kind: SessionKind,
+    name: String,
+    account: String,
+    arn: Option<String>,
+    access_key: Option<String>,
+    /// When the session ends; null for a bearer token.
+    expires_ms: Option<u64>,
+    /// Rights over the cluster, such as `admin:ReadCluster`.
+    rights: Vec<String>,
+    /// Whether the caller administers the account without restrictions.
+    is_account_admin: bool,
+    region: String,
+    /// The port on which this process serves S3, if it does.
+    s3_port: Option<u16>,
+    /// The value of `--public-url`.
+    s3_url: Option<String>,
+}
+
+/// Lists the ways to sign in.
+#[utoipa::path(get, path = "/admin/v1/sign-in", responses((status = 200, body = SignInMethods)))]
+pub(crate) async fn methods(State(state): State<AdminState>) -> Json<SignInMethods> {
+    let issuers = state.identities.oidc_issuers().iter();
+    Json(SignInMethods {
+        oidc_issuers: issuers.map(ToString::to_string).collect(),
+    })
+}
+
+/// Signs in and sets the session cookie.
+#[utoipa::path(post, path = "/admin/v1/session", request_body = SignIn,
+    responses((status = 200, body = SessionInfo), (status = 409, body = oidc::ChooseRole)))]
+pub(crate) async fn create(
+    State(state): State<AdminState>,
+    client: Client,
+    JsonBody(request): JsonBody<SignIn>,
+) -> Result<Response, ApiError> {
+    let credential = match request {
+        SignIn::Token { token } => Credential::AdminToken(pasted(&token).to_owned()),
+        SignIn::Key {
+            access_key,
+            secret_key,
+        } => {
+            let key = verify_key(&state, pasted(&access_key), pasted(&secret_key)).await?;
+            let key = key.ok_or_else(|| {
+                ApiError::unauthenticated(
+                    "the access key or its secret is wrong, or the key is no longer valid",
+                )
+            })?;
+            Credential::of_key(&key, None)
+        }
+        SignIn::Oidc { code, state: flow } => {
+            match Box::pin(oidc::finish(&state, &client, &code, &flow)).await? {
+                Ok(credential) => credential,
+                Err(choice) => return Ok((StatusCode::CONFLICT, Json(choice)).into_response()),
+            }
+        }
+    };
+    let (caller, cookie) = session::start(&state, client, credential).await?;
+    let info = describe(&state, &caller);
+    Ok((cookie, Extension(caller), Json(info)).into_response())
+}
+
+/// Describes the caller.
+#[utoipa::path(get, path = "/admin/v1/session", responses((status = 200, body = SessionInfo)))]
+pub(crate) async fn show(State(state): State<AdminState>, caller: Caller) -> Json<SessionInfo> {
+    Json(describe(&state, &caller))
+}
+
+/// Signs out. The cookie is cleared even if the cluster cannot record that.
+#[utoipa::path(delete, path = "/admin/v1/session", responses((status = 204)))]
+pub(crate) async fn delete(State(state): State<AdminState>, client: Client) -> Response {
+    let cookie = session::COOKIE.clear(&state, &client);
+    let (result, caller) = match session::resume(&state, client).await {
+        Ok(caller) => (session::end(&state, &caller).await, Some(Extension(caller))),
+        Err(error) if error.status == StatusCode::UNAUTHORIZED => (Ok(()), None),
+        Err(error) => (Err(error), None),
+    };
+    (cookie, caller, result.map(|()| StatusCode::NO_CONTENT)).into_response()
+}
+
+fn pasted(text: &str) -> &str {
+    text.trim_start_matches('\u{feff}').trim()
+}
+
+fn describe(state: &AdminState, caller: &Caller) -> SessionInfo {
+    let key = caller.key.as_deref();
+    SessionInfo {
+        kind: match key {
+            None => SessionKind::Token,
+            Some(key) if key.session.is_some() => SessionKind::Oidc,
+            Some(_) => SessionKind::Key,
+        },
+        name: caller.name().to_owned(),
+        account: key.map_or(DEFAULT_ACCOUNT, |key| &key.owner).to_owned(),
+        arn: caller.arn(),
+        access_key: key.map(|key| key.id.clone()),
+        expires_ms: caller.session.as_ref().map(|session| session.expires_ms),
+        rights: caller
+            .rights
+            .iter()
+            .map(|right| right.action().to_owned())
+            .collect(),
+        is_account_admin: key.is_none() || caller.administered_account().is_some(),
+        region: state.catalog.region().to_owned(),
+        s3_port: state.s3.port,
+        s3_url: state.s3.public_url.as_deref().map(str::to_owned),
+    }
+}

@@ -1,0 +1,242 @@
+//! Where a request comes from, who sent it, and which rights they have.
+
+use crate::AdminState;
+use crate::auth::session::Session;
+use crate::error::ApiError;
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, Method};
+use ringfort_access::authorization::RequestFacts;
+use ringfort_access::authorization::identity::{self, IdentityDecision};
+use ringfort_admin::rights::{OPERATORS_ACCOUNT, Right};
+use ringfort_catalog::audit::AuditEvent;
+use ringfort_catalog::{AccessKey, Role};
+use ringfort_policy::{Request, account_id};
+use ringfort_s3::origin::{Origin, Peer};
+use ringfort_s3::sigv4::SignatureInfo;
+use std::convert::Infallible;
+use std::sync::Arc;
+
+/// The account of requests that name none.
+pub(crate) const DEFAULT_ACCOUNT: &str = "root";
+const TOKEN_NAME: &str = "admin token";
+
+/// What is known about a request before authentication.
+#[derive(Clone)]
+pub(crate) struct Client {
+    pub(crate) peer: Peer,
+    pub(crate) origin: Origin,
+    /// Whether a trusted proxy's headers name different clients. `origin` is then the proxy.
+    pub(crate) is_ambiguous: bool,
+    pub(crate) method: Method,
+    pub(crate) headers: Arc<HeaderMap>,
+}
+
+impl FromRequestParts<AdminState> for Client {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, state: &AdminState) -> Result<Self, Infallible> {
+        Ok(Self::new(parts, state))
+    }
+}
+
+impl<T: Send + Sync> FromRequestParts<(AdminState, T)> for Client {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(
+        parts: &mut Parts,
+        (state, _): &(AdminState, T),
+    ) -> Result<Self, Infallible> {
+        Ok(Self::new(parts, state))
+    }
+}
+
+impl Client {
+    fn new(parts: &Parts, state: &AdminState) -> Self {
+        let peer: Peer = parts.extensions.get().copied().unwrap_or_default();
+        let origin = Origin::of(peer, &parts.headers, &state.trusted_proxies);
+        Self {
+            peer,
+            is_ambiguous: origin.is_err(),
+            origin: origin.unwrap_or(Origin::without_headers(peer)),
+            method: parts.method.clone(),
+            headers: Arc::new(parts.headers.clone()),
+        }
+    }
+
+    /// What the conditions of policies see.
+    pub(crate) fn facts<'a>(
+        &'a self,
+        state: &'a AdminState,
+        key: &'a AccessKey,
+    ) -> RequestFacts<'a> {
+        RequestFacts {
+            requester: Some(key),
+            signing: SignatureInfo::default(),
+            is_presigned: false,
+            is_form: false,
+            headers: &self.headers,
+            address: self.origin.address,
+            is_encrypted: self.origin.is_secure,
+            now_ms: state.now_ms(),
+            region: state.catalog.region(),
+        }
+    }
+}
+
+/// The authenticated sender of a request.
+#[derive(Clone)]
+pub(crate) struct Caller {
+    pub(crate) client: Client,
+    /// `None`: the admin token.
+    pub(crate) key: Option<Arc<AccessKey>>,
+    /// `None`: the credentials came in a header.
+    pub(crate) session: Option<Arc<Session>>,
+    pub(crate) rights: Vec<Right>,
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for Caller {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
+        parts
+            .extensions
+            .get()
+            .cloned()
+            .ok_or_else(ApiError::unauthorised)
+    }
+}
+
+impl Caller {
+    pub(crate) fn with_token(client: Client) -> Self {
+        Self {
+            client,
+            key: None,
+            session: None,
+            rights: Right::ALL.to_vec(),
+        }
+    }
+
+    pub(crate) fn with_key(
+        state: &AdminState,
+        client: Client,
+        key: Arc<AccessKey>,
+    ) -> Result<Self, ApiError> {
+        // Policies may depend on the address.
+        if client.is_ambiguous {
+            return Err(ApiError::invalid(
+                "X-Forwarded-For and Forwarded name different clients: the proxy must remove the one that it does not write",
+            ));
+        }
+        let mut rights = Vec::new();
+        if key.owner == OPERATORS_ACCOUNT {
+            let context = client.facts(state, &key).context_in(&key.owner);
+            rights.extend(Right::ALL.iter().copied().filter(|right| {
+                let request = Request {
+                    caller: None,
+                    action: right.action(),
+                    resource: "*",
+                    context: &context,
+                };
+                matches!(identity::ask(&key, &request), IdentityDecision::Allowed(_))
+            }));
+        }
+        Ok(Self {
+            client,
+            key: Some(key),
+            session: None,
+            rights,
+        })
+    }
+
+    pub(crate) fn has(&self, right: Right) -> bool {
+        self.rights.contains(&right)
+    }
+
+    /// The account that the caller administers, with an `admin` key that nothing restricts.
+    pub(crate) fn administered_account(&self) -> Option<&str> {
+        let key = self.key.as_deref()?;
+        let is_admin = key.role == Role::Admin && key.buckets.is_none() && !key.is_limited();
+        is_admin.then_some(&key.owner)
+    }
+
+    /// Requires a right over all accounts, or the administration of this one.
+    pub(crate) fn require_for(&self, right: Right, account: &str) -> Result<(), ApiError> {
+        if right == Right::ManageAccounts && account == OPERATORS_ACCOUNT {
+            self.require(Right::ManageOperators)?;
+        }
+        if self.administered_account() == Some(account) {
+            return Ok(());
+        }
+        self.require(right)
+    }
+
+    /// Whether lists show the caller what belongs to this account.
+    pub(crate) fn may_read(&self, account: &str) -> bool {
+        self.has(Right::ReadAccounts) || self.administered_account() == Some(account)
+    }
+
+    pub(crate) fn require(&self, right: Right) -> Result<(), ApiError> {
+        if self.has(right) {
+            return Ok(());
+        }
+        Err(ApiError::access_denied(format!(
+            "{} lacks the right {}: use the admin token, or an operator that has it (`ringfort operator add`)",
+            self.name(),
+            right.action()
+        )))
+    }
+
+    /// The user, or the person behind a role's session.
+    pub(crate) fn name(&self) -> &str {
+        let Some(key) = &self.key else {
+            return TOKEN_NAME;
+        };
+        let role = key
+            .session
+            .as_ref()
+            .and_then(|session| session.role.as_ref());
+        role.map_or(key.user_name(), |role| &role.session)
+    }
+
+    pub(crate) fn arn(&self) -> Option<String> {
+        let key = self.key.as_deref()?;
+        Some(
+            match key
+                .session
+                .as_ref()
+                .and_then(|session| session.role.as_ref())
+            {
+                Some(role) => format!(
+                    "arn:aws:sts::{}:assumed-role/{}/{}",
+                    account_id(&key.owner),
+                    role.name,
+                    role.session
+                ),
+                None => key.arn(),
+            },
+        )
+    }
+
+    /// The access key's id, as in the lines of S3 requests, and its user.
+    pub(crate) fn audit_name(&self) -> String {
+        match self.key.as_ref().zip(self.arn()) {
+            Some((key, arn)) => format!("{} {arn}", key.id),
+            None => TOKEN_NAME.to_owned(),
+        }
+    }
+
+    /// Writes a change to the audit log.
+    pub(crate) fn changed(&self, account: &str, action: &str, what: &str, value: &str) {
+        AuditEvent {
+            by: &self.audit_name(),
+            client: self.client.origin.address,
+            account,
+            action,
+            what,
+            value,
+            ..AuditEvent::default()
+        }
+        .write();
+    }
+}

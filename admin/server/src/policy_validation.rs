@@ -1,0 +1,110 @@
+//! Checks a policy without storing it.
+
+use crate::AdminState;
+use crate::error::{ApiError, JsonBody};
+use axum::Json;
+use axum::extract::State;
+use ringfort_policy::{Policy, PolicyError};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// A policy to check.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ValidatePolicy {
+    kind: PolicyKind,
+    /// Needed for a bucket policy.
+    bucket: Option<String>,
+    document: String,
+}
+
+/// What a policy is for.
+#[derive(Clone, Copy, PartialEq, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum PolicyKind {
+    Bucket,
+    Identity,
+    Trust,
+}
+
+/// What is wrong with a policy. Its principals are looked up only when it is stored.
+#[derive(Default, Serialize, ToSchema)]
+pub(crate) struct PolicyValidation {
+    /// Reasons for which it would be refused.
+    errors: Vec<PolicyDiagnostic>,
+    /// Probable mistakes.
+    warnings: Vec<PolicyDiagnostic>,
+    /// Whether it would make its bucket public.
+    is_public: bool,
+}
+
+/// A problem and its position.
+#[derive(Serialize, ToSchema)]
+struct PolicyDiagnostic {
+    message: String,
+    /// From 1.
+    line: usize,
+    /// In characters, from 1.
+    column: usize,
+}
+
+impl From<PolicyError> for PolicyDiagnostic {
+    fn from(
+        PolicyError {
+            line,
+            column,
+            message,
+        }: PolicyError,
+    ) -> Self {
+        Self {
+            message,
+            line,
+            column,
+        }
+    }
+}
+
+/// Checks a policy without storing it.
+#[utoipa::path(post, path = "/admin/v1/policy/validate", request_body = ValidatePolicy, responses((status = 200, body = PolicyValidation)))]
+pub(crate) async fn validate(
+    State(state): State<AdminState>,
+    JsonBody(request): JsonBody<ValidatePolicy>,
+) -> Result<Json<PolicyValidation>, ApiError> {
+    let parsed = match (request.kind, &request.bucket) {
+        (PolicyKind::Bucket, Some(bucket)) => Policy::parse(&request.document, bucket),
+        (PolicyKind::Bucket, None) => {
+            return Err(ApiError::invalid("a bucket policy needs the bucket's name"));
+        }
+        (PolicyKind::Identity, _) => Policy::parse_of_identity(&request.document),
+        (PolicyKind::Trust, _) => Policy::parse_trust(&request.document),
+    };
+    let policy = match parsed {
+        Ok(policy) => policy,
+        Err(error) => {
+            return Ok(Json(PolicyValidation {
+                errors: vec![error.into()],
+                ..PolicyValidation::default()
+            }));
+        }
+    };
+    let is_public = request.kind == PolicyKind::Bucket && policy.is_public();
+    let diagnostics = policy.diagnostics;
+    let too_new = diagnostics.extended_syntax.and_then(|syntax| {
+        let message = state
+            .catalog
+            .require_extended_policies(&syntax.message)
+            .err()?
+            .to_string();
+        Some(PolicyError { message, ..syntax })
+    });
+    Ok(Json(PolicyValidation {
+        errors: diagnostics
+            .unsafe_statement
+            .into_iter()
+            .chain(too_new)
+            .map(Into::into)
+            .collect(),
+        warnings: diagnostics.warnings.into_iter().map(Into::into).collect(),
+        is_public,
+    }))
+}

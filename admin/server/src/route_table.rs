@@ -1,0 +1,121 @@
+//! Builds the router from a table in which each route has a rule, limits and a description.
+
+use crate::auth::authenticate;
+use crate::auth::rule::Rule;
+use crate::caller::Client;
+use crate::error::ApiError;
+use crate::{AdminState, layers};
+use axum::error_handling::HandleErrorLayer;
+use axum::extract::{DefaultBodyLimit, State};
+use axum::middleware::{from_fn, from_fn_with_state};
+use axum::{BoxError, Router};
+use std::time::Duration;
+use tower::ServiceBuilder;
+use tower::limit::GlobalConcurrencyLimitLayer;
+use utoipa_axum::router::UtoipaMethodRouter;
+
+/// How many requests to one operator route run at once; the others wait. Most of these routes call every node.
+const CONCURRENT_REQUESTS_MAX: usize = 16;
+
+/// What one request may cost.
+#[derive(Clone, Copy)]
+pub(crate) struct Limits {
+    /// For bodies that are read into memory.
+    body_bytes: usize,
+    /// Until the response's head.
+    timeout: Duration,
+}
+
+impl Limits {
+    const DEFAULT: Self = Self {
+        body_bytes: 256 << 10,
+        timeout: Duration::from_mins(5),
+    };
+    /// A restore sends many buckets and keys at once.
+    pub(crate) const RESTORE: Self = Self {
+        body_bytes: 64 << 20,
+        timeout: Duration::from_hours(1),
+    };
+    /// The gateway limits the size of uploads, and ends those that stall.
+    pub(crate) const STREAM: Self = Self {
+        body_bytes: 0,
+        timeout: Duration::from_hours(24),
+    };
+}
+
+pub(crate) struct Route {
+    pub(crate) rule: Rule,
+    pub(crate) handler: UtoipaMethodRouter<AdminState>,
+    limits: Limits,
+}
+
+#[derive(Default)]
+pub(crate) struct RouteTable(pub(crate) Vec<Route>);
+
+impl RouteTable {
+    pub(crate) fn add(self, rule: Rule, handler: UtoipaMethodRouter<AdminState>) -> Self {
+        self.add_with(Limits::DEFAULT, rule, handler)
+    }
+
+    pub(crate) fn add_with(
+        mut self,
+        limits: Limits,
+        rule: Rule,
+        handler: UtoipaMethodRouter<AdminState>,
+    ) -> Self {
+        self.0.push(Route {
+            rule,
+            handler,
+            limits,
+        });
+        self
+    }
+
+    pub(crate) fn into_router(self, state: AdminState) -> Router {
+        let mut router = Router::new();
+        for Route {
+            rule,
+            handler: (_, paths, mut methods),
+            limits,
+        } in self.0
+        {
+            if let Rule::Operator(_) = rule {
+                methods =
+                    methods.route_layer(GlobalConcurrencyLimitLayer::new(CONCURRENT_REQUESTS_MAX));
+            }
+            let methods = methods.route_layer(
+                ServiceBuilder::new()
+                    .layer(from_fn_with_state((state.clone(), rule), layers::authorize))
+                    .layer(HandleErrorLayer::new(timed_out))
+                    .timeout(limits.timeout)
+                    .layer(DefaultBodyLimit::max(limits.body_bytes)),
+            );
+            for path in paths.paths.keys() {
+                router = router.route(path, methods.clone());
+            }
+        }
+        router
+            .method_not_allowed_fallback(method_not_allowed)
+            .fallback(no_such_route)
+            .layer(from_fn_with_state(state.clone(), layers::audit))
+            .layer(from_fn(layers::isolate))
+            .with_state(state)
+    }
+}
+
+async fn timed_out(_: BoxError) -> ApiError {
+    ApiError::timed_out()
+}
+
+async fn method_not_allowed(
+    State(state): State<AdminState>,
+    client: Client,
+) -> Result<(), ApiError> {
+    authenticate(&state, client).await?;
+    Err(ApiError::method_not_allowed())
+}
+
+async fn no_such_route(State(state): State<AdminState>, client: Client) -> Result<(), ApiError> {
+    authenticate(&state, client).await?;
+    Err(ApiError::no_such_route())
+}

@@ -1,0 +1,83 @@
+//! Every route of the admin API, and who may call it.
+
+use crate::auth::rule::Rule::{
+    AccountInPath, Bucket, BucketAdmin, Operator, OwnAccount, Public, SignedIn,
+};
+use crate::auth::{oidc, sign_in};
+use crate::route_table::{Limits, RouteTable};
+use crate::s3::{proxy, share};
+use crate::{
+    backup, buckets, health, identities, keys, layout, lifecycle, openapi, policy,
+    policy_validation,
+};
+use crate::{quotas, rate_limits, recovery, repair, roles, scrub, status, tokens, traffic, verify};
+use ringfort_admin::rights::Right;
+use utoipa_axum::routes;
+
+#[rustfmt::skip]
+pub(crate) fn table() -> RouteTable {
+    RouteTable::default()
+        .add(Public, routes!(sign_in::methods))
+        .add(Public, routes!(sign_in::create))
+        .add(Public, routes!(sign_in::delete))
+        .add(Public, routes!(oidc::start))
+
+        .add(SignedIn, routes!(sign_in::show))
+        .add(SignedIn, routes!(openapi::show))
+        .add(SignedIn, routes!(openapi::operations))
+        .add(SignedIn, routes!(policy_validation::validate))
+        .add(SignedIn, routes!(policy::explain_self))
+
+        // The gateway applies the caller's policies to these.
+        .add(SignedIn, routes!(proxy::list_buckets))
+        .add_with(Limits::STREAM, SignedIn, routes!(proxy::bucket))
+        .add(SignedIn, routes!(proxy::iam))
+        .add(SignedIn, routes!(share::create))
+
+        .add(OwnAccount(Right::ReadAccounts), routes!(quotas::accounts))
+        .add(OwnAccount(Right::ReadAccounts), routes!(buckets::list))
+        .add(OwnAccount(Right::ReadAccounts), routes!(keys::list))
+        .add(OwnAccount(Right::ManageAccounts), routes!(keys::create))
+        .add(OwnAccount(Right::ManageAccounts), routes!(keys::set_status))
+        .add(OwnAccount(Right::ManageAccounts), routes!(keys::delete))
+        .add(AccountInPath(Right::ReadAccounts), routes!(identities::list))
+        .add(AccountInPath(Right::ManageAccounts), routes!(identities::change))
+        .add(AccountInPath(Right::ReadAccounts), routes!(roles::list))
+        .add(AccountInPath(Right::ReadAccounts), routes!(roles::show))
+        .add(AccountInPath(Right::ManageAccounts), routes!(roles::create))
+        .add(AccountInPath(Right::ManageAccounts), routes!(roles::delete))
+
+        .add(Bucket(Right::ReadAccounts, "s3:ListBucket"), routes!(buckets::info))
+        .add(Bucket(Right::ReadAccounts, "s3:GetLifecycleConfiguration"), routes!(lifecycle::rules))
+        .add(Bucket(Right::InspectObjects, "s3:ListBucketVersions"), routes!(lifecycle::preview))
+        .add(BucketAdmin(Right::ReadAccounts), routes!(policy::explain))
+
+        .add(Operator(Right::ReadCluster), routes!(status::status))
+        .add(Operator(Right::ReadCluster), routes!(health::doctor))
+        .add(Operator(Right::ReadCluster), routes!(traffic::show))
+        .add(Operator(Right::ReadCluster), routes!(layout::show))
+        .add(Operator(Right::ReadCluster), routes!(layout::plan))
+        .add(Operator(Right::ChangeLayout), routes!(layout::change))
+        .add(Operator(Right::ReadCluster), routes!(scrub::show))
+        .add(Operator(Right::Maintain), routes!(scrub::start))
+        .add(Operator(Right::ReadCluster), routes!(repair::show_repair))
+        .add(Operator(Right::Maintain), routes!(repair::start_repair))
+        .add(Operator(Right::InspectObjects), routes!(verify::page))
+
+        .add(Operator(Right::SetLimits), routes!(quotas::set_of_account))
+        .add(Operator(Right::SetLimits), routes!(quotas::set_of_bucket))
+        .add(Operator(Right::SetLimits), routes!(rate_limits::set_of_bucket))
+        .add(Operator(Right::SetLimits), routes!(rate_limits::set_of_key))
+
+        .add(Operator(Right::ManageJoinTokens), routes!(tokens::create))
+        .add(Operator(Right::ManageJoinTokens), routes!(tokens::revoke))
+
+        .add(Operator(Right::Backup), routes!(backup::layout))
+        .add(Operator(Right::Backup), routes!(backup::registers))
+        .add(Operator(Right::Backup), routes!(backup::objects))
+        .add_with(Limits::RESTORE, Operator(Right::Restore), routes!(backup::restore))
+
+        .add(Operator(Right::ReadCluster), routes!(recovery::history))
+        .add(Operator(Right::Recover), routes!(recovery::plan))
+        .add(Operator(Right::Recover), routes!(recovery::carry_out))
+}

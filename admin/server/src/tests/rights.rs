@@ -1,0 +1,280 @@
+//! Every route of the table with every kind of caller. A new route must refuse them all, unless it is listed here.
+
+use super::*;
+use crate::openapi::DOCUMENT;
+use ringfort_admin::rights::{OPERATORS_ACCOUNT, Right};
+use ringfort_catalog::Sharing;
+use ringfort_s3::names::BucketName;
+use std::collections::BTreeSet;
+
+const PUBLIC: &str = "GET sign-in, POST session, DELETE session, POST oidc";
+const SIGNED_IN: &str = "GET session, GET openapi.json, GET operations, POST policy/validate, POST buckets/mine/policy/explain-self, \
+    GET s3, GET s3/mine, HEAD s3/mine, PUT s3/mine, POST s3/mine, DELETE s3/mine, POST iam, POST share";
+/// `an_administrator_stays_in_its_account` covers what these handlers do.
+const ANY_ADMINISTRATOR: &str =
+    "GET accounts, GET buckets, GET keys, POST keys, PUT keys/mine, DELETE keys/mine";
+const BY_S3_PERMISSION: &str =
+    "GET buckets/mine, GET buckets/mine/lifecycle, POST buckets/mine/lifecycle/preview";
+const OWN_ADMINISTRATOR: &str = "GET identities/mine, POST identities/mine, GET roles/mine, POST roles/mine, GET roles/mine/mine, \
+    DELETE roles/mine/mine, POST buckets/mine/policy/explain";
+const READ_ONLY_OPERATOR: &str = "GET status, GET doctor, GET traffic, GET layout, POST layout/plan, GET scrub, GET repair, \
+    GET recovery, GET accounts, GET buckets, GET keys, GET identities/mine, GET roles/mine, GET roles/mine/mine, GET buckets/mine, \
+    GET buckets/mine/lifecycle, POST buckets/mine/policy/explain";
+
+/// Every route and its right. Each parameter is `mine`.
+fn routes() -> Vec<(String, Option<&'static str>)> {
+    let mut routes = Vec::new();
+    for (path, methods) in DOCUMENT["paths"].as_object().unwrap() {
+        let segments = path.split('/').skip(3).map(|segment| {
+            if segment.starts_with('{') {
+                "mine"
+            } else {
+                segment
+            }
+        });
+        let path = segments.collect::<Vec<_>>().join("/");
+        for (method, operation) in methods.as_object().unwrap() {
+            routes.push((
+                format!("{} {path}", method.to_uppercase()),
+                operation["x-right"].as_str(),
+            ));
+        }
+    }
+    routes
+}
+
+/// A cluster in which the account `mine` has the bucket `mine`.
+async fn cluster() -> Process {
+    let process = Process::new(&OneNode::default());
+    process
+        .catalog
+        .create_bucket(
+            &BucketName::parse("mine").unwrap(),
+            "mine",
+            &Default::default(),
+            None,
+            &Sharing::new(Default::default(), "mine"),
+        )
+        .await
+        .unwrap();
+    process
+}
+
+async fn check_admitted(process: &Process, who: &str, key: Option<&AccessKey>, expected: &[&str]) {
+    let bearer = key
+        .map(|key| format!("Bearer {}:{}", key.id, key.secret))
+        .unwrap_or_default();
+    let headers = [
+        ("authorization", bearer.as_str()),
+        ("x-ringfort-request", "1"),
+    ];
+    let refusal = if key.is_some() { 403 } else { 401 };
+    let expected: BTreeSet<&str> = expected.iter().flat_map(|list| list.split(", ")).collect();
+    for (route, _) in routes() {
+        let status = process.send(&route, &headers, &Value::Null).await.status;
+        if expected.contains(route.as_str()) {
+            assert!(
+                ![401, 403, 405].contains(&status),
+                "{who}: {route} answers {status}"
+            );
+        } else {
+            assert_eq!(status, refusal, "{who}: {route}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_route_answers_without_its_right() {
+    let process = cluster().await;
+    let user = async |account: &str, actions: &[&str]| {
+        process.user(account, json!({ "Action": actions })).await
+    };
+    let restricted = async |role, buckets, expires_ms| {
+        let new = NewKey {
+            owner: Some("other".to_owned()),
+            buckets,
+            ..NewKey::drawn(role)
+        };
+        process
+            .catalog
+            .create_key_with(
+                new,
+                KeyTerms {
+                    expires_ms,
+                    ..KeyTerms::default()
+                },
+            )
+            .await
+            .unwrap()
+    };
+    check_admitted(&process, "anonymous", None, &[PUBLIC]).await;
+    for (who, key, more) in [
+        ("plain user", user("mine", &["s3:GetObject"]).await, vec![]),
+        (
+            "user with every action",
+            user("mine", &["*", "admin:*"]).await,
+            vec![BY_S3_PERMISSION],
+        ),
+        (
+            "root's user with every action",
+            user("root", &["*", "admin:*"]).await,
+            vec![],
+        ),
+        (
+            "read-write key",
+            restricted(Role::ReadWrite, None, None).await,
+            vec![],
+        ),
+        (
+            "admin key for one bucket",
+            restricted(Role::Admin, Some(vec!["one".to_owned()]), None).await,
+            vec![],
+        ),
+        (
+            "expiring admin key",
+            restricted(Role::Admin, None, Some(u64::MAX)).await,
+            vec![],
+        ),
+        (
+            "another account's administrator",
+            process.administrator("root").await,
+            vec![ANY_ADMINISTRATOR],
+        ),
+        (
+            "own administrator",
+            process.administrator("mine").await,
+            vec![ANY_ADMINISTRATOR, BY_S3_PERMISSION, OWN_ADMINISTRATOR],
+        ),
+        (
+            "read-only operator",
+            user(OPERATORS_ACCOUNT, &["admin:Read*"]).await,
+            vec![READ_ONLY_OPERATOR],
+        ),
+    ] {
+        check_admitted(
+            &process,
+            who,
+            Some(&key),
+            &[vec![PUBLIC, SIGNED_IN], more].concat(),
+        )
+        .await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_right_opens_exactly_the_routes_that_name_it() {
+    let (process, routes) = (cluster().await, routes());
+    for action in Right::ALL.iter().map(|right| right.action()) {
+        let key = process
+            .user(OPERATORS_ACCOUNT, json!({ "Action": action }))
+            .await;
+        let opened = routes
+            .iter()
+            .filter(|(_, right)| right.is_none_or(|right| right == action));
+        let opened: Vec<&str> = opened.map(|(route, _)| route.as_str()).collect();
+        check_admitted(&process, action, Some(&key), &opened).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_administrator_stays_in_its_account() {
+    let process = cluster().await;
+    let (admin, victim) = (
+        process.administrator("other").await,
+        process.administrator("mine").await,
+    );
+    for route in ["GET accounts", "GET buckets", "GET keys"] {
+        let reply = process.send_as(&admin, route, &Value::Null).await;
+        assert!(
+            reply.status == 200 && !reply.body.to_string().contains("mine"),
+            "{route}"
+        );
+    }
+    for (route, body) in [
+        ("POST keys", json!({ "role": "admin", "owner": "mine" })),
+        (
+            "POST keys",
+            json!({ "role": "admin", "owner": OPERATORS_ACCOUNT }),
+        ),
+        ("POST keys", json!({ "role": "admin", "buckets": ["mine"] })),
+        (
+            "POST keys",
+            json!({ "role": "admin", "access_key": "chosen", "secret_key": "chosen-secret" }),
+        ),
+        (
+            &format!("PUT keys/{}", victim.id),
+            json!({ "is_active": false }),
+        ),
+        (&format!("DELETE keys/{}", victim.id), Value::Null),
+        ("GET s3?x-account=mine", Value::Null),
+    ] {
+        assert_eq!(
+            process.send_as(&admin, route, &body).await.status,
+            403,
+            "{route} {body}"
+        );
+    }
+    let created = process
+        .send_as(&admin, "POST keys", &json!({ "role": "admin" }))
+        .await;
+    assert_eq!(created.body["owner"], "other");
+    let about_stranger = json!({ "action": "s3:ListBucket", "access_key": admin.id });
+    assert_eq!(
+        process
+            .send_as(&victim, "POST buckets/mine/policy/explain", &about_stranger)
+            .await
+            .status,
+        403
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn managing_accounts_does_not_make_operators() {
+    let process = cluster().await;
+    let manager = process
+        .user(
+            OPERATORS_ACCOUNT,
+            json!({ "Action": "admin:ManageAccounts" }),
+        )
+        .await;
+    let chief = process
+        .user(OPERATORS_ACCOUNT, json!({ "Action": "admin:*" }))
+        .await;
+    for (route, body) in [
+        (
+            "POST keys",
+            json!({ "role": "by-policy", "owner": OPERATORS_ACCOUNT, "user": chief.name }),
+        ),
+        (
+            "POST identities/ringfort%3Aoperators",
+            json!({ "change": "create-user", "name": "new" }),
+        ),
+        (
+            &format!("PUT keys/{}", chief.id),
+            json!({ "is_active": true }),
+        ),
+    ] {
+        assert_eq!(
+            process.send_as(&manager, route, &body).await.status,
+            403,
+            "{route}"
+        );
+        assert!(
+            process.send_as(&chief, route, &body).await.status < 300,
+            "{route}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn conditions_apply_to_operators() {
+    let process = cluster().await;
+    for (network, status) in [("192.0.2.0/24", 200), ("198.51.100.0/24", 403)] {
+        let statement = json!({ "Action": "admin:*", "Condition": { "IpAddress": { "aws:SourceIp": network } } });
+        let key = process.user(OPERATORS_ACCOUNT, statement).await;
+        assert_eq!(
+            process.send_as(&key, "GET keys", &Value::Null).await.status,
+            status
+        );
+    }
+}

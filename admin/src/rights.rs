@@ -1,0 +1,58 @@
+//! Rights over the cluster, and the one account whose policies can grant them.
+
+/// The account of the people who run the cluster. An account's administrator controls every policy and user in it, so policies
+/// of other accounts never grant a [`Right`].
+pub const OPERATORS_ACCOUNT: &str = "ringfort:operators";
+
+macro_rules! rights {
+    ($($(#[$doc:meta])* $name:ident,)*) => {
+        /// A right over the cluster.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Right {
+            $($(#[$doc])* $name,)*
+        }
+
+        impl Right {
+            /// Every right.
+            pub const ALL: &[Self] = &[$(Self::$name),*];
+
+            /// Its action in policies.
+            #[must_use]
+            pub const fn action(self) -> &'static str {
+                match self {
+                    $(Self::$name => concat!("admin:", stringify!($name)),)*
+                }
+            }
+        }
+    };
+}
+
+// Read-only operators have `admin:Read*`, so a right with such a name must change nothing and reveal no secret.
+rights! {
+    /// See health, layout, jobs and traffic.
+    ReadCluster,
+    /// See the buckets, keys, users and policies of all accounts.
+    ReadAccounts,
+    /// Scan the objects of any bucket, and see their names.
+    InspectObjects,
+    /// Start scrubs, repairs and other jobs.
+    Maintain,
+    /// Add, drain and remove nodes and disks, and raise the feature level.
+    ChangeLayout,
+    /// Set quotas and rate limits.
+    SetLimits,
+    /// Change the keys, users and roles of any account but the operators'.
+    ManageAccounts,
+    /// Do the same in the operators' account.
+    ManageOperators,
+    /// Create and revoke join tokens.
+    ManageJoinTokens,
+    /// Manage encryption keys.
+    ManageKms,
+    /// Export metadata, secrets included.
+    Backup,
+    /// Import metadata.
+    Restore,
+    /// Give up lost data.
+    Recover,
+}

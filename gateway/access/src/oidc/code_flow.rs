@@ -1,0 +1,290 @@
+//! The authorization code flow with PKCE (OpenID Connect Core 3.1, RFC 7636), by which people sign in to the console. The client
+//! id is the first configured audience.
+
+use super::{Provider, TokenError, WebIdentity, fetch};
+use crate::IdentityService;
+use base64::Engine as _;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use http::Request;
+use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long a discovery document is kept, or the failure to get one. Anybody can start a sign-in.
+const DISCOVERY_LIFETIME: Duration = Duration::from_secs(10);
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
+
+/// A sign-in in progress. Keep it secret, and with the browser that started it.
+#[derive(Serialize, Deserialize)]
+pub struct CodeFlow {
+    /// The provider returns this with the code.
+    pub state: String,
+    issuer: String,
+    redirect_uri: String,
+    nonce: String,
+    verifier: String,
+}
+
+/// Why a sign-in failed.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum CodeFlowError {
+    /// The provider is not configured here.
+    #[error("this process does not know the provider: give it --oidc-issuer and --oidc-audience")]
+    UnknownIssuer,
+    /// The provider gave no usable response.
+    #[error("cannot use the identity provider: see the server's log")]
+    Unreachable,
+    /// The provider refused the code, or its token is invalid.
+    #[error("{0}")]
+    Rejected(String),
+}
+
+/// The last result of discovery, and its time.
+pub(super) type DiscoveryCache =
+    tokio::sync::Mutex<Option<(Instant, Result<Arc<Discovery>, CodeFlowError>)>>;
+
+#[derive(Deserialize)]
+pub(super) struct Discovery {
+    issuer: String,
+    authorization_endpoint: String,
+    token_endpoint: String,
+    #[serde(default)]
+    scopes_supported: Vec<String>,
+    #[serde(default)]
+    token_endpoint_auth_methods_supported: Vec<String>,
+}
+
+#[derive(Deserialize)]
+struct TokenResponse {
+    id_token: Option<String>,
+    error: Option<String>,
+}
+
+impl CodeFlow {
+    /// A new flow, and the provider's URL to which the browser must go.
+    ///
+    /// # Errors
+    /// See [`CodeFlowError`].
+    pub async fn start(
+        service: &IdentityService,
+        issuer: String,
+        redirect_uri: String,
+    ) -> Result<(Self, String), CodeFlowError> {
+        let (provider, client_id) = client_at(service, &issuer)?;
+        let discovery = provider.discovery().await?;
+        let [state, nonce, verifier] = [[0; 32]; 3].map(|mut random| {
+            service
+                .catalog()
+                .coordinator()
+                .environment()
+                .fill(&mut random);
+            URL_SAFE_NO_PAD.encode(random)
+        });
+        let mut scopes = vec!["openid", "email", "profile", "groups"];
+        scopes.retain(|scope| {
+            *scope == "openid"
+                || discovery
+                    .scopes_supported
+                    .iter()
+                    .any(|known| known == scope)
+        });
+        let query = encode_form(&[
+            ("response_type", "code"),
+            ("client_id", client_id),
+            ("redirect_uri", &redirect_uri),
+            ("scope", &scopes.join(" ")),
+            ("state", &state),
+            ("nonce", &nonce),
+            (
+                "code_challenge",
+                &URL_SAFE_NO_PAD.encode(Sha256::digest(&verifier)),
+            ),
+            ("code_challenge_method", "S256"),
+        ]);
+        let endpoint = &discovery.authorization_endpoint;
+        let separator = if endpoint.contains('?') { '&' } else { '?' };
+        let url = format!("{endpoint}{separator}{query}");
+        Ok((
+            Self {
+                state,
+                issuer,
+                redirect_uri,
+                nonce,
+                verifier,
+            },
+            url,
+        ))
+    }
+
+    /// Redeems the code and verifies the ID token.
+    ///
+    /// # Errors
+    /// See [`CodeFlowError`].
+    pub async fn finish(
+        &self,
+        service: &IdentityService,
+        code: &str,
+        client_secret: Option<&str>,
+    ) -> Result<WebIdentity, CodeFlowError> {
+        let (provider, client_id) = client_at(service, &self.issuer)?;
+        // The secret belongs to the first provider. No other may learn it.
+        let is_first = service.oidc_issuers.first() == Some(&provider.issuer);
+        let token = self
+            .redeem(
+                provider,
+                code,
+                client_id,
+                client_secret.filter(|_| is_first),
+            )
+            .await?;
+        let identity = service
+            .oidc_providers
+            .identify(&token, service.now_ms())
+            .await
+            .map_err(|refusal| match refusal {
+                TokenError::Unreachable => CodeFlowError::Unreachable,
+                TokenError::Expired | TokenError::Invalid(_) => {
+                    CodeFlowError::Rejected(refusal.to_string())
+                }
+            })?;
+        let is_for_client = identity
+            .audiences
+            .iter()
+            .any(|audience| audience == client_id);
+        if !is_for_client
+            || identity.provider != provider.issuer.name()
+            || identity.claim("nonce") != Some(&self.nonce)
+        {
+            return Err(CodeFlowError::Rejected(
+                "the provider's token belongs to another sign-in".to_owned(),
+            ));
+        }
+        Ok(identity)
+    }
+
+    async fn redeem(
+        &self,
+        provider: &Provider,
+        code: &str,
+        client_id: &str,
+        secret: Option<&str>,
+    ) -> Result<String, CodeFlowError> {
+        let discovery = provider.discovery().await?;
+        let mut request = Request::post(&discovery.token_endpoint)
+            .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
+            .header(ACCEPT, "application/json");
+        let mut form = vec![
+            ("grant_type", "authorization_code"),
+            ("code", code),
+            ("redirect_uri", &self.redirect_uri),
+            ("code_verifier", &self.verifier),
+        ];
+        let methods = &discovery.token_endpoint_auth_methods_supported;
+        let has_basic =
+            methods.is_empty() || methods.iter().any(|method| method == "client_secret_basic");
+        match secret {
+            Some(secret) if has_basic => {
+                let credentials =
+                    STANDARD.encode(format!("{}:{}", encode(client_id), encode(secret)));
+                request = request.header(AUTHORIZATION, format!("Basic {credentials}"));
+            }
+            Some(secret) => form.extend([("client_id", client_id), ("client_secret", secret)]),
+            None => form.push(("client_id", client_id)),
+        }
+        let request = request
+            .body(encode_form(&form).into())
+            .map_err(|error| provider.unusable(&error))?;
+        let response = provider
+            .http
+            .send(request, fetch::LIMITS)
+            .await
+            .map_err(|error| provider.unusable(&error))?;
+        match serde_json::from_slice(response.body()) {
+            Ok(TokenResponse {
+                error: Some(error), ..
+            }) => Err(CodeFlowError::Rejected(format!(
+                "the identity provider refused the sign-in: {error:.100}"
+            ))),
+            Ok(TokenResponse {
+                id_token: Some(token),
+                ..
+            }) => Ok(token),
+            _ => Err(provider.unusable(&format!(
+                "its token endpoint answered {} without an ID token",
+                response.status()
+            ))),
+        }
+    }
+}
+
+impl Provider {
+    async fn discovery(&self) -> Result<Arc<Discovery>, CodeFlowError> {
+        let mut cache = self.discovery.lock().await;
+        if let Some((fetched, result)) = &*cache
+            && fetched.elapsed() < DISCOVERY_LIFETIME
+        {
+            return result.clone();
+        }
+        let result = self.discover().await.map(Arc::new);
+        *cache = Some((Instant::now(), result.clone()));
+        result
+    }
+
+    async fn discover(&self) -> Result<Discovery, CodeFlowError> {
+        let issuer = &self.issuer;
+        let document = fetch::document(&*self.http, issuer, &issuer.discovery())
+            .await
+            .map_err(|error| self.unusable(&error))?;
+        let discovery: Discovery =
+            serde_json::from_slice(&document).map_err(|error| self.unusable(&error))?;
+        let is_safe = |url: &str| url.parse().is_ok_and(|uri| issuer.may_have_keys_at(&uri));
+        if !issuer.is(&discovery.issuer)
+            || !is_safe(&discovery.authorization_endpoint)
+            || !is_safe(&discovery.token_endpoint)
+        {
+            return Err(self.unusable(
+                &"its discovery document names another issuer, or an endpoint without https://",
+            ));
+        }
+        Ok(discovery)
+    }
+
+    fn unusable(&self, error: &dyn std::fmt::Display) -> CodeFlowError {
+        tracing::warn!(issuer = %self.issuer, %error, "cannot sign in at an identity provider");
+        CodeFlowError::Unreachable
+    }
+}
+
+/// The provider and the client id.
+fn client_at<'a>(
+    service: &'a IdentityService,
+    issuer: &str,
+) -> Result<(&'a Provider, &'a str), CodeFlowError> {
+    let provider = service
+        .oidc_providers
+        .providers
+        .iter()
+        .find(|provider| provider.issuer.is(issuer));
+    provider
+        .zip(service.oidc_audiences.first().map(String::as_str))
+        .ok_or(CodeFlowError::UnknownIssuer)
+}
+
+fn encode(text: &str) -> String {
+    utf8_percent_encode(text, RESERVED).to_string()
+}
+
+pub(crate) fn encode_form(fields: &[(&str, &str)]) -> String {
+    let pairs = fields
+        .iter()
+        .map(|(name, value)| format!("{name}={}", encode(value)));
+    pairs.collect::<Vec<_>>().join("&")
+}
