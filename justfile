@@ -3,11 +3,19 @@ default:
     @just --list
 
 # Build an optimised binary. deploy/release.sh builds the static ones.
-build:
+build: console
     cargo build --release -p ringfort-cli
 
+# Build the web console's bundle, which the binary embeds.
+console:
+    bash -c '. tools/toolchain.sh && . tools/console.sh && build_console'
+
+# Regenerate the reference of settings, commands and metrics.
+reference:
+    cargo run --profile checked -- reference docs/reference
+
 # Run it with a throw-away folder.
-run:
+run: console
     cargo run --release -p ringfort-cli -- server --data target/try-data
 
 # All Rust tests, or those of one crate: `just test gateway website`.

@@ -6,7 +6,7 @@
 # Without --arch it makes both. --binary packs an existing binary instead of building one; it needs one --arch. The output goes
 # to target/release-VERSION, which is emptied first, or to FOLDER, which must be new or empty. The same commit and the same tools
 # give the same bytes. Needs, as Debian packages: dpkg, rpm, python3, ca-certificates; to build, also gcc and for arm64
-# gcc-aarch64-linux-gnu and libc6-dev-arm64-cross.
+# gcc-aarch64-linux-gnu and libc6-dev-arm64-cross. Node.js, for the web console, is installed if it is missing.
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
 usage() { sed -n '4p' "$0" | cut -c5-; exit 2; }
@@ -124,6 +124,11 @@ if [ -z "$output" ]; then
 fi
 mkdir -p "$output"
 output=$(realpath "$output")
+if [ -z "$binary" ]; then
+  . "$root/tools/toolchain.sh"
+  . "$root/tools/console.sh"
+  build_console >&2 || fail "the web console could not be built"
+fi
 for arch in "${arches[@]}"; do
   built=$binary
   [ -n "$binary" ] || build "$arch"

@@ -31,6 +31,8 @@ def count_log(log: Path) -> Counter[str]:
     for summary in SUMMARIES:
         for numbers in re.findall(summary, text, re.MULTILINE):
             counts.update(dict(zip(OUTCOMES, map(int, numbers), strict=True)))
+    for vitest in re.findall(r"^ +Tests +(.*)", text, re.MULTILINE):
+        counts.update({outcome: int(number) for number, outcome in re.findall(r"(\d+) (passed|failed|skipped)", vitest)})
     return counts
 
 

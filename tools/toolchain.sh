@@ -1,5 +1,5 @@
 # Installs missing build tools for run-server and run-tests. Rust comes from rustup, in the version that
-# rust-toolchain.toml names.
+# rust-toolchain.toml names. Node.js comes from nodejs.org, or from NODEJS_ORG_MIRROR.
 
 # need_packages PACKAGE...: installs the Debian packages that are missing. Only root can; others are told the command.
 need_packages() {
@@ -30,3 +30,35 @@ need_rust() {
   echo "Installing Rust with rustup into ${CARGO_HOME:-$HOME/.cargo}"
   curl --proto '=https' --tlsv1.2 -sSf https://sh.rustup.rs | sh -s -- -y -q --no-modify-path --profile minimal --default-toolchain none
 }
+
+# Whether npm is there, and a Node.js that the console's tools support.
+has_node() {
+  command -v npm >/dev/null && node -e '
+    const [major, minor] = process.versions.node.split(".").map(Number);
+    process.exit(major >= 24 || minor >= { 20: 19, 22: 13 }[major] ? 0 : 1)' 2>/dev/null
+}
+
+need_node() {
+  has_node && return 0
+  local version=v22.20.0 cache=${XDG_CACHE_HOME:-$HOME/.cache}/ringfort name
+  name=node-$version-linux-$(uname -m | sed 's/x86_64/x64/; s/aarch64/arm64/')
+  if [ ! -d "$cache/$name" ]; then
+    command -v curl >/dev/null || need_packages curl ca-certificates || return 1
+    echo "Installing Node.js into $cache/$name"
+    download_node "${NODEJS_ORG_MIRROR:-https://nodejs.org/dist}/$version" "$name" "$cache" || true
+  fi
+  export PATH="$cache/$name/bin:$PATH"
+  has_node && return 0
+  echo "Cannot install Node.js. Install version 22.13 or 24 with npm, or set NODEJS_ORG_MIRROR." >&2
+  return 1
+}
+
+# download_node URL NAME FOLDER: FOLDER/NAME appears only once it is verified and complete.
+download_node() (
+  mkdir -p "$3" && draft=$(mktemp -d "$3/download.XXXXXX") || exit 1
+  trap 'rm -rf "$draft"' EXIT
+  cd "$draft" &&
+    curl --proto-redir '=https' --connect-timeout 15 --speed-time 60 --fail-early -sSfL -O "$1/SHASUMS256.txt" -O "$1/$2.tar.gz" &&
+    grep " $2.tar.gz$" SHASUMS256.txt | sha256sum --check --quiet &&
+    tar -xzf "$2.tar.gz" --no-same-owner && mv -T "$2" "$3/$2"
+)

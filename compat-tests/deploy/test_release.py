@@ -46,6 +46,7 @@ def test_two_clones_give_the_same_bytes(tmp_path):
     locked = {package["name"]: package for package in tomllib.loads((ROOT / "Cargo.lock").read_text())["package"]}
     assert found["tokio"]["version"] == locked["tokio"]["version"]
     assert found["tokio"]["hashes"] == [{"alg": "SHA-256", "content": locked["tokio"]["checksum"]}]
+    assert "react" in found and "vite" not in found
     assert "proptest" in locked and "proptest" not in found, "what only tests need is not in the binary"
 
 

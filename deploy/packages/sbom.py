@@ -1,4 +1,4 @@
-"""Prints the bill of materials of the binary, as CycloneDX JSON, from Cargo.lock.
+"""Prints the bill of materials of the binary, as CycloneDX JSON, from Cargo.lock and the console's package-lock.json.
 
 It has the crates that the binary or its build needs, those for other platforms included. What only tests need is left out: for the
 workspace's own crates, their manifests tell.
@@ -74,6 +74,18 @@ def component(crate, entry):
     return described
 
 
+def console_components(root: Path) -> list[dict[str, str]]:
+    """The npm packages that the console's bundle may contain."""
+    locked = json.loads((root / "admin/console/package-lock.json").read_text())["packages"]
+    found = {}
+    for path, entry in locked.items():
+        if path and not entry.get("dev"):
+            name, version = path.rpartition("node_modules/")[2], entry["version"]
+            purl = f"pkg:npm/{name.replace('@', '%40')}@{version}"
+            found[purl] = {"type": "library", "bom-ref": purl, "name": name, "version": version, "purl": purl}
+    return list(found.values())
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--root", type=Path, required=True)
@@ -101,6 +113,7 @@ def main():
             {"ref": reference(crate), "dependsOn": [reference(on) for on in found[crate][1]]} for crate in sorted(found)
         ],
     }
+    bill["components"] += console_components(args.root)
     print(json.dumps(bill, indent=1))
 
 
