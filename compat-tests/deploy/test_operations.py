@@ -56,7 +56,7 @@ def test_one_process_grows_to_three_machines_under_load_and_replaces_the_first(h
     with writers(hosts, "write", "H1") as clients:
         assert clients.stdout.readline() == "writing\n"
         began = time.monotonic()
-        _, n3, _ = filter(None, [hosts.follow(line) for line in others])
+        _, n3 = filter(None, [hosts.follow(line) for line in others])
         seconds = time.monotonic() - began
         count = int(output_of(hosts, clients))
     assert count > OBJECTS_AT_FIRST
@@ -77,8 +77,7 @@ def test_one_process_grows_to_three_machines_under_load_and_replaces_the_first(h
     for line in blocks("Replace a machine", "failures.md")[0].splitlines():
         hosts.follow(line)
     hosts.wait_for("H2", f"shown=$(ringfort layout show {DATA}); [[ $shown != *replaced* ]]")
-    # A gateway, too, accepts the folder of a node. The new node has all data and a vote.
-    hosts.run("H2", f"ringfort key list {DATA} --admin-endpoint http://127.0.0.1:9001")
+    # The new node has all data and a vote.
     hosts.stop(n3, "KILL")
     output_of(hosts, writers(hosts, "check", "H1", count + 2))
     hosts.wait_for("H1", f"ringfort layout apply {DATA} --maintenance n3 --yes")
@@ -101,16 +100,20 @@ def create_cluster(hosts, init, starts):
     return [hosts.start(*parse(line)) for line in starts]
 
 
-def test_a_cluster_on_several_machines(hosts):
-    init, *starts = blocks("Create a cluster on several machines", "cluster.md")[0].splitlines()
+@pytest.mark.parametrize("section", [("Create a cluster on several machines", "cluster.md"), ("Three machines", "../../README.md")])
+def test_a_cluster_on_several_machines(hosts, section):
+    init, *starts = blocks(*section)[0].splitlines()
     create_cluster(hosts, init, starts)
-    hosts.wait_for("H1", "curl -fs http://H4:9000/health/ready")
+    for host in ("H1", "H2", "H3"):
+        hosts.wait_for("H4", f"curl -fs http://{host}:9000/health/ready")
 
 
 def test_a_cluster_on_one_machine_gets_tls_and_a_new_admin_token(hosts):
     init, *starts, status = blocks("Try a cluster on one machine", "cluster.md")[0].splitlines()
     _, n2, _, gateway = create_cluster(hosts, init, starts)
     hosts.wait_for("H1", status)
+    # A gateway, too, accepts the folder of any node of the control set.
+    hosts.wait_for("H1", "ringfort key list --data n2 --admin-endpoint http://127.0.0.1:9001")
     # A new cluster has this level already. faults/test_stored.py raises that of an old one.
     (raise_level,) = blocks("Raise the feature level", "upgrade.md")
     assert "nothing was changed" in hosts.run("H1", f"{raise_level} --data n1 --yes 2>&1 || true")

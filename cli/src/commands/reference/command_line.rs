@@ -152,7 +152,7 @@ fn row(arg: &Arg) -> String {
             let values: Vec<_> = values.map(|it| it.get_name().to_owned()).collect();
             help += &format!(" [one of: {}]", values.join(", "));
         }
-        for default in arg.get_default_values() {
+        for default in arg.get_default_values().iter().filter(|it| !it.is_empty()) {
             help += &format!(" [default: {}]", default.display());
         }
     }
