@@ -116,6 +116,12 @@ impl BodyWriter {
         self.expected = usize::try_from(bytes).unwrap_or(usize::MAX);
     }
 
+    /// Whether memory is so scarce that the caller should not read ahead.
+    #[must_use]
+    pub fn is_memory_short(&self) -> bool {
+        self.coordinator.chunks_in_flight() == 0
+    }
+
     /// Appends bytes, waiting while too many chunks are in flight. Not cancel-safe: `data` may be partly consumed.
     ///
     /// # Errors

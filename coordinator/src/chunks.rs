@@ -15,7 +15,9 @@ use ringfort_ring::quorum::{Replica, Tally, Verdict};
 use ringfort_ring::register::acceptor::Reason;
 use ringfort_types::manifest::{ChunkOwner, ChunkRef};
 use ringfort_wire::error::{CallError, NodeErrorCode};
-use ringfort_wire::message::{DeleteChunksRequest, Sealed, StoreChunkReply, StoreChunkRequest};
+use ringfort_wire::message::{
+    DeleteChunksRequest, StoreChunkReply, StoreChunkRequest, StoreSealedChunkRequest,
+};
 use ringfort_wire::transport::Lane;
 use std::collections::HashMap;
 use std::pin::pin;
@@ -198,7 +200,7 @@ impl Coordinator {
             }
         };
         if is_sealed {
-            let sealed = |to| (Sealed(request(to)), data.clone());
+            let sealed = |to| (StoreSealedChunkRequest(request(to)), data.clone());
             self.fan_out_watched(Lane::Chunks, targets, sealed, watch)
         } else {
             let plain = |to| (request(to), data.clone());

@@ -249,15 +249,15 @@ impl FakeNode {
                     Ok((reply, data.slice(range)))
                 }
             },
-            Request::StoreSealedChunk(Sealed(request)) => {
+            Request::StoreSealedChunk(StoreSealedChunkRequest(request)) => {
                 self.chunks
                     .insert(request.chunk.id, Bytes::copy_from_slice(&payload));
                 plain(Response::StoreSealedChunk(StoreChunkReply::Stored))
             }
-            Request::FetchSealedChunk(Sealed(request)) => {
-                let fetched = self.answer(Request::FetchChunk(request), payload, now_ms);
+            Request::FetchSealedChunk(request) => {
+                let fetched = self.answer(Request::FetchChunk(request.range), payload, now_ms);
                 let (reply, data) = typed::<FetchChunkRequest>(fetched)?;
-                Ok((Response::FetchSealedChunk(reply), data))
+                Ok((Response::FetchSealedChunk(reply.into()), data))
             }
             Request::VerifyChunk(request) => {
                 self.verified.push(request.id);

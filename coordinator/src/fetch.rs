@@ -14,7 +14,9 @@ use ringfort_types::id::ChunkId;
 use ringfort_types::manifest::{ChunkOwner, ChunkRef};
 use ringfort_wire::blocking::process_bytes;
 use ringfort_wire::error::{CallError, NodeErrorCode};
-use ringfort_wire::message::{FetchChunkReply, FetchChunkRequest, Sealed, VerifyChunkRequest};
+use ringfort_wire::message::{
+    FetchChunkReply, FetchChunkRequest, FetchSealedChunkRequest, VerifyChunkRequest,
+};
 use ringfort_wire::seal::{matches_digest, open_chunk};
 use ringfort_wire::transport::Lane;
 use std::ops::Range;
@@ -197,8 +199,9 @@ impl Coordinator {
             len: range.end - range.start,
         };
         let reply = if read.key.is_some() {
-            self.call(node, Lane::Chunks, Sealed(request), Bytes::new())
-                .await
+            let request = FetchSealedChunkRequest::from(request);
+            let reply = self.call(node, Lane::Chunks, request, Bytes::new()).await;
+            reply.map(|(reply, data)| (reply.outcome, data))
         } else {
             self.call(node, Lane::Chunks, request, Bytes::new()).await
         };

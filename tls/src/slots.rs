@@ -84,6 +84,12 @@ impl Slots {
 }
 
 impl Slot {
+    /// How many connections its listener has.
+    #[must_use]
+    pub fn open_connections(&self) -> usize {
+        self.slots.table.lock().holders.len()
+    }
+
     /// Records that the client has proved that it holds a key.
     pub fn prove(&self) {
         let mut table = self.slots.table.lock();

@@ -15,6 +15,7 @@
 //! What a body means is left to `message/` and `hello.rs`.
 
 use crate::crc;
+use crate::file_range::FileRange;
 use bytes::Bytes;
 use ringfort_ring::id::Era;
 
@@ -172,7 +173,7 @@ pub struct Header {
 }
 
 /// A frame to send: the header and body in one buffer, and the payload uncopied.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Frame {
     /// Header and body.
     pub head: Bytes,
@@ -180,6 +181,8 @@ pub struct Frame {
     pub payload: Bytes,
     /// Whether the payload is ciphertext, which need not pass through TLS.
     pub is_sealed: bool,
+    /// Takes the place of a sealed payload.
+    pub file: Option<Box<FileRange>>,
 }
 
 /// A frame's header fields, without the lengths and checksums.
@@ -230,10 +233,35 @@ impl Frame {
         payload: Bytes,
         sums: Sums,
     ) -> Result<Self, FrameError> {
+        Self::build(label, body, payload, None, sums)
+    }
+
+    /// Builds a frame whose sealed payload is in a file. Only a connection with a bypass can send it.
+    pub(crate) fn of_file(label: Label, body: &[u8], file: FileRange) -> Result<Self, FrameError> {
+        Self::build(label, body, Bytes::new(), Some(Box::new(file)), Sums::Short)
+    }
+
+    /// The bytes that it takes on a connection.
+    pub(crate) fn wire_len(&self) -> usize {
+        self.head.len()
+            + self
+                .file
+                .as_ref()
+                .map_or(self.payload.len(), |file| file.remaining())
+    }
+
+    fn build(
+        label: Label,
+        body: &[u8],
+        payload: Bytes,
+        file: Option<Box<FileRange>>,
+        sums: Sums,
+    ) -> Result<Self, FrameError> {
+        let payload_len = file.as_ref().map_or(payload.len(), |file| file.remaining());
         let body_len =
             limited(body.len(), body_max(label.kind)).map_err(FrameError::BodyTooLong)?;
         let payload_len =
-            limited(payload.len(), PAYLOAD_MAX_BYTES).map_err(FrameError::PayloadTooLong)?;
+            limited(payload_len, PAYLOAD_MAX_BYTES).map_err(FrameError::PayloadTooLong)?;
         let mut head = Vec::with_capacity(HEADER_BYTES + body.len());
         head.extend_from_slice(&MAGIC);
         head.push(VERSION);
@@ -251,6 +279,7 @@ impl Frame {
         head.extend_from_slice(body);
         Ok(Self {
             head: head.into(),
+            file,
             is_sealed: payload_len > 0 && carries_ciphertext(label.frame_type, label.kind),
             payload,
         })

@@ -7,6 +7,7 @@ pub mod client;
 pub mod crc;
 pub mod environment;
 pub mod error;
+pub mod file_range;
 pub mod foreign;
 pub mod frame;
 #[cfg(test)]

@@ -12,6 +12,7 @@ pub(crate) use progress::Progress;
 
 use crate::buffers::Buffer;
 use crate::environment::{OsClock, WallClock as _};
+use crate::file_range::FileRange;
 use crate::frame::{Frame, FrameError, FrameType, HEADER_BYTES, Header, Label, Sums};
 use crate::hello::CurrentEra;
 use crate::socket::{BYPASS_MARKER, Bypass};
@@ -277,6 +278,7 @@ pub(crate) async fn write_frames<W: AsyncWrite + Unpin>(
                 head,
                 payload,
                 is_sealed,
+                file,
             } = frame;
             gathered.extend_from_slice(&head);
             holds.push(hold);
@@ -284,12 +286,7 @@ pub(crate) async fn write_frames<W: AsyncWrite + Unpin>(
                 write_all(stream, &mut &gathered[..], stall).await?;
                 gathered.clear();
                 stall.watch(stream.flush()).await?;
-                write_all(
-                    bypass,
-                    &mut Buf::chain(&[BYPASS_MARKER][..], payload),
-                    stall,
-                )
-                .await?;
+                write_sealed(bypass, payload, file, stall).await?;
             } else if payload.len() <= COPY_MAX_BYTES {
                 gathered.extend_from_slice(&payload);
             } else {
@@ -307,6 +304,25 @@ pub(crate) async fn write_frames<W: AsyncWrite + Unpin>(
         holds.clear();
         beat_at = liveness.beat_after(Instant::now(), &pulse);
     }
+}
+
+/// Writes a sealed payload below TLS, which must have been flushed.
+async fn write_sealed(
+    bypass: &mut Box<dyn Bypass>,
+    payload: Bytes,
+    file: Option<Box<FileRange>>,
+    stall: StallTimeout<'_>,
+) -> Result<(), LinkError> {
+    let mut marked = Buf::chain(&[BYPASS_MARKER][..], payload);
+    write_all(bypass, &mut marked, stall).await?;
+    if let Some(mut file) = file {
+        while file.remaining() > 0 {
+            stall
+                .watch(poll_fn(|cx| bypass.poll_send_file(cx, &mut file)))
+                .await?;
+        }
+    }
+    Ok(())
 }
 
 /// Writes one frame, at the start or the end of a connection.

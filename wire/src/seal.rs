@@ -22,7 +22,7 @@ const HKDF_INFO: &[u8] = b"ringfort frames";
 #[error("sealed bytes fail authentication")]
 pub struct OpenError;
 
-/// Seals one chunk as its bytes arrive, each frame while it is still in the processor's cache.
+/// Seals one chunk as its bytes arrive.
 pub struct ChunkSealer {
     cipher: FrameCipher,
     salt: Salt,
@@ -48,9 +48,14 @@ impl ChunkSealer {
             let (number, filled) = (self.plain_len / FRAME, self.plain_len % FRAME);
             let (piece, rest) = data.split_at(data.len().min(FRAME - filled));
             let frame = &mut self.buffer[number * (FRAME + TAG)..];
-            frame[filled..][..piece.len()].copy_from_slice(piece);
-            if filled + piece.len() == FRAME {
-                self.cipher.seal(number, &mut frame[..FRAME + TAG]);
+            if piece.len() == FRAME {
+                self.cipher
+                    .seal_from(number, piece, &mut frame[..FRAME + TAG]);
+            } else {
+                frame[filled..][..piece.len()].copy_from_slice(piece);
+                if filled + piece.len() == FRAME {
+                    self.cipher.seal(number, &mut frame[..FRAME + TAG]);
+                }
             }
             self.plain_len += piece.len();
             data = rest;
@@ -168,6 +173,14 @@ impl FrameCipher {
             .0
             .seal_in_place_separate_tag(nonce(number), Aad::empty(), text);
         room.copy_from_slice(tag.expect("a frame is within GCM's limits").as_ref());
+    }
+
+    /// Like [`Self::seal`], without copying the plaintext first.
+    fn seal_from(&self, number: usize, plain: &[u8], frame: &mut [u8]) {
+        let (text, tag) = frame.split_at_mut(plain.len());
+        self.0
+            .seal_out_of_place_scatter(nonce(number), Aad::empty(), plain, text, &[], tag)
+            .expect("a frame is within GCM's limits");
     }
 
     /// Opens consecutive frames, starting with number `first`.

@@ -1,5 +1,6 @@
 //! The byte stream below frames.
 
+use crate::file_range::FileRange;
 use std::io;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -29,6 +30,13 @@ pub(crate) trait Encrypted: Duplex + Sized + 'static {
 pub(crate) trait Bypass: Duplex {
     /// Reads up to and including the marker. Fails if more data arrives inside TLS instead.
     fn poll_marker(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>>;
+
+    /// Sends the next bytes of a payload that is in a file.
+    fn poll_send_file(
+        &mut self,
+        cx: &mut Context<'_>,
+        file: &mut FileRange,
+    ) -> Poll<io::Result<()>>;
 }
 
 #[cfg(test)]

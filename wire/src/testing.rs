@@ -179,11 +179,17 @@ impl Service for Echo {
                     Ok((Response::FetchChunk(FetchChunkReply::Found), bytes.into()))
                 }
                 Request::FetchSealedChunk(fetch) => {
-                    let bytes = vec![fetch.0.len.to_le_bytes()[0]; fetch.0.len as usize];
-                    Ok((
-                        Response::FetchSealedChunk(FetchChunkReply::Found),
-                        bytes.into(),
-                    ))
+                    let len = fetch.range.len as usize;
+                    let mut bytes = vec![len.to_le_bytes()[0]; len];
+                    let mut reply =
+                        crate::message::FetchSealedChunkReply::from(FetchChunkReply::Found);
+                    if fetch.accepts_file {
+                        let file = Arc::new(tempfile::tempfile().unwrap());
+                        std::os::unix::fs::FileExt::write_all_at(&*file, &bytes, 7).unwrap();
+                        reply.file = crate::file_range::FileRange::load(&file, 7, len);
+                        bytes.clear();
+                    }
+                    Ok((Response::FetchSealedChunk(reply), bytes.into()))
                 }
                 Request::Join(_) => Ok((
                     Response::Join(JoinReply::Refused("no".to_owned())),

@@ -19,7 +19,7 @@ use clap::Args;
 use ringfort_control::file::Secrecy;
 use ringfort_control::follow::{FollowPace, follow_layout};
 use ringfort_control::layout_store::LayoutStore;
-use ringfort_coordinator::{Coordinator, CoordinatorOptions};
+use ringfort_coordinator::Coordinator;
 use ringfort_gateway::Gateway;
 use ringfort_wire::client::ClientOptions;
 use ringfort_wire::environment::Environment;
@@ -58,7 +58,7 @@ with_gateway_settings! { with_nothing_else! {
         /// The data folder; it contains the certificate and the layout
         #[arg(long, env = "RINGFORT_DATA")]
         data: Option<PathBuf>,
-        /// Exchange the data of large objects with nodes without encryption, to save CPU; only for private networks
+        /// Exchange chunks with nodes without TLS; only for private networks, and no longer needed from feature level 3
         #[arg(long, env = "RINGFORT_UNENCRYPTED_CHUNKS")]
         #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -104,6 +104,7 @@ pub(crate) async fn run(flags: GatewayArgs) -> Result<ExitCode, Failure> {
     let gateway_flags = GatewayFlags::from(&args);
     let config = gateway_flags.config(drain_options)?;
     let mut admin = admin_api::AdminApi::new(&gateway_flags)?;
+    let coordinator_options = gateway_flags.coordinator_options()?;
     let tls = gateway_flags.tls()?;
     let membership = member::load(&data, Role::Gateway)?;
     let token = member::token(
@@ -204,7 +205,8 @@ pub(crate) async fn run(flags: GatewayArgs) -> Result<ExitCode, Failure> {
     };
     if options.has_unencrypted_chunks {
         tracing::warn!(
-            "--unencrypted-chunks: large objects cross the network to the nodes without encryption"
+            "--unencrypted-chunks is no longer needed from feature level 3, where chunks are encrypted only once: remove it. \
+             With it, older objects cross the network in the clear, and requests for chunks can be forged"
         );
     }
     let (remote, _) = member::connect(&identity, &layouts, &environment, options)?;
@@ -216,7 +218,7 @@ pub(crate) async fn run(flags: GatewayArgs) -> Result<ExitCode, Failure> {
         Arc::clone(&remote) as Arc<dyn Transport>,
         layouts.subscribe(),
         environment,
-        CoordinatorOptions::default(),
+        coordinator_options,
     );
     tokio::spawn(follow_layout(
         Arc::clone(&layouts),

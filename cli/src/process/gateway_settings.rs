@@ -7,6 +7,7 @@ use crate::process::s3::check_websites;
 use crate::process::tls::{self, TlsSettings};
 use crate::settings::{self, DurationArg};
 use clap::Args;
+use ringfort_coordinator::CoordinatorOptions;
 use ringfort_gateway::config::GatewayConfig;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
@@ -97,6 +98,10 @@ macro_rules! with_gateway_settings {
             #[arg(long, env = "RINGFORT_DOWNLOAD_STALL_TIMEOUT")]
             #[serde(skip_serializing_if = "Option::is_none")]
             download_stall_timeout: Option<$crate::settings::DurationArg>,
+            /// The memory for the chunks of all uploads and downloads, in MiB; at least 32 [default: 256]
+            #[arg(long, env = "RINGFORT_BODY_MEMORY_MIB")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            body_memory_mib: Option<u32>,
             /// For tests: the length of a day for lifecycle rules; must be the same on every gateway [default: 24h]
             #[arg(long, env = "RINGFORT_LIFECYCLE_DAY")]
             #[serde(skip_serializing_if = "Option::is_none")]
@@ -161,6 +166,17 @@ impl GatewayFlags {
             oidc_audiences: self.oidc_audience.clone(),
             ..defaults
         })
+    }
+
+    /// The coordinator's part of the settings.
+    pub(crate) fn coordinator_options(&self) -> Result<CoordinatorOptions, Failure> {
+        let mut options = CoordinatorOptions::default();
+        match self.body_memory_mib {
+            None => {}
+            Some(..32) => return Err(Failure::usage("--body-memory-mib must be at least 32")),
+            Some(mib) => options.body_memory_bytes = (mib as usize).saturating_mul(1 << 20),
+        }
+        Ok(options)
     }
 
     /// The TLS settings, with their files checked.

@@ -61,6 +61,7 @@ pub(crate) async fn run(flags: NodeArgs) -> Result<ExitCode, Failure> {
     let gateway_flags = gateway_flags(&args)?;
     let config = gateway_flags.config(storage.drain())?;
     let admin = admin_api::AdminApi::new(&gateway_flags)?;
+    let coordinator_options = gateway_flags.coordinator_options()?;
     let tls = gateway_flags.tls()?;
     if is_check {
         let membership = member::load(&data, Role::Node)?;
@@ -169,6 +170,7 @@ pub(crate) async fn run(flags: NodeArgs) -> Result<ExitCode, Failure> {
         storage,
         config,
         s3,
+        coordinator_options,
         acceptor,
         settings,
         membership,
@@ -214,6 +216,7 @@ struct OpenedProcess {
     storage: StorageSettings,
     config: GatewayConfig,
     s3: Option<S3Listeners>,
+    coordinator_options: CoordinatorOptions,
     acceptor: Option<Acceptor>,
     settings: NodeSettings,
     membership: Membership,
@@ -236,6 +239,7 @@ async fn serve_until_signal(running: OpenedProcess) -> Result<ExitCode, Failure>
         storage,
         config,
         s3,
+        coordinator_options,
         acceptor,
         settings,
         membership,
@@ -268,7 +272,7 @@ async fn serve_until_signal(running: OpenedProcess) -> Result<ExitCode, Failure>
         layouts: Arc::clone(&layouts),
         environment,
         others: Some(others),
-        coordinator: CoordinatorOptions::default(),
+        coordinator: coordinator_options,
         conductor: storage.conductor()?,
     };
     let assembly = Assembly::new(std::slice::from_ref(&open), options).map_err(Failure::start)?;

@@ -39,7 +39,6 @@ pub(crate) use manifest::disks_of;
 use network::ClusterNetwork;
 use ringfort_admin_server::Recover;
 use ringfort_control::layout_store::LayoutStore;
-use ringfort_coordinator::CoordinatorOptions;
 use ringfort_gateway::Gateway;
 use ringfort_s3::names::BucketName;
 use ringfort_storage_node::assembly::{Assembly, Options};
@@ -74,6 +73,7 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
     let gateway_flags = GatewayFlags::from(&args);
     let config = gateway_flags.config(drain_options)?;
     let mut admin = admin_api::AdminApi::new(&gateway_flags)?;
+    let coordinator_options = gateway_flags.coordinator_options()?;
     let tls = gateway_flags.tls()?;
     let mut folders = whole_folders(&args.data);
     if folders.is_empty() {
@@ -194,7 +194,7 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
         layouts: Arc::clone(&layouts),
         environment,
         others: network.as_ref().map(ClusterNetwork::others),
-        coordinator: CoordinatorOptions::default(),
+        coordinator: coordinator_options,
         conductor: storage.conductor()?,
     };
     let assembly = Assembly::new(&open, options).map_err(Failure::start)?;

@@ -145,7 +145,10 @@ async fn transfer_pipelined(
     mut decoder: Box<PayloadReader>,
     writer: &mut BodyWriter,
 ) -> Result<Box<PayloadReader>, OperationError> {
-    let (mut raw, mut decoded) = (next_piece(source).await?, Vec::new());
+    let (mut raw, mut decoded) = (
+        next_piece(source, writer.is_memory_short()).await?,
+        Vec::new(),
+    );
     while !raw.is_empty() {
         let hashing = ringfort_wire::blocking::spawn_blocking(move || {
             let mut decoded = Vec::with_capacity(raw.len());
@@ -157,7 +160,7 @@ async fn transfer_pipelined(
         for bytes in decoded {
             writer.push(bytes).await?;
         }
-        raw = next_piece(source).await?;
+        raw = next_piece(source, writer.is_memory_short()).await?;
         (decoder, decoded) = hashing.await.map_err(|error| {
             tracing::error!(%error, "cannot hash a body");
             ErrorCode::InternalError
@@ -169,10 +172,18 @@ async fn transfer_pipelined(
     Ok(decoder)
 }
 
-/// At least [`PIECE_BYTES`], except for the last piece; empty at the end.
-async fn next_piece(source: &mut impl BodySource) -> Result<Vec<Bytes>, OperationError> {
+/// At least [`PIECE_BYTES`], or an eighth of it while memory is short, except for the last piece; empty at the end.
+async fn next_piece(
+    source: &mut impl BodySource,
+    is_memory_short: bool,
+) -> Result<Vec<Bytes>, OperationError> {
     let (mut piece, mut length) = (Vec::new(), 0);
-    while length < PIECE_BYTES
+    let wanted = if is_memory_short {
+        PIECE_BYTES / 8
+    } else {
+        PIECE_BYTES
+    };
+    while length < wanted
         && let Some(bytes) = source.next_bytes().await?
     {
         length += bytes.len();

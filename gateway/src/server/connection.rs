@@ -75,6 +75,15 @@ impl Gateway {
     }
 }
 
+/// The most that hyper buffers each way. Large buffers save system calls, but only the first connections can afford them.
+fn buffer_bytes(open_connections: usize) -> usize {
+    if open_connections <= 64 {
+        512 << 10
+    } else {
+        128 << 10
+    }
+}
+
 async fn serve_http<S>(
     gateway: Arc<Gateway>,
     stream: S,
@@ -86,6 +95,7 @@ async fn serve_http<S>(
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let token = hex::encode(gateway.coordinator().environment().random_id());
+    let buffer_bytes = buffer_bytes(slot.as_ref().map_or(0, |slot| slot.open_connections()));
     let state = ConnectionState::new(token, slot);
     let load = LoadMonitor {
         requests: Arc::clone(&gateway.requests),
@@ -122,7 +132,7 @@ async fn serve_http<S>(
         // The guard enforces the head and idle timeouts, and forwards only complete heads.
         .header_read_timeout(None)
         .max_headers(super::framing::HEADERS_MAX + 10)
-        .max_buf_size(512 * 1024)
+        .max_buf_size(buffer_bytes)
         .serve_connection(TokioIo::new(guard), service);
     let mut is_draining = false;
     let ended = loop {

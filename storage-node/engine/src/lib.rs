@@ -61,7 +61,7 @@ pub use segment::location::BodyLocation;
 pub use sync_times::SyncTimes;
 pub use types::CachePolicy;
 pub use types::{
-    ChunkFacts, ChunkOwner, CompactReport, CorruptContent, CorruptRange, EngineError,
+    ChunkFacts, ChunkOwner, Ciphertext, CompactReport, CorruptContent, CorruptRange, EngineError,
     EngineOptions, EngineStats, Mutation, PartitionFacts, RecoveryReport, StoredRow,
 };
 

@@ -10,7 +10,7 @@ use super::segment::location::{BodyExtent, BodyLocation};
 use super::segment::reader::{corrupt, read_cached, read_ciphertext, read_meta, read_payload};
 use super::segment::record_format::Entry;
 use super::store::RowFilter;
-use super::types::{ChunkFacts, EngineError, StoredRow};
+use super::types::{ChunkFacts, Ciphertext, EngineError, StoredRow};
 use super::{Engine, Inner};
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
@@ -227,7 +227,8 @@ impl Engine {
         &self,
         id: ChunkId,
         range: Range<u32>,
-    ) -> Result<Option<Bytes>, EngineError> {
+        accepts_file: bool,
+    ) -> Result<Option<Ciphertext>, EngineError> {
         let read = self.blocking(move |inner| {
             inner.with_chunk(id, |segment, chunk| {
                 read_ciphertext(
@@ -235,6 +236,7 @@ impl Engine {
                     &segment.salt,
                     &chunk.location,
                     range.clone(),
+                    accepts_file,
                 )
             })
         });

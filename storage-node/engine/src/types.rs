@@ -7,6 +7,7 @@ use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Epoch, Generation, PartitionId};
 use ringfort_types::id::{BucketId, ChunkId, RowKey};
 pub use ringfort_types::manifest::ChunkOwner;
+use ringfort_wire::file_range::FileRange;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -145,6 +146,15 @@ pub struct ChunkFacts {
     pub digest: [u8; 32],
     /// Length of the bytes.
     pub len_bytes: u32,
+}
+
+/// A range of a sealed chunk, unverified.
+#[derive(Debug)]
+pub enum Ciphertext {
+    /// In memory.
+    Bytes(Bytes),
+    /// In the page cache.
+    File(FileRange),
 }
 
 /// What a partition replica holds besides rows. Values that were never written are zero.

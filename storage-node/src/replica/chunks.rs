@@ -1,15 +1,17 @@
 //! Storing and fetching chunks on one disk.
 
 use super::{DiskReplica, check_epoch, node_error};
-use ringfort_engine::{CachePolicy, EngineError, Mutation};
+use ringfort_engine::{CachePolicy, Ciphertext, EngineError, Mutation};
 use ringfort_types::id::{BucketId, ChunkId, Payload};
 use ringfort_types::manifest::ChunkRef;
 use ringfort_wire::blocking::process_bytes;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{
-    FetchChunkReply, FetchChunkRequest, StoreChunkReply, StoreChunkRequest,
+    FetchChunkReply, FetchChunkRequest, FetchSealedChunkReply, FetchSealedChunkRequest,
+    StoreChunkReply, StoreChunkRequest,
 };
 use ringfort_wire::seal::matches_digest;
+use std::ops::Range;
 
 impl DiskReplica {
     /// Stores a chunk, and acknowledges it once it is fsynced. A chunk that is already stored is acknowledged again.
@@ -80,26 +82,36 @@ impl DiskReplica {
         &self,
         request: FetchChunkRequest,
     ) -> Result<(FetchChunkReply, Payload), NodeError> {
-        self.fetch_range(request, false).await
+        let read = |range| self.inner.engine.chunk(request.id, range);
+        let (reply, data) = self.fetch_range(&request, read).await?;
+        Ok((reply, data.unwrap_or_default()))
     }
 
     /// A range of a sealed chunk as it is on the disk. The caller checks its tags.
     pub(crate) async fn fetch_sealed_chunk(
         &self,
-        request: FetchChunkRequest,
-    ) -> Result<(FetchChunkReply, Payload), NodeError> {
-        self.fetch_range(request, true).await
+        request: FetchSealedChunkRequest,
+    ) -> Result<(FetchSealedChunkReply, Payload), NodeError> {
+        let engine = &self.inner.engine;
+        let read = |range| engine.sealed_chunk(request.range.id, range, request.accepts_file);
+        let (outcome, data) = self.fetch_range(&request.range, read).await?;
+        let (file, payload) = match data {
+            Some(Ciphertext::Bytes(bytes)) => (None, bytes),
+            Some(Ciphertext::File(file)) => (Some(file), Payload::new()),
+            None => (None, Payload::new()),
+        };
+        Ok((FetchSealedChunkReply { outcome, file }, payload))
     }
 
-    async fn fetch_range(
+    async fn fetch_range<T, F: Future<Output = Result<Option<T>, EngineError>>>(
         &self,
-        request: FetchChunkRequest,
-        is_sealed: bool,
-    ) -> Result<(FetchChunkReply, Payload), NodeError> {
+        request: &FetchChunkRequest,
+        read: impl FnOnce(Range<u32>) -> F,
+    ) -> Result<(FetchChunkReply, Option<T>), NodeError> {
         self.inner.members.settled(request.partition).await?;
         let guard = self.guard(request.to, request.partition, BucketId::SYSTEM)?;
         if let Err(refusal) = check_epoch(&guard, request.epoch) {
-            return Ok((FetchChunkReply::Refused(refusal), Payload::new()));
+            return Ok((FetchChunkReply::Refused(refusal), None));
         }
         let end = request
             .from
@@ -111,15 +123,9 @@ impl DiskReplica {
                     "the range exceeds the maximum chunk size",
                 )
             })?;
-        let (engine, range) = (&self.inner.engine, request.from..end);
-        let read = if is_sealed {
-            engine.sealed_chunk(request.id, range).await
-        } else {
-            engine.chunk(request.id, range).await
-        };
-        match read {
-            Ok(Some(data)) => Ok((FetchChunkReply::Found, data)),
-            Ok(None) => Ok((FetchChunkReply::Missing, Payload::new())),
+        match read(request.from..end).await {
+            Ok(Some(data)) => Ok((FetchChunkReply::Found, Some(data))),
+            Ok(None) => Ok((FetchChunkReply::Missing, None)),
             Err(error @ EngineError::Corrupt { .. }) => {
                 self.replace_damaged(request.id, &error.to_string());
                 Err(node_error(error))

@@ -18,7 +18,7 @@ use ringfort_wire::message::{
     AcceptRequest, DeleteChunksReply, DeleteChunksRequest, DigestsReply, GarbageStatusReply,
     GetLayoutReply, LeafSet, NodeStatusReply, NoteChunksReply, PingReply, PrepareRequest,
     RaiseReply, RaiseRequest, ReadRequest, ReportTrafficReply, Request, Response, ScrubStatusReply,
-    Sealed, StoreChunkReply, StoreChunkRequest, SurveyRecoveryReply, SyncStatusReply,
+    StoreSealedChunkRequest, StoreChunkReply, StoreChunkRequest, SurveyRecoveryReply, SyncStatusReply,
     VerifyChunkReply, WithdrawReply, WithdrawRequest,
 };
 use ringfort_wire::transport::{BoxFuture, Peer, Service};
@@ -91,12 +91,12 @@ async fn answer(node: &Node, peer: &Peer, request: Request, payload: Payload) ->
             let reply = store_chunk(node, peer, request, payload).await?;
             plain(Response::StoreChunk(reply))
         }
-        Request::StoreSealedChunk(Sealed(request)) => {
+        Request::StoreSealedChunk(StoreSealedChunkRequest(request)) => {
             let reply = store_chunk(node, peer, request, payload).await?;
             plain(Response::StoreSealedChunk(reply))
         }
-        Request::FetchSealedChunk(Sealed(request)) => {
-            let disk = node.disk(request.to.disk)?;
+        Request::FetchSealedChunk(request) => {
+            let disk = node.disk(request.range.to.disk)?;
             let (reply, data) = disk.fetch_sealed_chunk(request).await?;
             Ok((Response::FetchSealedChunk(reply), data))
         }

@@ -343,7 +343,7 @@ impl Shared {
             era,
         };
         Frame::summed(label, &request.body, request.payload, self.sums)
-            .inspect(|frame| self.traffic.sent(frame.head.len() + frame.payload.len()))
+            .inspect(|frame| self.traffic.sent(frame.wire_len()))
             .map_err(|error| self.finish(id, |_| Err(too_long(error))))
             .ok()
     }

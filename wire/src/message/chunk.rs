@@ -1,5 +1,6 @@
 //! Storing, fetching and deleting chunks.
 
+use crate::file_range::FileRange;
 use ringfort_ring::id::{Epoch, PartitionId};
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::acceptor::Refusal;
@@ -51,7 +52,7 @@ pub struct FetchChunkRequest {
 /// The answer to a FetchChunk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FetchChunkReply {
-    /// The payload is the range. Unless it was asked for as [`Sealed`], it matches the disk's checksums.
+    /// The payload is the range. In the answer to a FetchChunk, it matches the disk's checksums.
     Found,
     /// This replica does not have it.
     Missing,
@@ -59,9 +60,47 @@ pub enum FetchChunkReply {
     Refused(Refusal),
 }
 
-/// A request about a chunk that its manifest records as sealed.
+/// Store a chunk that its manifest records as sealed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Sealed<R>(pub R);
+pub struct StoreSealedChunkRequest(pub StoreChunkRequest);
+
+/// Fetch a range of a chunk that its manifest records as sealed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FetchSealedChunkRequest {
+    /// The stored bytes to fetch.
+    pub range: FetchChunkRequest,
+    /// Not sent: the node's end of the connection sets it if it can send a [`FileRange`].
+    #[serde(skip)]
+    pub accepts_file: bool,
+}
+
+impl From<FetchChunkRequest> for FetchSealedChunkRequest {
+    fn from(range: FetchChunkRequest) -> Self {
+        Self {
+            range,
+            accepts_file: false,
+        }
+    }
+}
+
+/// The answer to a FetchSealedChunk.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct FetchSealedChunkReply {
+    /// Whether the payload is the range.
+    pub outcome: FetchChunkReply,
+    /// Not sent: the node's end of the connection sends these bytes as the payload.
+    #[serde(skip)]
+    pub file: Option<FileRange>,
+}
+
+impl From<FetchChunkReply> for FetchSealedChunkReply {
+    fn from(outcome: FetchChunkReply) -> Self {
+        Self {
+            outcome,
+            file: None,
+        }
+    }
+}
 
 /// A reader got wrong bytes from this replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

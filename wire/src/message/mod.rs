@@ -176,9 +176,9 @@ requests! {
     /// Note chunks that may have been missed.
     13 NoteChunks(NoteChunksRequest) -> NoteChunksReply;
     /// Store a sealed chunk. Its payload bypasses TLS. Requires feature level 3, as do the next two.
-    14 StoreSealedChunk(Sealed<StoreChunkRequest>) -> StoreChunkReply;
+    14 StoreSealedChunk(StoreSealedChunkRequest) -> StoreChunkReply;
     /// Fetch a range of a sealed chunk. The answer's payload is unverified, and bypasses TLS.
-    15 FetchSealedChunk(Sealed<FetchChunkRequest>) -> FetchChunkReply;
+    15 FetchSealedChunk(FetchSealedChunkRequest) -> FetchSealedChunkReply;
     /// Check a copy of a chunk, and replace it if it is damaged.
     16 VerifyChunk(VerifyChunkRequest) -> VerifyChunkReply;
     /// The digests of what replicas hold.

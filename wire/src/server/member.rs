@@ -43,6 +43,7 @@ struct Connection {
     lane: Lane,
     release: Release,
     is_unencrypted: bool,
+    has_bypass: bool,
     reports_timeouts: bool,
     traffic: metrics::Traffic,
     permits: Arc<Semaphore>,
@@ -101,6 +102,7 @@ pub(super) async fn serve(
         release,
         is_unencrypted,
         reports_timeouts,
+        has_bypass: bypass.is_some(),
         traffic: metrics::Traffic::of(lane),
         permits: semaphore(on_connection_max),
         queue,
@@ -230,7 +232,10 @@ impl Connection {
 
     /// Hands a request to the service. A decoded request is large, so it is kept out of the task, which is copied as it starts.
     fn begin(&self, kind: u16, body: &[u8], payload: Payload) -> Result<Begun, NodeError> {
-        let request = Request::decode(kind, body)?;
+        let mut request = Request::decode(kind, body)?;
+        if let Request::FetchSealedChunk(fetch) = &mut request {
+            fetch.accepts_file = self.has_bypass;
+        }
         let name = request.name();
         let handle = || {
             self.shared
@@ -267,9 +272,16 @@ impl Connection {
 
     fn response(&self, label: Label, response: &Response, payload: Payload) -> Frame {
         let sums = self.release.sums(self.is_unencrypted);
-        match Frame::summed(label, &response.encode(), payload, sums) {
+        let frame = if let Response::FetchSealedChunk(reply) = response
+            && let Some(file) = &reply.file
+        {
+            Frame::of_file(label, &response.encode(), file.clone())
+        } else {
+            Frame::summed(label, &response.encode(), payload, sums)
+        };
+        match frame {
             Ok(frame) => {
-                self.traffic.sent(frame.head.len() + frame.payload.len());
+                self.traffic.sent(frame.wire_len());
                 frame
             }
             Err(error) => {

@@ -2,6 +2,7 @@
 
 use super::demux::Demux;
 use super::{invalid, peer_name};
+use crate::file_range::FileRange;
 use crate::identity::Name;
 use crate::socket::{Bypass, Duplex, Encrypted};
 use parking_lot::Mutex;
@@ -55,6 +56,30 @@ fn established<S>(mut session: Session<S>) -> io::Result<(TlsStream<S>, Option<N
 }
 
 impl<S: Duplex> TlsStream<S> {
+    fn below_tls(&self) -> Self {
+        Self {
+            session: Arc::clone(&self.session),
+            is_bypass: true,
+        }
+    }
+
+    fn poll_skip_marker(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut session = self.session.lock();
+        // A key update may come first.
+        if Pin::new(&mut *session)
+            .poll_read(cx, &mut ReadBuf::new(&mut [0]))?
+            .is_ready()
+        {
+            return Poll::Ready(Err(invalid("a sealed payload is missing")));
+        }
+        let (demux, _) = session.get_mut();
+        if !demux.is_at_marker() {
+            return Poll::Pending;
+        }
+        Pin::new(&mut demux.socket).consume(1);
+        Poll::Ready(Ok(()))
+    }
+
     fn with_layer<T>(&self, io: impl FnOnce(Pin<&mut (dyn Duplex + '_)>) -> T) -> T {
         let mut session = self.session.lock();
         if self.is_bypass {
@@ -65,15 +90,12 @@ impl<S: Duplex> TlsStream<S> {
     }
 }
 
-impl<S: Duplex + 'static> Encrypted for TlsStream<S> {
+impl Encrypted for TlsStream {
     fn bypass(&self) -> Option<Box<dyn Bypass>> {
         if self.is_bypass {
             return None;
         }
-        Some(Box::new(Self {
-            session: Arc::clone(&self.session),
-            is_bypass: true,
-        }))
+        Some(Box::new(self.below_tls()))
     }
 
     fn leave_tls(&mut self) {
@@ -94,22 +116,17 @@ impl TlsStream {
     }
 }
 
-impl<S: Duplex> Bypass for TlsStream<S> {
+impl Bypass for TlsStream {
     fn poll_marker(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let mut session = self.session.lock();
-        // A key update may come first.
-        if Pin::new(&mut *session)
-            .poll_read(cx, &mut ReadBuf::new(&mut [0]))?
-            .is_ready()
-        {
-            return Poll::Ready(Err(invalid("a sealed payload is missing")));
-        }
-        let (demux, _) = session.get_mut();
-        if !demux.is_at_marker() {
-            return Poll::Pending;
-        }
-        Pin::new(&mut demux.socket).consume(1);
-        Poll::Ready(Ok(()))
+        self.poll_skip_marker(cx)
+    }
+
+    fn poll_send_file(
+        &mut self,
+        cx: &mut Context<'_>,
+        file: &mut FileRange,
+    ) -> Poll<io::Result<()>> {
+        file.poll_send(cx, self.session.lock().get_ref().0.socket.get_ref())
     }
 }
 

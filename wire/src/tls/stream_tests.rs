@@ -53,12 +53,12 @@ async fn records_key_updates_and_payloads_alternate_however_they_are_cut() {
             }
         };
         let receive = async {
-            let mut bypass = server.bypass().unwrap();
+            let mut bypass = server.below_tls();
             for (len, byte) in rounds {
                 let mut read = vec![9; len];
                 server.read_exact(&mut read).await.unwrap();
                 assert!(read == vec![1; len]);
-                poll_fn(|cx| bypass.poll_marker(cx)).await.unwrap();
+                poll_fn(|cx| bypass.poll_skip_marker(cx)).await.unwrap();
                 bypass.read_exact(&mut read).await.unwrap();
                 assert!(read == vec![byte; len]);
             }
@@ -83,8 +83,7 @@ async fn bytes_outside_tls_are_never_taken_for_bytes_inside() {
 async fn a_missing_payload_is_an_error() {
     let (server, mut client) = pair(4_096).await;
     client.write_u8(1).await.unwrap();
-    let mut bypass = server.bypass().unwrap();
-    assert!(poll_fn(|cx| bypass.poll_marker(cx)).await.is_err());
+    assert!(poll_fn(|cx| server.poll_skip_marker(cx)).await.is_err());
 }
 
 #[tokio::test]

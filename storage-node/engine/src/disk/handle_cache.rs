@@ -5,6 +5,7 @@
 
 use super::{Disk, DiskFile, is_transient};
 use parking_lot::Mutex;
+use ringfort_wire::file_range::FileRange;
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::sync::{Arc, Weak};
@@ -124,6 +125,10 @@ fn is_read_only<T>() -> io::Result<T> {
 impl DiskFile for CachedFile {
     fn read_exact_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
         self.file()?.read_exact_at(offset, into)
+    }
+
+    fn load_range(&self, offset: u64, len: usize) -> Option<FileRange> {
+        self.file().ok()?.load_range(offset, len)
     }
 
     fn read_cached_at(&self, offset: u64, into: &mut [u8]) -> bool {

@@ -3,6 +3,7 @@
 //! [`os::OsDisk`] is a real folder; [`simulated::SimulatedDisk`] is an in-memory one that loses unsynced data. Nothing else in
 //! the engine touches a file.
 
+use ringfort_wire::file_range::FileRange;
 use std::fmt::Debug;
 use std::io::{self, IoSlice};
 use std::sync::Arc;
@@ -77,6 +78,12 @@ pub trait DiskFile: Send + Sync + Debug {
     /// left to [`Self::read_exact_at`].
     fn read_cached_at(&self, _offset: u64, _into: &mut [u8]) -> bool {
         false
+    }
+
+    /// Loads a range for sending without a copy, if that is possible. It waits for the disk. Errors are left to
+    /// [`Self::read_exact_at`].
+    fn load_range(&self, _offset: u64, _len: usize) -> Option<FileRange> {
+        None
     }
 
     /// Writes all parts in order, starting at `offset`. The file grows as needed.

@@ -12,6 +12,7 @@
 
 use crate::disk::direct::DirectFile;
 use crate::disk::{Disk, DiskFile};
+use ringfort_wire::file_range::FileRange;
 use rustix::fs::{FallocateFlags, FlockOperation, fallocate, fdatasync, flock, fstatvfs, fsync};
 use rustix::io::{ReadWriteFlags, preadv2};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -149,7 +150,10 @@ impl Disk for OsDisk {
             }
         }
         let direct = DirectFile::open(&path, len_bytes);
-        Ok(Arc::new(OsFile { file, direct }))
+        Ok(Arc::new(OsFile {
+            file: Arc::new(file),
+            direct,
+        }))
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
@@ -157,7 +161,10 @@ impl Disk for OsDisk {
             .read(true)
             .write(true)
             .open(self.path(name)?)?;
-        Ok(Arc::new(OsFile { file, direct: None }))
+        Ok(Arc::new(OsFile {
+            file: Arc::new(file),
+            direct: None,
+        }))
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
@@ -201,7 +208,7 @@ impl Disk for OsDisk {
 
 #[derive(Debug)]
 struct OsFile {
-    file: File,
+    file: Arc<File>,
     /// Set only for new files, because the log never appends to any others.
     direct: Option<DirectFile>,
 }
@@ -209,6 +216,10 @@ struct OsFile {
 impl DiskFile for OsFile {
     fn read_exact_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
         self.file.read_exact_at(into, offset)
+    }
+
+    fn load_range(&self, offset: u64, len: usize) -> Option<FileRange> {
+        FileRange::load(&self.file, offset, len)
     }
 
     fn read_cached_at(&self, offset: u64, into: &mut [u8]) -> bool {

@@ -2,6 +2,7 @@
 
 use super::watchdog::{IoKind, Watchdog, is_in_task};
 use super::{Disk, DiskFile};
+use ringfort_wire::file_range::FileRange;
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 
@@ -85,6 +86,11 @@ impl DiskFile for WatchedFile {
         let read = move || file.read_exact_at(offset, &mut bytes).map(|()| bytes);
         into.copy_from_slice(&self.watchdog.offload(read)??);
         Ok(())
+    }
+
+    fn load_range(&self, offset: u64, len: usize) -> Option<FileRange> {
+        let load = || self.file.load_range(offset, len);
+        self.watchdog.watch(IoKind::Read, load)
     }
 
     fn read_cached_at(&self, offset: u64, into: &mut [u8]) -> bool {

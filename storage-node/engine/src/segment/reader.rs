@@ -6,7 +6,7 @@ use super::record_format::{
     Entry, FRAME_LEN, HEAD_LEN, RecordHeader, frame_count, frame_sum, head_crc, named_crc,
 };
 use crate::disk::DiskFile;
-use crate::types::EngineError;
+use crate::types::{Ciphertext, EngineError};
 use bytes::Bytes;
 use ringfort_types::sealed::ChunkSeal;
 use ringfort_wire::buffers::Buffer;
@@ -122,7 +122,8 @@ pub(crate) fn read_ciphertext(
     salt: &[u8; 16],
     location: &Location,
     range: Range<u32>,
-) -> Result<Option<Bytes>, EngineError> {
+    accepts_file: bool,
+) -> Result<Option<Ciphertext>, EngineError> {
     let what = "a chunk";
     let Entry::Chunk { digest, .. } = read_meta(file, salt, location, what)? else {
         return Err(corrupt(what, location));
@@ -131,10 +132,15 @@ pub(crate) fn read_ciphertext(
         return Ok(None);
     }
     let start = HEAD_LEN + to_usize(location.meta_len) + to_usize(range.start);
-    let mut bytes = Buffer::to_overwrite((range.start..range.end.min(location.payload_len)).len());
-    file.read_exact_at(location.position.offset + start as u64, &mut bytes)
+    let at = location.position.offset + start as u64;
+    let len = (range.start..range.end.min(location.payload_len)).len();
+    if accepts_file && let Some(loaded) = file.load_range(at, len) {
+        return Ok(Some(Ciphertext::File(loaded)));
+    }
+    let mut bytes = Buffer::to_overwrite(len);
+    file.read_exact_at(at, &mut bytes)
         .map_err(|error| io_error(what, location, &error))?;
-    Ok(Some(bytes.freeze()))
+    Ok(Some(Ciphertext::Bytes(bytes.freeze())))
 }
 
 /// The verified payload of a small record from byte `from` on, if it can be read without waiting for the disk. Errors are left to

@@ -82,7 +82,7 @@ async fn a_sealed_payload_bypasses_tls_and_its_header_does_not() {
     };
     for has_left_tls in [false, true] {
         let (transport, heard) = tapped(has_left_tls, false).await;
-        let sealed = Request::FetchSealedChunk(message::Sealed(request.clone()));
+        let sealed = Request::FetchSealedChunk(request.clone().into());
         let calls = (0..5).map(|_| send(&transport, sealed.clone(), Payload::new()));
         for answer in futures_util::future::join_all(calls).await {
             assert!(answer.unwrap().1 == vec![b'x'; LEN as usize]);

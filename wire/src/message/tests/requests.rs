@@ -87,8 +87,8 @@ impl Filling {
                     },
                 )],
             }),
-            Request::StoreSealedChunk(Sealed(store)),
-            Request::FetchSealedChunk(Sealed(fetch)),
+            Request::StoreSealedChunk(StoreSealedChunkRequest(store)),
+            Request::FetchSealedChunk(fetch.into()),
             Request::VerifyChunk(VerifyChunkRequest {
                 to: self.to(),
                 id: ChunkId(self.id),

@@ -47,7 +47,7 @@ impl Filling {
             }),
             Response::NoteChunks(NoteChunksReply { noted: self.u32() }),
             Response::StoreSealedChunk(StoreChunkReply::Stored),
-            Response::FetchSealedChunk(FetchChunkReply::Found),
+            Response::FetchSealedChunk(FetchChunkReply::Found.into()),
             Response::VerifyChunk(VerifyChunkReply { is_damaged: true }),
             Response::Ping(PingReply {
                 clock_ms: self.number,
