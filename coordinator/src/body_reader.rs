@@ -62,7 +62,7 @@ impl Coordinator {
                 key: key?,
                 pieces: pieces(&place, &chunks, &range).into(),
                 fetches: VecDeque::new(),
-                waits: 0,
+                read_ahead: 0,
             };
             Ok::<_, ReadError>(stream::try_unfold(download, Download::next))
         };
@@ -88,8 +88,8 @@ struct Download {
     /// Ranges of plaintext that have not been requested yet.
     pieces: VecDeque<(ChunkRef, Range<u32>)>,
     fetches: VecDeque<BoxFuture<'static, Result<Bytes, ReadError>>>,
-    /// How often the client had to wait for a chunk. Read-ahead grows with it, so a slow client holds little memory.
-    waits: usize,
+    /// Grows when the client has to wait for a chunk, and shrinks otherwise, so that a slow client holds little memory.
+    read_ahead: usize,
 }
 
 impl Download {
@@ -105,9 +105,12 @@ impl Download {
             self.start_fetch();
         }
         let data = match futures_util::poll!(&mut current) {
-            Poll::Ready(data) => data?,
+            Poll::Ready(data) => {
+                self.read_ahead = self.read_ahead.saturating_sub(1);
+                data?
+            }
             Poll::Pending => {
-                self.waits += 1;
+                self.read_ahead = self.coordinator.chunks_in_flight().min(self.read_ahead + 1);
                 current.await?
             }
         };
@@ -119,7 +122,11 @@ impl Download {
 
     fn may_read_ahead(&self) -> bool {
         !self.pieces.is_empty()
-            && self.fetches.len() < self.coordinator.chunks_in_flight().min(self.waits.max(1))
+            && self.fetches.len()
+                < self
+                    .coordinator
+                    .chunks_in_flight()
+                    .min(self.read_ahead.max(1))
     }
 
     fn is_crowded(&self) -> bool {

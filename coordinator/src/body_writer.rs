@@ -17,8 +17,8 @@ use tokio::task::JoinSet;
 const DRAWS_MAX: usize = 64;
 /// How often a chunk moves on to another partition when its own has lost its quorum.
 const MOVES_MAX: u32 = 2;
-/// A lack of memory cuts a body into no more chunks than this. It keeps the states of parts and chunk lists short.
-const SHORT_CHUNKS_MAX: usize = 256;
+/// A lack of memory cuts a body into no more chunks than this. A part's state has to list them all.
+const SHORT_CHUNKS_MAX: usize = 4096;
 
 /// An incoming body. If dropped before [`BodyWriter::finish`], it deletes what it stored.
 pub struct BodyWriter {
@@ -35,6 +35,8 @@ pub struct BodyWriter {
     /// Holds the body while it is small. A client gets a chunk's memory only after it has sent more.
     buffer: BytesMut,
     filling: Option<ChunkBuilder>,
+    /// Whether the last chunk filled quickly.
+    is_fast: bool,
     chunks: Vec<ChunkRef>,
     in_flight: JoinSet<Result<(), (Transfer, WriteError)>>,
     /// Never sends. When it is dropped, chunks that wait for their turn give up.
@@ -89,6 +91,7 @@ impl Coordinator {
             chunked: 0,
             buffer: BytesMut::new(),
             filling: None,
+            is_fast: false,
             chunks: Vec::new(),
             in_flight: JoinSet::new(),
             alive: watch::Sender::new(()),
@@ -200,7 +203,7 @@ impl BodyWriter {
             left => inner.options.chunk_bytes.min(left),
         };
         let least = self.expected.div_ceil(SHORT_CHUNKS_MAX);
-        let memory = inner.memory.reserve_at_least(least, wanted).await;
+        let memory = inner.memory.reserve_chunk(least, wanted, self.is_fast);
         let key = self.key.as_ref().map(BodyKey::data_key);
         Ok(ChunkBuilder::new(memory, key, &inner.environment))
     }
@@ -225,6 +228,7 @@ impl BodyWriter {
     }
 
     async fn send_chunk(&mut self, builder: ChunkBuilder) -> Result<(), WriteError> {
+        self.is_fast = builder.has_filled_quickly();
         let (data, digest) = builder.finish().await;
         self.await_transfers(self.coordinator.chunks_in_flight().saturating_sub(1))
             .await?;

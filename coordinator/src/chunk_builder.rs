@@ -6,11 +6,16 @@ use ringfort_types::data_key::DataKey;
 use ringfort_wire::blocking::process_bytes;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::seal::ChunkSealer;
+use tokio::time::Instant;
+
+/// At this rate, a client fills the largest chunk in about two seconds.
+const FAST_BYTES_PER_MS: u128 = 2_000;
 
 pub(super) struct ChunkBuilder {
     content: Content,
     plain_len: usize,
     memory: Reservation,
+    started: Instant,
 }
 
 enum Content {
@@ -35,6 +40,7 @@ impl ChunkBuilder {
         Self {
             content,
             plain_len: 0,
+            started: Instant::now(),
             memory,
         }
     }
@@ -52,6 +58,10 @@ impl ChunkBuilder {
 
     pub(super) fn is_full(&self) -> bool {
         self.plain_len == self.memory.bytes
+    }
+
+    pub(super) fn has_filled_quickly(&self) -> bool {
+        self.started.elapsed().as_millis() * FAST_BYTES_PER_MS <= self.plain_len as u128
     }
 
     /// The bytes to store, and their digest.

@@ -199,7 +199,7 @@ impl Coordinator {
                     chunks::STRAGGLING_CHUNKS * options.chunk_bytes,
                 )),
                 flows: chunks::Flows::new(&links, options.chunk_bytes),
-                memory: memory::MemoryBudget::new(options.body_memory_bytes, options.chunk_bytes),
+                memory: memory::MemoryBudget::new(options.body_memory_bytes),
                 listing: Window::new(16, links.probe(Lane::Metadata)),
                 batching: Window::new(200, links.probe(Lane::Metadata)),
                 links,

@@ -3,7 +3,7 @@
 //! As memory gets scarce, requests keep fewer chunks in flight and then use smaller buffers. So slow clients that hold all of it
 //! cannot lock others out. The smallest buffer is not counted: it is no larger than an inline body, which any request may hold.
 //!
-//! Only uploads that are too long for small chunks ever wait. Reads never do, so a copy cannot deadlock.
+//! Nobody waits for memory: its holders may be slow clients, or the other half of the same copy.
 
 use bytes::Bytes;
 use std::sync::Arc;
@@ -11,12 +11,14 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The buffer that a request gets even when no memory is left.
 pub(super) const SMALLEST_BUFFER_BYTES: usize = 128 * 1024;
+const MEDIUM_BUFFER_BYTES: usize = 1024 * 1024;
 
 pub(super) struct MemoryBudget {
     shared: Arc<Semaphore>,
     shared_bytes: usize,
-    /// Only for uploads that wait, so that they go on even if reads hold all the rest. It holds at least one chunk.
-    fallback: Arc<Semaphore>,
+    /// Only for uploads that arrive quickly, so that slow clients cannot cause them to be stored in tiny chunks.
+    express: Arc<Semaphore>,
+    express_bytes: usize,
 }
 
 /// Memory for one buffer, until it is dropped.
@@ -26,14 +28,15 @@ pub(super) struct Reservation {
 }
 
 impl MemoryBudget {
-    pub(super) fn new(total_bytes: usize, chunk_bytes: usize) -> Self {
+    pub(super) fn new(total_bytes: usize) -> Self {
         let total_bytes = total_bytes.min(Semaphore::MAX_PERMITS);
-        let fallback_bytes = (total_bytes / 8).max(chunk_bytes);
-        let shared_bytes = total_bytes.saturating_sub(fallback_bytes);
+        let express_bytes = total_bytes / 4;
+        let shared_bytes = total_bytes - express_bytes;
         Self {
             shared: Arc::new(Semaphore::new(shared_bytes)),
             shared_bytes,
-            fallback: Arc::new(Semaphore::new(fallback_bytes)),
+            express: Arc::new(Semaphore::new(express_bytes)),
+            express_bytes,
         }
     }
 
@@ -53,51 +56,47 @@ impl MemoryBudget {
 
     /// Reserves up to `wanted` bytes. If it gives less, that is a whole number of frames.
     pub(super) fn reserve(&self, wanted: usize) -> Reservation {
-        let counted = self.try_reserve(wanted.min(self.buffer_max()));
+        let counted = try_reserve(&self.shared, wanted.min(self.buffer_max()));
         counted.unwrap_or(Reservation {
             bytes: wanted.min(SMALLEST_BUFFER_BYTES),
             permit: None,
         })
     }
 
-    /// Reserves between `least` and `wanted` bytes, at most a chunk. The caller must hold no other memory from this method that
-    /// only it can free. Cancel-safe.
-    pub(super) async fn reserve_at_least(&self, least: usize, wanted: usize) -> Reservation {
-        let least = least.min(wanted);
-        if least <= SMALLEST_BUFFER_BYTES {
-            return self.reserve(wanted);
+    /// Reserves up to `wanted` bytes for a chunk. If no memory is left, it gives `least` without counting them.
+    pub(super) fn reserve_chunk(&self, least: usize, wanted: usize, is_fast: bool) -> Reservation {
+        let least = least.max(SMALLEST_BUFFER_BYTES).min(wanted);
+        let shared = self.buffer_max().clamp(least, wanted);
+        if is_fast && shared < wanted {
+            let is_plentiful = self.express.available_permits() >= self.express_bytes / 2;
+            let bytes = if is_plentiful {
+                wanted
+            } else {
+                MEDIUM_BUFFER_BYTES.clamp(least, wanted)
+            };
+            if let Some(reservation) = try_reserve(&self.express, bytes) {
+                return reservation;
+            }
         }
-        if let Some(reservation) = self.try_reserve(self.buffer_max().clamp(least, wanted)) {
-            return reservation;
-        }
-        let permit = tokio::select! {
-            biased;
-            permit = Arc::clone(&self.fallback).acquire_many_owned(permits(least)) => permit,
-            permit = Arc::clone(&self.shared).acquire_many_owned(permits(least)) => permit,
-        };
-        Reservation {
+        try_reserve(&self.shared, shared).unwrap_or(Reservation {
             bytes: least,
-            permit: Some(permit.expect("the semaphore is never closed")),
-        }
+            permit: None,
+        })
     }
 
     fn buffer_max(&self) -> usize {
         match self.free_eighths() {
             4.. => usize::MAX,
-            2..4 => 8 * SMALLEST_BUFFER_BYTES,
+            2..4 => MEDIUM_BUFFER_BYTES,
             _ => 2 * SMALLEST_BUFFER_BYTES,
         }
     }
-
-    fn try_reserve(&self, bytes: usize) -> Option<Reservation> {
-        let permit = Arc::clone(&self.shared).try_acquire_many_owned(permits(bytes));
-        let permit = Some(permit.ok()?);
-        Some(Reservation { bytes, permit })
-    }
 }
 
-fn permits(bytes: usize) -> u32 {
-    u32::try_from(bytes).expect("a chunk has a few megabytes")
+fn try_reserve(pool: &Arc<Semaphore>, bytes: usize) -> Option<Reservation> {
+    let permit = Arc::clone(pool).try_acquire_many_owned(bytes.try_into().ok()?);
+    let permit = Some(permit.ok()?);
+    Some(Reservation { bytes, permit })
 }
 
 impl Reservation {

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::memory::SMALLEST_BUFFER_BYTES;
-use futures_util::{FutureExt as _, TryStreamExt as _};
+use futures_util::TryStreamExt as _;
 use ringfort_types::data_key::BodyKey;
 use ringfort_types::manifest::PartSummary;
 use ringfort_types::sealed::LEVEL;
@@ -207,18 +207,21 @@ async fn stalled_downloads_stay_within_the_limit_and_lock_nobody_out() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn long_uploads_wait_for_memory() {
+async fn slow_uploads_neither_block_nor_fragment_a_fast_one() {
     let rig = rig(MIB);
-    let start = async || {
-        let mut writer = rig.coordinator.body_writer(owner(), 0, None);
+    let mut slow = Vec::new();
+    for _ in 0..30 {
+        let mut writer = rig
+            .coordinator
+            .body_writer(owner(), 0, rig.coordinator.new_bare_key());
         writer.expect(1 << 30);
-        writer.push(plaintext(3 * FRAME)).await.unwrap();
-        writer
-    };
-    let mut writers: Vec<_> = (0..20).map_while(|_| start().now_or_never()).collect();
-    assert_eq!(writers.len(), 8);
-    let mut waiting = Box::pin(start());
-    assert!(futures_util::poll!(&mut waiting).is_pending());
-    writers.remove(0);
-    assert!(futures_util::poll!(&mut waiting).is_ready());
+        for _ in 0..2 {
+            writer.push(plaintext(3 * FRAME)).await.unwrap();
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        slow.push(writer);
+    }
+    let plain = plaintext(SMALLEST_BUFFER_BYTES + 2 * MIB);
+    let fast = Object::write(&rig, &plain, rig.coordinator.new_bare_key()).await;
+    assert_eq!(fast.head.body.named_chunks().len(), 3);
 }

@@ -18,8 +18,8 @@ use ringfort_wire::message::{
     AcceptRequest, DeleteChunksReply, DeleteChunksRequest, DigestsReply, GarbageStatusReply,
     GetLayoutReply, LeafSet, NodeStatusReply, NoteChunksReply, PingReply, PrepareRequest,
     RaiseReply, RaiseRequest, ReadRequest, ReportTrafficReply, Request, Response, ScrubStatusReply,
-    StoreSealedChunkRequest, StoreChunkReply, StoreChunkRequest, SurveyRecoveryReply, SyncStatusReply,
-    VerifyChunkReply, WithdrawReply, WithdrawRequest,
+    StoreChunkReply, StoreChunkRequest, StoreSealedChunkRequest, SurveyRecoveryReply,
+    SyncStatusReply, VerifyChunkReply, WithdrawReply, WithdrawRequest,
 };
 use ringfort_wire::transport::{BoxFuture, Peer, Service};
 use std::sync::Arc;

@@ -162,9 +162,12 @@ async fn a_chunk_is_kept_only_if_it_is_what_it_is_named() {
         len: 2,
     };
     // It is not sealed, so it must not leave TLS.
-let sealed = rig.replica.fetch_sealed_chunk(fetch.clone().into()).await;
-assert_eq!(sealed, Ok((FetchChunkReply::Missing.into(), Payload::new())));
-assert_eq!(rig.replica.verify_chunk(chunk.id).await, Ok(false));
-let (reply, bytes) = rig.replica.fetch_chunk(fetch).await.unwrap();
+    let sealed = rig.replica.fetch_sealed_chunk(fetch.clone().into()).await;
+    assert_eq!(
+        sealed,
+        Ok((FetchChunkReply::Missing.into(), Payload::new()))
+    );
+    assert_eq!(rig.replica.verify_chunk(chunk.id).await, Ok(false));
+    let (reply, bytes) = rig.replica.fetch_chunk(fetch).await.unwrap();
     assert_eq!((reply, &bytes[..]), (FetchChunkReply::Found, &data[6..8]));
 }
