@@ -22,6 +22,16 @@ unpack_package() {
   (cd "$1" && { apt-get download -qq "$2" || { apt-get update -qq && apt-get download -qq "$2"; }; } && dpkg -x "$2"_*.deb . && rm "$2"_*.deb && touch "$2.unpacked")
 }
 
+# need_vault FOLDER: Debian has no Vault, so it comes from conda-forge. Without it, its tests are skipped.
+need_vault() {
+  command -v vault >/dev/null && return 0
+  if command -v micromamba >/dev/null; then
+    micromamba create -q -y -p "$1" -c conda-forge vault=2.0.1
+  else
+    echo "Install vault or micromamba to run the tests with Vault."
+  fi
+}
+
 need_rust() {
   export PATH="$PATH:${CARGO_HOME:-$HOME/.cargo}/bin"
   command -v cc >/dev/null || need_packages gcc libc6-dev || return 1

@@ -6,9 +6,11 @@
 mod cluster;
 mod disks;
 mod foreign;
+mod kms;
 mod nodes;
 
 pub use foreign::foreign_caller;
+pub use kms::{diagnose_keys, keys_unchecked};
 
 use crate::health::Finding;
 use crate::message::ClusterStatus;

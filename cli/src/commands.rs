@@ -9,6 +9,7 @@ mod config;
 mod doctor;
 mod identity;
 mod key;
+mod kms;
 mod layout;
 mod lifecycle;
 mod node;
@@ -80,6 +81,9 @@ pub(crate) enum Command {
     /// Create, list, limit, disable and delete access keys
     #[command(subcommand)]
     Key(key::KeyCommand),
+    /// Create, list, rotate, export and import encryption keys
+    #[command(subcommand)]
+    Kms(kms::KmsCommand),
     /// Create, list and delete roles, which give temporary credentials
     #[command(subcommand)]
     Role(role::RoleCommand),
@@ -131,6 +135,7 @@ pub(crate) async fn run(command: Command) -> Result<ExitCode, Failure> {
         Command::UnsafeRecover(args) => recover::run(args).await,
         Command::Backup(command) => backup::run(command).await,
         Command::Key(command) => key::run(command).await,
+        Command::Kms(command) => kms::run(command).await,
         Command::Role(command) => role::run(command).await,
         Command::Bucket(command) => bucket::run(command).await,
         Command::Account(command) => quota::run(command).await,

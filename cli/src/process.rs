@@ -9,6 +9,7 @@ pub(crate) mod gateway;
 mod gateway_settings;
 mod health_metrics;
 mod join_tokens;
+pub(crate) mod kms;
 mod listen;
 pub(crate) mod member;
 pub(crate) mod metrics;

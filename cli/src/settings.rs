@@ -21,10 +21,13 @@ use std::str::FromStr;
 use std::time::Duration;
 
 /// The keys of a settings file whose values are paths.
-const PATH_KEYS: [&str; 6] = [
+const PATH_KEYS: [&str; 9] = [
     "data",
     "disk",
     "join-file",
+    "kms-key-file",
+    "vault-token-file",
+    "vault-ca-file",
     "tls-cert",
     "tls-key",
     "oidc-client-secret-file",

@@ -325,12 +325,15 @@ pub(crate) async fn doctor(
 ) -> Json<Diagnosis> {
     let caller = foreign.and_then(|calls| calls.caller(tokio::time::Instant::now()));
     let status = status::gather(&state).await;
+    let mut findings = Vec::from_iter(caller.map(foreign_caller));
+    findings.extend(diagnose(&status));
+    // The records of keys need a quorum, and its loss is reported already.
+    if status.partitions.total > 0 && status.partitions.without_quorum == 0 {
+        findings.extend(crate::kms::findings(state.catalog.kms()).await);
+        findings.sort_by_key(|finding| !finding.is_problem);
+    }
     Json(Diagnosis {
-        findings: caller
-            .map(foreign_caller)
-            .into_iter()
-            .chain(diagnose(&status))
-            .collect(),
+        findings,
         release: status.release,
         replication: status.replication,
         features: status.features,

@@ -14,6 +14,7 @@ mod error;
 mod health;
 mod identities;
 mod keys;
+mod kms;
 mod layers;
 mod layout;
 mod lifecycle;

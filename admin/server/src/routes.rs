@@ -7,7 +7,7 @@ use crate::auth::{oidc, sign_in};
 use crate::route_table::{Limits, RouteTable};
 use crate::s3::{proxy, share};
 use crate::{
-    backup, buckets, health, identities, keys, layout, lifecycle, openapi, policy,
+    backup, buckets, health, identities, keys, kms, layout, lifecycle, openapi, policy,
     policy_validation,
 };
 use crate::{quotas, rate_limits, recovery, repair, roles, scrub, status, tokens, traffic, verify};
@@ -58,6 +58,12 @@ pub(crate) fn table() -> RouteTable {
         .add(Operator(Right::ReadCluster), routes!(layout::show))
         .add(Operator(Right::ReadCluster), routes!(layout::plan))
         .add(Operator(Right::ChangeLayout), routes!(layout::change))
+        .add(Operator(Right::ReadCluster), routes!(kms::list))
+        .add(Operator(Right::ManageKms), routes!(kms::create))
+        .add(Operator(Right::ManageKms), routes!(kms::rotate))
+        .add(Operator(Right::ManageKms), routes!(kms::export))
+        .add(Operator(Right::ManageKms), routes!(kms::confirm_export))
+        .add(Operator(Right::ManageKms), routes!(kms::import))
         .add(Operator(Right::ReadCluster), routes!(scrub::show))
         .add(Operator(Right::Maintain), routes!(scrub::start))
         .add(Operator(Right::ReadCluster), routes!(repair::show_repair))

@@ -5,10 +5,13 @@ mod file;
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::output::{bytes, moment, print_json};
 use crate::failure::Failure;
+use crate::process::kms::read_keys;
 use clap::{Args, Subcommand};
 use file::{BackupHeader, BackupWriter, BucketHead, Object, Register, Section};
 use ringfort_admin::backup::{RestoreRequest, SavedRegister};
 use ringfort_admin::client::AdminError;
+use ringfort_catalog::BackupEntry;
+use ringfort_kms::SecretKey;
 use ringfort_ring::layout::Layout;
 use ringfort_s3::names::VersionId;
 use ringfort_s3::object_lock::mode_name;
@@ -25,13 +28,35 @@ use std::process::ExitCode;
 #[derive(Subcommand)]
 pub(crate) enum BackupCommand {
     /// Write the layout, buckets, access keys and the index of all objects to a file, without the objects' data. The file
-    /// contains the SECRETS of all access keys: protect it
+    /// contains the SECRETS of all access keys: protect it, or seal it with --key-file
     Metadata(MetadataArgs),
     /// Verify a backup and show its contents
     Show(ShowArgs),
     /// Restore buckets and access keys into a new cluster. The buckets are empty and have new ids. Objects, the layout
     /// and open uploads are NOT restored
     Restore(RestoreArgs),
+}
+
+/// The key of a sealed backup.
+#[derive(Args)]
+struct SealArgs {
+    /// A file with the key that seals the backup, as from `openssl rand -base64 32`
+    #[arg(long, env = "RINGFORT_BACKUP_KEY_FILE")]
+    key_file: Option<PathBuf>,
+}
+
+impl SealArgs {
+    fn key(&self) -> Result<Option<SecretKey>, Failure> {
+        let Some(path) = &self.key_file else {
+            return Ok(None);
+        };
+        match read_keys(path)?.0.as_slice() {
+            [(_, key)] => Ok(Some(key.clone())),
+            _ => Err(Failure::usage(
+                "--key-file contains several keys: keep only the backup's",
+            )),
+        }
+    }
 }
 
 /// Where to.
@@ -41,6 +66,8 @@ pub(crate) struct MetadataArgs {
     #[arg(long, short)]
     output: PathBuf,
     #[command(flatten)]
+    seal: SealArgs,
+    #[command(flatten)]
     admin: AdminArgs,
 }
 
@@ -49,6 +76,8 @@ pub(crate) struct MetadataArgs {
 pub(crate) struct ShowArgs {
     /// The backup file
     file: PathBuf,
+    #[command(flatten)]
+    seal: SealArgs,
     /// Also list every object: bucket, key, size, ETag, ballot, chunks
     #[arg(long)]
     objects: bool,
@@ -65,6 +94,8 @@ pub(crate) struct ShowArgs {
 pub(crate) struct RestoreArgs {
     /// The backup file
     file: PathBuf,
+    #[command(flatten)]
+    seal: SealArgs,
     /// Restore the buckets (without objects), access keys, users, groups, roles and managed policies
     #[arg(long, required = true)]
     buckets_and_keys: bool,
@@ -106,9 +137,10 @@ pub(crate) async fn run(command: BackupCommand) -> Result<ExitCode, Failure> {
 }
 
 async fn metadata(args: &MetadataArgs) -> Result<(), Failure> {
+    let key = args.seal.key()?;
     let client = args.admin.client()?;
     let about = client.backup_layout().await.map_err(Failure::failed)?;
-    let mut writer = BackupWriter::begin(&args.output)?;
+    let mut writer = BackupWriter::begin(&args.output, key.clone())?;
     writer.section(&Section::About(BackupHeader {
         cluster_id: about.cluster_id,
         release: about.release,
@@ -124,8 +156,17 @@ async fn metadata(args: &MetadataArgs) -> Result<(), Failure> {
             .await
             .map_err(Failure::failed)?;
         for register in page.registers {
+            let record = of_hex(&register.record)?;
+            if register.name.starts_with("key/")
+                && let Err(why) = BackupEntry::read(&register.name, &record)
+            {
+                anstream::eprintln!(
+                    "warning: this backup cannot restore {}: {why}",
+                    register.name
+                );
+            }
             writer.section(&Section::Register(Register {
-                record: of_hex(&register.record)?,
+                record,
                 name: register.name,
                 ballot: register.ballot,
             }))?;
@@ -170,15 +211,17 @@ async fn metadata(args: &MetadataArgs) -> Result<(), Failure> {
         }
     }
     writer.finish()?;
-    let contents = contents_of(&args.output, |_, _| {})?;
+    let contents = contents_of(&args.output, key.as_ref(), |_, _| {})?;
     if args.admin.json {
         return print_json(&contents);
     }
     print_contents(&contents);
-    anstream::println!(
-        "\n{} contains the secrets of all access keys: protect it",
-        args.output.display()
-    );
+    let advice = if key.is_some() {
+        "is sealed: it cannot be read without its key"
+    } else {
+        "contains the secrets of all access keys: protect it"
+    };
+    anstream::println!("\n{} {advice}", args.output.display());
     Ok(())
 }
 
@@ -187,7 +230,7 @@ fn of_hex(text: &str) -> Result<Vec<u8>, Failure> {
 }
 
 fn show(args: &ShowArgs) -> Result<(), Failure> {
-    let contents = contents_of(&args.file, |bucket, object| {
+    let contents = contents_of(&args.file, args.seal.key()?.as_ref(), |bucket, object| {
         if args.objects {
             print_object(bucket, object);
         } else if args.versions {
@@ -263,11 +306,12 @@ fn print_version(bucket: &str, object: &Object) {
 /// Reads all of a backup, and counts.
 fn contents_of(
     path: &std::path::Path,
+    key: Option<&SecretKey>,
     mut each: impl FnMut(&str, &Object),
 ) -> Result<BackupSummary, Failure> {
     let mut contents = BackupSummary::default();
     let mut bucket = String::new();
-    file::read(path, |section| {
+    file::read(path, key, |section| {
         match section {
             Section::About(about) => {
                 contents.cluster_id = about.cluster_id;
@@ -357,7 +401,7 @@ fn print_contents(contents: &BackupSummary) {
 async fn restore(args: &RestoreArgs) -> Result<(), Failure> {
     let mut registers = Vec::new();
     // All of it is verified before anything is restored.
-    file::read(&args.file, |section| {
+    file::read(&args.file, args.seal.key()?.as_ref(), |section| {
         if let Section::Register(register) = section {
             registers.push(SavedRegister {
                 name: register.name,
@@ -367,6 +411,9 @@ async fn restore(args: &RestoreArgs) -> Result<(), Failure> {
         }
         Ok(())
     })?;
+    let has_named_keys = registers
+        .iter()
+        .any(|it| it.name.starts_with("kms/") && it.name != "kms/master");
     registers.retain(|register| {
         let kinds = ["bucket/", "key/", "account/", "identity/"];
         kinds.iter().any(|kind| register.name.starts_with(kind))
@@ -390,6 +437,11 @@ async fn restore(args: &RestoreArgs) -> Result<(), Failure> {
             anstream::println!("not restored: {problem}");
         }
         anstream::println!("the buckets are empty: objects are not restored");
+        if has_named_keys {
+            anstream::println!(
+                "a backup has no KMS keys: restore built-in ones with `ringfort kms import`"
+            );
+        }
     }
     match restored.problems.is_empty() {
         true => Ok(()),

@@ -42,7 +42,8 @@ pub(crate) fn check(data: &Path) -> Result<(), Failure> {
     chosen_for_new_folder(data).map(drop)
 }
 
-fn chosen_for_new_folder(data: &Path) -> Result<Option<String>, Failure> {
+/// The token in the environment, if the folder has none.
+pub(super) fn chosen_for_new_folder(data: &Path) -> Result<Option<String>, Failure> {
     if folder::admin_token_path(data).exists() {
         return Ok(None);
     }

@@ -16,22 +16,36 @@ const AGAIN_AFTER: Duration = Duration::from_millis(250);
 
 /// Whether the first key still has to reach the catalog.
 pub(crate) fn is_owed(folder: &Path) -> Result<bool, Failure> {
+    Ok(!is_made(folder)? && folder::root_key(folder)?.is_some())
+}
+
+/// Whether it has reached the catalog.
+pub(crate) fn is_made(folder: &Path) -> Result<bool, Failure> {
     let made = file::read(&folder.join("root-key.made")).map_err(Failure::start)?;
-    Ok(made.is_none() && folder::root_key(folder)?.is_some())
+    Ok(made.is_some())
+}
+
+/// As [`propose`], with the key that the folder keeps.
+pub(crate) async fn propose_kept(folder: &Path, catalog: &Catalog) -> Result<(), Failure> {
+    if is_made(folder)? {
+        return Ok(());
+    }
+    propose(folder, folder::root_key(folder)?.as_ref(), catalog).await
 }
 
 /// Proposes the folder's first key until a quorum has it; it is safe to cancel: the next start continues.
-pub(crate) async fn propose(folder: &Path, catalog: &Catalog) -> Result<(), Failure> {
-    if !is_owed(folder)? {
-        return Ok(());
-    }
-    let Some(key) = folder::root_key(folder)? else {
+pub(crate) async fn propose(
+    folder: &Path,
+    key: Option<&RootKey>,
+    catalog: &Catalog,
+) -> Result<(), Failure> {
+    let (Some(key), false) = (key, is_made(folder)?) else {
         return Ok(());
     };
     let mut last = String::new();
     loop {
-        match catalog.create_key(spec(&key)).await {
-            Ok(_) => break,
+        match catalog.create_first_key(spec(key)).await {
+            Ok(()) => break,
             Err(error @ (CatalogError::KeyExists | CatalogError::Invalid(_))) => {
                 return Err(Failure::failed(format!(
                     "cannot create the first access key {}: {error}",

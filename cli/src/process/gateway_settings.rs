@@ -2,6 +2,7 @@
 
 use crate::failure::Failure;
 use crate::process::drain::DrainOptions;
+use crate::process::kms;
 use crate::process::oidc;
 use crate::process::s3::check_websites;
 use crate::process::tls::{self, TlsSettings};
@@ -16,6 +17,8 @@ use std::time::Duration;
 /// The beginnings of the settings that also have an effect on a node that serves no S3.
 const ADMIN_PORT_SETTINGS: &[&str] = &[
     "tls-",
+    "kms-",
+    "vault-",
     "lifecycle-day",
     "oidc-",
     "public-url",
@@ -94,6 +97,38 @@ macro_rules! with_gateway_settings {
             #[arg(long, env = "RINGFORT_PUBLIC_URL")]
             #[serde(skip_serializing_if = "Option::is_none")]
             public_url: Option<String>,
+            /// A file with encryption keys, one NAME:KEY per line; `master` is the key for SSE-S3 and credentials
+            #[arg(long, env = "RINGFORT_KMS_KEY_FILE")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            kms_key_file: Option<std::path::PathBuf>,
+            /// How long a key from a file or Vault is used for objects before it is fetched again [default: 5m]
+            #[arg(long, env = "RINGFORT_KMS_CACHE_TIME")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            kms_cache_time: Option<$crate::settings::DurationArg>,
+            /// The URL of Vault or OpenBao, whose transit engine then protects the encryption keys
+            #[arg(long, env = "RINGFORT_VAULT_ADDRESS")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            vault_address: Option<String>,
+            /// A file with the Vault token; it can be replaced at any time [default: the variable VAULT_TOKEN]
+            #[arg(long, env = "RINGFORT_VAULT_TOKEN_FILE")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            vault_token_file: Option<std::path::PathBuf>,
+            /// A PEM file with the authority of Vault's certificate [default: the machine's authorities]
+            #[arg(long, env = "RINGFORT_VAULT_CA_FILE")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            vault_ca_file: Option<std::path::PathBuf>,
+            /// The path of the transit engine [default: transit]
+            #[arg(long, env = "RINGFORT_VAULT_MOUNT")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            vault_mount: Option<String>,
+            /// The Vault namespace
+            #[arg(long, env = "RINGFORT_VAULT_NAMESPACE")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            vault_namespace: Option<String>,
+            /// The transit key for new generations of the master key [default: ringfort]
+            #[arg(long, env = "RINGFORT_VAULT_MASTER_KEY")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            vault_master_key: Option<String>,
             /// How long a client may stop reading a response before it is disconnected [default: 5m]
             #[arg(long, env = "RINGFORT_DOWNLOAD_STALL_TIMEOUT")]
             #[serde(skip_serializing_if = "Option::is_none")]
@@ -162,6 +197,7 @@ impl GatewayFlags {
             lifecycle_day: lifecycle_day(self.lifecycle_day)?,
             trusted_proxies: settings::trusted_proxies(&self.trusted_proxy)?,
             default_object_ownership: settings::object_ownership(ownership)?,
+            kms: kms::config(self)?,
             oidc_issuers: oidc::issuers(&self.oidc_issuer, &self.oidc_audience)?,
             oidc_audiences: self.oidc_audience.clone(),
             ..defaults

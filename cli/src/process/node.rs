@@ -19,6 +19,7 @@ use crate::process::admin_token;
 use crate::process::drain::{Signals, drain};
 use crate::process::first_key;
 use crate::process::join_tokens::{claim_token, is_claimed, join_tokens};
+use crate::process::kms;
 use crate::process::listen::{self, AdminListener, ReservedListener};
 use crate::process::member::{self, Membership};
 use crate::process::metrics::{self, Metrics};
@@ -104,6 +105,9 @@ pub(crate) async fn run(flags: NodeArgs) -> Result<ExitCode, Failure> {
         .into_iter()
         .chain([settings.admin_listen])
         .collect();
+    if config.kms.is_external() {
+        kms::warn_of_secrets_in(&data, gateway_flags.kms_key_file.as_deref());
+    }
     let tls = tls.open(&data, &gateway_flags.tls_names(&addresses), &environment)?;
     let acceptor = tls.as_ref().map(Tls::acceptor);
     let s3 = match args.s3_listen {
@@ -347,6 +351,8 @@ async fn serve_until_signal(running: OpenedProcess) -> Result<ExitCode, Failure>
         tracing::info!(listen = %listeners.address(), "serving S3");
         s3_server = Some(listeners.serve(&gateway, acceptor).await?);
         ready = readiness::both(ready, gateway_ready(&gateway));
+    } else {
+        gateway.start_token_renewal(&all_stops);
     }
     let routes = listen::routes(
         admin
@@ -360,7 +366,7 @@ async fn serve_until_signal(running: OpenedProcess) -> Result<ExitCode, Failure>
     {
         let data = data.clone();
         tokio::spawn(async move {
-            match first_key::propose(&data, &catalog).await {
+            match first_key::propose_kept(&data, &catalog).await {
                 Ok(()) => owes_key.store(false, Ordering::Relaxed),
                 Err(failure) => tracing::error!(%failure, "cannot create the first access key"),
             }

@@ -102,9 +102,14 @@ pub(crate) fn gateway_ready(gateway: &Arc<Gateway>) -> ReadinessCheck {
     let gateway = Arc::clone(gateway);
     Arc::new(move || {
         let readiness = gateway.coordinator().readiness();
-        let answer = match gateway.is_draining() {
-            true => (false, "shutting down".to_owned()),
-            false => (readiness.takes_traffic, readiness.reason),
+        let answer = if gateway.is_draining() {
+            (false, "shutting down".to_owned())
+        } else if readiness.takes_traffic
+            && let Some(why) = gateway.catalog().kms().why_unready()
+        {
+            (false, why)
+        } else {
+            (readiness.takes_traffic, readiness.reason)
         };
         Box::pin(std::future::ready(answer))
     })

@@ -24,6 +24,7 @@ use crate::process::drain::{Signals, drain};
 use crate::process::first_key;
 use crate::process::gateway_settings::GatewayFlags;
 use crate::process::join_tokens;
+use crate::process::kms;
 use crate::process::listen::{self, AdminListener, ReadinessCheck};
 use crate::process::metrics::{self, Metrics};
 use crate::process::recovery::NodeRecovery;
@@ -113,8 +114,16 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
     home.catch_up().map_err(Failure::start)?;
     network::check_unclaimed(&data, args.node_listen).await?;
     let made = manifest::load_or_create(home.folders(), &args, &environment)?;
-    let key = first_access_key(&data, &environment)?;
-    let admin_token = admin_token::read_or_create(&data, &environment)?;
+    // With an external master key, secrets from the environment stay off the disks.
+    let is_external = config.kms.is_external();
+    let key = first_access_key(&data, is_external, &environment)?;
+    let admin_token = match admin_token::chosen_for_new_folder(&data)? {
+        Some(given) if is_external => given,
+        _ => admin_token::read_or_create(&data, &environment)?,
+    };
+    if is_external {
+        kms::warn_of_secrets_in(&data, args.kms_key_file.as_deref());
+    }
     let names = gateway_flags.tls_names(&[listen, admin_listen]);
     let tls = tls.open(&data, &names, &environment)?;
     let acceptor = tls.as_ref().map(Tls::acceptor);
@@ -282,7 +291,7 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
     // Create the first key before serving, so that the printed key works once the endpoint is ready.
     let mut signals = signals;
     tokio::select! {
-        done = first_key::propose(&data, gateway.catalog()) => done?,
+        done = first_key::propose(&data, key.as_ref(), gateway.catalog()) => done?,
         name = signals.next() => {
             tracing::info!(signal = name, "stopped while starting");
             return Ok(ExitCode::SUCCESS);
@@ -304,7 +313,8 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
         endpoint: &endpoint,
         data: &data,
         config: gateway.config(),
-        key: is_there(&gateway, &key).await.then_some(&key),
+        key: if_still_there(&gateway, key.as_ref()).await,
+        has_key_file: folder::root_key_path(&data).exists(),
         full_below: full_below(&nodes),
         replicas: layouts
             .current()
@@ -340,10 +350,13 @@ fn parse_bucket(name: &str) -> Result<BucketName, Failure> {
 /// The same, once the first key is made and S3 is served.
 fn server_ready(gateway: &Arc<Gateway>, is_serving: &Arc<AtomicBool>) -> ReadinessCheck {
     let (ready, is_serving) = (gateway_ready(gateway), Arc::clone(is_serving));
+    let kms = gateway.catalog().kms().clone();
     Arc::new(move || match is_serving.load(Ordering::Relaxed) {
         true => ready(),
         false => {
-            let reason = "creating the first access key".to_owned();
+            let reason = kms
+                .why_unready()
+                .unwrap_or_else(|| "creating the first access key".to_owned());
             Box::pin(std::future::ready((false, reason)))
         }
     })
@@ -357,8 +370,8 @@ fn full_below(nodes: &[Arc<Node>]) -> Option<u64> {
     reserve.filter(|_| full * 2 >= engines.len())
 }
 
-/// Whether the first access key still exists. True if the catalog cannot answer now.
-async fn is_there(gateway: &Gateway, key: &RootKey) -> bool {
-    let found = gateway.catalog().access_key(&key.access_key).await;
-    !matches!(found, Ok(None))
+/// The first access key, unless the catalog says that it was deleted.
+async fn if_still_there<'a>(gateway: &Gateway, key: Option<&'a RootKey>) -> Option<&'a RootKey> {
+    let found = gateway.catalog().access_key(&key?.access_key).await;
+    key.filter(|_| !matches!(found, Ok(None)))
 }

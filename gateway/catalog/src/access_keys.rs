@@ -11,6 +11,7 @@ use super::role::Role;
 use super::session::Session;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use ringfort_kms::KmsError;
 use std::fmt;
 use std::sync::Arc;
 
@@ -134,6 +135,28 @@ impl Catalog {
     /// `KeyExists` if the id has another secret, role or list; `Invalid`; or if registers could not be changed.
     pub async fn create_key(&self, spec: NewKey) -> Result<AccessKey, CatalogError> {
         self.create_key_with(spec, KeyTerms::default()).await
+    }
+
+    /// Creates a cluster's first access key. A gateway may already have chosen an external master key that this process has no
+    /// settings for. The key is then stored unsealed, and the first gateway that reads it seals it.
+    ///
+    /// # Errors
+    /// As [`Catalog::create_key`].
+    pub async fn create_first_key(&self, spec: NewKey) -> Result<(), CatalogError> {
+        match self.create_key(spec.clone()).await {
+            Err(CatalogError::Kms(KmsError::KeyMissing(why))) if !self.kms.is_external() => {
+                tracing::warn!(why, "storing the first access key unsealed");
+            }
+            created => return created.map(drop),
+        }
+        let record = self.new_key(spec, &KeyTerms::default())?;
+        let register = register_name(&record.id)?;
+        let found: RegisterValue<KeyRecord> = self.registers.read(&register).await?;
+        let swapping = self.registers.swap(&register, &found, Some(&record));
+        if found.record.is_none() && swapping.await? == CasOutcome::Changed {
+            return Err(CatalogError::Busy);
+        }
+        self.forget_keys().await
     }
 
     /// Creates an access key with these terms.

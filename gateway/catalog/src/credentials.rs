@@ -16,6 +16,7 @@ use ringfort_types::extensions::{Extension, Extensions};
 use ringfort_types::form::ExtensionTag;
 use ringfort_wire::link::Pulse;
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -64,6 +65,9 @@ impl Catalog {
             let pause = match self.kms.prepare().await {
                 Ok(master) => {
                     let current = master.fingerprint;
+                    if self.has_unsealed.swap(false, Ordering::Relaxed) {
+                        last_pass = None;
+                    }
                     if last_pass
                         .is_none_or(|(key, at)| key != current || at.elapsed() > RESEAL_EVERY)
                     {
@@ -200,6 +204,8 @@ impl Catalog {
             let secret = self.kms.open_secret(register, &sealed).await?;
             record.replace_secret(&secret);
             record.extensions_mut().set(SEALED, None);
+        } else {
+            self.has_unsealed.store(true, Ordering::Relaxed);
         }
         Ok(record)
     }
@@ -210,10 +216,17 @@ impl Catalog {
         register: &str,
         stored: &[u8],
     ) -> Result<Vec<u8>, CatalogError> {
-        match record::decode::<KeyRecord>(stored) {
-            Ok(record) => Ok(record::encode(&self.unseal(register, record).await?)),
-            // A backup also keeps records that this release cannot read.
-            Err(_) => Ok(stored.to_vec()),
+        // A backup also keeps records that this release cannot read.
+        let Ok(record) = record::decode::<KeyRecord>(stored) else {
+            return Ok(stored.to_vec());
+        };
+        match self.unseal(register, record).await {
+            Err(CatalogError::Kms(KmsError::KeyMissing(_) | KmsError::Corrupt(_))) => {
+                // One lost secret must not stop backups, but a process without the current master key must not make them.
+                self.kms.seal_secret(register, &[]).await?;
+                Ok(stored.to_vec())
+            }
+            plain => Ok(record::encode(&plain?)),
         }
     }
 
@@ -266,6 +279,7 @@ mod tests {
     use crate::testing::{OneNode, layout};
     use crate::{BackupEntry, NewKey, Role};
     use ringfort_coordinator::{Coordinator, CoordinatorOptions};
+    use ringfort_kms::{KmsConfig, SecretText};
     use ringfort_ring::level::Level;
     use ringfort_wire::environment::Environment;
     use std::sync::Arc;
@@ -321,6 +335,33 @@ mod tests {
             );
             assert_eq!(other.session_key().await.unwrap(), session_key);
         }
+    }
+
+    #[tokio::test]
+    async fn a_node_without_the_external_master_key_creates_only_the_first_access_key() {
+        let node = OneNode::default();
+        let config = KmsConfig {
+            key_file: Some(SecretText::new(|| Ok("01".repeat(32)))),
+            ..KmsConfig::default()
+        };
+        let gateway = Catalog::with_kms(node.coordinator(), "us-east-1", config);
+        gateway.kms.prepare().await.unwrap();
+        let first = NewKey {
+            id: Some("first".to_owned()),
+            secret: Some("the-first-secret".to_owned()),
+            ..NewKey::drawn(Role::Admin)
+        };
+        assert!(node.catalog().create_key(first.clone()).await.is_err());
+        node.catalog()
+            .create_first_key(first.clone())
+            .await
+            .unwrap();
+        assert!(gateway.access_key("first").await.unwrap().is_some());
+        assert!(gateway.has_unsealed.load(Ordering::Relaxed));
+        gateway.reseal_credentials().await.unwrap();
+        node.catalog().create_first_key(first).await.unwrap();
+        assert!(!is_in_the_clear(&gateway, b"the-first-secret").await);
+        assert!(node.catalog().save_registers(None, 100).await.is_err());
     }
 
     #[tokio::test]

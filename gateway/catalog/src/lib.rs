@@ -72,6 +72,7 @@ use ringfort_s3::names::BucketName;
 use ringfort_types::id::BucketId;
 use ringfort_wire::message::After;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use strangers::UnknownKeyLimiter;
 
 /// How many buckets a gateway caches.
@@ -91,6 +92,8 @@ const REMOVALS_REMEMBERED: usize = 1_000;
 pub struct Catalog {
     registers: Registers,
     kms: Kms,
+    /// Whether a request has read a credential that is not sealed.
+    has_unsealed: Arc<AtomicBool>,
     coordinator: Arc<Coordinator>,
     live: Arc<Cache<BucketName, Arc<Bucket>>>,
     bucket_reads: Arc<Cache<BucketName, Arc<bucket_cache::SingleFlight>>>,
@@ -120,6 +123,7 @@ impl Catalog {
         Self {
             registers,
             kms: Kms::new(Arc::clone(&coordinator), registry, kms),
+            has_unsealed: Arc::default(),
             coordinator,
             live: Arc::new(Cache::new(BUCKETS_CACHED)),
             bucket_reads: Arc::new(Cache::new(BUCKETS_CACHED)),

@@ -64,6 +64,9 @@ impl BackupEntry {
         }
         if name.starts_with("key/") {
             let record: KeyRecord = record::decode(value).map_err(|why| why.to_string())?;
+            if record.secret.is_empty() {
+                return Err("its secret is sealed under a lost key".to_owned());
+            }
             let rate_limit = record.rate_limit().map_err(|why| why.to_string())?;
             let terms = record.terms().map_err(|why| why.to_string())?;
             let key = NewKey {

@@ -4,6 +4,8 @@
 //! nothing for granted, and accepts a file only if its last section matches everything before it.
 
 use crate::failure::Failure;
+use ringfort_kms::SecretKey;
+use ringfort_wire::environment::Environment;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File, OpenOptions};
@@ -13,6 +15,8 @@ use std::path::{Path, PathBuf};
 
 const MAGIC: [u8; 8] = *b"RFBACKUP";
 const VERSION: u8 = 1;
+/// The same, but the body of each section is sealed.
+const VERSION_SEALED: u8 = 2;
 const HEADER_BYTES: usize = 16;
 const HEAD_BYTES: usize = 12;
 /// More than any section needs: a layout takes 3 MiB at most, a page of objects some hundred KiB.
@@ -87,6 +91,7 @@ pub(crate) struct BackupWriter {
     fresh: PathBuf,
     file: BufWriter<File>,
     hasher: blake3::Hasher,
+    key: Option<SecretKey>,
     sections: u64,
     objects: u64,
 }
@@ -97,7 +102,7 @@ impl BackupWriter {
         clippy::disallowed_methods,
         reason = "the one file that writes backups, which are an operator's and no server's"
     )]
-    pub(crate) fn begin(path: &Path) -> Result<Self, Failure> {
+    pub(crate) fn begin(path: &Path, key: Option<SecretKey>) -> Result<Self, Failure> {
         if path.exists() {
             return Err(Failure::usage(format!(
                 "{} already exists: choose another name, or move the file away",
@@ -120,12 +125,17 @@ impl BackupWriter {
             fresh,
             file: BufWriter::new(file),
             hasher: blake3::Hasher::new(),
+            key,
             sections: 0,
             objects: 0,
         };
         let mut header = [0; HEADER_BYTES];
         header[..MAGIC.len()].copy_from_slice(&MAGIC);
-        header[MAGIC.len()] = VERSION;
+        header[MAGIC.len()] = if writer.key.is_some() {
+            VERSION_SEALED
+        } else {
+            VERSION
+        };
         writer.put(&header)?;
         Ok(writer)
     }
@@ -173,6 +183,10 @@ impl BackupWriter {
     }
 
     fn put_section(&mut self, kind: u8, body: &[u8]) -> Result<(), Failure> {
+        let seal =
+            |key: &SecretKey| key.seal(&context(&self.hasher, kind), body, &Environment::os());
+        let sealed = self.key.as_ref().map(seal);
+        let body = sealed.as_deref().unwrap_or(body);
         let length = u32::try_from(body.len())
             .ok()
             .filter(|length| *length <= BODY_MAX_BYTES)
@@ -201,15 +215,17 @@ impl BackupWriter {
 )]
 pub(crate) fn read(
     path: &Path,
+    key: Option<&SecretKey>,
     mut each: impl FnMut(Section) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let file = File::open(path).map_err(|error| cannot("open", path, &error))?;
-    read_from(BufReader::new(file), &mut each)
+    read_from(BufReader::new(file), key, &mut each)
         .map_err(|why| Failure::failed(format!("{}: {why}", path.display())))
 }
 
 fn read_from(
     mut file: impl Read,
+    key: Option<&SecretKey>,
     each: &mut impl FnMut(Section) -> Result<(), Failure>,
 ) -> Result<(), String> {
     let mut hasher = blake3::Hasher::new();
@@ -218,12 +234,7 @@ fn read_from(
     if header[..MAGIC.len()] != MAGIC {
         return Err("this is not a metadata backup".to_owned());
     }
-    if header[MAGIC.len()] != VERSION {
-        let version = header[MAGIC.len()];
-        return Err(format!(
-            "this release does not support format version {version}"
-        ));
-    }
+    check_version(header[MAGIC.len()], key.is_some())?;
     hasher.update(&header);
     let (mut sections, mut objects) = (0, 0);
     loop {
@@ -248,16 +259,22 @@ fn read_from(
                 "the file is damaged: the checksum of section {sections} does not match"
             ));
         }
+        let (sum, context) = (*hasher.finalize().as_bytes(), context(&hasher, kind));
+        hasher.update(&head);
+        hasher.update(&body);
+        if let Some(key) = key {
+            let opened = key.open(&context, &body);
+            body = opened
+                .ok_or("the backup is sealed with another key, or was altered")?
+                .to_vec();
+        }
         if kind == END {
             let end: End = decode(&body)?;
-            let sum = *hasher.finalize().as_bytes();
             if (end.sections, end.objects, end.blake3) != (sections, objects, sum) {
                 return Err("the file is damaged: its end does not match its contents".to_owned());
             }
             return Ok(());
         }
-        hasher.update(&head);
-        hasher.update(&body);
         sections += 1;
         let section = match kind {
             ABOUT => Section::About(decode(&body)?),
@@ -277,6 +294,27 @@ fn read_from(
         };
         each(section).map_err(|failure| failure.message)?;
     }
+}
+
+fn check_version(version: u8, has_key: bool) -> Result<(), String> {
+    match (version, has_key) {
+        (VERSION, false) | (VERSION_SEALED, true) => Ok(()),
+        // Anyone could have put it in the place of a sealed one.
+        (VERSION, true) => {
+            Err("the backup is not sealed: if you trust it, leave out --key-file".to_owned())
+        }
+        (VERSION_SEALED, false) => {
+            Err("the backup is sealed: give its key with --key-file".to_owned())
+        }
+        _ => Err(format!(
+            "this release does not support format version {version}"
+        )),
+    }
+}
+
+/// Ties a sealed section to its kind and to every byte before it.
+fn context(before: &blake3::Hasher, kind: u8) -> Vec<u8> {
+    [&before.finalize().as_bytes()[..], &[kind]].concat()
 }
 
 fn exactly(file: &mut impl Read, bytes: &mut [u8]) -> Result<(), String> {
@@ -332,8 +370,8 @@ mod tests {
         ]
     }
 
-    fn written(path: &Path) -> Vec<u8> {
-        let mut writer = BackupWriter::begin(path).unwrap();
+    fn written(path: &Path, key: Option<SecretKey>) -> Vec<u8> {
+        let mut writer = BackupWriter::begin(path, key).unwrap();
         for section in sections() {
             writer.section(&section).unwrap();
         }
@@ -343,8 +381,12 @@ mod tests {
     }
 
     fn read_back(bytes: &[u8]) -> Result<Vec<Section>, String> {
+        read_with(bytes, None)
+    }
+
+    fn read_with(bytes: &[u8], key: Option<&SecretKey>) -> Result<Vec<Section>, String> {
         let mut found = Vec::new();
-        read_from(bytes, &mut |section| {
+        read_from(bytes, key, &mut |section| {
             found.push(section);
             Ok(())
         })?;
@@ -355,17 +397,36 @@ mod tests {
     fn a_backup_reads_back_and_is_its_owners_alone() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("backup");
-        let bytes = written(&path);
+        let bytes = written(&path, None);
         assert_eq!(read_back(&bytes).unwrap(), sections());
         let mode = fs::metadata(&path).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
-        assert!(BackupWriter::begin(&path).is_err());
+        assert!(BackupWriter::begin(&path, None).is_err());
+    }
+
+    #[test]
+    fn a_sealed_backup_opens_only_whole_and_with_its_key() {
+        let (folder, key) = (tempfile::tempdir().unwrap(), SecretKey::new([1; 32]));
+        let [one, other] =
+            ["one", "other"].map(|name| written(&folder.path().join(name), Some(key.clone())));
+        assert_eq!(read_with(&one, Some(&key)).unwrap(), sections());
+        assert!(!one.windows(8).any(|window| window == b"bucket/b"));
+        assert!(read_back(&one).unwrap_err().contains("--key-file"));
+        assert!(read_with(&one, Some(&SecretKey::new([2; 32]))).is_err());
+        assert!(read_with(&written(&folder.path().join("plain"), None), Some(&key)).is_err());
+        for at in 0..one.len() {
+            let spliced = [&one[..at], &other[at..]].concat();
+            assert_eq!(
+                read_with(&spliced, Some(&key)).is_ok(),
+                spliced == one || spliced == other
+            );
+        }
     }
 
     #[test]
     fn a_cut_or_bent_file_is_never_taken_for_whole() {
         let folder = tempfile::tempdir().unwrap();
-        let bytes = written(&folder.path().join("backup"));
+        let bytes = written(&folder.path().join("backup"), None);
         for length in 0..bytes.len() {
             assert!(read_back(&bytes[..length]).is_err(), "cut at {length}");
         }

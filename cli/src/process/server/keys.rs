@@ -3,18 +3,34 @@
 use crate::failure::Failure;
 use crate::folder::{self, RootKey};
 use crate::input::text::unquote;
+use crate::process::first_key;
 use crate::secrets::{self, GivenKeys};
 use ringfort_wire::environment::Environment;
 use std::path::Path;
 
-/// The first access key: from the folder, else from the environment, else drawn. Durable when this returns.
-pub(super) fn first_access_key(data: &Path, environment: &Environment) -> Result<RootKey, Failure> {
+/// The first access key: from the folder, else from the environment, else drawn. It is stored in the folder, unless it
+/// was given and the master key `is_external`. `None` if the operator has taken the file away.
+pub(super) fn first_access_key(
+    data: &Path,
+    is_external: bool,
+    environment: &Environment,
+) -> Result<Option<RootKey>, Failure> {
     let given = secrets::root_keys(&secrets::environment)?;
     if let Some(kept) = folder::root_key(data)? {
         agree(&kept, given.as_ref())?;
-        return Ok(kept);
+        return Ok(Some(kept));
     }
-    folder::create_root_key(data, given, environment)
+    if first_key::is_made(data)? {
+        return Ok(None);
+    }
+    match given {
+        Some(given) if is_external => Ok(Some(RootKey {
+            access_key: given.access_key,
+            secret_key: given.secret_key,
+            is_given: true,
+        })),
+        given => folder::create_root_key(data, given, environment).map(Some),
+    }
 }
 
 /// Whether the keys of the environment are ones that a start would take.

@@ -44,6 +44,8 @@ pub(super) struct StartupSummary<'a> {
     pub(super) config: &'a GatewayConfig,
     /// The first access key; `None` if it was deleted.
     pub(super) key: Option<&'a RootKey>,
+    /// Whether the folder keeps the first access key.
+    pub(super) has_key_file: bool,
     /// If the disks are too full for uploads: how much must be free on each.
     pub(super) full_below: Option<u64>,
     /// How many replicas each object has, and where.
@@ -108,6 +110,7 @@ fn welcome(up: &StartupSummary<'_>, is_terminal: bool) -> String {
     let data = up.data.display();
     let shown = up.key.filter(|key| is_terminal && folder::is_drawn(key));
     let keys = match (up.key, shown) {
+        _ if !up.has_key_file => "  access key    not kept in the data folder".to_owned(),
         (None, _) => format!(
             "  access key    the first one was deleted: `ringfort key list --data {data} --admin-endpoint {admin}`"
         ),
@@ -206,6 +209,7 @@ mod tests {
             data: Path::new("/d"),
             config: &GatewayConfig::default(),
             key,
+            has_key_file: true,
             full_below: None,
             replicas: None,
         };
@@ -220,6 +224,7 @@ mod tests {
             data: Path::new("/d"),
             config: &GatewayConfig::default(),
             key: None,
+            has_key_file: true,
             full_below: Some(1 << 30),
             replicas: Some("1 of each object, on one disk".to_owned()),
         };

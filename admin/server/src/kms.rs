@@ -1,0 +1,207 @@
+//! Lists, creates, rotates, exports and imports encryption keys.
+
+use crate::AdminState;
+use crate::caller::Caller;
+use crate::error::{ApiError, JsonBody};
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use ringfort_admin::doctor::{diagnose_keys, keys_unchecked};
+use ringfort_admin::health::Finding;
+use ringfort_admin::kms::{
+    CreateKmsKey, KMS_EXPORT_PATH, KMS_EXPORTED_PATH, KMS_IMPORT_PATH, KMS_KEYS_PATH,
+    KMS_ROTATE_PATH, KmsExported, KmsImported, KmsKeyFile, KmsKeyList, KmsKeyStatus, KmsKeyVersion,
+    KmsRotation, KmsSource, RotateKmsKey,
+};
+use ringfort_kms::{Fingerprint, KeyFile, KeyName, KeyVersion, Kms, KmsError, KmsStatus, Source};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// `doctor` must answer even if the keys' records cannot be read.
+const DOCTOR_TIMEOUT: Duration = Duration::from_secs(6);
+
+/// Lists the generations of all KMS keys.
+#[utoipa::path(get, path = KMS_KEYS_PATH, responses((status = 200, body = KmsKeyList)))]
+pub(crate) async fn list(State(state): State<AdminState>) -> Result<Json<KmsKeyList>, ApiError> {
+    let status = state.catalog.kms().status().await?;
+    Ok(Json(to_list(
+        status,
+        &state.catalog.count_credentials().await?,
+    )))
+}
+
+/// Creates a KMS key.
+#[utoipa::path(post, path = KMS_KEYS_PATH, request_body = CreateKmsKey, responses((status = 200, body = KmsKeyVersion)))]
+pub(crate) async fn create(
+    State(state): State<AdminState>,
+    caller: Caller,
+    JsonBody(wanted): JsonBody<CreateKmsKey>,
+) -> Result<Json<KmsKeyVersion>, ApiError> {
+    let (name, source) = (KeyName::parse(&wanted.name)?, wanted.source.map(to_source));
+    let key = to_version(&state.catalog.kms().create(&name, source).await?);
+    caller.changed("", "CreateKmsKey", &key.name, &key.fingerprint);
+    Ok(Json(key))
+}
+
+/// Adds a generation to a KMS key. For the master key, also seals all credentials again.
+#[utoipa::path(post, path = KMS_ROTATE_PATH, request_body = RotateKmsKey, responses((status = 200, body = KmsRotation)))]
+pub(crate) async fn rotate(
+    State(state): State<AdminState>,
+    caller: Caller,
+    JsonBody(wanted): JsonBody<RotateKmsKey>,
+) -> Result<Json<KmsRotation>, ApiError> {
+    let catalog = &state.catalog;
+    let (name, source) = (KeyName::parse(&wanted.name)?, wanted.source.map(to_source));
+    let key = to_version(&catalog.kms().rotate(&name, source, wanted.force).await?);
+    caller.changed("", "RotateKmsKey", &key.name, &key.fingerprint);
+    let mut unreadable = Vec::new();
+    if name.is_master() {
+        unreadable = catalog.reseal_credentials().await.map_err(|error| {
+            let why = format!(
+                "the key was rotated, but some credentials still need the old generation ({error}): gateways go on sealing them"
+            );
+            ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "Unavailable", why)
+        })?;
+    }
+    if wanted.force {
+        catalog.discard_token_keys(&unreadable).await?;
+    }
+    let lost = unreadable.iter().filter_map(|it| it.strip_prefix("key/"));
+    Ok(Json(KmsRotation {
+        key,
+        lost_access_keys: lost.map(str::to_owned).collect(),
+    }))
+}
+
+/// Returns the secrets of all built-in KMS keys.
+#[utoipa::path(post, path = KMS_EXPORT_PATH, responses((status = 200, body = KmsKeyFile)))]
+pub(crate) async fn export(
+    State(state): State<AdminState>,
+    caller: Caller,
+) -> Result<Json<KmsKeyFile>, ApiError> {
+    let file = state.catalog.kms().export().await?;
+    if file.0.is_empty() {
+        let why =
+            "the nodes have no built-in keys to export: back up the key file or Vault instead";
+        return Err(ApiError::new(StatusCode::CONFLICT, "NoBuiltInKeys", why));
+    }
+    caller.changed("", "ExportKmsKeys", "", &file.0.len().to_string());
+    Ok(Json(KmsKeyFile {
+        text: file.to_text(),
+    }))
+}
+
+/// Records that an export was saved.
+#[utoipa::path(post, path = KMS_EXPORTED_PATH, request_body = KmsExported, responses((status = 200, body = KmsExported)))]
+pub(crate) async fn confirm_export(
+    State(state): State<AdminState>,
+    caller: Caller,
+    JsonBody(saved): JsonBody<KmsExported>,
+) -> Result<Json<KmsExported>, ApiError> {
+    let fingerprints = saved.fingerprints.iter().cloned().collect();
+    state.catalog.kms().mark_exported(&fingerprints).await?;
+    caller.changed("", "ConfirmKmsExport", "", &fingerprints.len().to_string());
+    Ok(Json(saved))
+}
+
+/// Adds keys to the built-in key store.
+#[utoipa::path(post, path = KMS_IMPORT_PATH, request_body = KmsKeyFile, responses((status = 200, body = KmsImported)))]
+pub(crate) async fn import(
+    State(state): State<AdminState>,
+    caller: Caller,
+    JsonBody(file): JsonBody<KmsKeyFile>,
+) -> Result<Json<KmsImported>, ApiError> {
+    let file = KeyFile::parse(&file.text).map_err(KmsError::Invalid)?;
+    let added = state.catalog.kms().import(&file).await?;
+    caller.changed("", "ImportKmsKeys", "", &added.to_string());
+    Ok(Json(KmsImported {
+        added,
+        total: file.0.len(),
+    }))
+}
+
+/// What `doctor` says about the keys.
+pub(crate) async fn findings(kms: &Kms) -> Vec<Finding> {
+    match tokio::time::timeout(DOCTOR_TIMEOUT, kms.status()).await {
+        Ok(Ok(status)) => {
+            let mut list = to_list(status, &BTreeMap::new());
+            // A gateway that waits for the master key lacks settings that it needs.
+            for key in &mut list.keys {
+                key.is_configured |= kms.why_unready().is_some();
+            }
+            diagnose_keys(&list)
+        }
+        Ok(Err(KmsError::LevelTooLow)) if !kms.is_external() => Vec::new(),
+        Ok(Err(error)) => vec![keys_unchecked(&error.to_string())],
+        Err(_) => vec![keys_unchecked("it took too long")],
+    }
+}
+
+fn to_list(status: KmsStatus, credentials: &BTreeMap<Option<Fingerprint>, u64>) -> KmsKeyList {
+    let count = |key: Option<Fingerprint>| credentials.get(&key).copied().unwrap_or(0);
+    let keys = status.generations.into_iter().map(|it| KmsKeyStatus {
+        key: to_version(&it.generation.key),
+        created_ms: it.generation.created_ms,
+        is_current: it.is_current,
+        is_used: it.generation.is_used,
+        is_exported: it.generation.is_exported,
+        credentials: count(Some(it.generation.key.fingerprint)),
+        is_configured: it.is_configured,
+        error: it.error.map(|error| error.to_string()),
+        on_nodes: it.on_nodes,
+        missing_on: it.missing_on,
+        shares_device: it.shares_device,
+    });
+    KmsKeyList {
+        keys: keys.collect(),
+        unsealed_credentials: count(None),
+        preferred_source: from_source(status.preferred_source),
+        cache_time_s: status.cache_time.as_secs(),
+    }
+}
+
+fn to_version(key: &KeyVersion) -> KmsKeyVersion {
+    KmsKeyVersion {
+        name: key.name.to_string(),
+        generation: key.generation,
+        fingerprint: key.fingerprint.to_string(),
+        source: from_source(key.source()),
+        vault_version: key.vault_version(),
+    }
+}
+
+fn to_source(source: KmsSource) -> Source {
+    match source {
+        KmsSource::BuiltIn => Source::BuiltIn,
+        KmsSource::File => Source::File,
+        KmsSource::Vault => Source::Vault,
+    }
+}
+
+fn from_source(source: Source) -> KmsSource {
+    match source {
+        Source::BuiltIn => KmsSource::BuiltIn,
+        Source::File => KmsSource::File,
+        Source::Vault => KmsSource::Vault,
+    }
+}
+
+impl From<KmsError> for ApiError {
+    fn from(error: KmsError) -> Self {
+        let (status, code) = match error {
+            KmsError::LevelTooLow => (StatusCode::CONFLICT, "FeatureLevel"),
+            KmsError::NoSuchKey(_) => (StatusCode::NOT_FOUND, "NoSuchKmsKey"),
+            KmsError::KeyExists(_) => (StatusCode::CONFLICT, "KmsKeyExists"),
+            KmsError::KeyMissing(_) => (StatusCode::CONFLICT, "KmsKeyMissing"),
+            KmsError::Invalid(_)
+            | KmsError::CustomerKeyRequired
+            | KmsError::CustomerKeyNotApplicable
+            | KmsError::WrongCustomerKey => (StatusCode::BAD_REQUEST, "Invalid"),
+            KmsError::Corrupt(_) => (StatusCode::INTERNAL_SERVER_ERROR, "Corrupt"),
+            KmsError::Unavailable(_) | KmsError::Cluster(_) | KmsError::Write(_) => {
+                return ringfort_catalog::CatalogError::from(error).into();
+            }
+        };
+        Self::new(status, code, error.to_string())
+    }
+}

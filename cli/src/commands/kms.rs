@@ -1,0 +1,282 @@
+//! `ringfort kms`: the keys of server-side encryption.
+
+use crate::commands::admin_args::AdminArgs;
+use crate::commands::output::{moment, print_json, print_table, printable};
+use crate::failure::Failure;
+use crate::process::kms::read_keys;
+use clap::{Args, Subcommand};
+use ringfort_admin::kms::{
+    CreateKmsKey, KmsExported, KmsKeyFile, KmsKeyStatus, KmsKeyVersion, KmsSource, MASTER_KEY,
+    RotateKmsKey,
+};
+use ringfort_control::file::{self, Secrecy};
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+/// What to do with keys.
+#[derive(Subcommand)]
+pub(crate) enum KmsCommand {
+    /// List all keys and their generations, and check that they are available
+    List(AdminArgs),
+    /// Create a named key for SSE-KMS
+    Create(CreateArgs),
+    /// Add a generation for new objects. Older generations stay
+    Rotate(RotateArgs),
+    /// Write the SECRETS of all built-in keys to a file
+    Export(ExportArgs),
+    /// Add the keys of a file to the built-in key store. No key is replaced
+    Import(ImportArgs),
+}
+
+/// The key to create.
+#[derive(Args)]
+pub(crate) struct CreateArgs {
+    /// The name, which clients send as the key id
+    name: String,
+    /// Who keeps it: built-in, file or vault [default: the key file if it has the name, else Vault if it is set, else as the
+    /// master key]
+    #[arg(long, value_parser = source)]
+    source: Option<KmsSource>,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+/// The key to rotate.
+#[derive(Args)]
+pub(crate) struct RotateArgs {
+    /// The key; `master` for SSE-S3 and credentials
+    name: String,
+    /// Who keeps the new generation: built-in, file or vault [default: as the current one]
+    #[arg(long, value_parser = source)]
+    source: Option<KmsSource>,
+    /// Rotate although the current generation is lost. What it has encrypted stays unreadable
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+/// Where to.
+#[derive(Args)]
+pub(crate) struct ExportArgs {
+    /// The file to create; it must not exist
+    #[arg(long, short)]
+    output: PathBuf,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+/// Where from.
+#[derive(Args)]
+pub(crate) struct ImportArgs {
+    /// A file with lines of NAME:KEY, as `ringfort kms export` writes it
+    file: PathBuf,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+/// Runs the command.
+pub(crate) async fn run(command: KmsCommand) -> Result<ExitCode, Failure> {
+    match command {
+        KmsCommand::List(admin) => list(&admin).await?,
+        KmsCommand::Create(args) => create(args).await?,
+        KmsCommand::Rotate(args) => rotate(args).await?,
+        KmsCommand::Export(args) => export(args).await?,
+        KmsCommand::Import(args) => import(args).await?,
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn source(text: &str) -> Result<KmsSource, &'static str> {
+    let found = KmsSource::ALL.into_iter().find(|it| it.as_str() == text);
+    found.ok_or("choose built-in, file or vault")
+}
+
+async fn list(admin: &AdminArgs) -> Result<(), Failure> {
+    let list = admin
+        .client()?
+        .list_kms_keys()
+        .await
+        .map_err(Failure::failed)?;
+    if admin.json {
+        return print_json(&list);
+    }
+    let header = [
+        "NAME",
+        "GENERATION",
+        "SOURCE",
+        "FINGERPRINT",
+        "CREATED",
+        "CREDENTIALS",
+        "STATE",
+    ];
+    print_table(&header, list.keys.iter().map(row).collect());
+    let errors: BTreeSet<&String> = list.keys.iter().flat_map(|it| &it.error).collect();
+    for error in errors {
+        anstream::println!("unavailable: {}", printable(error));
+    }
+    if list.unsealed_credentials > 0 {
+        anstream::println!(
+            "credentials that no gateway has sealed yet: {}",
+            list.unsealed_credentials
+        );
+    }
+    if list
+        .keys
+        .iter()
+        .any(|it| it.key.source != KmsSource::BuiltIn)
+    {
+        anstream::println!(
+            "keys from a file or Vault are cached for {} s",
+            list.cache_time_s
+        );
+    }
+    Ok(())
+}
+
+fn row(status: &KmsKeyStatus) -> Vec<String> {
+    let mut state = vec![if status.is_current {
+        "current"
+    } else {
+        "older"
+    }];
+    if status.error.is_some() {
+        state.push("unavailable");
+    } else if status.key.source == KmsSource::BuiltIn && !status.is_exported {
+        state.push("not exported");
+    }
+    vec![
+        status.key.name.clone(),
+        status.key.generation.to_string(),
+        source_of(&status.key),
+        status.key.fingerprint.clone(),
+        moment(status.created_ms),
+        status.credentials.to_string(),
+        state.join(", "),
+    ]
+}
+
+fn source_of(key: &KmsKeyVersion) -> String {
+    match key.vault_version {
+        Some(version) => format!("vault v{version}"),
+        None => key.source.as_str().to_owned(),
+    }
+}
+
+async fn create(
+    CreateArgs {
+        name,
+        source,
+        admin,
+    }: CreateArgs,
+) -> Result<(), Failure> {
+    let wanted = CreateKmsKey { name, source };
+    let key = admin
+        .client()?
+        .create_kms_key(&wanted)
+        .await
+        .map_err(Failure::failed)?;
+    if admin.json {
+        return print_json(&key);
+    }
+    print_new(&key);
+    Ok(())
+}
+
+async fn rotate(args: RotateArgs) -> Result<(), Failure> {
+    let wanted = RotateKmsKey {
+        name: args.name,
+        source: args.source,
+        force: args.force,
+    };
+    let rotation = args
+        .admin
+        .client()?
+        .rotate_kms_key(&wanted)
+        .await
+        .map_err(Failure::failed)?;
+    if args.admin.json {
+        return print_json(&rotation);
+    }
+    print_new(&rotation.key);
+    anstream::println!("existing objects still need the older generations");
+    for id in &rotation.lost_access_keys {
+        anstream::println!(
+            "the secret of the access key {id} is lost: delete the key, then restore it from a backup or create another"
+        );
+    }
+    if wanted.force && wanted.name == MASTER_KEY {
+        anstream::println!(
+            "restart all gateways: the keys of sessions and listings may have been replaced"
+        );
+    }
+    Ok(())
+}
+
+fn print_new(key: &KmsKeyVersion) {
+    let (name, generation, source) = (&key.name, key.generation, source_of(key));
+    anstream::println!(
+        "created generation {generation} of {name} ({source}), fingerprint {}",
+        key.fingerprint
+    );
+    if key.source == KmsSource::BuiltIn {
+        anstream::println!("save it with `ringfort kms export --output FILE`");
+    }
+}
+
+async fn export(ExportArgs { output, admin }: ExportArgs) -> Result<(), Failure> {
+    // The file is written under the second name first. Either may hold the last copy of a key.
+    for path in [output.clone(), output.with_added_extension("new")] {
+        if path.symlink_metadata().is_ok() {
+            return Err(Failure::usage(format!(
+                "{} already exists: choose another name, or move the file away",
+                path.display()
+            )));
+        }
+    }
+    let client = admin.client()?;
+    let keys = client.export_kms_keys().await.map_err(Failure::failed)?;
+    file::write_durably(&output, keys.text.as_bytes(), Secrecy::Secret).map_err(Failure::failed)?;
+    // Only what reads back counts as exported.
+    let keys = read_keys(&output)?.0;
+    let saved = KmsExported {
+        fingerprints: keys
+            .iter()
+            .map(|(_, key)| key.fingerprint().to_string())
+            .collect(),
+    };
+    client
+        .confirm_kms_export(&saved)
+        .await
+        .map_err(Failure::failed)?;
+    if admin.json {
+        return print_json(&saved);
+    }
+    anstream::println!("generations exported: {}", keys.len());
+    anstream::println!(
+        "{} contains their secrets: protect it, and keep it away from the cluster",
+        output.display()
+    );
+    Ok(())
+}
+
+async fn import(ImportArgs { file, admin }: ImportArgs) -> Result<(), Failure> {
+    let keys = KmsKeyFile {
+        text: read_keys(&file)?.to_text(),
+    };
+    let imported = admin
+        .client()?
+        .import_kms_keys(&keys)
+        .await
+        .map_err(Failure::failed)?;
+    if admin.json {
+        return print_json(&imported);
+    }
+    let known = imported.total.saturating_sub(imported.added);
+    anstream::println!(
+        "generations: {} added, {known} already there",
+        imported.added
+    );
+    Ok(())
+}

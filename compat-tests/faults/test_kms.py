@@ -1,0 +1,159 @@
+"""`ringfort kms` and sealed backups, as an operator uses them: lost, wrong and moved keys."""
+
+import os
+import shutil
+
+import pytest
+from botocore.exceptions import ClientError
+from harness.clients import s3_client
+from harness.cluster import FEW_PARTITIONS, Cluster, Keys, http_status
+from harness.process import wait_until
+from harness.store import Store
+
+BODY = os.urandom(200_000)
+
+
+@pytest.fixture
+def make_store(tmp_path):
+    made = []
+
+    def make(name, disks=("data",), **variables):
+        (tmp_path / name).mkdir()
+        made.append(Store(tmp_path / name, disks))
+        made[-1].process.env = {**os.environ, **FEW_PARTITIONS, **variables}
+        return made[-1].start()
+
+    yield make
+    for store in made:
+        store.process.kill()
+
+
+def fill(s3):
+    s3.create_bucket(Bucket="sealed")
+    s3.put_object(Bucket="sealed", Key="s3", Body=BODY, ServerSideEncryption="AES256")
+    s3.put_object(Bucket="sealed", Key="kms", Body=BODY, ServerSideEncryption="aws:kms", SSEKMSKeyId="app")
+    s3.put_object(Bucket="sealed", Key="plain", Body=BODY)
+
+
+def read(s3, keys=("s3", "kms", "plain")):
+    for key in keys:
+        assert s3.get_object(Bucket="sealed", Key=key)["Body"].read() == BODY
+
+
+def findings(store):
+    return {it["code"] for it in store.ringfort("doctor", codes=(0, 1))["findings"] if "key" in it["code"]}
+
+
+def remove_keyrings(store):
+    store.process.kill()
+    for path in list(store.folder.rglob("keyring*")):
+        path.unlink()
+
+
+def start_without_master_key(store, reason):
+    store.process.start()
+    wait_until(lambda: reason in store.process.log_tail(), "the log to name the missing key", 60)
+    wait_until(lambda: http_status(f"http://{store.endpoint}/health/ready") == 503, "a store that is not ready", 60)
+    assert not store.is_ready()
+
+
+def test_an_export_brings_back_lost_keys_and_can_serve_as_a_key_file(make_store, tmp_path):
+    store, saved = make_store("store"), tmp_path / "saved"
+    assert findings(store) == set()
+    store.ringfort("kms", "create", "app")
+    fill(store.s3())
+    assert store.ringfort("kms", "rotate", "master")["generation"] == 2
+    assert [key["credentials"] > 0 for key in store.ringfort("kms", "list")["keys"]] == [False, False, True]
+    assert findings(store) == {"kms-key-not-exported", "kms-key-beside-data"}
+    store.ringfort("kms", "export", "--output", saved)
+    assert saved.stat().st_mode & 0o777 == 0o600
+    assert findings(store) == {"kms-key-beside-data"}
+
+    remove_keyrings(store)
+    start_without_master_key(store, "ringfort kms import")
+    assert store.ringfort("kms", "import", saved)["added"] >= 3
+    store.wait_ready()
+    read(store.s3())
+
+    remove_keyrings(store)
+    store.process.env["RINGFORT_KMS_KEY_FILE"] = str(saved)
+    read(store.start().s3())
+    assert findings(store) == set()
+
+
+def test_a_wrong_key_file_loses_nothing_and_given_secrets_stay_off_the_disk(make_store, tmp_path):
+    master, app, wrong, secret, token = (os.urandom(32).hex() for _ in range(5))
+    file = tmp_path / "keys"
+    file.write_text(f"\ufeff{master} \r\napp:{app}\r\n")
+    given = {"RINGFORT_ACCESS_KEY": "first", "RINGFORT_SECRET_KEY": secret, "RINGFORT_ADMIN_TOKEN": token}
+    store = make_store("store", RINGFORT_KMS_KEY_FILE=str(file), **given)
+    s3 = s3_client(f"http://{store.endpoint}", Keys("first", secret))
+    fill(s3)
+    store.process.kill()
+    file.write_text(f"{wrong}\napp:{wrong}")
+    start_without_master_key(store, "does not contain the KMS key master")
+    file.write_text(f"{master}\napp:{wrong}")
+    store.wait_ready()
+    read(s3, ("s3", "plain"))
+    with pytest.raises(ClientError, match="does not contain the KMS key app"):
+        read(s3, ("kms",))
+    file.write_text(f"{master}\napp:{app}")
+    read(s3)
+    store.process.kill()
+    for content in (path.read_bytes() for path in store.folder.rglob("*") if path.is_file()):
+        assert not any(it in content for it in (secret.encode(), token.encode(), bytes.fromhex(master)))
+
+
+def test_a_forced_rotation_reopens_a_store_whose_master_key_is_lost(make_store):
+    store = make_store("store")
+    store.ringfort("kms", "create", "app")
+    fill(store.s3())
+    store.s3().list_objects_v2(Bucket="sealed", MaxKeys=1)
+    remove_keyrings(store)
+    start_without_master_key(store, "ringfort kms import")
+    assert store.ringfort("kms", "rotate", "master", "--force")["lost_access_keys"] == [store.keys().access_key]
+    key = store.ringfort("key", "create", "--role", "admin")
+    store.wait_ready()
+    s3 = s3_client(f"http://{store.endpoint}", Keys(key["access_key"], key["secret_key"]))
+    read(s3, ("plain",))
+    assert s3.list_objects_v2(Bucket="sealed", MaxKeys=1)["NextContinuationToken"]
+    store.ringfort("backup", "metadata", "--output", store.folder / "backup")
+
+
+def test_keys_survive_the_first_disk_and_a_sealed_backup_restores_elsewhere(make_store, tmp_path):
+    store, backup, key_file = make_store("store", ("a", "b", "c")), tmp_path / "backup", tmp_path / "backup.key"
+    s3, keys = store.s3(), store.keys()
+    store.ringfort("kms", "create", "app")
+    fill(s3)
+    key_file.write_text(os.urandom(32).hex())
+    store.ringfort("backup", "metadata", "--output", backup, "--key-file", key_file)
+    assert keys.secret_key.encode() not in backup.read_bytes()
+    store.process.kill()
+    shutil.rmtree(store.data)
+    store.start()
+    read(s3)
+
+    empty = make_store("empty")
+    empty.ringfort("backup", "restore", backup, "--buckets-and-keys", "--key-file", key_file)
+    s3_client(f"http://{empty.endpoint}", keys).head_bucket(Bucket="sealed")
+
+
+def test_keys_survive_the_loss_of_the_whole_control_set():
+    cluster = Cluster(gateways=1, settings=FEW_PARTITIONS).start()
+    try:
+        cluster.admin("layout", "apply", "--control", "n1", "--wait")
+        cluster.nodes[2].terminate()
+        cluster.admin("kms", "rotate", "master")
+        cluster.admin("kms", "create", "app")
+        s3 = s3_client(cluster.endpoints[0], cluster.keys, retries={"max_attempts": 5, "mode": "standard"})
+        fill(s3)
+        cluster.restart(cluster.nodes[2])
+        cluster.admin("repair", "--wait")
+        cluster.wait_converged()
+        for process in (*cluster.nodes[:2], *cluster.gateways):
+            process.kill()
+        cluster.admin("unsafe-recover", "--give-up", "n1", "--give-up", "n2", "--confirm", cluster.cluster_id, asked=2)
+        cluster.restart(cluster.gateways[0])
+        read(s3)
+    finally:
+        cluster.stop()

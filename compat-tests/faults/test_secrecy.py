@@ -1,0 +1,137 @@
+"""Searches all files of a cluster, and all traffic between its processes, for bodies and secrets.
+
+The same search of an earlier release shows that it would find them."""
+
+import base64
+import contextlib
+import os
+import socket
+import socketserver
+import threading
+
+import pytest
+from harness.clients import iam_client, s3_client
+from harness.cluster import FEW_PARTITIONS, Cluster
+from harness.release import binary_of
+
+pytestmark = pytest.mark.timeout(1200)
+
+
+class Relay(socketserver.ThreadingTCPServer):
+    """Forwards connections to a node, and records both directions."""
+
+    daemon_threads = True
+
+    def __init__(self, node):
+        super().__init__(("127.0.0.1", 0), None)
+        self.node_port, self.streams = int(node.rsplit(":", 1)[1]), []
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def finish_request(self, request, _):
+        with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", self.node_port)) as node:
+            threading.Thread(target=self.forward, args=(request, node), daemon=True).start()
+            self.forward(node, request)
+
+    def forward(self, source, target):
+        self.streams.append(recorded := bytearray())
+        with contextlib.suppress(OSError):
+            target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            while piece := source.recv(1 << 20):
+                recorded += piece
+                target.sendall(piece)
+            target.shutdown(socket.SHUT_WR)
+
+
+class RecordedCluster(Cluster):
+    """Each node advertises a relay instead of its own address."""
+
+    def __init__(self, settings):
+        super().__init__(settings={**FEW_PARTITIONS, **settings})
+        self.relays = []
+
+    def relayed(self, args):
+        if args[0] == "gateway" or "--listen" not in args:
+            return args
+        self.relays.append(Relay(args[args.index("--listen") + 1]))
+        return [*args, "--advertise", f"127.0.0.1:{self.relays[-1].server_address[1]}"]
+
+    def run(self, *args, **more):
+        return super().run(*self.relayed(args), **more)
+
+    def _process(self, name, args, token=None):
+        return super()._process(name, self.relayed(args), token)
+
+    def stop(self):
+        super().stop()
+        for relay in self.relays:
+            relay.shutdown()
+            relay.server_close()
+
+
+def write_objects(s3, name, encryption, needles):
+    customer = {key: value for key, value in encryption.items() if "Customer" in key}
+    for kind, repeats in (("inline", 30), ("chunked", 40_000), ("part", 10_000), ("small part", 30)):
+        place, body = {"Bucket": "searched", "Key": f"{name}/{kind}"}, needles.setdefault(kind, os.urandom(32)) * repeats
+        if "part" in kind:
+            upload = {**place, **customer, "UploadId": s3.create_multipart_upload(**place, **encryption)["UploadId"]}
+            parts = [{"PartNumber": 1, "ETag": s3.upload_part(**upload, PartNumber=1, Body=body)["ETag"]}]
+            s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts})
+        else:
+            s3.put_object(**place, Body=body, **encryption)
+        assert s3.get_object(**place, **customer)["Body"].read() == body
+
+
+def found_in(haystacks, needles):
+    spellings = {name: (it, it.hex().encode(), base64.b64encode(it)) for name, it in needles.items()}
+    return {name for haystack in haystacks for name, forms in spellings.items() if any(form in haystack for form in forms)}
+
+
+def search(settings, encryptions, needles):
+    """What is found on the disks and in the logs, and what in the traffic."""
+    cluster = RecordedCluster(settings).start()
+    try:
+        # As the guide says: these two only hand the first secrets to the operator.
+        for name in ("root-key.json", "admin-token"):
+            (cluster.folder / "n1" / name).unlink()
+        iam = iam_client(cluster.endpoints[0], cluster.keys)
+        iam.create_user(UserName="alice")
+        needles["user's key"] = iam.create_access_key(UserName="alice")["AccessKey"]["SecretAccessKey"].encode()
+        needles["first key"], needles["second key"] = cluster.keys.secret_key.encode(), cluster.alt_keys().secret_key.encode()
+        needles["admin token"] = cluster.admin_token.encode()
+        s3_client(cluster.endpoints[0], cluster.keys).create_bucket(Bucket="searched")
+        # One node gets everything by repair.
+        cluster.nodes[2].terminate()
+        for gateway, endpoint in enumerate(cluster.endpoints):
+            for number, encryption in enumerate(encryptions):
+                write_objects(s3_client(endpoint, cluster.keys), f"{gateway}/{number}", encryption, needles)
+        cluster.restart(cluster.nodes[2])
+        cluster.wait_converged()
+        for process in cluster.processes:
+            process.kill()
+        files = [path for path in cluster.folder.rglob("*") if path.is_file()]
+        streams = [stream for relay in cluster.relays for stream in relay.streams]
+        assert sum(map(len, streams)) > len(encryptions) * 10_000_000, "the bodies have passed the relays"
+        print(f"searched {sum(path.stat().st_size for path in files)} bytes of files, {sum(map(len, streams))} of traffic")
+        return found_in((path.read_bytes() for path in files), needles), found_in(streams, needles)
+    finally:
+        cluster.stop()
+
+
+def test_with_an_external_key_nothing_is_found(tmp_path):
+    keys = {name: os.urandom(32) for name in ("master", "app", "customer")}
+    (tmp_path / "keys").write_text(f"master:{keys['master'].hex()}\napp:{keys['app'].hex()}\n")
+    settings = {"RINGFORT_KMS_KEY_FILE": str(tmp_path / "keys"), "RINGFORT_ALLOW_SSE_C_OVER_HTTP": "true"}
+    encryptions = [
+        {"ServerSideEncryption": "AES256"},
+        {"ServerSideEncryption": "aws:kms", "SSEKMSKeyId": "app"},
+        {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": keys["customer"]},
+    ]
+    assert search(settings, encryptions, keys) == (set(), set())
+
+
+def test_the_same_search_finds_them_in_an_earlier_release(monkeypatch):
+    monkeypatch.setenv("RINGFORT_BIN", binary_of("e07a261"))
+    on_disks, in_traffic = search({}, [{}], {})
+    assert on_disks == {"inline", "chunked", "part", "small part", "first key", "second key", "user's key"}
+    # The second gateway has --unencrypted-chunks.
+    assert "chunked" in in_traffic

@@ -1,0 +1,184 @@
+"""A cluster with its keys in a real Vault: rotations, an outage and an expired token, while clients without retries work."""
+
+import http.client
+import itertools
+import signal
+import threading
+
+import pytest
+from botocore.exceptions import ClientError
+from harness.clients import error_of, s3_client
+from harness.cluster import FEW_PARTITIONS, Cluster
+from harness.made import made_bytes
+from harness.names import fresh_name
+from harness.process import wait_until
+from harness.vault import Vault
+
+pytestmark = pytest.mark.timeout(900)
+SSE_S3 = {"ServerSideEncryption": "AES256"}
+SSE_KMS = {"ServerSideEncryption": "aws:kms", "SSEKMSKeyId": "app"}
+
+
+class Writer(threading.Thread):
+    """Writes objects and reads them back. Notes each refusal with 503; any other failure ends it."""
+
+    def __init__(self, cluster, encryption):
+        super().__init__(daemon=True)
+        self.s3 = s3_client(cluster.endpoints[0], cluster.keys, retries={"total_max_attempts": 1})
+        self.bucket, self.encryption = fresh_name(), encryption
+        self.s3.create_bucket(Bucket=self.bucket)
+        self.written, self.refusals, self.stopped, self.failure = [], [], threading.Event(), None
+
+    def run(self):
+        try:
+            for number in itertools.takewhile(lambda _: not self.stopped.wait(0.02), itertools.count()):
+                self.step(number)
+        except Exception as failure:  # noqa: BLE001
+            self.failure = failure
+
+    def step(self, number):
+        try:
+            self.s3.put_object(Bucket=self.bucket, Key=str(number), Body=body(number), **self.encryption)
+            self.written.append(number)
+            self.read(self.s3, self.written[len(self.written) // 2])
+        except ClientError as error:
+            if error.response["ResponseMetadata"]["HTTPStatusCode"] != 503:
+                raise
+            self.refusals.append(error.response["Error"]["Message"])
+
+    def read(self, s3, number):
+        assert s3.get_object(Bucket=self.bucket, Key=str(number))["Body"].read() == body(number)
+
+
+def body(number):
+    return made_bytes(number, 200_000 if number % 5 == 0 else 500)
+
+
+def wait_for_progress(writers):
+    goals = {writer: len(writer.written) + 10 for writer in writers}
+    wait_until(lambda: all(w.failure or len(w.written) >= goal for w, goal in goals.items()), "ten more writes of each client", 60)
+
+
+def wait_for_refusals(writers, reason):
+    wait_until(lambda: all(any(reason in it for it in w.refusals) for w in writers), f"refusals that say {reason!r}", 60)
+
+
+def readiness(address):
+    connection = http.client.HTTPConnection(address.removeprefix("http://"), timeout=10)
+    try:
+        connection.request("GET", "/health/ready")
+        answer = connection.getresponse()
+        return f"{answer.status} {answer.read().decode()}"
+    except OSError:
+        return ""
+    finally:
+        connection.close()
+
+
+def current(cluster, name):
+    return next(key for key in cluster.admin("kms", "list")["keys"] if key["name"] == name and key["is_current"])
+
+
+@pytest.fixture(scope="module")
+def vault(tmp_path_factory):
+    server = Vault(tmp_path_factory.mktemp("vault"))
+    try:
+        server.start()
+        server.issue_token(period="1h")
+        yield server
+    finally:
+        server.process.kill()
+
+
+@pytest.fixture(scope="module")
+def cluster(vault):
+    made = Cluster(settings={**FEW_PARTITIONS, **vault.settings(), "RINGFORT_KMS_CACHE_TIME": "2s"}).start()
+    try:
+        assert made.admin("kms", "create", "app")["source"] == "vault"
+        yield made
+        assert not made.panics()
+        assert not list(made.folder.rglob("keyring*"))
+    finally:
+        made.stop()
+
+
+@pytest.fixture
+def writers(cluster):
+    """The first writes without encryption and must notice nothing. In the end, the other gateway reads all that was acknowledged."""
+    started = [Writer(cluster, encryption) for encryption in ({}, SSE_S3, SSE_KMS)]
+    for writer in started:
+        writer.start()
+    wait_for_progress(started)
+    yield started
+    for writer in started:
+        writer.stopped.set()
+        writer.join()
+    other = s3_client(cluster.endpoints[1], cluster.keys)
+    for writer in started:
+        assert writer.failure is None
+        for number in writer.written:
+            writer.read(other, number)
+    assert started[0].refusals == []
+    print("written", [len(w.written) for w in started], "refused", [len(w.refusals) for w in started])
+
+
+def test_rotations_fail_no_request(cluster, vault, writers):
+    for name, transit_key in (("master", "ringfort"), ("app", "app")):
+        assert cluster.admin("kms", "rotate", name)["vault_version"] == 2
+        wait_for_progress(writers)
+        vault.call(f"transit/keys/{transit_key}/rotate")
+        wait_until(lambda name=name: current(cluster, name)["vault_version"] == 3, "a rotation in Vault to be noticed", 60)
+        wait_for_progress(writers)
+    wait_until(lambda: current(cluster, "master")["credentials"] > 0, "credentials under the newest generation", 60)
+    assert not any(writer.refusals for writer in writers)
+
+
+def test_an_outage_stops_only_encrypted_objects_and_new_gateways(cluster, vault, writers):
+    vault.process.send(signal.SIGSTOP)
+    try:
+        wait_for_refusals(writers[1:], "Vault does not answer")
+        cluster.gateways[1].kill()
+        cluster.gateways[1].start()
+        waiting = "503 waiting for the master key: Vault does not answer"
+        addresses = (cluster.endpoints[1], cluster.gateway_admin[1])
+        wait_until(lambda: all(readiness(it).startswith(waiting) for it in addresses), "a gateway that says what it waits for", 60)
+        assert readiness(cluster.endpoints[0]).startswith("200")
+        wait_for_progress(writers[:1])
+    finally:
+        vault.process.send(signal.SIGCONT)
+    cluster.wait_gateway_ready(1)
+    wait_for_progress(writers)
+
+
+def test_a_token_is_renewed_and_an_expired_one_is_replaced_without_a_restart(vault, writers):
+    token = vault.issue_token(period="15s")
+
+    def has_outlived_its_period():
+        about = vault.call("auth/token/lookup", token=token)["data"]
+        return about.get("last_renewal_time", 0) > about["creation_time"] + 15
+
+    wait_until(has_outlived_its_period, "renewals", 60, 0.5)
+    assert not any(writer.refusals for writer in writers)
+    vault.issue_token(ttl="2s", renewable=False)
+    wait_for_refusals(writers[1:], "Vault refuses the token")
+    wait_for_progress(writers[:1])
+    vault.issue_token(period="1h")
+    wait_for_progress(writers)
+
+
+def test_a_key_is_neither_created_by_a_client_nor_mistaken_for_its_namesake(cluster, vault, writers):
+    s3, place = writers[0].s3, {"Bucket": writers[0].bucket, "Key": "k"}
+    put = {**place, **SSE_KMS, "SSEKMSKeyId": "other", "Body": b"kept"}
+    assert error_of(s3.put_object, **put)[0] == 400
+    for name in ("other", "namesake"):
+        vault.call(f"transit/keys/{name}", exportable=True, allow_plaintext_backup=True)
+    s3.put_object(**put)
+    original, namesake = (vault.call(f"transit/backup/{name}", "GET")["data"]["backup"] for name in ("other", "namesake"))
+    vault.call("transit/restore/other", backup=namesake, force=True)
+    uncached = s3_client(cluster.endpoints[1], cluster.keys)
+    with pytest.raises(ClientError, match="Vault cannot decrypt the KMS key other"):
+        uncached.get_object(**place)
+    assert error_of(uncached.put_object, **put)[0] == 503
+    vault.call("transit/restore/other", backup=original, force=True)
+    assert uncached.get_object(**place)["Body"].read() == b"kept"
+    assert not any(writer.refusals for writer in writers)
