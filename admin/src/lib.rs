@@ -10,6 +10,7 @@ pub mod doctor;
 pub mod figures;
 pub mod health;
 pub mod identity;
+pub mod jobs;
 pub mod kms;
 pub mod layout;
 pub mod lifecycle;

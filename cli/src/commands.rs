@@ -8,6 +8,7 @@ mod cluster;
 mod config;
 mod doctor;
 mod identity;
+mod jobs;
 mod key;
 mod kms;
 mod layout;
@@ -62,6 +63,8 @@ pub(crate) enum Command {
     Status(status::StatusArgs),
     /// Show what is wrong with the cluster, and what to do
     Doctor(doctor::DoctorArgs),
+    /// Show the background jobs of all processes, with their progress and last errors
+    Jobs(jobs::JobsArgs),
     /// Compare all replicas now and repair differences
     Repair(repair::RepairArgs),
     /// Read back everything on the disks and repair damage
@@ -128,6 +131,7 @@ pub(crate) async fn run(command: Command) -> Result<ExitCode, Failure> {
         Command::Config(command) => config::run(command).await,
         Command::Status(args) => status::run(args).await,
         Command::Doctor(args) => doctor::run(args).await,
+        Command::Jobs(args) => jobs::run(args).await,
         Command::Repair(args) => repair::run(args).await,
         Command::Scrub(args) => scrub::run(&args, true).await,
         Command::Verify(args) => verify::run(args).await,

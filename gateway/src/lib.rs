@@ -2,7 +2,6 @@
 
 pub mod config;
 mod exchange;
-mod lifecycle;
 pub mod metrics;
 pub mod ops;
 mod rate_limits;

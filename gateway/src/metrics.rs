@@ -5,7 +5,9 @@ use metrics::{
     gauge, histogram,
 };
 use parking_lot::RwLock;
-use ringfort_objects::metrics::QUOTA_EXCEEDED;
+use ringfort_objects::metrics::{
+    LIFECYCLE_FAILED, LIFECYCLE_REMOVED, LIFECYCLE_REMOVED_BYTES, QUOTA_EXCEEDED, lifecycle_removed,
+};
 use ringfort_s3::operation::Operation;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -31,12 +33,6 @@ pub const HEADS_REFUSED: &str = "ringfort_s3_heads_refused_total";
 pub const HANDSHAKES_FAILED: &str = "ringfort_s3_handshakes_failed_total";
 /// Answers whose body was cut short by closing the connection.
 pub const ANSWERS_CUT: &str = "ringfort_s3_answers_cut_total";
-/// What lifecycle rules have removed, by kind.
-pub const LIFECYCLE_REMOVED: &str = "ringfort_lifecycle_removed_total";
-/// Bytes of the objects and versions among it.
-pub const LIFECYCLE_REMOVED_BYTES: &str = "ringfort_lifecycle_removed_bytes_total";
-/// Keys that lifecycle rules skipped, and buckets whose work was interrupted.
-pub const LIFECYCLE_FAILED: &str = "ringfort_lifecycle_failed_total";
 /// Requests refused or slowed down by a rate limit, by kind of holder.
 pub const RATE_LIMITED: &str = "ringfort_rate_limited_total";
 
@@ -249,19 +245,6 @@ pub fn handshake_failed() {
 /// An answer's body was cut short.
 pub fn answer_cut() {
     counter!(ANSWERS_CUT).increment(1);
-}
-
-/// Lifecycle rules have removed so many of each kind, and so many bytes.
-pub fn lifecycle_removed(counts: [(&'static str, u64); 4], bytes: u64) {
-    for (what, count) in counts {
-        counter!(LIFECYCLE_REMOVED, "what" => what).increment(count);
-    }
-    counter!(LIFECYCLE_REMOVED_BYTES).increment(bytes);
-}
-
-/// Lifecycle rules skipped a key, or were interrupted.
-pub fn lifecycle_failed() {
-    counter!(LIFECYCLE_FAILED).increment(1);
 }
 
 /// Raises a gauge by one until it is dropped.

@@ -7,7 +7,7 @@ use crate::auth::{oidc, sign_in};
 use crate::route_table::{Limits, RouteTable};
 use crate::s3::{proxy, share};
 use crate::{
-    backup, buckets, health, identities, keys, kms, layout, lifecycle, openapi, policy,
+    backup, buckets, health, identities, jobs, keys, kms, layout, lifecycle, openapi, policy,
     policy_validation,
 };
 use crate::{quotas, rate_limits, recovery, repair, roles, scrub, status, tokens, traffic, verify};
@@ -54,6 +54,7 @@ pub(crate) fn table() -> RouteTable {
 
         .add(Operator(Right::ReadCluster), routes!(status::status))
         .add(Operator(Right::ReadCluster), routes!(health::doctor))
+        .add(Operator(Right::ReadCluster), routes!(jobs::list))
         .add(Operator(Right::ReadCluster), routes!(traffic::show))
         .add(Operator(Right::ReadCluster), routes!(layout::show))
         .add(Operator(Right::ReadCluster), routes!(layout::plan))

@@ -17,10 +17,11 @@ use crate::process::tls::Tls;
 use crate::settings::{self, DurationArg, data_folder, listen_at, read_listen_at};
 use clap::Args;
 use ringfort_control::file::Secrecy;
-use ringfort_control::follow::{FollowPace, follow_layout};
+use ringfort_control::follow::follow_layout_job;
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_coordinator::Coordinator;
 use ringfort_gateway::Gateway;
+use ringfort_jobs::JobRunner;
 use ringfort_wire::client::ClientOptions;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::join::Applicant;
@@ -154,18 +155,22 @@ pub(crate) async fn run(flags: GatewayArgs) -> Result<ExitCode, Failure> {
         all_stops.clone(),
     );
     let recorder = metrics::install()?;
+    let early_jobs = JobRunner::default();
     if let Some(tls) = tls {
-        tokio::spawn(tls.keep_up(environment.clone(), all_stops.clone()));
+        tls.start_reloading(&early_jobs, environment.clone(), &all_stops);
     }
 
+    let name = args
+        .name
+        .clone()
+        .unwrap_or_else(|| format!("gateway-{}", &id.to_string()[..8]));
     let membership = match (membership, token) {
         (Some(membership), _) => membership,
         (None, Some(token)) => {
-            let name = args.name.clone();
             let applicant = Applicant {
                 role: Role::Gateway,
                 id,
-                name: name.unwrap_or_else(|| format!("gateway-{}", &id.to_string()[..8])),
+                name: name.clone(),
                 address: String::new(),
                 zone: String::new(),
                 disks: Vec::new(),
@@ -210,21 +215,18 @@ pub(crate) async fn run(flags: GatewayArgs) -> Result<ExitCode, Failure> {
         );
     }
     let (remote, _) = member::connect(&identity, &layouts, &environment, options)?;
-    tokio::spawn(member::follow_addresses(
-        Arc::clone(&remote),
-        Arc::clone(&layouts),
-    ));
+    member::follow_addresses(&early_jobs, Arc::clone(&remote), Arc::clone(&layouts));
     let coordinator = Coordinator::new(
         Arc::clone(&remote) as Arc<dyn Transport>,
         layouts.subscribe(),
         environment,
         coordinator_options,
     );
-    tokio::spawn(follow_layout(
+    tokio::spawn(follow_layout_job(
+        coordinator.jobs(),
         Arc::clone(&layouts),
         membership.seeds.clone(),
         None,
-        FollowPace::default(),
         coordinator.layout_wanted(),
         member::ask_layout(remote),
         all_stops.clone(),
@@ -232,7 +234,15 @@ pub(crate) async fn run(flags: GatewayArgs) -> Result<ExitCode, Failure> {
     let gateway = Gateway::new(Arc::new(coordinator), config);
     gateway.start_background(&all_stops);
     let metrics = Metrics::new(recorder, Vec::new());
-    tokio::spawn(metrics.clone().keep_up());
+    metrics.start_upkeep(gateway.coordinator().jobs(), &all_stops);
+    gateway.coordinator().jobs().adopt(&early_jobs);
+    let reporter = Coordinator::clone(gateway.coordinator());
+    gateway
+        .coordinator()
+        .jobs()
+        .spawn("report-jobs", &all_stops, move || {
+            reporter.clone().report_jobs(id, name.clone())
+        });
     let routes = listen::routes(
         admin.start(
             &gateway,

@@ -10,6 +10,7 @@ use ringfort_control::file::Secrecy;
 use ringfort_control::follow::AskLayout;
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_control::token::JoinToken;
+use ringfort_jobs::{JobRunner, report};
 use ringfort_ring::id::{ClusterId, NodeId};
 use ringfort_wire::authority::Authority as CertificateAuthority;
 use ringfort_wire::client::{ClientOptions, TcpTransport};
@@ -317,12 +318,23 @@ pub(crate) fn connect(
 }
 
 /// Keeps the address book at the newest layout.
-pub(crate) async fn follow_addresses(transport: Arc<TcpTransport>, layouts: Arc<LayoutStore>) {
+pub(crate) fn follow_addresses(
+    jobs: &JobRunner,
+    transport: Arc<TcpTransport>,
+    layouts: Arc<LayoutStore>,
+) {
+    tokio::spawn(jobs.supervise("update-addresses", move || {
+        update_addresses(Arc::clone(&transport), Arc::clone(&layouts))
+    }));
+}
+
+async fn update_addresses(transport: Arc<TcpTransport>, layouts: Arc<LayoutStore>) {
     let mut shown = layouts.subscribe();
     loop {
         let layout = shown.borrow_and_update().clone();
         if let Some(layout) = layout {
             transport.update(&layout);
+            report::pass_finished();
         }
         if shown.changed().await.is_err() {
             return;

@@ -3,11 +3,13 @@
 use crate::failure::Failure;
 use metrics::{Unit, counter, describe_counter, describe_gauge, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
+use ringfort_jobs::{JobRunner, report};
 use ringfort_storage_node::node::Node;
 use ringfort_storage_node::repair::{GarbageTotals, JoinTotals, SweepTotals};
 use ringfort_wire::transport::Lane;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
 
 /// Bytes free in a disk's file system.
 const DISK_FREE_BYTES: &str = "ringfort_disk_free_bytes";
@@ -361,10 +363,16 @@ impl Metrics {
     }
 
     /// Keeps histograms small while nobody reads them.
-    pub(crate) async fn keep_up(self) {
+    pub(crate) fn start_upkeep(&self, jobs: &JobRunner, stops: &watch::Receiver<bool>) {
+        let metrics = self.clone();
+        jobs.spawn("trim-metrics", stops, move || metrics.clone().run_upkeep());
+    }
+
+    async fn run_upkeep(self) {
         loop {
             tokio::time::sleep(Duration::from_secs(5)).await;
             self.recorder.run_upkeep();
+            report::pass_finished();
         }
     }
 }

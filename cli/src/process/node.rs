@@ -35,6 +35,7 @@ use ringfort_control::layout_store::LayoutStore;
 use ringfort_coordinator::CoordinatorOptions;
 use ringfort_gateway::Gateway;
 use ringfort_gateway::config::GatewayConfig;
+use ringfort_jobs::JobRunner;
 use ringfort_storage_node::assembly::{Admitting, Assembly, OpenNode, Options, Others, Started};
 use ringfort_storage_node::node::Node;
 use ringfort_tls::Acceptor;
@@ -128,8 +129,9 @@ pub(crate) async fn run(flags: NodeArgs) -> Result<ExitCode, Failure> {
         all_stops.clone(),
     );
     let recorder = metrics::install()?;
+    let early_jobs = JobRunner::default();
     if let Some(tls) = tls {
-        tokio::spawn(tls.keep_up(environment.clone(), all_stops.clone()));
+        tls.start_reloading(&early_jobs, environment.clone(), &all_stops);
     }
 
     let (name, folders) = (settings.name.clone(), settings.disks.clone());
@@ -169,6 +171,7 @@ pub(crate) async fn run(flags: NodeArgs) -> Result<ExitCode, Failure> {
         authority.hand_out_admin_token(membership.admin_token_hash()?);
     }
     let code = Box::pin(serve_until_signal(OpenedProcess {
+        early_jobs,
         admin,
         console,
         storage,
@@ -214,6 +217,7 @@ fn open_authority(
 }
 
 struct OpenedProcess {
+    early_jobs: JobRunner,
     admin: admin_api::AdminApi,
     /// The console's URL.
     console: String,
@@ -238,6 +242,7 @@ struct OpenedProcess {
 
 async fn serve_until_signal(running: OpenedProcess) -> Result<ExitCode, Failure> {
     let OpenedProcess {
+        early_jobs,
         mut admin,
         console,
         storage,
@@ -311,10 +316,7 @@ async fn serve_until_signal(running: OpenedProcess) -> Result<ExitCode, Failure>
     };
 
     let (stop_serving, serving_stops) = watch::channel(false);
-    tokio::spawn(member::follow_addresses(
-        Arc::clone(&remote),
-        Arc::clone(&layouts),
-    ));
+    member::follow_addresses(&early_jobs, Arc::clone(&remote), Arc::clone(&layouts));
     for job in jobs.into_iter().chain(assembly.jobs(&all_stops)) {
         tokio::spawn(job);
     }
@@ -341,7 +343,8 @@ async fn serve_until_signal(running: OpenedProcess) -> Result<ExitCode, Failure>
     });
 
     let metrics = Metrics::new(recorder, vec![Arc::clone(&node)]);
-    tokio::spawn(metrics.clone().keep_up());
+    metrics.start_upkeep(gateway.coordinator().jobs(), &all_stops);
+    gateway.coordinator().jobs().adopt(&early_jobs);
     let join_tokens = admission.map(|admission| join_tokens(authority, admission));
     let mut ready = node_ready(&node, &coordinator, &is_draining, &owes_key);
     let mut s3_server = None;
@@ -362,7 +365,10 @@ async fn serve_until_signal(running: OpenedProcess) -> Result<ExitCode, Failure>
         ready,
     );
     admin_listener.show(routes);
-    tokio::spawn(removed::tell(Arc::clone(&layouts), node.id(), all_stops));
+    let (watched, id) = (Arc::clone(&layouts), node.id());
+    tokio::spawn(coordinator.jobs().supervise("watch-membership", move || {
+        removed::tell(Arc::clone(&watched), id, all_stops.clone())
+    }));
     {
         let data = data.clone();
         tokio::spawn(async move {

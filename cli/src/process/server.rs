@@ -41,6 +41,7 @@ use network::ClusterNetwork;
 use ringfort_admin_server::Recover;
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_gateway::Gateway;
+use ringfort_jobs::JobRunner;
 use ringfort_s3::names::BucketName;
 use ringfort_storage_node::assembly::{Assembly, Options};
 use ringfort_storage_node::node::Node;
@@ -151,8 +152,9 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
     );
 
     let recorder = metrics::install()?;
+    let early_jobs = JobRunner::default();
     if let Some(tls) = tls {
-        tokio::spawn(tls.keep_up(environment.clone(), all_stops.clone()));
+        tls.start_reloading(&early_jobs, environment.clone(), &all_stops);
     }
     let cluster = made.cluster_id(&data)?;
     let layouts = Arc::new(LayoutStore::open(&data, cluster).map_err(Failure::start)?);
@@ -234,13 +236,17 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
     let (prepared, is_prepared) = watch::channel(false);
     for disk in store.iter().flat_map(|store| &store.disks()[1..]) {
         let (shown, stops) = (layouts.subscribe(), all_stops.clone());
-        let keeping = spare::keep(
-            data.clone(),
-            disk.clone(),
-            shown,
-            is_prepared.clone(),
-            stops,
-        );
+        let (data, disk, is_prepared) = (data.clone(), disk.clone(), is_prepared.clone());
+        let runner = early_jobs.for_subject(disk.display().to_string());
+        let keeping = runner.supervise("copy-server-files", move || {
+            spare::keep(
+                data.clone(),
+                disk.clone(),
+                shown.clone(),
+                is_prepared.clone(),
+                stops.clone(),
+            )
+        });
         tokio::spawn(keeping);
     }
     for job in jobs.into_iter().chain(assembly.jobs(&all_stops)) {
@@ -251,7 +257,8 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
     let mut others_served = None;
     gateway.start_background(&all_stops);
     let metrics = Metrics::new(recorder, nodes.clone());
-    tokio::spawn(metrics.clone().keep_up());
+    metrics.start_upkeep(gateway.coordinator().jobs(), &all_stops);
+    gateway.coordinator().jobs().adopt(&early_jobs);
     // Recoveries and join tokens are only for a store.
     let interface = interfaces.pop().filter(|_| made.is_store);
     let (mut join_tokens, mut recovery) = (None, None);
@@ -269,6 +276,7 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
         if let Some(network) = network {
             let (drain_max, stops) = (drain_options.timeout, serving_stops.clone());
             let serving = network.serve(
+                gateway.coordinator().jobs(),
                 service,
                 Arc::clone(&layouts),
                 Arc::clone(&foreign),

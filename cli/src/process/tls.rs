@@ -7,8 +7,10 @@ use crate::failure::Failure;
 use crate::folder;
 use crate::settings;
 use metrics::{Unit, describe_gauge, gauge};
+use parking_lot::Mutex;
 use ringfort_admin::figures::moment;
 use ringfort_control::file::{self, Secrecy};
+use ringfort_jobs::{JobRunner, report};
 use ringfort_tls::{Acceptor, Lifetime, Pair, Rejected, Served, Unfit, self_signed};
 use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::environment::Environment;
@@ -107,6 +109,7 @@ impl TlsSettings {
                 files,
                 tried: contents,
                 problem: None,
+                rejection: None,
                 lifetime: Lifetime::Good,
             });
         }
@@ -156,6 +159,8 @@ struct WatchedFiles {
     tried: PemContents,
     /// Why they cannot be used, until it is reported.
     problem: Option<Failure>,
+    /// The same once it is reported, until the files change.
+    rejection: Option<String>,
     /// As last reported.
     lifetime: Lifetime,
 }
@@ -198,28 +203,34 @@ impl Tls {
     }
 
     /// Uses new certificates as they come, until `stops` turns true.
-    pub(crate) async fn keep_up(
-        mut self,
+    pub(crate) fn start_reloading(
+        self,
+        jobs: &JobRunner,
         environment: Environment,
-        mut stops: watch::Receiver<bool>,
+        stops: &watch::Receiver<bool>,
     ) {
+        let tls = Arc::new(Mutex::new(self));
+        jobs.spawn("reload-certificates", stops, move || {
+            Self::reload(Arc::clone(&tls), environment.clone())
+        });
+    }
+
+    async fn reload(tls: Arc<Mutex<Self>>, environment: Environment) {
         loop {
-            let now_s = environment.now_ms() / 1_000;
-            let looking = spawn_blocking(move || {
-                self.look(now_s);
-                self
+            let (tls, now_s) = (Arc::clone(&tls), environment.now_ms() / 1_000);
+            let checked = spawn_blocking(move || {
+                let mut tls = tls.lock();
+                tls.look(now_s);
+                tls.watched.iter().find_map(|it| it.rejection.clone())
             });
-            self = match looking.await {
-                Ok(looked) => looked,
-                Err(error) => {
-                    tracing::error!(%error, "new TLS certificates are no longer read: restart the process");
-                    return;
-                }
-            };
-            tokio::select! {
-                _ = stops.wait_for(|is_over| *is_over) => return,
-                () = tokio::time::sleep(LOOK_EVERY) => {}
+            if let Some(why) = checked
+                .await
+                .unwrap_or_else(|error| Some(error.to_string()))
+            {
+                report::error(why);
             }
+            report::pass_finished();
+            tokio::time::sleep(LOOK_EVERY).await;
         }
     }
 
@@ -243,9 +254,11 @@ impl WatchedFiles {
         if contents == self.tried {
             if let Some(problem) = self.problem.take() {
                 tracing::error!(%problem, "the new TLS certificate cannot be used; the old one stays in use");
+                self.rejection = Some(problem.to_string());
             }
             return None;
         }
+        self.rejection = None;
         let judged = self.files.judge(&contents);
         self.tried = contents;
         match judged {

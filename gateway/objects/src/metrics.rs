@@ -2,10 +2,29 @@
 
 use metrics::counter;
 
+/// What lifecycle rules have removed, by kind.
+pub const LIFECYCLE_REMOVED: &str = "ringfort_lifecycle_removed_total";
+/// Bytes of the objects and versions among it.
+pub const LIFECYCLE_REMOVED_BYTES: &str = "ringfort_lifecycle_removed_bytes_total";
+/// Keys that lifecycle rules skipped, and buckets whose work was interrupted.
+pub const LIFECYCLE_FAILED: &str = "ringfort_lifecycle_failed_total";
 /// Writes refused because they exceed a quota, by kind of holder.
 pub const QUOTA_EXCEEDED: &str = "ringfort_quota_exceeded_total";
 
 /// A write was refused because it exceeds the quota of a bucket or an account.
 pub(crate) fn quota_exceeded(whose: &'static str) {
     counter!(QUOTA_EXCEEDED, "of" => whose).increment(1);
+}
+
+/// Lifecycle rules have removed so many of each kind, and so many bytes.
+pub fn lifecycle_removed(counts: [(&'static str, u64); 4], bytes: u64) {
+    for (what, count) in counts {
+        counter!(LIFECYCLE_REMOVED, "what" => what).increment(count);
+    }
+    counter!(LIFECYCLE_REMOVED_BYTES).increment(bytes);
+}
+
+/// Lifecycle rules skipped a key, or were interrupted.
+pub fn lifecycle_failed() {
+    counter!(LIFECYCLE_FAILED).increment(1);
 }

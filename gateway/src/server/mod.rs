@@ -19,8 +19,8 @@ mod request;
 mod tls_handshake;
 mod website;
 
-use crate::lifecycle::apply_rules;
 use crate::state::Gateway;
+use ringfort_objects::lifecycle::apply_rules;
 use ringfort_tls::Acceptor;
 use ringfort_tls::slots::Slots;
 use ringfort_wire::transport::BoxFuture;
@@ -52,9 +52,13 @@ impl Gateway {
             let (coordinator, until) = (Arc::clone(&coordinator), until.clone());
             async move { coordinator.watch_nodes(until).await }
         });
-        let gateway = Arc::clone(self);
+        let (objects, id, day) = (
+            self.objects().clone(),
+            self.id(),
+            self.config().lifecycle_day,
+        );
         jobs.spawn("lifecycle", shutdown, move || {
-            apply_rules(Arc::clone(&gateway))
+            apply_rules(objects.clone(), id, day)
         });
     }
 

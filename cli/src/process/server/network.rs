@@ -9,6 +9,7 @@ use crate::process::member::{self, certify};
 use ringfort_admin_server::JoinTokens;
 use ringfort_catalog::Catalog;
 use ringfort_control::layout_store::LayoutStore;
+use ringfort_jobs::JobRunner;
 use ringfort_ring::id::{ClusterId, NodeId};
 use ringfort_storage_node::assembly::{Admitting, Others};
 use ringfort_wire::authority::Authority;
@@ -147,13 +148,14 @@ impl ClusterNetwork {
     /// Serves other processes until `stops` turns true; requests that have begun get `drain_max` to finish.
     pub(super) async fn serve(
         self,
+        jobs: &JobRunner,
         service: Arc<dyn Service>,
         layouts: Arc<LayoutStore>,
         foreign: Arc<ForeignCalls>,
         drain_max: Duration,
         stops: watch::Receiver<bool>,
     ) -> Result<JoinHandle<()>, Failure> {
-        tokio::spawn(member::follow_addresses(self.remote, layouts));
+        member::follow_addresses(jobs, self.remote, layouts);
         let listener = self.listener.open().await?;
         let options = ServerOptions {
             drain_max,

@@ -13,6 +13,7 @@ use ringfort_control::file::{self, FileError, Secrecy};
 use ringfort_control::layout_store::look_at_layout;
 use ringfort_control::mirror::{LayoutCopy, is_majority};
 use ringfort_engine::disk::os::NEW_DISK;
+use ringfort_jobs::report;
 use ringfort_ring::id::DiskId;
 use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout};
 use ringfort_storage_node::folders::{Held, look_into};
@@ -251,6 +252,10 @@ pub(super) async fn keep(
             Ok(Err(error)) => Some(error.to_string()),
             Err(error) => Some(error.to_string()),
         };
+        if let Some(error) = &error {
+            report::error(error);
+        }
+        report::pass_finished();
         let has_failed = error.is_some();
         if let Some(error) = error.filter(|_| !is_told) {
             tracing::warn!(%error, "cannot copy the server's own files to a disk; trying again");

@@ -1,7 +1,9 @@
 //! Applies lifecycle rules.
 
 mod expire;
+mod job;
 mod survey;
 
 pub use expire::Expiry;
+pub use job::apply_rules;
 pub use survey::{ExpiryCandidate, ExpiryKind, ExpiryScan, Page, ScanCursor};

@@ -1,19 +1,19 @@
 //! Applies lifecycle rules. Every gateway polls for work; one of them processes each bucket once a day.
 //!
 //! - `survey` finds what the rules will remove, without changing anything. Previews use it too;
-//! - [`expire`](ringfort_objects::lifecycle::Expiry) checks each finding again and removes it;
+//! - [`expire`](super::Expiry) checks each finding again and removes it;
 //! - [the catalog](ringfort_catalog::LifecycleJob) records who has the job and its progress, so that another gateway can resume it.
 
+use super::Expiry;
+use super::{ExpiryCandidate, ExpiryKind, ExpiryScan, ScanCursor};
+use crate::Objects;
 use crate::metrics;
-use crate::state::Gateway;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, CatalogError, JobClaim, LifecycleJob, Removed};
 use ringfort_coordinator::{ReadError, WriteError};
 use ringfort_jobs::{Checkpoint, Claimant, Interrupted, LeasedJob, Step, report, run_turn};
-use ringfort_objects::lifecycle::Expiry;
-use ringfort_objects::lifecycle::{ExpiryCandidate, ExpiryKind, ExpiryScan, ScanCursor};
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::lifecycle::{Lifecycle, LifecycleDay};
 use ringfort_s3::names::BucketName;
@@ -30,13 +30,14 @@ const KEYS_AT_ONCE: usize = 8;
 /// The minimum polling interval and claim duration, for tests with short days.
 const SHORTEST: Duration = Duration::from_millis(500);
 
-/// Applies the rules of all buckets. Never returns.
-pub(crate) async fn apply_rules(gateway: Arc<Gateway>) {
-    Worker::new(&gateway).run().await;
+/// Applies the rules of all buckets, as the process `holder`. Never returns.
+pub async fn apply_rules(objects: Objects, holder: [u8; 16], day: Duration) {
+    Worker::new(&objects, holder, day).run().await;
 }
 
 struct Worker<'a> {
-    gateway: &'a Gateway,
+    objects: &'a Objects,
+    holder: [u8; 16],
     day: LifecycleDay,
     poll_every: Duration,
 }
@@ -74,7 +75,7 @@ impl LeasedJob for BucketPass<'_> {
         (place, removed): &Self::Cursor,
         checkpoint: Checkpoint,
     ) -> Result<(), Interrupted> {
-        let (catalog, by) = (self.worker.gateway.catalog(), self.worker.claimant());
+        let (catalog, by) = (&self.worker.objects.catalog, self.worker.claimant());
         catalog
             .save_lifecycle_job(claim, (place.encode(), *removed), checkpoint, by)
             .await
@@ -82,10 +83,10 @@ impl LeasedJob for BucketPass<'_> {
 }
 
 impl<'a> Worker<'a> {
-    fn new(gateway: &'a Gateway) -> Self {
-        let length = gateway.config().lifecycle_day;
+    fn new(objects: &'a Objects, holder: [u8; 16], length: Duration) -> Self {
         Self {
-            gateway,
+            objects,
+            holder,
             day: LifecycleDay::lasting(length),
             poll_every: (length / POLLS_PER_DAY).max(SHORTEST),
         }
@@ -107,7 +108,7 @@ impl<'a> Worker<'a> {
     }
 
     fn now_ms(&self) -> u64 {
-        self.gateway.coordinator().environment().now_ms()
+        self.objects.coordinator().environment().now_ms()
     }
 
     /// Short enough that another gateway can soon take over.
@@ -117,7 +118,7 @@ impl<'a> Worker<'a> {
 
     fn claimant(&self) -> Claimant {
         Claimant {
-            holder: self.gateway.id(),
+            holder: self.holder,
             now_ms: self.now_ms(),
             lease_ms: u64::try_from(self.lease().as_millis()).unwrap_or(u64::MAX),
         }
@@ -125,7 +126,7 @@ impl<'a> Worker<'a> {
 
     /// Gives each bucket with rules a turn. Returns whether any has work left.
     async fn poll(&self) -> Result<bool, CatalogError> {
-        let catalog = self.gateway.catalog();
+        let catalog = &self.objects.catalog;
         let names: Vec<_> = catalog.bucket_names("", None).try_collect().await?;
         let found: Vec<BucketLookup> = stream::iter(names)
             .map(|name| async move { (catalog.bucket_fresh(&name).await, name) }.boxed())
@@ -158,14 +159,14 @@ impl<'a> Worker<'a> {
 
     /// Does one turn of today's work on a bucket, unless it is done or claimed by another gateway. Returns whether any is left.
     async fn work(&self, bucket: &Bucket, lifecycle: &Lifecycle) -> Result<bool, Interrupted> {
-        let catalog = self.gateway.catalog();
+        let catalog = &self.objects.catalog;
         let now_ms = self.now_ms();
         let job = catalog.take_lifecycle_job(bucket, self.day.of(now_ms), self.claimant());
         let Some(claim) = job.await? else {
             return Ok(false);
         };
         let survey = ExpiryScan {
-            coordinator: self.gateway.coordinator(),
+            coordinator: self.objects.coordinator(),
             bucket,
             lifecycle,
             day: self.day,
@@ -208,7 +209,7 @@ impl<'a> Worker<'a> {
         removed: &mut Removed,
     ) -> Result<(), Interrupted> {
         let expiry = Expiry {
-            objects: self.gateway.objects(),
+            objects: self.objects,
             bucket: survey.bucket,
             lifecycle: survey.lifecycle,
             day: self.day,

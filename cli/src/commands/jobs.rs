@@ -1,0 +1,94 @@
+//! `ringfort jobs`: the background jobs of all processes, with their progress and last errors.
+
+use crate::commands::admin_args::AdminArgs;
+use crate::commands::output::{bytes, print_json, print_table, printable, span};
+use crate::failure::Failure;
+use clap::Args;
+use ringfort_admin::client::AdminError;
+use ringfort_admin::jobs::{JobInfo, JobProgress};
+use std::process::ExitCode;
+
+/// Which jobs to show.
+#[derive(Args)]
+pub(crate) struct JobsArgs {
+    /// Only jobs that have had an error
+    #[arg(long)]
+    errors: bool,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+/// Runs the command.
+pub(crate) async fn run(args: JobsArgs) -> Result<ExitCode, Failure> {
+    let mut list = args.admin.client()?.jobs().await.map_err(needs_upgrade)?;
+    for process in &mut list.processes {
+        process
+            .jobs
+            .retain(|job| !args.errors || job.last_error.is_some());
+    }
+    if args.admin.json {
+        print_json(&list)?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let rows = list
+        .processes
+        .iter()
+        .flat_map(|it| it.jobs.iter().map(|job| row(&it.name, job)));
+    print_table(
+        &[
+            "PROCESS",
+            "JOB",
+            "ON",
+            "STATE",
+            "PROGRESS",
+            "LAST PASS",
+            "LAST ERROR",
+        ],
+        rows.collect(),
+    );
+    for process in &list.processes {
+        if let Some(detail) = &process.detail {
+            let line = format!("the jobs of {} are unknown: {detail}", process.name);
+            anstream::println!("{}", printable(&line));
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Explains a route that the process at the endpoint lacks.
+pub(super) fn needs_upgrade(error: AdminError) -> Failure {
+    match error {
+        AdminError::Refused { problem, .. } if problem.code == "NoSuchRoute" => Failure::failed(
+            "the process at the admin endpoint runs an older release: upgrade it, or set --admin-endpoint to another",
+        ),
+        error => Failure::failed(error),
+    }
+}
+
+fn row(process: &str, job: &JobInfo) -> Vec<String> {
+    let cells = [
+        Some(process.to_owned()),
+        Some(job.name.clone()),
+        job.subject.clone(),
+        Some(job.state.clone()),
+        job.progress.as_ref().map(progress),
+        job.last_pass_s_ago.map(|ago| format!("{} ago", span(ago))),
+        job.last_error
+            .as_ref()
+            .map(|it| format!("{} ago: {}", span(it.s_ago), it.message)),
+    ];
+    cells
+        .map(|cell| cell.unwrap_or_else(|| "-".to_owned()))
+        .into()
+}
+
+fn progress(progress: &JobProgress) -> String {
+    let (figure, unit): (fn(u64) -> String, _) = match progress.unit.strip_prefix("bytes") {
+        Some(rest) => (bytes, rest.trim_start()),
+        None => (|count| count.to_string(), progress.unit.as_str()),
+    };
+    match progress.total {
+        Some(total) => format!("{} of {} {unit}", figure(progress.done), figure(total)),
+        None => format!("{} {unit}", figure(progress.done)),
+    }
+}
