@@ -191,7 +191,7 @@ def test_cp_sets_headers_and_a_copy_keeps_or_replaces_them(aws, bucket, tmp_path
 def test_what_is_not_offered_is_refused_and_nothing_is_stored(aws, bucket, tmp_path):
     (tmp_path / "f").write_bytes(b"x")
     for options, code in (
-        (["--sse", "AES256"], "NotImplemented"), (["--sse", "aws:kms"], "NotImplemented"),
+        (["--sse", "aws:kms", "--sse-kms-key-id", "unknown"], "KMS.NotFoundException"),
         (["--acl", "public-read"], "AccessControlListNotSupported"),
     ):  # fmt: skip
         assert code in refused(aws, "s3", "cp", str(tmp_path / "f"), f"s3://{bucket}/f", *options)

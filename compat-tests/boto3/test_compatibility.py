@@ -167,13 +167,11 @@ def made_up(shape, bucket, name=None):
 def use_objects(it, bucket):
     named = {"Bucket": bucket, "Key": "k"}
     it.yes("PutObject", **named, Body=b"body")
-    it.without("PutObject", "server-side encryption", **named, Body=b"body", ServerSideEncryption="AES256")
     for operation in ("HeadObject", "GetObject", "GetObjectAcl"):
         it.yes(operation, **named)
     it.yes("GetObjectAttributes", **named, ObjectAttributes=["ETag"])
     source = {"Bucket": bucket, "Key": "copy", "CopySource": f"{bucket}/k"}
     it.yes("CopyObject", **source)
-    it.without("CopyObject", "server-side encryption", **source, ServerSideEncryption="AES256")
     tags = {"TagSet": [{"Key": "a", "Value": "b"}]}
     it.yes("PutObjectTagging", **named, Tagging=tags)
     it.yes("GetObjectTagging", **named)
@@ -185,7 +183,6 @@ def use_objects(it, bucket):
 def use_uploads(it, bucket):
     named = {"Bucket": bucket, "Key": "parts"}
     upload = {**named, "UploadId": it.yes("CreateMultipartUpload", **named)["UploadId"]}
-    it.without("CreateMultipartUpload", "server-side encryption", **named, ServerSideEncryption="AES256")
     part = it.yes("UploadPart", **upload, PartNumber=1, Body=b"x")
     it.yes("UploadPartCopy", **upload, PartNumber=2, CopySource=f"{bucket}/k")
     it.yes("ListParts", **upload)
@@ -193,7 +190,6 @@ def use_uploads(it, bucket):
     it.yes("CompleteMultipartUpload", **upload, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": part["ETag"]}]})
     other = it.yes("CreateMultipartUpload", **named)
     it.yes("AbortMultipartUpload", **named, UploadId=other["UploadId"])
-    it.without("CreateMultipartUpload", "server-side encryption", **named, ServerSideEncryption="AES256")
 
 
 def use_acls(it, bucket):

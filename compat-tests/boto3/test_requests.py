@@ -92,7 +92,7 @@ def test_headers_in_a_presigned_query_are_headers(cluster, s3, bucket):
         ("x-amz-acl", "public-read", (400, "AccessControlListNotSupported")),
         ("x-amz-acl", "nonsense", (400, "InvalidArgument")),
         ("x-amz-tagging", "a=b&a=c", (400, "InvalidArgument")),
-        ("x-amz-server-side-encryption", "AES256", (501, "NotImplemented")),
+        ("x-amz-server-side-encryption", "aws:kms:dsse", (501, "NotImplemented")),
         ("x-amz-object-lock-mode", "COMPLIANCE", (400, "InvalidArgument")),
         ("x-amz-storage-class", "PURPLE", (400, "InvalidStorageClass")),
         ("x-amz-expected-bucket-owner", "999999999999", (403, "AccessDenied")),

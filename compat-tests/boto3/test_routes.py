@@ -59,6 +59,9 @@ S3 = [
     ("PutBucketLifecycleConfiguration", "PUT /mine?lifecycle", "PutLifecycleConfiguration", LIFECYCLE),
     ("GetBucketLifecycleConfiguration", "GET /mine?lifecycle", "GetLifecycleConfiguration"),
     ("DeleteBucketLifecycle", "DELETE /mine?lifecycle", "PutLifecycleConfiguration"),
+    ("PutBucketEncryption", "PUT /mine?encryption", "PutEncryptionConfiguration", xml("ServerSideEncryptionConfiguration/Rule/ApplyServerSideEncryptionByDefault/SSEAlgorithm", "AES256")),
+    ("GetBucketEncryption", "GET /mine?encryption", "GetEncryptionConfiguration"),
+    ("DeleteBucketEncryption", "DELETE /mine?encryption", "PutEncryptionConfiguration"),
     ("PutBucketCors", "PUT /mine?cors", "PutBucketCORS", CORS),
     ("GetBucketCors", "GET /mine?cors", "GetBucketCORS"),
     ("DeleteBucketCors", "DELETE /mine?cors", "PutBucketCORS"),
@@ -128,8 +131,6 @@ S3 = [
     ("DeleteBucketAnalyticsConfiguration", "DELETE /mine?analytics&id=a", "PutAnalyticsConfiguration"),
     ("GetBucketDefaultStorageClass", "GET /mine?default-storage-class", "GetBucketDefaultStorageClass"),
     ("PutBucketDefaultStorageClass", "PUT /mine?default-storage-class", "PutBucketDefaultStorageClass", xml("DefaultStorageClassConfiguration/DefaultStorageClass", "STANDARD")),
-    ("GetBucketEncryption", "GET /mine?encryption", "GetEncryptionConfiguration"),
-    ("DeleteBucketEncryption", "DELETE /mine?encryption", "PutEncryptionConfiguration"),
     ("ListBucketIntelligentTieringConfigurations", "GET /mine?intelligent-tiering", "GetIntelligentTieringConfiguration"),
     ("DeleteBucketIntelligentTieringConfiguration", "DELETE /mine?intelligent-tiering&id=a", "PutIntelligentTieringConfiguration"),
     ("ListBucketInventoryConfigurations", "GET /mine?inventory", "GetInventoryConfiguration"),
@@ -281,7 +282,7 @@ def test_s3(server, ownership):
             assert is_denied(operation, *answer), (row, who, answer)
 
         answer = ask(server.session(Action=permissions), *row)
-        is_absent = answer[0] == 404 and re.search("NoSuchConfiguration|(Encryption|Replication)ConfigurationNotFound", answer[1])
+        is_absent = answer[0] == 404 and re.search("NoSuchConfiguration|ReplicationConfigurationNotFound", answer[1])
         assert is_absent or answer[0] < 300 and "<Error>" not in answer[1], (row, answer)
         for who in ("admin", *(["read-only"] if is_read else [])):
             again = ask(server.callers[who], *row)

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 from botocore.exceptions import SSLError
 from harness.cli import AwsCli
-from harness.clients import s3_client
+from harness.clients import error_of, s3_client
 from harness.cluster import Keys
 from harness.fuzz import RUNS, dice_for, mutated_bytes
 from harness.made import made_bytes
@@ -58,7 +58,7 @@ class TlsServer:
             self.binary, "server", "--data", self.data, "--partitions", "16", "--disk-reserve-mib", "1",
             "--listen", f"127.0.0.1:{self.s3}", "--admin-listen", f"127.0.0.1:{self.admin}",
             "--tls-cert", self.certificate, "--tls-key", self.key, "--tls-cert", other, "--tls-key", other_key,
-            "--trusted-proxy", "127.0.0.1",
+            "--trusted-proxy", "127.0.0.1", "--default-encryption", "AES256",
         ]  # fmt: skip
         self.process = ManagedProcess("server", argv, self.folder / "log", env=env)
         self.env = env
@@ -120,6 +120,18 @@ def test_boto3_reads_back_what_it_wrote(server):
     parts = {"Parts": [{"PartNumber": 1, "ETag": part["ETag"]}]}
     done = s3.complete_multipart_upload(Bucket=bucket, Key="m", UploadId=upload, MultipartUpload=parts)
     assert done["Location"] == f"{server.endpoint}/{bucket}/m"
+
+
+def test_a_customers_key_needs_tls_from_the_client_on(server):
+    s3, named = server.client(server.certificate), {"Bucket": fresh_name(), "Key": "k"}
+    s3.create_bucket(Bucket=named["Bucket"])
+    assert s3.put_object(**named)["ServerSideEncryption"] == "AES256"
+    customer = {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": b"k" * 32}
+    s3.put_object(**named, **customer, Body=b"secret")
+    assert s3.get_object(**named, **customer)["Body"].read() == b"secret"
+    forwarded = {"X-Forwarded-For": "127.0.0.2", "X-Forwarded-Proto": "http"}
+    s3.meta.events.register("before-send.s3", lambda request, **_: request.headers.update(forwarded))
+    assert error_of(s3.get_object, **named, **customer) == (400, "InvalidArgument")
 
 
 def test_a_policy_can_demand_a_tls_version(server):

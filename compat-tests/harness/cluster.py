@@ -143,6 +143,7 @@ class Cluster:
         self.gateways[-1].env = {
             **self.env,
             "RINGFORT_ALLOW_SIGNATURE_V2": "true",
+            "RINGFORT_ALLOW_SSE_C_OVER_HTTP": "true",
             "RINGFORT_WEBSITE_LISTEN": website_listen,
             "RINGFORT_WEBSITE_DOMAIN": WEBSITE_DOMAIN,
         }

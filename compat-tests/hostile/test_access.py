@@ -97,7 +97,7 @@ def test_row_163_odd_file_names_and_redirects(h):
 
 
 def test_row_183_encryption_is_never_pretended(h):
-    owed(h.signed("PUT", headers=[("x-amz-server-side-encryption", "AES256")], body=b"secret"), "501 NotImplemented")
+    owed(h.signed("PUT", headers=[("x-amz-server-side-encryption", "aws:kms:dsse")], body=b"secret"), "501 NotImplemented")
 
 
 def test_row_189_a_user_cannot_raise_its_rights(h, is_external):

@@ -3,6 +3,7 @@
 use ringfort_access::oidc::Issuer;
 
 use ringfort_kms::KmsConfig;
+use ringfort_s3::encryption::ManagedEncryption;
 use ringfort_s3::origin::Network;
 use ringfort_s3::ownership::ObjectOwnership;
 use std::time::Duration;
@@ -18,6 +19,10 @@ pub struct GatewayConfig {
     pub is_website: bool,
     /// Whether Signature Version 2 is accepted as well.
     pub allow_signature_v2: bool,
+    /// Whether SSE-C keys are accepted from clients without TLS.
+    pub allow_sse_c_over_http: bool,
+    /// The encryption of new objects for which neither request nor bucket names one.
+    pub default_encryption: Option<ManagedEncryption>,
     /// Proxies that are trusted to report a client's address and scheme.
     pub trusted_proxies: Vec<Network>,
     /// The object ownership of new buckets, unless CreateBucket sets it.
@@ -63,6 +68,8 @@ impl Default for GatewayConfig {
             base_domains: Vec::new(),
             is_website: false,
             allow_signature_v2: false,
+            allow_sse_c_over_http: false,
+            default_encryption: None,
             trusted_proxies: Vec::new(),
             default_object_ownership: ObjectOwnership::default(),
             oidc_issuers: Vec::new(),

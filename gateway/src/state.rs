@@ -42,7 +42,9 @@ impl Gateway {
         let catalog =
             Catalog::with_kms(Arc::clone(&coordinator), &config.region, config.kms.clone());
         Arc::new(Self {
-            objects: Objects::new(catalog.clone()).with_lifecycle_day(config.lifecycle_day),
+            objects: Objects::new(catalog.clone())
+                .with_lifecycle_day(config.lifecycle_day)
+                .with_default_encryption(config.default_encryption.clone()),
             rate_limits: Arc::new(RateLimits::new(config.requests_max)),
             identities: IdentityService::new(
                 catalog.clone(),

@@ -10,6 +10,8 @@ use crate::settings::{self, DurationArg};
 use clap::Args;
 use ringfort_coordinator::CoordinatorOptions;
 use ringfort_gateway::config::GatewayConfig;
+use ringfort_kms::KeyName;
+use ringfort_s3::encryption::ManagedEncryption;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -68,6 +70,15 @@ macro_rules! with_gateway_settings {
             #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
             #[serde(skip_serializing_if = "Option::is_none")]
             allow_signature_v2: Option<bool>,
+            /// Accept customer-provided encryption keys (SSE-C) from clients without TLS
+            #[arg(long, env = "RINGFORT_ALLOW_SSE_C_OVER_HTTP")]
+            #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            allow_sse_c_over_http: Option<bool>,
+            /// Encrypt new objects in buckets without a default of their own: `AES256` or `aws:kms:NAME`. Set it on every gateway
+            #[arg(long, env = "RINGFORT_DEFAULT_ENCRYPTION")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            default_encryption: Option<String>,
             /// Where static websites are served; the port must differ from the S3 port
             #[arg(long, env = "RINGFORT_WEBSITE_LISTEN", value_parser = $crate::settings::listen_at)]
             #[serde(deserialize_with = "crate::settings::read_listen_at", skip_serializing_if = "Option::is_none")]
@@ -192,6 +203,12 @@ impl GatewayFlags {
             region: self.region.as_ref().unwrap_or(&defaults.region).clone(),
             base_domains: self.base_domain.clone(),
             allow_signature_v2: self.allow_signature_v2.unwrap_or_default(),
+            allow_sse_c_over_http: self.allow_sse_c_over_http.unwrap_or_default(),
+            default_encryption: self
+                .default_encryption
+                .as_deref()
+                .map(default_encryption)
+                .transpose()?,
             shutdown_grace: drain.timeout,
             download_stall_timeout: download_stall_timeout(self.download_stall_timeout)?,
             lifecycle_day: lifecycle_day(self.lifecycle_day)?,
@@ -249,6 +266,15 @@ impl GatewayFlags {
         }
         serde_json::from_value(kept.into()).map_err(Failure::failed)
     }
+}
+
+fn default_encryption(text: &str) -> Result<ManagedEncryption, Failure> {
+    let refuse = |why: &str| Failure::usage(format!("--default-encryption {text}: {why}"));
+    let encryption: ManagedEncryption = text.parse().map_err(refuse)?;
+    if let Some(id) = &encryption.key_id {
+        KeyName::from_key_id(id).map_err(|error| refuse(&error.to_string()))?;
+    }
+    Ok(encryption)
 }
 
 /// How long a client may stop reading a response, from settings.

@@ -1,6 +1,6 @@
 //! The body pipeline. Every body is written by `write_body` and read by [`ObjectHandle::read`].
 
-use crate::{ObjectHandle, ObjectVersion, SourceObject};
+use crate::{KeyUse, ObjectHandle, ObjectVersion, SourceObject};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt as _, stream};
@@ -9,9 +9,10 @@ use ringfort_coordinator::{Body, BodyStream, BodyWriter};
 use ringfort_s3::checksum::ChecksumAlgorithm;
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::payload::{BodyDigests, PayloadReader};
+use ringfort_s3::stored_checksums;
 use ringfort_types::data_key::BodyKey;
 use ringfort_types::labels;
-use ringfort_types::manifest::{BodyOwner, ChunkOwner, Extensions};
+use ringfort_types::manifest::{BodyOwner, ChunkOwner, Extensions, StoredChecksum};
 use std::ops::Range;
 
 /// Bodies up to this size are hashed by the task that reads them; longer ones on other threads.
@@ -41,6 +42,15 @@ pub struct WrittenBody {
     pub(crate) digests: BodyDigests,
 }
 
+/// The checksum of a body, before it is sealed.
+pub(crate) fn plain_checksums(digests: &BodyDigests) -> Vec<StoredChecksum> {
+    digests
+        .checksum
+        .iter()
+        .map(stored_checksums::to_stored)
+        .collect()
+}
+
 /// A body being stored. It is safe to cancel.
 pub type BodyTransfer<'a> = BoxFuture<'a, Result<WrittenBody, OperationError>>;
 
@@ -54,6 +64,7 @@ pub(crate) struct BodyTarget<'a> {
 
 impl ObjectHandle<'_> {
     /// A range of a version's body. Waits for the first bytes, so that an unreadable body fails before a response has begun.
+    /// A version with SSE-C must be [unlocked](Self::unlock).
     pub async fn read(
         &self,
         version: &ObjectVersion,
@@ -62,9 +73,22 @@ impl ObjectHandle<'_> {
         let ObjectVersion {
             head, row, inline, ..
         } = version;
-        let mut body =
-            self.coordinator()
-                .read_body(self.bucket.reference, row, head, inline.clone(), range);
+        let mut key = version.cipher.data_key().cloned();
+        if key.is_none() && head.body.envelope().is_some() {
+            key = self
+                .open_cipher(head.body.key(), None, KeyUse::Body)
+                .await?
+                .data_key()
+                .cloned();
+        }
+        let mut body = self.coordinator().read_body_with_key(
+            self.bucket.reference,
+            row,
+            head,
+            inline.clone(),
+            range,
+            key,
+        );
         Ok(match body.next().await.transpose()? {
             Some(first) => Box::pin(stream::iter([Ok(first)]).chain(body)),
             None => Box::pin(stream::empty()),

@@ -1,5 +1,6 @@
 //! Finds the version of a key that a read names.
 
+use crate::encryption::BodyCipher;
 use crate::{ATTEMPTS_MAX, ObjectHandle};
 use bytes::Bytes;
 use ringfort_catalog::failure::OperationError;
@@ -20,6 +21,8 @@ pub struct ObjectVersion {
     pub(crate) row: RowKey,
     /// Its inline body, if requested.
     pub(crate) inline: Bytes,
+    /// Its key, once it is unlocked.
+    pub(crate) cipher: BodyCipher,
 }
 
 impl ObjectHandle<'_> {
@@ -45,9 +48,13 @@ impl ObjectHandle<'_> {
         &self,
         version: &ObjectVersion,
     ) -> Result<Vec<PartSummary>, OperationError> {
-        Ok(Box::pin(self.coordinator().body_list(&version.head.body))
+        let mut parts = Box::pin(self.coordinator().body_list(&version.head.body))
             .await?
-            .parts)
+            .parts;
+        for part in &mut parts {
+            version.cipher.open_checksums(&mut part.checksums)?;
+        }
+        Ok(parts)
     }
 
     ///  `None`: another null version has replaced the one being looked up.
@@ -100,6 +107,7 @@ impl ObjectHandle<'_> {
                 head,
                 row,
                 inline: body,
+                cipher: BodyCipher::default(),
                 version: VersionId::of(version),
             })),
             None => Err(missing_object(self.actor.operation(), key, newest, named).into()),

@@ -6,6 +6,7 @@ use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, Catalog};
 use ringfort_coordinator::Coordinator;
 use ringfort_ring::ballot::Ballot;
+use ringfort_s3::encryption::ManagedEncryption;
 use ringfort_s3::lifecycle::{LifecycleDay, RuleTarget, ScheduledExpiry};
 use ringfort_s3::names::VersionId;
 use ringfort_s3::versioning::{Versioning, id_text};
@@ -21,6 +22,7 @@ pub struct Objects {
     pub(crate) catalog: Catalog,
     quotas: Arc<Quotas>,
     lifecycle_day: LifecycleDay,
+    default_encryption: Option<ManagedEncryption>,
 }
 
 impl Objects {
@@ -31,6 +33,7 @@ impl Objects {
             quotas: Quotas::new(catalog.clone()),
             catalog,
             lifecycle_day: LifecycleDay::lasting(Duration::from_hours(24)),
+            default_encryption: None,
         }
     }
 
@@ -39,6 +42,17 @@ impl Objects {
     pub fn with_lifecycle_day(mut self, length: Duration) -> Self {
         self.lifecycle_day = LifecycleDay::lasting(length);
         self
+    }
+
+    /// Sets the encryption of new objects for which neither request nor bucket names one.
+    #[must_use]
+    pub fn with_default_encryption(mut self, encryption: Option<ManagedEncryption>) -> Self {
+        self.default_encryption = encryption;
+        self
+    }
+
+    pub(crate) fn default_encryption(&self) -> Option<&ManagedEncryption> {
+        self.default_encryption.as_ref()
     }
 
     /// The coordinator of its quorums.

@@ -8,6 +8,7 @@
 use ringfort_s3::access_list::RequestedAcl;
 use ringfort_s3::checksum::{ChecksumAlgorithm, ChecksumType};
 use ringfort_s3::condition::WriteCondition;
+use ringfort_s3::encryption::EncryptionRequest;
 use ringfort_s3::etag::ETagMatch;
 use ringfort_s3::names::VersionId;
 use ringfort_types::access_list::{Grant, Grantee, Permission};
@@ -76,6 +77,17 @@ impl Invocation {
         self.with(format!("Some(({algorithm}, {}))", pascal_case(kind.name())).as_bytes())
     }
 
+    /// Adds the encryption that the request names, after its labels. Adds nothing if it names none.
+    pub(crate) fn with_encryption(self, request: &EncryptionRequest) -> Self {
+        match (&request.customer, &request.managed) {
+            (Some(key), _) => self.with(b"SSE-C").with(key.as_bytes()),
+            (None, Some(managed)) => self
+                .with(b"SSE")
+                .with(&ringfort_types::extensions::encode(managed)),
+            (None, None) => self,
+        }
+    }
+
     /// Adds a requested ACL.
     pub fn with_acl(self, acl: &RequestedAcl) -> Self {
         let text = match acl {
@@ -94,7 +106,7 @@ impl Invocation {
         self.with(&[])
     }
 
-    /// Must be the last field. Without labels, the digest matches that of a release that predates labels.
+    /// Adds labels. Without labels, the digest matches that of a release that predates labels.
     pub fn with_labels(self, labels: &Extensions) -> Self {
         labels.iter().fold(self, |digest, (tag, bytes)| {
             digest.with(&tag.to_le_bytes()).with(bytes)

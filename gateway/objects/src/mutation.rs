@@ -5,7 +5,7 @@
 use crate::multipart::Completion;
 use crate::multipart::state::{ended_between, trim_ended, unchanged_body, uploads_fit};
 use crate::quota::{UsageDelta, freed_usage};
-use crate::{CommitOutcome, Mutation, ObjectHandle, Round, WriteReceipt};
+use crate::{CommitOutcome, Mutation, ObjectHandle, PendingPut, Round, WriteReceipt};
 use bytes::Bytes;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Change, InlineBody, Proposed, Seen, behind_rows};
@@ -33,7 +33,7 @@ pub type RemovalFilter<'a, T> = &'a (dyn Fn(&T, &Seen<'_, KeyState>) -> bool + S
 /// A change to a key.
 pub enum KeyMutation<'a> {
     /// Makes an object the current version.
-    Put(&'a mut NewObject),
+    Put(&'a mut PendingPut),
     /// Does the same, and ends the upload that the object was assembled from.
     Complete(&'a Completion),
     /// Removes the current object. A versioned bucket gets a delete marker. Open uploads remain.
@@ -61,7 +61,7 @@ impl Mutation for KeyMutation<'_> {
     ) -> Result<Option<Change<KeyState, R>>, S3Error> {
         let state = round.seen.state.cloned().unwrap_or_default();
         match self {
-            Self::Put(object) => round
+            Self::Put(PendingPut { object, .. }) => round
                 .put(state, object, UsageDelta::of_object(object.head.size))
                 .map(Some),
             Self::Complete(completion) => round.complete(state, completion),
@@ -85,10 +85,7 @@ impl Mutation for KeyMutation<'_> {
 
     async fn rebase(&mut self, object: ObjectHandle<'_>) -> Result<(), OperationError> {
         match self {
-            // Its body cannot be read again.
-            Self::Put(new) => Ok(object
-                .actor
-                .set_acl(object.bucket, &mut new.head.extensions)?),
+            Self::Put(pending) => pending.rebase(object).await,
             Self::Complete(_) | Self::Delete | Self::AbortUpload(_) => Ok(()),
             // These were derived from the bucket's old settings.
             Self::OpenUpload(_) | Self::DeleteIf(_) | Self::AbortUploadsIf(_) => {

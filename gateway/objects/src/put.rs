@@ -1,21 +1,23 @@
 //! Stores an object in one piece: from a byte stream, or as a copy of another.
 
-use crate::body::BodyTarget;
+use crate::body::{BodyTarget, plain_checksums};
+use crate::encryption::BodyCipher;
 use crate::limits::{check_copy_size, check_put_size};
 use crate::mutation::check_condition;
 use crate::quota::{UsageDelta, usage_delta};
 use crate::{
-    BodySource, KeyMutation, NewObject, ObjectHandle, ObjectVersion, PendingChunks, PutResult,
-    RetryStatus, WriteReceipt, WrittenBody,
+    BodySource, KeyMutation, NewObject, ObjectHandle, ObjectVersion, PendingChunks, PendingPut,
+    PutResult, RetryStatus, WriteReceipt, WrittenBody,
 };
+use bytes::Bytes;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
-use ringfort_coordinator::OperationContext;
+use ringfort_coordinator::{OperationContext, StoredBody};
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::checksum::ChecksumAlgorithm;
 use ringfort_s3::condition::WriteCondition;
+use ringfort_s3::encryption::EncryptionRequest;
 use ringfort_s3::error::S3Error;
-use ringfort_s3::etag::ETag;
 use ringfort_s3::headers::ObjectHeaders;
 use ringfort_s3::payload::PayloadReader;
 use ringfort_s3::stored_checksums;
@@ -34,6 +36,8 @@ pub struct PutOptions {
     pub headers: ObjectHeaders,
     /// Its storage class, tags, lock and ACL.
     pub labels: Extensions,
+    /// Its encryption, unless it is to get the bucket's default.
+    pub encryption: EncryptionRequest,
     /// What must hold for the object that it replaces.
     pub condition: WriteCondition,
     /// Whether the sender holds the body back, so that it pays to check the condition first.
@@ -66,14 +70,15 @@ impl ObjectHandle<'_> {
         }
         self.precheck_object_quota(decoder.length().saturating_sub(options.length_slack))
             .await?;
+        let cipher = self.new_cipher(&options.encryption, None).await?;
         let id = self.coordinator().operation(None).id;
         let target = BodyTarget {
             owner: BodyOwner::Operation(id),
             labels: &options.labels,
-            key: self.coordinator().new_bare_key(),
+            key: cipher.key.clone(),
         };
         let written = self.write_body(target, source, decoder).await?;
-        self.commit_object(id, options, written).await
+        self.commit_object(id, options, cipher, written, None).await
     }
 
     /// Stores a copy of `source` and makes it the current version. Without `checksum`, it keeps the source's algorithm.
@@ -85,7 +90,15 @@ impl ObjectHandle<'_> {
     ) -> Result<PutResult, OperationError> {
         let head = &source.version.head;
         check_copy_size(head.size)?;
-        if let Some(earlier) = self.precheck_copy(&options, head.size).await? {
+        let cipher = self.new_cipher(&options.encryption, None).await?;
+        // An opaque ETag differs with each try, so a retry is recognised by its source instead.
+        let content = cipher
+            .hides_digests
+            .then(|| format!("{}/{}", source.bucket.name, source.key.as_str()));
+        if let Some(earlier) = self
+            .precheck_copy(&options, content.as_deref(), head.size)
+            .await?
+        {
             return Ok(earlier);
         }
         self.precheck_object_quota(head.size).await?;
@@ -98,12 +111,13 @@ impl ObjectHandle<'_> {
         let target = BodyTarget {
             owner: BodyOwner::Operation(id),
             labels: &options.labels,
-            key: self.coordinator().new_bare_key(),
+            key: cipher.key.clone(),
         };
         let written = self
             .copy_body(target, source, 0..head.size, checksum)
             .await?;
-        self.commit_object(id, options, written).await
+        self.commit_object(id, options, cipher, written, content)
+            .await
     }
 
     /// Refuses a write whose condition is false already. Otherwise the commit decides.
@@ -121,6 +135,7 @@ impl ObjectHandle<'_> {
     async fn precheck_copy(
         &self,
         options: &PutOptions,
+        content: Option<&str>,
         size: u64,
     ) -> Result<Option<PutResult>, OperationError> {
         if options.condition == WriteCondition::None
@@ -131,10 +146,13 @@ impl ObjectHandle<'_> {
         let state = self.state().await?;
         // The copy's ETag is not known in advance. If this call created the current object, it is that object's.
         if let Some(head) = &state.head
-            && let Some(invocation) = self.put_invocation(options, &head.etag, size)
+            && let Some(invocation) =
+                self.put_invocation(options, content.unwrap_or(&head.etag), size)
             && let Some(record) = state.operations.find_invocation(invocation)
         {
-            let receipt = WriteReceipt::decode(&record.answer)?;
+            let mut receipt = WriteReceipt::decode(&record.answer)?;
+            self.open_receipt(&mut receipt, Some(head), &options.encryption)
+                .await;
             return Ok(Some(self.put_result(receipt, record.ballot, Some(head))));
         }
         check_condition(&options.condition, Some(&state), self.key)?;
@@ -155,19 +173,21 @@ impl ObjectHandle<'_> {
             .await
     }
 
+    /// `content` stands for the body. The digest confirms no guess of it, because the client's random id is not stored.
     fn put_invocation(
         &self,
         options: &PutOptions,
-        etag: &str,
+        content: &str,
         size: u64,
     ) -> Option<InvocationDigest> {
         self.invocation()
             .with_condition(&options.condition)
-            .with(etag.as_bytes())
+            .with(content.as_bytes())
             .with(&size.to_le_bytes())
             .with_pairs(&options.headers.headers)
             .with_pairs(&options.headers.metadata)
             .with_labels(&options.labels)
+            .with_encryption(&options.encryption)
             .digest()
     }
 
@@ -175,12 +195,14 @@ impl ObjectHandle<'_> {
         &self,
         id: OperationId,
         options: PutOptions,
+        cipher: BodyCipher,
         written: WrittenBody,
+        content: Option<String>,
     ) -> Result<PutResult, OperationError> {
         let (WrittenBody { body, digests }, owner) = (written, BodyOwner::Operation(id));
         let (list, inline) = body.place().await?;
-        let etag = ETag::from_md5(digests.md5).as_str().to_owned();
-        let invocation = self.put_invocation(&options, &etag, digests.size);
+        let content = content.unwrap_or_else(|| hex::encode(digests.md5));
+        let invocation = self.put_invocation(&options, &content, digests.size);
         // The identity is as old as the chunks, but the deadline starts only now that they are all stored.
         let operation = OperationContext {
             id,
@@ -191,19 +213,25 @@ impl ObjectHandle<'_> {
             owner,
             modified_ms: 0,
             size: digests.size,
-            etag,
+            etag: String::new(),
             headers: options.headers.headers,
             metadata: options.headers.metadata,
-            checksums: digests
-                .checksum
-                .iter()
-                .map(stored_checksums::to_stored)
-                .collect(),
+            checksums: Vec::new(),
             part_count: 0,
             body: list.place().clone(),
             extensions: options.labels,
         };
-        let mut object = NewObject { head, inline };
+        let mut pending = PendingPut {
+            object: NewObject { head, inline },
+            request: options.encryption,
+            cipher,
+            digests,
+            inline: match body.stored() {
+                StoredBody::Inline(plain) => plain.clone(),
+                StoredBody::Chunks(_) => Bytes::new(),
+            },
+        };
+        pending.apply_cipher(self.coordinator().environment());
         let chunks = PendingChunks {
             body: Some(body),
             list: Some(list),
@@ -212,11 +240,16 @@ impl ObjectHandle<'_> {
             .commit(
                 &operation,
                 &options.condition,
-                &mut KeyMutation::Put(&mut object),
+                &mut KeyMutation::Put(&mut pending),
                 chunks,
             )
             .await?;
-        self.result_of_commit(&committed, &object.head)
+        let mut result = self.result_of_commit(&committed, &pending.object.head)?;
+        if pending.cipher.hides_digests {
+            // The stored ones are sealed, perhaps under the key of an earlier try.
+            result.receipt.checksums = plain_checksums(&pending.digests);
+        }
+        Ok(result)
     }
 }
 

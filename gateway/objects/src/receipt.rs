@@ -1,9 +1,10 @@
 //! What a writer is told about its new object.
 
-use crate::{CommitResult, ObjectHandle};
+use crate::{CommitResult, ObjectHandle, object_encryption};
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Proposed, WriteError};
 use ringfort_ring::ballot::Ballot;
+use ringfort_s3::encryption::ManagedEncryption;
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::expiration::expiration_text;
 use ringfort_s3::names::VersionId;
@@ -19,6 +20,8 @@ pub struct PutResult {
     pub version: Option<VersionId>,
     /// When and by which lifecycle rule it expires, in S3's words.
     pub expiration: Option<String>,
+    /// How it is encrypted, if with SSE-S3 or SSE-KMS.
+    pub encryption: Option<ManagedEncryption>,
 }
 
 /// The answer for a stored object; kept with the operation, so that a retry gets the same one.
@@ -90,6 +93,7 @@ impl ObjectHandle<'_> {
         let expiration = head.and_then(|head| self.expiration(head, receipt.modified_ms));
         PutResult {
             version: self.version_at(ballot),
+            encryption: head.and_then(object_encryption),
             expiration: expiration.map(expiration_text),
             receipt,
         }

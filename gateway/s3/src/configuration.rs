@@ -186,8 +186,6 @@ static TABLE: &[Configuration] = &[
         "<DefaultStorageClass>STANDARD</DefaultStorageClass>",
     ).put_by("PutBucketDefaultStorageClass"),
     // AWS has encrypted every bucket since 2023, and reports that. Nothing is encrypted here, so this reports no configuration.
-    error("encryption", "GetBucketEncryption", ErrorCode::ServerSideEncryptionConfigurationNotFoundError)
-        .deleted_by("DeleteBucketEncryption"),
     list(
         "intelligent-tiering", "ListBucketIntelligentTieringConfigurations",
         "ListBucketIntelligentTieringConfigurationsOutput",

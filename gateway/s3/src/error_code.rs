@@ -4,7 +4,7 @@
 //! the service differ, the service wins. Codes for features that Ringfort lacks are omitted.
 
 macro_rules! error_codes {
-    ($($code:ident $status:literal $message:literal;)+) => {
+    ($($code:ident $(($text:literal))? $status:literal $message:literal;)+) => {
         /// S3's error codes that Ringfort returns.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         #[non_exhaustive]
@@ -19,7 +19,7 @@ macro_rules! error_codes {
             /// The code as it appears in `<Code>`.
             #[must_use]
             pub const fn as_str(self) -> &'static str {
-                match self { $(Self::$code => stringify!($code),)+ }
+                match self { $(Self::$code => [$($text,)? stringify!($code)][0],)+ }
             }
 
             /// The HTTP status that goes with the code.
@@ -81,6 +81,7 @@ error_codes! {
     InvalidToken 400 "The provided token is malformed or otherwise invalid.";
     InvalidURI 400 "Couldn't parse the specified URI.";
     KeyTooLongError 400 "Your key is too long";
+    KmsNotFound("KMS.NotFoundException") 400 "The KMS key does not exist.";
     MalformedACLError 400 "The XML you provided was not well-formed or did not validate against our published schema";
     MalformedPOSTRequest 400 "The body of your POST request is not well-formed multipart/form-data.";
     MalformedPolicy 400 "Policies must be valid JSON and the first byte must be '{'";

@@ -9,6 +9,7 @@ pub mod configuration;
 pub mod control;
 pub mod copy_source;
 pub mod cors;
+pub mod encryption;
 pub mod error;
 pub mod error_code;
 pub mod etag;

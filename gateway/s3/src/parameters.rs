@@ -8,6 +8,7 @@ use super::access_list::{CANNED, RequestedAcl, takes_list};
 use super::condition::WriteCondition;
 use super::control::tag_keys;
 use super::copy_source::CopySource;
+use super::encryption::EncryptionRequest;
 use super::error::S3Error;
 use super::headers::{MetadataDirective, REDIRECT, redirect_location};
 use super::object_lock::{self, BUCKET_LOCK, BYPASS, is_on};
@@ -52,6 +53,8 @@ pub struct Parameters {
     pub lock: Lock,
     /// The new object's website redirect.
     pub redirect: Option<String>,
+    /// The encryption that it asks for, and the keys that it carries.
+    pub encryption: EncryptionRequest,
     /// The condition of a write.
     pub condition: WriteCondition,
     /// Whether it may end a governance retention early.
@@ -110,6 +113,7 @@ impl Parameters {
             Operation::UntagResource => parsed.removed_tags = tag_keys(query)?,
             _ => {}
         }
+        parsed.encryption = EncryptionRequest::parse(operation, headers)?;
         if takes_list(operation) {
             parsed.acl = RequestedAcl::from_headers(headers)?;
         }

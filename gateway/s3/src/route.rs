@@ -341,6 +341,8 @@ fn object_operation(method: &Method, query: &Query, is_copy: bool) -> Result<Ope
         (None, "PUT") if is_copy => Ok(Operation::CopyObject),
         (None, "PUT") => Ok(Operation::PutObject),
         (None, "DELETE") => Ok(Operation::DeleteObject),
+        // UpdateObjectEncryption.
+        (Some(name @ "encryption"), "PUT") => Ok(Operation::Unsupported { name }),
         (Some("acl"), "GET") => Ok(Operation::GetObjectAcl),
         (Some("acl"), "PUT") => Ok(Operation::PutObjectAcl),
         (Some("attributes"), "GET") => Ok(Operation::GetObjectAttributes),

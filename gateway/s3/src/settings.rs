@@ -4,6 +4,7 @@
 //! against this table. Settings that depend on each other, such as versioning and object lock, have handlers of their own.
 
 use crate::cors::Cors;
+use crate::encryption::BucketEncryption;
 use crate::error::{ErrorCode, S3Error};
 use crate::public_access_block::PublicAccessBlock;
 use crate::website::Website;
@@ -133,6 +134,20 @@ bucket_settings! {
             actions: ["GetBucketWebsite", "PutBucketWebsite", "DeleteBucketWebsite"],
             controls_access: false,
             missing: ErrorCode::NoSuchWebsiteConfiguration,
+        },
+    }
+    encryption: BucketEncryption {
+        read: xml::encryption::read_encryption,
+        write: xml::encryption::write_encryption,
+        summarize: xml::encryption::summarize,
+        spec: SettingSpec {
+            tag: ExtensionTag::BUCKET_ENCRYPTION,
+            sub_resource: "encryption",
+            resource_type: "ENCRYPTION",
+            operations: ["GetBucketEncryption", "PutBucketEncryption", "DeleteBucketEncryption"],
+            actions: ["GetEncryptionConfiguration", "PutEncryptionConfiguration", "PutEncryptionConfiguration"],
+            controls_access: true,
+            missing: ErrorCode::ServerSideEncryptionConfigurationNotFoundError,
         },
     }
     access_block: PublicAccessBlock {

@@ -4,6 +4,7 @@
 //! asks for what already applies (`private`) is accepted.
 
 use super::access_list::{CannedAcl, no_access_list, takes_list};
+use super::encryption::is_encryption_header;
 use super::error::{ErrorCode, S3Error};
 use super::operation::{Operation, not_implemented};
 use super::storage_class;
@@ -40,6 +41,9 @@ fn refuse_header(
     if feature.starts_with("grant-") {
         return Err(no_access_list(operation));
     }
+    if is_encryption_header(name) {
+        return Ok(());
+    }
     if feature.starts_with("server-side-encryption-")
         || feature.starts_with("copy-source-server-side-encryption-")
         || feature.starts_with("rename-source")
@@ -47,7 +51,6 @@ fn refuse_header(
         return Err(not_implemented(name));
     }
     match feature {
-        "server-side-encryption" => refuse_encryption(name, value),
         "acl" => refuse_acl(operation, value),
         "storage-class" => storage_class::parse(value).map(drop),
         "website-redirect-location"
@@ -118,17 +121,6 @@ const fn ends_governance(operation: Operation) -> bool {
         operation,
         Operation::DeleteObject | Operation::DeleteObjects | Operation::PutObjectRetention
     )
-}
-
-fn refuse_encryption(name: &str, value: &str) -> Result<(), S3Error> {
-    match value {
-        "AES256" | "aws:kms" | "aws:kms:dsse" | "aws:fsx" => Err(not_implemented(name)),
-        _ => Err(S3Error::invalid_argument(
-            "The encryption method specified is not supported",
-            name,
-            value,
-        )),
-    }
 }
 
 /// Checks a canned ACL on an operation that takes no ACL.
@@ -213,16 +205,6 @@ mod tests {
                 "standard",
                 ErrorCode::InvalidStorageClass,
             ),
-            (
-                "x-amz-server-side-encryption",
-                "ROT13",
-                ErrorCode::InvalidArgument,
-            ),
-            (
-                "x-amz-server-side-encryption",
-                "AES256",
-                ErrorCode::NotImplemented,
-            ),
         ] {
             assert_eq!(
                 check(Operation::PutObject, name, value),
@@ -292,10 +274,6 @@ mod tests {
     #[test]
     fn row_109_a_feature_that_is_not_offered_is_not_dropped_in_silence() {
         for (name, value) in [
-            ("x-amz-server-side-encryption", "aws:kms"),
-            ("x-amz-server-side-encryption-aws-kms-key-id", "k"),
-            ("x-amz-server-side-encryption-customer-algorithm", "AES256"),
-            ("x-amz-copy-source-server-side-encryption-customer-key", "k"),
             ("x-amz-bucket-object-lock-enabled", "true"),
             ("x-amz-mfa", "1 2"),
             ("x-amz-write-offset-bytes", "0"),

@@ -7,9 +7,26 @@ use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_s3::error::S3Error;
 use ringfort_s3::settings::Setting;
+use ringfort_s3::xml::encryption::write_encryption;
 
-/// Shows a setting as it was set.
-pub(super) fn get(bucket: &Bucket, setting: Setting) -> Result<Response, OperationError> {
+/// Shows a setting as it was set. A bucket without a default encryption shows the operator's.
+pub(super) fn get(
+    request: &RequestContext,
+    bucket: &Bucket,
+    setting: Setting,
+) -> Result<Response, OperationError> {
+    if setting == Setting::BucketEncryption
+        && let Some(default) = &request.gateway.config().default_encryption
+    {
+        let mut shown = bucket
+            .settings
+            .encryption
+            .as_deref()
+            .cloned()
+            .unwrap_or_default();
+        shown.default.get_or_insert_with(|| default.clone());
+        return Ok(xml(write_encryption(&shown)));
+    }
     let missing =
         || S3Error::new(setting.spec().missing).with_extra("BucketName", bucket.name.as_str());
     Ok(xml(bucket

@@ -29,6 +29,7 @@ pub(super) async fn complete_multipart_upload(
             _ => error,
         })?,
         condition: request.parameters.condition.clone(),
+        encryption: request.parameters.encryption.clone(),
         expected: expected_object(request.headers())?,
     };
     let result = object.complete_upload(id, &options).await?;
@@ -44,7 +45,7 @@ pub(super) async fn complete_multipart_upload(
         &receipt.etag,
         &stored_checksums::to_document(&receipt.checksums, receipt.part_count),
     ));
-    put_result_headers(&result, response.headers_mut());
+    put_result_headers(request, &result, response.headers_mut());
     Ok(response)
 }
 

@@ -9,6 +9,7 @@ use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_objects::PutOptions;
 use ringfort_s3::checksum_headers::asked_algorithm;
+use ringfort_s3::encryption::EncryptionRequest;
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::headers::{MetadataDirective, ObjectHeaders};
 use ringfort_s3::operation::Operation;
@@ -28,8 +29,12 @@ pub(super) async fn copy_object(
         .copy_source
         .as_ref()
         .ok_or(ErrorCode::InvalidArgument)?;
+    let object = request.object(bucket)?;
     // A copy of an older version onto its key makes it the newest again.
-    if named.version.is_none() || bucket.versioning == Versioning::Unversioned {
+    let restores = named.version.is_some() && bucket.versioning != Versioning::Unversioned;
+    let encrypts = request.parameters.encryption != EncryptionRequest::default()
+        || object.default_encryption().is_some();
+    if !restores && !encrypts {
         named.refuse_onto_itself(&bucket.name, request.object_key()?, request.headers())?;
     }
     let algorithm = asked_algorithm(request.headers())?;
@@ -58,16 +63,14 @@ pub(super) async fn copy_object(
         headers: replacement.unwrap_or_else(|| headers_of(head).copied(request.headers())),
         labels,
         condition: request.parameters.condition.clone(),
+        encryption: request.parameters.encryption.clone(),
         ..PutOptions::default()
     };
-    let result = request
-        .object(bucket)?
-        .copy(options, &source, algorithm)
-        .await?;
+    let result = object.copy(options, &source, algorithm).await?;
     let receipt = &result.receipt;
     let shown = stored_checksums::to_document(&receipt.checksums, receipt.part_count);
     let mut response = xml(write_copy(&receipt.etag, receipt.modified_ms, &shown));
-    put_result_headers(&result, response.headers_mut());
+    put_result_headers(request, &result, response.headers_mut());
     put_source_version(&source, response.headers_mut());
     Ok(response)
 }

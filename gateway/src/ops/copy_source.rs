@@ -7,7 +7,7 @@ use super::{RequestContext, put_header};
 use http::HeaderMap;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
-use ringfort_objects::{ATTEMPTS_MAX, SourceObject};
+use ringfort_objects::{ATTEMPTS_MAX, KeyUse, SourceObject};
 use ringfort_s3::condition::{ReadCondition, evaluate_copy_source};
 use ringfort_s3::copy_source::CopySource;
 use ringfort_s3::error::{ErrorCode, S3Error};
@@ -59,7 +59,7 @@ async fn open_once(
         .gateway
         .objects()
         .object(request, &bucket, &named.key);
-    let found = match object.find(version, true).await {
+    let mut found = match object.find(version, true).await {
         Ok(found) => found,
         Err(failure) => {
             let failure = refuse_marker(failure);
@@ -81,6 +81,8 @@ async fn open_once(
         // An object's ACL does not cover its tags.
         request.permit(&bucket, &read, &bucket.sharing.list, &context)?;
     }
+    let customer = request.parameters.encryption.source.as_ref();
+    object.unlock(&mut found, customer, KeyUse::Body).await?;
     let head = &found.head;
     let condition = ReadCondition::parse_copy_source(request.headers());
     let etag = ETag::from_text(&head.etag);

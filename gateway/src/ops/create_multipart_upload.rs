@@ -7,6 +7,7 @@ use crate::exchange::{Response, xml};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_objects::multipart::UploadOptions;
+use ringfort_objects::upload_encryption;
 use ringfort_s3::checksum_headers::multipart_checksum;
 use ringfort_s3::headers::ObjectHeaders;
 use ringfort_s3::xml::write_multipart::create_multipart_upload as write_created;
@@ -22,6 +23,7 @@ pub(super) async fn create_multipart_upload(
         headers,
         labels: request.labels(bucket)?,
         checksum,
+        encryption: request.parameters.encryption.clone(),
         initiator: request.account().to_owned(),
         annotations: initiation_record(request.signer()?, &request.parameters),
     };
@@ -41,5 +43,6 @@ pub(super) async fn create_multipart_upload(
         );
         put_header(response.headers_mut(), "x-amz-checksum-type", kind.name());
     }
+    request.put_encryption(upload_encryption(&upload).as_ref(), response.headers_mut());
     Ok(response)
 }

@@ -88,7 +88,9 @@ pub(super) fn dispatch<'a>(
         Operation::DeleteBucketLifecycle => {
             bucket_lifecycle::delete_bucket_lifecycle(request, bucket).boxed()
         }
-        Operation::GetSetting(setting) => ready(bucket_settings::get(bucket, setting)).boxed(),
+        Operation::GetSetting(setting) => {
+            ready(bucket_settings::get(request, bucket, setting)).boxed()
+        }
         Operation::PutSetting(setting) => {
             bucket_settings::put(request, bucket, setting, document).boxed()
         }

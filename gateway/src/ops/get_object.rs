@@ -4,13 +4,16 @@
 //! connection after that.
 
 use super::expiration::put_expiration;
-use super::object_headers::{modified, write_checksums, write_not_modified, write_object};
+use super::object_headers::{
+    modified, wants_checksums, write_checksums, write_not_modified, write_object,
+};
 use super::{RequestContext, put_header};
 use crate::exchange::{Response, ResponseBody, empty};
 use http::header::{CONTENT_LENGTH, HeaderValue, RANGE};
 use http::{HeaderMap, StatusCode};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
+use ringfort_objects::{KeyUse, object_encryption};
 use ringfort_s3::condition::{ReadCondition, ReadVerdict, evaluate_read, failed, range_counts};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::etag::ETag;
@@ -56,7 +59,13 @@ pub(super) async fn get_object(
         .into());
     }
     let object = request.object(bucket)?;
-    let found = request.find(bucket, is_get).await?;
+    let mut found = request.find(bucket, is_get).await?;
+    let usage = if wants_checksums(request.headers()) {
+        KeyUse::Checksums
+    } else {
+        KeyUse::Metadata
+    };
+    request.unlock(bucket, &mut found, usage).await?;
     let head = &found.head;
     match evaluate_read(
         &ReadCondition::parse(request.headers()),
@@ -92,6 +101,7 @@ pub(super) async fn get_object(
     request
         .hide_restricted(bucket, head, response.headers_mut())
         .await?;
+    request.put_encryption(object_encryption(head).as_ref(), response.headers_mut());
     request.put_found_version(bucket, &found, response.headers_mut());
     // As on S3, omitted if a version is named, even the newest.
     if request.routed.version.is_none() {

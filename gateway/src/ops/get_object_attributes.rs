@@ -5,6 +5,7 @@ use crate::exchange::{Response, xml};
 use http::HeaderMap;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
+use ringfort_objects::KeyUse;
 use ringfort_s3::error::S3Error;
 use ringfort_s3::paging::PAGE_MAX;
 use ringfort_s3::stored_checksums;
@@ -25,7 +26,10 @@ pub(super) async fn get_object_attributes(
         .unwrap_or(PAGE_MAX)
         .min(PAGE_MAX);
     let marker = number(request.headers(), "x-amz-part-number-marker")?.unwrap_or(0);
-    let found = request.find(bucket, false).await?;
+    let mut found = request.find(bucket, false).await?;
+    request
+        .unlock(bucket, &mut found, KeyUse::Checksums)
+        .await?;
     let head = &found.head;
     let parts = if wanted.parts && head.part_count > 0 {
         let parts = request.object(bucket)?.parts_of(&found).await?;

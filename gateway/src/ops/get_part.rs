@@ -12,7 +12,7 @@ use http::header::{
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_objects::multipart::find_open;
-use ringfort_objects::{ATTEMPTS_MAX, ObjectHandle, ObjectVersion};
+use ringfort_objects::{ATTEMPTS_MAX, KeyUse, ObjectHandle, ObjectVersion, object_encryption};
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::etag::ETag;
 use ringfort_s3::headers::DEFAULT_CONTENT_TYPE;
@@ -64,6 +64,7 @@ pub(super) async fn get_part(
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(DEFAULT_CONTENT_TYPE));
     headers.insert(CONTENT_LENGTH, HeaderValue::from(length));
     put_header(headers, "x-amz-multipart-upload-status", part.status);
+    request.put_encryption(object_encryption(&part.holder.head).as_ref(), headers);
     if let Some(etag) = part.etag {
         put_header(headers, "etag", &ETag::from_text(&etag).quoted());
     }
@@ -85,7 +86,7 @@ async fn find(request: &RequestContext, bucket: &Bucket) -> Result<Part, Operati
     for _ in 0..ATTEMPTS_MAX {
         let state = object.state().await?;
         let Some(upload) = find_open(Some(&state), id) else {
-            let holder = match object.find(None, false).await {
+            let mut holder = match object.find(None, false).await {
                 Ok(found) if found.head.owner == BodyOwner::Upload(id) => found,
                 Ok(_) | Err(OperationError::Refused(_)) => {
                     return Err(no_such_upload(&id.to_string()).into());
@@ -99,6 +100,7 @@ async fn find(request: &RequestContext, bucket: &Bucket) -> Result<Part, Operati
                 &bucket.list_of(&holder.head.extensions),
                 &context,
             )?;
+            request.unlock(bucket, &mut holder, KeyUse::Body).await?;
             return completed(object, holder, number).await;
         };
         // The owner of the current object says nothing about the new one.
@@ -109,7 +111,8 @@ async fn find(request: &RequestContext, bucket: &Bucket) -> Result<Part, Operati
             &bucket.list_of(&upload.extensions),
             &context,
         )?;
-        if let Some(holder) = object.find_part(upload, number).await? {
+        if let Some(mut holder) = object.find_part(upload, number).await? {
+            request.unlock(bucket, &mut holder, KeyUse::Body).await?;
             return Ok(Part {
                 bytes: 0..holder.head.size,
                 etag: Some(holder.head.etag.clone()),

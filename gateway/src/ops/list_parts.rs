@@ -24,7 +24,11 @@ pub(super) async fn list_parts(
     let upload = object.find_upload(request.upload_id()?).await?;
 
     let (parts, is_truncated) = match usize::try_from(parts_max) {
-        Ok(limit @ 1..) => object.list_parts(upload.id, marker, limit).await?,
+        Ok(limit @ 1..) => {
+            object
+                .list_parts(&upload, &request.parameters.encryption, marker, limit)
+                .await?
+        }
         _ => (Vec::new(), false),
     };
     // Parts are cleared once their upload ends. If it is still open, none were missing.

@@ -26,6 +26,7 @@ mod delete_bucket;
 mod delete_object;
 mod delete_objects;
 mod dispatch;
+mod encryption;
 mod expiration;
 mod get_object;
 mod get_object_attributes;
@@ -121,7 +122,11 @@ impl RequestContext {
     ) -> Self {
         let now_ms = gateway.coordinator().environment().now_ms();
         let (parameters, invalid) = match Parameters::parse(&routed, &parts.headers, now_ms) {
-            Ok(parameters) => (parameters, None),
+            Ok(parameters) => {
+                let is_secure = sender.origin.is_secure || gateway.config().allow_sse_c_over_http;
+                let invalid = parameters.encryption.check_transport(is_secure).err();
+                (parameters, invalid)
+            }
             Err(error) => (Parameters::default(), Some(error)),
         };
         Self {

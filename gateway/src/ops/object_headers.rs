@@ -99,6 +99,13 @@ pub(super) fn write_object(
     overrides.apply(headers);
 }
 
+/// Whether the client asks for checksums.
+pub(super) fn wants_checksums(request: &HeaderMap) -> bool {
+    request
+        .get(CHECKSUM_MODE)
+        .is_some_and(|mode| mode.as_bytes().eq_ignore_ascii_case(b"enabled"))
+}
+
 /// Checksums, if the client asked for them.
 pub(super) fn write_checksums(
     request: &HeaderMap,
@@ -106,10 +113,7 @@ pub(super) fn write_checksums(
     part_count: u16,
     headers: &mut HeaderMap,
 ) {
-    let wanted = request
-        .get(CHECKSUM_MODE)
-        .is_some_and(|mode| mode.as_bytes().eq_ignore_ascii_case(b"enabled"));
-    if wanted {
+    if wants_checksums(request) {
         stored_checksums::write_headers(stored, part_count, headers);
     }
 }

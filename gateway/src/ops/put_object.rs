@@ -29,6 +29,7 @@ pub(super) async fn put_object(
         headers: ObjectHeaders::from_request(request.headers())?,
         labels: request.labels(bucket)?,
         condition: request.parameters.condition.clone(),
+        encryption: request.parameters.encryption.clone(),
         is_body_deferred: expect
             .is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"100-continue")),
         // The length of a form's file is only known at its end.
@@ -47,6 +48,6 @@ pub(super) async fn put_object(
     let (receipt, headers) = (&result.receipt, response.headers_mut());
     put_header(headers, ETAG, &ETag::from_text(&receipt.etag).quoted());
     stored_checksums::write_headers(&receipt.checksums, receipt.part_count, headers);
-    put_result_headers(&result, headers);
+    put_result_headers(request, &result, headers);
     Ok(response)
 }

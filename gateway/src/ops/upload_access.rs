@@ -1,18 +1,22 @@
 //! Authorizes requests that name a multipart upload
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/mpuoverview.html#mpuAndPermissions>).
 //!
-//! Parts and Complete are judged by the ACL, tags, lock and storage class that the upload began with. The initiator may list and
-//! abort its upload. Neither changes while an upload is open, so the operation need not check again.
+//! Parts and Complete are judged by the ACL, tags, lock, storage class and encryption that the upload began with. The initiator
+//! may list and abort its upload. Neither changes while an upload is open, so the operation need not check again.
 
 use super::RequestContext;
 use super::authorize::AccessTarget;
 use ringfort_access::authorization::identity::principal_of;
-use ringfort_access::authorization::{AccessList, Decision, NEW_OBJECT_KEYS, add_parameters};
+use ringfort_access::authorization::{
+    AccessList, Decision, NEW_OBJECT_KEYS, add_encryption, add_parameters,
+};
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{AccessKey, Bucket};
+use ringfort_objects::has_customer_key;
 use ringfort_objects::multipart::{find_ended, find_open};
 use ringfort_policy::Context;
 use ringfort_s3::access_list::{CannedAcl, RequestedAcl};
+use ringfort_s3::encryption::ManagedEncryption;
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::headers::REDIRECT;
 use ringfort_s3::operation::Operation;
@@ -29,6 +33,8 @@ use serde::{Deserialize, Serialize};
 
 /// Older releases keep this extension of an upload without reading it.
 const INITIATION: Extension<UploadInitiation> = Extension::new(ExtensionTag::optional(40));
+/// The encryption that the initiator named, as opposed to a default.
+const NAMED_ENCRYPTION: Extension<ManagedEncryption> = Extension::new(ExtensionTag::optional(41));
 
 /// What authorization needs to know about the request that started an upload, and cannot tell from the upload's labels.
 #[derive(Default, Serialize, Deserialize)]
@@ -73,6 +79,7 @@ pub(super) fn initiation_record(key: &AccessKey, parameters: &Parameters) -> Ext
     };
     let mut record = Extensions::new();
     record.set(INITIATION, Some(&initiation));
+    record.set(NAMED_ENCRYPTION, parameters.encryption.managed.as_ref());
     record
 }
 
@@ -109,7 +116,9 @@ impl UploadLookup {
     fn add_to(&self, context: &mut Context) {
         match self {
             Self::Open(upload) => {
-                add_parameters(context, &parameters_of(upload), upload.initiated_ms)
+                add_parameters(context, &parameters_of(upload), upload.initiated_ms);
+                let named = upload.extensions.get(NAMED_ENCRYPTION).ok().flatten();
+                add_encryption(context, named.as_ref(), has_customer_key(upload));
             }
             // The request can change nothing. It gets `NoSuchUpload`, or the answer to an earlier try that must not turn into a 403.
             Self::Ended | Self::Unknown => context.waive(&NEW_OBJECT_KEYS),

@@ -7,6 +7,7 @@ use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_objects::limits::check_put_size;
 use ringfort_objects::multipart::part_algorithm;
+use ringfort_objects::upload_encryption;
 use ringfort_s3::checksum::ChecksumAlgorithm;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::etag::ETag;
@@ -33,7 +34,15 @@ pub(super) async fn upload_part(
         Some(wanted),
     )?);
     check_algorithm(&upload, reader.checksums().algorithm())?;
-    let part = object.put_part(&upload, number, body, reader).await?;
+    let part = object
+        .put_part(
+            &upload,
+            number,
+            &request.parameters.encryption,
+            body,
+            reader,
+        )
+        .await?;
     let mut response = empty(StatusCode::OK);
     put_header(
         response.headers_mut(),
@@ -49,6 +58,7 @@ pub(super) async fn upload_part(
             );
         }
     }
+    request.put_encryption(upload_encryption(&upload).as_ref(), response.headers_mut());
     Ok(response)
 }
 

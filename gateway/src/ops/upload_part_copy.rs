@@ -6,6 +6,7 @@ use super::upload_part::require_number;
 use crate::exchange::{Response, xml};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
+use ringfort_objects::upload_encryption;
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::etag::ETag;
 use ringfort_s3::range::CopyRange;
@@ -38,7 +39,15 @@ pub(super) async fn upload_part_copy(
         }
         None => 0..source.version.head.size,
     };
-    let part = object.copy_part(&upload, number, &source, bytes).await?;
+    let part = object
+        .copy_part(
+            &upload,
+            number,
+            &request.parameters.encryption,
+            &source,
+            bytes,
+        )
+        .await?;
     let shown = stored_checksums::of_part(&upload, &part.checksums);
     let mut response = xml(copy_part(
         ETag::from_md5(part.md5).as_str(),
@@ -46,5 +55,6 @@ pub(super) async fn upload_part_copy(
         &shown,
     ));
     put_source_version(&source, response.headers_mut());
+    request.put_encryption(upload_encryption(&upload).as_ref(), response.headers_mut());
     Ok(response)
 }

@@ -41,9 +41,14 @@ pub(super) fn put_version_id(version: &VersionId, headers: &mut HeaderMap) {
 }
 
 /// Adds the headers that describe a new object. S3 does not name a null version there.
-pub(super) fn put_result_headers(result: &PutResult, headers: &mut HeaderMap) {
+pub(super) fn put_result_headers(
+    request: &RequestContext,
+    result: &PutResult,
+    headers: &mut HeaderMap,
+) {
     if let Some(version @ VersionId::Id(_)) = &result.version {
         put_version_id(version, headers);
     }
+    request.put_encryption(result.encryption.as_ref(), headers);
     put_expiration(result.expiration.as_deref(), headers);
 }

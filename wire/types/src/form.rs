@@ -75,6 +75,10 @@ extension_tags! {
     ROLE_TERMS = 1 / 91;
     /// Changes to a key's older versions that their rows may not show yet.
     OVERRIDES = 3 / 1;
+    /// How a client named the KMS key of an object or an upload.
+    KMS_LABEL = 3 / 70;
+    /// The default encryption of a bucket.
+    BUCKET_ENCRYPTION = 3 / 71;
     /// The key that seals the parts of an upload.
     UPLOAD_KEY = 3 / 80;
     /// The secret of a catalog record, sealed under the master key.

@@ -15,4 +15,6 @@ pub use context::{RequestFacts, request_to};
 pub use decision::{AccessList, AccessRequest, Decision, decide};
 pub use granted::granted;
 pub use permission::{Permission, needed};
-pub use request_keys::{NEW_OBJECT_KEYS, add_condition, add_parameters, add_request_tags};
+pub use request_keys::{
+    NEW_OBJECT_KEYS, add_condition, add_encryption, add_parameters, add_request_tags,
+};

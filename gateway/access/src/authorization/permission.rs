@@ -194,7 +194,6 @@ fn of_setting(setting: &Configuration, level: AccessLevel) -> Permission {
     let (read, write) = match setting.sub_resource {
         "accelerate" => ("GetAccelerateConfiguration", "PutAccelerateConfiguration"),
         "analytics" => ("GetAnalyticsConfiguration", "PutAnalyticsConfiguration"),
-        "encryption" => ("GetEncryptionConfiguration", "PutEncryptionConfiguration"),
         "intelligent-tiering" => (
             "GetIntelligentTieringConfiguration",
             "PutIntelligentTieringConfiguration",

@@ -1,11 +1,13 @@
 //! The condition keys that describe what an S3 request asks for. Their values come from the parsed request, so every spelling of
 //! a request gets the same decision. A policy may use any of the usual spellings of a value.
 
+use ringfort_kms::KeyName;
 use ringfort_policy::Context;
 use ringfort_ring::register::lock::Lock;
 use ringfort_s3::access_list::{RequestedAcl, grant_headers};
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::copy_source::CopySource;
+use ringfort_s3::encryption::ManagedEncryption;
 use ringfort_s3::etag::ETagMatch;
 use ringfort_s3::form::encoded_key;
 use ringfort_s3::headers::MetadataDirective;
@@ -18,11 +20,12 @@ use ringfort_types::labels::Tags;
 use std::collections::BTreeSet;
 
 /// Prefixes of the keys that describe a new object. For a multipart upload, the request that starts it sets them.
-pub const NEW_OBJECT_KEYS: [&str; 6] = [
+pub const NEW_OBJECT_KEYS: [&str; 7] = [
     "s3:object-lock-",
     "s3:requestobjecttag",
     "s3:x-amz-acl",
     "s3:x-amz-grant-",
+    "s3:x-amz-server-side-encryption",
     "s3:x-amz-storage-class",
     "s3:x-amz-website-redirect-location",
 ];
@@ -65,7 +68,43 @@ pub fn add_parameters(context: &mut Context, parameters: &Parameters, now_ms: u6
     }
     add_request_tags(context, &parameters.tags);
     add_lock(context, &parameters.lock, now_ms);
+    let encryption = &parameters.encryption;
+    add_encryption(
+        context,
+        encryption.managed.as_ref(),
+        encryption.customer.is_some(),
+    );
     add_bucket(context, parameters);
+}
+
+/// Adds the encryption that a request names. A condition on a key's name covers all of its spellings.
+pub fn add_encryption(
+    context: &mut Context,
+    managed: Option<&ManagedEncryption>,
+    has_customer_key: bool,
+) {
+    if has_customer_key {
+        context.add(
+            "s3:x-amz-server-side-encryption-customer-algorithm",
+            "AES256",
+        );
+    }
+    let Some(managed) = managed else { return };
+    context.add("s3:x-amz-server-side-encryption", managed.algorithm.name());
+    if let Some(id) = &managed.key_id {
+        let name = KeyName::from_key_id(id).map_or_else(|_| id.clone(), |name| name.to_string());
+        let mut spellings = vec![
+            name.clone(),
+            format!("alias/{name}"),
+            format!("arn:aws:kms:{name}"),
+        ];
+        spellings.push(id.clone());
+        context.add_spelled(
+            "s3:x-amz-server-side-encryption-aws-kms-key-id",
+            name,
+            spellings,
+        );
+    }
 }
 
 /// Each grantee is a value of its own, so that naming a second one hides nothing from a `Deny`.

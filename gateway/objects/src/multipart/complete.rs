@@ -3,21 +3,28 @@
 //! One proposal checks the condition, sets the object and ends the upload. So a crash cannot fall between two steps, only one of
 //! two completions wins, and a failed condition leaves the upload open. No data moves.
 
+use crate::encryption::kms_failure;
 use crate::multipart::assemble::{AssembledObject, assemble};
 use crate::multipart::{ExpectedObject, find_ended, find_open};
 use crate::mutation::check_condition;
 use crate::quota::{UsageDelta, usage_delta};
-use crate::{KeyMutation, NewObject, ObjectHandle, PendingChunks, PutResult, WriteReceipt};
+use crate::{
+    KeyMutation, KeyUse, NewObject, ObjectHandle, PendingChunks, PutResult, WriteReceipt,
+    has_customer_key,
+};
 use bytes::Bytes;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::Proposed;
+use ringfort_kms::KmsError;
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::condition::WriteCondition;
+use ringfort_s3::encryption::EncryptionRequest;
 use ringfort_s3::not_found::no_such_upload;
 use ringfort_s3::xml::read_complete::CompletePart;
 use ringfort_types::id::{ChunkId, UploadId};
 use ringfort_types::labels;
 use ringfort_types::manifest::{BodyOwner, BodyPlace, KeyState, ObjectHead, OpenUpload, UploadEnd};
+use std::borrow::Cow;
 use std::collections::HashSet;
 
 /// How to complete an upload.
@@ -29,6 +36,8 @@ pub struct CompleteOptions {
     pub condition: WriteCondition,
     /// What must hold for the new object.
     pub expected: ExpectedObject,
+    /// The customer's key. Without it, an object with SSE-C gets no checksum.
+    pub encryption: EncryptionRequest,
 }
 
 /// An assembled upload that is ready to be committed.
@@ -50,10 +59,27 @@ impl ObjectHandle<'_> {
         let state = self.state().await?;
         let Some(upload) = find_open(Some(&state), id) else {
             // Checked first: a retry must not fail because an earlier try succeeded.
-            return self.earlier_completion(Some(&state), id, options);
+            return self.earlier_completion(Some(&state), id, options).await;
         };
         options.expected.check_upload(upload)?;
-        let assembled = match assemble(upload, &options.parts, self.all_parts(id).await?) {
+        let cipher = self
+            .upload_cipher(upload, &options.encryption, KeyUse::Checksums)
+            .await?;
+        let (mut listed, mut stored) = (Cow::from(&options.parts), self.all_parts(id).await?);
+        for it in &mut stored {
+            cipher.open_checksums(&mut it.part.checksums)?;
+        }
+        if cipher.key.is_none() && has_customer_key(upload) {
+            if !options.expected.checksums.is_empty() {
+                return Err(kms_failure(KmsError::CustomerKeyRequired));
+            }
+            // Each part was verified when it arrived, and its ETag identifies it.
+            listed
+                .to_mut()
+                .iter_mut()
+                .for_each(|part| part.checksum = None);
+        }
+        let mut assembled = match assemble(upload, &listed, stored) {
             Ok(assembled) => assembled,
             Err(error) => {
                 // Parts are cleared once their upload ends, perhaps with this same list, so we may have read leftovers. If the
@@ -62,7 +88,7 @@ impl ObjectHandle<'_> {
                 if state.has_open(id) {
                     return Err(error.into());
                 }
-                return self.earlier_completion(Some(&state), id, options);
+                return self.earlier_completion(Some(&state), id, options).await;
             }
         };
         options.expected.check_object(&assembled)?;
@@ -73,7 +99,18 @@ impl ObjectHandle<'_> {
         self.precheck_quota(UsageDelta::of_object(0), async { Some(exact) })
             .await?;
         self.actor.on_accepted();
-        self.commit_completion(upload, assembled, options).await
+        let checksums = assembled.checksums.clone();
+        let of_parts = assembled
+            .list
+            .parts
+            .iter_mut()
+            .map(|part| &mut part.checksums);
+        for checksums in of_parts.chain([&mut assembled.checksums]) {
+            cipher.seal_checksums(checksums, self.coordinator().environment());
+        }
+        let mut result = self.commit_completion(upload, assembled, options).await?;
+        result.receipt.checksums = checksums;
+        Ok(result)
     }
 
     async fn commit_completion(
@@ -126,22 +163,27 @@ impl ObjectHandle<'_> {
             .await?;
         if let Proposed::Refused(state) = &committed.outcome {
             let object = self.in_bucket(committed.reloaded.as_deref());
-            return object.earlier_completion(state.as_ref(), upload.id, options);
+            return object
+                .earlier_completion(state.as_ref(), upload.id, options)
+                .await;
         }
         self.result_of_commit(&committed, &completion.object.head)
     }
 
     /// The result for an upload that is not open.
-    fn earlier_completion(
+    async fn earlier_completion(
         &self,
         state: Option<&KeyState>,
         id: UploadId,
         options: &CompleteOptions,
     ) -> Result<PutResult, OperationError> {
         let completed = completed_with(state, id, parts_digest_of(&options.parts));
-        let (receipt, ballot) = completed.ok_or_else(|| no_such_upload(&id.to_string()))?;
+        let (mut receipt, ballot) = completed.ok_or_else(|| no_such_upload(&id.to_string()))?;
         let head = state.and_then(|state| state.head.as_deref());
-        Ok(self.put_result(receipt, ballot, head.filter(|head| head.version == ballot)))
+        let head = head.filter(|head| head.version == ballot);
+        self.open_receipt(&mut receipt, head, &options.encryption)
+            .await;
+        Ok(self.put_result(receipt, ballot, head))
     }
 }
 

@@ -3,12 +3,13 @@
 //! Order: a linearizable read shows the upload open, then chunks, then the part's own register. The chunks of a part, and of any
 //! part that it replaces, stay until the upload has ended.
 
-use crate::body::BodyTarget;
+use crate::body::{BodyTarget, plain_checksums};
+use crate::encryption::BodyCipher;
 use crate::limits::{check_copy_size, check_put_size};
 use crate::multipart::complete::inherited_head;
 use crate::quota::UsageDelta;
 use crate::{
-    BodySource, Mutation, ObjectHandle, ObjectVersion, PendingChunks, Round, SourceObject,
+    BodySource, KeyUse, Mutation, ObjectHandle, ObjectVersion, PendingChunks, Round, SourceObject,
     WrittenBody,
 };
 use bytes::Bytes;
@@ -16,6 +17,7 @@ use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Change, InlineBody, ListedPart, Proposed, UploadRef};
 use ringfort_s3::checksum::ChecksumAlgorithm;
 use ringfort_s3::condition::WriteCondition;
+use ringfort_s3::encryption::EncryptionRequest;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::etag::ETag;
 use ringfort_s3::names::VersionId;
@@ -88,13 +90,15 @@ impl ObjectHandle<'_> {
         &self,
         upload: &OpenUpload,
         number: u16,
+        encryption: &EncryptionRequest,
         source: &mut impl BodySource,
         decoder: Box<PayloadReader>,
     ) -> Result<PartHead, OperationError> {
         check_put_size(decoder.length())?;
-        let target = self.part_target(upload, decoder.length()).await?;
+        let cipher = self.upload_cipher(upload, encryption, KeyUse::Body).await?;
+        let target = self.part_target(upload, &cipher, decoder.length()).await?;
         let written = self.write_body(target, source, decoder).await?;
-        self.commit_part(upload, number, written).await
+        self.commit_part(upload, number, &cipher, written).await
     }
 
     /// Stores a range of another object as a part.
@@ -102,19 +106,41 @@ impl ObjectHandle<'_> {
         &self,
         upload: &OpenUpload,
         number: u16,
+        encryption: &EncryptionRequest,
         source: &SourceObject,
         range: Range<u64>,
     ) -> Result<PartHead, OperationError> {
         check_copy_size(range.end - range.start)?;
-        let target = self.part_target(upload, range.end - range.start).await?;
+        let cipher = self.upload_cipher(upload, encryption, KeyUse::Body).await?;
+        let target = self
+            .part_target(upload, &cipher, range.end - range.start)
+            .await?;
         let written = self
             .copy_body(target, source, range, part_algorithm(upload))
             .await?;
-        self.commit_part(upload, number, written).await
+        self.commit_part(upload, number, &cipher, written).await
     }
 
     /// At most `limit` parts with a number above `after`, and whether more follow.
     pub async fn list_parts(
+        &self,
+        upload: &OpenUpload,
+        encryption: &EncryptionRequest,
+        after: u16,
+        limit: usize,
+    ) -> Result<(Vec<ListedPart>, bool), OperationError> {
+        let usage = upload
+            .checksum
+            .map_or(KeyUse::Metadata, |_| KeyUse::Checksums);
+        let cipher = self.upload_cipher(upload, encryption, usage).await?;
+        let (mut parts, is_truncated) = self.stored_parts(upload.id, after, limit).await?;
+        for listed in &mut parts {
+            cipher.open_checksums(&mut listed.part.checksums)?;
+        }
+        Ok((parts, is_truncated))
+    }
+
+    async fn stored_parts(
         &self,
         upload: UploadId,
         after: u16,
@@ -138,7 +164,7 @@ impl ObjectHandle<'_> {
         let mut parts: Vec<ListedPart> = Vec::new();
         loop {
             let after = parts.last().map_or(0, |part| part.number);
-            let (page, is_truncated) = self.list_parts(upload, after, PARTS_PER_PAGE).await?;
+            let (page, is_truncated) = self.stored_parts(upload, after, PARTS_PER_PAGE).await?;
             let is_last = !is_truncated || page.is_empty();
             parts.extend(page);
             if is_last {
@@ -184,12 +210,14 @@ impl ObjectHandle<'_> {
             version: VersionId::Null,
             row: self.row(),
             inline: Bytes::new(),
+            cipher: BodyCipher::default(),
         }))
     }
 
     async fn part_target<'a>(
         &self,
         upload: &'a OpenUpload,
+        cipher: &BodyCipher,
         size: u64,
     ) -> Result<BodyTarget<'a>, OperationError> {
         let usage = UsageDelta::of_bytes(size);
@@ -197,7 +225,7 @@ impl ObjectHandle<'_> {
         Ok(BodyTarget {
             owner: BodyOwner::Upload(upload.id),
             labels: &upload.extensions,
-            key: upload.key().and_then(|key| key.bare()),
+            key: cipher.key.clone(),
         })
     }
 
@@ -205,21 +233,19 @@ impl ObjectHandle<'_> {
         &self,
         upload: &OpenUpload,
         number: u16,
+        cipher: &BodyCipher,
         written: WrittenBody,
     ) -> Result<PartHead, OperationError> {
         let WrittenBody { body, digests } = written;
-        let part = PartHead {
+        let mut part = PartHead {
             modified_ms: 0,
             size: digests.size,
-            md5: digests.md5,
-            checksums: digests
-                .checksum
-                .iter()
-                .map(stored_checksums::to_stored)
-                .collect(),
+            md5: cipher.etag_digest(digests.md5),
+            checksums: plain_checksums(&digests),
             chunks: body.chunks().to_vec(),
             extensions: Extensions::new(),
         };
+        cipher.seal_checksums(&mut part.checksums, self.coordinator().environment());
         let mut mutation = PartMutation {
             upload: upload.id,
             number,
@@ -238,6 +264,7 @@ impl ObjectHandle<'_> {
                 let modified_ms = state.part.map_or(0, |stored| stored.modified_ms);
                 Ok(PartHead {
                     modified_ms,
+                    checksums: plain_checksums(&digests),
                     ..part
                 })
             }

@@ -5,6 +5,7 @@ use crate::{KeyMutation, ObjectHandle};
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::Proposed;
 use ringfort_s3::checksum::{ChecksumAlgorithm, ChecksumType};
+use ringfort_s3::encryption::EncryptionRequest;
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::headers::ObjectHeaders;
 use ringfort_s3::not_found::no_such_upload;
@@ -19,6 +20,8 @@ pub struct UploadOptions {
     pub headers: ObjectHeaders,
     /// The object's storage class, tags, lock and ACL.
     pub labels: Extensions,
+    /// The encryption of all parts, unless they are to get the bucket's default.
+    pub encryption: EncryptionRequest,
     /// The checksum of the object and its parts.
     pub checksum: Option<(ChecksumAlgorithm, ChecksumType)>,
     /// The account that opens it.
@@ -39,6 +42,7 @@ impl ObjectHandle<'_> {
             .with_pairs(&options.headers.metadata)
             .with_checksum(options.checksum)
             .with_labels(&options.labels)
+            .with_encryption(&options.encryption)
             .digest();
         let initiated_ms = self.now_ms();
         let mut upload = OpenUpload {
@@ -57,7 +61,9 @@ impl ObjectHandle<'_> {
                 .concat()
                 .into(),
         };
-        if let Some(key) = self.coordinator().new_bare_key() {
+        let cipher = self.new_cipher(&options.encryption, None).await?;
+        cipher.set_label(&mut upload.extensions);
+        if let Some(key) = &cipher.key {
             upload.set_key(key.stored());
         }
         let state = match self

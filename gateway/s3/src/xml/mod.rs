@@ -4,6 +4,7 @@
 
 pub mod access_control;
 pub mod cors;
+pub mod encryption;
 pub mod escape;
 pub mod lifecycle;
 mod lifecycle_rule;

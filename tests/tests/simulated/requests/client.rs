@@ -8,6 +8,8 @@ use hyper_util::rt::TokioIo;
 use ringfort_bench::encode;
 use ringfort_bench::sign::sha256_hex;
 use ringfort_catalog::{NewKey, Role};
+use ringfort_gateway::Gateway;
+use ringfort_gateway::config::GatewayConfig;
 use ringfort_s3::time::iso8601;
 use ringfort_tests::clients::client::Answer;
 use ringfort_tests::clients::cluster::AccessKey;
@@ -170,6 +172,7 @@ impl Signer<'_> {
 #[derive(Clone)]
 pub(super) struct Client {
     cluster: Arc<Cluster>,
+    gateway: usize,
     name: String,
     key: Option<AccessKey>,
 }
@@ -179,6 +182,7 @@ pub(super) fn as_root<F: Future<Output = ()>>(test: impl FnOnce(Client) -> F + S
     on_cluster(1, async move |cluster| {
         let nobody = Client {
             cluster,
+            gateway: 0,
             name: String::new(),
             key: None,
         };
@@ -215,16 +219,35 @@ impl Client {
         }
     }
 
+    /// The same client at another gateway.
+    pub(super) fn through(&self, gateway: usize) -> Self {
+        Self {
+            gateway,
+            ..self.clone()
+        }
+    }
+
+    pub(super) fn gateway(&self) -> Arc<Gateway> {
+        let machine = self.cluster.gateways.0[self.gateway].lock();
+        Arc::clone(&machine.running.as_ref().unwrap().1)
+    }
+
+    /// Restarts all gateways with other settings.
+    pub(super) async fn reconfigure(&self, change: impl Fn(&mut GatewayConfig)) {
+        for machine in &self.cluster.gateways.0 {
+            let mut machine = machine.lock();
+            change(&mut machine.config);
+            machine.crash();
+            machine.start();
+        }
+        for gateway in 0..self.cluster.gateways.0.len() {
+            self.through(gateway).must(request("GET /")).await;
+        }
+    }
+
     /// A new standalone key.
     pub(super) async fn with_key(&self, account: &str, role: Role) -> Self {
-        let gateway = Arc::clone(
-            &self.cluster.gateways.0[0]
-                .lock()
-                .running
-                .as_ref()
-                .unwrap()
-                .1,
-        );
+        let gateway = self.gateway();
         let new = NewKey {
             id: None,
             secret: None,
@@ -321,7 +344,7 @@ impl Client {
             sent = sent.header(name, value);
         }
         let sent = sent.body(Full::new(Bytes::from(request.body.clone())));
-        let stream = TokioIo::new(self.cluster.gateways.connect(0).await.unwrap());
+        let stream = TokioIo::new(self.cluster.gateways.connect(self.gateway).await.unwrap());
         let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await.unwrap();
         tokio::spawn(connection);
         let (head, body) = sender

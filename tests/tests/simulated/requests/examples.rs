@@ -52,6 +52,7 @@ fn prerequisites(operation: Operation) -> &'static [Operation] {
         GetBucketLifecycleConfiguration => &[PutBucketLifecycleConfiguration],
         GetSetting(Setting::Cors) => &[PutSetting(Setting::Cors)],
         GetSetting(Setting::Website) => &[PutSetting(Setting::Website)],
+        GetSetting(Setting::BucketEncryption) => &[PutSetting(Setting::BucketEncryption)],
         GetBucketPolicy => &[PutBucketPolicy],
         GetSetting(Setting::PublicAccessBlock) => &[PutSetting(Setting::PublicAccessBlock)],
         GetBucketTagging => &[PutBucketTagging],
@@ -100,6 +101,11 @@ pub(super) fn example(operation: Operation, name: &str, upload: &str) -> Request
         PutSetting(Setting::Website) => bucket("PUT", "website").body(
             "<WebsiteConfiguration><IndexDocument><Suffix>index</Suffix></IndexDocument></WebsiteConfiguration>"),
         DeleteSetting(Setting::Website) => bucket("DELETE", "website"),
+        GetSetting(Setting::BucketEncryption) => bucket("GET", "encryption"),
+        PutSetting(Setting::BucketEncryption) => bucket("PUT", "encryption").body(
+            "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>AES256</SSEAlgorithm>\
+             </ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>"),
+        DeleteSetting(Setting::BucketEncryption) => bucket("DELETE", "encryption"),
         GetObjectLockConfiguration => bucket("GET", "object-lock"),
         PutObjectLockConfiguration => bucket("PUT", "object-lock").body(
             "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>"),

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 mod client;
+mod encryption;
 mod examples;
 mod rights;
 mod spellings;

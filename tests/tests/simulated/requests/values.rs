@@ -66,7 +66,7 @@ pub(super) fn inputs() -> Vec<Input> {
         text(keyword("s3:x-amz-website-redirect-location", &["/away", "/away "], "/here", NEW_OBJECTS)),
         keyword("s3:x-amz-metadata-directive", &["REPLACE"], "COPY", &[CopyObject]),
         keyword("s3:x-amz-object-ownership", &["BucketOwnerEnforced"], "ObjectWriter", &[CreateBucket]),
-        keyword("s3:x-amz-server-side-encryption", &["AES256"], "aws:kms", &[]),
+        keyword("s3:x-amz-server-side-encryption", &["AES256"], "aws:kms", NEW_OBJECTS),
         keyword("s3:x-amz-copy-source", &["source/a%20b", "/source/a b", "%73ource%2Fa+b", "source/a%20b?versionId=null"],
             "source/c", &[CopyObject, UploadPartCopy]),
         keyword("s3:if-match", &[ETAG, "\"9dd4e461268c8034f5c8564e155c67a6\""], "other", CONDITIONAL),

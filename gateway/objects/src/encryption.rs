@@ -1,0 +1,348 @@
+//! Server-side encryption: which key wraps the data key of a body, and what its metadata may reveal.
+//!
+//! The coordinator seals bodies, and the KMS wraps keys. With SSE-C and SSE-KMS no stored digest confirms a guess of the content:
+//! ETags are keyed hashes, and checksums are sealed.
+
+use crate::{ObjectHandle, ObjectVersion, WriteReceipt};
+use futures_util::FutureExt as _;
+use ringfort_catalog::CatalogError;
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::ReadError;
+use ringfort_kms::{Encryption, Envelope, KeyName, KmsError, Scheme, SecretKey};
+use ringfort_s3::encryption::{
+    CustomerKey, EncryptionRequest, ManagedEncryption, SSE_HEADER, SseAlgorithm,
+};
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::stored_checksums;
+use ringfort_types::data_key::{BodyKey, DataKey, StoredKey};
+use ringfort_types::extensions::Extension;
+use ringfort_types::form::ExtensionTag;
+use ringfort_types::manifest::{Extensions, ObjectHead, OpenUpload, StoredChecksum};
+use ringfort_wire::environment::Environment;
+
+/// How the client named the key of an SSE-KMS object or upload, and whether it asked for a bucket key. Only responses use it.
+const KMS_LABEL: Extension<(Option<String>, bool)> = Extension::new(ExtensionTag::KMS_LABEL);
+const ETAG_CONTEXT: &str = "ringfort etag v1";
+const CHECKSUM_CONTEXT: &[u8] = b"checksum";
+
+/// The unwrapped key of a body. The default is that of a body which is not sealed.
+#[derive(Clone, Default)]
+pub(crate) struct BodyCipher {
+    pub(crate) key: Option<BodyKey>,
+    pub(crate) hides_digests: bool,
+    label: Option<(Option<String>, bool)>,
+}
+
+impl BodyCipher {
+    pub(crate) fn data_key(&self) -> Option<&DataKey> {
+        self.key.as_ref().map(BodyKey::data_key)
+    }
+
+    /// The bytes of the ETag of an object or a part.
+    pub(crate) fn etag_digest(&self, mut md5: [u8; 16]) -> [u8; 16] {
+        if let Some(key) = self.digest_key() {
+            let mut hasher = blake3::Hasher::new_derive_key(ETAG_CONTEXT);
+            hasher.update(key.as_bytes()).update(&md5);
+            hasher.finalize_xof().fill(&mut md5);
+        }
+        md5
+    }
+
+    /// Turns checksums into their stored form. Their algorithms stay readable for listings.
+    pub(crate) fn seal_checksums(
+        &self,
+        checksums: &mut [StoredChecksum],
+        environment: &Environment,
+    ) {
+        let Some(key) = self.digest_key() else { return };
+        for checksum in checksums {
+            checksum.value = key.seal(CHECKSUM_CONTEXT, &checksum.value, environment);
+        }
+    }
+
+    /// Opens those that are sealed, which their length shows. Without the key they are left out.
+    pub(crate) fn open_checksums(
+        &self,
+        checksums: &mut Vec<StoredChecksum>,
+    ) -> Result<(), ReadError> {
+        let is_sealed = |it: &StoredChecksum| {
+            it.value.len() > stored_checksums::to_algorithm(it.algorithm).digest_bytes()
+        };
+        let Some(key) = self.data_key() else {
+            checksums.retain(|it| !is_sealed(it));
+            return Ok(());
+        };
+        for checksum in checksums.iter_mut().filter(|it| is_sealed(it)) {
+            let opened = SecretKey::new(*key.as_bytes()).open(CHECKSUM_CONTEXT, &checksum.value);
+            checksum.value = opened
+                .ok_or_else(|| ReadError::Corrupt("a sealed checksum is damaged".to_owned()))?
+                .to_vec();
+        }
+        Ok(())
+    }
+
+    /// Records what responses say about a new object or upload, beyond its envelope.
+    pub(crate) fn set_label(&self, extensions: &mut Extensions) {
+        extensions.set(KMS_LABEL, self.label.as_ref());
+    }
+
+    fn digest_key(&self) -> Option<SecretKey> {
+        let key = self.data_key().filter(|_| self.hides_digests)?;
+        Some(SecretKey::new(*key.as_bytes()))
+    }
+}
+
+/// What a caller wants to read or write. The KMS is asked only if that needs it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyUse {
+    /// Metadata without checksums.
+    Metadata,
+    /// Metadata with checksums.
+    Checksums,
+    /// The body too.
+    Body,
+}
+
+impl ObjectHandle<'_> {
+    /// Checks the customer's key against a version, and opens its data key and its checksums as far as `usage` needs them.
+    pub async fn unlock(
+        &self,
+        version: &mut ObjectVersion,
+        customer: Option<&CustomerKey>,
+        usage: KeyUse,
+    ) -> Result<(), OperationError> {
+        version.cipher = self
+            .open_cipher(version.head.body.key(), customer, usage)
+            .await?;
+        Ok(version.cipher.open_checksums(&mut version.head.checksums)?)
+    }
+
+    /// The encryption of new objects whose request names none: the bucket's default, or else the operator's.
+    #[must_use]
+    pub fn default_encryption(&self) -> Option<&ManagedEncryption> {
+        let setting = self.bucket.settings.encryption.as_deref();
+        setting
+            .and_then(|it| it.default.as_ref())
+            .or(self.objects.default_encryption())
+    }
+
+    /// The cipher of a new body or upload. It has a fresh data key, unless the body is sealed under `data_key` already.
+    pub(crate) async fn new_cipher(
+        &self,
+        request: &EncryptionRequest,
+        data_key: Option<DataKey>,
+    ) -> Result<BodyCipher, OperationError> {
+        let managed = request.managed.as_ref().or(self.default_encryption());
+        let mut label = None;
+        let encryption = match (&request.customer, managed) {
+            (Some(customer), _) => {
+                self.check_customer_keys_allowed()?;
+                Encryption::Customer(SecretKey::new(*customer.as_bytes()))
+            }
+            (None, Some(managed)) if managed.algorithm == SseAlgorithm::Kms => {
+                let setting = self.bucket.settings.encryption.as_deref();
+                let bucket_key = managed.bucket_key.or(setting.map(|it| it.bucket_key));
+                label = Some((managed.key_id.clone(), bucket_key.unwrap_or(false)));
+                Encryption::Kms {
+                    key: key_name(managed).map_err(kms_failure)?,
+                    context: managed.context.clone(),
+                }
+            }
+            (None, Some(_)) => Encryption::S3,
+            (None, None) => {
+                let key = data_key
+                    .map(BodyKey::bare)
+                    .or_else(|| self.coordinator().new_bare_key());
+                return Ok(BodyCipher {
+                    key,
+                    ..BodyCipher::default()
+                });
+            }
+        };
+        let data_key = data_key.unwrap_or_else(|| self.coordinator().new_data_key());
+        let wrapping = self
+            .objects
+            .catalog
+            .kms()
+            .wrap(data_key.as_bytes(), &encryption, self.bucket.reference.id)
+            .boxed();
+        let envelope = match wrapping.await {
+            Ok(envelope) => envelope,
+            // The bucket's default may no longer name that key.
+            Err(_) if self.objects.catalog.has_changed(self.bucket).await? => {
+                return Err(OperationError::BucketChanged);
+            }
+            Err(error) => return Err(kms_failure(error)),
+        };
+        Ok(BodyCipher {
+            key: Some(BodyKey::wrapped(data_key, envelope.encode())),
+            hides_digests: encryption != Encryption::S3,
+            label,
+        })
+    }
+
+    /// The cipher of a stored body or upload. SSE-C needs its key for every use.
+    pub(crate) async fn open_cipher(
+        &self,
+        stored: Option<&StoredKey>,
+        customer: Option<&CustomerKey>,
+        usage: KeyUse,
+    ) -> Result<BodyCipher, OperationError> {
+        let Some(encoded) = stored.and_then(StoredKey::envelope) else {
+            if customer.is_some() {
+                return Err(kms_failure(KmsError::CustomerKeyNotApplicable));
+            }
+            return Ok(BodyCipher {
+                key: stored.and_then(StoredKey::bare),
+                ..BodyCipher::default()
+            });
+        };
+        let envelope = Envelope::decode(encoded).map_err(kms_failure)?;
+        let (needs_key, hides_digests) = match envelope.scheme() {
+            Scheme::S3 => (usage == KeyUse::Body, false),
+            Scheme::Kms => (usage != KeyUse::Metadata, true),
+            Scheme::Customer => (true, true),
+        };
+        if !needs_key && customer.is_none() {
+            return Ok(BodyCipher::default());
+        }
+        let customer = customer.map(|key| SecretKey::new(*key.as_bytes()));
+        let opening = self
+            .objects
+            .catalog
+            .kms()
+            .open(&envelope, customer.as_ref())
+            .boxed();
+        let data_key = DataKey::new(*opening.await.map_err(kms_failure)?.as_bytes());
+        Ok(BodyCipher {
+            key: Some(BodyKey::wrapped(data_key, encoded.to_vec())),
+            hides_digests,
+            label: None,
+        })
+    }
+
+    /// The cipher of an open upload. A request may repeat the encryption that the upload began with, but not change it.
+    ///
+    /// As on AWS, listing and completing need the customer's key only if the upload began with a checksum algorithm.
+    pub(crate) async fn upload_cipher(
+        &self,
+        upload: &OpenUpload,
+        request: &EncryptionRequest,
+        usage: KeyUse,
+    ) -> Result<BodyCipher, OperationError> {
+        let (stored, customer) = (upload.key(), request.customer.as_ref());
+        if let Some(named) = &request.managed {
+            let is_same = upload_encryption(upload).is_some_and(|begun| {
+                begun.algorithm == named.algorithm
+                    && (named.key_id.is_none() || key_name(&begun) == key_name(named))
+            });
+            if !is_same {
+                let message = "The encryption of a multipart upload is set when it is created.";
+                return Err(
+                    S3Error::invalid_argument(message, SSE_HEADER, named.algorithm.name()).into(),
+                );
+            }
+        }
+        if usage == KeyUse::Body {
+            if customer.is_some() {
+                self.check_customer_keys_allowed()?;
+            }
+        } else if customer.is_none() && upload.checksum.is_none() && has_customer_key(upload) {
+            return Ok(BodyCipher::default());
+        }
+        self.open_cipher(stored.as_ref(), customer, usage).await
+    }
+
+    /// Opens the checksums in the result of an earlier try. That try has succeeded, so a missing key only leaves them out.
+    pub(crate) async fn open_receipt(
+        &self,
+        receipt: &mut WriteReceipt,
+        head: Option<&ObjectHead>,
+        request: &EncryptionRequest,
+    ) {
+        let stored = head.and_then(|head| head.body.key());
+        let cipher = self
+            .open_cipher(stored, request.customer.as_ref(), KeyUse::Checksums)
+            .await;
+        if cipher
+            .unwrap_or_default()
+            .open_checksums(&mut receipt.checksums)
+            .is_err()
+        {
+            receipt.checksums.clear();
+        }
+    }
+
+    fn check_customer_keys_allowed(&self) -> Result<(), S3Error> {
+        let setting = self.bucket.settings.encryption.as_deref();
+        if setting.is_some_and(|it| it.blocks_customer_keys == Some(true)) {
+            let message = "The bucket blocks uploads with customer-provided keys (SSE-C).";
+            return Err(S3Error::with_message(ErrorCode::AccessDenied, message));
+        }
+        Ok(())
+    }
+}
+
+/// How an object is encrypted, if with SSE-S3 or SSE-KMS.
+#[must_use]
+pub fn object_encryption(head: &ObjectHead) -> Option<ManagedEncryption> {
+    describe(head.body.key()?, &head.extensions)
+}
+
+/// How an upload is encrypted, if with SSE-S3 or SSE-KMS.
+#[must_use]
+pub fn upload_encryption(upload: &OpenUpload) -> Option<ManagedEncryption> {
+    describe(&upload.key()?, &upload.extensions)
+}
+
+/// Whether an upload uses SSE-C.
+#[must_use]
+pub fn has_customer_key(upload: &OpenUpload) -> bool {
+    let envelope = upload
+        .key()
+        .and_then(|key| Envelope::decode(key.envelope()?).ok());
+    envelope.is_some_and(|it| matches!(it.scheme(), Scheme::Customer))
+}
+
+fn describe(key: &StoredKey, extensions: &Extensions) -> Option<ManagedEncryption> {
+    let Encryption::Kms { key, context } = Envelope::decode(key.envelope()?).ok()?.encryption()?
+    else {
+        return Some(ManagedEncryption::default());
+    };
+    let (spelled, bucket_key) = extensions.get(KMS_LABEL).ok().flatten().unwrap_or_default();
+    // A rewrite may have changed the key since.
+    let spelled = spelled.filter(|id| KeyName::from_key_id(id).is_ok_and(|name| name == key));
+    Some(ManagedEncryption {
+        algorithm: SseAlgorithm::Kms,
+        key_id: spelled.or_else(|| Some(key.to_string())),
+        context,
+        bucket_key: Some(bucket_key),
+    })
+}
+
+fn key_name(managed: &ManagedEncryption) -> Result<KeyName, KmsError> {
+    managed
+        .key_id
+        .as_deref()
+        .map_or_else(|| Ok(KeyName::master()), KeyName::from_key_id)
+}
+
+pub(crate) fn kms_failure(error: KmsError) -> OperationError {
+    let (code, message) = match &error {
+        KmsError::LevelTooLow => (ErrorCode::NotImplemented, error.to_string()),
+        KmsError::Invalid(_) | KmsError::NoSuchKey(_) => (ErrorCode::KmsNotFound, error.to_string()),
+        KmsError::CustomerKeyRequired => (
+            ErrorCode::InvalidRequest,
+            "The object was stored using a form of Server Side Encryption. The correct parameters must be provided to retrieve \
+             the object.".to_owned(),
+        ),
+        KmsError::CustomerKeyNotApplicable => (ErrorCode::InvalidRequest, "The encryption parameters are not applicable to this object.".to_owned()),
+        KmsError::WrongCustomerKey => (
+            ErrorCode::InvalidRequest,
+            "The provided encryption parameters did not match the ones used originally.".to_owned(),
+        ),
+        KmsError::Corrupt(why) => return ReadError::Corrupt(why.clone()).into(),
+        _ => return CatalogError::Kms(error).into(),
+    };
+    S3Error::with_message(code, message).into()
+}

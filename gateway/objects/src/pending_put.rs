@@ -1,0 +1,66 @@
+//! An object between its transfer and its commit. Its bucket may change meanwhile, and its body cannot be read again.
+
+use crate::body::plain_checksums;
+use crate::encryption::BodyCipher;
+use crate::{NewObject, ObjectHandle};
+use bytes::Bytes;
+use ringfort_catalog::failure::OperationError;
+use ringfort_s3::encryption::EncryptionRequest;
+use ringfort_s3::payload::BodyDigests;
+use ringfort_types::manifest::BodyPlace;
+use ringfort_wire::environment::Environment;
+use ringfort_wire::seal::seal_inline;
+
+/// A new object, with what it takes to adapt it to other bucket settings.
+pub struct PendingPut {
+    pub(crate) object: NewObject,
+    pub(crate) request: EncryptionRequest,
+    pub(crate) cipher: BodyCipher,
+    pub(crate) digests: BodyDigests,
+    /// The plaintext of an inline body.
+    pub(crate) inline: Bytes,
+}
+
+impl PendingPut {
+    /// Gives the head the ETag, the checksums and the label that its cipher calls for.
+    pub(crate) fn apply_cipher(&mut self, environment: &Environment) {
+        let head = &mut self.object.head;
+        head.etag = hex::encode(self.cipher.etag_digest(self.digests.md5));
+        head.checksums = plain_checksums(&self.digests);
+        self.cipher.seal_checksums(&mut head.checksums, environment);
+        self.cipher.set_label(&mut head.extensions);
+    }
+
+    /// Applies the ownership and the encryption of a bucket that has changed. Chunks keep their data key.
+    pub(crate) async fn rebase(&mut self, handle: ObjectHandle<'_>) -> Result<(), OperationError> {
+        let (head, environment) = (&mut self.object.head, handle.coordinator().environment());
+        handle.actor.set_acl(handle.bucket, &mut head.extensions)?;
+        self.cipher = handle
+            .new_cipher(&self.request, self.cipher.data_key().cloned())
+            .await?;
+        let key = self.cipher.key.as_ref();
+        let wrapped = key.filter(|key| key.stored().envelope().is_some());
+        if head.body.is_inline() {
+            (head.body, self.object.inline) = match wrapped {
+                Some(key) => (
+                    BodyPlace::sealed_inline(key.stored().clone()),
+                    seal_inline(key.data_key(), environment.random_id(), &self.inline),
+                ),
+                None => (BodyPlace::INLINE, self.inline.clone()),
+            };
+        } else if head.body.key().is_some() {
+            let stored = key.map(|key| key.stored().clone());
+            head.body = match head.body.embedded_list() {
+                Some(list) => BodyPlace::chunks(list, stored),
+                None => {
+                    BodyPlace::external_list(head.body.named_chunks().copied().collect(), stored)
+                }
+            };
+        } else if wrapped.is_some() {
+            // The transfer began below feature level 3, so its chunks are not sealed.
+            return Err(OperationError::BucketChanged);
+        }
+        self.apply_cipher(environment);
+        Ok(())
+    }
+}
