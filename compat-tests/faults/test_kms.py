@@ -71,7 +71,7 @@ def test_an_export_brings_back_lost_keys_and_can_serve_as_a_key_file(make_store,
 
     remove_keyrings(store)
     start_without_master_key(store, "ringfort kms import")
-    assert store.ringfort("kms", "import", saved)["added"] >= 3
+    assert store.ringfort("kms", "import", saved)["added"] == 3
     store.wait_ready()
     read(store.s3())
 

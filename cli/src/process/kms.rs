@@ -56,7 +56,12 @@ pub(super) fn warn_of_secrets_in(data: &Path, key_file: Option<&Path>) {
 
 fn key_file(path: &Path) -> Result<SecretText, Failure> {
     let text = reread("--kms-key-file", path, |path| text::read("key", path))?;
-    read_keys(path).map(|_| text)
+    if !read_keys(path)?.0.iter().any(|(name, _)| name.is_master()) {
+        tracing::warn!(
+            "--kms-key-file has no key named master, so it protects neither SSE-S3 nor credentials"
+        );
+    }
+    Ok(text)
 }
 
 /// A file that can be read now, and is read again for each use.

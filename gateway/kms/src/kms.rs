@@ -30,6 +30,8 @@ pub struct Kms {
     pub(crate) sources: Arc<Sources>,
     pub(crate) registry: Arc<dyn Registry>,
     pub(crate) cache_time: Duration,
+    /// Held while the master key is created, so that a process does not race itself and leave an unused key behind.
+    pub(crate) creating: Arc<tokio::sync::Mutex<()>>,
     caches: Arc<Caches>,
     unready: Arc<Mutex<Option<String>>>,
 }
@@ -68,6 +70,7 @@ impl Kms {
             }),
             registry,
             cache_time: config.cache_time,
+            creating: Arc::default(),
             caches: Arc::new(Caches {
                 current: LoadingCache::new(),
                 rotation_checks: LoadingCache::new(),

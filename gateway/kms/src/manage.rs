@@ -227,8 +227,13 @@ impl Kms {
         purpose: Purpose,
     ) -> Result<KeyVersion, KmsError> {
         self.check_level()?;
+        let mut creating = None;
         for _ in 0..ATTEMPTS_MAX {
             let found = self.registry.read(name).await?;
+            if found.is_none() && name.is_master() && creating.is_none() {
+                creating = Some(self.creating.lock().await);
+                continue;
+            }
             let mut record = match &found {
                 Some(record) => record.clone(),
                 None => self.first_record(name).boxed().await?,
