@@ -1,53 +1,18 @@
 """The admin port as the console uses it: sessions, S3 and IAM under the caller's policies, share links and traffic."""
 
-import base64
-import hashlib
 import json
 import os
-import secrets
-from urllib.parse import parse_qsl, quote, urlsplit
+from urllib.parse import quote
 
 import pytest
 from harness.clients import iam_client, s3_client
 from harness.cluster import Cluster
 from harness.fetch import fetch
-from harness.oidc import EcKey, Provider, b64
+from harness.oidc import CodeProvider
 from harness.process import wait_until
 
 OPERATORS = "ringfort:operators"
 PAGE = "https://proxy.example/storage/console/"
-
-
-class CodeProvider(Provider):
-    """Adds the code flow with PKCE, for a confidential client."""
-
-    def __init__(self):
-        super().__init__()
-        self.keys, self.grants = [EcKey("one")], {}
-        self.server.RequestHandlerClass.do_POST = self.server.RequestHandlerClass.do_GET
-
-    def approve(self, url, **claims):
-        """The parameters with which the browser returns."""
-        query, code = dict(parse_qsl(urlsplit(url).query)), secrets.token_hex()
-        assert (query["client_id"], query["response_type"], query["code_challenge_method"]) == ("store", "code", "S256")
-        self.grants[code, query["code_challenge"], query["redirect_uri"]] = {"nonce": query["nonce"], **claims}
-        return {"code": code, "state": query["state"]}
-
-    def answer(self, request):
-        if request.path.endswith("/keys"):
-            super().answer(request)
-            return
-        document = {"issuer": self.url, "jwks_uri": f"{self.url}/keys"}
-        document |= {"authorization_endpoint": f"{self.url}/auth?tenant=1", "token_endpoint": f"{self.url}/token"}
-        if request.command == "POST":
-            assert request.headers["authorization"] == "Basic " + base64.b64encode(b"store:a%2Bb").decode()
-            form = dict(parse_qsl(request.rfile.read(int(request.headers["content-length"])).decode()))
-            challenge = b64(hashlib.sha256(form["code_verifier"].encode()).digest())
-            claims = self.grants.pop((form["code"], challenge, form["redirect_uri"]), None)
-            document = {"id_token": self.token(self.keys[0], **claims)} if claims else {"error": "invalid_grant"}
-        request.send_response(400 if "error" in document else 200)
-        request.end_headers()
-        request.wfile.write(json.dumps(document).encode())
 
 
 class Browser:

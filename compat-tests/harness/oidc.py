@@ -11,6 +11,7 @@ import secrets
 import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from urllib.parse import parse_qsl, urlencode, urlsplit
 
 # P-256 (FIPS 186-4, D.1.2.3).
 P = 2**256 - 2**224 + 2**192 + 2**96 - 1
@@ -153,3 +154,41 @@ class Provider:
     def stop(self):
         self.server.shutdown()
         self.server.server_close()
+
+
+class CodeProvider(Provider):
+    """Adds the code flow with PKCE, for a confidential client."""
+
+    def __init__(self):
+        super().__init__()
+        self.keys, self.grants = [EcKey("one")], {}
+        self.server.RequestHandlerClass.do_POST = self.server.RequestHandlerClass.do_GET
+
+    def approve(self, url, **claims):
+        """The parameters with which the browser returns."""
+        query, code = dict(parse_qsl(urlsplit(url).query)), secrets.token_hex()
+        assert (query["client_id"], query["response_type"], query["code_challenge_method"]) == ("store", "code", "S256")
+        self.grants[code, query["code_challenge"], query["redirect_uri"]] = {"nonce": query["nonce"], **claims}
+        return {"code": code, "state": query["state"]}
+
+    def answer(self, request):
+        if request.path.endswith("/keys"):
+            super().answer(request)
+            return
+        if request.path.startswith("/realm/auth?"):
+            page = dict(parse_qsl(urlsplit(request.path).query))["redirect_uri"]
+            request.send_response(302)
+            request.send_header("Location", f"{page}?{urlencode(self.approve(request.path))}")
+            request.end_headers()
+            return
+        document = {"issuer": self.url, "jwks_uri": f"{self.url}/keys"}
+        document |= {"authorization_endpoint": f"{self.url}/auth?tenant=1", "token_endpoint": f"{self.url}/token"}
+        if request.command == "POST":
+            assert request.headers["authorization"] == "Basic " + base64.b64encode(b"store:a%2Bb").decode()
+            form = dict(parse_qsl(request.rfile.read(int(request.headers["content-length"])).decode()))
+            challenge = b64(hashlib.sha256(form["code_verifier"].encode()).digest())
+            claims = self.grants.pop((form["code"], challenge, form["redirect_uri"]), None)
+            document = {"id_token": self.token(self.keys[0], **claims)} if claims else {"error": "invalid_grant"}
+        request.send_response(400 if "error" in document else 200)
+        request.end_headers()
+        request.wfile.write(json.dumps(document).encode())
