@@ -65,5 +65,58 @@ fn directives(written: &str) -> String {
             );
         }
     }
-    directives.join(",")
+    let inherited = directives
+        .iter()
+        .flat_map(|directive| for_moved_code(directive));
+    // Those that the operator wrote come last, so they win.
+    let all: Vec<String> = inherited
+        .chain(directives.iter().map(ToString::to_string))
+        .collect();
+    all.join(",")
+}
+
+/// Log targets of version 0.2.0, and the crates that now hold their code.
+const MOVED_TARGETS: [(&str, &str); 10] = [
+    ("ringfort_gateway::admin", "ringfort_admin_server"),
+    ("ringfort_gateway::catalog", "ringfort_catalog"),
+    ("ringfort_gateway::iam", "ringfort_access::iam"),
+    ("ringfort_gateway::lifecycle", "ringfort_objects::lifecycle"),
+    ("ringfort_gateway::oidc", "ringfort_access::oidc"),
+    ("ringfort_gateway::ops", "ringfort_objects"),
+    ("ringfort_gateway::quota", "ringfort_objects::quota"),
+    ("ringfort_gateway::sts", "ringfort_access::sts"),
+    ("ringfort_storage_node::disk", "ringfort_engine::disk"),
+    ("ringfort_storage_node::engine", "ringfort_engine"),
+];
+
+/// The same directive for the code that has left its target.
+fn for_moved_code(directive: &str) -> impl Iterator<Item = String> {
+    let (target, level) = directive.split_at(directive.find(['=', '[']).unwrap_or(directive.len()));
+    MOVED_TARGETS.iter().filter_map(move |(old, new)| {
+        let names_crate = old.split("::").next() == Some(target);
+        let module = target.strip_prefix(old).or(names_crate.then_some(""))?;
+        Some(format!("{new}{module}{level}"))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn filters_follow_code_into_its_new_crate() {
+        for (written, added) in [
+            ("info,ringfort_wire=debug", ""),
+            (
+                "ringfort_storage_node=warn",
+                "ringfort_engine::disk=warn,ringfort_engine=warn,",
+            ),
+            (
+                "ringfort_gateway::catalog::quota",
+                "ringfort_catalog::quota,",
+            ),
+        ] {
+            assert_eq!(directives(written), format!("{added}{written}"));
+        }
+    }
 }
