@@ -186,7 +186,9 @@ def test_single_sign_on(cluster, provider):
             Principal=principal, Action="sts:AssumeRoleWithWebIdentity", Condition={"StringEquals": {f"{provider.name}:sub": "ann"}}
         )
         policies = [{"name": "own", "document": policy(Action=action, Resource="*")}]
-        return admin.call(f"POST roles/{account}", 201, name="staff", trust=trust, session_max_s=3600, policies=policies)["arn"]
+        return admin.call(f"POST roles/{account}", 201, account=account, name="staff", trust=trust, session_max_s=3600, policies=policies)[
+            "arn"
+        ]
 
     def approve(role=None, **claims):
         url = browser.call("POST oidc", issuer=provider.url, redirect_uri=PAGE, role=role)["url"]

@@ -10,7 +10,7 @@ use axum::http::StatusCode;
 use ringfort_admin::identity::KeyStatus;
 use ringfort_admin::message::{CreateKey, CreatedKey, Deleted, KeyInfo, KeyList, KeyRole};
 use ringfort_admin::rights::Right;
-use ringfort_catalog::{AccessKey, Catalog, CatalogError, KeyTerms, NewKey, Role};
+use ringfort_catalog::{AccessKey, Catalog, CatalogError, KeyTerms, NewKey, RateLimit, Role};
 use ringfort_policy::Policy;
 
 /// Creates an access key and returns its secret.
@@ -54,12 +54,7 @@ pub(crate) async fn create(
         }
         (None, _) => {
             catalog.check_key_name(&spec).await?;
-            // An administrator must not escape its rate limit through a new key.
-            let administrator = caller
-                .key
-                .as_ref()
-                .filter(|_| !caller.has(Right::ManageAccounts));
-            let limit = administrator.map(|key| key.rate_limit).unwrap_or_default();
+            let limit = admit_standalone_key(catalog, &caller).await?;
             catalog.create_limited_key(spec, terms, limit).await?
         }
         (Some(user), KeyRole::ByPolicy) if spec.buckets.is_none() => {
@@ -145,9 +140,39 @@ pub(crate) async fn set_status(
     Ok(Json(status))
 }
 
+/// The rate limit of a new key without a user. An account's administrator passes on its own, and cannot create keys without end.
+async fn admit_standalone_key(catalog: &Catalog, caller: &Caller) -> Result<RateLimit, ApiError> {
+    const KEYS_MAX: usize = 1_000;
+    let Some(own) = caller
+        .key
+        .as_ref()
+        .filter(|_| !caller.has(Right::ManageAccounts))
+    else {
+        return Ok(RateLimit::default());
+    };
+    let mut keys = catalog.list_keys().await?;
+    keys.retain(|key| key.owner == own.owner && key.terms.user.is_none());
+    if keys.len() >= KEYS_MAX {
+        let message =
+            format!("the account already has {KEYS_MAX} keys without a user: delete some first");
+        return Err(ApiError::new(
+            StatusCode::CONFLICT,
+            "LimitExceeded",
+            message,
+        ));
+    }
+    Ok(own.rate_limit)
+}
+
 async fn authorize_change(catalog: &Catalog, caller: &Caller, id: &str) -> Result<(), ApiError> {
     match catalog.stored_key(id).await? {
         Some(key) => {
+            let is_own = caller.key.as_ref().is_some_and(|own| own.id == id);
+            if is_own && !caller.has(Right::ManageAccounts) {
+                return Err(invalid(
+                    "you signed in with this key: use another one, so that your account keeps an administrator",
+                ));
+            }
             if key.buckets.is_some() {
                 caller.require(Right::ManageAccounts)?;
             }

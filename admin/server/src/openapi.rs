@@ -93,6 +93,12 @@ fn complete(mut operation: Value, method: &str, path: &str, rule: Rule) -> Value
         .replace(['{', '}'], "")
         .replace(['/', '-', '.'], "_");
     operation["operationId"] = json!(format!("{method}{name}"));
+    for (_, response) in operation["responses"].as_object_mut().into_iter().flatten() {
+        // OpenAPI 3.1 requires one.
+        if response["description"].is_null() {
+            response["description"] = json!("The result.");
+        }
+    }
     operation["responses"]["default"] = json!({ "$ref": "#/components/responses/Problem" });
     operation["x-also"] = json!(rule.others());
     if let Some(right) = rule.right() {

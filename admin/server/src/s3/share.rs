@@ -156,7 +156,12 @@ async fn oldest_admin_key(state: &AdminState, account: &str) -> Result<Arc<Acces
     let oldest = all
         .filter(|key| key.owner == account && keys::is_unrestricted(key))
         .min_by_key(|key| key.created_ms);
-    oldest.map(Arc::new).ok_or_else(|| {
+    // A listed key's secret is still sealed.
+    let usable = match oldest {
+        Some(listed) => state.catalog.access_key(&listed.id).await?,
+        None => None,
+    };
+    usable.ok_or_else(|| {
         ApiError::invalid(format!(
             "the account {account:?} has no admin key to sign the link: sign in as one of its users"
         ))

@@ -218,6 +218,14 @@ async fn an_administrator_stays_in_its_account() {
         .send_as(&admin, "POST keys", &json!({ "role": "admin" }))
         .await;
     assert_eq!(created.body["owner"], "other");
+    let lock_out = format!("DELETE keys/{}", admin.id);
+    assert_eq!(
+        process
+            .send_as(&admin, &lock_out, &Value::Null)
+            .await
+            .status,
+        400
+    );
     let about_stranger = json!({ "action": "s3:ListBucket", "access_key": admin.id });
     assert_eq!(
         process
