@@ -77,6 +77,26 @@ class Unencrypted(Ringfort):
     settings = {"RINGFORT_UNENCRYPTED_CHUNKS": "true"}
 
 
+class Encrypted(Ringfort):
+    """Ringfort with SSE-S3 for every object."""
+
+    settings = {"RINGFORT_DEFAULT_ENCRYPTION": "AES256"}
+
+
+class ServingNode(Ringfort):
+    """Three Ringfort nodes, the first of which serves S3."""
+
+    def start(self) -> None:
+        super().start()
+        self.cluster.gateways[0].kill()
+        node, address = self.nodes[0], f"127.0.0.1:{free_ports(1)[0]}"
+        node.kill()
+        node.env = {**node.env, "RINGFORT_S3_LISTEN": address}
+        self.cluster.restart(node)
+        self.endpoint, self.processes = f"http://{address}", self.nodes
+        wait_until(lambda: http_status(f"{self.endpoint}/health/ready") == 200, "S3 on the node", READY_SECONDS)
+
+
 class Peer(Server):
     keys = Keys("compare", "compare-secret")
 
