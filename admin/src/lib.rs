@@ -11,6 +11,7 @@ pub mod figures;
 pub mod health;
 pub mod identity;
 pub mod jobs;
+pub mod key_usage;
 pub mod kms;
 pub mod layout;
 pub mod lifecycle;

@@ -2,6 +2,7 @@
 
 use crate::{Missing, VersionEdit};
 use bytes::Bytes;
+use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::ObjectHead;
 use ringfort_types::rewrites::{RetiredBody, Rewrites};
 use std::collections::HashSet;
@@ -83,12 +84,15 @@ impl BodySwap<'_> {
                 owner: self.old.owner,
             });
         }
-        let head = ObjectHead {
+        let mut head = ObjectHead {
             owner: self.new.owner,
             body: self.new.body.clone(),
             checksums: self.new.checksums.clone(),
             ..*current
         };
+        let label = self.new.extensions.bytes(ExtensionTag::KMS_LABEL);
+        head.extensions
+            .set_bytes(ExtensionTag::KMS_LABEL, label.map(<[u8]>::to_vec));
         if edit.amend(version, head)?.is_err() {
             return Ok(SwapOutcome::Outdated);
         }

@@ -81,14 +81,15 @@ impl ObjectHandle<'_> {
                 .data_key()
                 .cloned();
         }
-        let mut body = self.coordinator().read_body_with_key(
+        let body = self.coordinator().read_body_with_key(
             self.bucket.reference,
             row,
             head,
             inline.clone(),
-            range,
+            range.clone(),
             key,
         );
+        let mut body = self.resumable(head, range, body);
         Ok(match body.next().await.transpose()? {
             Some(first) => Box::pin(stream::iter([Ok(first)]).chain(body)),
             None => Box::pin(stream::empty()),

@@ -22,6 +22,7 @@ mod put;
 pub mod quota;
 mod receipt;
 mod relabel;
+pub mod rewrite;
 #[cfg(test)]
 mod tests;
 pub mod verify;

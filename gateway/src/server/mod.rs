@@ -21,6 +21,7 @@ mod website;
 
 use crate::state::Gateway;
 use ringfort_objects::lifecycle::apply_rules;
+use ringfort_objects::rewrite::run_rewrites;
 use ringfort_tls::Acceptor;
 use ringfort_tls::slots::Slots;
 use ringfort_wire::transport::BoxFuture;
@@ -59,6 +60,10 @@ impl Gateway {
         );
         jobs.spawn("lifecycle", shutdown, move || {
             apply_rules(objects.clone(), id, day)
+        });
+        let objects = self.objects().clone();
+        jobs.spawn("rewrite", shutdown, move || {
+            run_rewrites(objects.clone(), id)
         });
     }
 

@@ -46,7 +46,11 @@ impl<'a> Incident<'a> {
     /// Runs the theme's incident, if it has one, and waits until the cluster is at rest again.
     pub(super) async fn run(mut self, report: &mut Report) -> Result<(), String> {
         let (promise, outcome) = match self.settings.theme {
-            Theme::Mixed | Theme::OlderVersions | Theme::Clocks | Theme::WrongDate => return Ok(()),
+            Theme::Mixed
+            | Theme::OlderVersions
+            | Theme::Clocks
+            | Theme::WrongDate
+            | Theme::Rewrites => return Ok(()),
             Theme::NarrowLinks => ("a narrow link fails no request", self.narrow_link().await),
             Theme::BusyKeys => ("a busy key starves nobody", self.busy_key(report).await),
             Theme::HungDisks => ("a hung disk costs only itself", self.hang_disk().await),

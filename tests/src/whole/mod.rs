@@ -42,6 +42,7 @@ pub mod network;
 pub mod node;
 pub mod operator;
 pub mod rest;
+mod rewrites;
 pub mod run;
 pub mod settings;
 pub mod theme;

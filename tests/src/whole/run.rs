@@ -8,6 +8,7 @@ use super::faults::{Faults, Happened, NOT_STARTED};
 use super::incident::Incident;
 use super::joins::join_in_pairs;
 use super::rest::{await_rest, await_scrubbed};
+use super::rewrites;
 use super::settings::{Bias, Settings};
 use super::theme::Theme;
 use super::trace::Trace;
@@ -17,6 +18,7 @@ use crate::clients::register::Register;
 use crate::clients::versioned::Versioned;
 use crate::random::{Random, mix};
 use crate::recorded;
+use futures_util::future::OptionFuture;
 use ringfort_ring::id::Epoch;
 use ringfort_ring::recover::first_version;
 use serde::{Deserialize, Serialize};
@@ -263,14 +265,20 @@ async fn use_it(
     let joining = join_in_pairs(cluster, mix(seed ^ 6), stops.clone());
     let versions = Box::pin(workload::versions(&clients, settings, seed, stops.clone()));
     let contests = workload::contests(&clients, settings, seed, stops.clone());
-    let (happened, (), beside, joins, versions, contests) = tokio::join!(
+    let rewriting =
+        (settings.theme == Theme::Rewrites).then(|| rewrites::run(cluster, stops.clone()));
+    let (happened, (), beside, joins, versions, contests, rewritten) = tokio::join!(
         going_wrong,
         register.run(stops),
         beside,
         joining,
         versions,
-        contests
+        contests,
+        OptionFuture::from(rewriting)
     );
+    report
+        .asked
+        .extend(rewritten.map(|count| ("rewrite".to_owned(), count)));
     network.set_accept_jitter(0);
     report.faults = happened?;
     let segments = cluster.machines.iter().map(|it| it.lock().segments());

@@ -28,6 +28,8 @@ pub enum Theme {
     NineNodes,
     /// Two nodes are lost, and an operator runs `unsafe-recover`.
     Recovery,
+    /// Versions are encrypted and rewrapped while clients label and delete them, garbage is collected, and processes crash.
+    Rewrites,
 }
 
 impl Theme {
@@ -43,7 +45,7 @@ impl Theme {
         Self::HungDisks,
         Self::NineNodes,
         Self::Recovery,
-        Self::Mixed,
+        Self::Rewrites,
     ];
 
     /// The theme of a seed.
@@ -152,6 +154,23 @@ impl Theme {
                 partitions: 32,
                 ..light
             },
+            Self::Rewrites => {
+                let mut limits = light.limits.clone();
+                limits.garbage.every = Duration::from_secs(1);
+                limits.garbage.chunks_every = Duration::ZERO;
+                let faults = with_another(&[Fault::PowerLoss, Fault::GatewayKilled, Fault::Storm]);
+                Settings {
+                    gateways: 2,
+                    has_versions: true,
+                    contested_keys: 1,
+                    accept_jitter_ms: random.pick(&[0, 10, 30]),
+                    calm_ms: 1_500,
+                    lasts: Duration::from_secs(8),
+                    faults,
+                    limits,
+                    ..light
+                }
+            }
             Self::Recovery => Settings {
                 faults: with_another(&[Fault::Storm]),
                 ..light

@@ -8,6 +8,7 @@ mod model;
 mod older_versions;
 mod policies;
 mod requests;
+mod rewrites;
 mod simulation;
 mod stale_buckets;
 mod verify;

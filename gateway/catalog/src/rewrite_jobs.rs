@@ -1,0 +1,228 @@
+//! The rewrites that an operator has started, at most one per bucket. A finished one moves to another register, so that gateways
+//! poll only those with work left.
+
+use crate::error::CatalogError;
+use crate::record::Record;
+use crate::registers::{CasOutcome, RegisterValue};
+use crate::{Bucket, Catalog, JobClaim};
+use ringfort_jobs::{Checkpoint, Claimant, Interrupted, Lease};
+use ringfort_ring::ballot::Ballot;
+use ringfort_types::form::ExtensionTag;
+use ringfort_types::id::{BucketId, ObjectKey};
+use ringfort_types::manifest::Extensions;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+const ACTIVE: &str = "rewrite/";
+const FINISHED: &str = "rewritten/";
+const ATTEMPTS_MAX: usize = 8;
+
+/// What a rewrite does. Versions with SSE-C stay as they are. The order of the variants is on disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RewriteAction {
+    /// Wraps each data key under the current generation of its key. No chunk moves.
+    Rewrap,
+    /// Encrypts unencrypted versions with the bucket's default, or else with SSE-S3.
+    Encrypt,
+    /// Also gives encrypted versions a fresh data key: under the bucket's default, or else under the key that they have.
+    Reencrypt,
+}
+
+/// A rewrite of one bucket.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RewriteJob {
+    /// Who works on it.
+    pub lease: Lease,
+    /// The bucket's name.
+    pub bucket: String,
+    /// Its id: a new bucket of the same name is not affected.
+    pub bucket_id: BucketId,
+    /// What it does.
+    pub action: RewriteAction,
+    /// When it was started, in milliseconds since 1970.
+    pub started_ms: u64,
+    /// Whether it has reached the end of the bucket.
+    pub is_done: bool,
+    /// How far it has got.
+    pub progress: RewriteProgress,
+    extensions: Extensions,
+}
+
+/// The cursor of a rewrite, and its counts of versions.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RewriteProgress {
+    /// It continues after this version.
+    pub after: Option<(ObjectKey, Ballot)>,
+    /// How many the bucket held at the start, if that is known.
+    pub total: Option<u64>,
+    /// Those before the cursor.
+    pub scanned: u64,
+    /// Those that it has changed.
+    pub rewritten: u64,
+    /// Their bytes.
+    pub rewritten_bytes: u64,
+    /// Changed ones whose old body was left to garbage collection.
+    pub retained: u64,
+    /// Those that it had to skip.
+    pub failed: u64,
+    /// Why it last skipped one, or had to pause.
+    pub last_error: Option<String>,
+}
+
+impl Record for RewriteJob {
+    fn extensions(&self) -> &Extensions {
+        &self.extensions
+    }
+}
+
+impl Catalog {
+    /// Starts a rewrite. One with the same action starts over: a key may have been rotated again. Returns `None` if the bucket is
+    /// busy with another action.
+    ///
+    /// # Errors
+    /// `Invalid` below the feature level; or if the register could not be read or changed.
+    pub async fn start_rewrite(
+        &self,
+        bucket: &Bucket,
+        action: RewriteAction,
+    ) -> Result<Option<RewriteJob>, CatalogError> {
+        if !self.supports(ExtensionTag::REWRITES) {
+            let level = ExtensionTag::REWRITES.level();
+            return Err(CatalogError::Invalid(format!(
+                "rewrites need feature level {level}: ringfort layout apply --level {level}"
+            )));
+        }
+        let job = RewriteJob {
+            lease: Lease::default(),
+            bucket: bucket.name.as_str().to_owned(),
+            bucket_id: bucket.reference.id,
+            action,
+            started_ms: self.coordinator.environment().now_ms(),
+            is_done: false,
+            progress: RewriteProgress::default(),
+            extensions: Extensions::new(),
+        };
+        let is_free = |known: Option<&RewriteJob>| {
+            known
+                .is_none_or(|it| it.is_done || it.action == action || it.bucket_id != job.bucket_id)
+        };
+        let is_started = self
+            .replace_rewrite(ACTIVE, &job.bucket, Some(&job), is_free)
+            .await?;
+        Ok(is_started.then_some(job))
+    }
+
+    /// Stops a bucket's rewrite at its next checkpoint, and forgets the last result. Returns whether there was either.
+    ///
+    /// # Errors
+    /// If a register could not be read or changed.
+    pub async fn cancel_rewrite(&self, bucket: &str) -> Result<bool, CatalogError> {
+        let mut was_known = false;
+        for prefix in [ACTIVE, FINISHED] {
+            was_known |= self
+                .replace_rewrite(prefix, bucket, None, |known| known.is_some())
+                .await?;
+        }
+        Ok(was_known)
+    }
+
+    /// The latest rewrite of each bucket, by name.
+    ///
+    /// # Errors
+    /// If a register could not be read.
+    pub async fn rewrites(&self) -> Result<Vec<RewriteJob>, CatalogError> {
+        let mut jobs = BTreeMap::new();
+        // In the order in which a job moves, so that none is missed.
+        for prefix in [ACTIVE, FINISHED] {
+            for register in self.job_registers(prefix).await? {
+                if let Some(job) = self.registers.read::<RewriteJob>(&register).await?.record {
+                    jobs.entry(job.bucket.clone()).or_insert(job);
+                }
+            }
+        }
+        Ok(jobs.into_values().collect())
+    }
+
+    /// The buckets whose rewrite has work left.
+    ///
+    /// # Errors
+    /// If the registers could not be listed.
+    pub async fn buckets_to_rewrite(&self) -> Result<Vec<String>, CatalogError> {
+        if !self.supports(ExtensionTag::REWRITES) {
+            return Ok(Vec::new());
+        }
+        let registers = self.job_registers(ACTIVE).await?;
+        Ok(registers
+            .iter()
+            .filter_map(|it| it.strip_prefix(ACTIVE))
+            .map(str::to_owned)
+            .collect())
+    }
+
+    /// Takes the lease of a bucket's rewrite; `None`: there is none, or somebody else is working on it.
+    ///
+    /// # Errors
+    /// If the register could not be read or changed.
+    pub async fn take_rewrite(
+        &self,
+        bucket: &str,
+        by: Claimant,
+    ) -> Result<Option<JobClaim<RewriteJob>>, CatalogError> {
+        let claim = |known: Option<&RewriteJob>| {
+            let free = known.filter(|it| !by.is_blocked_by(it.lease))?;
+            Some(RewriteJob {
+                lease: by.lease(),
+                ..free.clone()
+            })
+        };
+        self.claim_job(format!("{ACTIVE}{bucket}"), claim).await
+    }
+
+    /// Saves the progress.
+    ///
+    /// # Errors
+    /// If a register could not be changed, or the job was cancelled, restarted or taken over.
+    pub async fn save_rewrite(
+        &self,
+        claim: &mut JobClaim<RewriteJob>,
+        progress: RewriteProgress,
+        checkpoint: Checkpoint,
+        by: Claimant,
+    ) -> Result<(), Interrupted> {
+        let job = RewriteJob {
+            lease: by.lease_at(checkpoint),
+            is_done: checkpoint == Checkpoint::Finish,
+            progress,
+            ..claim.record().clone()
+        };
+        self.save_job(claim, job.clone()).await?;
+        if job.is_done {
+            self.replace_rewrite(FINISHED, &job.bucket, Some(&job), |_| true)
+                .await?;
+            self.replace_rewrite(ACTIVE, &job.bucket, None, |known| known == Some(&job))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether `may_replace` allowed it.
+    async fn replace_rewrite(
+        &self,
+        prefix: &str,
+        bucket: &str,
+        new: Option<&RewriteJob>,
+        may_replace: impl Fn(Option<&RewriteJob>) -> bool,
+    ) -> Result<bool, CatalogError> {
+        let register = format!("{prefix}{bucket}");
+        for _ in 0..ATTEMPTS_MAX {
+            let found: RegisterValue<RewriteJob> = self.registers.read(&register).await?;
+            if !may_replace(found.record.as_ref()) {
+                return Ok(false);
+            }
+            if self.registers.swap(&register, &found, new).await? == CasOutcome::Done {
+                return Ok(true);
+            }
+        }
+        Err(CatalogError::Busy)
+    }
+}

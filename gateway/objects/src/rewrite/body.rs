@@ -1,0 +1,284 @@
+//! Seals a version's body again under a fresh data key, reads it back, and swaps it in.
+//!
+//! Wrapping the old data key would not do: it lies bare in old segments and backups.
+
+use super::version::{RewriteOutcome, backlogged, require_swapped};
+use crate::encryption::{BodyCipher, KeyUse};
+use crate::{ObjectHandle, ObjectVersion};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt as _, TryStreamExt as _};
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::{
+    Body, BodyStream, BodySwap, BucketRef, PlacedBody, SwapOutcome, WriteError,
+};
+use ringfort_s3::encryption::{EncryptionRequest, ManagedEncryption};
+use ringfort_types::data_key::DataKey;
+use ringfort_types::id::UploadId;
+use ringfort_types::labels;
+use ringfort_types::manifest::{BodyList, BodyOwner, ObjectHead};
+use std::time::Duration;
+
+/// Far below `--orphan-age`, after which an open rewrite expires.
+const RENEW_EVERY: Duration = Duration::from_secs(15);
+
+/// A version's new body, which is stored but not swapped in. Dropping it deletes its chunks.
+pub struct StagedBody {
+    old: Box<ObjectHead>,
+    new: ObjectHead,
+    inline: Bytes,
+    /// Of the plaintext that was read from the old body.
+    digest: blake3::Hash,
+    body: Body,
+    placed: PlacedBody,
+}
+
+impl StagedBody {
+    /// The version as it will be stored.
+    #[must_use]
+    pub fn head(&self) -> &ObjectHead {
+        &self.new
+    }
+}
+
+impl ObjectHandle<'_> {
+    /// Stores the body of a version once more, with this encryption. The version must have been found with its body.
+    pub async fn stage_body(
+        &self,
+        version: ObjectVersion,
+        target: ManagedEncryption,
+    ) -> Result<StagedBody, OperationError> {
+        let request = EncryptionRequest {
+            managed: Some(target),
+            ..EncryptionRequest::default()
+        };
+        let from = self
+            .open_cipher(version.head.body.key(), None, KeyUse::Body)
+            .await?;
+        let to = self.new_cipher(&request, None).await?;
+        let (coordinator, row) = (self.coordinator(), self.row());
+        // The swap of an older version cannot carry a body, so even a small one goes into a chunk.
+        let stays_inline = version.head.body.is_inline()
+            && version.row == row
+            && version.head.size <= coordinator.inline_max() as u64;
+        let owner = if stays_inline {
+            BodyOwner::Upload(UploadId(coordinator.environment().random_id()))
+        } else {
+            let opened = coordinator
+                .open_rewrite(self.bucket.reference, &row, version.head.version)
+                .await?;
+            opened.ok_or_else(backlogged)?
+        };
+        self.while_open(
+            owner,
+            self.seal_again(version, (&from, &to), owner, stays_inline)
+                .boxed(),
+        )
+        .await
+    }
+
+    /// Checks a staged body, makes it the version's, and deletes the old one if every replica has the swap.
+    ///
+    /// # Errors
+    /// `Conflict` if the version is gone or stored differently by now, or the rewrite has expired.
+    pub async fn swap_in(&self, mut staged: StagedBody) -> Result<RewriteOutcome, OperationError> {
+        self.while_open(staged.new.owner, self.read_back(&staged).boxed())
+            .await?;
+        // From here on the version may refer to the chunks, even if this future is dropped.
+        staged.body.keep();
+        staged.placed.keep();
+        let (coordinator, row, mut bucket) =
+            (self.coordinator(), self.row(), self.bucket.reference);
+        let swap = BodySwap {
+            old: &staged.old,
+            new: &staged.new,
+            inline: staged.inline.clone(),
+        };
+        let mut swapped = coordinator.swap_body(bucket, &row, &swap).await;
+        if swapped == Err(WriteError::BucketChanged) {
+            bucket = self.current_bucket().await?;
+            swapped = coordinator.swap_body(bucket, &row, &swap).await;
+        }
+        if swapped != Ok(SwapOutcome::Swapped) {
+            self.abort(staged.new.owner).await;
+        }
+        if let Err(refusal) = require_swapped(swapped?) {
+            staged.body.give_up();
+            staged.placed.give_up();
+            return Err(refusal.into());
+        }
+        let released = coordinator
+            .release_retired(bucket, &row)
+            .boxed()
+            .await
+            .unwrap_or_else(|error| {
+                tracing::debug!(%error, "cannot release a rewritten body; garbage collection will");
+                Vec::new()
+            });
+        if !released.contains(&staged.old.owner) {
+            return Ok(RewriteOutcome::OldBodyRetained);
+        }
+        coordinator.delete_replaced(&staged.old);
+        Ok(RewriteOutcome::Rewritten)
+    }
+
+    async fn seal_again(
+        &self,
+        version: ObjectVersion,
+        (from, to): (&BodyCipher, &BodyCipher),
+        owner: BodyOwner,
+        stays_inline: bool,
+    ) -> Result<StagedBody, OperationError> {
+        let (coordinator, old, chunk_owner) =
+            (self.coordinator(), version.head, self.chunk_owner(owner)?);
+        let mut new = ObjectHead {
+            owner,
+            ..(*old).clone()
+        };
+        let mut parts = coordinator.body_list(&old.body).await?.parts;
+        for checksums in parts
+            .iter_mut()
+            .map(|part| &mut part.checksums)
+            .chain([&mut new.checksums])
+        {
+            from.open_checksums(checksums)?;
+            to.seal_checksums(checksums, coordinator.environment());
+        }
+        to.set_label(&mut new.extensions);
+
+        let (inline_max, class) = if stays_inline {
+            (coordinator.inline_max(), None)
+        } else {
+            (0, labels::storage_class(&old.extensions))
+        };
+        let mut writer = coordinator
+            .body_writer(chunk_owner.clone(), inline_max, to.key.clone())
+            .in_class(class);
+        writer.expect(old.size);
+        let mut plaintext = self.plaintext(&old, version.inline, from.data_key().cloned());
+        let mut hasher = blake3::Hasher::new();
+        while let Some(bytes) = plaintext.try_next().await? {
+            hasher.update(&bytes);
+            writer.push(bytes).await?;
+        }
+        let body = writer.finish().await?;
+
+        let (placed, inline) = if stays_inline {
+            body.place().await?
+        } else {
+            let list = BodyList {
+                chunks: body.chunks().to_vec(),
+                parts,
+            };
+            let key = to.key.as_ref().map(|key| key.stored().clone());
+            (
+                coordinator.body_place(&chunk_owner, list, key).await?,
+                Bytes::new(),
+            )
+        };
+        new.body = placed.place().clone();
+        Ok(StagedBody {
+            old,
+            new,
+            inline,
+            digest: hasher.finalize(),
+            body,
+            placed,
+        })
+    }
+
+    /// Reads the new body as a client would, from its manifest alone.
+    async fn read_back(&self, staged: &StagedBody) -> Result<(), OperationError> {
+        let key = self.data_key_of(&staged.new).await?;
+        let mut plaintext = self.plaintext(&staged.new, staged.inline.clone(), key);
+        let mut hasher = blake3::Hasher::new();
+        while let Some(bytes) = plaintext.try_next().await? {
+            hasher.update(&bytes);
+        }
+        if hasher.count() != staged.old.size || hasher.finalize() != staged.digest {
+            return Err(
+                WriteError::Corrupt("the rewritten body does not read back".to_owned()).into(),
+            );
+        }
+        Ok(())
+    }
+
+    fn plaintext(&self, head: &ObjectHead, inline: Bytes, key: Option<DataKey>) -> BodyStream {
+        self.coordinator().read_body_with_key(
+            self.bucket.reference,
+            &self.row(),
+            head,
+            inline,
+            0..head.size,
+            key,
+        )
+    }
+
+    pub(super) async fn data_key_of(
+        &self,
+        head: &ObjectHead,
+    ) -> Result<Option<DataKey>, OperationError> {
+        let cipher = self
+            .open_cipher(head.body.key(), None, KeyUse::Body)
+            .await?;
+        Ok(cipher.data_key().cloned())
+    }
+
+    /// Keeps the rewrite from expiring during `work`, and aborts it if that fails.
+    async fn while_open<T>(
+        &self,
+        owner: BodyOwner,
+        work: BoxFuture<'_, Result<T, OperationError>>,
+    ) -> Result<T, OperationError> {
+        let result = tokio::select! {
+            biased;
+            result = work => result,
+            // A cancelled renewal changes at most the rewrite's date.
+            () = self.renew_until_ended(owner).boxed() => Err(WriteError::Conflict.into()),
+        };
+        if result.is_err() {
+            self.abort(owner).await;
+        }
+        result
+    }
+
+    async fn renew_until_ended(&self, owner: BodyOwner) {
+        loop {
+            tokio::time::sleep(RENEW_EVERY).await;
+            let bucket = self.current_bucket().await.unwrap_or(self.bucket.reference);
+            match self
+                .coordinator()
+                .renew_rewrite(bucket, &self.row(), owner)
+                .await
+            {
+                Ok(true) => {}
+                Ok(false) => return,
+                Err(error) => tracing::debug!(%error, "cannot renew a rewrite; trying again"),
+            }
+        }
+    }
+
+    async fn abort(&self, owner: BodyOwner) {
+        if let Err(error) = self
+            .coordinator()
+            .abort_rewrite(self.bucket.reference, &self.row(), owner)
+            .await
+        {
+            tracing::debug!(%error, "cannot abort a rewrite; it will expire");
+        }
+    }
+
+    /// The bucket in its newest generation. A change of its settings must not cost hours of copying.
+    async fn current_bucket(&self) -> Result<BucketRef, OperationError> {
+        let found = self
+            .objects
+            .catalog
+            .bucket_fresh(&self.bucket.name)
+            .boxed()
+            .await?;
+        let same = found
+            .map(|it| it.reference)
+            .filter(|it| it.id == self.bucket.reference.id);
+        same.ok_or(OperationError::BucketChanged)
+    }
+}

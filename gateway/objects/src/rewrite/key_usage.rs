@@ -1,0 +1,177 @@
+//! Counts the versions and open uploads that need each generation of each key. It reads manifests only, and needs no key.
+//!
+//! The caller holds the position. Whatever cannot be read is an error, because an operator may destroy a key that seems unused.
+
+use super::scan::{Position, list_objects, parse_key};
+use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
+use ringfort_admin::key_usage::{KeyUsage, KeyUsagePage, KeyUsageRequest};
+use ringfort_catalog::{Bucket, Catalog, CatalogError};
+use ringfort_coordinator::{Coordinator, ListQuery, ReadError};
+use ringfort_kms::{Envelope, KeyName};
+use ringfort_s3::names::BucketName;
+use ringfort_types::data_key::StoredKey;
+use ringfort_types::extensions::encode;
+use ringfort_types::id::RowKey;
+use ringfort_types::manifest::KeyState;
+use ringfort_wire::message::{After, ListWhat};
+use serde::{Deserialize, Serialize};
+
+const PAGE: usize = 500;
+const READS_AT_ONCE: usize = 16;
+
+/// Uploads come first, so that one which is completed meanwhile is not missed.
+#[derive(Serialize, Deserialize)]
+enum Stage {
+    Uploads(After),
+    Versions(Option<Position>),
+}
+
+/// A bucket's name, and the position in it.
+type Cursor = (String, Stage);
+
+/// Counts one page.
+///
+/// # Errors
+/// `Invalid` for a wrong cursor, `NoSuchBucket`, or why a manifest cannot be read. The same page can be requested again.
+pub async fn key_usage_page(
+    catalog: &Catalog,
+    request: &KeyUsageRequest,
+) -> Result<KeyUsagePage, CatalogError> {
+    let mut page = KeyUsagePage::default();
+    let cursor = match (&request.cursor, &request.bucket) {
+        (Some(text), _) => Some(decode(text)?),
+        (None, Some(bucket)) => Some((bucket.clone(), Stage::Uploads(After::Start))),
+        (None, None) => next_bucket(catalog, None).await?,
+    };
+    let Some((name, stage)) = cursor else {
+        return Ok(page);
+    };
+    let parsed = BucketName::parse(&name).map_err(|_| CatalogError::NoSuchBucket)?;
+    let coordinator = catalog.coordinator();
+    let stage = match (catalog.bucket_fresh(&parsed).await?, stage) {
+        (None, _) if request.bucket.is_some() => return Err(CatalogError::NoSuchBucket),
+        (None, _) => None,
+        (Some(bucket), Stage::Uploads(after)) => Some(
+            count_uploads(coordinator, &bucket, after, &mut page)
+                .boxed()
+                .await?,
+        ),
+        (Some(bucket), Stage::Versions(after)) => {
+            count_versions(coordinator, &bucket, after, &mut page)
+                .boxed()
+                .await?
+        }
+    };
+    for usage in &mut page.usage {
+        if let Some(Ok(key)) = usage.key.as_deref().map(KeyName::parse) {
+            // The counts matter most when a key is lost, so that is no error.
+            let current = catalog.kms().current(&key).boxed().await.ok();
+            usage.is_current =
+                current.map(|it| Some(it.fingerprint.to_string()) == usage.fingerprint);
+        }
+    }
+    let next = match stage {
+        Some(stage) => Some((name, stage)),
+        None if request.bucket.is_some() => None,
+        None => next_bucket(catalog, Some(&name)).await?,
+    };
+    page.next = next.map(|cursor| hex::encode(encode(&cursor)));
+    Ok(page)
+}
+
+fn decode(text: &str) -> Result<Cursor, CatalogError> {
+    let cursor = hex::decode(text)
+        .ok()
+        .and_then(|bytes| postcard::from_bytes(&bytes).ok());
+    cursor.ok_or_else(|| {
+        CatalogError::Invalid(
+            "the cursor is not valid: send the `next` of the previous page, or none".to_owned(),
+        )
+    })
+}
+
+async fn next_bucket(
+    catalog: &Catalog,
+    after: Option<&str>,
+) -> Result<Option<Cursor>, CatalogError> {
+    let name = catalog.bucket_names("", after).try_next().await?;
+    Ok(name.map(|name| (name.as_str().to_owned(), Stage::Uploads(After::Start))))
+}
+
+async fn count_uploads(
+    coordinator: &Coordinator,
+    bucket: &Bucket,
+    after: After,
+    page: &mut KeyUsagePage,
+) -> Result<Stage, ReadError> {
+    let query = ListQuery {
+        prefix: String::new(),
+        after,
+        delimiter: None,
+        limit: PAGE,
+        what: ListWhat::Uploads,
+    };
+    let listed = coordinator.list_in_pieces(bucket.reference, &query).await?;
+    for entry in &listed.entries {
+        let row = RowKey::object(bucket.reference.id, parse_key(entry.name())?);
+        let read = coordinator
+            .read::<KeyState>(bucket.reference, &row, false)
+            .await?;
+        for upload in read.state.unwrap_or_default().uploads {
+            page.add(KeyUsage {
+                uploads: 1,
+                ..classify(bucket, upload.key().as_ref())?
+            });
+        }
+    }
+    let last = listed.entries.last().filter(|_| listed.is_truncated);
+    let next = listed
+        .next
+        .or(last.map(|it| After::Key(it.name().to_owned())));
+    Ok(next.map_or(Stage::Versions(None), Stage::Uploads))
+}
+
+async fn count_versions(
+    coordinator: &Coordinator,
+    bucket: &Bucket,
+    after: Option<Position>,
+    page: &mut KeyUsagePage,
+) -> Result<Option<Stage>, ReadError> {
+    let (listed, next) = list_objects(coordinator, bucket.reference, after, PAGE).await?;
+    let reads: Vec<_> = listed
+        .iter()
+        .map(|it| {
+            coordinator
+                .read_version(bucket.reference, &it.key, it.version.id)
+                .boxed()
+        })
+        .collect();
+    let mut states = stream::iter(reads).buffered(READS_AT_ONCE).boxed();
+    while let Some(state) = states.try_next().await? {
+        if let Some(head) = state.and_then(|it| it.head) {
+            page.add(KeyUsage {
+                versions: 1,
+                bytes: head.size,
+                ..classify(bucket, head.body.key())?
+            });
+        }
+    }
+    Ok(next.map(|next| Stage::Versions(Some(next))))
+}
+
+fn classify(bucket: &Bucket, stored: Option<&StoredKey>) -> Result<KeyUsage, ReadError> {
+    let envelope = stored
+        .and_then(StoredKey::envelope)
+        .map(Envelope::decode)
+        .transpose();
+    let envelope = envelope.map_err(|error| ReadError::Corrupt(error.to_string()))?;
+    let key = envelope.as_ref().and_then(Envelope::key);
+    Ok(KeyUsage {
+        bucket: bucket.name.as_str().to_owned(),
+        is_encrypted: envelope.is_some(),
+        key: key.map(|it| it.name.to_string()),
+        generation: key.map(|it| it.generation),
+        fingerprint: key.map(|it| it.fingerprint.to_string()),
+        ..KeyUsage::default()
+    })
+}

@@ -1,0 +1,96 @@
+//! Continues a download whose chunks a rewrite has replaced. The version is the same, so its bytes are too.
+
+use crate::{ObjectHandle, Objects, System};
+use bytes::Bytes;
+use futures_util::{FutureExt as _, TryStreamExt as _, stream};
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::{BodyStream, ReadError};
+use ringfort_ring::ballot::Ballot;
+use ringfort_s3::names::BucketName;
+use ringfort_types::id::ObjectKey;
+use ringfort_types::manifest::{BodyOwner, ObjectHead};
+use std::ops::Range;
+
+struct ResumableRead {
+    objects: Objects,
+    bucket: BucketName,
+    key: ObjectKey,
+    version: Ballot,
+    /// The owner of the chunks that `body` reads.
+    owner: BodyOwner,
+    remaining: Range<u64>,
+    body: BodyStream,
+}
+
+impl ObjectHandle<'_> {
+    /// Makes `body`, which is this range of `head`, outlast rewrites.
+    pub(crate) fn resumable(
+        &self,
+        head: &ObjectHead,
+        range: Range<u64>,
+        body: BodyStream,
+    ) -> BodyStream {
+        if head.body.is_inline() {
+            return body;
+        }
+        let read = Box::new(ResumableRead {
+            objects: self.objects.clone(),
+            bucket: self.bucket.name.clone(),
+            key: self.key.clone(),
+            version: head.version,
+            owner: head.owner,
+            remaining: range,
+            body,
+        });
+        Box::pin(stream::try_unfold(read, ResumableRead::next))
+    }
+}
+
+impl ResumableRead {
+    async fn next(mut self: Box<Self>) -> Result<Option<(Bytes, Box<Self>)>, ReadError> {
+        loop {
+            let error = match self.body.try_next().await {
+                Ok(None) => return Ok(None),
+                Ok(Some(bytes)) => {
+                    self.remaining.start += bytes.len() as u64;
+                    return Ok(Some((bytes, self)));
+                }
+                Err(error) => error,
+            };
+            // If the manifest cannot be read either, the first error says more.
+            if !self.reopen().boxed().await.unwrap_or(false) {
+                return Err(error);
+            }
+        }
+    }
+
+    /// Returns whether the version has other chunks by now.
+    async fn reopen(&mut self) -> Result<bool, OperationError> {
+        let Some(bucket) = self.objects.catalog.bucket_fresh(&self.bucket).await? else {
+            return Ok(false);
+        };
+        let coordinator = self.objects.coordinator();
+        let state = coordinator
+            .read_version(bucket.reference, &self.key, self.version)
+            .await?;
+        let Some(head) = state
+            .and_then(|it| it.head)
+            .filter(|it| it.owner != self.owner)
+        else {
+            return Ok(false);
+        };
+        let object = self.objects.object(&System, &bucket, &self.key);
+        let key = object.data_key_of(&head).await?;
+        // A rewrite never turns chunks into an inline body.
+        self.body = coordinator.read_body_with_key(
+            bucket.reference,
+            &object.row(),
+            &head,
+            Bytes::new(),
+            self.remaining.clone(),
+            key,
+        );
+        self.owner = head.owner;
+        Ok(true)
+    }
+}

@@ -1,0 +1,98 @@
+//! Rewrites random versions while clients use them. Clients must notice nothing, so their own checkers judge the result, and the
+//! closing checks find lost and leaked chunks.
+
+use super::cluster::Cluster;
+use crate::random::{Random, mix};
+use futures_util::TryStreamExt as _;
+use futures_util::future::join_all;
+use ringfort_catalog::{Catalog, RewriteAction};
+use ringfort_coordinator::{AfterVersion, ListedVersion, VersionQuery};
+use ringfort_kms::KeyName;
+use ringfort_objects::rewrite::RewriteOutcome;
+use ringfort_objects::{Objects, System};
+use ringfort_s3::names::VersionId;
+use ringfort_types::id::ObjectKey;
+use ringfort_wire::message::After;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+const REWRITERS: u64 = 3;
+
+/// Runs until it is stopped, and returns how many versions were rewritten.
+pub(super) async fn run(cluster: &Cluster, stop: watch::Receiver<bool>) -> u64 {
+    let rewriter = async |number: u64| {
+        let (mut random, mut rewritten) = (Random::new(mix(mix(cluster.world.seed) ^ number)), 0);
+        while !*stop.borrow() {
+            sleep(Duration::from_millis(random.between(1, 100))).await;
+            let machine = &cluster.gateways.0[random.index(cluster.gateways.0.len())];
+            let Some(catalog) = machine
+                .lock()
+                .running
+                .as_ref()
+                .map(|it| it.1.catalog().clone())
+            else {
+                continue;
+            };
+            // Faults make many attempts fail, which is no broken promise.
+            let attempt = Box::pin(rewrite_some(&catalog, &mut random, &mut rewritten));
+            timeout(Duration::from_secs(3), attempt).await.ok();
+        }
+        rewritten
+    };
+    join_all((0..REWRITERS).map(&rewriter))
+        .await
+        .into_iter()
+        .sum()
+}
+
+async fn rewrite_some(catalog: &Catalog, random: &mut Random, rewritten: &mut u64) -> Option<()> {
+    use RewriteAction::{Encrypt, Reencrypt, Rewrap};
+    if random.chance(30) {
+        catalog
+            .kms()
+            .rotate(&KeyName::master(), None, false)
+            .await
+            .ok()?;
+    }
+    let names: Vec<_> = catalog.bucket_names("", None).try_collect().await.ok()?;
+    let bucket = catalog
+        .bucket_fresh(names.get(random.index(names.len().max(1)))?)
+        .await
+        .ok()??;
+    if random.chance(50) {
+        catalog.start_rewrite(&bucket, Encrypt).await.ok()?;
+    }
+    let query = VersionQuery {
+        prefix: String::new(),
+        after: AfterVersion::Key(After::Start),
+        delimiter: None,
+        limit: 50,
+    };
+    let listed = catalog
+        .coordinator()
+        .list_versions(bucket.reference, &query)
+        .await
+        .ok()?
+        .entries;
+    let objects = Objects::new(catalog.clone());
+    for _ in 0..listed.len().min(4) {
+        let ListedVersion::Version { key, version, .. } = &listed[random.index(listed.len())]
+        else {
+            continue;
+        };
+        let (key, id) = (ObjectKey::parse(key.as_str())?, VersionId::of(*version));
+        let object = objects.object(&System, &bucket, &key);
+        let rewrite = object.rewrite(&id, random.pick(&[Rewrap, Encrypt, Reencrypt, Reencrypt]));
+        // Some stop halfway, as when a lease is lost.
+        let limit_ms = if random.chance(200) {
+            random.between(1, 100)
+        } else {
+            3_000
+        };
+        let outcome = timeout(Duration::from_millis(limit_ms), rewrite).await;
+        *rewritten +=
+            u64::from(matches!(outcome, Ok(Ok(outcome)) if outcome != RewriteOutcome::Unchanged));
+    }
+    Some(())
+}
