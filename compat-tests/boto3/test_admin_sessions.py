@@ -10,6 +10,7 @@ from harness.cluster import Cluster
 from harness.fetch import fetch
 from harness.oidc import CodeProvider
 from harness.process import wait_until
+from harness.sigv4 import Signer
 
 OPERATORS = "ringfort:operators"
 PAGE = "https://proxy.example/storage/console/"
@@ -110,6 +111,19 @@ def test_objects_cannot_act_in_the_consoles_origin(cluster, s3):
         assert "script-src 'self';" in fetch("GET", f"http://{address}/console/")[2]["content-security-policy"]
 
 
+def test_the_s3_port_does_not_quote_the_cookies(cluster, provider):
+    browser, signer = signed_in(cluster), Signer(cluster.keys.access_key, "wrong secret")
+    browser.call("POST oidc", issuer=provider.url, redirect_uri=PAGE)
+
+    def is_quoted(cookie):
+        headers = {"Host": urlsplit(cluster.endpoints[0]).netloc, "cookie": f"a=b; {cookie}"}
+        headers |= {"x-amz-date": signer.date, "x-amz-content-sha256": "UNSIGNED-PAYLOAD"}
+        headers["authorization"] = signer.header_auth("GET", "/admin/v1/x", [], headers.items(), "UNSIGNED-PAYLOAD")
+        return cookie.encode() in fetch("GET", f"{cluster.endpoints[0]}/admin/v1/x", headers=headers)[1]
+
+    assert [is_quoted(cookie) for cookie in ("other=1", *browser.cookies.values())] == [True, False, False]
+
+
 def test_a_user_gets_what_its_policy_allows(cluster, s3):
     admin = signed_in(cluster)
     assert admin.send("POST iam", "Action=CreateUser&UserName=reader")[0] == 200
@@ -197,11 +211,13 @@ def test_single_sign_on(cluster, provider):
     assert browser.call("GET sign-in")["oidc_issuers"] == [provider.url]
     in_root = add_role("root", "*")
     browser.call("POST session", 403, **approve(sub="bob"))
-    for claims in ({"nonce": "other"}, {"nonce": None}, {"aud": "other"}, {"exp": 1}):
+    for claims in ({"nonce": "other"}, {"nonce": None}, {"aud": "other"}, {"azp": "other"}, {"exp": 1}):
         browser.call("POST session", 401, **approve(**claims))
     returned = approve()
     Browser(cluster).call("POST session", 401, **returned)
     browser.call("POST session", 401, **returned | {"state": "other"})
+    browser.call("POST session", 401, **returned, iss="https://other.example")
+    returned["iss"] = provider.url
     session = browser.call("POST session", **returned)
     browser.call("POST session", 401, **returned)
     assert (session["name"], session["rights"]) == ("ann@example.com", [])

@@ -17,7 +17,8 @@ async function leaveForProvider({ issuer, role }: { issuer: string; role?: strin
 async function returnFromProvider(reply: URLSearchParams) {
   history.replaceState(null, "", location.pathname + (sessionStorage.getItem("view") ?? ""));
   if (reply.has("error")) throw new Error(`The provider refused the sign-in: ${reply.get("error")}`);
-  await signIn({ method: "oidc", code: reply.get("code") ?? "", state: reply.get("state") ?? "" });
+  const iss = reply.get("iss");
+  await signIn({ method: "oidc", code: reply.get("code") ?? "", state: reply.get("state") ?? "", iss });
 }
 
 export function SingleSignOn() {

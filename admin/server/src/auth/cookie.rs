@@ -96,7 +96,7 @@ impl Cookie {
             .and_then(|payload| postcard::from_bytes(payload).ok()))
     }
 
-    /// Browsers ignore ports, so each cluster on a host needs its own name.
+    /// Browsers ignore ports, so each cluster on a host needs its own name. The S3 port drops these cookies by their names.
     fn name(self, state: &AdminState) -> String {
         let cluster = state
             .coordinator

@@ -84,6 +84,7 @@ pub(super) async fn finish(
     client: &Client,
     code: &str,
     flow_state: &str,
+    iss: Option<&str>,
 ) -> Result<Result<Credential, ChooseRole>, ApiError> {
     let stale = || {
         ApiError::unauthenticated(
@@ -98,7 +99,7 @@ pub(super) async fn finish(
     let service = &state.identities;
     let person = pending
         .flow
-        .finish(service, code, state.oidc_client_secret.as_deref())
+        .finish(service, code, iss, state.oidc_client_secret.as_deref())
         .await?;
     match sts::sign_in(
         service,

@@ -31,7 +31,11 @@ pub(crate) enum SignIn {
     /// The admin token.
     Token { token: String },
     /// The parameters that an OpenID Connect provider added to the redirect URI.
-    Oidc { code: String, state: String },
+    Oidc {
+        code: String,
+        state: String,
+        iss: Option<String>,
+    },
 }
 
 /// How the caller signed in.
@@ -95,12 +99,14 @@ pub(crate) async fn create(
             })?;
             Credential::of_key(&key, None)
         }
-        SignIn::Oidc { code, state: flow } => {
-            match Box::pin(oidc::finish(&state, &client, &code, &flow)).await? {
-                Ok(credential) => credential,
-                Err(choice) => return Ok((StatusCode::CONFLICT, Json(choice)).into_response()),
-            }
-        }
+        SignIn::Oidc {
+            code,
+            state: flow,
+            iss,
+        } => match Box::pin(oidc::finish(&state, &client, &code, &flow, iss.as_deref())).await? {
+            Ok(credential) => credential,
+            Err(choice) => return Ok((StatusCode::CONFLICT, Json(choice)).into_response()),
+        },
     };
     let (caller, cookie) = session::start(&state, client, credential).await?;
     let info = describe(&state, &caller);

@@ -57,6 +57,8 @@ pub(super) struct Discovery {
     authorization_endpoint: String,
     token_endpoint: String,
     #[serde(default)]
+    authorization_response_iss_parameter_supported: bool,
+    #[serde(default)]
     scopes_supported: Vec<String>,
     #[serde(default)]
     token_endpoint_auth_methods_supported: Vec<String>,
@@ -124,7 +126,7 @@ impl CodeFlow {
         ))
     }
 
-    /// Redeems the code and verifies the ID token.
+    /// Redeems the code and verifies the ID token. `iss` is the parameter that came with the code.
     ///
     /// # Errors
     /// See [`CodeFlowError`].
@@ -132,9 +134,20 @@ impl CodeFlow {
         &self,
         service: &IdentityService,
         code: &str,
+        iss: Option<&str>,
         client_secret: Option<&str>,
     ) -> Result<WebIdentity, CodeFlowError> {
         let (provider, client_id) = client_at(service, &self.issuer)?;
+        // A provider could send the browser on to another one, to receive that one's code (RFC 9207).
+        let sends_iss = provider
+            .discovery()
+            .await?
+            .authorization_response_iss_parameter_supported;
+        if iss.map_or(sends_iss, |iss| !provider.issuer.is(iss)) {
+            return Err(CodeFlowError::Rejected(
+                "the code comes from another provider".to_owned(),
+            ));
+        }
         // The secret belongs to the first provider. No other may learn it.
         let is_first = service.oidc_issuers.first() == Some(&provider.issuer);
         let token = self
@@ -158,7 +171,8 @@ impl CodeFlow {
         let is_for_client = identity
             .audiences
             .iter()
-            .any(|audience| audience == client_id);
+            .any(|audience| audience == client_id)
+            && identity.claim("azp").is_none_or(|party| party == client_id);
         if !is_for_client
             || identity.provider != provider.issuer.name()
             || identity.claim("nonce") != Some(&self.nonce)

@@ -34,7 +34,7 @@ pub async fn sign_in(
     origin: Origin,
     headers: &HeaderMap,
 ) -> Result<WebSignIn, QueryError> {
-    let name = session_name(person);
+    let name: &str = &session_name(person);
     let mut call = QueryRequest {
         service: Arc::clone(service),
         form: QueryParameters::parse(b"")?,
@@ -97,11 +97,16 @@ pub async fn sign_in(
     })
 }
 
-fn session_name(person: &WebIdentity) -> &str {
+fn session_name(person: &WebIdentity) -> String {
     let mut names = ["email", "preferred_username", "sub"]
         .into_iter()
         .filter_map(|claim| person.claim(claim));
+    let hashed = || {
+        hex::encode(
+            &blake3::hash(person.claim("sub").unwrap_or_default().as_bytes()).as_bytes()[..16],
+        )
+    };
     names
         .find(|name| is_session_name(name))
-        .unwrap_or("console")
+        .map_or_else(hashed, str::to_owned)
 }
