@@ -116,7 +116,7 @@ def test_the_s3_port_does_not_quote_the_cookies(cluster, provider):
     browser.call("POST oidc", issuer=provider.url, redirect_uri=PAGE)
 
     def is_quoted(cookie):
-        headers = {"Host": urlsplit(cluster.endpoints[0]).netloc, "cookie": f"a=b; {cookie}"}
+        headers = {"Host": cluster.endpoints[0].removeprefix("http://"), "cookie": f"a=b; {cookie}"}
         headers |= {"x-amz-date": signer.date, "x-amz-content-sha256": "UNSIGNED-PAYLOAD"}
         headers["authorization"] = signer.header_auth("GET", "/admin/v1/x", [], headers.items(), "UNSIGNED-PAYLOAD")
         return cookie.encode() in fetch("GET", f"{cluster.endpoints[0]}/admin/v1/x", headers=headers)[1]
