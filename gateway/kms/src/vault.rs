@@ -140,12 +140,21 @@ impl Vault {
     async fn renew(&self) -> Result<Duration, KmsError> {
         let about = self.call("auth/token/lookup-self", None).await?;
         if about["data"]["renewable"].as_bool() != Some(true) {
+            if let Some(ttl_s @ 1..) = about["data"]["ttl"].as_u64() {
+                tracing::warn!(
+                    ttl_s,
+                    "the Vault token is not renewable: replace it in time"
+                );
+            }
             return Ok(RENEW_AT_LEAST_EVERY);
         }
         let reply = self.call("auth/token/renew-self", Some(json!({}))).await?;
         let lease_s = reply["auth"]["lease_duration"]
             .as_u64()
             .ok_or_else(malformed)?;
+        if Some(lease_s) < about["data"]["creation_ttl"].as_u64() {
+            tracing::warn!(lease_s, "the Vault token nears its maximum age: replace it");
+        }
         Ok(RENEW_AT_LEAST_EVERY.min(Duration::from_secs(lease_s / 3)))
     }
 
@@ -168,7 +177,14 @@ impl Vault {
         let reply: Value = serde_json::from_slice(response.body()).unwrap_or_default();
         match response.status() {
             status if status.is_success() => Ok(reply),
-            StatusCode::BAD_REQUEST => Err(VaultError::Rejected(reason(&reply))),
+            // Only Vault's own refusal says anything about a key.
+            StatusCode::BAD_REQUEST if reply["errors"][0].is_string() => {
+                Err(VaultError::Rejected(reason(&reply)))
+            }
+            StatusCode::BAD_REQUEST => Err(VaultError::Other(malformed())),
+            status if status.is_redirection() => Err(unavailable(
+                "Vault redirects the request: set --vault-address to its active node".to_owned(),
+            )),
             StatusCode::FORBIDDEN => Err(unavailable(format!(
                 "Vault refuses the token for {path}: replace it if it has expired, or extend its policy"
             ))),
