@@ -20,6 +20,7 @@ pub mod policy;
 pub mod quota;
 pub mod rate_limit;
 pub mod recovery;
+pub mod rewrite;
 pub mod rights;
 pub mod role;
 pub mod verify;

@@ -10,6 +10,7 @@ mod doctor;
 mod identity;
 mod jobs;
 mod key;
+mod key_usage;
 mod kms;
 mod layout;
 mod lifecycle;
@@ -24,6 +25,7 @@ mod rebuild;
 mod recover;
 mod reference;
 mod repair;
+mod rewrite;
 mod role;
 mod scrub;
 mod status;
@@ -81,6 +83,9 @@ pub(crate) enum Command {
     /// Back up the metadata (not the objects' data), verify a backup, restore buckets and access keys
     #[command(subcommand)]
     Backup(backup::BackupCommand),
+    /// Encrypt existing objects, or rewrap their keys after a rotation
+    #[command(subcommand)]
+    Rewrite(rewrite::RewriteCommand),
     /// Create, list, limit, disable and delete access keys
     #[command(subcommand)]
     Key(key::KeyCommand),
@@ -138,6 +143,7 @@ pub(crate) async fn run(command: Command) -> Result<ExitCode, Failure> {
         Command::Layout(command) => layout::run(command).await,
         Command::UnsafeRecover(args) => recover::run(args).await,
         Command::Backup(command) => backup::run(command).await,
+        Command::Rewrite(command) => rewrite::run(command).await,
         Command::Key(command) => key::run(command).await,
         Command::Kms(command) => kms::run(command).await,
         Command::Role(command) => role::run(command).await,

@@ -26,6 +26,7 @@ mod quotas;
 mod rate_limits;
 mod recovery;
 mod repair;
+mod rewrite;
 mod roles;
 mod route_table;
 mod routes;

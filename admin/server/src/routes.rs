@@ -10,7 +10,9 @@ use crate::{
     backup, buckets, health, identities, jobs, keys, kms, layout, lifecycle, openapi, policy,
     policy_validation,
 };
-use crate::{quotas, rate_limits, recovery, repair, roles, scrub, status, tokens, traffic, verify};
+use crate::{
+    quotas, rate_limits, recovery, repair, rewrite, roles, scrub, status, tokens, traffic, verify,
+};
 use ringfort_admin::rights::Right;
 use utoipa_axum::routes;
 
@@ -70,6 +72,11 @@ pub(crate) fn table() -> RouteTable {
         .add(Operator(Right::ReadCluster), routes!(repair::show_repair))
         .add(Operator(Right::Maintain), routes!(repair::start_repair))
         .add(Operator(Right::InspectObjects), routes!(verify::page))
+
+        .add(Operator(Right::ReadCluster), routes!(rewrite::list))
+        .add(Operator(Right::ManageKms), routes!(rewrite::start))
+        .add(Operator(Right::ManageKms), routes!(rewrite::cancel))
+        .add(Operator(Right::ManageKms), routes!(rewrite::key_usage))
 
         .add(Operator(Right::SetLimits), routes!(quotas::set_of_account))
         .add(Operator(Right::SetLimits), routes!(quotas::set_of_bucket))

@@ -1,6 +1,7 @@
 //! `ringfort kms`: the keys of server-side encryption.
 
 use crate::commands::admin_args::AdminArgs;
+use crate::commands::key_usage::{self, KeyUsageArgs};
 use crate::commands::output::{moment, print_json, print_table, printable};
 use crate::failure::Failure;
 use crate::process::kms::read_keys;
@@ -23,6 +24,8 @@ pub(crate) enum KmsCommand {
     Create(CreateArgs),
     /// Add a generation for new objects. Older generations stay
     Rotate(RotateArgs),
+    /// Count the objects and uploads that still need each generation
+    Usage(KeyUsageArgs),
     /// Write the SECRETS of all built-in keys to a file
     Export(ExportArgs),
     /// Add the keys of a file to the built-in key store. No key is replaced
@@ -82,6 +85,7 @@ pub(crate) async fn run(command: KmsCommand) -> Result<ExitCode, Failure> {
         KmsCommand::List(admin) => list(&admin).await?,
         KmsCommand::Create(args) => create(args).await?,
         KmsCommand::Rotate(args) => rotate(args).await?,
+        KmsCommand::Usage(args) => return key_usage::run(args).await,
         KmsCommand::Export(args) => export(args).await?,
         KmsCommand::Import(args) => import(args).await?,
     }

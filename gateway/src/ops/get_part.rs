@@ -18,7 +18,8 @@ use ringfort_s3::etag::ETag;
 use ringfort_s3::headers::DEFAULT_CONTENT_TYPE;
 use ringfort_s3::not_found::no_such_upload;
 use ringfort_s3::range::{Extent, resolve_range};
-use ringfort_types::manifest::{BodyOwner, StoredChecksum};
+use ringfort_types::id::UploadId;
+use ringfort_types::manifest::{BodyOwner, KeyState, ObjectHead, StoredChecksum, UploadEnd};
 use std::ops::Range;
 
 /// A part, and where its bytes are.
@@ -87,7 +88,7 @@ async fn find(request: &RequestContext, bucket: &Bucket) -> Result<Part, Operati
         let state = object.state().await?;
         let Some(upload) = find_open(Some(&state), id) else {
             let mut holder = match object.find(None, false).await {
-                Ok(found) if found.head.owner == BodyOwner::Upload(id) => found,
+                Ok(found) if is_made_by(&found.head, id, &state) => found,
                 Ok(_) | Err(OperationError::Refused(_)) => {
                     return Err(no_such_upload(&id.to_string()).into());
                 }
@@ -127,6 +128,17 @@ async fn find(request: &RequestContext, bucket: &Bucket) -> Result<Part, Operati
         }
     }
     Err(ErrorCode::SlowDown.into())
+}
+
+/// A rewrite gives the body another owner. The key's record of the upload then tells, for as long as it is kept.
+fn is_made_by(head: &ObjectHead, upload: UploadId, state: &KeyState) -> bool {
+    let ended = state
+        .ended
+        .iter()
+        .find(|it| it.id == upload)
+        .map(|it| &it.how);
+    head.owner == BodyOwner::Upload(upload)
+        || matches!(ended, Some(UploadEnd::Completed { version, .. }) if *version == head.version)
 }
 
 /// A part of the object that the upload has become.

@@ -158,13 +158,14 @@ impl BucketRewrite<'_> {
             let usage = coordinator.usage(&[bucket.reference]).await.pop().flatten();
             progress.total = usage.map(|it| it.objects);
         }
-        let (listed, next) = list_objects(
-            coordinator,
-            bucket.reference,
-            progress.after.clone(),
-            VERSIONS_PER_STEP,
-        )
-        .await?;
+        // The last turn may have stopped at this version. Try it alone, or each retry would encrypt those after it again.
+        let limit = if progress.after == self.job.progress.after {
+            1
+        } else {
+            VERSIONS_PER_STEP
+        };
+        let (listed, next) =
+            list_objects(coordinator, bucket.reference, progress.after.clone(), limit).await?;
         let batch = first_batch(&listed);
         if let Some(first) = batch.first()
             && self.job.action != RewriteAction::Rewrap

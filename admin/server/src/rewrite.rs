@@ -1,0 +1,170 @@
+//! Starts, lists and cancels rewrites, and counts what needs each key. The gateways do the rewriting.
+
+use crate::AdminState;
+use crate::caller::Caller;
+use crate::error::{ApiError, JsonBody};
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use futures_util::TryStreamExt as _;
+use ringfort_admin::key_usage::{KeyUsagePage, KeyUsageRequest};
+use ringfort_admin::rewrite::{RewriteInfo, RewriteKind, RewriteList, RewriteState, StartRewrite};
+use ringfort_catalog::{Bucket, CatalogError, RewriteAction, RewriteJob};
+use ringfort_objects::rewrite::key_usage_page;
+use ringfort_s3::encryption::SseAlgorithm;
+use ringfort_s3::names::BucketName;
+
+/// Lists the latest rewrite of each bucket.
+#[utoipa::path(get, path = "/admin/v1/rewrites", responses((status = 200, body = RewriteList)))]
+pub(crate) async fn list(State(state): State<AdminState>) -> Result<Json<RewriteList>, ApiError> {
+    let jobs = state.catalog.rewrites().await?;
+    let rewrites = jobs.into_iter().map(|job| describe(&state, job)).collect();
+    Ok(Json(RewriteList {
+        rewrites,
+        warnings: Vec::new(),
+    }))
+}
+
+/// Starts to rewrap or encrypt existing objects.
+#[utoipa::path(post, path = "/admin/v1/rewrites", request_body = StartRewrite,
+    responses((status = 200, body = RewriteList)))]
+pub(crate) async fn start(
+    State(state): State<AdminState>,
+    caller: Caller,
+    JsonBody(request): JsonBody<StartRewrite>,
+) -> Result<Json<RewriteList>, ApiError> {
+    let catalog = &state.catalog;
+    let action = match request.action {
+        RewriteKind::Rewrap => RewriteAction::Rewrap,
+        RewriteKind::Encrypt => RewriteAction::Encrypt,
+        RewriteKind::Reencrypt => RewriteAction::Reencrypt,
+    };
+    let names: Vec<BucketName> = match &request.bucket {
+        Some(name) => vec![parse(name)?],
+        None if action == RewriteAction::Rewrap => {
+            catalog.bucket_names("", None).try_collect().await?
+        }
+        None => return Err(CatalogError::Invalid("name the bucket to encrypt".to_owned()).into()),
+    };
+    catalog.kms().refresh().await.map_err(CatalogError::Kms)?;
+    let (mut started, mut busy) = (RewriteList::default(), Vec::new());
+    for name in &names {
+        let bucket = match catalog.bucket_fresh(name).await? {
+            Some(bucket) => bucket,
+            None if request.bucket.is_none() => continue,
+            None => return Err(CatalogError::NoSuchBucket.into()),
+        };
+        let Some(job) = catalog.start_rewrite(&bucket, action).await? else {
+            busy.push(name.as_str());
+            continue;
+        };
+        caller.changed(
+            &bucket.owner,
+            "StartRewrite",
+            name.as_str(),
+            &format!("{action:?}"),
+        );
+        started.rewrites.push(describe(&state, job));
+        if action != RewriteAction::Rewrap {
+            started.warnings.extend(warning(&bucket).map(str::to_owned));
+        }
+    }
+    if !busy.is_empty() {
+        let message = format!(
+            "skipped {}, where another rewrite is unfinished: wait for it, or cancel it",
+            busy.join(", ")
+        );
+        return Err(ApiError::new(
+            StatusCode::CONFLICT,
+            "RewriteInProgress",
+            message,
+        ));
+    }
+    Ok(Json(started))
+}
+
+/// Cancels a bucket's rewrite, or forgets a finished one. What it has rewritten stays so.
+#[utoipa::path(delete, path = "/admin/v1/rewrites/{name}", responses((status = 200, body = RewriteList)))]
+pub(crate) async fn cancel(
+    State(state): State<AdminState>,
+    caller: Caller,
+    Path(name): Path<String>,
+) -> Result<Json<RewriteList>, ApiError> {
+    if !state.catalog.cancel_rewrite(parse(&name)?.as_str()).await? {
+        let message = "the bucket has no rewrite: `ringfort rewrite status` lists them";
+        return Err(ApiError::new(
+            StatusCode::NOT_FOUND,
+            "NoSuchRewrite",
+            message,
+        ));
+    }
+    caller.changed("", "CancelRewrite", &name, "");
+    list(State(state)).await
+}
+
+/// Counts a page of versions and uploads by the key that they need.
+#[utoipa::path(post, path = "/admin/v1/key-usage", request_body = KeyUsageRequest,
+    responses((status = 200, body = KeyUsagePage)))]
+pub(crate) async fn key_usage(
+    State(state): State<AdminState>,
+    JsonBody(request): JsonBody<KeyUsageRequest>,
+) -> Result<Json<KeyUsagePage>, ApiError> {
+    Ok(Json(key_usage_page(&state.catalog, &request).await?))
+}
+
+/// What may surprise an operator who encrypts this bucket.
+fn warning(bucket: &Bucket) -> Option<&'static str> {
+    let setting = bucket.settings.encryption.as_deref();
+    match setting
+        .and_then(|it| it.default.as_ref())
+        .map(|it| it.algorithm)
+    {
+        None => Some(
+            "the bucket has no default encryption, so new objects may be unencrypted: set one with PutBucketEncryption",
+        ),
+        Some(SseAlgorithm::Kms) => {
+            Some("with SSE-KMS, anonymous clients and websites cannot read the objects")
+        }
+        Some(SseAlgorithm::Aes256) => None,
+    }
+}
+
+fn parse(name: &str) -> Result<BucketName, CatalogError> {
+    BucketName::parse(name).map_err(|_| CatalogError::NoSuchBucket)
+}
+
+fn describe(state: &AdminState, job: RewriteJob) -> RewriteInfo {
+    let (now_ms, progress) = (
+        state.catalog.coordinator().environment().now_ms(),
+        job.progress,
+    );
+    RewriteInfo {
+        bucket: job.bucket,
+        action: match job.action {
+            RewriteAction::Rewrap => RewriteKind::Rewrap,
+            RewriteAction::Encrypt => RewriteKind::Encrypt,
+            RewriteAction::Reencrypt => RewriteKind::Reencrypt,
+        },
+        state: if job.is_done && progress.failed > 0 {
+            RewriteState::Failed
+        } else if job.is_done {
+            RewriteState::Done
+        } else if job.lease.until_ms > now_ms {
+            RewriteState::Running
+        } else {
+            RewriteState::Waiting
+        },
+        started_ms: job.started_ms,
+        versions_total: if job.is_done {
+            Some(progress.scanned)
+        } else {
+            progress.total.map(|total| total.max(progress.scanned))
+        },
+        scanned: progress.scanned,
+        rewritten: progress.rewritten,
+        rewritten_bytes: progress.rewritten_bytes,
+        retained: progress.retained,
+        failed: progress.failed,
+        last_error: progress.last_error,
+    }
+}

@@ -1,0 +1,108 @@
+//! Rewrites, which rewrap or encrypt the existing objects of a bucket in the background.
+
+use crate::client::{AdminClient, AdminError, segment};
+use http::Method;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// `GET` lists rewrites, `POST` starts them, and `DELETE` with a bucket's name cancels one.
+pub const REWRITES_PATH: &str = "/admin/v1/rewrites";
+
+/// What a rewrite does. Objects with SSE-C stay as they are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum RewriteKind {
+    /// Wraps data keys under the current generation of their key.
+    Rewrap,
+    /// Encrypts unencrypted versions with the bucket's default, or else with SSE-S3.
+    Encrypt,
+    /// Also encrypts the others again, under the bucket's default if it has one.
+    Reencrypt,
+}
+
+/// How far a rewrite is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum RewriteState {
+    /// For a gateway's turn, or for the end of an outage.
+    Waiting,
+    /// A gateway works on it.
+    Running,
+    /// It has finished.
+    Done,
+    /// It has finished, but had to skip versions.
+    Failed,
+}
+
+/// Starts rewrites.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct StartRewrite {
+    /// What to do.
+    pub action: RewriteKind,
+    /// The bucket. Only `rewrap` may leave it out, which means all.
+    pub bucket: Option<String>,
+}
+
+/// Some rewrites.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RewriteList {
+    /// At most one for each bucket.
+    pub rewrites: Vec<RewriteInfo>,
+    /// What the operator who has started them should know.
+    pub warnings: Vec<String>,
+}
+
+/// A bucket's rewrite, as of its last checkpoint.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RewriteInfo {
+    /// The bucket.
+    pub bucket: String,
+    /// What it does.
+    pub action: RewriteKind,
+    /// How far it is.
+    pub state: RewriteState,
+    /// When it was started, in milliseconds since 1970.
+    pub started_ms: u64,
+    /// About how many versions it has to examine.
+    pub versions_total: Option<u64>,
+    /// The versions that it has examined.
+    pub scanned: u64,
+    /// Those that it has changed.
+    pub rewritten: u64,
+    /// Their bytes.
+    pub rewritten_bytes: u64,
+    /// Changed ones whose old body was left to garbage collection, because a replica was behind.
+    pub retained: u64,
+    /// Those that it had to skip. The gateway's log names them.
+    pub failed: u64,
+    /// Why it last skipped one, or had to pause.
+    pub last_error: Option<String>,
+}
+
+impl AdminClient {
+    /// The latest rewrite of each bucket.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn rewrites(&self) -> Result<RewriteList, AdminError> {
+        self.call(Method::GET, REWRITES_PATH, None::<&()>).await
+    }
+
+    /// Starts rewrites, and returns them.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn start_rewrite(&self, request: &StartRewrite) -> Result<RewriteList, AdminError> {
+        self.call(Method::POST, REWRITES_PATH, Some(request)).await
+    }
+
+    /// Cancels a bucket's rewrite, and returns the remaining ones.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn cancel_rewrite(&self, bucket: &str) -> Result<RewriteList, AdminError> {
+        let path = format!("{REWRITES_PATH}/{}", segment(bucket));
+        self.call(Method::DELETE, &path, None::<&()>).await
+    }
+}

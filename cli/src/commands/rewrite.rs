@@ -1,0 +1,223 @@
+//! `ringfort rewrite`: encrypts existing objects, and rewraps their keys. With `--wait`, exit code 1 if any version was skipped.
+
+use crate::commands::admin_args::AdminArgs;
+use crate::commands::jobs::needs_upgrade;
+use crate::commands::output::{bytes, moment, print_json, print_table, printable};
+use crate::failure::{FAILED, Failure};
+use clap::{Args, Subcommand};
+use indicatif::ProgressBar;
+use ringfort_admin::client::{AdminClient, AdminError};
+use ringfort_admin::rewrite::{RewriteInfo, RewriteKind, RewriteList, RewriteState, StartRewrite};
+use std::collections::BTreeSet;
+use std::process::ExitCode;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+const POLL_EVERY: Duration = Duration::from_secs(1);
+/// For how long a command that has begun outlasts an outage of the admin API.
+const OUTAGE_MAX: Duration = Duration::from_secs(60);
+
+/// What to do.
+#[derive(Subcommand)]
+pub(crate) enum RewriteCommand {
+    /// Encrypt a bucket's unencrypted objects, in all versions, with its default encryption or else with SSE-S3
+    Encrypt {
+        /// The bucket
+        bucket: String,
+        /// Also encrypt SSE-S3 and SSE-KMS objects again, with fresh data keys. They move to the default encryption, unless it is weaker
+        #[arg(long)]
+        reencrypt: bool,
+        #[command(flatten)]
+        args: WaitArgs,
+    },
+    /// After a rotation, wrap the objects' data keys under the current generation. Moves no chunks
+    Rewrap {
+        /// Only this bucket [default: all buckets]
+        bucket: Option<String>,
+        #[command(flatten)]
+        args: WaitArgs,
+    },
+    /// Show the latest rewrite of each bucket
+    Status(WaitArgs),
+    /// Stop a bucket's rewrite, or forget a finished one. What it has rewritten stays so
+    Cancel {
+        /// The bucket
+        bucket: String,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+}
+
+#[derive(Args)]
+pub(crate) struct WaitArgs {
+    /// Wait for the end, and fail if any version was skipped. Interrupting this command does not stop the rewrite
+    #[arg(long)]
+    wait: bool,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+/// Runs the command.
+pub(crate) async fn run(command: RewriteCommand) -> Result<ExitCode, Failure> {
+    let (start, args) = match command {
+        RewriteCommand::Encrypt {
+            bucket,
+            reencrypt,
+            args,
+        } => {
+            let action = if reencrypt {
+                RewriteKind::Reencrypt
+            } else {
+                RewriteKind::Encrypt
+            };
+            (
+                Some(StartRewrite {
+                    action,
+                    bucket: Some(bucket),
+                }),
+                args,
+            )
+        }
+        RewriteCommand::Rewrap { bucket, args } => (
+            Some(StartRewrite {
+                action: RewriteKind::Rewrap,
+                bucket,
+            }),
+            args,
+        ),
+        RewriteCommand::Status(args) => (None, args),
+        RewriteCommand::Cancel { bucket, admin } => {
+            let left = admin
+                .client()?
+                .cancel_rewrite(&bucket)
+                .await
+                .map_err(needs_upgrade)?;
+            if admin.json {
+                print_json(&left)?;
+            } else {
+                anstream::println!("cancelled the rewrite of {bucket}");
+            }
+            return Ok(ExitCode::SUCCESS);
+        }
+    };
+    let client = args.admin.client()?;
+    let list = match &start {
+        Some(start) => client.start_rewrite(start).await,
+        None => client.rewrites().await,
+    };
+    let mut list = list.map_err(needs_upgrade)?;
+    for warning in &list.warnings {
+        anstream::eprintln!("warning: {warning}");
+    }
+    if args.wait {
+        list.rewrites = wait(&client, list.rewrites).await?;
+    }
+    if args.admin.json {
+        print_json(&list)?;
+    } else {
+        print(&list);
+    }
+    let has_failed = args.wait && list.rewrites.iter().any(|it| it.failed > 0);
+    Ok(if has_failed {
+        ExitCode::from(FAILED)
+    } else {
+        ExitCode::SUCCESS
+    })
+}
+
+fn is_unfinished(rewrite: &RewriteInfo) -> bool {
+    matches!(rewrite.state, RewriteState::Waiting | RewriteState::Running)
+}
+
+async fn wait(
+    client: &AdminClient,
+    mut rewrites: Vec<RewriteInfo>,
+) -> Result<Vec<RewriteInfo>, Failure> {
+    let identity = |it: &RewriteInfo| (it.bucket.clone(), it.started_ms);
+    let awaited: BTreeSet<_> = rewrites.iter().map(identity).collect();
+    // Drawn on standard error, and only if that is a terminal.
+    let bar = ProgressBar::new_spinner();
+    while let Some(first) = rewrites.iter().find(|it| is_unfinished(it)) {
+        let error = printable(first.last_error.as_deref().unwrap_or_default());
+        bar.set_message(format!(
+            "{}: {} versions {error}",
+            first.bucket,
+            scanned(first)
+        ));
+        sleep(POLL_EVERY).await;
+        rewrites = retry_outages(|| client.rewrites()).await?.rewrites;
+        rewrites.retain(|it| awaited.contains(&identity(it)));
+        if rewrites.len() < awaited.len() {
+            return Err(Failure::failed(
+                "a rewrite was cancelled or started again: see `ringfort rewrite status`",
+            ));
+        }
+    }
+    Ok(rewrites)
+}
+
+/// Repeats a request that changes nothing.
+pub(super) async fn retry_outages<T, F: Future<Output = Result<T, AdminError>>>(
+    request: impl Fn() -> F,
+) -> Result<T, Failure> {
+    let began = Instant::now();
+    loop {
+        match request().await {
+            Err(AdminError::Unreachable { .. } | AdminError::Refused { status: 503, .. })
+                if began.elapsed() < OUTAGE_MAX => {}
+            result => return result.map_err(needs_upgrade),
+        }
+        sleep(POLL_EVERY).await;
+    }
+}
+
+fn scanned(rewrite: &RewriteInfo) -> String {
+    match rewrite.versions_total {
+        Some(total) => format!("{} of {total}", rewrite.scanned),
+        None => rewrite.scanned.to_string(),
+    }
+}
+
+fn print(list: &RewriteList) {
+    let rows = list.rewrites.iter().map(|it| {
+        vec![
+            it.bucket.clone(),
+            format!("{:?}", it.action).to_lowercase(),
+            format!("{:?}", it.state).to_lowercase(),
+            moment(it.started_ms),
+            scanned(it),
+            format!("{} ({})", it.rewritten, bytes(it.rewritten_bytes)),
+            it.failed.to_string(),
+            it.last_error.clone().unwrap_or_else(|| "-".to_owned()),
+        ]
+    });
+    print_table(
+        &[
+            "BUCKET",
+            "ACTION",
+            "STATE",
+            "STARTED",
+            "VERSIONS",
+            "REWRITTEN",
+            "FAILED",
+            "LAST ERROR",
+        ],
+        rows.collect(),
+    );
+    let retained: u64 = list.rewrites.iter().map(|it| it.retained).sum();
+    if retained > 0 {
+        anstream::println!(
+            "{retained} old bodies were left to garbage collection, because a replica was behind"
+        );
+    }
+    if list.rewrites.iter().any(|it| it.failed > 0) {
+        anstream::println!(
+            "the gateways' logs name the failed versions: remove the cause, and start the rewrite again"
+        );
+    }
+    if list.rewrites.iter().any(is_unfinished) {
+        anstream::println!(
+            "gateways do this in the background: `ringfort rewrite status --wait` follows it"
+        );
+    }
+}
