@@ -21,6 +21,8 @@ const ADMIN_PORT_SETTINGS: &[&str] = &[
     "tls-",
     "kms-",
     "vault-",
+    "default-encryption",
+    "allow-sse-c-over-http",
     "lifecycle-day",
     "oidc-",
     "public-url",
