@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 from harness.clients import s3_client
 from harness.cluster import Cluster
+from harness.oidc import CodeProvider
 from harness.ports import free_ports
 
 CONSOLE = Path(__file__).resolve().parents[2] / "admin" / "console"
@@ -92,3 +93,14 @@ def test_scenario_with_a_large_folder():
     with three_nodes() as cluster:
         fill_folders(cluster)
         run_scenario("scale", cluster)
+
+
+def test_scenario_with_single_sign_on(tmp_path, request):
+    provider = CodeProvider()
+    request.addfinalizer(provider.stop)
+    secret = tmp_path / "secret"
+    secret.write_text("a+b")
+    with three_nodes(
+        RINGFORT_OIDC_ISSUER=provider.url, RINGFORT_OIDC_AUDIENCE="store", RINGFORT_OIDC_CLIENT_SECRET_FILE=str(secret)
+    ) as cluster:
+        run_scenario("sign-in", cluster)

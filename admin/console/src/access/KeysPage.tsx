@@ -99,7 +99,7 @@ function menu({ access_key: id, is_inactive }: Key) {
     <KeyMenu
       id={id}
       isActive={!is_inactive}
-      onToggle={() => unwrap(admin.PUT("/admin/v1/keys/{id}/status", { params, body: { is_active: is_inactive } }))}
+      onToggle={() => unwrap(admin.PUT("/admin/v1/keys/{id}", { params, body: { is_active: is_inactive } }))}
       onDelete={() => unwrap(admin.DELETE("/admin/v1/keys/{id}", { params }))}
     />
   );

@@ -6,14 +6,21 @@ import { Button } from "../ui/Button";
 import { confirmAction } from "../ui/Dialog";
 import { Page } from "../ui/layout";
 import { Empty, Loaded } from "../ui/states";
-import { Badge, Bar, Notice } from "../ui/status";
+import { Badge, Bar, Notice, type Tone } from "../ui/status";
 import { FilteredTable } from "../ui/Table";
 import { useLive } from "./queries";
+import { Rewrites } from "./Rewrites";
 
-type Process = Received<"JobList">["processes"][number];
-type Job = Process["jobs"][number];
+type Process = Received<"ProcessJobs">;
+type Job = Received<"JobInfo">;
 
-const TONES = { failing: "bad", restarting: "bad", running: "accent", idle: "neutral", done: "good" } as const;
+const TONES: Record<string, Tone> = {
+  failing: "bad",
+  restarting: "bad",
+  running: "accent",
+  idle: "neutral",
+  done: "good",
+};
 
 const startRepair = () =>
   confirmAction({
@@ -54,6 +61,7 @@ export function JobsPage() {
         )
       }
     >
+      <Rewrites />
       <Loaded query={jobs}>
         {({ processes }) => (
           <>

@@ -82,7 +82,7 @@ export function Sidebar() {
           <strong>
             <bdi>{name}</bdi>
           </strong>
-          <small>{account}</small>
+          <small>Account {account}</small>
         </div>
         <IconButton icon={SunMoon} label="Switch between light and dark" onPress={toggleTheme} />
         <SignOutButton />
