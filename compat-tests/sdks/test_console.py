@@ -40,12 +40,14 @@ def three_nodes(**settings):
 
 
 def run_scenario(name, cluster):
+    # Gateways issue no join tokens.
+    admin = cluster.node_admin[0] if name == "nodes" else cluster.gateway_admin[0]
     setup = {
         "chromium": CHROMIUM,
         "python": sys.executable,
         "binary": cluster.binary,
         "folder": str(cluster.folder),
-        "admin": f"http://{cluster.gateway_admin[0]}",
+        "admin": f"http://{admin}",
         "s3": cluster.endpoints[0],
         "token": cluster.admin_token,
         "key": [cluster.keys.access_key, cluster.keys.secret_key],

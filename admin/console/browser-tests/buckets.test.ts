@@ -101,7 +101,7 @@ test("a bucket gets versions, a lock and a quota, and is emptied and deleted", a
   expect(await api("GET", "s3")).not.toContain("doomed");
 });
 
-test("default encryption applies to uploads", async () => {
+test("default encryption applies to uploads, and a rewrite shows its progress", async () => {
   await openTab("sealed", "settings");
   await press("Edit", region("Encryption"));
   await field("Method").selectOption("AES256");
@@ -111,4 +111,10 @@ test("default encryption applies to uploads", async () => {
   await upload("Upload files", file("secret", "text"));
   await follow("secret");
   await see("AES256", region("Details"));
+
+  await api("POST", "rewrites", {}, '{"action": "encrypt", "bucket": "sealed"}', {
+    "content-type": "application/json",
+  });
+  await follow("Jobs");
+  await see("2 rewritten", region("Rewrites"));
 });

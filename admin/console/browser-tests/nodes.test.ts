@@ -1,11 +1,10 @@
 import { spawn } from "node:child_process";
 import { expect, onTestFinished, test } from "vitest";
 import { shell } from "../src/lib/shell";
-import { api, choose, fill, follow, page, press, region, see, setup, signIn, snippet, submit } from "./browser";
+import { api, choose, fill, follow, press, region, see, setup, signIn, snippet, submit } from "./browser";
 import { inspect } from "./inspect";
 
 test("a node joins by the shown command, gets data after its plan, is drained and removed", async () => {
-  page.setDefaultTimeout(300_000);
   const [port, adminPort] = setup.freePorts;
   await signIn();
   await follow("Nodes");

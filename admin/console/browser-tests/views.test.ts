@@ -1,5 +1,5 @@
 import { readFileSync } from "node:fs";
-import { test } from "vitest";
+import { expect, test } from "vitest";
 import { EXAMPLE_POLICY } from "../src/policy/documents";
 import { api, field, file, fill, follow, page, press, put, see, signIn, submit, upload, visit } from "./browser";
 import { inspect } from "./inspect";
@@ -7,6 +7,7 @@ import { inspect } from "./inspect";
 async function inspectLink(name: string) {
   await follow(name);
   await inspect(name.replace(/\W+/g, "-"));
+  expect(await page.getByRole("alert").allInnerTexts()).toEqual([]);
 }
 
 test("signing in and the cluster", async () => {

@@ -21,7 +21,7 @@ async function showCommand(values: FormValues) {
   );
 }
 
-export function AddNode() {
+export function AddNode({ control }: { control: string[] }) {
   return (
     <FormDialog title="Add a node" submit="Create join command" onSubmit={showCommand}>
       <p>Install Ringfort on the new machine, and synchronise its clock. No data moves until you have seen the plan.</p>
@@ -39,6 +39,7 @@ export function AddNode() {
         />
         <Field label="Data folder" name="data" isRequired defaultValue="/srv/ringfort" />
       </div>
+      <small>Only the control set admits nodes, so do this in the console of {control.join(" or ")}.</small>
     </FormDialog>
   );
 }

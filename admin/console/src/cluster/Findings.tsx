@@ -1,4 +1,4 @@
-import { capitalize } from "../lib/format";
+import { capitalize, withLocalTimes } from "../lib/format";
 import { Notice, Prose } from "../ui/status";
 import type { Finding } from "./health";
 
@@ -10,10 +10,10 @@ export function Findings({ findings }: { findings: Finding[] }) {
       {findings.map(({ is_problem, what, remedy }) => (
         <Notice key={what} tone={is_problem ? "warn" : "neutral"}>
           <p>
-            <strong>{is_problem ? "Problem" : "Note"}:</strong> <Prose text={what} />
+            <strong>{is_problem ? "Problem" : "Note"}:</strong> <Prose text={withLocalTimes(what)} />
           </p>
           <p className="muted">
-            <Prose text={capitalize(remedy)} />
+            <Prose text={capitalize(withLocalTimes(remedy))} />
           </p>
         </Notice>
       ))}

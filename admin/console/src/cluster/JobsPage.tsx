@@ -83,7 +83,8 @@ export function JobsPage() {
 
 function rank({ state, progress }: Job): number {
   if (TONES[state] === "bad") return 0;
-  return progress ? 1 : 2;
+  if (progress?.total) return 1;
+  return progress?.done ? 2 : 3;
 }
 
 function JobTable({ processes }: { processes: Process[] }) {
@@ -142,13 +143,13 @@ function JobTable({ processes }: { processes: Process[] }) {
 function progress({ name, progress }: Job) {
   if (!progress) return null;
   const { done, total, unit } = progress;
-  const format = unit === "bytes" ? bytes : number;
+  const format = unit.startsWith("bytes") ? bytes : number;
   return (
     <div className="stack tight">
       {total ? <Bar label={`Progress of ${name}`} value={done} total={total} /> : null}
       <small>
         {format(done)}
-        {total ? ` of ${format(total)}` : ""} {unit !== "bytes" && unit}
+        {total ? ` of ${format(total)}` : ""} {unit.replace(/^bytes/, "")}
       </small>
     </div>
   );

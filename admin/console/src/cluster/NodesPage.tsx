@@ -31,8 +31,13 @@ export function NodesPage() {
       title="Nodes"
       summary="Every change shows its plan first."
       actions={
+        query.data &&
         can("ManageJoinTokens") && (
-          <Button icon={Plus} variant="primary" onPress={() => openDialog(<AddNode />)}>
+          <Button
+            icon={Plus}
+            variant="primary"
+            onPress={() => openDialog(<AddNode control={query.data.control.members} />)}
+          >
             Add node
           </Button>
         )

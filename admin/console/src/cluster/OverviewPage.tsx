@@ -1,6 +1,6 @@
 import { ShieldAlert, ShieldCheck, ShieldEllipsis } from "lucide-react";
 import { admin, unwrap } from "../api/admin";
-import { bytes, capitalize, dateTime, number, sum } from "../lib/format";
+import { bytes, capitalize, dateTime, number, sum, withLocalTimes } from "../lib/format";
 import { Page } from "../ui/layout";
 import { Loaded } from "../ui/states";
 import { Notice, Prose } from "../ui/status";
@@ -56,7 +56,7 @@ function Verdict({ status, findings }: { status: Status; findings: Finding[] }) 
         <div>
           <h2 aria-live="polite">{headline}</h2>
           <p className="muted">
-            <Prose text={capitalize(replication.sentence || status.reason)} />
+            <Prose text={capitalize(withLocalTimes(replication.sentence) || status.reason)} />
           </p>
           {hosts.size === 1 && <p className="muted">All of it is on one machine, so keep a copy elsewhere.</p>}
         </div>

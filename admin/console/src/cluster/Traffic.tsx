@@ -1,5 +1,7 @@
+import { useState } from "react";
 import { admin, type Received, unwrap } from "../api/admin";
 import { bytes, duration, number } from "../lib/format";
+import { ActionMenu } from "../ui/Button";
 import { Loaded } from "../ui/states";
 import { Chart } from "./Chart";
 import { useLive } from "./queries";
@@ -7,23 +9,29 @@ import { useLive } from "./queries";
 export function Traffic() {
   const traffic = useLive("traffic", () => unwrap(admin.GET("/admin/v1/traffic")), 2000);
   const { data } = traffic;
+  const [seconds, setSeconds] = useState(120);
   return (
     <section className="stack tight" aria-label="Traffic">
-      <div className="row spread">
-        <h2>Traffic</h2>
+      <div className="row">
+        <h2 className="grow">Traffic</h2>
         {data && (
           <small>
-            {data.is_cluster_wide ? "All gateways" : "This server only"}, last{" "}
-            {duration(data.samples.length * data.interval_s)}
+            {data.is_cluster_wide ? "All gateways" : "This server only"}, last {duration(seconds)}
           </small>
         )}
+        <ActionMenu
+          label="Time range"
+          actions={{ "Last 2 minutes": () => setSeconds(120), "Last 10 minutes": () => setSeconds(600) }}
+        />
       </div>
-      <Loaded query={traffic}>{charts}</Loaded>
+      <Loaded query={traffic}>
+        {({ samples, interval_s }) => charts(samples.slice(-seconds / interval_s), interval_s)}
+      </Loaded>
     </section>
   );
 }
 
-function charts({ samples, interval_s }: Received<"Traffic">) {
+function charts(samples: Received<"TrafficSample">[], interval_s: number) {
   const times = samples.map((sample) => sample.time_ms);
   const rate = (name: keyof Received<"TrafficSample">) => samples.map((sample) => Number(sample[name]) / interval_s);
   const perSecond = (value: number) => `${number(value)}/s`;

@@ -38,6 +38,10 @@ export function dateTime(at: number | string): string {
   return Number.isNaN(date.getTime()) ? "–" : DATE_TIME.format(date);
 }
 
-export const capitalize = (text: string) => text.charAt(0).toUpperCase() + text.slice(1);
+/** Shows the server's UTC timestamps in the user's time zone. */
+export const withLocalTimes = (text: string) => text.replace(/\d{4}-\d\d-\d\dT[\d:]{8}Z/g, dateTime);
+
+/** Leaves names such as `n3` and `s3:GetObject` as they are. */
+export const capitalize = (text: string) => text.replace(/^[a-z](?=[a-z]*( |$))/, (letter) => letter.toUpperCase());
 
 export const splitList = (text: string) => text.split(/[\s,]+/).filter(Boolean);
