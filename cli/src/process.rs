@@ -6,6 +6,7 @@ pub(crate) mod admin_token;
 mod drain;
 mod first_key;
 pub(crate) mod gateway;
+mod gateway_config;
 mod gateway_settings;
 mod health_metrics;
 mod join_tokens;

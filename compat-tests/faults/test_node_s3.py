@@ -108,6 +108,7 @@ def test_a_removed_node_is_shut_out(three, name):
     three.wait_node_ready(3)
     three.s3("n4").put_object(Bucket=name, Key="a", Body=b"before")
     assert "--remove n4" in three.command("cluster", "revoke-certificate", "n4").stderr
+    assert "another endpoint" in three.admin("layout", "plan", "--remove", "n4")["warnings"][-1]
     three.wait_for_layout(three.admin("layout", "apply", "--remove", "n4", "--yes", asked=3)["version"])
     assert_shut_out(three, three.s3_at["n4"], name)
 

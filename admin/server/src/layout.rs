@@ -77,6 +77,13 @@ pub(crate) async fn plan(
             )
         });
         plan.warnings.splice(0..0, warnings);
+        let revoked = layout.nodes.iter().filter(|node| next.revoked.contains(&node.id));
+        plan.warnings.extend(revoked.map(|node| {
+            format!(
+                "removing {} revokes its certificate: if that process serves S3, its clients need another endpoint",
+                node.name
+            )
+        }));
         plan
     })
     .await
