@@ -18,10 +18,10 @@ test("a node joins by the shown command, gets data after its plan, is drained an
 
   await press("Use", region("n4"));
   await see("0 →");
-  expect(JSON.parse(await api("GET", "layout")).moving).toBe(0);
+  expect(await api("GET", "layout")).toContain('"weight_bytes":0');
   await inspect("plan");
   await submit("Apply");
-  await see("Moving data");
+  await see(/^192$/, region("n4"));
   await region("Moving data").waitFor({ state: "detached" });
   await press("Drain", region("n4"));
   await see("→ 0");
