@@ -122,7 +122,7 @@ def writers(cluster):
     print("written", [len(w.written) for w in started], "refused", [len(w.refusals) for w in started])
 
 
-def test_rotations_fail_no_request(cluster, vault, writers):
+def test_rotations_fail_no_request_and_a_rewrap_frees_the_old_versions(cluster, vault, writers):
     for name, transit_key in (("master", "ringfort"), ("app", "app")):
         assert cluster.admin("kms", "rotate", name)["vault_version"] == 2
         wait_for_progress(writers)
@@ -130,6 +130,12 @@ def test_rotations_fail_no_request(cluster, vault, writers):
         wait_until(lambda name=name: current(cluster, name)["vault_version"] == 3, "a rotation in Vault to be noticed", 60)
         wait_for_progress(writers)
     wait_until(lambda: current(cluster, "master")["credentials"] > 0, "credentials under the newest generation", 60)
+    cluster.admin("rewrite", "rewrap", "--wait")
+    for transit_key in ("ringfort", "app"):
+        vault.call(f"transit/keys/{transit_key}/config", min_decryption_version=3)
+    # This gateway reads everything back, and must have no old generation cached.
+    cluster.gateways[1].kill()
+    cluster.restart(cluster.gateways[1])
     assert not any(writer.refusals for writer in writers)
 
 
