@@ -53,7 +53,7 @@ fn fuzz_greetings() {
         sender: NODE,
         role: Role::Gateway,
         lane: 1,
-        extensions: vec![(1, vec![1, 1, 1])].into(),
+        extensions: vec![(1, vec![1, 1, 1])],
     };
     fuzz("greetings", &[encode(&hello)], |input| {
         let _ = decode::<Welcome>(input);

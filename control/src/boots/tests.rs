@@ -271,7 +271,7 @@ proptest! {
                     let judged = judge(&layout, &seen, &[(NODE, claim)]);
                     if let Some(next) = judged.next {
                         layout = next;
-                        // What it does not know was said within a heartbeat before: the residue of SEMANTICS.
+                        // What it does not know was said within a heartbeat before: the residue of docs/reference/s3.md.
                         prop_assert!(copy.said >= sure, "an old copy is taken");
                         said = copy.said;
                     }

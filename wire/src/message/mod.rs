@@ -55,6 +55,7 @@ macro_rules! requests {
 
         /// An answer, without its payload.
         #[derive(Clone, Debug, PartialEq)]
+        #[allow(clippy::large_enum_variant, reason = "a response is moved once and never stored")]
         pub enum Response {
             $($(#[$doc])* $name($reply),)*
         }

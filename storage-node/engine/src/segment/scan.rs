@@ -101,7 +101,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// The next item, or `None` after the end.
-    pub fn next(&mut self) -> io::Result<Option<ScanItem>> {
+    pub(crate) fn next(&mut self) -> io::Result<Option<ScanItem>> {
         if let Some(found) = self.pending.take() {
             self.is_done = matches!(found, ScanItem::End { .. });
             return Ok(Some(found));
