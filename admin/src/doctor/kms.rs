@@ -17,7 +17,7 @@ pub fn diagnose_keys(list: &KmsKeyList) -> Vec<Finding> {
         findings.push(problem(
             "kms-key-not-exported",
             "",
-            format!("Objects are encrypted with KMS keys that were never exported ({keys}): they are lost if the nodes' --data folders are."),
+            format!("Objects are encrypted with generations of KMS keys that were never exported ({keys}): they are lost if the nodes' --data folders are."),
             "Run `ringfort kms export --output FILE`, and keep the file away from the cluster.",
         ));
     }

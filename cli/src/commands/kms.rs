@@ -204,7 +204,9 @@ async fn rotate(args: RotateArgs) -> Result<(), Failure> {
         return print_json(&rotation);
     }
     print_new(&rotation.key);
-    anstream::println!("existing objects still need the older generations");
+    anstream::println!(
+        "existing objects still need the older generations: `ringfort rewrite rewrap` moves them to the new one"
+    );
     for id in &rotation.lost_access_keys {
         anstream::println!(
             "the secret of the access key {id} is lost: delete the key, then restore it from a backup or create another"
