@@ -253,6 +253,14 @@ impl Condition {
             let mut spellings = context.spellings(&self.key, value).iter();
             spellings.any(|spelling| test.matches(spelling, wanted))
         };
+        // Clients may put any region and account before a KMS key's name, so only the name counts.
+        if self.key == "s3:x-amz-server-side-encryption-aws-kms-key-id"
+            && let Some(slash) = wanted.iter().position(|part| *part == Part::Char('/'))
+        {
+            let test = if test == Test::Arn { Test::Like } else { test };
+            let mut spellings = context.spellings(&self.key, given).iter();
+            return spellings.any(|spelling| test.matches(spelling, &wanted[slash + 1..]));
+        }
         if !self.key.starts_with("s3:x-amz-grant-") {
             return is_match(given, wanted);
         }

@@ -187,3 +187,20 @@ fn null_with_a_set_operator_always_says_the_same() {
         }
     }
 }
+
+#[test]
+fn a_denial_of_a_kms_key_by_its_arn_covers_its_bare_name() {
+    let key = "s3:x-amz-server-side-encryption-aws-kms-key-id";
+    for operator in ["StringEquals", "StringLike", "ArnEquals"] {
+        let condition = format!(
+            r#""Condition": {{"{operator}": {{"{key}": "arn:aws:kms:eu-west-1:111122223333:key/payroll"}}}}"#
+        );
+        let policy = policy(&statement("Deny", &condition));
+        for (name, is_denied) in [("payroll", true), ("payroll-2", false)] {
+            let mut context = Context::default();
+            context.add_spelled(key, name, vec![name.to_owned()]);
+            let verdict = judge(&policy, Some(ME), "s3:PutObject", "/k", &context);
+            assert_eq!(verdict != Verdict::Silent, is_denied, "{operator} {name}");
+        }
+    }
+}

@@ -99,6 +99,9 @@ pub fn add_encryption(
             format!("arn:aws:kms:{name}"),
         ];
         spellings.push(id.clone());
+        if name == KeyName::master().as_str() {
+            spellings.push("aws/s3".to_owned());
+        }
         context.add_spelled(
             "s3:x-amz-server-side-encryption-aws-kms-key-id",
             name,
