@@ -120,6 +120,12 @@ function Answer({ query }: { query: Query }) {
               <p>
                 <Prose text={capitalize(reason)} />
               </p>
+              {!is_allowed && (
+                <small>
+                  A request needs a permission that covers it, and no Deny that applies. An administrator of the account
+                  can change the policies of the user or the bucket.
+                </small>
+              )}
               {is_allowed && (
                 <small>A retention, a legal hold, a quota or an object’s ACL can still refuse the request.</small>
               )}

@@ -43,7 +43,7 @@ export function SignInPage() {
                   name="token"
                   type="password"
                   isRequired
-                  hint="It has every right, over the cluster and all accounts."
+                  hint="It has every right. Unless you chose it, it is in the file admin-token in the first data folder."
                 />
               </Form>
             </TabPanel>
