@@ -48,7 +48,7 @@ class Vault:
 
     def issue_token(self, **terms: object) -> str:
         """Replaces the token in the file, as Vault Agent does."""
-        token = str(self.call("auth/token/create", policies=["ringfort"], **terms)["auth"]["client_token"])
+        token = str(self.call("auth/token/create", "POST", policies=["ringfort"], **terms)["auth"]["client_token"])
         fresh = self.token_file.with_suffix(".new")
         fresh.write_text(token)
         fresh.replace(self.token_file)
