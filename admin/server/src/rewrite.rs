@@ -130,7 +130,11 @@ fn warning(bucket: &Bucket) -> Option<&'static str> {
 }
 
 fn parse(name: &str) -> Result<BucketName, CatalogError> {
-    BucketName::parse(name).map_err(|_| CatalogError::NoSuchBucket)
+    BucketName::parse(name).map_err(|_| {
+        CatalogError::Invalid(
+            "that is not a bucket name: give the name alone, without s3:// or a path".to_owned(),
+        )
+    })
 }
 
 fn describe(state: &AdminState, job: RewriteJob) -> RewriteInfo {

@@ -66,6 +66,8 @@ pub(super) fn needs_upgrade(error: AdminError) -> Failure {
 }
 
 fn row(process: &str, job: &JobInfo) -> Vec<String> {
+    let is_failing = matches!(job.state.as_str(), "failing" | "restarting");
+    let mark = if is_failing { "" } else { "(earlier pass) " };
     let cells = [
         Some(process.to_owned()),
         Some(job.name.clone()),
@@ -75,7 +77,7 @@ fn row(process: &str, job: &JobInfo) -> Vec<String> {
         job.last_pass_s_ago.map(|ago| format!("{} ago", span(ago))),
         job.last_error
             .as_ref()
-            .map(|it| format!("{} ago: {}", span(it.s_ago), it.message)),
+            .map(|it| format!("{mark}{} ago: {}", span(it.s_ago), it.message)),
     ];
     cells
         .map(|cell| cell.unwrap_or_else(|| "-".to_owned()))

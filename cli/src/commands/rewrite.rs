@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use indicatif::ProgressBar;
 use ringfort_admin::client::{AdminClient, AdminError};
 use ringfort_admin::rewrite::{RewriteInfo, RewriteKind, RewriteList, RewriteState, StartRewrite};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -137,13 +137,16 @@ async fn wait(
     let awaited: BTreeSet<_> = rewrites.iter().map(identity).collect();
     // Drawn on standard error, and only if that is a terminal.
     let bar = ProgressBar::new_spinner();
+    let mut shown = BTreeMap::new();
     while let Some(first) = rewrites.iter().find(|it| is_unfinished(it)) {
-        let error = printable(first.last_error.as_deref().unwrap_or_default());
-        bar.set_message(format!(
-            "{}: {} versions {error}",
-            first.bucket,
-            scanned(first)
-        ));
+        bar.set_message(format!("{}: {} versions", first.bucket, scanned(first)));
+        for rewrite in &rewrites {
+            if let Some(error) = &rewrite.last_error
+                && shown.insert(rewrite.bucket.clone(), error.clone()).as_ref() != Some(error)
+            {
+                bar.suspend(|| anstream::eprintln!("{}: {}", rewrite.bucket, printable(error)));
+            }
+        }
         sleep(POLL_EVERY).await;
         rewrites = retry_outages(|| client.rewrites()).await?.rewrites;
         rewrites.retain(|it| awaited.contains(&identity(it)));
