@@ -41,6 +41,7 @@ pub(crate) async fn list(State(state): State<AdminState>) -> Result<Json<JobList
         .flat_map(|(_, reply)| reply)
         .flat_map(|it| it.callers);
     let mut processes = nodes(replies, |id| name_of(&layout, id));
+    processes.sort_by(|one, other| one.name.cmp(&other.name));
     processes.extend(gateways(reports, callers.collect()));
     Ok(Json(JobList { processes }))
 }
