@@ -41,7 +41,7 @@ pub struct RetiredBody {
 impl OpenRewrite {
     /// Whether it was abandoned. A date that is as far in the future comes from a wrong clock, and counts too.
     #[must_use]
-    pub const fn is_expired(&self, now_ms: u64, age_ms: u64) -> bool {
+    pub fn is_expired(&self, now_ms: u64, age_ms: u64) -> bool {
         now_ms.abs_diff(self.renewed_ms) > age_ms
     }
 }
