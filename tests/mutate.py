@@ -65,7 +65,7 @@ def edit(mutations):
         elif "MUTATED" not in one["replace"]:
             wrong.append(f"{name}: its replacement has no switch")
         else:
-            broken = one["replace"].replace("MUTATED", f'crate::mutation::is_on("{name}")')
+            broken = one["replace"].replace("MUTATED", f'crate::mutation_switch::is_on("{name}")')
             texts[path] = texts.get(path, text).replace(find, broken)
         program, test = one["caught_by"].split()
         function = f"fn {test.split('::')[-1]}("
@@ -84,8 +84,8 @@ def copy(texts):
     wanted = {file: file.read_bytes() for file in files}
     wanted.update({file: text.encode() for file, text in texts.items()})
     for source in {crate_of(file) / "src" for file in texts}:
-        wanted[source / "mutation.rs"] = SWITCH_MODULE.encode()
-        wanted[source / "lib.rs"] += b"\nmod mutation;\n"
+        wanted[source / "mutation_switch.rs"] = SWITCH_MODULE.encode()
+        wanted[source / "lib.rs"] += b"\nmod mutation_switch;\n"
     # Another version is another package: beside the real one it shares the crates that both are built on.
     for file in (ROOT / "Cargo.toml", ROOT / "Cargo.lock"):
         version = r'((?:\[workspace\.package\]|name = "ringfort-[^"]+")\nversion = "[^"]+)'
