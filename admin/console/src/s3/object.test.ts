@@ -1,12 +1,22 @@
 import { expect, test, vi } from "vitest";
+import { ApiError } from "../api/error";
 import { partRanges } from "./multipart";
-import { restoreVersion } from "./object";
-import { s3Xml } from "./request";
+import { headObject, restoreVersion } from "./object";
+import { s3, s3Xml } from "./request";
 
 vi.mock("./request", () => ({
-  s3: async () => ({ headers: { "x-amz-server-side-encryption": "AES256", "x-amz-meta-a": "b" } }),
+  s3: vi.fn(async () => ({ headers: { "x-amz-server-side-encryption": "AES256", "x-amz-meta-a": "b" } })),
   s3Xml: vi.fn(async () => null),
 }));
+
+test("an object that needs a customer key says so", async () => {
+  vi.mocked(s3)
+    .mockRejectedValueOnce(new ApiError(400, "", ""))
+    .mockRejectedValueOnce(
+      new ApiError(400, "InvalidRequest", "The object was stored using a form of Server Side Encryption."),
+    );
+  await expect(headObject({ bucket: "b", key: "k" })).rejects.toThrow("SSE-C");
+});
 
 test("the largest object fits into 10,000 parts", () => {
   const ranges = partRanges(5 * 2 ** 40, 2 ** 23);

@@ -17,8 +17,18 @@ export async function headObject(object: ObjectRef): Promise<HeaderMap | null> {
   } catch (error) {
     // 405: the version is a delete marker.
     if (hasStatus(error, 404, 405)) return null;
+    // A response to HEAD gives no reason, so ask again with GET.
+    if (hasStatus(error, 400))
+      await s3("GET", "GetObject", object, { headers: { range: "bytes=0-0" } }).catch(nameCustomerKey);
     throw error;
   }
+}
+
+function nameCustomerKey(error: unknown): never {
+  if (!hasStatus(error, 400) || !error.message.includes("Server Side Encryption")) throw error;
+  throw new Error(
+    "This object is encrypted with a client’s own key (SSE-C). Open it with an S3 client that has the key.",
+  );
 }
 
 export function downloadUrl(object: ObjectRef): string {
