@@ -1,0 +1,1 @@
+//! Copies buckets, with their history, from another S3 store.

@@ -1,0 +1,1 @@
+//! Reads MinIO's exports and translates its policies and settings.

@@ -1,0 +1,1 @@
+//! The client for other S3 stores.

@@ -1,0 +1,1 @@
+//! Reed-Solomon fragments of a chunk.
