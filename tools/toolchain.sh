@@ -32,6 +32,16 @@ need_vault() {
   fi
 }
 
+# need_peers FOLDER: the stores that the tests import from, also from conda-forge. Without them, those tests are skipped.
+need_peers() {
+  [ -x "$1/bin/minio" ] && return 0
+  if command -v micromamba >/dev/null; then
+    micromamba create -q -y -p "$1" -c conda-forge minio-server=2025.01.20 minio-client=2025.08.13 garage=2.2.0 seaweedfs=4.18
+  else
+    echo "Install micromamba, or set RINGFORT_PEERS to a folder with minio, mc, garage and weed, to test imports from them."
+  fi
+}
+
 need_rust() {
   export PATH="$PATH:${CARGO_HOME:-$HOME/.cargo}/bin"
   command -v cc >/dev/null || need_packages gcc libc6-dev || return 1
