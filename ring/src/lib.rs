@@ -8,6 +8,7 @@ pub mod ballot;
 pub mod ballots;
 pub mod change;
 pub mod class;
+pub mod code;
 pub mod control;
 pub mod hlc;
 pub mod id;
