@@ -52,7 +52,7 @@ impl ChunkRead {
     /// digest; a part of it was verified by the node against the disk's checksums, and by the transport.
     fn verify(&self, data: Bytes) -> Option<Bytes> {
         if let Some(key) = &self.key {
-            return open_chunk(key, &self.chunk, &self.range, &data).ok();
+            return open_chunk(key, &self.chunk, &self.range, data).ok();
         }
         if data.len() != self.range.len() {
             return None;

@@ -48,6 +48,30 @@ impl Buffer {
         }
         Bytes::from_owner(self)
     }
+
+    /// Hands the contents to a receiver that will change them. The memory is reused only if it becomes a buffer again.
+    #[must_use]
+    pub fn into_unique(mut self) -> Bytes {
+        self.memory.truncate(std::mem::take(&mut self.len));
+        std::mem::take(&mut self.memory).into()
+    }
+}
+
+/// Copies the bytes, unless they come from [`Buffer::into_unique`] and have no other owner.
+impl From<Bytes> for Buffer {
+    fn from(bytes: Bytes) -> Self {
+        let len = bytes.len();
+        if !bytes.is_unique() {
+            let mut copy = Self::to_overwrite(len);
+            copy.copy_from_slice(&bytes);
+            return copy;
+        }
+        let mut memory = Vec::from(bytes);
+        if len >= REUSED_FROM_BYTES {
+            memory.resize(memory.capacity(), 0);
+        }
+        Self { memory, len }
+    }
 }
 
 impl Drop for Buffer {
@@ -161,6 +185,18 @@ mod tests {
             Buffer::to_overwrite(len).fill(2);
             assert!(shared == vec![1; len], "{len}");
         }
+    }
+
+    #[test]
+    fn only_bytes_without_another_owner_are_changed_in_place() {
+        let mut buffer = Buffer::to_overwrite(100_001);
+        buffer.fill(1);
+        let (address, bytes) = (buffer.as_ptr(), buffer.into_unique());
+        Buffer::from(bytes.clone()).fill(2);
+        let buffer = Buffer::from(bytes);
+        assert!(*buffer == vec![1; 100_001]);
+        assert_eq!(buffer.as_ptr(), address);
+        assert_eq!(buffer.memory.len(), size_for(100_001));
     }
 
     #[test]

@@ -165,7 +165,13 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             _ => read_exactly(&mut self.stream, header.payload_len, silence_max, progress).await?,
         };
         header.check(&body, &payload, self.sums)?;
-        Ok((body, payload))
+        // The caller decrypts a sealed reply in place.
+        let payload = if header.is_sealed() && header.frame_type != FrameType::Request {
+            payload.into_unique()
+        } else {
+            payload.freeze()
+        };
+        Ok((body.freeze(), payload))
     }
 }
 
@@ -174,7 +180,7 @@ async fn read_exactly(
     len: u32,
     silence_max: Duration,
     progress: &Progress,
-) -> Result<Bytes, LinkError> {
+) -> Result<Buffer, LinkError> {
     let Ok(want) = usize::try_from(len) else {
         return Err(FrameError::PayloadTooLong(len).into());
     };
@@ -183,7 +189,7 @@ async fn read_exactly(
     if fill(stream, &mut bytes, silence_max, on_read).await? < want {
         return Err(cut_short());
     }
-    Ok(bytes.freeze())
+    Ok(bytes)
 }
 
 /// Reads until `bytes` is full or the stream ends. Returns how much it has read.

@@ -4,9 +4,9 @@
 //! opens only at its own position, under the reference that was made for it.
 
 use crate::buffers::Buffer;
-use aws_lc_rs::aead::{AES_128_GCM, AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
-use aws_lc_rs::hkdf;
 use bytes::Bytes;
+use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce};
+use ring::hkdf;
 use ringfort_types::data_key::DataKey;
 use ringfort_types::manifest::ChunkRef;
 use ringfort_types::sealed::{ChunkSeal, FRAME_BYTES, Mac, Salt, TAG_BYTES};
@@ -48,14 +48,9 @@ impl ChunkSealer {
             let (number, filled) = (self.plain_len / FRAME, self.plain_len % FRAME);
             let (piece, rest) = data.split_at(data.len().min(FRAME - filled));
             let frame = &mut self.buffer[number * (FRAME + TAG)..];
-            if piece.len() == FRAME {
-                self.cipher
-                    .seal_from(number, piece, &mut frame[..FRAME + TAG]);
-            } else {
-                frame[filled..][..piece.len()].copy_from_slice(piece);
-                if filled + piece.len() == FRAME {
-                    self.cipher.seal(number, &mut frame[..FRAME + TAG]);
-                }
+            frame[filled..][..piece.len()].copy_from_slice(piece);
+            if filled + piece.len() == FRAME {
+                self.cipher.seal(number, &mut frame[..FRAME + TAG]);
             }
             self.plain_len += piece.len();
             data = rest;
@@ -95,7 +90,7 @@ pub fn open_chunk(
     key: &DataKey,
     chunk: &ChunkRef,
     range: &Range<u32>,
-    frames: &[u8],
+    frames: Bytes,
 ) -> Result<Bytes, OpenError> {
     let seal = chunk.seal().ok_or(OpenError)?;
     if range.is_empty()
@@ -129,7 +124,7 @@ pub fn open_inline(key: &DataKey, sealed: &[u8]) -> Result<Bytes, OpenError> {
         return Ok(Bytes::new());
     }
     let (salt, frames) = sealed.split_first_chunk().ok_or(OpenError)?;
-    FrameCipher::new(key, salt).open(0, frames)
+    FrameCipher::new(key, salt).open(0, Bytes::copy_from_slice(frames))
 }
 
 /// Whether `data` is the chunk that has this digest, sealed or not.
@@ -146,9 +141,12 @@ pub fn matches_digest(digest: &[u8; 32], data: &[u8]) -> bool {
 /// GMAC, which costs half as much as BLAKE3. Forging it takes the salt, which crosses the network inside TLS and keys only this
 /// one message.
 fn mac(salt: &Salt, stored: &[u8]) -> Mac {
+    // aws-lc is faster than ring at associated data.
+    use aws_lc_rs::aead::{AES_128_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
+    let nonce = Nonce::assume_unique_for_key([0; NONCE_LEN]);
     let key = UnboundKey::new(&AES_128_GCM, salt).expect("a salt has 128 bits");
     let tag = LessSafeKey::new(key)
-        .seal_in_place_separate_tag(nonce(0), Aad::from(stored), &mut [])
+        .seal_in_place_separate_tag(nonce, Aad::from(stored), &mut [])
         .expect("a chunk is within GCM's limits");
     *tag.as_ref()
         .first_chunk()
@@ -175,28 +173,18 @@ impl FrameCipher {
         room.copy_from_slice(tag.expect("a frame is within GCM's limits").as_ref());
     }
 
-    /// Like [`Self::seal`], without copying the plaintext first.
-    fn seal_from(&self, number: usize, plain: &[u8], frame: &mut [u8]) {
-        let (text, tag) = frame.split_at_mut(plain.len());
-        self.0
-            .seal_out_of_place_scatter(nonce(number), Aad::empty(), plain, text, &[], tag)
-            .expect("a frame is within GCM's limits");
-    }
-
-    /// Opens consecutive frames, starting with number `first`.
-    fn open(&self, first: usize, frames: &[u8]) -> Result<Bytes, OpenError> {
-        let mut plain = Buffer::to_overwrite(frames.len());
+    /// Opens consecutive frames in place, starting with number `first`.
+    fn open(&self, first: usize, frames: Bytes) -> Result<Bytes, OpenError> {
+        let mut buffer = Buffer::from(frames);
         let mut len = 0;
-        for (number, frame) in (first..).zip(frames.chunks(FRAME + TAG)) {
-            let (text, tag) = frame.split_last_chunk::<TAG>().ok_or(OpenError)?;
-            let out = &mut plain[len..][..text.len()];
-            let opened = self
-                .0
-                .open_separate_gather(nonce(number), Aad::empty(), text, tag, out);
-            opened.map_err(|_| OpenError)?;
-            len += text.len();
+        for (number, start) in (first..).zip((0..buffer.len()).step_by(FRAME + TAG)) {
+            let end = buffer.len().min(start + FRAME + TAG);
+            // The plaintext moves left, over the tags of the earlier frames.
+            let (room, frame) = (&mut buffer[len..end], start - len..);
+            let opened = self.0.open_within(nonce(number), Aad::empty(), room, frame);
+            len += opened.map_err(|_| OpenError)?.len();
         }
-        Ok(plain.freeze().slice(..len))
+        Ok(buffer.freeze().slice(..len))
     }
 }
 
@@ -238,7 +226,7 @@ mod tests {
             let ranges = edges.iter().flat_map(|start| edges.map(|end| *start..end));
             for range in ranges.filter(|range| !range.is_empty() && range.end <= *len) {
                 let frames = chunk.frames_of(&range);
-                let frames = &stored[frames.start as usize..frames.end as usize];
+                let frames = stored.slice(frames.start as usize..frames.end as usize);
                 let opened = open_chunk(&KEY, &chunk, &range, frames).unwrap();
                 assert!(
                     opened == plain[range.start as usize..range.end as usize],
@@ -268,7 +256,7 @@ mod tests {
             ("another chunk", other.to_vec()),
         ] {
             assert!(
-                open_chunk(&KEY, &chunk, &(0..2 * FRAME_BYTES), &bytes).is_err(),
+                open_chunk(&KEY, &chunk, &(0..2 * FRAME_BYTES), bytes.clone().into()).is_err(),
                 "{what}"
             );
             assert!(!matches_digest(&chunk.digest, &bytes), "{what}");

@@ -140,7 +140,7 @@ pub(crate) fn read_ciphertext(
     let mut bytes = Buffer::to_overwrite(len);
     file.read_exact_at(at, &mut bytes)
         .map_err(|error| io_error(what, location, &error))?;
-    Ok(Some(Ciphertext::Bytes(bytes.freeze())))
+    Ok(Some(Ciphertext::Bytes(bytes.into_unique())))
 }
 
 /// The verified payload of a small record from byte `from` on, if it can be read without waiting for the disk. Errors are left to
