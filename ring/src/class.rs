@@ -8,6 +8,7 @@ use crate::assign;
 use crate::id::{DiskId, Epoch, PartitionId};
 use crate::layout::{Layout, LayoutError};
 use crate::level::Level;
+use crate::piece::PieceId;
 use crate::placement;
 use alloc::borrow::Cow;
 use alloc::format;
@@ -98,6 +99,7 @@ pub fn chunk_id(random: [u8; 16], class: Option<ClassName>) -> [u8; 16] {
     let bits = match class {
         Some(class) => bits & !MARK_BITS | MARK | u128::from(class.0),
         None if ClassName::of_chunk(random).is_some() => bits ^ MARK_BITS,
+        None if PieceId::parse(random).is_some() => bits ^ MARK_BITS,
         None => bits,
     };
     bits.to_be_bytes()

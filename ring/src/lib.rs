@@ -16,6 +16,7 @@ pub mod layout;
 pub mod level;
 pub mod liveness;
 pub mod merkle;
+pub mod piece;
 pub mod placement;
 pub mod plan;
 pub mod quorum;

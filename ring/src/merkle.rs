@@ -6,11 +6,19 @@
 //! exchanged between releases and can never change. Different sets have equal sums with a probability of 2^-64.
 
 use crate::ballot::Ballot;
+use crate::piece::{Piece, PieceId};
 use core::hash::Hasher;
+use core::ops::Range;
 use siphasher::sip::SipHasher24;
 
 /// Leaves of a tree.
 pub const LEAVES: usize = 32;
+/// In a pool's partition, the leaves of fragments.
+pub const FRAGMENT_LEAVES: Range<usize> = 0..16;
+/// In a pool's partition, the leaves of chunks that are never coded.
+pub const SMALL_LEAVES: Range<usize> = FRAGMENT_LEAVES.end..WHOLE_LEAF;
+/// In a pool's partition, the leaf of coded chunks' whole copies. It is empty when all is well.
+pub const WHOLE_LEAF: usize = LEAVES - 1;
 
 const ROW_DOMAIN: (u64, u64) = (0x5249_4e47_464f_5254, 4);
 const CHUNK_DOMAIN: (u64, u64) = (0x5249_4e47_464f_5254, 5);
@@ -46,9 +54,32 @@ pub fn row_leaf(key: &[u8]) -> usize {
     leaf_of(hasher.finish())
 }
 
-/// The term of a chunk.
+/// The term of a chunk, or of a piece. The fragments of a chunk share a leaf, and their values differ by [`fragment_factor`].
 #[must_use]
-pub fn chunk_term(chunk: [u8; 16]) -> Term {
+pub fn chunk_term(id: [u8; 16]) -> Term {
+    let Some(id) = PieceId::parse(id) else {
+        return hashed_term(id);
+    };
+    let hash = hashed_term(id.chunk().to_bytes()).value;
+    let top = usize::try_from(hash >> 48).unwrap_or(0);
+    let among = |leaves: Range<usize>| leaves.start + top % leaves.len();
+    let (leaf, factor) = match id.piece() {
+        Piece::Fragment(index) => (among(FRAGMENT_LEAVES), fragment_factor(index)),
+        Piece::Small => (among(SMALL_LEAVES), 1),
+        Piece::Whole => (WHOLE_LEAF, 1),
+    };
+    let value = hash.wrapping_mul(factor);
+    Term { leaf, value }
+}
+
+/// What a fragment's value is multiplied by. If two members hold their own fragments of the same chunks, their sums are equal once
+/// each is multiplied by the other's factor. It is odd, so multiplying loses no bits.
+#[must_use]
+pub fn fragment_factor(index: u8) -> u64 {
+    2 * u64::from(index) + 1
+}
+
+fn hashed_term(chunk: [u8; 16]) -> Term {
     let mut hasher = SipHasher24::new_with_keys(CHUNK_DOMAIN.0, CHUNK_DOMAIN.1);
     hasher.write(&chunk);
     let hash = hasher.finish();

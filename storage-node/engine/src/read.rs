@@ -15,6 +15,7 @@ use super::{Engine, Inner};
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::PartitionId;
+use ringfort_ring::piece::PieceId;
 use ringfort_types::id::{BucketId, ChunkId, ObjectKey, RowKey, UploadId};
 use std::ops::{Bound, Range};
 use std::sync::Arc;
@@ -193,6 +194,30 @@ impl Engine {
     /// `Corrupt` if the index does not read back.
     pub fn has_chunk(&self, id: ChunkId) -> Result<bool, EngineError> {
         Ok(self.in_place(|| self.inner.store.chunk(id))?.is_some())
+    }
+
+    /// The ids of the pieces that are stored here of a pool's chunk. Any other chunk has only its own id, which is not looked up.
+    ///
+    /// # Errors
+    /// `Corrupt` if the index does not read back.
+    pub fn pieces_of(&self, chunk: ChunkId) -> Result<Vec<ChunkId>, EngineError> {
+        /// A disk rarely holds more of a chunk than its fragment and a whole copy.
+        const PAGE: usize = 3;
+        let Some(id) = PieceId::parse(chunk.0) else {
+            return Ok(vec![chunk]);
+        };
+        let first = u128::from_be_bytes(id.fragment(0).to_bytes());
+        let before = ChunkId((first - 1).to_be_bytes());
+        let last = ChunkId(id.chunk().to_bytes());
+        let mut ids = Vec::new();
+        loop {
+            let (known, after) = (ids.len(), *ids.last().unwrap_or(&before));
+            let page = self.in_place(|| self.scan_chunks(Some(after), PAGE))?;
+            ids.extend(page.into_iter().map(|(id, _)| id).filter(|id| *id <= last));
+            if ids.len() - known < PAGE {
+                return Ok(ids);
+            }
+        }
     }
 
     /// Reads a range of a chunk, clamped to its length, and verifies every 64 KiB frame that the range touches. `None` if the

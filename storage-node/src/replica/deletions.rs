@@ -57,6 +57,15 @@ impl Deletions {
     }
 
     fn delete(&self, chunk: ChunkId) {
+        match self.engine.pieces_of(chunk) {
+            Ok(pieces) => pieces.into_iter().for_each(|id| self.delete_record(id)),
+            Err(error) => {
+                tracing::warn!(%error, %chunk, "cannot find a chunk's pieces; garbage collection will");
+            }
+        }
+    }
+
+    fn delete_record(&self, chunk: ChunkId) {
         let commit = self.engine.submit(Mutation::DeleteChunk { id: chunk });
         tokio::spawn(async move {
             if let Err(error) = commit.await

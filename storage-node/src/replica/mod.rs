@@ -17,6 +17,7 @@ pub(crate) mod list;
 mod members;
 mod missing;
 mod parts;
+mod pieces;
 mod register;
 mod slots;
 pub(crate) mod start;

@@ -109,6 +109,10 @@ async fn answer(node: &Node, peer: &Peer, request: Request, payload: Payload) ->
             let (reply, data) = disk.fetch_chunk(request).await?;
             Ok((Response::FetchChunk(reply), data))
         }
+        Request::FindPieces(request) => {
+            let disk = node.disk(request.to.disk)?;
+            plain(Response::FindPieces(disk.find_pieces(request).await?))
+        }
         Request::DeleteChunks(request) => {
             plain(Response::DeleteChunks(delete_chunks(node, &request)))
         }

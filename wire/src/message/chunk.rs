@@ -118,7 +118,31 @@ pub struct VerifyChunkReply {
     pub is_damaged: bool,
 }
 
-/// Delete chunks of one node.
+/// List the pieces that a disk holds of a pool's chunk (see [`ringfort_ring::piece`]).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FindPiecesRequest {
+    /// The target replica.
+    pub to: Replica,
+    /// The chunk's own partition.
+    pub partition: PartitionId,
+    /// That row's epoch.
+    pub epoch: Epoch,
+    /// The chunk, or any of its pieces.
+    pub chunk: ChunkId,
+}
+
+/// The answer to a FindPieces.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FindPiecesReply {
+    /// The durable pieces, each under its own id, except those known to be damaged. Their bytes were not read.
+    Held(Vec<(ChunkRef, ChunkOwner)>),
+    /// The replica refused.
+    Refused(Refusal),
+    /// The disk has ended that identity, so waiting for it is pointless.
+    Ended,
+}
+
+/// Delete chunks of one node, with all their pieces.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteChunksRequest {
     /// The delay before deleting, for active readers, in milliseconds.

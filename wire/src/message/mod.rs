@@ -182,6 +182,8 @@ requests! {
     15 FetchSealedChunk(FetchSealedChunkRequest) -> FetchSealedChunkReply;
     /// Check a copy of a chunk, and replace it if it is damaged.
     16 VerifyChunk(VerifyChunkRequest) -> VerifyChunkReply;
+    /// List the fragments and whole copies of a chunk. Requires feature level 3.
+    17 FindPieces(FindPiecesRequest) -> FindPiecesReply;
     /// The digests of what replicas hold.
     30 Digests(DigestsRequest) -> DigestsReply;
     /// List the rows of differing leaves.

@@ -24,6 +24,7 @@ impl Request {
             | Self::StoreSealedChunk(_)
             | Self::FetchSealedChunk(_)
             | Self::VerifyChunk(_)
+            | Self::FindPieces(_)
             | Self::DeleteChunks(_)
             | Self::NoteChunks(_)
             | Self::Ping(_)

@@ -316,7 +316,7 @@ fn plain() -> Filling {
 }
 
 /// A number here is never changed and never given to another kind; new kinds are added.
-const KINDS: [(u16, &str); 56] = [
+const KINDS: [(u16, &str); 57] = [
     (1, "Prepare"),
     (2, "Accept"),
     (3, "Read"),
@@ -330,6 +330,7 @@ const KINDS: [(u16, &str); 56] = [
     (14, "StoreChunk"),
     (15, "FetchChunk"),
     (16, "VerifyChunk"),
+    (17, "FindPieces"),
     (20, "Ping"),
     (21, "GetLayout"),
     (22, "NodeStatus"),

@@ -4,6 +4,7 @@ use ringfort_coordinator::{Owned, is_untidy};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::DiskId;
+use ringfort_ring::piece::chunk_of;
 use ringfort_ring::quorum::QuorumRule;
 use ringfort_ring::register::bound;
 use ringfort_types::id::{ChunkId, RowKey, UploadId};
@@ -96,7 +97,12 @@ pub(super) fn is_named_here(state: &KeyState, owner: &ChunkOwner, chunk: ChunkId
         // same owner, so only the list itself can tell.
         let names_all =
             head.body.has_external_list() && matches!(owner.owner, BodyOwner::Operation(_));
-        return names_all || head.body.named_chunks().any(|named| named.id == chunk);
+        let ids = ids_in_manifests(chunk);
+        return names_all
+            || head
+                .body
+                .named_chunks()
+                .any(|named| ids.contains(&named.id));
     }
     match owner.owner {
         _ if state.rewrites().protects(owner.owner) => true,
@@ -109,9 +115,14 @@ pub(super) fn is_named_here(state: &KeyState, owner: &ChunkOwner, chunk: ChunkId
 pub(super) fn is_spared(owned: &Owned, chunk: ChunkId) -> bool {
     match owned {
         Owned::OpenUpload => true,
-        Owned::Chunks(named) => named.contains(&chunk),
+        Owned::Chunks(named) => ids_in_manifests(chunk).iter().any(|id| named.contains(id)),
         Owned::Nothing => false,
     }
+}
+
+/// A manifest names a fragment by its chunk's id. The random id of an earlier release may look like a fragment's by chance.
+fn ids_in_manifests(stored: ChunkId) -> [ChunkId; 2] {
+    [stored, ChunkId(chunk_of(stored.0))]
 }
 
 #[cfg(test)]

@@ -93,6 +93,12 @@ impl Filling {
                 to: self.to(),
                 id: ChunkId(self.id),
             }),
+            Request::FindPieces(FindPiecesRequest {
+                to: self.to(),
+                partition: self.partition(),
+                epoch: Epoch(self.number),
+                chunk: ChunkId(self.id),
+            }),
             Request::Ping(PingRequest {}),
             Request::GetLayout(GetLayoutRequest {
                 have_version: self.number,

@@ -49,6 +49,8 @@ impl Filling {
             Response::StoreSealedChunk(StoreChunkReply::Stored),
             Response::FetchSealedChunk(FetchChunkReply::Found.into()),
             Response::VerifyChunk(VerifyChunkReply { is_damaged: true }),
+            Response::FindPieces(FindPiecesReply::Held(Vec::new())),
+            Response::FindPieces(FindPiecesReply::Refused(refusal)),
             Response::Ping(PingReply {
                 clock_ms: self.number,
                 layout_version: self.number,

@@ -1,0 +1,179 @@
+//! The ids of a pool's chunks, and of their pieces. A piece is a fragment or a whole copy.
+//!
+//! A disk stores each piece as a chunk under an id of its own. So every record, acknowledgement and listing names both the chunk
+//! and the fragment's index, and the pieces of one chunk sort next to each other.
+//!
+//! ```text
+//! bits := random 80 | mark 36 | pool 6 | piece 6
+//! ```
+
+use crate::id::PartitionId;
+use crate::merkle::chunk_term;
+
+/// How many pools a cluster can create in its life.
+pub const POOLS_MAX: u8 = 1 << FIELD_BITS;
+/// The widest code.
+pub const FRAGMENTS_MAX: u8 = 32;
+
+const FIELD_BITS: u32 = 6;
+const FIELD: u8 = (1 << FIELD_BITS) - 1;
+const MARK: u128 = 0x5_e7c2_b96d << (2 * FIELD_BITS);
+const MARK_BITS: u128 = 0xf_ffff_ffff << (2 * FIELD_BITS);
+const RANDOM_BITS: u128 = u128::MAX << 48;
+const WHOLE: u8 = 62;
+const SMALL: u8 = 63;
+
+/// What a disk holds of a chunk.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Piece {
+    /// The fragment with this index, which belongs in the slot with the same number.
+    Fragment(u8),
+    /// A copy of a coded chunk. It stands in for fragments that could not be stored in time.
+    Whole,
+    /// A copy of a chunk that is never coded.
+    Small,
+}
+
+/// The id of a piece. A whole copy has the id that the manifest names.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct PieceId {
+    random: u128,
+    pool: u8,
+    piece: Piece,
+}
+
+impl PieceId {
+    /// Turns random bytes into an id. `pool` must be below [`POOLS_MAX`].
+    #[must_use]
+    pub const fn new(random: [u8; 16], pool: u8, piece: Piece) -> Self {
+        Self {
+            random: u128::from_be_bytes(random) & RANDOM_BITS,
+            pool: pool & FIELD,
+            piece,
+        }
+    }
+
+    /// `None` if the id names no pool.
+    #[must_use]
+    pub fn parse(id: [u8; 16]) -> Option<Self> {
+        let bits = u128::from_be_bytes(id);
+        if bits & MARK_BITS != MARK {
+            return None;
+        }
+        let field = |bits: u128| bits.to_le_bytes()[0] & FIELD;
+        let piece = match field(bits) {
+            WHOLE => Piece::Whole,
+            SMALL => Piece::Small,
+            index @ ..FRAGMENTS_MAX => Piece::Fragment(index),
+            _ => return None,
+        };
+        Some(Self::new(id, field(bits >> FIELD_BITS), piece))
+    }
+
+    /// The id as it is stored.
+    #[must_use]
+    pub fn to_bytes(self) -> [u8; 16] {
+        let piece = match self.piece {
+            Piece::Fragment(index) => index,
+            Piece::Whole => WHOLE,
+            Piece::Small => SMALL,
+        };
+        let fields = u128::from(self.pool) << FIELD_BITS | u128::from(piece);
+        (self.random | MARK | fields).to_be_bytes()
+    }
+
+    /// The number of the chunk's pool.
+    #[must_use]
+    pub const fn pool(self) -> u8 {
+        self.pool
+    }
+
+    /// Which piece this is.
+    #[must_use]
+    pub const fn piece(self) -> Piece {
+        self.piece
+    }
+
+    /// Another piece of the same chunk.
+    #[must_use]
+    pub const fn with(self, piece: Piece) -> Self {
+        Self { piece, ..self }
+    }
+
+    /// A fragment of the same chunk. `index` must be below [`FRAGMENTS_MAX`].
+    #[must_use]
+    pub const fn fragment(self, index: u8) -> Self {
+        self.with(Piece::Fragment(index))
+    }
+
+    /// The id that the manifest names.
+    #[must_use]
+    pub const fn chunk(self) -> Self {
+        match self.piece {
+            Piece::Fragment(_) => self.with(Piece::Whole),
+            Piece::Whole | Piece::Small => self,
+        }
+    }
+
+    /// The `parity + 1` slots, out of `width`, that keep a small chunk.
+    pub fn small_slots(
+        self,
+        partition: PartitionId,
+        width: u8,
+        parity: u8,
+    ) -> impl Iterator<Item = u8> {
+        slots_of_leaf(chunk_term(self.to_bytes()).leaf, partition, width, parity)
+    }
+}
+
+/// The slots that keep the small chunks of a leaf. All chunks of a leaf share them, so that their members can compare sums.
+pub fn slots_of_leaf(
+    leaf: usize,
+    partition: PartitionId,
+    width: u8,
+    parity: u8,
+) -> impl Iterator<Item = u8> {
+    let first = (partition.0 as usize + leaf) % usize::from(width.max(1));
+    (0..width).cycle().skip(first).take(usize::from(parity) + 1)
+}
+
+/// The id that the manifest names, for the id of a piece or of any other chunk.
+#[must_use]
+pub fn chunk_of(id: [u8; 16]) -> [u8; 16] {
+    PieceId::parse(id).map_or(id, |piece| piece.chunk().to_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::class::{ClassName, chunk_id};
+    use alloc::vec::Vec;
+    use proptest::prelude::*;
+
+    #[test]
+    fn ids_keep_their_form_for_ever() {
+        let bits = |piece| u128::from_be_bytes(PieceId::new([0xaa; 16], 5, piece).to_bytes());
+        let first = 0xaaaa_aaaa_aaaa_aaaa_aaaa_5e7c_2b96_d140;
+        assert_eq!(bits(Piece::Fragment(3)), first + 3);
+        assert_eq!(bits(Piece::Whole), first + 62);
+        assert_eq!(bits(Piece::Small), first + 63);
+    }
+
+    #[test]
+    fn the_slots_of_small_chunks_wrap_around() {
+        let slots: Vec<u8> = slots_of_leaf(16, PartitionId(7), 6, 2).collect();
+        assert_eq!(slots, [5, 0, 1]);
+    }
+
+    proptest! {
+        #[test]
+        fn a_fragment_names_its_chunk(random: [u8; 16], pool in 0..POOLS_MAX, index in 0..FRAGMENTS_MAX) {
+            let chunk = PieceId::new(random, pool, Piece::Whole);
+            let id = chunk.fragment(index).to_bytes();
+            prop_assert_eq!(PieceId::parse(id), Some(chunk.fragment(index)));
+            prop_assert_eq!(chunk_of(id), chunk.to_bytes());
+            prop_assert_eq!(ClassName::of_chunk(id), None);
+            prop_assert_eq!(PieceId::parse(chunk_id(id, None)), None);
+        }
+    }
+}
