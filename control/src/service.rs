@@ -3,33 +3,29 @@
 //!
 //! Each request is checked against the revoked certificates, so a revocation also ends the use of open connections.
 
-use crate::acceptor::{AcceptorError, ControlAcceptor};
+mod join;
+mod register;
+
+use crate::acceptor::ControlAcceptor;
 use crate::admission::Admission;
 use crate::authority::Authority;
 use crate::callers::Callers;
 use crate::claims::Claims;
-use crate::entries;
-use crate::file::FileError;
 use crate::file_threads::FileThreads;
 use crate::keyring::Keyring;
-use crate::layout_store::{LayoutError, LayoutStore};
+use crate::layout_store::LayoutStore;
 use crate::plane::{ControlError, ControlPlane};
 use crate::recovery::RecoveryStore;
 use bytes::Bytes;
-use ringfort_ring::control::place;
 use ringfort_ring::id::NodeId;
-use ringfort_ring::layout::Layout;
 use ringfort_types::id::Payload;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{
-    ChangeLayoutReply, ControlAcceptReply, ControlPrepareReply, ControlStandingReply, JoinReply,
-    JoinRequest, NoteRecoveryReply, OfferLayoutReply, OfferLayoutRequest, ReleasesReply, Request,
-    Response, Role, StoreKeysReply, SurveyRecoveryReply, SurveyRecoveryRequest, TakeRecoveryReply,
+    JoinReply, JoinRequest, ReleasesReply, Request, Response, StoreKeysReply,
 };
 use ringfort_wire::release::Release;
 use ringfort_wire::transport::{BoxFuture, ConnectedMember, Peer, Service};
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::time::Instant;
 
 /// Carries out an encoded ChangeLayout. Returns the version that contains the change, or why it failed.
@@ -63,9 +59,6 @@ pub struct ControlDoor {
 
 /// What a process with a revoked certificate is told.
 pub const REVOKED: &str = "the certificate of this process is revoked: to use the machine again, join with an empty folder and a new token";
-
-/// A joiner does not wait any longer, so the answer must come sooner.
-const JOIN_MAX: Duration = Duration::from_secs(7);
 
 /// A node's service with the door in front.
 pub struct ControlService {
@@ -188,7 +181,7 @@ impl Service for ControlService {
                 let threads = self.threads.clone();
                 let (authority, control) = (self.authority.clone(), self.control.clone());
                 Box::pin(async move {
-                    let reply = admit(authority, control, &threads, join).await?;
+                    let reply = join::admit(authority, control, &threads, join).await?;
                     Ok((Response::Join(reply), Payload::new()))
                 })
             }
@@ -214,7 +207,10 @@ impl Service for ControlService {
                 let control = self.control.clone();
                 Box::pin(async move {
                     let control = control.ok_or_else(|| unavailable("no control register"))?;
-                    Ok((answer(control, &threads, request).await?, Payload::new()))
+                    Ok((
+                        register::answer(control, &threads, request).await?,
+                        Payload::new(),
+                    ))
                 })
             }
             (Request::SurveyRecovery(asked), _) if self.control.is_some() => {
@@ -222,7 +218,8 @@ impl Service for ControlService {
                 let (control, inner) = (self.control.clone(), Arc::clone(&self.inner));
                 Box::pin(async move {
                     let control = control.ok_or_else(|| unavailable("no control register"))?;
-                    let reply = survey(&control, &threads, inner.as_ref(), peer, asked).await?;
+                    let reply =
+                        register::survey(&control, &threads, inner.as_ref(), peer, asked).await?;
                     Ok((Response::SurveyRecovery(reply), Payload::new()))
                 })
             }
@@ -270,103 +267,6 @@ fn unavailable(why: impl Into<String>) -> NodeError {
     NodeError::new(NodeErrorCode::Unavailable, why)
 }
 
-/// Answers for the control register. Syncs run off the async threads, and to completion even if the caller leaves.
-async fn answer(
-    control: ControlDoor,
-    threads: &FileThreads,
-    request: Request,
-) -> Result<Response, NodeError> {
-    let ControlDoor {
-        acceptor,
-        layouts,
-        recovery,
-        ..
-    } = control;
-    match request {
-        Request::ControlPrepare(asked) => {
-            let promised = off_thread(threads, move || {
-                let is_free = recovery.taken().is_none();
-                is_free.then(|| acceptor.prepare(asked.ballot, asked.known))
-            });
-            let promised = promised.await?.ok_or_else(recovery_taken)?;
-            Ok(Response::ControlPrepare(
-                match promised.map_err(of_acceptor)? {
-                    Ok(promise) => ControlPrepareReply::Promised(promise),
-                    Err(refusal) => ControlPrepareReply::Refused(refusal),
-                },
-            ))
-        }
-        Request::ControlAccept(asked) => {
-            let accepted = off_thread(threads, move || {
-                let rule = || acceptor.accept(asked.ballot, &asked.layout);
-                recovery.accepting(&asked.layout, rule)
-            });
-            let accepted = accepted.await?.ok_or_else(recovery_taken)?;
-            Ok(Response::ControlAccept(
-                match accepted.map_err(of_acceptor)? {
-                    Ok(()) => ControlAcceptReply::Accepted,
-                    Err(refusal) => ControlAcceptReply::Refused(refusal),
-                },
-            ))
-        }
-        Request::OfferLayout(offer) => {
-            let reply = off_thread(&layouts.threads.clone(), move || {
-                take_offer(&layouts, offer)
-            })
-            .await??;
-            Ok(Response::OfferLayout(reply))
-        }
-        Request::TakeRecovery(asked) => {
-            let taken = off_thread(threads, move || {
-                let taken = recovery.take(&asked, || acceptor.accepted_era())?;
-                if taken == Ok(true) {
-                    acceptor.begin_anew()?;
-                }
-                Ok(taken)
-            });
-            Ok(Response::TakeRecovery(
-                match taken.await?.map_err(of_file)? {
-                    Ok(_) => TakeRecoveryReply::Taken,
-                    Err(why) => TakeRecoveryReply::Refused(why),
-                },
-            ))
-        }
-        Request::NoteRecovery(asked) => {
-            let noted = off_thread(threads, move || recovery.note(&asked.account)).await?;
-            noted.map_err(of_file)?;
-            Ok(Response::NoteRecovery(NoteRecoveryReply {}))
-        }
-        Request::ChangeLayout(asked) => {
-            let reply = match (control.changer)(asked.change).await {
-                Ok(version) => ChangeLayoutReply::Changed { version },
-                // The change itself is not refused: a node that cannot write to its disk cannot lead it.
-                Err(ControlError::Keep(LayoutError::File(error))) => {
-                    return Err(NodeError::new(NodeErrorCode::Io, error.to_string()));
-                }
-                Err(why) => ChangeLayoutReply::Refused(why.to_string()),
-            };
-            Ok(Response::ChangeLayout(reply))
-        }
-        Request::ClaimDisks(asked) => {
-            let reply = control.claims.decide(asked.node, asked.claims).await?;
-            Ok(Response::ClaimDisks(reply))
-        }
-        Request::ControlStanding(_) => {
-            // A promise that is on its way to disk holds the acceptor.
-            let standing = off_thread(threads, move || ControlStandingReply {
-                taken: recovery.taken().map(|taken| (taken.layout.era, taken.base)),
-                ..acceptor.standing()
-            });
-            Ok(Response::ControlStanding(standing.await?))
-        }
-        Request::SeenHorizons(asked) => Ok(Response::SeenHorizons(control.claims.seen(&asked))),
-        other => Err(unavailable(format!(
-            "{} is not a request for the control register",
-            other.name()
-        ))),
-    }
-}
-
 async fn off_thread<T: Send + 'static>(
     threads: &FileThreads,
     work: impl FnOnce() -> T + Send + 'static,
@@ -375,130 +275,6 @@ async fn off_thread<T: Send + 'static>(
         .run(work)
         .await
         .map_err(|_| unavailable("the request was interrupted; its outcome is unknown"))
-}
-
-fn recovery_taken() -> NodeError {
-    unavailable("this node has accepted a recovery: finish it with `ringfort unsafe-recover`")
-}
-
-#[allow(clippy::needless_pass_by_value, reason = "shaped for `map_err`")]
-fn of_file(error: FileError) -> NodeError {
-    NodeError::new(NodeErrorCode::Io, error.to_string())
-}
-
-/// What this node knows that a recovery must not ignore.
-async fn survey(
-    control: &ControlDoor,
-    threads: &FileThreads,
-    inner: &dyn Service,
-    peer: Peer,
-    asked: SurveyRecoveryRequest,
-) -> Result<SurveyRecoveryReply, NodeError> {
-    let of_disks = Request::SurveyRecovery(asked.clone());
-    let serving = match inner.handle(peer, of_disks, Payload::new()).await? {
-        (Response::SurveyRecovery(reply), _) => reply.serving,
-        _ => Vec::new(),
-    };
-    let recovery = Arc::clone(&control.recovery);
-    let taken = off_thread(threads, move || recovery.taken()).await?;
-    let known = control.layouts.current();
-    let newer = known.filter(|layout| place(layout) > asked.known);
-    Ok(SurveyRecoveryReply {
-        node: control.acceptor.node(),
-        layout: newer.map(|layout| Layout::clone(&layout)),
-        taken: taken.map(|taken| taken.layout),
-        serving,
-    })
-}
-
-fn of_acceptor(error: AcceptorError) -> NodeError {
-    let code = match error {
-        AcceptorError::Lost => NodeErrorCode::Unavailable,
-        AcceptorError::Foreign(_) => NodeErrorCode::Malformed,
-        AcceptorError::File(_) => NodeErrorCode::Io,
-    };
-    NodeError::new(code, error.to_string())
-}
-
-/// Stores an offered layout; an older one is answered with what is already stored.
-fn take_offer(
-    layouts: &LayoutStore,
-    offer: OfferLayoutRequest,
-) -> Result<OfferLayoutReply, NodeError> {
-    let version = offer.layout.version;
-    match layouts.adopt(offer.layout) {
-        Ok(is_news) => {
-            if is_news {
-                tracing::info!(version, "received an offered layout");
-            }
-            Ok(OfferLayoutReply { version })
-        }
-        Err(LayoutError::Older { known, .. }) => Ok(OfferLayoutReply { version: known }),
-        Err(error) => {
-            tracing::error!(%error, "refused an offered layout");
-            let code = match error {
-                LayoutError::File(_) => NodeErrorCode::Io,
-                _ => NodeErrorCode::Malformed,
-            };
-            Err(NodeError::new(code, error.to_string()))
-        }
-    }
-}
-
-/// Answers a Join. A node that comes to a formed cluster is in the layout before it hears that it has joined.
-async fn admit(
-    authority: Option<Arc<Authority>>,
-    control: Option<ControlDoor>,
-    threads: &FileThreads,
-    join: JoinRequest,
-) -> Result<JoinReply, NodeError> {
-    let Some(authority) = authority else {
-        return Ok(JoinReply::Refused(
-            "this node does not admit members: join at the node that `ringfort cluster init` was run for".to_owned(),
-        ));
-    };
-    if let (Role::Node, Some(control)) = (join.role, &control)
-        && control.layouts.current().is_some()
-    {
-        // This fetches the newest layout, which decides which ids are taken.
-        let read = tokio::time::timeout(JOIN_MAX, control.plane.read()).await;
-        if !matches!(read, Ok(Ok(_))) {
-            return Err(unavailable("cannot read the layout now; try again"));
-        }
-    }
-    let (id, name) = (join.id, join.name.clone());
-    // It runs to completion even if the caller leaves; the joiner may retry.
-    let asked = Arc::clone(&authority);
-    let answer = off_thread(threads, move || asked.join(&join)).await?;
-    let reply = answer.map_err(|error| {
-        tracing::error!(%error, "a join failed");
-        NodeError::new(NodeErrorCode::Io, error.to_string())
-    })?;
-    let is_joined = matches!(reply, JoinReply::Joined { .. });
-    let Some(new) = authority.owed_to_layout(id).filter(|_| is_joined) else {
-        return Ok(reply);
-    };
-    let Some(control) = control else {
-        return Err(unavailable("this node cannot change the layout"));
-    };
-    let taking_in = control
-        .plane
-        .update(|layout| entries::take_in(layout, &new));
-    // If cancelled, it may still happen: then the next try finds the node in the layout.
-    let Ok(taken_in) = tokio::time::timeout(JOIN_MAX, taking_in).await else {
-        return Err(unavailable("cannot change the layout now; try again"));
-    };
-    match taken_in {
-        Ok(layout) => {
-            tracing::info!(%name, %id, version = layout.version, "a node is in the layout now; it holds nothing yet");
-            Ok(reply)
-        }
-        Err(ControlError::Refused(why)) => Ok(JoinReply::Refused(why)),
-        Err(error) => {
-            tracing::warn!(%name, %id, %error, "cannot add a joining node to the layout yet");
-            Err(unavailable(format!("{error}; try again")))
-        }
-    }
 }
 
 #[cfg(test)]
@@ -511,7 +287,8 @@ mod tests {
     use ringfort_ring::ballot::Ballot;
     use ringfort_ring::id::Era;
     use ringfort_wire::message::{
-        ControlPrepareRequest, FetchAuthorityRequest, GetLayoutRequest, PingReply, PingRequest,
+        ControlPrepareRequest, FetchAuthorityRequest, GetLayoutRequest, OfferLayoutRequest,
+        PingReply, PingRequest, Role,
     };
 
     struct Inner;
