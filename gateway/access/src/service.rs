@@ -15,8 +15,6 @@ pub struct IdentityService {
     pub(crate) sessions: Cache<[u8; 32], (CacheGeneration, Arc<AccessKey>)>,
     /// Verifies web identity tokens.
     pub oidc_providers: Providers,
-    pub(crate) oidc_issuers: Vec<Issuer>,
-    pub(crate) oidc_audiences: Vec<String>,
 }
 
 impl IdentityService {
@@ -27,8 +25,6 @@ impl IdentityService {
             catalog,
             sessions: Cache::new(SESSIONS_CACHED),
             oidc_providers: Providers::new(issuers, audiences),
-            oidc_issuers: issuers.to_vec(),
-            oidc_audiences: audiences.to_vec(),
         })
     }
 
@@ -36,12 +32,6 @@ impl IdentityService {
     #[must_use]
     pub fn catalog(&self) -> &Catalog {
         &self.catalog
-    }
-
-    /// The configured OpenID Connect providers.
-    #[must_use]
-    pub fn oidc_issuers(&self) -> &[Issuer] {
-        &self.oidc_issuers
     }
 
     pub(crate) fn now_ms(&self) -> u64 {

@@ -10,6 +10,7 @@ use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKe
 use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use ringfort_types::data_key::DataKey;
 use ringfort_wire::environment::Environment;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -20,9 +21,9 @@ const KEY_BYTES: usize = 32;
 const SALT_BYTES: usize = 16;
 const FINGERPRINT_BYTES: usize = 16;
 
-/// Key material. It is never printed, and is erased when dropped.
-#[derive(Clone)]
-pub struct SecretKey(Zeroizing<[u8; KEY_BYTES]>);
+/// Key material that can seal and derive. Unlike a bare [`DataKey`], it cannot be serialised.
+#[derive(Clone, Debug)]
+pub struct SecretKey(DataKey);
 
 /// Identifies key material without revealing it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -32,15 +33,15 @@ impl SecretKey {
     /// A key with these bytes.
     #[must_use]
     pub fn new(bytes: [u8; KEY_BYTES]) -> Self {
-        Self(Zeroizing::new(bytes))
+        Self(DataKey::new(bytes))
     }
 
     /// A new key.
     #[must_use]
     pub fn random(environment: &Environment) -> Self {
-        let mut key = Self::new([0; KEY_BYTES]);
-        environment.fill(key.0.as_mut_slice());
-        key
+        let mut bytes = Zeroizing::new([0; KEY_BYTES]);
+        environment.fill(bytes.as_mut_slice());
+        Self::new(*bytes)
     }
 
     /// Reads 32 bytes in hexadecimal or base64.
@@ -61,14 +62,14 @@ impl SecretKey {
     /// Its bytes.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8; KEY_BYTES] {
-        &self.0
+        self.0.as_bytes()
     }
 
     /// Its fingerprint.
     #[must_use]
     pub fn fingerprint(&self) -> Fingerprint {
         let derived = self.derive("ringfort fingerprint", &[]);
-        Fingerprint(std::array::from_fn(|at| derived.0[at]))
+        Fingerprint(std::array::from_fn(|at| derived.as_bytes()[at]))
     }
 
     /// Encrypts a value that fits in memory. It opens only with the same `context`.
@@ -113,15 +114,21 @@ impl SecretKey {
 
 impl PartialEq for SecretKey {
     fn eq(&self, other: &Self) -> bool {
-        self.0[..].ct_eq(&other.0[..]).into()
+        self.as_bytes().ct_eq(other.as_bytes()).into()
     }
 }
 
 impl Eq for SecretKey {}
 
-impl fmt::Debug for SecretKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("SecretKey(..)")
+impl From<&DataKey> for SecretKey {
+    fn from(key: &DataKey) -> Self {
+        Self(key.clone())
+    }
+}
+
+impl From<SecretKey> for DataKey {
+    fn from(key: SecretKey) -> Self {
+        key.0
     }
 }
 

@@ -73,7 +73,7 @@ impl BodyCipher {
             return Ok(());
         };
         for checksum in checksums.iter_mut().filter(|it| is_sealed(it)) {
-            let opened = SecretKey::new(*key.as_bytes()).open(CHECKSUM_CONTEXT, &checksum.value);
+            let opened = SecretKey::from(key).open(CHECKSUM_CONTEXT, &checksum.value);
             checksum.value = opened
                 .ok_or_else(|| ReadError::Corrupt("a sealed checksum is damaged".to_owned()))?
                 .to_vec();
@@ -88,7 +88,7 @@ impl BodyCipher {
 
     fn digest_key(&self) -> Option<SecretKey> {
         let key = self.data_key().filter(|_| self.hides_digests)?;
-        Some(SecretKey::new(*key.as_bytes()))
+        Some(key.into())
     }
 }
 
@@ -213,7 +213,7 @@ impl ObjectHandle<'_> {
             .kms()
             .open(&envelope, customer.as_ref())
             .boxed();
-        let data_key = DataKey::new(*opening.await.map_err(kms_failure)?.as_bytes());
+        let data_key = opening.await.map_err(kms_failure)?.into();
         Ok(BodyCipher {
             key: Some(BodyKey::wrapped(data_key, encoded.to_vec())),
             hides_digests,

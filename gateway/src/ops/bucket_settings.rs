@@ -1,38 +1,35 @@
 //! Get, Put and Delete for every setting in the table of [`ringfort_s3::settings`].
 
 use super::RequestContext;
+use crate::config::GatewayConfig;
 use crate::exchange::{Response, empty, xml};
 use http::StatusCode;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_s3::error::S3Error;
-use ringfort_s3::settings::Setting;
-use ringfort_s3::xml::encryption::write_encryption;
+use ringfort_s3::settings::{BucketSettings, Setting};
+use std::sync::Arc;
 
-/// Shows a setting as it was set. A bucket without a default encryption shows the operator's.
+/// The bucket's own settings, with the operator's defaults where it has none.
+fn effective_settings(bucket: &Bucket, config: &GatewayConfig) -> BucketSettings {
+    let mut settings = BucketSettings::clone(&bucket.settings);
+    if let Some(default) = &config.default_encryption {
+        let encryption = Arc::make_mut(settings.encryption.get_or_insert_default());
+        encryption.default.get_or_insert_with(|| default.clone());
+    }
+    settings
+}
+
+/// Shows the setting that is in effect.
 pub(super) fn get(
     request: &RequestContext,
     bucket: &Bucket,
     setting: Setting,
 ) -> Result<Response, OperationError> {
-    if setting == Setting::BucketEncryption
-        && let Some(default) = &request.gateway.config().default_encryption
-    {
-        let mut shown = bucket
-            .settings
-            .encryption
-            .as_deref()
-            .cloned()
-            .unwrap_or_default();
-        shown.default.get_or_insert_with(|| default.clone());
-        return Ok(xml(write_encryption(&shown)));
-    }
+    let settings = effective_settings(bucket, request.gateway.config());
     let missing =
         || S3Error::new(setting.spec().missing).with_extra("BucketName", bucket.name.as_str());
-    Ok(xml(bucket
-        .settings
-        .document(setting)
-        .ok_or_else(missing)?))
+    Ok(xml(settings.document(setting).ok_or_else(missing)?))
 }
 
 /// Replaces a setting. Once this returns, every gateway follows it.

@@ -71,7 +71,7 @@ pub(crate) struct SessionInfo {
 /// Lists the ways to sign in.
 #[utoipa::path(get, path = "/admin/v1/sign-in", responses((status = 200, body = SignInMethods)))]
 pub(crate) async fn methods(State(state): State<AdminState>) -> Json<SignInMethods> {
-    let issuers = state.identities.oidc_issuers().iter();
+    let issuers = state.identities.oidc_providers.issuers();
     Json(SignInMethods {
         oidc_issuers: issuers.map(ToString::to_string).collect(),
     })

@@ -16,7 +16,7 @@ pub(super) async fn list(call: &QueryRequest) -> IamResult {
     let mut reply = Reply::default();
     reply.list(
         "OpenIDConnectProviderList",
-        &call.service.oidc_issuers,
+        call.service.oidc_providers.issuers(),
         |reply, issuer| {
             reply.text("Arn", &arn_of(key, issuer));
         },
@@ -29,8 +29,8 @@ pub(super) async fn get(call: &QueryRequest) -> IamResult {
     let wanted = call.form.require("OpenIDConnectProviderArn")?;
     require(call, wanted, &[])?;
     let Some(issuer) = config
-        .oidc_issuers
-        .iter()
+        .oidc_providers
+        .issuers()
         .find(|issuer| arn_of(key, issuer) == wanted)
     else {
         let message = format!("There is no OpenID Connect provider {wanted}");
@@ -38,9 +38,11 @@ pub(super) async fn get(call: &QueryRequest) -> IamResult {
     };
     let mut reply = Reply::default();
     reply.text("Url", issuer.name());
-    reply.list("ClientIDList", &config.oidc_audiences, |reply, id| {
-        reply.inside(id)
-    });
+    reply.list(
+        "ClientIDList",
+        config.oidc_providers.audiences(),
+        |reply, id| reply.inside(id),
+    );
     reply.list("ThumbprintList", [(); 0], |_, ()| {});
     Ok(reply)
 }

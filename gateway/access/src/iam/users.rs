@@ -114,7 +114,7 @@ pub(super) async fn account_summary(call: &QueryRequest) -> IamResult {
             "Roles",
             catalog.identities(account, IdentityKind::Role).await?.len(),
         ),
-        ("Providers", call.service.oidc_issuers.len()),
+        ("Providers", call.service.oidc_providers.issuers().len()),
         ("MFADevices", 0),
         ("AccountMFAEnabled", 0),
         ("Policies", catalog.managed_policies(account).await?.len()),

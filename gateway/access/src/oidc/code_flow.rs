@@ -149,7 +149,7 @@ impl CodeFlow {
             ));
         }
         // The secret belongs to the first provider. No other may learn it.
-        let is_first = service.oidc_issuers.first() == Some(&provider.issuer);
+        let is_first = service.oidc_providers.issuers().next() == Some(&provider.issuer);
         let token = self
             .redeem(
                 provider,
@@ -288,7 +288,7 @@ fn client_at<'a>(
         .iter()
         .find(|provider| provider.issuer.is(issuer));
     provider
-        .zip(service.oidc_audiences.first().map(String::as_str))
+        .zip(service.oidc_providers.audiences.first().map(String::as_str))
         .ok_or(CodeFlowError::UnknownIssuer)
 }
 

@@ -83,6 +83,15 @@ impl Providers {
         }
     }
 
+    /// The configured issuers, in their order.
+    pub fn issuers(&self) -> impl ExactSizeIterator<Item = &Issuer> {
+        self.providers.iter().map(|provider| &provider.issuer)
+    }
+
+    pub(crate) fn audiences(&self) -> &[String] {
+        &self.audiences
+    }
+
     /// Verifies a token and returns its identity.
     ///
     /// # Errors
