@@ -1,4 +1,4 @@
-"""The servers that `compare` measures. Each gets three storage processes on loopback and a temporary folder."""
+"""The servers that `compare` measures. Each gets its storage processes on this machine and a temporary folder."""
 
 import json
 import os
@@ -18,6 +18,8 @@ class Server:
 
     is_peer = True
     processes = nodes = ()
+    # The erasure code: its data and parity fragments, with a storage process for each.
+    code: tuple[int, int] | None = None
 
     def __init__(self, name, target):
         self.name, self.target = name, target
@@ -25,6 +27,10 @@ class Server:
     @property
     def running(self):
         return [process for process in self.processes if process.is_alive]
+
+    @property
+    def node_count(self) -> int:
+        return sum(self.code) if self.code else 3
 
     def memory_mib(self):
         return sum(process.memory()["VmRSS"] for process in self.running) / (1 << 20)
@@ -55,7 +61,10 @@ class Ringfort(Server):
 
     def start(self):
         os.environ["RINGFORT_BIN"] = self.target
-        self.cluster = Cluster(gateways=1, settings=self.settings).start()
+        self.cluster = Cluster(nodes=self.node_count, gateways=1, settings=self.settings).start()
+        if self.code:
+            self.cluster.admin("layout", "apply", "--class", "STANDARD:code={}+{}".format(*self.code))
+            wait_until(self.cluster.is_whole, "the code's partitions", READY_SECONDS)
         self.endpoint, self.keys = self.cluster.endpoints[0], self.cluster.keys
         self.processes, self.nodes = self.cluster.processes, self.cluster.nodes
 
@@ -130,8 +139,10 @@ class Peer(Server):
 class Minio(Peer):
     """Three nodes with one drive each: two data shards and one parity shard."""
 
+    host = "127.0.0.1"
+
     def start_processes(self):
-        addresses = [f"127.0.0.1:{port}" for port in free_ports(3)]
+        addresses = [f"{self.host}:{port}" for port in free_ports(self.node_count)]
         drives = [f"http://{address}{self.folder}/n{i}" for i, address in enumerate(addresses)]
         variables = {
             "MINIO_ROOT_USER": self.keys.access_key,
@@ -140,6 +151,8 @@ class Minio(Peer):
             "MINIO_UPDATE": "off",
             "MINIO_CI_CD": "on",  # allows drives on the root file system
         }
+        if self.code:
+            variables["MINIO_STORAGE_CLASS_STANDARD"] = f"EC:{self.code[1]}"
         self.nodes = [self.spawn(f"n{i}", "server", "--address", at, *drives, **variables) for i, at in enumerate(addresses)]
         self.endpoint = f"http://{addresses[0]}"
         for address in addresses:
