@@ -18,6 +18,7 @@ use alloc::vec::Vec;
 mod advance;
 mod balance;
 mod first;
+mod partners;
 mod remove;
 mod settle;
 mod target;

@@ -11,6 +11,9 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec;
 
+#[path = "assign/partners_tests.rs"]
+mod partners_tests;
+
 const ALL: Limits<'_> = Limits {
     joint_max: usize::MAX,
     balances: true,

@@ -23,13 +23,21 @@ struct Step {
 
 impl Plan {
     /// Moves members until each disk has its target, as far as one move per row and the tolerance allow.
-    pub(super) fn balance(&mut self) {
+    pub(super) fn balance(&mut self, order: &[usize]) {
+        let mut slots = Vec::new();
         // Members that must be created anyway cost nothing extra, so they come first.
         for is_fresh in [true, false] {
-            for row in 0..self.rows.len() {
-                for slot in 0..self.rows[row].members.len() {
-                    let draft = &self.rows[row];
-                    if draft.is_fresh[slot] == is_fresh && draft.may_move(slot) {
+            for &row in order {
+                let draft = &self.rows[row];
+                let members = &draft.members;
+                slots.extend((0..members.len()).filter(|slot| {
+                    let disk = members[*slot];
+                    draft.is_fresh[*slot] == is_fresh && self.loads[disk] > self.targets[disk]
+                }));
+                // The member that has the least in common with the others leaves first.
+                slots.sort_by_cached_key(|slot| self.partners.shared(members[*slot], members));
+                for slot in slots.drain(..) {
+                    if self.rows[row].may_move(slot) {
                         self.move_directly(row, slot);
                     }
                 }
@@ -40,13 +48,10 @@ impl Plan {
 
     fn move_directly(&mut self, row: usize, slot: usize) {
         let members = &self.rows[row].members;
-        let from = members[slot];
-        if self.loads[from] <= self.targets[from] {
-            return;
-        }
         let fitting = |disk: &usize| fits(members, Some(slot), *disk, &self.candidates, self.caps);
-        let to = self.takers.below_target().find(fitting);
-        if let Some(to) = to {
+        let emptiest = self.takers.below_target().find(fitting);
+        if let Some(emptiest) = emptiest {
+            let to = self.partner_for(row, Some(slot)).unwrap_or(emptiest);
             self.replace(row, slot, to);
         }
     }

@@ -4,6 +4,7 @@
 //! after zone, so that copies of one disk (node, zone) fall on rows as far apart as possible. Swaps then vary which disks share
 //! rows, because repair reads from all of a disk's partners.
 
+use super::partners::rows_per_set;
 use super::targets::targets;
 use super::{Candidate, Caps, candidates, fits};
 use crate::id::{Epoch, NodeId};
@@ -115,24 +116,34 @@ pub(crate) fn control_of(ids: &[NodeId], nodes: &[NodeEntry]) -> Vec<u16> {
         .collect()
 }
 
-/// Swaps members between rows, preserving counts and caps, so that a disk shares rows with many others.
+/// Swaps members between rows, preserving counts and caps, so that a disk shares rows with several others. Rows that should have
+/// the same replica set swap together.
 fn mix(table: &mut [Vec<usize>], candidates: &[Candidate], caps: Caps) {
     let mut random = SplitMix(0x5249_4e47_464f_5254);
-    for _ in 0..4 {
-        for row in 0..table.len() {
-            let other = random.below(table.len());
-            let (slot, other_slot) = (
-                random.below(table[row].len()),
-                random.below(table[other].len()),
-            );
-            let (mine, theirs) = (table[row][slot], table[other][other_slot]);
-            if row != other
-                && fits(&table[row], Some(slot), theirs, candidates, caps)
-                && fits(&table[other], Some(other_slot), mine, candidates, caps)
-            {
-                table[row][slot] = theirs;
-                table[other][other_slot] = mine;
+    let width = table.first().map_or(0, Vec::len);
+    let set_len = rows_per_set(table.len(), width, candidates.len());
+    let sets = table.len() / set_len;
+    let rounds = if set_len > 1 { 4 * width } else { 4 };
+    for set in (0..rounds).flat_map(|_| 0..sets) {
+        let other_set = random.below(sets);
+        let (slot, other_slot) = (random.below(width), random.below(width));
+        let pairs = (0..set_len).map(|at| (set * set_len + at, other_set * set_len + at));
+        let may_swap = |(row, other): (usize, usize)| {
+            let (mine, theirs) = (&table[row], &table[other]);
+            fits(mine, Some(slot), theirs[other_slot], candidates, caps)
+                && fits(theirs, Some(other_slot), mine[slot], candidates, caps)
+        };
+        if set != other_set && pairs.clone().all(may_swap) {
+            for (row, other) in pairs {
+                let mine = table[row][slot];
+                table[row][slot] = core::mem::replace(&mut table[other][other_slot], mine);
             }
+        }
+    }
+    if set_len > 1 {
+        // Moves start in the order of the partitions, and should not all read from the same disks.
+        for row in 1..table.len() {
+            table.swap(row, random.below(row + 1));
         }
     }
     // The first member is asked for the body, so spread that role.

@@ -5,6 +5,7 @@
 //! (`assign/balance.rs`), at most one per row, so that the others remain to copy from. A row that is already moving keeps its new
 //! members, except those that are gone.
 
+use super::partners::Partners;
 use super::targets::{targets, widen};
 use super::{Candidate, Caps, candidates, fits, is_receiving};
 use crate::layout::{DiskStanding, Layout, Member, NodeStanding};
@@ -24,8 +25,9 @@ pub fn target(layout: &Layout) -> Vec<Vec<u16>> {
 pub(super) fn target_avoiding(layout: &Layout, avoids: impl Fn(u16) -> bool) -> Vec<Vec<u16>> {
     let rows = layout.pools().flat_map(|pool| {
         let mut plan = Plan::new(&pool, &avoids);
-        plan.fill();
-        plan.balance();
+        let order = plan.group_rows();
+        plan.fill(&order);
+        plan.balance(&order);
         plan.into_rows(&pool)
     });
     rows.collect()
@@ -62,7 +64,7 @@ pub(super) struct Draft {
     /// Whether members that could stay are left where they are.
     pub(super) is_settled: bool,
     /// How many members it should have.
-    wanted: usize,
+    pub(super) wanted: usize,
 }
 
 impl Draft {
@@ -81,6 +83,7 @@ pub(super) struct Plan {
     pub(super) rows: Vec<Draft>,
     /// The candidates that accept new partitions, furthest below their target first.
     pub(super) takers: Takers,
+    pub(super) partners: Partners,
 }
 
 /// Candidates in the order of how full they are.
@@ -158,6 +161,7 @@ impl Plan {
             caps,
             targets,
             loads,
+            partners: Partners::default(),
             rows: Vec::with_capacity(layout.rows.len()),
         };
         for row in &layout.rows {
@@ -244,15 +248,18 @@ impl Plan {
     /// Replaces a row's member with another disk.
     pub(super) fn replace(&mut self, row: usize, slot: usize, to: usize) {
         let draft = &mut self.rows[row];
-        let from = core::mem::replace(&mut draft.members[slot], to);
+        let from = draft.members[slot];
+        self.partners.leave(from, &draft.members);
+        draft.members[slot] = to;
+        self.partners.join(to, &draft.members);
         draft.is_fresh[slot] = true;
         self.take_load(from);
         self.add_load(to);
     }
 
-    /// Gives every row that lacks members the disks furthest below their targets.
-    fn fill(&mut self) {
-        for row in 0..self.rows.len() {
+    /// Gives every row that lacks members their partners, or else the disks furthest below their targets.
+    fn fill(&mut self, order: &[usize]) {
+        for &row in order {
             while self.rows[row].members.len() < self.rows[row].wanted {
                 let members = &self.rows[row].members;
                 let fitting =
@@ -260,9 +267,11 @@ impl Plan {
                 // If all candidates accept partitions, one always fits: caps on nested domains form a laminar matroid, in which
                 // every set within the caps extends to a largest one, and `Caps::of` ensured that this has N members. Otherwise
                 // the row waits with the members it has.
-                let Some(disk) = self.takers.all().find(fitting) else {
+                let Some(emptiest) = self.takers.all().find(fitting) else {
                     break;
                 };
+                let disk = self.partner_for(row, None).unwrap_or(emptiest);
+                self.partners.join(disk, members);
                 self.rows[row].members.push(disk);
                 self.rows[row].is_fresh.push(true);
                 self.add_load(disk);
