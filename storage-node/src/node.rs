@@ -286,7 +286,7 @@ impl Node {
         });
         let passes = ordered.collect();
         drop(board);
-        self.inner.scrub_ordered.notify_one();
+        self.inner.scrub_ordered.notify_waiters();
         StartScrubReply { passes }
     }
 

@@ -27,7 +27,7 @@ pub(crate) struct ScrubArgs {
     /// Wait until everything is read, and show what was found
     #[arg(long)]
     pub(crate) wait: bool,
-    /// At most this many MiB per second on each node [default: 64]
+    /// At most this many MiB per second on each node [default: 64 for each disk]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     pub(crate) rate_mib: Option<u64>,
     #[command(flatten)]

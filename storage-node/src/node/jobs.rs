@@ -1,7 +1,7 @@
 //! The complete list of a node's background jobs.
 //!
 //! Each disk has its own jobs once it is open, so a hung disk blocks only itself. Jobs that run in rounds over all disks (sweeps,
-//! garbage collection) skip such a disk; scrubs go one disk at a time.
+//! garbage collection) skip such a disk.
 
 use super::Node;
 use super::late_writes::LateWrites;
@@ -64,6 +64,7 @@ impl Node {
             pace: self.inner.config.scrub,
             board: &self.inner.scrubs,
             ordered: &self.inner.scrub_ordered,
+            turn: tokio::sync::Mutex::default(),
         };
         let sweeper = Sweeper {
             transport: Arc::clone(&transport),
@@ -80,15 +81,13 @@ impl Node {
         let disks = self.inner.disks.slots().iter().map(|slot| async {
             let disk = self.inner.disks.when_open(slot).await;
             let jobs = jobs.for_subject(disk.label());
-            self.run_disk_jobs(&jobs, &disk, transport.as_ref(), &joiner)
+            self.run_disk_jobs(&jobs, &disk, transport.as_ref(), &joiner, &scrubber)
                 .await;
         });
-        let open = || self.inner.disks.iter().cloned().collect::<Vec<_>>();
         let all = async {
             tokio::join!(
                 futures_util::future::join_all(disks),
                 jobs.supervise("sweep", || self.sweep(&sweeper)),
-                jobs.supervise("scrub", || scrubber.run(&open)),
                 jobs.supervise("collect-garbage", || self.collect_garbage(&collector)),
             );
         };
@@ -106,6 +105,7 @@ impl Node {
         disk: &DiskReplica,
         transport: &dyn Transport,
         joiner: &Joiner,
+        scrubber: &Scrubber<'_>,
     ) {
         let taken = Notify::new();
         tokio::join!(
@@ -116,6 +116,7 @@ impl Node {
             jobs.supervise("apply-layout", || self.follow_layout(disk, &taken)),
             jobs.supervise("delete-chunks", || run_deletions(disk, self.inner.pulse)),
             jobs.supervise("fetch-chunks", || self.fetch_missing(disk, transport)),
+            jobs.supervise("scrub", || scrubber.run(disk)),
             jobs.supervise("compact", || compact(disk)),
             jobs.supervise("build-index", || build_index_lists(disk)),
             jobs.supervise("move-partitions", || self.join_and_leave(disk, joiner)),

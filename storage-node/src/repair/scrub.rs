@@ -1,5 +1,4 @@
-//! Scrub (DESIGN 5): a node reads back everything on its disks, one disk at a time, and repairs damage before a client runs into
-//! it.
+//! Scrub (DESIGN 5): a node reads back everything on each of its disks, and repairs damage before a client runs into it.
 //!
 //! A pass reads the segments in byte order, repairing each rotten record as it is found (`mend.rs`), then the anchor, then the
 //! index. Finally, segments with bytes that are no longer a record are emptied and removed. A scheduled pass is spread over the
@@ -11,7 +10,7 @@ mod board;
 mod mend;
 
 use crate::replica::DiskReplica;
-use board::{Going, Kept, Next, UnderWay};
+use board::{Kept, Next, UnderWay};
 use mend::{Mending, describe_unmended};
 use parking_lot::Mutex;
 use ringfort_coordinator::Coordinator;
@@ -28,7 +27,7 @@ use tokio::time::Instant;
 
 pub(crate) use board::Board;
 
-/// The pace of a scrub.
+/// The pace of each disk's scrub.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ScrubPace {
     /// The time from the start of a disk's pass to the start of its next. A pass takes about three quarters of it.
@@ -66,12 +65,20 @@ fn hung() -> EngineError {
     }
 }
 
-/// The rate of scheduled passes: enough to read all of a node's bytes in three quarters of the interval.
+/// The rate of scheduled passes: enough to read all of a disk's bytes in three quarters of the interval.
 fn own_rate(pace: &ScrubPace, bytes: u64) -> u64 {
     let seconds = pace.every.as_secs().saturating_mul(3) / 4;
     let max = pace.bytes_per_s_max.max(1);
     let min = pace.bytes_per_s_min.clamp(1, max);
     (bytes / seconds.max(1)).clamp(min, max)
+}
+
+/// How a pass ended, if not with an error.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum PassEnd {
+    Finished,
+    /// A newer order takes its place.
+    Superseded,
 }
 
 /// Everything that scrubs need.
@@ -82,6 +89,8 @@ pub(crate) struct Scrubber<'a> {
     pub(crate) board: &'a Mutex<Board>,
     /// Notified when a pass is ordered.
     pub(crate) ordered: &'a Notify,
+    /// Held by a pass with a requested rate. That rate is for the whole node, so its disks take turns.
+    pub(crate) turn: tokio::sync::Mutex<()>,
 }
 
 /// The scrub state saved on a disk. Blocks.
@@ -92,21 +101,17 @@ pub(crate) fn kept_on(engine: &Engine) -> Kept {
 }
 
 impl Scrubber<'_> {
-    /// Scrubs forever.
-    pub(crate) async fn run(&self, disks: &(dyn Fn() -> Vec<DiskReplica> + Sync)) {
+    /// Scrubs a disk forever.
+    pub(crate) async fn run(&self, disk: &DiskReplica) {
         /// The longest wait before the wall clock is read again, since it may have been adjusted.
         const LOOK_MS: u64 = 60_000;
         loop {
             let ordered = self.ordered.notified();
-            let disks = disks();
-            let open: Vec<DiskId> = disks.iter().map(DiskReplica::id).collect();
-            let next = self.board.lock().next(self.environment.now_ms(), &open);
+            let next = self.board.lock().next(disk.id(), self.environment.now_ms());
             match next {
-                Next::Run(id, under_way) => {
-                    if let Some(disk) = disks.iter().find(|disk| disk.id() == id) {
-                        self.scrub_disk(disk, &disks, *under_way).await;
-                        report::pass_finished();
-                    }
+                Next::Run(under_way) => {
+                    self.scrub_disk(disk, *under_way).await;
+                    report::pass_finished();
                 }
                 Next::Wait(ms) => {
                     // Either an order or the timeout just means that it is time to check again.
@@ -122,15 +127,17 @@ impl Scrubber<'_> {
     }
 
     /// Starts or resumes a pass, and runs it until it ends or is preempted.
-    async fn scrub_disk(&self, disk: &DiskReplica, disks: &[DiskReplica], mut under_way: UnderWay) {
+    async fn scrub_disk(&self, disk: &DiskReplica, mut under_way: UnderWay) {
         let id = disk.id();
-        report::subject(disk.label());
+        let _turn = match under_way.bytes_per_s {
+            0 => None,
+            _ => Some(self.turn.lock().await),
+        };
         let rate = match under_way.bytes_per_s {
             0 if under_way.pass.is_ordered => self.pace.bytes_per_s_max,
             0 => {
-                let written = disks.iter().map(|disk| disk.engine().stats());
-                let written = written.map(|it| it.live_bytes.saturating_add(it.garbage_bytes));
-                own_rate(&self.pace, written.fold(0, u64::saturating_add))
+                let stats = disk.engine().stats();
+                own_rate(&self.pace, stats.live_bytes.saturating_add(stats.garbage_bytes))
             }
             ordered => ordered,
         };
@@ -139,13 +146,11 @@ impl Scrubber<'_> {
             disk,
             id,
             rate: rate.max(1),
-            mending: Mending::of(std::mem::take(&mut under_way.open)),
+            mending: Mending::default(),
             under_way,
         };
         let ended = pass.run().await;
-        let mut under_way = pass.under_way;
-        under_way.open = pass.mending.into_open();
-        if let Some(kept) = self.conclude(id, under_way, ended) {
+        if let Some(kept) = self.conclude(id, pass.under_way, ended) {
             self.keep(disk, &kept).await;
         }
     }
@@ -155,19 +160,15 @@ impl Scrubber<'_> {
         &self,
         id: DiskId,
         mut under_way: UnderWay,
-        ended: Result<Going, EngineError>,
+        ended: Result<PassEnd, EngineError>,
     ) -> Option<Kept> {
         let mut board = self.board.lock();
         match ended {
-            Ok(Going::GivenUp) => {
+            Ok(PassEnd::Superseded) => {
                 board.give_up(id, &under_way.pass);
                 return None;
             }
-            Ok(Going::Interrupted) => {
-                board.interrupt(id, under_way);
-                return None;
-            }
-            Ok(Going::On) => {
+            Ok(PassEnd::Finished) => {
                 let counts = under_way.pass.counts;
                 tracing::info!(
                     disk = %id,
@@ -221,15 +222,14 @@ impl Pass<'_> {
         self.under_way.pass.is_mending
     }
 
-    async fn run(&mut self) -> Result<Going, EngineError> {
+    async fn run(&mut self) -> Result<PassEnd, EngineError> {
         if self.under_way.until == 0 {
             self.under_way.until = self.engine().newest_segment();
             self.under_way.pass.bytes_expected = self.engine().bytes_from(ScrubCursor::default());
         }
         self.engine().check_writes()?;
-        let going = self.read_segments().await?;
-        if going != Going::On {
-            return Ok(going);
+        if self.read_segments().await? == PassEnd::Superseded {
+            return Ok(PassEnd::Superseded);
         }
         // Records in segments whose file is gone, if there are any.
         let lost = self.engine().live_in(Vec::new()).await?;
@@ -255,7 +255,7 @@ impl Pass<'_> {
             let hopeless = self.mending.hopeless(self.disk).len() as u64;
             self.under_way.pass.trouble = Some(describe_unmended(left, hopeless, pinned));
         }
-        Ok(Going::On)
+        Ok(PassEnd::Finished)
     }
 
     fn show(&self) {
@@ -273,26 +273,20 @@ impl Pass<'_> {
         tokio::time::sleep(pause).await;
     }
 
-    async fn read_segments(&mut self) -> Result<Going, EngineError> {
+    async fn read_segments(&mut self) -> Result<PassEnd, EngineError> {
         /// At most this many bytes are read again after a restart.
         const KEEP_EVERY_BYTES: u64 = 256 << 20;
         let mut read_since_kept = 0_u64;
         let mut bad_places: Vec<CorruptLocation> = Vec::new();
         let mut cursor = Some(self.under_way.cursor());
         while let Some(at) = cursor {
-            let going = self
-                .scrubber
-                .board
-                .lock()
-                .going(self.id, &self.under_way.pass);
-            // A segment's bad places are judged together, once all of it has been read.
-            if going == Going::GivenUp || (going == Going::Interrupted && bad_places.is_empty()) {
-                return Ok(going);
+            if self.scrubber.board.lock().has_order(self.id) {
+                return Ok(PassEnd::Superseded);
             }
             let begun = Instant::now();
             let (until, piece_bytes) = (self.under_way.until, self.scrubber.pace.piece_bytes);
             let piece = self.engine().scrub_piece(at, until, piece_bytes);
-            // A hung disk must not block the scrubs of the others.
+            // A hung disk must not keep its turn for ever.
             let piece = tokio::time::timeout(HANGS_AFTER, piece).await;
             let piece = piece.unwrap_or_else(|_| Err(hung()))?;
             self.under_way.pass.counts.records += piece.records;
@@ -301,6 +295,7 @@ impl Pass<'_> {
             self.found(piece.rotten).await?;
             cursor = piece.next;
             let is_segment_read = cursor.is_none_or(|next| next.segment != at.segment);
+            // A segment's bad places are judged together, once all of it has been read.
             if is_segment_read && !bad_places.is_empty() {
                 self.judge(std::mem::take(&mut bad_places)).await?;
             }
@@ -331,9 +326,10 @@ impl Pass<'_> {
             let credit = u64::try_from(credit).unwrap_or(u64::MAX);
             self.pace(piece.bytes.saturating_sub(credit)).await;
         }
-        Ok(Going::On)
+        Ok(PassEnd::Finished)
     }
 
+    /// A restart forgets damage that is not repaired yet, so the position is not saved while there is any.
     fn is_quiet(&self, bad_places: &[CorruptLocation]) -> bool {
         bad_places.is_empty() && self.mending.left() == 0
     }

@@ -1,9 +1,8 @@
-//! Which disk is scrubbed next, and the status of the passes. Pure: the caller supplies the time.
+//! When each disk is scrubbed, and the status of the passes. Pure: the caller supplies the time.
 //!
-//! Ordered passes come before scheduled ones; a scheduled pass yields to another disk's order and resumes later. State that must
-//! survive a restart ([`Kept`]) is stored on the disk itself.
+//! An order replaces the disk's current pass. State that must survive a restart ([`Kept`]) is stored on the disk itself.
 
-use ringfort_engine::scrub::{Corruption, ScrubCursor};
+use ringfort_engine::scrub::ScrubCursor;
 use ringfort_ring::id::DiskId;
 use ringfort_wire::message::{DiskScrub, ScrubCounts, ScrubPass};
 use serde::{Deserialize, Serialize};
@@ -24,9 +23,6 @@ pub(crate) struct UnderWay {
     pub(crate) bytes_per_s: u64,
     /// Segments to empty, each with the number of bad places in it that held nothing live.
     pub(crate) bad_segments: Vec<(u64, u64)>,
-    /// Damage that is not repaired yet. A restart forgets it, so the position is not saved while there is any.
-    #[serde(skip)]
-    pub(crate) open: Vec<Corruption>,
 }
 
 impl UnderWay {
@@ -69,19 +65,9 @@ struct Entry {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Next {
     /// Start or resume this pass.
-    Run(DiskId, Box<UnderWay>),
+    Run(Box<UnderWay>),
     /// Wait this many milliseconds.
     Wait(u64),
-}
-
-/// Whether a pass continues.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Going {
-    On,
-    /// Another disk's order comes first; this pass is kept, and resumes afterwards.
-    Interrupted,
-    /// A newer order for the same disk takes its place.
-    GivenUp,
 }
 
 /// The scrub state of all disks.
@@ -113,22 +99,10 @@ impl Board {
         number
     }
 
-    /// The entries of these disks.
-    fn among<'a>(
-        &'a mut self,
-        disks: &'a [DiskId],
-    ) -> impl Iterator<Item = (&'a DiskId, &'a mut Entry)> {
-        self.disks
-            .iter_mut()
-            .filter(move |(id, _)| disks.contains(id))
-    }
-
-    /// What to do at this time. A disk is on the board a moment before it is `open`, and its passes wait until then.
-    pub(crate) fn next(&mut self, now_ms: u64, open: &[DiskId]) -> Next {
-        let ordered = self.among(open).find(|(_, it)| it.order.is_some());
-        if let Some((disk, entry)) = ordered
-            && let Some(order) = entry.order.take()
-        {
+    /// What a disk should do at this time.
+    pub(crate) fn next(&mut self, disk: DiskId, now_ms: u64) -> Next {
+        let entry = self.disks.entry(disk).or_default();
+        if let Some(order) = entry.order.take() {
             let begun = UnderWay {
                 pass: ScrubPass {
                     number: order.number,
@@ -144,17 +118,11 @@ impl Board {
             if let Some(old) = entry.kept.interrupted.take() {
                 entry.ended.add(&old.pass.counts);
             }
-            return Next::Run(*disk, Box::new(begun));
+            return Next::Run(Box::new(begun));
         }
-        for (disk, entry) in self.among(open) {
-            if let Some(pass) = entry.kept.interrupted.take() {
-                return Next::Run(*disk, Box::new(pass));
-            }
+        if let Some(pass) = entry.kept.interrupted.take() {
+            return Next::Run(Box::new(pass));
         }
-        let next = self.among(open).min_by_key(|(_, it)| it.next_ms);
-        let Some((disk, entry)) = next else {
-            return Next::Wait(u64::MAX);
-        };
         if entry.next_ms > now_ms {
             return Next::Wait(entry.next_ms - now_ms);
         }
@@ -168,19 +136,12 @@ impl Board {
             },
             ..UnderWay::default()
         };
-        Next::Run(*disk, Box::new(begun))
+        Next::Run(Box::new(begun))
     }
 
-    /// Whether a disk's pass continues.
-    pub(crate) fn going(&self, disk: DiskId, pass: &ScrubPass) -> Going {
-        if self.disks.get(&disk).is_some_and(|it| it.order.is_some()) {
-            return Going::GivenUp;
-        }
-        let are_others_ordered = self.disks.values().any(|it| it.order.is_some());
-        if are_others_ordered && !pass.is_ordered {
-            return Going::Interrupted;
-        }
-        Going::On
+    /// Whether an order waits to replace the disk's current pass.
+    pub(crate) fn has_order(&self, disk: DiskId) -> bool {
+        self.disks.get(&disk).is_some_and(|it| it.order.is_some())
     }
 
     /// Publishes a pass's progress.
@@ -195,11 +156,6 @@ impl Board {
             interrupted: (!under_way.pass.is_ordered).then(|| under_way.clone()),
             ..kept.unwrap_or_default()
         }
-    }
-
-    /// Keeps an interrupted pass, to resume it later.
-    pub(crate) fn interrupt(&mut self, disk: DiskId, under_way: UnderWay) {
-        self.disks.entry(disk).or_default().kept.interrupted = Some(under_way);
     }
 
     /// Records a pass that was abandoned, or that stopped before it had a result for the whole disk.
@@ -254,121 +210,72 @@ mod tests {
     use super::*;
 
     const EVERY: u64 = 1_000_000;
-    const BOTH: [DiskId; 2] = [DiskId([1; 16]), DiskId([2; 16])];
+    const ONE: DiskId = DiskId([1; 16]);
+    const OTHER: DiskId = DiskId([2; 16]);
 
-    fn disk(n: u8) -> DiskId {
-        DiskId([n; 16])
-    }
-
-    fn run(next: Next) -> (DiskId, UnderWay) {
+    fn run(next: Next) -> UnderWay {
         match next {
-            Next::Run(disk, under_way) => (disk, *under_way),
+            Next::Run(under_way) => *under_way,
             Next::Wait(ms) => unreachable!("waits {ms} ms"),
         }
     }
 
-    fn two() -> Board {
+    fn restarted(kept: Kept) -> Board {
         let mut board = Board::default();
-        board.take_up(disk(1), Kept::default(), EVERY);
-        board.take_up(disk(2), Kept::default(), EVERY);
+        board.take_up(ONE, kept, EVERY);
         board
     }
 
     #[test]
-    fn each_disk_has_its_turn_and_then_waits_for_its_time() {
-        let mut board = two();
-        for n in [1, 2] {
-            let (at, begun) = run(board.next(100, &BOTH));
-            assert_eq!((at, begun.pass.number), (disk(n), 1));
+    fn disks_are_read_side_by_side_and_again_after_the_interval() {
+        let mut board = Board::default();
+        for (disk, begun) in [ONE, OTHER].map(|disk| (disk, run(board.next(disk, 100)))) {
             assert!(begun.pass.is_mending && !begun.pass.is_ordered);
-            let kept = board.end(at, begun.pass, EVERY);
+            let kept = board.end(disk, begun.pass, EVERY);
             assert_eq!((kept.number, kept.interrupted), (1, None));
+            assert_eq!(board.next(disk, 600), Next::Wait(EVERY - 500));
+            assert_eq!(run(board.next(disk, 100 + EVERY)).pass.number, 2);
         }
-        assert_eq!(board.next(600, &BOTH), Next::Wait(EVERY - 500));
-        assert_eq!(run(board.next(100 + EVERY, &BOTH)).0, disk(1));
     }
 
     #[test]
-    fn a_disk_that_was_read_lately_is_not_read_again_after_a_restart() {
+    fn a_restart_keeps_the_position_and_the_schedule() {
         let mut board = Board::default();
-        let last = ScrubPass {
-            started_ms: 500,
-            ..ScrubPass::default()
-        };
-        let kept = Kept {
-            number: 7,
-            last: Some(last),
-            interrupted: None,
-        };
-        board.take_up(disk(1), kept, EVERY);
-        assert_eq!(board.next(600, &BOTH), Next::Wait(EVERY - 100));
-        assert_eq!(board.order(disk(1), 0, true), 8);
-    }
-
-    #[test]
-    fn saved_progress_waits_until_its_disk_is_open() {
-        let saved = UnderWay {
-            at: (3, 4096),
-            ..UnderWay::default()
-        };
-        let kept = Kept {
-            interrupted: Some(saved.clone()),
-            ..Kept::default()
-        };
-        let mut board = Board::default();
-        board.take_up(disk(1), kept, EVERY);
-        assert_eq!(board.next(100, &[]), Next::Wait(u64::MAX));
-        assert_eq!(run(board.next(100, &BOTH)), (disk(1), saved));
-    }
-
-    #[test]
-    fn an_order_interrupts_what_runs_by_itself_elsewhere_and_that_goes_on_later() {
-        let mut board = two();
-        let (at, mut begun) = run(board.next(100, &BOTH));
-        assert_eq!(board.going(at, &begun.pass), Going::On);
-        let number = board.order(disk(2), 5, false);
-        assert_eq!(board.going(at, &begun.pass), Going::Interrupted);
+        let mut begun = run(board.next(ONE, 500));
         begun.at = (3, 4096);
-        assert_eq!(board.kept_with(at, &begun).interrupted, Some(begun.clone()));
-        board.interrupt(at, begun.clone());
-        let (ordered_at, ordered) = run(board.next(101, &BOTH));
-        assert_eq!((ordered_at, ordered.pass.number), (disk(2), number));
-        assert_eq!((ordered.bytes_per_s, ordered.pass.is_mending), (5, false));
-        board.end(ordered_at, ordered.pass, EVERY);
-        assert_eq!(run(board.next(102, &BOTH)), (at, begun.clone()));
-        board.end(at, begun.pass, EVERY);
-        // The pass that only looked was none: the disk is still due.
-        assert_eq!(run(board.next(103, &BOTH)).0, disk(2));
+        let mut board = restarted(board.kept_with(ONE, &begun));
+        assert_eq!(run(board.next(ONE, 550)), begun);
+        let mut board = restarted(board.end(ONE, begun.pass, EVERY));
+        assert_eq!(board.next(ONE, 600), Next::Wait(EVERY - 100));
+        assert_eq!(board.order(ONE, 0, true), 2);
     }
 
     #[test]
-    fn an_order_for_the_same_disk_takes_the_place_of_what_runs() {
-        let mut board = two();
-        let (at, mut begun) = run(board.next(100, &BOTH));
-        let number = board.order(at, 0, true);
-        assert_eq!(board.going(at, &begun.pass), Going::GivenUp);
+    fn an_order_replaces_only_the_pass_of_its_disk() {
+        let mut board = Board::default();
+        let mut begun = run(board.next(ONE, 100));
+        let number = board.order(ONE, 5, false);
+        assert!(board.has_order(ONE) && !board.has_order(OTHER));
         begun.pass.counts.records = 9;
-        board.give_up(at, &begun.pass);
-        let (again, ordered) = run(board.next(100, &BOTH));
-        assert_eq!((again, ordered.pass.number), (at, number));
-        // Nobody else's order interrupts what was ordered.
-        board.order(disk(2), 0, true);
-        assert_eq!(board.going(at, &ordered.pass), Going::On);
-        board.show(at, &ordered.pass);
+        board.give_up(ONE, &begun.pass);
+        let ordered = run(board.next(ONE, 100));
+        assert_eq!((ordered.pass.number, ordered.bytes_per_s), (number, 5));
+        board.show(ONE, &ordered.pass);
         let shown = board.status();
         assert_eq!((shown[0].total.records, &shown[0].last), (9, &None));
         assert_eq!(shown[0].current.as_ref(), Some(&ordered.pass));
+        board.end(ONE, ordered.pass, EVERY);
+        // That pass only checked, so one that repairs is still due.
+        assert!(run(board.next(ONE, 103)).pass.is_mending);
     }
 
     #[test]
     fn a_pass_that_broke_off_is_tried_again_before_its_time() {
-        let mut board = two();
-        let (at, mut begun) = run(board.next(100, &BOTH));
+        let mut board = Board::default();
+        let mut begun = run(board.next(ONE, 100));
         begun.pass.trouble = Some("the disk does not answer".to_owned());
         begun.pass.ended_ms = 200;
-        board.end(at, begun.pass, 100 * AGAIN_MS);
-        let (other, begun) = run(board.next(300, &BOTH));
-        board.end(other, begun.pass, 100 * AGAIN_MS);
-        assert_eq!(board.next(200, &BOTH), Next::Wait(AGAIN_MS));
+        board.end(ONE, begun.pass, 100 * AGAIN_MS);
+        assert_eq!(board.next(ONE, 200), Next::Wait(AGAIN_MS));
     }
 }

@@ -25,15 +25,6 @@ pub(super) struct Mending {
 }
 
 impl Mending {
-    /// Resumes with what an interrupted pass left unrepaired.
-    pub(super) fn of(open: Vec<Corruption>) -> Self {
-        Self { open }
-    }
-
-    pub(super) fn into_open(self) -> Vec<Corruption> {
-        self.open
-    }
-
     /// Adds and counts the damaged records that are not known yet, and returns whether there were any.
     pub(super) fn take_in(&mut self, found: Vec<Corruption>, counts: &mut ScrubCounts) -> bool {
         let mut is_news = false;
