@@ -1,4 +1,4 @@
-//! LIST (DESIGN 4.15): one request per disk covers all its shards, and every row is as consistent as a GET.
+//! LIST (DESIGN 4.15): one request covers many shards, and every row is as consistent as a GET.
 //!
 //! A page needs a majority of each shard's replicas: one sends its rows and the others [compare](compared) them, or [all](ask)
 //! send theirs. The page is valid only up to the lowest position that they examined. A row is what a majority agrees on; if they
@@ -11,6 +11,7 @@
 mod ask;
 mod compared;
 mod merge;
+mod page_size;
 mod plan;
 mod versions;
 
@@ -20,6 +21,7 @@ pub(super) use ask::{claims_by_disk, places_of};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, StreamExt};
 use merge::{Candidate, Found, NodePage, resume};
+use page_size::PageSize;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::Shard;
 use ringfort_ring::placement;
@@ -74,8 +76,9 @@ impl Coordinator {
         let mut entries: Vec<Listed> = Vec::new();
         let mut after = query.after.clone();
         let wanted = query.limit.saturating_add(1);
+        let mut size = PageSize::new(wanted);
         loop {
-            let (merged, pages, view) = self.merged_page(bucket, query, &after, wanted).await?;
+            let (merged, pages, view) = self.merged_page(bucket, query, &after, size).await?;
             let up_to = merged.up_to.clone();
             entries.reserve(merged.names.len().min(wanted - entries.len()));
             // Usually this covers all names.
@@ -113,6 +116,7 @@ impl Coordinator {
                     next: None,
                 });
             };
+            size = size.after(entries.len());
             after = resume(&bound, entries.last(), query);
             if Instant::now() >= deadline {
                 return Ok(ListPage {

@@ -4,7 +4,7 @@
 use super::super::retry_budget::RetryBudget;
 use super::super::view::{ClusterView, Place};
 use super::super::{BucketRef, Coordinator, ListQuery, ReadError};
-use super::EXAMINE_LIMIT;
+use super::{EXAMINE_LIMIT, PageSize};
 use super::merge::{Merged, NodePage, bound_behind, merge};
 use crate::congestion::round_deadline;
 use bytes::Bytes;
@@ -31,10 +31,10 @@ impl Coordinator {
         bucket: BucketRef,
         query: &ListQuery,
         after: &After,
-        wanted: usize,
+        size: PageSize,
     ) -> Result<(Merged, Arc<Vec<NodePage>>, Arc<ClusterView>), ReadError> {
         let mut budget = RetryBudget::until(Instant::now() + self.inner.options.operation_timeout);
-        let mut list = request(bucket, query, after, wanted);
+        let mut list = request(bucket, query, after);
         // Requests that list the catalog or one key's versions on their way must not wait behind clients' listings.
         let is_look_up = bucket.id == BucketRef::SYSTEM.id || bucket.partition.is_some();
         let mut is_sparse = query.what == ListWhat::Uploads;
@@ -47,7 +47,7 @@ impl Coordinator {
             let view = self.view().ok_or_else(|| {
                 ReadError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
             })?;
-            let page = self.page(bucket, query, &list, &view).await;
+            let page = self.page(bucket, query, &list, size, &view).await;
             if let Some(turn) = turn {
                 turn.end(page.is_ok());
             }
@@ -85,18 +85,19 @@ impl Coordinator {
         bucket: BucketRef,
         query: &ListQuery,
         list: &ListRequest,
+        size: PageSize,
         view: &Arc<ClusterView>,
     ) -> Result<(Merged, Vec<NodePage>), Trouble> {
         let shards = places_of(bucket, view);
         let of_all = async {
-            let mut pages = self.ask(list, &shards).await?;
+            let mut pages = self.ask(list, size, &shards).await?;
             let merged = merge(&mut pages, query, bucket);
             Ok((merged, pages))
         };
         if view.layout.level < COMPARE_LEVEL {
             return of_all.await;
         }
-        let mut compared = Box::pin(self.compared_page(bucket, query, list, &shards));
+        let mut compared = Box::pin(self.compared_page(bucket, query, list, size, &shards));
         let (hedge, began) = (&self.inner.list_hedge, Instant::now());
         let is_congested = || self.inner.links.is_any_congested(&[Lane::Metadata]);
         let page = tokio::select! {
@@ -118,11 +119,12 @@ impl Coordinator {
     async fn ask(
         &self,
         list: &ListRequest,
+        size: PageSize,
         shards: &[(Shard, Place)],
     ) -> Result<Vec<NodePage>, Trouble> {
         let (sender, mut answers) = tokio::sync::mpsc::unbounded_channel();
-        for ((node, _), mut claims) in claims_by_disk(shards) {
-            let mut request = list.clone();
+        for ((node, disk), mut claims) in claims_by_disk(shards) {
+            let mut request = size.request(list, &claims);
             let (coordinator, sender) = (self.clone(), sender.clone());
             tokio::spawn(async move {
                 let mut behind = None;
@@ -131,6 +133,9 @@ impl Coordinator {
                     let reply = coordinator
                         .call(node, Lane::Metadata, request.clone(), Bytes::new())
                         .await;
+                    if let Err(CallError::Refused(_)) = &reply {
+                        coordinator.inner.health.note_unlisted(disk);
+                    }
                     let lacking = shard_lacking(&reply, &claims);
                     behind = behind.or(lacking.and_then(|(_, behind)| behind));
                     match lacking {
@@ -191,8 +196,8 @@ impl Coordinator {
     }
 }
 
-/// The list request, without any disk's shards yet.
-fn request(bucket: BucketRef, query: &ListQuery, after: &After, wanted: usize) -> ListRequest {
+/// The list request, without shards and a limit yet.
+fn request(bucket: BucketRef, query: &ListQuery, after: &After) -> ListRequest {
     ListRequest {
         bucket: bucket.id,
         generation: bucket.generation,
@@ -201,7 +206,7 @@ fn request(bucket: BucketRef, query: &ListQuery, after: &After, wanted: usize) -
         prefix: query.prefix.clone(),
         after: after.clone(),
         delimiter: query.delimiter.clone(),
-        limit: u32::try_from(wanted).unwrap_or(u32::MAX),
+        limit: u32::MAX,
         examine_limit: EXAMINE_LIMIT,
         what: query.what,
     }

@@ -4,18 +4,17 @@
 
 use super::super::view::Place;
 use super::super::{BucketRef, Coordinator, ListQuery};
-use super::EXAMINE_LIMIT;
+use super::{EXAMINE_LIMIT, PageSize};
 use super::ask::lacking;
 use super::merge::{
     Candidate, Kind, Merged, Name, NodePage, UpTo, bound_behind, compare_bounds, found_in, merge,
 };
-use super::plan::DiskRequest;
+use super::plan::NodeRequest;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use ringfort_ring::id::Shard;
 use ringfort_ring::placement;
 use ringfort_ring::register::acceptor::Refusal;
-use ringfort_wire::error::CallError;
 use ringfort_wire::message::{
     Call, CompareListReply, CompareListRequest, ListEntry, ListReply, ListRequest, ShardClaim,
     Shown,
@@ -26,7 +25,7 @@ use std::collections::BTreeSet;
 /// An entry that was shown, and its shard.
 type Row = (Shard, ListEntry);
 
-/// A disk's result for the shards that it compared.
+/// A node's result for the shards that it compared.
 struct Compared {
     claims: Vec<ShardClaim>,
     differing: Vec<Shard>,
@@ -41,14 +40,12 @@ impl Coordinator {
         bucket: BucketRef,
         query: &ListQuery,
         list: &ListRequest,
+        size: PageSize,
         shards: &[(Shard, Place)],
     ) -> Option<(Merged, Vec<NodePage>)> {
         let plan = self.plan_listing(shards)?;
         let asked = join_all(plan.show.iter().map(|asked| async move {
-            let list = ListRequest {
-                shards: asked.claims.clone(),
-                ..list.clone()
-            };
+            let list = size.request(list, &asked.claims);
             match self.answer(asked, list).await? {
                 ListReply::Page {
                     entries,
@@ -74,7 +71,6 @@ impl Coordinator {
                 |claim: &ShardClaim| all.get(usize::from(claim.shard.0)).map(Shown::digest);
             let mut list = ListRequest {
                 shards: asked.claims.clone(),
-                limit: u32::MAX,
                 ..list.clone()
             };
             // It may hold a few more rows than were shown.
@@ -110,19 +106,16 @@ impl Coordinator {
         ))
     }
 
-    async fn answer<C: Call>(&self, asked: &DiskRequest, request: C) -> Option<C::Reply> {
+    async fn answer<C: Call>(&self, asked: &NodeRequest, request: C) -> Option<C::Reply> {
         let reply = self.call(asked.node, Lane::Metadata, request, Bytes::new());
-        let reply = reply.await;
-        if let Err(CallError::Refused(_)) = &reply {
-            self.inner.health.note_unlisted(asked.disk);
-        }
-        reply.ok().map(|(reply, _)| reply)
+        reply.await.ok().map(|(reply, _)| reply)
     }
 
     /// A disk that has lost a replica is asked last. One that merely has a different layout will soon answer.
-    fn note_refusal(&self, asked: &DiskRequest, shard: Shard, refusal: &Refusal) {
-        if let Some((_, None)) = lacking(shard, refusal, &asked.claims) {
-            self.inner.health.note_unlisted(asked.disk);
+    fn note_refusal(&self, asked: &NodeRequest, shard: Shard, refusal: &Refusal) {
+        if let Some((_, None)) = lacking(shard, refusal, &asked.claims)
+            && let Some(claim) = asked.claims.iter().find(|claim| claim.shard == shard) {
+            self.inner.health.note_unlisted(claim.to.disk);
         }
     }
 }
@@ -176,7 +169,7 @@ fn shown_by_all(pages: Vec<(Vec<ListEntry>, UpTo)>) -> (Vec<ListEntry>, UpTo) {
 /// prefix whose witness is in that shard.
 fn judged_by_shard(
     (bucket, query): (BucketRef, &ListQuery),
-    show: &[DiskRequest],
+    show: &[NodeRequest],
     (rows, up_to): (Vec<ListEntry>, UpTo),
     compared: Vec<Compared>,
 ) -> (Merged, Vec<NodePage>) {

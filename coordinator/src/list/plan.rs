@@ -3,16 +3,20 @@
 use super::super::Coordinator;
 use super::super::view::Place;
 use super::ask::claims_by_disk;
-use ringfort_ring::id::{DiskId, NodeId, Shard};
+use ringfort_ring::id::{NodeId, Shard};
+use ringfort_ring::level::Level;
 use ringfort_ring::quorum::{QuorumRule, Replica};
 use ringfort_wire::message::ShardClaim;
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// What is asked of one disk.
+/// The feature level from which one request covers several disks. Earlier releases can end a page between two disks' rows of a key.
+const SEVERAL_DISKS_LEVEL: Level = Level(3);
+
+/// What is asked of one or more disks of a node. In a [`Plan`], it has at most one replica of each shard.
 #[derive(Clone, Debug)]
-pub(super) struct DiskRequest {
+pub(super) struct NodeRequest {
     pub(super) node: NodeId,
-    pub(super) disk: DiskId,
     /// It is slow, or failed to answer or to list a moment ago.
     pub(super) is_last: bool,
     pub(super) claims: Vec<ShardClaim>,
@@ -22,9 +26,9 @@ pub(super) struct DiskRequest {
 #[derive(Debug)]
 pub(super) struct Plan {
     /// The disks that send their rows: one for each shard.
-    pub(super) show: Vec<DiskRequest>,
+    pub(super) show: Vec<NodeRequest>,
     /// The disks that compare: enough to complete each majority.
-    pub(super) compare: Vec<DiskRequest>,
+    pub(super) compare: Vec<NodeRequest>,
 }
 
 type Rules<'a> = BTreeMap<Shard, &'a QuorumRule>;
@@ -36,15 +40,14 @@ impl Coordinator {
         let rules: Rules<'_> = rules.collect();
         let health = &self.inner.health;
         let by_disk = claims_by_disk(shards).into_iter();
-        let mut disks: Vec<DiskRequest> = by_disk
+        let mut disks: Vec<NodeRequest> = by_disk
             .map(|((node, disk), mut claims)| {
                 claims.retain(|claim| !is_spared(&rules, claim));
                 let mut all = claims.iter();
                 let is_last = health.is_unlisted(disk)
                     || all.any(|claim| health.is_asked_last(claim.to, node));
-                DiskRequest {
+                NodeRequest {
                     node,
-                    disk,
                     is_last,
                     claims,
                 }
@@ -54,8 +57,28 @@ impl Coordinator {
         let count = u64::try_from(disks.len()).unwrap_or(1).max(1);
         let first = self.environment().random_below(count);
         disks.rotate_left(usize::try_from(first).unwrap_or(0));
+        if shards.first()?.1.view.layout.level >= SEVERAL_DISKS_LEVEL {
+            disks = by_node(disks);
+        }
         plan(&rules, &disks)
     }
+}
+
+/// Merges the requests to the healthy disks of each node. The disks with the most shards come first, so that few are read.
+fn by_node(mut disks: Vec<NodeRequest>) -> Vec<NodeRequest> {
+    disks.sort_by_key(|disk| Reverse(disk.claims.len()));
+    let mut nodes: Vec<NodeRequest> = Vec::new();
+    for disk in disks {
+        let same = nodes.iter_mut().find(|it| it.node == disk.node && !it.is_last && !disk.is_last);
+        match same {
+            Some(node) => node.claims.extend(disk.claims),
+            None => nodes.push(disk),
+        }
+    }
+    for node in &mut nodes {
+        node.claims.sort_by_key(|claim| claim.shard);
+    }
+    nodes
 }
 
 /// Whether a replica has just joined and so may lack most rows. It is asked only if there is no majority without new replicas.
@@ -67,8 +90,8 @@ fn is_spared(rules: &Rules<'_>, claim: &ShardClaim) -> bool {
     newcomers.contains(&claim.to) && rule.holds(|replica| !newcomers.contains(&replica))
 }
 
-/// Asks as few disks as possible. `None`: some shard has no majority.
-fn plan(rules: &Rules<'_>, disks: &[DiskRequest]) -> Option<Plan> {
+/// Makes as few requests as possible. `None`: some shard has no majority.
+fn plan(rules: &Rules<'_>, disks: &[NodeRequest]) -> Option<Plan> {
     let mut asked: BTreeMap<Shard, Vec<Replica>> = BTreeMap::new();
     let show = choose(disks, &mut asked, |_, asked| asked.is_empty());
     let has_majority = |shard: Shard, asked: &[Replica]| {
@@ -87,37 +110,39 @@ fn of_shard(asked: &BTreeMap<Shard, Vec<Replica>>, shard: Shard) -> &[Replica] {
     asked.get(&shard).map(Vec::as_slice).unwrap_or_default()
 }
 
-/// Picks disks, the most useful first, until no more are needed.
+/// Picks requests, the most useful first, until no more are needed. Their claims are in the order of the shards.
 fn choose(
-    disks: &[DiskRequest],
+    offers: &[NodeRequest],
     asked: &mut BTreeMap<Shard, Vec<Replica>>,
     is_wanted: impl Fn(&ShardClaim, &[Replica]) -> bool,
-) -> Vec<DiskRequest> {
-    let mut chosen = Vec::new();
+) -> Vec<NodeRequest> {
+    let shard_count = |offer: &NodeRequest| offer.claims.chunk_by(|a, b| a.shard == b.shard).count();
+    let (mut offers, mut chosen) = (offers.to_vec(), Vec::<NodeRequest>::new());
     loop {
-        let wanted_of = |disk: &DiskRequest| {
-            let mut wanted = disk.clone();
-            let claims = &mut wanted.claims;
-            claims.retain(|claim| is_wanted(claim, of_shard(asked, claim.shard)));
-            wanted
+        // Only the shards of the last pick have changed.
+        let is_unchanged = |shard| {
+            chosen.last().is_some_and(|last| last.claims.binary_search_by_key(&shard, |it| it.shard).is_err())
         };
-        let wanted = disks.iter().rev().map(wanted_of);
-        let wanted = wanted.filter(|disk| !disk.claims.is_empty());
-        // `max_by_key` returns the last of equal elements, hence the `rev`.
-        let Some(disk) = wanted.max_by_key(|disk| (!disk.is_last, disk.claims.len())) else {
+        offers.retain_mut(|offer| {
+            offer.claims.retain(|it| is_unchanged(it.shard) || is_wanted(it, of_shard(asked, it.shard)));
+            !offer.claims.is_empty()
+        });
+        let best = offers.iter().min_by_key(|it| (it.is_last, Reverse(shard_count(it))));
+        let Some(mut request) = best.cloned() else {
             return chosen;
         };
-        for claim in &disk.claims {
+        request.claims.dedup_by_key(|claim| claim.shard);
+        for claim in &request.claims {
             asked.entry(claim.shard).or_default().push(claim.to);
         }
-        chosen.push(disk);
+        chosen.push(request);
     }
 }
 
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use ringfort_ring::id::{Epoch, PartitionId};
+    use ringfort_ring::id::{DiskId, Epoch, PartitionId};
 
     const fn replica(disk: u8) -> Replica {
         Replica {
@@ -127,16 +152,15 @@ pub(super) mod tests {
     }
 
     /// A disk that is asked for some shards.
-    pub(in super::super) fn asked(disk: u8, shards: &[Shard]) -> DiskRequest {
+    pub(in super::super) fn asked(disk: u8, shards: &[Shard]) -> NodeRequest {
         let claim = |shard: &Shard| ShardClaim {
             shard: *shard,
             partition: PartitionId(0),
             to: replica(disk),
             epoch: Epoch(1),
         };
-        DiskRequest {
+        NodeRequest {
             node: NodeId([disk; 16]),
-            disk: DiskId([disk; 16]),
             is_last: false,
             claims: shards.iter().map(claim).collect(),
         }
@@ -152,7 +176,7 @@ pub(super) mod tests {
 
     /// The numbers of the disks that show rows and of those that compare.
     fn numbers(plan: &Plan) -> (Vec<u8>, Vec<u8>) {
-        let numbers = |asked: &[DiskRequest]| asked.iter().map(|it| it.disk.0[0]).collect();
+        let numbers = |asked: &[NodeRequest]| asked.iter().map(|it| it.node.0[0]).collect();
         (numbers(&plan.show), numbers(&plan.compare))
     }
 
@@ -206,6 +230,22 @@ pub(super) mod tests {
             planned.as_ref().map(numbers),
             Some((vec![2, 4], vec![3, 1]))
         );
+    }
+
+    #[test]
+    fn a_node_gets_one_request_with_one_replica_of_each_shard() {
+        let (a, b) = (Shard(0), Shard(1));
+        let (rule_a, rule_b) = (stable([1, 2, 3]), stable([4, 5, 6]));
+        let rules = [(a, &rule_a), (b, &rule_b)].into();
+        let disks = (1..=6).map(|disk| NodeRequest {
+            node: NodeId([9; 16]),
+            is_last: disk == 4,
+            ..asked(disk, &[if disk <= 3 { a } else { b }])
+        });
+        let planned = plan(&rules, &by_node(disks.collect())).expect("majorities");
+        let requests = planned.show.iter().chain(&planned.compare);
+        let disks: Vec<Vec<u8>> = requests.map(|it| it.claims.iter().map(|claim| claim.to.disk.0[0]).collect()).collect();
+        assert_eq!(disks, [[1, 5], [2, 6]]);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use super::super::{
     VersionQuery,
 };
 use super::merge::{Candidate, Found, Merged, resume};
-use super::{Listed, NodePage, agreed, locate};
+use super::{Listed, NodePage, PageSize, agreed, locate};
 use crate::view::ClusterView;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::overrides::Overrides;
@@ -45,6 +45,7 @@ impl Coordinator {
     ) -> Result<VersionPage, ReadError> {
         let deadline = Instant::now() + self.inner.options.operation_timeout;
         let wanted = query.limit.saturating_add(1);
+        let mut size = PageSize::new(wanted);
         let mut page = Page {
             query,
             key: None,
@@ -66,7 +67,7 @@ impl Coordinator {
                 limit: query.limit,
                 what: ListWhat::Versions,
             };
-            let (merged, pages, view) = self.merged_page(bucket, &asked, &after, wanted).await?;
+            let (merged, pages, view) = self.merged_page(bucket, &asked, &after, size).await?;
             let up_to = merged.up_to.clone();
             let again = self
                 .take_in((bucket, deadline), &asked, merged, &pages, &view, &mut page)
@@ -86,6 +87,7 @@ impl Coordinator {
                 }
                 (None, None) => After::Start,
             };
+            size = size.after(page.entries.len());
             after = page.skip_removed(after);
             if Instant::now() < deadline {
                 continue;

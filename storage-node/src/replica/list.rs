@@ -23,6 +23,8 @@ use std::ops::Bound;
 const BATCH: usize = 256;
 /// The same after a jump over a common prefix or a key's versions: the next jump may come after one row.
 const BATCH_AFTER_JUMP: usize = 4;
+/// The same near the expected end of a page.
+const BATCH_NEAR_END: usize = 16;
 /// The maximum number of entries in one answer, whatever was requested: it must fit in a frame.
 pub(super) const ENTRIES_MAX: usize = 5_000;
 /// Their maximum size in bytes: half of a frame.
@@ -163,6 +165,10 @@ struct Cursor {
     batch: VecDeque<ListedRow>,
     /// How many rows to read next.
     batch_len: usize,
+    /// How many rows the page is likely to need from this disk.
+    expected: usize,
+    /// How many it has read.
+    fetched: usize,
     next: Option<Bound<Vec<u8>>>,
 }
 
@@ -185,8 +191,10 @@ impl Cursor {
             {
                 self.next = Some(Bound::Excluded(last.key.as_bytes().to_vec()));
             }
+            self.fetched += rows.len();
             self.batch = rows.into();
-            self.batch_len = BATCH.min(4 * self.batch_len);
+            let distance = self.expected.abs_diff(self.fetched);
+            self.batch_len = distance.clamp(BATCH_NEAR_END, BATCH).min(4 * self.batch_len);
         }
         Ok(())
     }
@@ -230,13 +238,17 @@ impl Walk {
         let limit = usize::try_from(request.limit).unwrap_or(BATCH);
         let cursors = sources
             .into_iter()
-            .map(|(engine, is_asked)| Cursor {
+            .map(|(engine, is_asked)| {
+                let shards = is_asked.iter().filter(|it| **it).count();
+                let expected = limit.saturating_mul(shards) / request.shards.len().max(1);
+                Cursor {
                 engine,
                 is_asked,
                 batch: VecDeque::new(),
-                batch_len: limit.clamp(BATCH_AFTER_JUMP, BATCH),
+                batch_len: expected.clamp(BATCH_AFTER_JUMP, BATCH),
+ expected, fetched: 0,
                 next: Some(start.clone()),
-            })
+            }})
             .collect();
         Self {
             cursors,
@@ -253,19 +265,18 @@ impl Walk {
         for cursor in &mut self.cursors {
             cursor.fill(request, self.up_to.as_deref())?;
         }
-        let heads = self.cursors.iter().enumerate();
-        let heads = heads.filter_map(|(index, cursor)| Some((cursor.head()?, index)));
-        let Some((_, index)) = heads.min() else {
+        let Some(key) = self.cursors.iter().filter_map(Cursor::head).min() else {
             return Ok(None);
         };
-        let cursor = &mut self.cursors[index];
-        let Some(row) = cursor.batch.pop_front() else {
-            return Ok(None);
-        };
+        let shard = placement::shard_of(key, request.shard_count);
+        let is_asked = |cursor: &Cursor| cursor.is_asked.get(usize::from(shard.0)) == Some(&true);
+        // Several disks may hold the key. The requested row comes first, because the page may end after any row.
+        let holds = |cursor: &Cursor| cursor.head() == Some(key);
+        let asked = self.cursors.iter().position(|it| is_asked(it) && holds(it));
+        let index = asked.or_else(|| self.cursors.iter().position(holds));
         self.examined += 1;
-        let shard = placement::shard_of(row.key.as_bytes(), request.shard_count);
-        let is_asked = cursor.is_asked.get(usize::from(shard.0)) == Some(&true);
-        Ok(Some((row, is_asked.then_some(shard))))
+        let row = index.and_then(|index| self.cursors[index].batch.pop_front());
+        Ok(row.map(|row| (row, asked.map(|_| shard))))
     }
 
     /// Skips all keys below `bound`, on all disks.

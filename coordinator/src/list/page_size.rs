@@ -1,0 +1,63 @@
+//! Divides a page among the requests that fill it, so that together they read little more than the page.
+
+use ringfort_wire::message::{ListRequest, ShardClaim};
+
+/// How many entries one round of a listing asks for.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PageSize {
+    /// From all shards together.
+    total: usize,
+    /// From each request, however few shards it covers.
+    each_min: usize,
+}
+
+impl PageSize {
+    /// The first round, which expects the hash to have spread the entries over the shards.
+    pub(super) const fn new(total: usize) -> Self {
+        Self { total, each_min: 0 }
+    }
+
+    /// A further round, after `found` entries. The rest may all be in one shard, like a key's versions, or each be in every shard,
+    /// like large folders.
+    pub(super) const fn after(self, found: usize) -> Self {
+        Self {
+            each_min: self.total.saturating_sub(found),
+            ..self
+        }
+    }
+
+    /// The request for some of the shards.
+    pub(super) fn request(self, list: &ListRequest, claims: &[ShardClaim]) -> ListRequest {
+        let limit = self.limit(claims.len(), list.shard_count);
+        ListRequest {
+            shards: claims.to_vec(),
+            limit: u32::try_from(limit).unwrap_or(u32::MAX),
+            ..list.clone()
+        }
+    }
+
+    /// The shards' share, plus three standard deviations.
+    fn limit(self, shards: usize, shard_count: u16) -> usize {
+        let all = usize::from(shard_count.max(1));
+        let mean = self.total.saturating_mul(shards).div_ceil(all);
+        let variance = mean.saturating_mul(all.saturating_sub(shards)) / all;
+        let likely = mean.saturating_add(3 * variance.isqrt() + 3);
+        likely.clamp(self.each_min, self.total)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_asks_for_its_share_and_then_for_all_that_is_missing() {
+        let size = PageSize::new(1_001);
+        assert_eq!([1, 4, 16].map(|it| size.limit(it, 16)), [87, 293, 1_001]);
+        assert_eq!(size.after(87).limit(1, 16), 914);
+        // Rows that turn out not to count must not be fetched one by one.
+        assert_eq!(size.after(1_000).limit(1, 16), 87);
+        assert_eq!(PageSize::new(2).limit(1, 256), 2);
+        assert!(PageSize::new(usize::MAX).limit(1, 1) > 0);
+    }
+}
