@@ -32,6 +32,7 @@ mod read_repair;
 mod readiness;
 mod retry_budget;
 mod rewrite;
+mod spread;
 #[cfg(test)]
 mod tests;
 mod types;
@@ -48,6 +49,7 @@ pub use jobs::JOB_REPORT_EVERY;
 pub use owners::Owned;
 pub use readiness::Readiness;
 pub use rewrite::{BodySwap, SwapOutcome};
+pub use spread::DiskShares;
 pub use types::*;
 pub use versions::{
     Edited, Missing, OlderVersion, REMOVALS_MAX, VersionEdit, behind_rows, is_untidy,

@@ -1,6 +1,6 @@
 //! The layout as requests use it: which replicas hold a row or chunk, and on which node each is.
 
-use super::{BucketRef, Coordinator, WriteError};
+use super::{BucketRef, Coordinator, DiskShares, WriteError};
 use ringfort_ring::id::{DiskId, Epoch, NodeId, PartitionId, Shard};
 use ringfort_ring::layout::Layout;
 use ringfort_ring::placement;
@@ -8,13 +8,14 @@ use ringfort_ring::quorum::{QuorumRule, Replica};
 use ringfort_types::id::{BucketId, ChunkId, ObjectKey, RowKey};
 use ringfort_types::manifest::{BodyOwner, ChunkOwner};
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// One version of the layout, with the lookup tables that requests need.
 pub(super) struct ClusterView {
     pub(super) layout: Arc<Layout>,
     node_of_disk: HashMap<DiskId, NodeId>,
+    shares: OnceLock<DiskShares>,
 }
 
 /// Where a row or chunk lives, in one epoch.
@@ -47,7 +48,12 @@ impl ClusterView {
         Self {
             layout,
             node_of_disk,
+            shares: OnceLock::new(),
         }
+    }
+
+    pub(super) fn shares(&self) -> &DiskShares {
+        self.shares.get_or_init(|| DiskShares::new(&self.layout))
     }
 
     pub(super) fn node(&self, replica: Replica) -> Option<NodeId> {

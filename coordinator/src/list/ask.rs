@@ -4,8 +4,8 @@
 use super::super::retry_budget::RetryBudget;
 use super::super::view::{ClusterView, Place};
 use super::super::{BucketRef, Coordinator, ListQuery, ReadError};
-use super::{EXAMINE_LIMIT, PageSize};
 use super::merge::{Merged, NodePage, bound_behind, merge};
+use super::{EXAMINE_LIMIT, PageSize};
 use crate::congestion::round_deadline;
 use bytes::Bytes;
 use ringfort_ring::id::{DiskId, NodeId, Shard};

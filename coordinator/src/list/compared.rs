@@ -4,12 +4,12 @@
 
 use super::super::view::Place;
 use super::super::{BucketRef, Coordinator, ListQuery};
-use super::{EXAMINE_LIMIT, PageSize};
 use super::ask::lacking;
 use super::merge::{
     Candidate, Kind, Merged, Name, NodePage, UpTo, bound_behind, compare_bounds, found_in, merge,
 };
 use super::plan::NodeRequest;
+use super::{EXAMINE_LIMIT, PageSize};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use ringfort_ring::id::Shard;
@@ -114,7 +114,8 @@ impl Coordinator {
     /// A disk that has lost a replica is asked last. One that merely has a different layout will soon answer.
     fn note_refusal(&self, asked: &NodeRequest, shard: Shard, refusal: &Refusal) {
         if let Some((_, None)) = lacking(shard, refusal, &asked.claims)
-            && let Some(claim) = asked.claims.iter().find(|claim| claim.shard == shard) {
+            && let Some(claim) = asked.claims.iter().find(|claim| claim.shard == shard)
+        {
             self.inner.health.note_unlisted(claim.to.disk);
         }
     }

@@ -69,7 +69,9 @@ fn by_node(mut disks: Vec<NodeRequest>) -> Vec<NodeRequest> {
     disks.sort_by_key(|disk| Reverse(disk.claims.len()));
     let mut nodes: Vec<NodeRequest> = Vec::new();
     for disk in disks {
-        let same = nodes.iter_mut().find(|it| it.node == disk.node && !it.is_last && !disk.is_last);
+        let same = nodes
+            .iter_mut()
+            .find(|it| it.node == disk.node && !it.is_last && !disk.is_last);
         match same {
             Some(node) => node.claims.extend(disk.claims),
             None => nodes.push(disk),
@@ -116,18 +118,27 @@ fn choose(
     asked: &mut BTreeMap<Shard, Vec<Replica>>,
     is_wanted: impl Fn(&ShardClaim, &[Replica]) -> bool,
 ) -> Vec<NodeRequest> {
-    let shard_count = |offer: &NodeRequest| offer.claims.chunk_by(|a, b| a.shard == b.shard).count();
+    let shard_count =
+        |offer: &NodeRequest| offer.claims.chunk_by(|a, b| a.shard == b.shard).count();
     let (mut offers, mut chosen) = (offers.to_vec(), Vec::<NodeRequest>::new());
     loop {
         // Only the shards of the last pick have changed.
         let is_unchanged = |shard| {
-            chosen.last().is_some_and(|last| last.claims.binary_search_by_key(&shard, |it| it.shard).is_err())
+            chosen.last().is_some_and(|last| {
+                last.claims
+                    .binary_search_by_key(&shard, |it| it.shard)
+                    .is_err()
+            })
         };
         offers.retain_mut(|offer| {
-            offer.claims.retain(|it| is_unchanged(it.shard) || is_wanted(it, of_shard(asked, it.shard)));
+            offer
+                .claims
+                .retain(|it| is_unchanged(it.shard) || is_wanted(it, of_shard(asked, it.shard)));
             !offer.claims.is_empty()
         });
-        let best = offers.iter().min_by_key(|it| (it.is_last, Reverse(shard_count(it))));
+        let best = offers
+            .iter()
+            .min_by_key(|it| (it.is_last, Reverse(shard_count(it))));
         let Some(mut request) = best.cloned() else {
             return chosen;
         };
@@ -244,7 +255,9 @@ pub(super) mod tests {
         });
         let planned = plan(&rules, &by_node(disks.collect())).expect("majorities");
         let requests = planned.show.iter().chain(&planned.compare);
-        let disks: Vec<Vec<u8>> = requests.map(|it| it.claims.iter().map(|claim| claim.to.disk.0[0]).collect()).collect();
+        let disks: Vec<Vec<u8>> = requests
+            .map(|it| it.claims.iter().map(|claim| claim.to.disk.0[0]).collect())
+            .collect();
         assert_eq!(disks, [[1, 5], [2, 6]]);
     }
 

@@ -104,7 +104,7 @@ impl ObjectHandle<'_> {
         mut decoder: Box<PayloadReader>,
     ) -> Result<WrittenBody, OperationError> {
         let inline_max = match target.owner {
-            BodyOwner::Operation(_) => self.coordinator().inline_max(),
+            BodyOwner::Operation(_) => self.coordinator().inline_max_of(self.bucket.reference),
             BodyOwner::Upload(_) => 0,
         };
         let mut writer = self

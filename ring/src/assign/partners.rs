@@ -95,7 +95,10 @@ impl Plan {
         let members = &self.rows[row].members;
         // `None`: it already shares a whole set's worth of rows with one of them.
         let mut counts: BTreeMap<usize, Option<usize>> = BTreeMap::new();
-        let staying = members.iter().enumerate().filter(|(at, _)| Some(*at) != slot);
+        let staying = members
+            .iter()
+            .enumerate()
+            .filter(|(at, _)| Some(*at) != slot);
         for (_, &member) in staying {
             let held = self.loads[member].max(self.targets[member]);
             for (&disk, &shared) in self.partners.0.get(member)? {

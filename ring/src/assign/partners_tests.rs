@@ -12,7 +12,13 @@ fn grow(mut layout: Layout, nodes: u16) -> (Layout, Vec<Move>) {
     for disk in layout.disks.iter_mut().filter(|disk| disk.node < nodes) {
         disk.capacity_bytes = 1;
     }
-    carry_out(&layout, &Limits { joint_max: 512, ..ALL })
+    carry_out(
+        &layout,
+        &Limits {
+            joint_max: 512,
+            ..ALL
+        },
+    )
 }
 
 #[track_caller]
@@ -27,7 +33,10 @@ fn check(layout: &Layout, mean_partners: core::ops::RangeInclusive<usize>) {
     let mean = pairs.len() / loads.len() - 1;
     assert!(mean_partners.contains(&mean), "{mean} partners");
     let fair = 3 * 4_096 / loads.len();
-    assert!(loads.values().all(|load| load.abs_diff(fair) <= 3), "{loads:?}");
+    assert!(
+        loads.values().all(|load| load.abs_diff(fair) <= 3),
+        "{loads:?}"
+    );
     assert_eq!(spread(layout).0, 3);
 }
 

@@ -127,7 +127,7 @@ impl Scrubber<'_> {
     }
 
     /// Starts or resumes a pass, and runs it until it ends or is preempted.
-    async fn scrub_disk(&self, disk: &DiskReplica, mut under_way: UnderWay) {
+    async fn scrub_disk(&self, disk: &DiskReplica, under_way: UnderWay) {
         let id = disk.id();
         let _turn = match under_way.bytes_per_s {
             0 => None,
@@ -137,7 +137,10 @@ impl Scrubber<'_> {
             0 if under_way.pass.is_ordered => self.pace.bytes_per_s_max,
             0 => {
                 let stats = disk.engine().stats();
-                own_rate(&self.pace, stats.live_bytes.saturating_add(stats.garbage_bytes))
+                own_rate(
+                    &self.pace,
+                    stats.live_bytes.saturating_add(stats.garbage_bytes),
+                )
             }
             ordered => ordered,
         };

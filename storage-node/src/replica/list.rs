@@ -194,7 +194,9 @@ impl Cursor {
             self.fetched += rows.len();
             self.batch = rows.into();
             let distance = self.expected.abs_diff(self.fetched);
-            self.batch_len = distance.clamp(BATCH_NEAR_END, BATCH).min(4 * self.batch_len);
+            self.batch_len = distance
+                .clamp(BATCH_NEAR_END, BATCH)
+                .min(4 * self.batch_len);
         }
         Ok(())
     }
@@ -242,13 +244,15 @@ impl Walk {
                 let shards = is_asked.iter().filter(|it| **it).count();
                 let expected = limit.saturating_mul(shards) / request.shards.len().max(1);
                 Cursor {
-                engine,
-                is_asked,
-                batch: VecDeque::new(),
-                batch_len: expected.clamp(BATCH_AFTER_JUMP, BATCH),
- expected, fetched: 0,
-                next: Some(start.clone()),
-            }})
+                    engine,
+                    is_asked,
+                    batch: VecDeque::new(),
+                    batch_len: expected.clamp(BATCH_AFTER_JUMP, BATCH),
+                    expected,
+                    fetched: 0,
+                    next: Some(start.clone()),
+                }
+            })
             .collect();
         Self {
             cursors,

@@ -1,0 +1,162 @@
+//! Decides whether a bucket's small bodies stay in its rows (DESIGN 4.4).
+//!
+//! Rows live only on the disks of the bucket's shards, while chunks go to all disks by weight. So bodies stay inline only if the
+//! shards fill the disks almost as evenly as chunks would. Readers follow the manifest, so gateways need not agree on this.
+
+use super::{BucketRef, Coordinator};
+use ringfort_ring::id::{PartitionId, Shard};
+use ringfort_ring::layout::{Layout, Row};
+use ringfort_ring::placement::partition_of_shard;
+use ringfort_types::id::BucketId;
+
+/// The inline limit of a bucket whose shards cover the disks unevenly. A smaller chunk would cost more than it moves.
+const UNEVEN_INLINE_MAX_BYTES: usize = 4 * 1024;
+/// Shards cover the disks evenly if no disk has more than this percentage of its share.
+const EVEN_PERCENT: usize = 125;
+/// How many shards are placed, over all the ids that are tried for a new bucket.
+const PLACEMENTS_MAX: u16 = 8_192;
+
+/// How a layout divides new `STANDARD` chunks among its disks.
+pub struct DiskShares {
+    /// The partitions of each disk, by its index.
+    partitions: Vec<usize>,
+    total: usize,
+}
+
+impl DiskShares {
+    /// The shares in `layout`. The other methods must get the same layout.
+    #[must_use]
+    pub fn new(layout: &Layout) -> Self {
+        let range = 0..layout.standard_partitions();
+        let mut partitions = vec![0; layout.disks.len()];
+        for disk in disks_of(layout, range.map(PartitionId)) {
+            partitions[disk] += 1;
+        }
+        let total = partitions.iter().sum();
+        Self { partitions, total }
+    }
+
+    /// The fraction `(part, whole)` of the chunks' bytes that the disk with this index gets.
+    #[must_use]
+    pub fn of_disk(&self, disk: usize) -> (usize, usize) {
+        (self.partitions[disk], self.total)
+    }
+
+    /// The inline limit of a bucket, given that of buckets whose shards cover the disks evenly.
+    #[must_use]
+    pub fn inline_max(&self, layout: &Layout, id: BucketId, shards: u16, usual: usize) -> usize {
+        if self.fullest_percent(layout, id, shards) <= EVEN_PERCENT {
+            usual
+        } else {
+            usual.min(UNEVEN_INLINE_MAX_BYTES)
+        }
+    }
+
+    /// The id near `random` whose shards cover the disks most evenly.
+    #[must_use]
+    pub fn best_id(&self, layout: &Layout, random: BucketId, shards: u16) -> BucketId {
+        let mut best = (usize::MAX, random);
+        for attempt in 0..PLACEMENTS_MAX / shards.max(1) {
+            let id = BucketId((u128::from_be_bytes(random.0) ^ u128::from(attempt)).to_be_bytes());
+            let percent = self.fullest_percent(layout, id, shards);
+            if percent <= 100 {
+                return id;
+            }
+            if percent < best.0 {
+                best = (percent, id);
+            }
+        }
+        best.1
+    }
+
+    /// How many of a bucket's rows the fullest disk holds, in percent of its share.
+    fn fullest_percent(&self, layout: &Layout, id: BucketId, shards: u16) -> usize {
+        let count = layout.standard_partitions();
+        let partitions = (0..shards).map(|shard| partition_of_shard(id.0, Shard(shard), count));
+        let mut disks: Vec<usize> = disks_of(layout, partitions).collect();
+        disks.sort_unstable();
+        let percents = disks.chunk_by(PartialEq::eq).map(|held| {
+            let fair = self.partitions[held[0]] * disks.len();
+            (100 * held.len()).saturating_mul(self.total) / fair.max(1)
+        });
+        percents.max().unwrap_or(0)
+    }
+}
+
+fn disks_of(
+    layout: &Layout,
+    partitions: impl Iterator<Item = PartitionId>,
+) -> impl Iterator<Item = usize> {
+    let rows = partitions.filter_map(|partition| layout.row(partition));
+    rows.flat_map(Row::wanted).map(|it| usize::from(it.disk))
+}
+
+impl Coordinator {
+    /// New bodies of this bucket are stored in their rows up to this many bytes.
+    #[must_use]
+    pub fn inline_max_of(&self, bucket: BucketRef) -> usize {
+        let usual = self.inline_max();
+        self.view().map_or(usual, |view| {
+            view.shares()
+                .inline_max(&view.layout, bucket.id, bucket.shard_count, usual)
+        })
+    }
+
+    /// Varies a new bucket's random id, so that its shards cover the disks well.
+    #[must_use]
+    pub fn best_bucket_id(&self, random: BucketId, shards: u16) -> BucketId {
+        self.view().map_or(random, |view| {
+            view.shares().best_id(&view.layout, random, shards)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringfort_ring::assign::first_layout;
+    use ringfort_ring::id::{ClusterId, DiskId, NodeId};
+    use ringfort_ring::topology::{DiskSpec, NodeSpec, Topology};
+
+    /// How many of 20 new buckets keep the usual inline limit on a node with disks of these weights.
+    fn even_buckets(weights: &[u64], shards: u16) -> usize {
+        let disks = (1..).zip(weights).map(|(id, weight)| DiskSpec {
+            id: DiskId::from_u128(id),
+            capacity_bytes: *weight,
+        });
+        let node = NodeSpec {
+            id: NodeId::from_u128(1),
+            name: "n".to_owned(),
+            address: String::new(),
+            zone: String::new(),
+            disks: disks.collect(),
+        };
+        let topology = Topology {
+            cluster: ClusterId::from_u128(1),
+            replicas: 3,
+            control: vec![node.id],
+            nodes: vec![node],
+        };
+        let layout = first_layout(&topology, 1_024).expect("enough disks");
+        let shares = DiskShares::new(&layout);
+        let ids = (0..20).map(|byte| shares.best_id(&layout, BucketId([byte; 16]), shards));
+        ids.filter(|id| shares.inline_max(&layout, *id, shards, 100_000) == 100_000)
+            .count()
+    }
+
+    #[test]
+    fn small_clusters_keep_small_bodies_inline() {
+        for disks in 3..=10 {
+            assert_eq!(even_buckets(&vec![1; disks], 16), 20, "{disks} disks");
+        }
+        assert_eq!(even_buckets(&[1, 1, 50], 16), 20);
+        assert_eq!(even_buckets(&[1, 2, 3, 4, 5], 16), 20);
+    }
+
+    #[test]
+    fn too_few_shards_for_the_disks_lower_the_limit() {
+        assert_eq!(even_buckets(&[1; 96], 16), 0);
+        assert_eq!(even_buckets(&[1; 4], 1), 0);
+        assert_eq!(even_buckets(&[1; 20], 256), 20);
+    }
+}
