@@ -1,15 +1,17 @@
-//! Outbound HTTP, to the admin API, identity providers and key services.
+//! Outbound HTTP, to the admin API, identity providers, key services and other S3 stores.
 //!
-//! Every exchange is limited in time and size. Redirects are returned, never followed, so credentials reach only the host that the
-//! caller has named. Left out: retries and streamed bodies.
+//! Paths go out as they are, even with `.` and `..`, and bodies are never decompressed. Redirects are returned, never followed, so
+//! credentials reach only the host that the caller has named. Left out: retries.
 
+mod connector;
 mod pooled;
 #[cfg(test)]
 mod tests;
 
 pub use pooled::{PooledClient, Proxies};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
+use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use http::{Request, Response};
 use std::pin::Pin;
 use std::time::Duration;
@@ -18,11 +20,39 @@ use std::time::Duration;
 pub trait HttpClient: Send + Sync {
     /// Sends a request to its absolute URI and reads the whole response, whatever its status.
     fn send(&self, request: Request<Bytes>, limits: Limits) -> ResponseFuture<'_>;
+
+    /// Like `send`, but returns once the headers have arrived. The caller limits the time and size of the body.
+    fn open(&self, request: Request<Bytes>, head_timeout: Duration) -> ResponseFuture<'_, BodyStream> {
+        let limits = Limits {
+            timeout: head_timeout,
+            body_bytes_max: usize::MAX,
+        };
+        let response = self.send(request, limits);
+        Box::pin(async { Ok(response.await?.map(|body| stream::iter([Ok(body)]).boxed())) })
+    }
 }
 
 /// An exchange in progress. Dropping it closes its connection.
-pub type ResponseFuture<'a> =
-    Pin<Box<dyn Future<Output = Result<Response<Bytes>, HttpError>> + Send + 'a>>;
+pub type ResponseFuture<'a, Body = Bytes> =
+    Pin<Box<dyn Future<Output = Result<Response<Body>, HttpError>> + Send + 'a>>;
+
+/// A response body that is still arriving.
+pub type BodyStream = BoxStream<'static, Result<Bytes, HttpError>>;
+
+/// Reads a body to its end.
+///
+/// # Errors
+/// The connection broke, or the body exceeds the limit.
+pub async fn read_body(mut chunks: BodyStream, bytes_max: usize) -> Result<Bytes, HttpError> {
+    let mut body = BytesMut::new();
+    while let Some(chunk) = chunks.try_next().await? {
+        if chunk.len() > bytes_max - body.len() {
+            return Err(HttpError::TooLarge(bytes_max));
+        }
+        body.extend_from_slice(&chunk);
+    }
+    Ok(body.freeze())
+}
 
 /// The limits of one exchange.
 #[derive(Clone, Copy, Debug)]

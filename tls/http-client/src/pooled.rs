@@ -1,10 +1,17 @@
-//! The client for real networks, on reqwest.
+//! The client for real networks, on hyper.
 
-use crate::{HttpClient, HttpError, Limits, ResponseFuture};
-use bytes::{Bytes, BytesMut};
-use http::{Request, Response};
+use crate::connector::ProxyConnector;
+use crate::{BodyStream, HttpClient, HttpError, Limits, ResponseFuture, read_body};
+use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt};
+use http::header::{PROXY_AUTHORIZATION, USER_AGENT};
+use http::{HeaderValue, Request, Response};
+use http_body_util::{BodyExt, Full};
+use hyper_rustls::HttpsConnector;
+use hyper_util::client::legacy::Client;
+use hyper_util::client::proxy::matcher::Matcher;
+use hyper_util::rt::{TokioExecutor, TokioTimer};
 use parking_lot::Mutex;
-use reqwest::redirect::Policy;
 use ringfort_tls::Trust;
 use rustls::crypto::aws_lc_rs;
 use rustls::{ClientConfig, RootCertStore};
@@ -22,6 +29,11 @@ const IDLE_MAX: Duration = Duration::from_secs(4);
 const POOL_LIFETIME: Duration = Duration::from_secs(60);
 /// The same once a server was not trusted. Reading the authorities is too slow to do for each request.
 const POOL_LIFETIME_UNTRUSTED: Duration = Duration::from_secs(1);
+/// Each entry of an S3 object's metadata is a header.
+const HEADERS_MAX: usize = 2048;
+const AGENT: &str = concat!("ringfort/", env!("CARGO_PKG_VERSION"));
+
+type HyperClient = Client<HttpsConnector<ProxyConnector>, Full<Bytes>>;
 
 /// Whether requests go through a proxy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -34,10 +46,9 @@ pub enum Proxies {
 }
 
 /// A client that reuses its connections.
-#[derive(Default)]
 pub struct PooledClient {
     trust: Option<Trust>,
-    proxies: Proxies,
+    pub(crate) proxies: Arc<Matcher>,
     pools: Mutex<BTreeMap<Route, Pool>>,
 }
 
@@ -48,7 +59,7 @@ struct Route {
 }
 
 struct Pool {
-    client: reqwest::Client,
+    client: HyperClient,
     created: Instant,
     lifetime: Duration,
 }
@@ -56,11 +67,29 @@ struct Pool {
 impl HttpClient for PooledClient {
     fn send(&self, request: Request<Bytes>, limits: Limits) -> ResponseFuture<'_> {
         Box::pin(async move {
-            let exchange = self.exchange(request, limits.body_bytes_max);
+            let exchange = async {
+                let (head, body) = self.start(request).await?.into_parts();
+                let body = read_body(body, limits.body_bytes_max).await?;
+                Ok(Response::from_parts(head, body))
+            };
             timeout(limits.timeout, exchange)
                 .await
                 .map_err(|_| HttpError::TimedOut)?
         })
+    }
+
+    fn open(&self, request: Request<Bytes>, head_timeout: Duration) -> ResponseFuture<'_, BodyStream> {
+        Box::pin(async move {
+            timeout(head_timeout, self.start(request))
+                .await
+                .map_err(|_| HttpError::TimedOut)?
+        })
+    }
+}
+
+impl Default for PooledClient {
+    fn default() -> Self {
+        Self::new(None, Proxies::default())
     }
 }
 
@@ -70,34 +99,45 @@ impl PooledClient {
     pub fn new(trust: Option<Trust>, proxies: Proxies) -> Self {
         Self {
             trust,
-            proxies,
+            proxies: match proxies {
+                Proxies::FromEnvironment => Arc::new(Matcher::from_env()),
+                Proxies::Never => no_proxies(),
+            },
             pools: Mutex::default(),
         }
     }
 
-    async fn exchange(
-        &self,
-        request: Request<Bytes>,
-        bytes_max: usize,
-    ) -> Result<Response<Bytes>, HttpError> {
-        check_path(request.uri().path())?;
-        let request = reqwest::Request::try_from(request).map_err(classify)?;
-        let url = request.url();
-        let route = Route {
-            is_direct: self.proxies == Proxies::Never
-                || url.host_str().is_some_and(is_this_machine),
-            is_secure: url.scheme() == "https",
+    async fn start(&self, mut request: Request<Bytes>) -> Result<Response<BodyStream>, HttpError> {
+        let uri = request.uri();
+        let (Some(scheme @ ("http" | "https")), Some(host)) = (uri.scheme_str(), uri.host()) else {
+            let why = "the URL must start with http:// or https://";
+            return Err(HttpError::InvalidRequest(why.to_owned()));
         };
-        let response = self.pool(route)?.execute(request).await.map_err(classify);
+        let proxy = self.proxies.intercept(uri).filter(|_| !is_this_machine(host));
+        let route = Route {
+            is_direct: proxy.is_none(),
+            is_secure: scheme == "https",
+        };
+        let headers = request.headers_mut();
+        headers.insert(USER_AGENT, HeaderValue::from_static(AGENT));
+        // Inside a tunnel, the header would reach the server.
+        if !route.is_secure && let Some(credentials) = proxy.as_ref().and_then(|it| it.basic_auth()) {
+            headers.insert(PROXY_AUTHORIZATION, credentials.clone());
+        }
+        let response = self.pool(route)?.request(request.map(Full::new)).await;
+        let response = response.map_err(|error| classify(&error, error.is_connect()));
         if matches!(response, Err(HttpError::Untrusted(_)))
             && let Some(pool) = self.pools.lock().get_mut(&route)
         {
             pool.lifetime = POOL_LIFETIME_UNTRUSTED;
         }
-        read(response?, bytes_max).await
+        Ok(response?.map(|body| {
+            let chunks = TryStreamExt::map_err(body.into_data_stream(), |error| classify(&error, false));
+            StreamExt::boxed(chunks)
+        }))
     }
 
-    fn pool(&self, route: Route) -> Result<reqwest::Client, HttpError> {
+    fn pool(&self, route: Route) -> Result<HyperClient, HttpError> {
         let mut pools = self.pools.lock();
         if let Some(pool) = pools
             .get(&route)
@@ -105,15 +145,12 @@ impl PooledClient {
         {
             return Ok(pool.client.clone());
         }
-        let mut builder = reqwest::Client::builder()
-            .tls_backend_preconfigured(self.tls_config(route)?)
-            .redirect(Policy::none())
+        let proxies = if route.is_direct { no_proxies() } else { Arc::clone(&self.proxies) };
+        let client = Client::builder(TokioExecutor::new())
+            .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_MAX)
-            .user_agent(concat!("ringfort/", env!("CARGO_PKG_VERSION")));
-        if route.is_direct {
-            builder = builder.no_proxy();
-        }
-        let client = builder.build().map_err(classify)?;
+            .http1_max_headers(HEADERS_MAX)
+            .build(ProxyConnector::with_tls(self.tls_config(route)?, proxies));
         let pool = Pool {
             client: client.clone(),
             created: Instant::now(),
@@ -143,46 +180,18 @@ impl PooledClient {
     }
 }
 
-/// reqwest resolves `.` and `..`, even if they are percent-encoded. The request would then act on another resource.
-fn check_path(path: &str) -> Result<(), HttpError> {
-    let path = path.replace("%2e", ".").replace("%2E", ".");
-    if path
-        .split(['/', '\\'])
-        .any(|segment| matches!(segment, "." | ".."))
-    {
-        let why = "`.` and `..` cannot be names in a URL";
-        return Err(HttpError::InvalidRequest(why.to_owned()));
-    }
-    Ok(())
+fn no_proxies() -> Arc<Matcher> {
+    Arc::new(Matcher::builder().build())
 }
 
 pub(crate) fn is_this_machine(host: &str) -> bool {
     let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
     address.is_ok_and(|ip| ip.to_canonical().is_loopback() || ip.is_unspecified())
-        || host.trim_end_matches('.').rsplit('.').next() == Some("localhost")
-}
-
-async fn read(
-    mut incoming: reqwest::Response,
-    bytes_max: usize,
-) -> Result<Response<Bytes>, HttpError> {
-    let mut body = BytesMut::new();
-    while let Some(chunk) = incoming.chunk().await.map_err(classify)? {
-        if chunk.len() > bytes_max - body.len() {
-            return Err(HttpError::TooLarge(bytes_max));
-        }
-        body.extend_from_slice(&chunk);
-    }
-    let mut response = Response::new(body.freeze());
-    *response.status_mut() = incoming.status();
-    *response.headers_mut() = std::mem::take(incoming.headers_mut());
-    Ok(response)
+        || host.to_ascii_lowercase().trim_end_matches('.').rsplit('.').next() == Some("localhost")
 }
 
 /// Reports the innermost cause: the outer ones only say that a request failed.
-fn classify(error: reqwest::Error) -> HttpError {
-    let error = error.without_url();
-    let mut cause: &(dyn Error + 'static) = &error;
+fn classify(mut cause: &(dyn Error + 'static), is_connecting: bool) -> HttpError {
     let mut is_tls = false;
     loop {
         let io = cause.downcast_ref::<io::Error>();
@@ -195,9 +204,7 @@ fn classify(error: reqwest::Error) -> HttpError {
             (None, None) => break,
         };
     }
-    if error.is_builder() {
-        HttpError::InvalidRequest(cause.to_string())
-    } else if error.is_connect() && is_tls {
+    if is_connecting && is_tls {
         HttpError::Untrusted(cause.to_string())
     } else {
         HttpError::Unreachable(cause.to_string())

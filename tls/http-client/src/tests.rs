@@ -4,7 +4,10 @@ use crate::pooled::is_this_machine;
 use crate::{HttpClient, HttpError, Limits, PooledClient};
 use bytes::Bytes;
 use http::{Request, Response};
+use hyper_util::client::proxy::matcher::Matcher;
+use std::sync::Arc;
 use std::time::Duration;
+use tokio::task::JoinHandle;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 
@@ -70,24 +73,50 @@ async fn a_stalled_server_times_out() {
     assert_eq!(error, HttpError::TimedOut);
 }
 
+/// Refuses one request, and returns its head. Gives the address to send it to.
+async fn recorder() -> (String, JoinHandle<String>) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let recording = tokio::spawn(async move {
+        let mut stream = BufReader::new(listener.accept().await.unwrap().0);
+        let mut head = String::new();
+        while stream.read_line(&mut head).await.unwrap() > 2 {}
+        stream.write_all(b"HTTP/1.1 403 No\r\n\r\n").await.unwrap();
+        head
+    });
+    (address, recording)
+}
+
 #[tokio::test]
-async fn a_name_never_leads_to_another_resource() {
-    let url = server("HTTP/1.1 204 No Content\r\n\r\n").await;
-    let client = PooledClient::default();
-    for name in ["..", ".", "%2E%2e", ".%2E"] {
-        let sent = get(&client, &format!("{url}/keys/{name}/limit")).await;
-        assert!(matches!(sent, Err(HttpError::InvalidRequest(_))), "{name}");
+async fn a_path_goes_out_unchanged() {
+    for path in ["/a/../b", "/.", "/a/%2E%2e/b", "//a//"] {
+        let (address, head) = recorder().await;
+        get(&PooledClient::default(), &format!("http://{address}{path}")).await.unwrap();
+        assert_eq!(head.await.unwrap().split(' ').nth(1), Some(path));
     }
-    get(&client, &format!("{url}/a%2F..%2Fb/..."))
-        .await
-        .unwrap();
+}
+
+#[tokio::test]
+async fn a_proxy_gets_its_credentials_and_forwards_or_tunnels() {
+    for (url, start) in [
+        ("http://store.invalid/a/..", "GET http://store.invalid/a/.. "),
+        ("https://store.invalid/a", "CONNECT store.invalid:443 "),
+    ] {
+        let (address, head) = recorder().await;
+        let mut client = PooledClient::default();
+        client.proxies = Arc::new(Matcher::builder().all(format!("http://a:b@{address}")).build());
+        let outcome = get(&client, url).await;
+        assert!(matches!(outcome, Ok(_) | Err(HttpError::Unreachable(_))), "{outcome:?}");
+        let head = head.await.unwrap();
+        assert!(head.starts_with(start) && head.contains("Basic YTpi"), "{head}");
+    }
 }
 
 #[test]
 fn this_machine_is_known_by_all_its_names() {
     for host in [
         "localhost",
-        "a.localhost.",
+        "a.LocalHost.",
         "127.0.0.2",
         "[::1]",
         "[::ffff:7f00:1]",
