@@ -1,1 +1,23 @@
 //! The client for other S3 stores.
+//!
+//! Every call retries what may pass, and ends within minutes. A listing or a body is complete, or it ends with an error. Signed
+//! requests go only to the configured endpoint, or from one AWS region to another. Requests are path-style, and only read.
+
+mod bucket;
+mod config;
+mod error;
+mod listing;
+mod object;
+mod request;
+mod retry;
+mod store;
+mod xml;
+
+pub use bucket::Bucket;
+pub use config::{Clock, Credentials, RemoteConfig};
+pub use error::RemoteError;
+pub use listing::{
+    HistoryListing, KeyHistory, ListedDetails, ListedVersion, OpenUpload, UploadListing,
+};
+pub use object::{ObjectBody, ObjectHead, ObjectRef};
+pub use store::RemoteStore;

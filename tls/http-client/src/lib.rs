@@ -22,7 +22,11 @@ pub trait HttpClient: Send + Sync {
     fn send(&self, request: Request<Bytes>, limits: Limits) -> ResponseFuture<'_>;
 
     /// Like `send`, but returns once the headers have arrived. The caller limits the time and size of the body.
-    fn open(&self, request: Request<Bytes>, head_timeout: Duration) -> ResponseFuture<'_, BodyStream> {
+    fn open(
+        &self,
+        request: Request<Bytes>,
+        head_timeout: Duration,
+    ) -> ResponseFuture<'_, BodyStream> {
         let limits = Limits {
             timeout: head_timeout,
             body_bytes_max: usize::MAX,

@@ -78,7 +78,11 @@ impl HttpClient for PooledClient {
         })
     }
 
-    fn open(&self, request: Request<Bytes>, head_timeout: Duration) -> ResponseFuture<'_, BodyStream> {
+    fn open(
+        &self,
+        request: Request<Bytes>,
+        head_timeout: Duration,
+    ) -> ResponseFuture<'_, BodyStream> {
         Box::pin(async move {
             timeout(head_timeout, self.start(request))
                 .await
@@ -113,7 +117,10 @@ impl PooledClient {
             let why = "the URL must start with http:// or https://";
             return Err(HttpError::InvalidRequest(why.to_owned()));
         };
-        let proxy = self.proxies.intercept(uri).filter(|_| !is_this_machine(host));
+        let proxy = self
+            .proxies
+            .intercept(uri)
+            .filter(|_| !is_this_machine(host));
         let route = Route {
             is_direct: proxy.is_none(),
             is_secure: scheme == "https",
@@ -121,7 +128,9 @@ impl PooledClient {
         let headers = request.headers_mut();
         headers.insert(USER_AGENT, HeaderValue::from_static(AGENT));
         // Inside a tunnel, the header would reach the server.
-        if !route.is_secure && let Some(credentials) = proxy.as_ref().and_then(|it| it.basic_auth()) {
+        if !route.is_secure
+            && let Some(credentials) = proxy.as_ref().and_then(|it| it.basic_auth())
+        {
             headers.insert(PROXY_AUTHORIZATION, credentials.clone());
         }
         let response = self.pool(route)?.request(request.map(Full::new)).await;
@@ -132,7 +141,8 @@ impl PooledClient {
             pool.lifetime = POOL_LIFETIME_UNTRUSTED;
         }
         Ok(response?.map(|body| {
-            let chunks = TryStreamExt::map_err(body.into_data_stream(), |error| classify(&error, false));
+            let chunks =
+                TryStreamExt::map_err(body.into_data_stream(), |error| classify(&error, false));
             StreamExt::boxed(chunks)
         }))
     }
@@ -145,7 +155,11 @@ impl PooledClient {
         {
             return Ok(pool.client.clone());
         }
-        let proxies = if route.is_direct { no_proxies() } else { Arc::clone(&self.proxies) };
+        let proxies = if route.is_direct {
+            no_proxies()
+        } else {
+            Arc::clone(&self.proxies)
+        };
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_MAX)
@@ -187,7 +201,12 @@ fn no_proxies() -> Arc<Matcher> {
 pub(crate) fn is_this_machine(host: &str) -> bool {
     let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
     address.is_ok_and(|ip| ip.to_canonical().is_loopback() || ip.is_unspecified())
-        || host.to_ascii_lowercase().trim_end_matches('.').rsplit('.').next() == Some("localhost")
+        || host
+            .to_ascii_lowercase()
+            .trim_end_matches('.')
+            .rsplit('.')
+            .next()
+            == Some("localhost")
 }
 
 /// Reports the innermost cause: the outer ones only say that a request failed.

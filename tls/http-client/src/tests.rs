@@ -7,9 +7,9 @@ use http::{Request, Response};
 use hyper_util::client::proxy::matcher::Matcher;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::task::JoinHandle;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
+use tokio::task::JoinHandle;
 
 /// Gives this response to every request on one connection, and refuses further connections.
 async fn server(response: &'static str) -> String {
@@ -91,7 +91,9 @@ async fn recorder() -> (String, JoinHandle<String>) {
 async fn a_path_goes_out_unchanged() {
     for path in ["/a/../b", "/.", "/a/%2E%2e/b", "//a//"] {
         let (address, head) = recorder().await;
-        get(&PooledClient::default(), &format!("http://{address}{path}")).await.unwrap();
+        get(&PooledClient::default(), &format!("http://{address}{path}"))
+            .await
+            .unwrap();
         assert_eq!(head.await.unwrap().split(' ').nth(1), Some(path));
     }
 }
@@ -99,16 +101,29 @@ async fn a_path_goes_out_unchanged() {
 #[tokio::test]
 async fn a_proxy_gets_its_credentials_and_forwards_or_tunnels() {
     for (url, start) in [
-        ("http://store.invalid/a/..", "GET http://store.invalid/a/.. "),
+        (
+            "http://store.invalid/a/..",
+            "GET http://store.invalid/a/.. ",
+        ),
         ("https://store.invalid/a", "CONNECT store.invalid:443 "),
     ] {
         let (address, head) = recorder().await;
         let mut client = PooledClient::default();
-        client.proxies = Arc::new(Matcher::builder().all(format!("http://a:b@{address}")).build());
+        client.proxies = Arc::new(
+            Matcher::builder()
+                .all(format!("http://a:b@{address}"))
+                .build(),
+        );
         let outcome = get(&client, url).await;
-        assert!(matches!(outcome, Ok(_) | Err(HttpError::Unreachable(_))), "{outcome:?}");
+        assert!(
+            matches!(outcome, Ok(_) | Err(HttpError::Unreachable(_))),
+            "{outcome:?}"
+        );
         let head = head.await.unwrap();
-        assert!(head.starts_with(start) && head.contains("Basic YTpi"), "{head}");
+        assert!(
+            head.starts_with(start) && head.contains("Basic YTpi"),
+            "{head}"
+        );
     }
 }
 

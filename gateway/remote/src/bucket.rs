@@ -1,0 +1,79 @@
+//! Buckets and their settings.
+
+use crate::request::S3Request;
+use crate::xml::{Element, parse_time_ms, root_name};
+use crate::{RemoteError, RemoteStore};
+use bytes::Bytes;
+use std::collections::{BTreeMap, BTreeSet};
+
+const PAGES_MAX: usize = 10_000;
+/// Every MinIO names this owner.
+const MINIO_OWNER_ID: &str = "02d6176db174dc93cb1b899f7c6078f08654445fe8cf1b6ce98d8855f66bdbf4";
+
+/// A bucket of the remote store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Bucket {
+    /// Its name.
+    pub name: String,
+    /// When it was created, in Unix milliseconds.
+    pub created_ms: Option<u64>,
+}
+
+impl RemoteStore {
+    /// The buckets that the key may see, by name.
+    ///
+    /// # Errors
+    /// See [`RemoteError`].
+    pub async fn list_buckets(&self) -> Result<Vec<Bucket>, RemoteError> {
+        let mut buckets = BTreeMap::new();
+        let mut tokens = BTreeSet::new();
+        let mut token = String::new();
+        while tokens.insert(token.clone()) && tokens.len() <= PAGES_MAX {
+            let request = S3Request::path("/").query_if_set("continuation-token", &token);
+            let page = self
+                .fetch(&request, |body| {
+                    Element::parse_as(&body, "ListAllMyBucketsResult")
+                })
+                .await?;
+            if page.child("Owner").and_then(|owner| owner.text_of("ID")) == Some(MINIO_OWNER_ID) {
+                self.mark_as_minio();
+            }
+            for bucket in page.all("Buckets").flat_map(|list| list.all("Bucket")) {
+                let name = bucket.required("Name", Some)?.to_owned();
+                let created_ms = bucket.text_of("CreationDate").and_then(parse_time_ms);
+                buckets.insert(name.clone(), Bucket { name, created_ms });
+            }
+            match page.text_of("ContinuationToken") {
+                Some(next) => next.clone_into(&mut token),
+                None => return Ok(buckets.into_values().collect()),
+            }
+        }
+        Err(RemoteError::protocol("the list of buckets does not end"))
+    }
+
+    /// The document of a subresource such as `policy`. `None` if it is not set, or the store does not implement it.
+    ///
+    /// # Errors
+    /// See [`RemoteError`]. A missing bucket is an error.
+    pub async fn bucket_setting(
+        &self,
+        bucket: &str,
+        subresource: &str,
+    ) -> Result<Option<Bytes>, RemoteError> {
+        self.setting(S3Request::bucket(bucket).query(subresource, ""))
+            .await
+    }
+
+    pub(crate) async fn setting(&self, request: S3Request) -> Result<Option<Bytes>, RemoteError> {
+        let parse = |body: Bytes| match root_name(&body).as_deref() {
+            // SeaweedFS ignores a subresource that it does not know.
+            Some("ListBucketResult") => Ok(None),
+            Some(_) => Element::parse(&body).map(|_| Some(body)),
+            None => Ok(Some(body).filter(|body| !body.is_empty())),
+        };
+        match self.fetch(&request, parse).await {
+            Err(error) if error.is_unset() => Ok(None),
+            outcome => outcome,
+        }
+    }
+}

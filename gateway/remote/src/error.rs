@@ -1,0 +1,59 @@
+//! Why a call failed.
+
+/// Why a call failed. The texts are for an operator, and contain no secret.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RemoteError {
+    /// The settings must change.
+    #[error("{0}")]
+    Config(String),
+    /// The retries are used up. A later call may succeed.
+    #[error("the remote store is unavailable: {0}")]
+    Unavailable(String),
+    /// The store said no.
+    #[error("the remote store answered {status} {code}: {message}")]
+    Refused {
+        /// The HTTP status.
+        status: u16,
+        /// S3's error code, or the name of the status if the response has no body.
+        code: String,
+        /// The store's own words.
+        message: String,
+    },
+    /// The object must be read again from its start.
+    #[error("the object changed while it was being read")]
+    Changed,
+    /// The response is not what S3 specifies.
+    #[error("unexpected response from the remote store: {0}")]
+    Protocol(String),
+}
+
+impl RemoteError {
+    /// Whether the bucket, key or version does not exist.
+    #[must_use]
+    pub fn is_not_found(&self) -> bool {
+        matches!(self, Self::Refused { status: 404, .. })
+    }
+
+    /// Whether the store lacks the operation.
+    #[must_use]
+    pub fn is_not_implemented(&self) -> bool {
+        matches!(self, Self::Refused { status, code, .. } if matches!(status, 405 | 501) || code.ends_with("NotImplemented"))
+    }
+
+    /// Whether a setting is missing, as opposed to the bucket or object that would have it.
+    pub(crate) fn is_unset(&self) -> bool {
+        let Self::Refused { code, message, .. } = self else {
+            return false;
+        };
+        match code.as_str() {
+            "NoSuchBucket" | "NoSuchKey" | "NoSuchVersion" => false,
+            "NoSuchObjectLockConfiguration" => true,
+            "InvalidRequest" => message.replace(' ', "").contains("missingObjectLock"),
+            _ => self.is_not_found() || self.is_not_implemented(),
+        }
+    }
+
+    pub(crate) fn protocol(why: impl Into<String>) -> Self {
+        Self::Protocol(why.into())
+    }
+}

@@ -1,0 +1,265 @@
+//! Reads objects. A body that breaks off is resumed, if the object is still the same.
+
+use crate::request::S3Request;
+use crate::retry::Failure;
+use crate::store::header;
+use crate::xml::Element;
+use crate::{RemoteError, RemoteStore};
+use bytes::Bytes;
+use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
+use http::{HeaderMap, Method};
+use ringfort_http_client::{BodyStream, HttpError};
+use std::ops::Range;
+use std::time::Duration;
+use tokio::time::timeout;
+
+const STALL_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Names an object, or one version of it.
+#[derive(Clone, Copy, Debug)]
+pub struct ObjectRef<'a> {
+    /// The bucket.
+    pub bucket: &'a str,
+    /// The key.
+    pub key: &'a str,
+    /// `None` for the current version.
+    pub version_id: Option<&'a str>,
+}
+
+/// What precedes an object's body.
+#[derive(Clone, Debug)]
+pub struct ObjectHead {
+    /// All headers, including checksums.
+    pub headers: HeaderMap,
+    /// The ETag without its quotes.
+    pub etag: String,
+    /// The size of the object, or of the part that was asked for.
+    pub length: u64,
+    /// How many parts the object has. Stores tell that only when asked for a part.
+    pub parts_count: Option<u32>,
+}
+
+/// Yields exactly [`ObjectHead::length`] bytes, or ends with an error. The caller verifies checksums.
+pub type ObjectBody = BoxStream<'static, Result<Bytes, RemoteError>>;
+
+impl RemoteStore {
+    /// HeadObject.
+    ///
+    /// # Errors
+    /// See [`RemoteError`].
+    pub async fn head_object(
+        &self,
+        object: ObjectRef<'_>,
+        part: Option<u32>,
+    ) -> Result<ObjectHead, RemoteError> {
+        let request = read_request(object, part);
+        let head = self.retry(|| self.attempt_head(&request)).await?;
+        // SeaweedFS tells the size of a part only to GET.
+        if part.is_some() && head.parts_count > Some(1) && content_range(&head.headers).is_none() {
+            return Ok(self.get_object(object, part).await?.0);
+        }
+        Ok(head)
+    }
+
+    /// GetObject.
+    ///
+    /// # Errors
+    /// See [`RemoteError`].
+    pub async fn get_object(
+        &self,
+        object: ObjectRef<'_>,
+        part: Option<u32>,
+    ) -> Result<(ObjectHead, ObjectBody), RemoteError> {
+        let request = read_request(object, part);
+        let (head, body) = self.retry(|| self.attempt_get(&request)).await?;
+        let download = Download {
+            store: self.clone(),
+            request: S3Request::object(object),
+            etag: head.etag.clone(),
+            remaining: content_range(&head.headers)
+                .filter(|_| head.length > 0)
+                .unwrap_or(0..head.length),
+            can_resume: part.is_none() || content_range(&head.headers).is_some(),
+            body: Some(body),
+        };
+        Ok((
+            head,
+            stream::try_unfold(download, Download::next).fuse().boxed(),
+        ))
+    }
+
+    /// An object's tags. Empty if the store does not implement them.
+    ///
+    /// # Errors
+    /// See [`RemoteError`].
+    pub async fn object_tags(
+        &self,
+        object: ObjectRef<'_>,
+    ) -> Result<Vec<(String, String)>, RemoteError> {
+        let Some(document) = self.object_setting(object, "tagging").await? else {
+            return Ok(Vec::new());
+        };
+        let tagging = Element::parse_as(&document, "Tagging")?;
+        let tags = tagging.all("TagSet").flat_map(|set| set.all("Tag"));
+        tags.map(|tag| {
+            let value = tag.text_of("Value").unwrap_or_default();
+            Ok((tag.required("Key", Some)?.to_owned(), value.to_owned()))
+        })
+        .collect()
+    }
+
+    /// The document of a subresource such as `acl`. `None` if it is not set, or the store does not implement it.
+    ///
+    /// # Errors
+    /// See [`RemoteError`]. A missing object is an error.
+    pub async fn object_setting(
+        &self,
+        object: ObjectRef<'_>,
+        subresource: &str,
+    ) -> Result<Option<Bytes>, RemoteError> {
+        self.setting(S3Request::object(object).query(subresource, ""))
+            .await
+    }
+
+    async fn attempt_head(&self, request: &S3Request) -> Result<ObjectHead, Failure> {
+        let mut request = request.clone();
+        request.method = Method::HEAD;
+        let headers = self.attempt(&request).await?.into_parts().0.headers;
+        let length =
+            length(&headers).ok_or_else(|| unexpected("an object has no Content-Length"))?;
+        ObjectHead::new(headers, length)
+    }
+
+    async fn attempt_get(&self, request: &S3Request) -> Result<(ObjectHead, BodyStream), Failure> {
+        let (head, body) = self.attempt(request).await?.into_parts();
+        if let Some(length) = length(&head.headers) {
+            return Ok((ObjectHead::new(head.headers, length)?, body));
+        }
+        // A proxy has removed the length, without which a short body would pass for a whole one.
+        let sized = self.attempt_head(request).await?;
+        if sized.etag != etag(&head.headers) {
+            return Err(Failure::Transient(RemoteError::Changed));
+        }
+        Ok((sized, body))
+    }
+}
+
+impl ObjectHead {
+    fn new(headers: HeaderMap, length: u64) -> Result<Self, Failure> {
+        // An error page with status 200 must not become an object.
+        if length > 0 && !headers.contains_key("etag") {
+            return Err(unexpected("an object has no ETag"));
+        }
+        Ok(Self {
+            etag: etag(&headers).to_owned(),
+            length,
+            parts_count: header(&headers, "x-amz-mp-parts-count")
+                .and_then(|count| count.parse().ok()),
+            headers,
+        })
+    }
+}
+
+struct Download {
+    store: RemoteStore,
+    request: S3Request,
+    etag: String,
+    /// Offsets in the object.
+    remaining: Range<u64>,
+    /// False for a part whose offset the store has not told.
+    can_resume: bool,
+    body: Option<BodyStream>,
+}
+
+impl Download {
+    /// Each chunk has its own retries, so a download continues for as long as it makes progress.
+    async fn next(mut self) -> Result<Option<(Bytes, Self)>, RemoteError> {
+        let mut backoff = self.store.backoff();
+        while !self.remaining.is_empty() {
+            match self.read().await {
+                Ok(chunk) => return Ok(Some((chunk, self))),
+                Err(Failure::Transient(error)) if !self.can_resume => return Err(error),
+                Err(failure) => backoff.wait(failure).await?,
+            }
+        }
+        Ok(None)
+    }
+
+    async fn read(&mut self) -> Result<Bytes, Failure> {
+        let mut body = match self.body.take() {
+            Some(body) => body,
+            None => self.resume().await?,
+        };
+        let chunk = timeout(STALL_TIMEOUT, body.try_next())
+            .await
+            .map_err(|_| HttpError::TimedOut)??;
+        let chunk = chunk.filter(|chunk| !chunk.is_empty());
+        let chunk =
+            chunk.ok_or_else(|| HttpError::Unreachable("a body was cut short".to_owned()))?;
+        if chunk.len() as u64 > self.remaining.end - self.remaining.start {
+            return Err(Failure::Permanent(RemoteError::protocol(
+                "a body is longer than announced",
+            )));
+        }
+        self.remaining.start += chunk.len() as u64;
+        self.body = Some(body);
+        Ok(chunk)
+    }
+
+    async fn resume(&mut self) -> Result<BodyStream, Failure> {
+        let range = format!("bytes={}-{}", self.remaining.start, self.remaining.end - 1);
+        let request = self.request.clone().header("range", range);
+        let (head, body) = match self.store.attempt(&request).await {
+            Err(Failure::Permanent(RemoteError::Refused {
+                status: 404 | 405 | 416,
+                ..
+            })) => {
+                return Err(Failure::Permanent(RemoteError::Changed));
+            }
+            response => response?.into_parts(),
+        };
+        if head.headers.contains_key("etag") && etag(&head.headers) != self.etag {
+            return Err(Failure::Permanent(RemoteError::Changed));
+        }
+        if content_range(&head.headers).as_ref() != Some(&self.remaining)
+            || etag(&head.headers).is_empty()
+        {
+            let why = "a body was cut short, and the store does not send the rest";
+            return Err(HttpError::Unreachable(why.to_owned()).into());
+        }
+        Ok(body)
+    }
+}
+
+fn read_request(object: ObjectRef<'_>, part: Option<u32>) -> S3Request {
+    let part = part.map(|number| number.to_string()).unwrap_or_default();
+    S3Request::object(object)
+        .query_if_set("partNumber", &part)
+        .header("x-amz-checksum-mode", "ENABLED")
+}
+
+fn etag(headers: &HeaderMap) -> &str {
+    header(headers, "etag")
+        .unwrap_or_default()
+        .trim_matches('"')
+}
+
+/// The range decides, except for an empty part, which no range can describe.
+fn length(headers: &HeaderMap) -> Option<u64> {
+    let announced = header(headers, "content-length").and_then(|length| length.parse().ok());
+    let range = content_range(headers).filter(|_| announced != Some(0));
+    range.map(|range| range.end - range.start).or(announced)
+}
+
+fn content_range(headers: &HeaderMap) -> Option<Range<u64>> {
+    let (range, _size) = header(headers, "content-range")?
+        .strip_prefix("bytes ")?
+        .split_once('/')?;
+    let (first, last) = range.split_once('-')?;
+    let range = first.parse().ok()?..last.parse::<u64>().ok()?.checked_add(1)?;
+    (range.start <= range.end).then_some(range)
+}
+
+fn unexpected(why: &str) -> Failure {
+    Failure::Transient(RemoteError::protocol(why))
+}

@@ -1,0 +1,135 @@
+//! Builds and signs requests.
+
+use crate::config::Route;
+use crate::{Credentials, ObjectRef, RemoteError};
+use aws_sigv4::http_request::{
+    PayloadChecksumKind, PercentEncodingMode, SignableBody, SignableRequest, SigningSettings,
+    UriPathNormalizationMode, sign,
+};
+use aws_sigv4::sign::v4::SigningParams;
+use bytes::Bytes;
+use http::header::ACCEPT_ENCODING;
+use http::{Method, Request};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use std::fmt::Display;
+use std::time::{Duration, UNIX_EPOCH};
+
+const QUERY: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
+const PATH: &AsciiSet = &QUERY.remove(b'/');
+
+/// A request, which is signed anew for each attempt.
+#[derive(Clone)]
+pub(crate) struct S3Request {
+    pub(crate) method: Method,
+    /// Empty if the request is for no bucket.
+    pub(crate) bucket: String,
+    /// Path and query, encoded.
+    pub(crate) target: String,
+    headers: Vec<(&'static str, String)>,
+}
+
+impl S3Request {
+    pub(crate) fn path(path: &str) -> Self {
+        let path = path.strip_prefix('/').unwrap_or(path);
+        Self {
+            method: Method::GET,
+            bucket: String::new(),
+            target: format!("/{}", utf8_percent_encode(path, PATH)),
+            headers: Vec::new(),
+        }
+    }
+
+    pub(crate) fn bucket(bucket: &str) -> Self {
+        let mut request = Self::path("/");
+        request.target.extend(utf8_percent_encode(bucket, QUERY));
+        request.bucket.push_str(bucket);
+        request
+    }
+
+    pub(crate) fn object(object: ObjectRef<'_>) -> Self {
+        let mut request = Self::bucket(object.bucket);
+        request.target.push('/');
+        request.target.extend(utf8_percent_encode(object.key, PATH));
+        request.query_if_set("versionId", object.version_id.unwrap_or_default())
+    }
+
+    pub(crate) fn query(mut self, name: &str, value: &str) -> Self {
+        let separator = if self.target.contains('?') { '&' } else { '?' };
+        self.target.push(separator);
+        self.target.extend(utf8_percent_encode(name, QUERY));
+        self.target.push('=');
+        self.target.extend(utf8_percent_encode(value, QUERY));
+        self
+    }
+
+    pub(crate) fn query_if_set(self, name: &str, value: &str) -> Self {
+        if value.is_empty() {
+            self
+        } else {
+            self.query(name, value)
+        }
+    }
+
+    pub(crate) fn header(mut self, name: &'static str, value: impl Into<String>) -> Self {
+        self.headers.push((name, value.into()));
+        self
+    }
+
+    pub(crate) fn sign(
+        &self,
+        route: &Route,
+        key: &Credentials,
+        now_ms: u64,
+    ) -> Result<Request<Bytes>, RemoteError> {
+        let mut settings = SigningSettings::default();
+        settings.percent_encoding_mode = PercentEncodingMode::Single;
+        settings.uri_path_normalization_mode = UriPathNormalizationMode::Disabled;
+        settings.payload_checksum_kind = PayloadChecksumKind::XAmzSha256;
+        let token = key.session_token.clone();
+        let identity = aws_credential_types::Credentials::new(
+            &key.access_key,
+            &key.secret_key,
+            token,
+            None,
+            "remote",
+        )
+        .into();
+        let parameters = SigningParams::builder()
+            .identity(&identity)
+            .region(&route.region)
+            .name("s3")
+            .time(UNIX_EPOCH + Duration::from_millis(now_ms))
+            .settings(settings)
+            .build()
+            .map_err(unsendable)?;
+
+        let url = format!("{}{}", route.origin, self.target);
+        let headers = self
+            .headers
+            .iter()
+            .map(|(name, value)| (*name, value.as_str()));
+        // This header stays unsigned, because proxies change it.
+        let mut builder = Request::builder()
+            .method(&self.method)
+            .uri(&url)
+            .header(ACCEPT_ENCODING, "identity");
+        for (name, value) in headers.clone() {
+            builder = builder.header(name, value);
+        }
+        let mut request = builder.body(Bytes::new()).map_err(unsendable)?;
+        let signed =
+            SignableRequest::new(self.method.as_str(), url, headers, SignableBody::Bytes(&[]))
+                .and_then(|signable| sign(signable, &parameters.into()))
+                .map_err(unsendable)?;
+        signed.into_parts().0.apply_to_request_http1x(&mut request);
+        Ok(request)
+    }
+}
+
+fn unsendable(error: impl Display) -> RemoteError {
+    RemoteError::Config(format!("cannot build the request: {error}"))
+}

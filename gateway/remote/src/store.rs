@@ -1,0 +1,259 @@
+//! Sends requests, and learns the store's regions and clock from its refusals.
+
+use crate::config::{Route, origin_of};
+use crate::request::S3Request;
+use crate::retry::{Backoff, Failure};
+use crate::xml::{Element, root_name};
+use crate::{Clock, Credentials, RemoteConfig, RemoteError};
+use bytes::Bytes;
+use http::response::Parts;
+use http::{HeaderMap, Response, Uri};
+use parking_lot::Mutex;
+use ringfort_http_client::{BodyStream, HttpClient, HttpError, read_body};
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32};
+use std::time::{Duration, UNIX_EPOCH};
+use tokio::time::timeout;
+
+/// For the headers of a response, and again for a document. A listing on spinning disks can be this slow.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
+const DOCUMENT_BYTES_MAX: usize = 64 << 20;
+const ERROR_BYTES_MAX: usize = 1 << 20;
+const ERROR_TEXT_CHARS_MAX: usize = 300;
+/// Redirects and corrections of the region or the clock, in one attempt.
+const CORRECTIONS_MAX: usize = 5;
+const CLOCK_SKEW_MAX_MS: u64 = 120_000;
+/// A century. A `Date` that is further off is not believed.
+const CLOCK_CORRECTION_MAX_MS: u64 = 36_525 * 86_400_000;
+
+/// Another S3 store. Clones share connections, and what has been learned about the store.
+#[derive(Clone)]
+pub struct RemoteStore(Arc<Shared>);
+
+struct Shared {
+    http: Arc<dyn HttpClient>,
+    credentials: Credentials,
+    default_route: Route,
+    bucket_routes: Mutex<BTreeMap<String, Route>>,
+    clock: Clock,
+    clock_offset_ms: AtomicI64,
+    calls: AtomicU32,
+    is_minio: AtomicBool,
+}
+
+impl fmt::Debug for RemoteStore {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "RemoteStore({})", self.0.default_route.origin)
+    }
+}
+
+impl RemoteStore {
+    /// Checks the settings, and sends nothing.
+    ///
+    /// # Errors
+    /// [`RemoteError::Config`].
+    pub fn new(
+        config: RemoteConfig,
+        http: Arc<dyn HttpClient>,
+        clock: Clock,
+    ) -> Result<Self, RemoteError> {
+        Ok(Self(Arc::new(Shared {
+            http,
+            default_route: config.route()?,
+            credentials: config.credentials,
+            bucket_routes: Mutex::default(),
+            clock,
+            clock_offset_ms: AtomicI64::new(0),
+            calls: AtomicU32::new(0),
+            is_minio: AtomicBool::new(false),
+        })))
+    }
+
+    /// Whether a response so far has shown that the store is MinIO. The list of buckets shows it even through a proxy.
+    #[must_use]
+    pub fn is_minio(&self) -> bool {
+        self.0.is_minio.load(Relaxed)
+    }
+
+    pub(crate) fn mark_as_minio(&self) {
+        self.0.is_minio.store(true, Relaxed);
+    }
+
+    /// A signed GET of up to 64 MiB, for the routes that a store has beside S3.
+    ///
+    /// # Errors
+    /// See [`RemoteError`].
+    pub async fn get_document(
+        &self,
+        path: &str,
+        query: &[(&str, &str)],
+    ) -> Result<Bytes, RemoteError> {
+        let request = query
+            .iter()
+            .fold(S3Request::path(path), |request, (name, value)| {
+                request.query(name, value)
+            });
+        self.fetch(&request, Ok).await
+    }
+
+    /// Fetches a document. One that `parse` refuses may have been cut short, so it is fetched again.
+    pub(crate) async fn fetch<T>(
+        &self,
+        request: &S3Request,
+        parse: impl Fn(Bytes) -> Result<T, RemoteError>,
+    ) -> Result<T, RemoteError> {
+        self.retry(|| async {
+            let (head, body) = self.attempt(request).await?.into_parts();
+            let body = read_document(body, DOCUMENT_BYTES_MAX).await?;
+            if root_name(&body).as_deref() == Some("Error") {
+                let error = Element::parse(&body).map_err(Failure::Transient)?;
+                return Err(refusal(&head, &error));
+            }
+            parse(body).map_err(Failure::Transient)
+        })
+        .await
+    }
+
+    pub(crate) async fn retry<T, F>(&self, attempt: impl Fn() -> F) -> Result<T, RemoteError>
+    where
+        F: Future<Output = Result<T, Failure>>,
+    {
+        let mut backoff = self.backoff();
+        loop {
+            let failure = match Box::pin(attempt()).await {
+                Ok(value) => return Ok(value),
+                Err(failure) => failure,
+            };
+            backoff.wait(failure).await?;
+        }
+    }
+
+    pub(crate) fn backoff(&self) -> Backoff {
+        Backoff::new(self.0.calls.fetch_add(1, Relaxed))
+    }
+
+    /// Returns a response with a 2xx status.
+    pub(crate) async fn attempt(
+        &self,
+        request: &S3Request,
+    ) -> Result<Response<BodyStream>, Failure> {
+        let shared = &*self.0;
+        let mut request = Cow::Borrowed(request);
+        for _ in 0..=CORRECTIONS_MAX {
+            let route = self.route(&request.bucket);
+            let now_ms =
+                (shared.clock)().saturating_add_signed(shared.clock_offset_ms.load(Relaxed));
+            let signed = request
+                .sign(&route, &shared.credentials, now_ms)
+                .map_err(Failure::Permanent)?;
+            let response = shared.http.open(signed, RESPONSE_TIMEOUT).await?;
+            if header(response.headers(), "server").is_some_and(|name| name.starts_with("MinIO")) {
+                self.mark_as_minio();
+            }
+            if response.status().is_success() {
+                return Ok(response);
+            }
+            let (head, body) = response.into_parts();
+            // A response to HEAD, or from a proxy, has only its status to tell.
+            let error =
+                Element::parse(&read_document(body, ERROR_BYTES_MAX).await?).unwrap_or_default();
+            let status = head.status.as_u16();
+            let region = header(&head.headers, "x-amz-bucket-region").or(error.text_of("Region"));
+            if matches!(status, 301 | 307 | 400)
+                && let Some(route) = region.and_then(|region| route.to_region(region))
+            {
+                shared
+                    .bucket_routes
+                    .lock()
+                    .insert(request.bucket.clone(), route);
+            } else if head.status.is_redirection()
+                && let Some(location) = header(&head.headers, "location")
+            {
+                request.to_mut().target = redirect_target(&route, &request.target, location)
+                    .map_err(Failure::Permanent)?;
+            } else if matches!(status, 400 | 403)
+                && let Some(offset_ms) = self.clock_correction(&head.headers, now_ms)
+            {
+                shared.clock_offset_ms.store(offset_ms, Relaxed);
+            } else {
+                return Err(refusal(&head, &error));
+            }
+        }
+        Err(Failure::Transient(RemoteError::protocol(
+            "too many redirects",
+        )))
+    }
+
+    fn route(&self, bucket: &str) -> Route {
+        let routes = self.0.bucket_routes.lock();
+        routes
+            .get(bucket)
+            .or(routes.get(""))
+            .unwrap_or(&self.0.default_route)
+            .clone()
+    }
+
+    /// How far the store's clock is ahead of ours, if that can explain a refusal.
+    fn clock_correction(&self, headers: &HeaderMap, signed_ms: u64) -> Option<i64> {
+        let date = httpdate::parse_http_date(header(headers, "date")?).ok()?;
+        let remote_ms = date.duration_since(UNIX_EPOCH).ok()?.as_secs() * 1000;
+        let offset_ms = remote_ms.checked_signed_diff((self.0.clock)())?;
+        let is_skewed = remote_ms.abs_diff(signed_ms) > CLOCK_SKEW_MAX_MS;
+        (is_skewed && offset_ms.unsigned_abs() < CLOCK_CORRECTION_MAX_MS).then_some(offset_ms)
+    }
+}
+
+pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    headers.get(name)?.to_str().ok()
+}
+
+async fn read_document(body: BodyStream, bytes_max: usize) -> Result<Bytes, HttpError> {
+    timeout(RESPONSE_TIMEOUT, read_body(body, bytes_max))
+        .await
+        .map_err(|_| HttpError::TimedOut)?
+}
+
+fn redirect_target(route: &Route, target: &str, location: &str) -> Result<String, RemoteError> {
+    let invalid = || RemoteError::protocol("a redirect has an invalid location");
+    let uri: Uri = location.parse().map_err(|_| invalid())?;
+    if uri.authority().is_some() {
+        let origin = origin_of(&uri).ok_or_else(invalid)?;
+        if origin != route.origin {
+            return Err(RemoteError::Config(format!(
+                "{} redirects to {origin}: if you trust that server, use it as the endpoint",
+                route.origin
+            )));
+        }
+    }
+    // Some web servers redirect `a//b` to `a/b`, which is another object.
+    let path = target.split_once('?').map_or(target, |(path, _)| path);
+    if !location.starts_with("//") && uri.path().ends_with(path) {
+        return Ok(uri.path_and_query().ok_or_else(invalid)?.to_string());
+    }
+    Err(RemoteError::Protocol(format!(
+        "{path} is redirected to {}",
+        uri.path()
+    )))
+}
+
+fn refusal(head: &Parts, error: &Element) -> Failure {
+    let reason = head.status.canonical_reason().unwrap_or("Unknown");
+    let printable = |name: &str| -> String {
+        let text = error.text_of(name).unwrap_or(reason);
+        text.chars()
+            .filter(|it| !it.is_control())
+            .take(ERROR_TEXT_CHARS_MAX)
+            .collect()
+    };
+    let retry_after = header(&head.headers, "retry-after").and_then(|seconds| seconds.parse().ok());
+    Failure::refusal(
+        head.status.as_u16(),
+        printable("Code").replace(' ', ""),
+        printable("Message"),
+        Duration::from_secs(retry_after.unwrap_or(0)),
+    )
+}
