@@ -8,6 +8,7 @@ use bytes::Bytes;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce};
 use ring::hkdf;
 use ringfort_types::data_key::DataKey;
+use ringfort_types::fragment::{FragmentSeal, Geometry, StripeKey, combine_macs};
 use ringfort_types::manifest::ChunkRef;
 use ringfort_types::sealed::{ChunkSeal, FRAME_BYTES, Mac, Salt, TAG_BYTES};
 use std::ops::Range;
@@ -60,14 +61,22 @@ impl ChunkSealer {
     /// The bytes to store, and their digest.
     #[must_use]
     pub fn finish(self) -> (Bytes, [u8; 32]) {
-        let (salt, plain_len) = (self.salt, self.plain_len);
-        let frames = self.into_frames();
+        let (frames, salt, plain_len) = self.finish_without_mac();
         let seal = ChunkSeal {
             salt,
             mac: mac(&salt, &frames),
-            plain_len: u32::try_from(plain_len).expect("a chunk has a few megabytes"),
+            plain_len,
+            mac_fragments: 0,
         };
         (frames, seal.to_digest())
+    }
+
+    /// The bytes to store, their salt, and the length of the plaintext.
+    #[must_use]
+    pub fn finish_without_mac(self) -> (Bytes, Salt, u32) {
+        let plain_len = u32::try_from(self.plain_len).expect("a chunk has a few megabytes");
+        let salt = self.salt;
+        (self.into_frames(), salt, plain_len)
     }
 
     fn into_frames(mut self) -> Bytes {
@@ -127,20 +136,37 @@ pub fn open_inline(key: &DataKey, sealed: &[u8]) -> Result<Bytes, OpenError> {
     FrameCipher::new(key, salt).open(0, Bytes::copy_from_slice(frames))
 }
 
-/// Whether `data` is the chunk that has this digest, sealed or not.
+/// Whether `data` is the fragment or the chunk that has this digest, sealed or not.
 #[must_use]
 pub fn matches_digest(digest: &[u8; 32], data: &[u8]) -> bool {
-    let seal = u32::try_from(data.len())
-        .ok()
-        .and_then(|len| ChunkSeal::parse(digest, len));
-    // A hash may look like a seal by chance, so a wrong MAC does not decide.
-    seal.is_some_and(|seal| mac(&seal.salt, data).ct_eq(&seal.mac).into())
+    let Ok(len) = u32::try_from(data.len()) else {
+        return false;
+    };
+    let is_chunk = |seal: ChunkSeal| chunk_mac(&seal, data, len).ct_eq(&seal.mac).into();
+    let is_fragment = |seal: FragmentSeal| {
+        mac(&seal.stripe.mac_key(seal.index), data)
+            .ct_eq(&seal.mac)
+            .into()
+    };
+    // One kind of digest may look like another by chance, so a wrong MAC does not decide.
+    ChunkSeal::parse(digest, len).is_some_and(is_chunk)
+        || FragmentSeal::parse(digest, len).is_some_and(is_fragment)
         || blake3::hash(data) == *digest
+}
+
+fn chunk_mac(seal: &ChunkSeal, data: &[u8], len: u32) -> Mac {
+    let Some(geometry) = Geometry::new(len, seal.mac_fragments.into()) else {
+        return mac(&seal.salt, data);
+    };
+    let key = StripeKey::new(&seal.salt, geometry);
+    let fragments = (0..).zip(data.chunks(geometry.full_len() as usize));
+    combine_macs(fragments.map(|(index, bytes)| mac(&key.mac_key(index), bytes)))
 }
 
 /// GMAC, which costs half as much as BLAKE3. Forging it takes the salt, which crosses the network inside TLS and keys only this
 /// one message.
-fn mac(salt: &Salt, stored: &[u8]) -> Mac {
+#[must_use]
+pub fn mac(salt: &Salt, stored: &[u8]) -> Mac {
     // aws-lc is faster than ring at associated data.
     use aws_lc_rs::aead::{AES_128_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
     let nonce = Nonce::assume_unique_for_key([0; NONCE_LEN]);

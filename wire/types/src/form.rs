@@ -51,6 +51,8 @@ extension_tags! {
     BUCKET_LOCK = 1 / 7;
     /// The lifecycle rules of a bucket.
     LIFECYCLE = 1 / 8;
+    /// The transitions of a bucket's lifecycle rules.
+    LIFECYCLE_TRANSITIONS = 3 / 170;
     /// The time before which no replica accepts a key's state.
     NOT_BEFORE = 1 / 9;
     /// The access control list of an object, an upload or a bucket.

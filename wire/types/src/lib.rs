@@ -6,6 +6,7 @@ pub mod catalog;
 pub mod data_key;
 pub mod extensions;
 pub mod form;
+pub mod fragment;
 pub mod id;
 pub mod labels;
 pub mod locks;

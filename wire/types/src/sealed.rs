@@ -3,7 +3,7 @@
 //! ```text
 //!   frame        | ciphertext, up to 64 KiB | tag 16 |
 //!   chunk        | frame | frame | … |
-//!   its digest   | salt 16 | MAC 12 | plain length 3 | codec 1 |
+//!   its digest   | salt 16 | MAC 12 | plain length 3 | MAC fragments × 8 + codec 1 |
 //!   inline body  | salt 16 | frame | frame | … |
 //! ```
 //!
@@ -21,6 +21,7 @@ pub const FRAME_BYTES: u32 = 64 * 1024;
 pub const TAG_BYTES: u32 = 16;
 /// The only codec so far: the plaintext is not compressed.
 const CODEC_IDENTITY: u8 = 0;
+const CODEC_BITS: u32 = 3;
 
 /// Random bytes, drawn for each sealing, from which its key is derived.
 pub type Salt = [u8; 16];
@@ -36,6 +37,8 @@ pub struct ChunkSeal {
     pub mac: Mac,
     /// At most [`ChunkRef::PLAIN_MAX_BYTES`].
     pub plain_len: u32,
+    /// Unless it is 0, the MAC [combines](crate::fragment::combine_macs) those of so many data fragments, wherever the chunk is now.
+    pub mac_fragments: u8,
 }
 
 impl ChunkSeal {
@@ -48,24 +51,27 @@ impl ChunkSeal {
         let (mac, rest) = rest.split_at_mut(size_of::<Mac>());
         salt.copy_from_slice(&self.salt);
         mac.copy_from_slice(&self.mac);
-        rest.copy_from_slice(&[low, middle, high, CODEC_IDENTITY]);
+        let form = self.mac_fragments << CODEC_BITS | CODEC_IDENTITY;
+        rest.copy_from_slice(&[low, middle, high, form]);
         digest
     }
 
     /// Parses the digest of a chunk of `stored_len` bytes.
     ///
-    /// One BLAKE3 hash in 2^32 parses too. So only the key in a body's manifest says whether its chunks are sealed.
+    /// One BLAKE3 hash in 2^27 parses too. So only the key in a body's manifest says whether its chunks are sealed.
     #[must_use]
     pub fn parse(digest: &[u8; 32], stored_len: u32) -> Option<Self> {
         let (&salt, rest) = digest.split_first_chunk()?;
-        let (&mac, &[low, middle, high, CODEC_IDENTITY]) = rest.split_first_chunk()? else {
+        let (&mac, &[low, middle, high, form]) = rest.split_first_chunk()? else {
             return None;
         };
         let plain_len = u32::from_le_bytes([low, middle, high, 0]);
-        (sealed_len(plain_len) == stored_len).then_some(Self {
+        let (mac_fragments, codec) = (form >> CODEC_BITS, form % (1 << CODEC_BITS));
+        (codec == CODEC_IDENTITY && sealed_len(plain_len) == stored_len).then_some(Self {
             salt,
             mac,
             plain_len,
+            mac_fragments,
         })
     }
 }

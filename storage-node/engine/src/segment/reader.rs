@@ -8,6 +8,7 @@ use super::record_format::{
 use crate::disk::DiskFile;
 use crate::types::{Ciphertext, EngineError};
 use bytes::Bytes;
+use ringfort_types::fragment::FragmentSeal;
 use ringfort_types::sealed::ChunkSeal;
 use ringfort_wire::buffers::Buffer;
 use std::ops::Range;
@@ -128,7 +129,9 @@ pub(crate) fn read_ciphertext(
     let Entry::Chunk { digest, .. } = read_meta(file, salt, location, what)? else {
         return Err(corrupt(what, location));
     };
-    if ChunkSeal::parse(&digest, location.payload_len).is_none() {
+    if ChunkSeal::parse(&digest, location.payload_len).is_none()
+        && FragmentSeal::parse(&digest, location.payload_len).is_none()
+    {
         return Ok(None);
     }
     let start = HEAD_LEN + to_usize(location.meta_len) + to_usize(range.start);
