@@ -357,7 +357,8 @@ fn replicas_warning(before: &Layout, outcome: &Layout) -> Option<String> {
 /// Says where a change makes a storage class less safe than `STANDARD`, or gives up its only copies.
 fn class_warnings(before: &Layout, outcome: &Layout) -> Vec<String> {
     let mut warnings = Vec::new();
-    for (class, pool) in outcome.classes.iter().zip(outcome.pools().skip(1)) {
+    for (class, section) in outcome.classes.iter().zip(outcome.sections().skip(1)) {
+        let pool = section.layout;
         let (name, rule) = (class.name, &class.rule);
         let is_changed = before.class(name).is_none_or(|was| was.rule != *rule);
         if is_changed && pool.replicas == 1 && outcome.replicas > 1 {

@@ -56,6 +56,12 @@ pub struct RecoveryPlan {
     /// Those that were moving, and of which only members are left that were still copying.
     #[serde(default)]
     pub newcomers: u64,
+    /// Erasure-coded ones with fewer members left than their code has data fragments.
+    #[serde(default)]
+    pub too_few_fragments: u64,
+    /// The storage classes whose code no longer fits the disks, and is turned off for new objects.
+    #[serde(default)]
+    pub codes_retired: Vec<String>,
     /// Those with no replica left; they start empty.
     pub empty: Vec<u32>,
     /// The storage classes that have partitions without a majority.

@@ -288,6 +288,7 @@ fn in_words(outlook: &Outlook, wanted: &Wanted) -> String {
             Fate::Survivors(1) => "continue with one survivor",
             Fate::Survivors(_) => "continue with two survivors",
             Fate::Newcomers(_) => "continue with what had been copied",
+            Fate::Fragments(_) => "have too few fragments left",
             Fate::Empty => "had no survivor and start empty",
         };
         *counts.entry(kind).or_default() += 1;

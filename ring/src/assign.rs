@@ -13,10 +13,12 @@
 
 use crate::id::{DiskId, PartitionId};
 use crate::layout::{DiskEntry, Layout, NodeEntry, NodeStanding};
+use crate::section::Section;
 use alloc::vec::Vec;
 
 mod advance;
 mod balance;
+mod coded;
 mod first;
 mod partners;
 mod remove;
@@ -25,6 +27,7 @@ mod target;
 mod targets;
 
 pub use advance::{Limits, advance};
+pub(crate) use coded::fragment_room;
 pub use first::first_layout;
 pub(crate) use first::{control_of, first_rows};
 pub use remove::{remove_disk, remove_node};
@@ -56,8 +59,25 @@ struct Candidate {
 /// The most copies of one partition in a zone, and on a node. A disk holds one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Caps {
-    zone: usize,
-    node: usize,
+    pub(crate) zone: usize,
+    pub(crate) node: usize,
+}
+
+/// The disks that may hold a section's partitions, and how close together their members may be.
+fn constraints(section: &Section<'_>) -> (Vec<Candidate>, Caps) {
+    let mut candidates = weighted(&section.layout);
+    let replicas = usize::from(section.layout.replicas).min(candidates.len());
+    let caps = match section.coding {
+        Some(coding) => coded::constrain(&section.layout, coding, &mut candidates),
+        None => Caps::of(&candidates, replicas),
+    };
+    (candidates, caps)
+}
+
+fn weighted(tables: &Layout) -> Vec<Candidate> {
+    candidates(&tables.nodes, &tables.disks, |disk| {
+        tables.weight_bytes(disk)
+    })
 }
 
 /// The disks with a weight, sorted by zone, node and id.
@@ -101,12 +121,7 @@ fn groups<K: PartialEq>(
 impl Caps {
     /// The tightest caps that N copies still fit under.
     fn of(candidates: &[Candidate], replicas: usize) -> Self {
-        let fits = |caps: Self| {
-            let room: usize = groups(candidates, |disk| disk.zone)
-                .map(|zone| caps.room_in_zone(zone))
-                .sum();
-            room >= replicas
-        };
+        let fits = |caps: Self| caps.room(candidates) >= replicas;
         let any_zone = replicas;
         let node = (1..replicas)
             .find(|node| {
@@ -139,6 +154,13 @@ impl Caps {
     /// Whether these caps allow more copies in one zone, or on one node, than `other` does.
     pub(crate) const fn is_looser_than(self, other: Self) -> bool {
         self.zone > other.zone || self.node > other.node
+    }
+
+    /// The most members that a row can have.
+    fn room(self, candidates: &[Candidate]) -> usize {
+        groups(candidates, |disk| disk.zone)
+            .map(|zone| self.room_in_zone(zone))
+            .sum()
     }
 
     fn room_in_zone(self, zone: &[Candidate]) -> usize {

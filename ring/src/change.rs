@@ -5,9 +5,11 @@
 
 use crate::assign::{self, Caps};
 use crate::class::{self, ClassName, ClassRule};
+use crate::code::Code;
 use crate::id::{DiskId, Epoch, NodeId};
 use crate::layout::{DiskEntry, DiskStanding, Layout, LayoutError, NodeEntry, NodeStanding};
 use crate::level::Level;
+use crate::pool::{self, ChunkHome};
 use alloc::format;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
@@ -84,6 +86,15 @@ pub enum Change<Inner> {
     },
     /// Revokes the certificate of a gateway, or of a node that is no longer in the tables.
     Revoke(NodeId),
+    /// The erasure code for a storage class's new chunks.
+    SetCode {
+        /// Which class; `None` for `STANDARD`.
+        class: Option<ClassName>,
+        /// `None` goes back to replicas.
+        code: Option<Code>,
+        /// The zones that may hold its fragments; empty: all.
+        zones: Vec<alloc::string::String>,
+    },
 }
 
 /// What is drained.
@@ -170,22 +181,23 @@ fn changes_weights(before: &Layout, after: &Layout) -> bool {
     })
 }
 
-/// Refuses a change that newly leaves a pool with fewer weighted disks than replicas.
+/// Refuses a change that newly leaves a section with too few weighted disks.
 fn check_room(before: &Layout, after: &Layout) -> Result<(), LayoutError> {
-    let names = core::iter::once(None).chain(after.classes.iter().map(|class| Some(class.name)));
-    let mut pools_before = before.pools();
-    for (name, pool) in names.zip(after.pools()) {
-        let (needed, left) = (usize::from(pool.replicas), pool.weighted_disks());
-        let is_no_worse = pools_before
-            .next()
-            .is_some_and(|was| left >= was.weighted_disks() && pool.replicas <= was.replicas);
+    let mut sections_before = before.sections().take_while(|it| it.coding.is_none());
+    for section in after.sections().take_while(|it| it.coding.is_none()) {
+        let tables = &section.layout;
+        let (needed, left) = (usize::from(tables.replicas), tables.weighted_disks());
+        let is_no_worse = sections_before.next().is_some_and(|was| {
+            left >= was.layout.weighted_disks() && tables.replicas <= was.layout.replicas
+        });
         if left < needed && !is_no_worse {
-            return Err(
-                name.map_or_else(|| no_room(needed, left), |name| class::no_room(name, &pool))
-            );
+            return Err(match section.home {
+                ChunkHome::Class(name) => class::no_room(name, tables),
+                ChunkHome::Standard | ChunkHome::Pool(_) => no_room(needed, left),
+            });
         }
     }
-    Ok(())
+    pool::check_room(before, after)
 }
 
 fn no_room(needed: usize, left: usize) -> LayoutError {
@@ -246,6 +258,7 @@ impl<Inner: Step> Step for Change<Inner> {
             Self::SetControl { nodes } => set_control(layout, nodes)?,
             Self::SetLevel(level) => set_level(layout, *level)?,
             Self::SetClass { name, rule } => class::define(layout, *name, rule)?,
+            Self::SetCode { class, code, zones } => pool::set_code(layout, *class, *code, zones)?,
             Self::Revoke(id) => {
                 layout.revoked.insert(*id);
             }
@@ -271,6 +284,7 @@ impl<Inner: Step> Step for Change<Inner> {
             | Self::SetReplicas(_)
             | Self::SetControl { .. }
             | Self::SetClass { .. }
+            | Self::SetCode { .. }
             | Self::Abort => true,
             Self::SetStanding { .. }
             | Self::DiskOut { .. }

@@ -5,12 +5,13 @@
 //! id alone still decides where the chunk is.
 
 use crate::assign;
+use crate::code::Code;
 use crate::id::{DiskId, Epoch, PartitionId};
 use crate::layout::{Layout, LayoutError};
 use crate::level::Level;
 use crate::piece::PieceId;
 use crate::placement;
-use alloc::borrow::Cow;
+use crate::pool::{self, ChunkHome, PoolId};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -19,6 +20,9 @@ use serde::{Deserialize, Serialize};
 
 /// The feature level from which a layout can define classes.
 pub const LEVEL: Level = Level(2);
+
+/// S3's name for the default class.
+pub const STANDARD: &str = "STANDARD";
 
 /// A class has as many partitions as the cluster, but no more than this.
 const PARTITIONS_MAX: u32 = 4_096;
@@ -121,19 +125,19 @@ impl ClassRule {
         self.replicas.is_none() && self.zones.is_empty()
     }
 
-    fn allows(&self, zone: &str) -> bool {
-        self.zones.is_empty() || self.zones.iter().any(|allowed| allowed == zone)
-    }
-
     fn check(&self) -> Result<(), LayoutError> {
         if !matches!(self.replicas, None | Some(1 | 3 | 5)) {
             return Err("the number of replicas must be 1, 3 or 5".into());
         }
-        if self.zones.len() > ZONES_MAX {
-            return Err(format!("a storage class can name at most {ZONES_MAX} zones").into());
-        }
-        Ok(())
+        check_zone_count(&self.zones)
     }
+}
+
+fn check_zone_count(zones: &[String]) -> Result<(), LayoutError> {
+    if zones.len() > ZONES_MAX {
+        return Err(format!("a storage class can name at most {ZONES_MAX} zones").into());
+    }
+    Ok(())
 }
 
 /// A class in the layout. It stays there for good, because stored chunks name it.
@@ -143,18 +147,20 @@ pub struct StorageClass {
     pub name: ClassName,
     /// What it means now.
     pub rule: ClassRule,
-    /// How many partitions it has. They follow those of the class before it.
+    /// How many partitions it has. They follow those of the class or pool that was created before it.
     pub partitions: u32,
     /// The version that created these partitions. Members that joined then begin empty.
     pub since: Epoch,
 }
 
 /// Maps chunks to partitions, without the rest of the layout.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ChunkPlacement {
     standard: u32,
     /// The first partition and the number of partitions of each defined class, by its position in [`NAMES`].
     classes: [Option<(u32, u32)>; NAMES.len()],
+    /// The same, and the code, for each pool.
+    pools: Vec<(u32, u32, Code)>,
 }
 
 impl ChunkPlacement {
@@ -162,9 +168,25 @@ impl ChunkPlacement {
     /// not defined, the chunk is where that release put it.
     #[must_use]
     pub fn partition_of(&self, chunk: [u8; 16]) -> PartitionId {
+        if let Some((first, count, _)) = self.pool_of(chunk) {
+            let chunk = crate::piece::chunk_of(chunk);
+            return PartitionId(first + placement::partition_of_chunk(chunk, count).0);
+        }
         let class = ClassName::of_chunk(chunk).and_then(|name| self.classes[usize::from(name.0)]);
         let (first, count) = class.unwrap_or((0, self.standard));
         PartitionId(first + placement::partition_of_chunk(chunk, count).0)
+    }
+
+    /// The code of a chunk's pool; `None` if the chunk is replicated.
+    #[must_use]
+    pub fn code_of(&self, chunk: [u8; 16]) -> Option<Code> {
+        self.pool_of(chunk).map(|(_, _, code)| code)
+    }
+
+    fn pool_of(&self, chunk: [u8; 16]) -> Option<(u32, u32, Code)> {
+        self.pools
+            .get(usize::from(PoolId::of_chunk(chunk)?.0))
+            .copied()
     }
 }
 
@@ -172,17 +194,22 @@ impl Layout {
     /// P: the partitions that hold keys, and the chunks of no defined class. It is fixed when the cluster is made.
     #[must_use]
     pub fn standard_partitions(&self) -> u32 {
-        let classes = self.classes.iter();
-        classes.fold(self.partition_count(), |left, class| {
-            left.saturating_sub(class.partitions)
-        })
+        let classes = self.classes.iter().map(|class| class.partitions);
+        let pools = self.pools.iter().map(|pool| pool.partitions);
+        classes
+            .chain(pools)
+            .fold(self.partition_count(), u32::saturating_sub)
     }
 
     /// Each defined class with its first partition.
-    fn class_starts(&self) -> impl Iterator<Item = (u32, &StorageClass)> {
+    pub(crate) fn class_starts(&self) -> impl Iterator<Item = (u32, &StorageClass)> {
         let classes = self.classes.iter();
         classes.scan(self.standard_partitions(), |next, class| {
-            let first = *next;
+            let first =
+                self.pools.iter().fold(
+                    *next,
+                    |at, pool| if pool.first == at { pool.end() } else { at },
+                );
             *next = first.saturating_add(class.partitions);
             Some((first, class))
         })
@@ -194,24 +221,28 @@ impl Layout {
         self.classes.iter().find(|class| class.name == name)
     }
 
-    /// The class that a partition belongs to; `None` for a standard partition.
+    /// The class that a partition belongs to; `None` for a standard partition, and in a pool.
     #[must_use]
     pub fn class_of(&self, partition: PartitionId) -> Option<&StorageClass> {
-        let begun = self
-            .class_starts()
-            .take_while(|(first, _)| *first <= partition.0);
-        begun.last().map(|(_, class)| class)
+        let mut classes = self.class_starts();
+        classes.find_map(|(first, class)| {
+            (partition.0.checked_sub(first)? < class.partitions).then_some(class)
+        })
     }
 
-    /// Whether a chunk names a class that only a newer layout can have defined.
+    /// Whether a chunk names a class or a pool that only a newer layout can have defined.
     #[must_use]
     pub fn lacks_class_of(&self, chunk: [u8; 16]) -> bool {
         ClassName::of_chunk(chunk).is_some_and(|name| self.class(name).is_none())
+            || PoolId::of_chunk(chunk).is_some_and(|id| self.pool(id).is_none())
     }
 
-    /// How many replicas a partition is meant to have.
+    /// How many members a partition is meant to have.
     #[must_use]
     pub fn replicas_wanted(&self, partition: PartitionId) -> u8 {
+        if let Some(code) = self.code_of(partition) {
+            return code.indexes().end;
+        }
         let class = self.class_of(partition);
         class
             .and_then(|class| class.rule.replicas)
@@ -247,8 +278,12 @@ impl Layout {
     /// The version that created a partition. Members that joined then begin empty; all later ones copy it first.
     #[must_use]
     pub fn created(&self, partition: PartitionId) -> Epoch {
-        self.class_of(partition)
-            .map_or(Epoch(1), |class| class.since)
+        let of_class = || {
+            self.class_of(partition)
+                .map_or(Epoch(1), |class| class.since)
+        };
+        self.pool_of(partition)
+            .map_or_else(of_class, |pool| pool.since)
     }
 
     /// Where chunks are.
@@ -261,41 +296,11 @@ impl Layout {
         ChunkPlacement {
             standard: self.standard_partitions(),
             classes,
-        }
-    }
-
-    /// The *pools*: first the standard partitions, then those of each class. Each comes as a layout without classes, in which
-    /// disks outside its zones have no weight. So assignment works on one pool at a time, and need not know about classes.
-    pub fn pools(&self) -> impl Iterator<Item = Cow<'_, Self>> {
-        let standard = match self.classes.is_empty() {
-            true => Cow::Borrowed(self),
-            false => Cow::Owned(self.pool(0, self.standard_partitions(), &ClassRule::default())),
-        };
-        let classes = self.class_starts();
-        let classes = classes
-            .map(|(first, class)| Cow::Owned(self.pool(first, class.partitions, &class.rule)));
-        core::iter::once(standard).chain(classes)
-    }
-
-    fn pool(&self, first: u32, count: u32, rule: &ClassRule) -> Self {
-        let mut disks = self.disks.clone();
-        for disk in &mut disks {
-            let node = self.nodes.get(usize::from(disk.node));
-            if !node.is_some_and(|node| rule.allows(&node.zone)) {
-                disk.capacity_bytes = 0;
-            }
-        }
-        let rows = (first..first.saturating_add(count)).filter_map(|at| self.row(PartitionId(at)));
-        Self {
-            replicas: rule.replicas.unwrap_or(self.replicas),
-            control: self.control.clone(),
-            control_before: self.control_before.clone(),
-            nodes: self.nodes.clone(),
-            disks,
-            rows: rows.cloned().collect(),
-            classes: Vec::new(),
-            revoked: alloc::collections::BTreeSet::new(),
-            ..*self
+            pools: self
+                .pools
+                .iter()
+                .map(|it| (it.first, it.partitions, it.code))
+                .collect(),
         }
     }
 
@@ -339,28 +344,22 @@ pub(crate) fn define(
         )
         .into());
     }
-    let mut rule = rule.clone();
-    rule.zones.sort_unstable();
-    rule.zones.dedup();
+    let rule = ClassRule {
+        replicas: rule.replicas,
+        zones: known_zones(layout, &rule.zones)?,
+    };
     rule.check()?;
-    // Nodes without a zone have an empty one.
-    let is_known =
-        |zone: &&String| !zone.is_empty() && layout.nodes.iter().any(|node| node.zone == **zone);
-    if let Some(zone) = rule.zones.iter().find(|zone| !is_known(zone)) {
-        return Err(
-            format!("no node is in the zone \"{zone:.64}\": see `ringfort layout show`").into(),
-        );
-    }
+    pool::retire(layout, Some(name));
     if let Some(class) = layout.classes.iter_mut().find(|class| class.name == name) {
         class.rule = rule;
     } else if !rule.is_standard() {
         let partitions = layout.standard_partitions().min(PARTITIONS_MAX);
         let since = Epoch(layout.version.saturating_add(1));
-        let pool = layout.pool(0, 0, &rule);
-        let rows = assign::first_rows(&pool, partitions, since);
+        let section = layout.replicated_section(ChunkHome::Class(name), 0, 0, &rule);
+        let rows = assign::first_rows(&section, partitions, since);
         layout
             .rows
-            .extend(rows.ok_or_else(|| no_room(name, &pool))?);
+            .extend(rows.ok_or_else(|| no_room(name, &section.layout))?);
         layout.classes.push(StorageClass {
             name,
             rule,
@@ -371,13 +370,30 @@ pub(crate) fn define(
     Ok(())
 }
 
-/// The error for a class whose pool has too few disks.
-pub(crate) fn no_room(name: ClassName, pool: &Layout) -> LayoutError {
+/// The zones, sorted and distinct, if each of them has a node.
+pub(crate) fn known_zones(layout: &Layout, zones: &[String]) -> Result<Vec<String>, LayoutError> {
+    let mut zones = zones.to_vec();
+    zones.sort_unstable();
+    zones.dedup();
+    check_zone_count(&zones)?;
+    // Nodes without a zone have an empty one.
+    let is_known =
+        |zone: &&String| !zone.is_empty() && layout.nodes.iter().any(|node| node.zone == **zone);
+    if let Some(zone) = zones.iter().find(|zone| !is_known(zone)) {
+        return Err(
+            format!("no node is in the zone \"{zone:.64}\": see `ringfort layout show`").into(),
+        );
+    }
+    Ok(zones)
+}
+
+/// The error for a class whose section has too few disks.
+pub(crate) fn no_room(name: ClassName, section: &Layout) -> LayoutError {
     format!(
         "the storage class {name} needs a disk with a weight for each of its replicas ({}), but could use only {}: \
          add disks, or give the class other zones or fewer replicas",
-        pool.replicas,
-        pool.weighted_disks()
+        section.replicas,
+        section.weighted_disks()
     )
     .into()
 }

@@ -66,6 +66,7 @@ pub fn check_successor(base: &Layout, next: &Layout) -> Result<(), LayoutError> 
     if !next.keeps_partitions_of(base) {
         return fail("the number of partitions cannot change, except by a new storage class");
     }
+    crate::pool::check_successor(base, next)?;
     if next.level < base.level {
         return fail("the feature level cannot be lowered: stored data would become unreadable");
     }

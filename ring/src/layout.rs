@@ -6,6 +6,7 @@
 use crate::class::StorageClass;
 use crate::id::{BootId, ClusterId, DiskId, Epoch, Era, NodeId, PartitionId};
 use crate::level::Level;
+use crate::pool::{Pool, PoolState};
 use crate::quorum::{QuorumRule, Replica};
 use alloc::borrow::Cow;
 use alloc::collections::BTreeSet;
@@ -21,7 +22,8 @@ mod bytes;
 ///
 /// Invariants, checked by [`Layout::check`]:
 /// - at least one node, one disk, one row; ids are unique; every index points into its table;
-/// - a row's members sit on distinct disks, and there are 1 to [`Layout::MAX_REPLICAS`] of them;
+/// - a row's members sit on distinct disks, and there are 1 to [`Layout::MAX_REPLICAS`] of them; in a pool, k+m, or none
+///   once it is dropped;
 /// - no row's or member's epoch is above the layout's version, and no member joined after its row's epoch;
 /// - the version is 1 or more, and N is 1, 3 or 5;
 /// - this release supports the feature level;
@@ -52,10 +54,12 @@ pub struct Layout {
     pub nodes: Vec<NodeEntry>,
     /// The disks of all nodes.
     pub disks: Vec<DiskEntry>,
-    /// One row per partition: the standard ones, then those of each class.
+    /// One row per partition: the standard ones, then those of classes and pools, oldest first.
     pub rows: Vec<Row>,
     /// The storage classes that an operator has defined, oldest first.
     pub classes: Vec<StorageClass>,
+    /// Every erasure-coded pool that the cluster has ever had, by number.
+    pub pools: Vec<Pool>,
     /// The nodes and gateways whose certificates no longer count.
     pub revoked: BTreeSet<NodeId>,
 }
@@ -269,6 +273,7 @@ impl Layout {
             disks: Vec::new(),
             rows: Vec::new(),
             classes: Vec::new(),
+            pools: Vec::new(),
             revoked: BTreeSet::new(),
         }
     }
@@ -279,10 +284,11 @@ impl Layout {
         u32::try_from(self.rows.len()).unwrap_or(u32::MAX)
     }
 
-    /// The row of a partition; `None` if there is no such partition.
+    /// The row of a partition; `None` if there is no such partition, or its pool was dropped.
     #[must_use]
     pub fn row(&self, partition: PartitionId) -> Option<&Row> {
-        self.rows.get(usize::try_from(partition.0).ok()?)
+        let row = self.rows.get(usize::try_from(partition.0).ok()?)?;
+        (!row.deciders().is_empty()).then_some(row)
     }
 
     /// The quorum rule of a partition, in its row's epoch.
@@ -368,7 +374,7 @@ impl Layout {
         })
     }
 
-    /// Whether every partition that a disk votes on keeps a majority of its members on other disks that take part. If not, giving
+    /// Whether every partition that a disk votes on keeps a majority, or k members, on other disks that take part. If not, giving
     /// up the disk gives up data, which a person must decide. Storage classes with one replica do not count: every disk holds
     /// some of their only copies, so no lost disk could ever be replaced.
     #[must_use]
@@ -399,7 +405,7 @@ impl Layout {
             let left = there.filter(|member| has(partition, member)).count();
             !deciding.iter().any(holds)
                 || self.is_single_copy(PartitionId(partition))
-                || left >= crate::quorum::majority(deciding.len())
+                || left >= self.sources_min(PartitionId(partition), deciding)
         })
     }
 
@@ -499,10 +505,16 @@ impl Layout {
             .into());
         }
         self.check_classes()?;
+        crate::pool::check(self)?;
         if self.control_epoch.0 > self.version {
             return fail("the control set's epoch is above the layout's version");
         }
-        for row in &self.rows {
+        for (number, row) in (0..).zip(&self.rows) {
+            let sizes = match self.pool_of(PartitionId(number)) {
+                None => 1..=Self::MAX_REPLICAS,
+                Some(pool) if pool.state == PoolState::Dropped => 0..=0,
+                Some(pool) => pool.code.width()..=pool.code.width(),
+            };
             let sets: &[&Vec<Member>] = match &row.members {
                 Members::Stable(members) => &[members],
                 Members::Joint { old, new } => &[old, new],
@@ -512,7 +524,7 @@ impl Layout {
             }
             for set in sets {
                 let distinct: BTreeSet<_> = set.iter().map(|member| member.disk).collect();
-                if set.is_empty() || set.len() > Self::MAX_REPLICAS || distinct.len() != set.len() {
+                if !sizes.contains(&set.len()) || distinct.len() != set.len() {
                     return fail("a row has no members, too many, or a duplicate");
                 }
                 for member in *set {

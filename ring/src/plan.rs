@@ -267,13 +267,13 @@ fn disk_previews(
 /// rows count with their new members.
 #[must_use]
 pub fn standing(layout: &Layout) -> Standing {
-    let mut pools = layout.pools().map(|pool| standing_of_pool(&pool));
-    let mut standing = pools.next().unwrap_or_default();
-    standing.incomplete += pools.map(|pool| pool.incomplete).sum::<u64>();
+    let mut sections = layout.sections().map(|it| standing_of_section(&it.layout));
+    let mut standing = sections.next().unwrap_or_default();
+    standing.incomplete += sections.map(|it| it.incomplete).sum::<u64>();
     standing
 }
 
-fn standing_of_pool(layout: &Layout) -> Standing {
+fn standing_of_section(layout: &Layout) -> Standing {
     let weights: Vec<u64> = layout
         .disks
         .iter()

@@ -6,6 +6,8 @@
 //! quorum is all of them: whatever either holds is seen, and identity rounds settle their differences, as in any row. A row with
 //! no survivors starts empty.
 //!
+//! A coded row keeps every survivor in its slot, however few there are, and ordinary moves fill the other slots.
+//!
 //! Each era's versions are above those of all earlier eras, whatever an old member decided without the survivors' knowledge. So
 //! a version, or a row's epoch, is enough to tell older from newer.
 
@@ -13,6 +15,7 @@ use crate::assign::target;
 use crate::control::ControlSets;
 use crate::id::{Epoch, Era, NodeId, PartitionId};
 use crate::layout::{DiskStanding, Layout, LayoutError, Member, Members, NodeStanding, Row};
+use crate::pool::PoolState;
 use crate::quorum::{Replica, Verdict, majority};
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -73,6 +76,12 @@ pub fn begins_empty(joined: Epoch) -> bool {
     joined > Epoch(0) && joined.0.is_multiple_of(VERSIONS_OF_AN_ERA)
 }
 
+/// Whether a recovery has given up a member's disk.
+pub(crate) fn is_given_up(layout: &Layout, member: &Member) -> bool {
+    let disk = layout.disks.get(usize::from(member.disk));
+    disk.is_some_and(|disk| disk.standing == DiskStanding::Out && begins_empty(disk.given_up))
+}
+
 /// What is permanently given up.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Loss {
@@ -98,7 +107,7 @@ pub struct Deciders {
 /// What becomes of a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fate {
-    /// A majority is left: only the lost members are replaced.
+    /// A majority is left, or k members of a coded partition: only the lost members are replaced.
     Untouched,
     /// It was moving, and a majority of the old members is left but not of the new ones: the move is reverted.
     TurnedBack,
@@ -109,6 +118,8 @@ pub enum Fate {
     Newcomers(usize),
     /// No replica is left: it starts empty.
     Empty,
+    /// It is coded, and only this many members are left, fewer than k. Chunks without a whole copy on one of them are lost.
+    Fragments(usize),
 }
 
 /// A computed recovery.
@@ -241,8 +252,8 @@ pub fn recover(
         match judged.0 {
             Fate::Empty => empty.push(at),
             // Use it as it is, even if it is an old copy: its next start is accepted whatever it knows.
-            Fate::Survivors(_) | Fate::Newcomers(_) => {
-                for member in row.wanted() {
+            Fate::Survivors(_) | Fate::Newcomers(_) | Fate::Fragments(_) => {
+                for member in row.holders().filter(|it| !loss.takes_disk(layout, it.disk)) {
                     if let Some(disk) = next.disks.get_mut(usize::from(member.disk)) {
                         disk.boot = None;
                     }
@@ -253,6 +264,12 @@ pub fn recover(
         fates.push(judged.0);
     }
     fill(&mut next, &empty)?;
+    // Writes must work again with the disks that are left.
+    for pool in &layout.pools {
+        if pool.state == PoolState::Current && !next.has_room_for(pool) {
+            crate::pool::retire(&mut next, pool.class);
+        }
+    }
     next.check()?;
     Ok(Recovery {
         layout: next,
@@ -319,6 +336,14 @@ fn judge(
         Members::Joint { old, new } => (old, new),
     };
     let (old_left, new_left) = (left(old), left(new));
+    let partition = PartitionId(u32::try_from(at).unwrap_or(u32::MAX));
+    if layout.pool_of(partition).is_some() {
+        if old_left.len() >= layout.sources_min(partition, old) {
+            return (Fate::Untouched, None);
+        }
+        let members = renewed(old, new, version, |it| is_there(&it) && is_unwell(it));
+        return (Fate::Fragments(old_left.len()), Some(members));
+    }
     let has_old = old_left.len() >= majority(old.len());
     let has_new = new.is_empty() || new_left.len() >= majority(new.len());
     if has_old {
@@ -356,6 +381,31 @@ fn judge(
     }
 }
 
+/// A coded row in which old members whose identity has ended continue in their slots, with the data they have.
+fn renewed(
+    old: &[Member],
+    new: &[Member],
+    version: u64,
+    has_ended: impl Fn(&Member) -> bool,
+) -> Members {
+    let renew = |member: &Member| {
+        if old.iter().any(|it| it.disk == member.disk && has_ended(it)) {
+            Member {
+                joined: joins_as_it_reads(version),
+                ..*member
+            }
+        } else {
+            *member
+        }
+    };
+    let [old, new] = [old, new].map(|set| set.iter().map(renew).collect::<Vec<_>>());
+    if new.is_empty() || new == old {
+        Members::Stable(old)
+    } else {
+        Members::Joint { old, new }
+    }
+}
+
 /// Gives rows without survivors new, empty members, placed according to the tables. A storage class that has lost every disk in
 /// its zones gets disks elsewhere: it must not keep the rest of the cluster from recovering.
 fn fill(next: &mut Layout, empty: &[usize]) -> Result<(), LayoutError> {
@@ -363,8 +413,8 @@ fn fill(next: &mut Layout, empty: &[usize]) -> Result<(), LayoutError> {
         return Ok(());
     }
     let mut tables = next.clone();
-    for (class, pool) in tables.classes.iter_mut().zip(next.pools().skip(1)) {
-        if pool.weighted_disks() == 0 {
+    for (class, section) in tables.classes.iter_mut().zip(next.sections().skip(1)) {
+        if section.layout.weighted_disks() == 0 {
             class.rule.zones.clear();
         }
     }

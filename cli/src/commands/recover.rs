@@ -170,6 +170,18 @@ fn warnings(plan: &RecoveryPlan) -> Vec<String> {
             plan.newcomers
         ));
     }
+    if plan.too_few_fragments > 0 {
+        lines.push(format!(
+            "{} erasure-coded partitions have too few fragments left: their data is LOST, except where a whole copy remains. \
+             `ringfort verify` names the objects.",
+            plan.too_few_fragments
+        ));
+    }
+    for class in &plan.codes_retired {
+        lines.push(format!(
+            "The erasure code of {class} no longer fits, and is turned off for new objects. Set it again after adding disks."
+        ));
+    }
     if !plan.empty.is_empty() {
         let first: Vec<String> = plan.empty.iter().take(20).map(u32::to_string).collect();
         let more = if plan.empty.len() > 20 { ", …" } else { "" };

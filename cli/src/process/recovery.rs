@@ -128,7 +128,7 @@ fn plan_of(outlook: &Outlook, wanted: &RecoveryRequest) -> RecoveryPlan {
     let names = |nodes: &[NodeId]| nodes.iter().map(|node| name(base, *node)).collect();
     let count = |wanted: Fate| fates.iter().filter(|fate| **fate == wanted).count() as u64;
     let mut survivors: BTreeMap<(u64, u64), u64> = BTreeMap::new();
-    let (mut newcomers, mut empty) = (0, Vec::new());
+    let (mut newcomers, mut too_few_fragments, mut empty) = (0, 0, Vec::new());
     for ((number, row), fate) in (0_u32..).zip(&base.rows).zip(fates) {
         match fate {
             Fate::Survivors(left) => {
@@ -137,6 +137,7 @@ fn plan_of(outlook: &Outlook, wanted: &RecoveryRequest) -> RecoveryPlan {
                     .or_default() += 1;
             }
             Fate::Newcomers(_) => newcomers += 1,
+            Fate::Fragments(_) => too_few_fragments += 1,
             Fate::Empty => empty.push(number),
             Fate::Untouched | Fate::TurnedBack => {}
         }
@@ -144,11 +145,23 @@ fn plan_of(outlook: &Outlook, wanted: &RecoveryRequest) -> RecoveryPlan {
     let short = (0..).map(PartitionId).zip(fates);
     let short = short.filter(|(_, fate)| !matches!(fate, Fate::Untouched | Fate::TurnedBack));
     // `None` stands for the standard partitions.
-    let mut pools: Vec<_> = short.map(|(at, _)| Some(base.class_of(at)?.name)).collect();
-    pools.dedup();
+    let class_name = |at| {
+        let of_pool = base.pool_of(at).map(|pool| pool.class_name());
+        of_pool.or_else(|| Some(base.class_of(at)?.name.as_str()))
+    };
+    let classes: std::collections::BTreeSet<_> = short.map(|(at, _)| class_name(at)).collect();
+    let retired = base
+        .pools
+        .iter()
+        .zip(&next.pools)
+        .filter(|(was, is)| was.state != is.state);
     RecoveryPlan {
-        classes: pools.iter().flatten().map(ToString::to_string).collect(),
-        are_keys_kept: !pools.contains(&None),
+        classes: classes.iter().flatten().map(ToString::to_string).collect(),
+        are_keys_kept: !classes.contains(&None),
+        too_few_fragments,
+        codes_retired: retired
+            .map(|(pool, _)| pool.class_name().to_owned())
+            .collect(),
         cluster_id: base.cluster.to_string(),
         era: next.era.0,
         version: next.version,
@@ -194,7 +207,7 @@ fn system_fate(base: &Layout, fates: &[Fate]) -> String {
              backup restore`)"
                 .to_owned()
         }
-        Some(Fate::Empty) | None => {
+        Some(Fate::Empty | Fate::Fragments(_)) | None => {
             "ALL LOST: restore them from a backup (`ringfort backup restore`) afterwards".to_owned()
         }
     }

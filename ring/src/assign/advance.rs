@@ -6,14 +6,15 @@
 //! same: that amounts to going back to the old set and starting a new move, in one version.
 //!
 //! In order: repair (a member whose disk or node is out, or that lost its identity); then what an operator asked for
-//! (N, drained disks, the failure domains); then balance.
+//! (N, drained disks, the failure domains); then balance. Among repairs, rows with the fewest members to spare come first.
 
 use super::settle::joined_moves;
 use super::target::{is_out, target_avoiding};
 use super::{Move, is_receiving};
 use crate::id::{Epoch, NodeId, PartitionId};
 use crate::layout::{Layout, Member, Members, Row};
-use crate::quorum::{Replica, majority};
+use crate::quorum::Replica;
+use crate::section::Coding;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
@@ -34,7 +35,8 @@ pub struct Limits<'a> {
 /// The order in which steps are started.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Class {
-    Repair,
+    /// With the number of members that the row could still lose.
+    Repair(usize),
     Wish,
     Balance,
 }
@@ -54,7 +56,7 @@ pub fn advance(layout: &Layout, limits: &Limits<'_>) -> Option<(Layout, Vec<Move
         let wanted = &stepper.wanted[number];
         match &row.members {
             Members::Joint { old, new } => {
-                if !stepper.has_majority(number, old) {
+                if stepper.spare(number, old).is_none() {
                     continue;
                 }
                 let repaired = stepper.repaired(number, old, new, wanted);
@@ -99,6 +101,10 @@ fn members_of(members: &Members) -> &[Member] {
     }
 }
 
+fn partition(row: usize) -> PartitionId {
+    PartitionId(u32::try_from(row).unwrap_or(u32::MAX))
+}
+
 struct Stepper<'a> {
     layout: &'a Layout,
     version: Epoch,
@@ -106,6 +112,8 @@ struct Stepper<'a> {
     lost: BTreeSet<(usize, Replica)>,
     is_silent: Vec<bool>,
     may_balance: bool,
+    /// By pool.
+    codings: Vec<Coding>,
 }
 
 impl<'a> Stepper<'a> {
@@ -131,6 +139,11 @@ impl<'a> Stepper<'a> {
             lost,
             is_silent,
             may_balance: limits.balances && !layout.is_balancing_paused,
+            codings: layout
+                .pools
+                .iter()
+                .map(|pool| layout.coding(pool))
+                .collect(),
         }
     }
 
@@ -158,10 +171,16 @@ impl<'a> Stepper<'a> {
         self.is_silent.get(usize::from(member.disk)) != Some(&false)
     }
 
-    /// Whether a majority of a set is left to copy from. If not, only `unsafe-recover` helps.
-    fn has_majority(&self, row: usize, set: &[Member]) -> bool {
+    /// How many more members a set could lose; `None` if too few are left to copy from, so that only `unsafe-recover` helps.
+    fn spare(&self, row: usize, set: &[Member]) -> Option<usize> {
         let left = set.iter().filter(|member| !self.is_gone(row, member));
-        left.count() >= majority(set.len())
+        left.count()
+            .checked_sub(self.layout.sources_min(partition(row), set))
+    }
+
+    fn coding(&self, row: usize) -> Option<Coding> {
+        let pool = self.layout.pool_of(partition(row))?;
+        self.codings.get(usize::from(pool.id.0)).copied()
     }
 
     /// Whether a moving row is stalled because a new member's node does not answer.
@@ -177,7 +196,7 @@ impl<'a> Stepper<'a> {
     fn is_class_silent(&self, row: usize, members: &[Member]) -> bool {
         let standard = usize::try_from(self.layout.standard_partitions()).unwrap_or(usize::MAX);
         let answering = members.iter().filter(|member| !self.is_silent(member));
-        row >= standard && answering.count() < majority(members.len())
+        row >= standard && answering.count() < self.layout.sources_min(partition(row), members)
     }
 
     fn is_coming_lost(&self, row: usize, old: &[Member], new: &[Member]) -> bool {
@@ -193,18 +212,16 @@ impl<'a> Stepper<'a> {
     /// The next step for a row that is not moving.
     fn step(&self, row: usize, present: &[Member], wanted: &[u16]) -> Option<(Class, Members)> {
         if present.iter().any(|member| self.is_gone(row, member)) {
-            if !self.has_majority(row, present) {
-                return None;
-            }
+            let spare = self.spare(row, present)?;
             if let Some(members) = self.repaired(row, present, present, wanted) {
-                return Some((Class::Repair, members));
+                return Some((Class::Repair(spare), members));
             }
         }
         if !self.may_balance || self.is_class_silent(row, present) {
             return None;
         }
         let new = if wanted.len() == present.len() {
-            self.swapped(present, wanted)?
+            self.swapped(row, present, wanted)?
         } else {
             self.resized(present, wanted)
         };
@@ -258,8 +275,32 @@ impl<'a> Stepper<'a> {
         present: &[Member],
         wanted: &[u16],
     ) -> Option<Members> {
-        let partition = PartitionId(u32::try_from(row).ok()?);
-        let replicas = usize::from(self.layout.replicas_wanted(partition));
+        let new = match self.coding(row) {
+            Some(coding) => self.refilled_slots(row, coding, old, present, wanted),
+            None => self.refilled_replicas(row, old, present, wanted),
+        };
+        if new == present || new.is_empty() {
+            return None;
+        }
+        let is_back = new.len() == old.len() && new.iter().all(|member| old.contains(member));
+        Some(if is_back {
+            Members::Stable(old.to_vec())
+        } else {
+            Members::Joint {
+                old: old.to_vec(),
+                new,
+            }
+        })
+    }
+
+    fn refilled_replicas(
+        &self,
+        row: usize,
+        old: &[Member],
+        present: &[Member],
+        wanted: &[u16],
+    ) -> Vec<Member> {
+        let replicas = usize::from(self.layout.replicas_wanted(partition(row)));
         let mut surplus = present.len().saturating_sub(replicas);
         let mut additions = Self::additions(present, wanted);
         let mut new = Vec::with_capacity(present.len());
@@ -268,7 +309,7 @@ impl<'a> Stepper<'a> {
                 new.push(*member);
                 continue;
             }
-            let may_rejoin = !is_out(self.layout, member.disk) && !self.is_silent(member);
+            let may_rejoin = self.may_rejoin(member);
             if may_rejoin && wanted.contains(&member.disk) {
                 // The same disk rejoins as a new, empty replica. It never reuses an identity that `old` may have on it: that one
                 // was already lost, or the disk would not have rejoined.
@@ -283,18 +324,49 @@ impl<'a> Stepper<'a> {
                 new.push(*member);
             }
         }
-        if new == present || new.is_empty() {
-            return None;
-        }
-        let is_back = new.len() == old.len() && new.iter().all(|member| old.contains(member));
-        Some(if is_back {
-            Members::Stable(old.to_vec())
-        } else {
-            Members::Joint {
-                old: old.to_vec(),
-                new,
+        new
+    }
+
+    /// `present` with a replacement in the slot of each member that is gone, as far as the fragments stay apart.
+    fn refilled_slots(
+        &self,
+        row: usize,
+        coding: Coding,
+        old: &[Member],
+        present: &[Member],
+        wanted: &[u16],
+    ) -> Vec<Member> {
+        let mut new = present.to_vec();
+        for (slot, member) in present.iter().enumerate() {
+            if !self.is_gone(row, member) {
+                continue;
             }
-        })
+            let rejoined = self.may_rejoin(member).then(|| self.newcomer(member.disk));
+            let is_in_other_slot = |disk: u16| {
+                [old, &new]
+                    .iter()
+                    .any(|set| set[slot].disk != disk && set.iter().any(|it| it.disk == disk))
+            };
+            let others = Self::additions(present, wanted).filter(|disk| !is_in_other_slot(*disk));
+            let mut choices = rejoined
+                .filter(|it| wanted.contains(&it.disk))
+                .into_iter()
+                .chain(others.map(|disk| self.member_on(row, disk, old)))
+                .chain(rejoined)
+                .chain([old[slot]]);
+            let choice = choices.find(|choice| {
+                let mut trial = new.clone();
+                trial[slot] = *choice;
+                coding.allows_move(self.layout, old, &trial)
+            });
+            drop(choices);
+            new[slot] = choice.unwrap_or(*member);
+        }
+        new
+    }
+
+    fn may_rejoin(&self, member: &Member) -> bool {
+        !is_out(self.layout, member.disk) && !self.is_silent(member)
     }
 
     /// The members after the row's number of replicas has changed.
@@ -314,7 +386,7 @@ impl<'a> Stepper<'a> {
     }
 
     /// The members with one of them replaced, choosing the swap that keeps the copies furthest apart.
-    fn swapped(&self, present: &[Member], wanted: &[u16]) -> Option<Vec<Member>> {
+    fn swapped(&self, row: usize, present: &[Member], wanted: &[u16]) -> Option<Vec<Member>> {
         let added: Vec<u16> = Self::additions(present, wanted).collect();
         let leaving = |member: &Member| !wanted.contains(&member.disk);
         let mut best: Option<(usize, Vec<Member>)> = None;
@@ -322,6 +394,12 @@ impl<'a> Stepper<'a> {
             for disk in &added {
                 let mut new = present.to_vec();
                 new[slot] = self.newcomer(*disk);
+                if self
+                    .coding(row)
+                    .is_some_and(|it| !it.allows_move(self.layout, present, &new))
+                {
+                    continue;
+                }
                 let closeness = self.closeness(&new);
                 if best.as_ref().is_none_or(|(least, _)| closeness < *least) {
                     best = Some((closeness, new));
@@ -333,12 +411,10 @@ impl<'a> Stepper<'a> {
 
     /// How close the members are: counts the pairs that share a zone and, weighted far more, those that share a node.
     fn closeness(&self, members: &[Member]) -> usize {
-        let node = |member: &Member| {
-            let disk = self.layout.disks.get(usize::from(member.disk))?;
-            let node = self.layout.nodes.get(usize::from(disk.node))?;
-            Some((disk.node, node.zone.as_str()))
-        };
-        let places: Vec<_> = members.iter().filter_map(node).collect();
+        let places: Vec<_> = members
+            .iter()
+            .map(|it| self.layout.domains_of(it))
+            .collect();
         let pairs = places
             .iter()
             .enumerate()

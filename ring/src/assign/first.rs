@@ -6,9 +6,10 @@
 
 use super::partners::rows_per_set;
 use super::targets::targets;
-use super::{Candidate, Caps, candidates, fits};
+use super::{Candidate, Caps, constraints, fits};
 use crate::id::{Epoch, NodeId};
 use crate::layout::{DiskEntry, Layout, LayoutError, Member, Members, NodeEntry, Row};
+use crate::section::Section;
 use crate::topology::Topology;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -39,25 +40,22 @@ pub fn first_layout(topology: &Topology, partition_count: u32) -> Result<Layout,
         disks,
         ..Layout::new(topology.cluster, topology.replicas)
     };
-    layout.rows = first_rows(&layout, partition_count, epoch).ok_or(
+    layout.rows = first_rows(&layout.standard_section(), partition_count, epoch).ok_or(
         "there are fewer disks with a weight than replicas: add disks, or choose fewer replicas",
     )?;
     layout.check()?;
     Ok(layout)
 }
 
-/// Rows for `count` new partitions on the disks of `tables`, with members that join at `epoch`; `None` if fewer than N disks have
+/// Rows for `count` new partitions on the disks of a section, with members that join at `epoch`; `None` if fewer than N disks have
 /// a weight.
-pub(crate) fn first_rows(tables: &Layout, count: u32, epoch: Epoch) -> Option<Vec<Row>> {
+pub(crate) fn first_rows(section: &Section<'_>, count: u32, epoch: Epoch) -> Option<Vec<Row>> {
     let rows = usize::try_from(count).ok()?;
-    let candidates = candidates(&tables.nodes, &tables.disks, |disk| {
-        tables.weight_bytes(disk)
-    });
-    let replicas = usize::from(tables.replicas);
+    let (candidates, caps) = constraints(section);
+    let replicas = usize::from(section.layout.replicas);
     if candidates.len() < replicas {
         return None;
     }
-    let caps = Caps::of(&candidates, replicas);
     let targets = targets(&candidates, caps, replicas, rows, &[]);
 
     let mut table: Vec<Vec<usize>> = vec![Vec::new(); rows];

@@ -7,8 +7,9 @@
 
 use super::partners::Partners;
 use super::targets::{targets, widen};
-use super::{Candidate, Caps, candidates, fits, is_receiving};
+use super::{Candidate, Caps, constraints, fits, is_receiving};
 use crate::layout::{DiskStanding, Layout, Member, NodeStanding};
+use crate::section::Section;
 use alloc::collections::BTreeSet;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -23,22 +24,26 @@ pub fn target(layout: &Layout) -> Vec<Vec<u16>> {
 
 /// [`target`], placing nothing new on disks that are to be avoided.
 pub(super) fn target_avoiding(layout: &Layout, avoids: impl Fn(u16) -> bool) -> Vec<Vec<u16>> {
-    let rows = layout.pools().flat_map(|pool| {
-        let mut plan = Plan::new(&pool, &avoids);
+    let mut rows = vec![Vec::new(); layout.rows.len()];
+    for section in layout.sections() {
+        let mut plan = Plan::new(&section, &avoids);
         let order = plan.group_rows();
         plan.fill(&order);
         plan.balance(&order);
-        plan.into_rows(&pool)
-    });
-    rows.collect()
+        let own = rows.iter_mut().skip(section.first as usize);
+        for (row, wanted) in own.zip(plan.into_rows(&section.layout)) {
+            *row = wanted;
+        }
+    }
+    rows
 }
 
 /// How many partitions each disk of the layout should hold, by index: its share by weight, as far as the failure domains allow.
 #[must_use]
 pub fn shares(layout: &Layout) -> Vec<usize> {
     let mut shares = vec![0; layout.disks.len()];
-    for pool in layout.pools() {
-        let plan = Plan::new(&pool, |_| false);
+    for section in layout.sections() {
+        let plan = Plan::new(&section, |_| false);
         for (candidate, target) in plan.candidates.iter().zip(&plan.targets) {
             shares[usize::from(candidate.disk)] += *target;
         }
@@ -121,12 +126,10 @@ impl Takers {
 }
 
 impl Plan {
-    fn new(layout: &Layout, avoids: impl Fn(u16) -> bool) -> Self {
-        let candidates = candidates(&layout.nodes, &layout.disks, |disk| {
-            layout.weight_bytes(disk)
-        });
+    fn new(section: &Section<'_>, avoids: impl Fn(u16) -> bool) -> Self {
+        let layout: &Layout = &section.layout;
+        let (candidates, caps) = constraints(section);
         let replicas = usize::from(layout.replicas).min(candidates.len());
-        let caps = Caps::of(&candidates, replicas);
         let mut candidate_of = vec![None; layout.disks.len()];
         for (index, candidate) in candidates.iter().enumerate() {
             candidate_of[usize::from(candidate.disk)] = Some(index);

@@ -67,7 +67,7 @@ fn after(layout: &Layout, change: &LayoutChange) -> Layout {
 
 /// The numbers of members that the rows of a pool have, and the disks that they use.
 fn spread(layout: &Layout, pool: usize) -> (Vec<usize>, Vec<u16>) {
-    let pool = layout.pools().nth(pool).unwrap();
+    let pool = layout.sections().nth(pool).unwrap().layout;
     let sizes: BTreeSet<_> = pool.rows.iter().map(|row| row.wanted().len()).collect();
     let members = pool.rows.iter().flat_map(|row| row.wanted());
     let disks: BTreeSet<_> = members.map(|member| member.disk).collect();

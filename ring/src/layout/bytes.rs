@@ -1,5 +1,5 @@
 //! The encoding of a layout: its fields in order, as postcard writes them, except that N and the feature level share a byte.
-//! Storage classes are encoded only from the level that introduced them, and revoked ids only if there are any.
+//! Storage classes are encoded only from the level that introduced them, and revoked ids and pools only if there are any.
 //!
 //! The first release has no levels and reads that byte as N, which must be 1, 3 or 5. So it accepts layouts of level 0, whose
 //! encoding is unchanged, and refuses all others, wherever they come from.
@@ -20,6 +20,7 @@ const REPLICAS_MASK: u8 = (1 << LEVEL_SHIFT) - 1;
 
 const IS_BALANCING_PAUSED: u8 = 1;
 const HAS_REVOKED: u8 = 2;
+const HAS_POOLS: u8 = 4;
 
 #[derive(Deserialize)]
 struct Fields {
@@ -57,6 +58,7 @@ impl From<Fields> for Layout {
             disks: read.disks,
             rows: read.rows,
             classes: Vec::new(),
+            pools: Vec::new(),
             revoked: BTreeSet::new(),
         }
     }
@@ -65,8 +67,10 @@ impl From<Fields> for Layout {
 impl Serialize for Layout {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let has_revoked = !self.revoked.is_empty();
+        let has_pools = !self.pools.is_empty();
         let flags = u8::from(self.is_balancing_paused) * IS_BALANCING_PAUSED
-            + u8::from(has_revoked) * HAS_REVOKED;
+            + u8::from(has_revoked) * HAS_REVOKED
+            + u8::from(has_pools) * HAS_POOLS;
         let fields = (
             self.cluster,
             self.era,
@@ -80,7 +84,9 @@ impl Serialize for Layout {
             &self.disks,
             &self.rows,
         );
-        if has_revoked {
+        if has_pools {
+            (fields, &self.classes, &self.revoked, &self.pools).serialize(serializer)
+        } else if has_revoked {
             (fields, &self.classes, &self.revoked).serialize(serializer)
         } else if self.level >= class::LEVEL {
             (fields, &self.classes).serialize(serializer)
@@ -102,19 +108,26 @@ impl<'de> Visitor<'de> for LayoutVisitor {
     fn visit_seq<A: SeqAccess<'de>>(self, mut parts: A) -> Result<Layout, A::Error> {
         let missing = |at| A::Error::invalid_length(at, &self);
         let fields: Fields = parts.next_element()?.ok_or_else(|| missing(0))?;
-        if fields.flags & !(IS_BALANCING_PAUSED | HAS_REVOKED) != 0 {
+        if fields.flags & !(IS_BALANCING_PAUSED | HAS_REVOKED | HAS_POOLS) != 0 {
             return Err(A::Error::custom("unknown flags"));
         }
         let has_revoked = fields.flags & HAS_REVOKED != 0;
+        let has_pools = fields.flags & HAS_POOLS != 0;
         let mut layout = Layout::from(fields);
-        if has_revoked || layout.level >= class::LEVEL {
+        if has_revoked || has_pools || layout.level >= class::LEVEL {
             layout.classes = parts.next_element()?.ok_or_else(|| missing(1))?;
         }
-        if has_revoked {
+        if has_revoked || has_pools {
             layout.revoked = parts.next_element()?.ok_or_else(|| missing(2))?;
-            if layout.revoked.is_empty() {
+            if layout.revoked.is_empty() == has_revoked {
                 return Err(missing(2));
             }
+        }
+        if has_pools {
+            let pools = parts
+                .next_element::<Vec<_>>()?
+                .filter(|pools| !pools.is_empty());
+            layout.pools = pools.ok_or_else(|| missing(3))?;
         }
         Ok(layout)
     }
@@ -122,6 +135,6 @@ impl<'de> Visitor<'de> for LayoutVisitor {
 
 impl<'de> Deserialize<'de> for Layout {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_tuple(3, LayoutVisitor)
+        deserializer.deserialize_tuple(4, LayoutVisitor)
     }
 }

@@ -5,7 +5,7 @@
 
 use super::brakes::FILL_PERCENT;
 use super::{Facts, LivenessSettings};
-use crate::assign::Caps;
+use crate::assign::{Caps, fragment_room};
 use crate::id::{DiskId, NodeId};
 use crate::layout::{DiskEntry, DiskStanding, Layout, NodeEntry, NodeStanding};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -75,10 +75,11 @@ impl Survivors<'_> {
             && node.standing == NodeStanding::In
             && (replicas[at] > 0 || disk.capacity_bytes > 0)
             && self.keep_copies_apart(|_| true)
+            && self.keep_fragments_apart(at, |_| true)
             && self.are_enough_in(settings.in_min_percent)
             && layout.single_copies_on(id).is_none()
             && layout.can_lose_beside(id, |_, replica| !self.serves(replica.disk))
-            && self.have_room(node, replicas[at], &replicas)
+            && self.have_room(node, at, &replicas)
     }
 
     fn serves(&self, disk: DiskId) -> bool {
@@ -108,6 +109,27 @@ impl Survivors<'_> {
         caps.is_some_and(|(before, after)| !after.is_looser_than(before))
     }
 
+    /// Whether those on the given nodes have room for every pool that has a member on the disk at `at`.
+    fn keep_fragments_apart(&self, at: usize, counts: impl Fn(&NodeEntry) -> bool) -> bool {
+        let layout = self.layout;
+        let mut pools = layout.live_pools().filter(|pool| {
+            let rows = pool
+                .partition_ids()
+                .filter_map(|partition| layout.row(partition));
+            rows.flat_map(|row| row.deciders())
+                .any(|member| usize::from(member.disk) == at)
+        });
+        pools.all(|pool| {
+            let mut left = layout.restricted(0, 0, &pool.zones);
+            for disk in &mut left.disks {
+                if !self.serves(disk.id) || !counts(&layout.nodes[usize::from(disk.node)]) {
+                    disk.capacity_bytes = 0;
+                }
+            }
+            fragment_room(&left, pool.code, layout.coding(pool).required) >= pool.code.width()
+        })
+    }
+
     fn are_enough_in(&self, percent: u64) -> bool {
         let (mut all, mut left) = (0_u64, 0_u64);
         for disk in self.layout.disks.iter().filter(|it| it.capacity_bytes > 0) {
@@ -117,10 +139,13 @@ impl Survivors<'_> {
         left * 100 >= all.saturating_mul(percent)
     }
 
-    /// Whether there is room for so many replicas of a disk of `own`. They may have to stay on its node, or in its zone.
-    fn have_room(&self, own: &NodeEntry, wanted: u128, replicas: &[u128]) -> bool {
-        let may_leave_node = self.keep_copies_apart(|node| node.id != own.id);
-        let may_leave_zone = self.keep_copies_apart(|node| node.zone != own.zone);
+    /// Whether there is room for what the disk at `at` holds. It may have to stay on the node `own`, or in its zone.
+    fn have_room(&self, own: &NodeEntry, at: usize, replicas: &[u128]) -> bool {
+        let suffice = |counts: &dyn Fn(&NodeEntry) -> bool| {
+            self.keep_copies_apart(counts) && self.keep_fragments_apart(at, counts)
+        };
+        let may_leave_node = suffice(&|node| node.id != own.id);
+        let may_leave_zone = suffice(&|node| node.zone != own.zone);
         let may_take = |node: &NodeEntry| {
             node.id == own.id || (may_leave_node && (may_leave_zone || node.zone == own.zone))
         };
@@ -140,7 +165,7 @@ impl Survivors<'_> {
                 free_bytes += u128::from(disk.size_bytes.saturating_sub(*used));
             }
         }
-        let needed_bytes = (used_bytes * wanted).checked_div(held).unwrap_or(0);
+        let needed_bytes = (used_bytes * replicas[at]).checked_div(held).unwrap_or(0);
         needed_bytes * 100 <= free_bytes * FILL_PERCENT
     }
 }

@@ -5,7 +5,7 @@
 
 use super::{Facts, LivenessSettings};
 use crate::assign::Caps;
-use crate::id::NodeId;
+use crate::id::{NodeId, PartitionId};
 use crate::layout::{DiskEntry, DiskStanding, Layout, NodeEntry, NodeStanding};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
@@ -54,7 +54,8 @@ pub(super) struct Brakes<'a> {
     replicas: Vec<u64>,
     is_out: Vec<bool>,
     is_silent: Vec<bool>,
-    /// Whether a node holds standard partitions. Those of a storage class may have nowhere to go, so they do not count.
+    /// Whether a node holds standard partitions. Those of a storage class may have nowhere to go, so they do not count, and
+    /// those of a pool only while they move.
     holds: Vec<bool>,
 }
 
@@ -69,6 +70,7 @@ impl<'a> Brakes<'a> {
         let mut holds = vec![false; layout.nodes.len()];
         let standard = layout.standard_partitions();
         for (number, row) in (0_u32..).zip(&layout.rows) {
+            let is_coded_move = row.is_joint() && layout.pool_of(PartitionId(number)).is_some();
             for member in row.holders() {
                 let at = usize::from(member.disk);
                 let (Some(count), Some(disk)) = (replicas.get_mut(at), layout.disks.get(at)) else {
@@ -76,7 +78,7 @@ impl<'a> Brakes<'a> {
                 };
                 *count += 1;
                 if let Some(flag) = holds.get_mut(usize::from(disk.node)) {
-                    *flag |= number < standard;
+                    *flag |= number < standard || is_coded_move;
                 }
             }
         }

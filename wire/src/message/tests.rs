@@ -200,6 +200,7 @@ impl Filling {
             control: vec![self.small],
             control_before: Vec::new(),
             classes: Vec::new(),
+            pools: Vec::new(),
             revoked: [].into(),
             is_balancing_paused: false,
             nodes: vec![NodeEntry::new(

@@ -1,0 +1,117 @@
+//! How far apart a pool's fragments are placed.
+//!
+//! The tolerance that is required sets a limit on the fragments per node and per zone. Within it, fragments are spread further
+//! only while that costs little capacity: otherwise one small new node would get a fragment of every chunk.
+
+use super::{Candidate, Caps, groups, weighted};
+use crate::code::Code;
+use crate::layout::Layout;
+use crate::section::Coding;
+use crate::tolerance::{Tolerance, domain_sizes};
+
+/// The percentage of the greatest possible capacity that spreading must leave.
+const CAPACITY_KEPT_PERCENT: u64 = 90;
+/// The greatest weight is scaled to this, so that sums cannot overflow and small weights divide finely.
+const WEIGHT_MAX: u64 = 1 << 36;
+
+/// How many fragments of a chunk the disks of `tables` can take, if it must survive `required`.
+pub(crate) fn fragment_room(tables: &Layout, code: Code, required: Tolerance) -> usize {
+    if code.m() < required.disks {
+        return 0;
+    }
+    Caps::limit(code, required).room(&weighted(tables))
+}
+
+/// Chooses the caps for a pool's section, and lowers the candidates' weights to what they can use under these.
+pub(super) fn constrain(section: &Layout, coding: Coding, candidates: &mut [Candidate]) -> Caps {
+    let width = coding.code.width();
+    let mut caps = Caps::limit(coding.code, coding.required);
+    if caps.room(candidates) < width {
+        caps = caps.loosened_to_rows(section);
+    }
+    if caps.room(candidates) < width {
+        return caps;
+    }
+    let greatest = candidates.iter().map(|disk| disk.weight).max().unwrap_or(1);
+    scale(candidates, WEIGHT_MAX, greatest);
+    let least = (caps.slot_size_max(candidates, width) * CAPACITY_KEPT_PERCENT).div_ceil(100);
+    let is_enough = |caps: &Caps| caps.holds(candidates, width, least);
+    caps = (1..caps.node)
+        .map(|node| Caps { node, ..caps })
+        .find(is_enough)
+        .unwrap_or(caps);
+    caps = (1..caps.zone)
+        .map(|zone| Caps { zone, ..caps })
+        .find(is_enough)
+        .unwrap_or(caps);
+
+    let slot_size = caps.slot_size_max(candidates, width);
+    for node in candidates.chunk_by_mut(|a, b| a.node == b.node) {
+        for disk in node.iter_mut() {
+            disk.weight = disk.weight.min(slot_size);
+        }
+        let total: u64 = node.iter().map(|disk| disk.weight).sum();
+        scale(node, total.min(slot_size * caps.node as u64), total);
+    }
+    caps
+}
+
+fn scale(candidates: &mut [Candidate], numerator: u64, denominator: u64) {
+    for disk in candidates {
+        let scaled = u128::from(disk.weight) * u128::from(numerator) / u128::from(denominator);
+        disk.weight = u64::try_from(scaled).unwrap_or(WEIGHT_MAX).max(1);
+    }
+}
+
+impl Caps {
+    /// The loosest caps under which a complete chunk survives `required`.
+    fn limit(code: Code, required: Tolerance) -> Self {
+        let cap = |failures| code.m().checked_div(failures).unwrap_or(code.width());
+        Self {
+            zone: cap(required.zones),
+            node: cap(required.nodes),
+        }
+    }
+
+    /// Loosened until the present rows fit, so that a pool that cannot meet its limit is still repaired as it is.
+    fn loosened_to_rows(self, section: &Layout) -> Self {
+        section.rows.iter().fold(self, |caps, row| {
+            let domains = || row.wanted().iter().map(|member| section.domains_of(member));
+            let nodes = domain_sizes(domains().map(|(node, _)| node));
+            let zones = domain_sizes(domains().map(|(_, zone)| zone));
+            Self {
+                node: nodes.into_iter().fold(caps.node, usize::max),
+                zone: zones.into_iter().fold(caps.zone, usize::max),
+            }
+        })
+    }
+
+    /// The most that each of `width` slots can hold over all partitions, in units of weight.
+    fn slot_size_max(self, candidates: &[Candidate], width: usize) -> u64 {
+        let total: u64 = candidates.iter().map(|disk| disk.weight).sum();
+        let (mut low, mut high) = (1, total);
+        while low < high {
+            let middle = high - (high - low) / 2;
+            if self.holds(candidates, width, middle) {
+                low = middle;
+            } else {
+                high = middle - 1;
+            }
+        }
+        low
+    }
+
+    /// Whether the candidates can hold `width` slots of this size. A disk takes at most one slot's worth.
+    fn holds(self, candidates: &[Candidate], width: usize, slot_size: u64) -> bool {
+        let slots = |count: usize| slot_size * count as u64;
+        let on_node = |node: &[Candidate]| {
+            slots(self.node).min(node.iter().map(|disk| disk.weight.min(slot_size)).sum())
+        };
+        let in_zone =
+            |zone| slots(self.zone).min(groups(zone, |disk| disk.node).map(on_node).sum());
+        groups(candidates, |disk| disk.zone)
+            .map(in_zone)
+            .sum::<u64>()
+            >= slots(width)
+    }
+}

@@ -1,0 +1,202 @@
+//! Pools: partitions whose chunks are erasure-coded (DESIGN 3.7).
+//!
+//! A pool's code never changes, and its number is never reused, because the ids of its chunks name it. A storage class changes
+//! its code by pointing to another pool. The old one stays until it is empty.
+
+use crate::class::{self, ClassName};
+use crate::code::Code;
+use crate::id::{Epoch, PartitionId};
+use crate::layout::{Layout, Member};
+use crate::level::Level;
+use crate::piece::{Piece, PieceId};
+use crate::quorum::majority;
+use crate::recover::is_given_up;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt;
+use serde::{Deserialize, Serialize};
+
+mod check;
+mod define;
+mod fit;
+mod remove;
+
+pub(crate) use check::{check, check_successor};
+pub(crate) use define::{retire, set_code};
+pub(crate) use fit::check_room;
+pub use remove::remove_empty;
+
+/// The feature level from which a layout can have pools.
+pub const LEVEL: Level = Level(3);
+
+/// A pool's number: its position in the layout's list.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+pub struct PoolId(pub u8);
+
+impl PoolId {
+    /// The pool that the id of a chunk or of a fragment names.
+    #[must_use]
+    pub fn of_chunk(id: [u8; 16]) -> Option<Self> {
+        PieceId::parse(id).map(|id| Self(id.pool()))
+    }
+
+    /// Turns random bytes into the id of a coded chunk of this pool.
+    #[must_use]
+    pub fn chunk_id(self, random: [u8; 16]) -> [u8; 16] {
+        PieceId::new(random, self.0, Piece::Whole).to_bytes()
+    }
+}
+
+/// A pool in the layout. Only its zones and its state ever change.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Pool {
+    /// Its number.
+    pub id: PoolId,
+    /// The class that it was created for; `None` for `STANDARD`.
+    pub class: Option<ClassName>,
+    /// Its code.
+    pub code: Code,
+    /// The zones that may hold its chunks, sorted; empty: all.
+    pub zones: Vec<String>,
+    /// Its first partition.
+    pub first: u32,
+    /// How many partitions it has.
+    pub partitions: u32,
+    /// The version that created them. Members that joined then begin empty.
+    pub since: Epoch,
+    /// Whether it is still in use.
+    pub state: PoolState,
+}
+
+/// Where a pool is in its life. The order is stored.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum PoolState {
+    /// Its class's new chunks go here.
+    Current,
+    /// New chunks go elsewhere. Writes that have already begun may finish.
+    Retired,
+    /// It was seen empty, and no more writes are acknowledged in it.
+    Closed,
+    /// It was still empty after it was closed. Its rows have no members.
+    Dropped,
+}
+
+impl Pool {
+    /// Its partitions.
+    pub fn partition_ids(&self) -> impl Iterator<Item = PartitionId> + use<> {
+        (self.first..self.end()).map(PartitionId)
+    }
+
+    /// S3's name for its class.
+    #[must_use]
+    pub fn class_name(&self) -> &'static str {
+        self.class.map_or(class::STANDARD, ClassName::as_str)
+    }
+
+    pub(crate) const fn end(&self) -> u32 {
+        self.first.saturating_add(self.partitions)
+    }
+}
+
+impl fmt::Display for Pool {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the code {} of {}", self.code, self.class_name())
+    }
+}
+
+/// The partitions that a chunk belongs to.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ChunkHome {
+    /// The standard partitions.
+    Standard,
+    /// The replicated partitions of a class.
+    Class(ClassName),
+    /// A pool.
+    Pool(PoolId),
+}
+
+impl ChunkHome {
+    /// The home that a chunk's id names.
+    #[must_use]
+    pub fn of_chunk(id: [u8; 16]) -> Self {
+        let class = || ClassName::of_chunk(id).map_or(Self::Standard, Self::Class);
+        PoolId::of_chunk(id).map_or_else(class, Self::Pool)
+    }
+
+    /// Turns random bytes into the id of a chunk with this home.
+    #[must_use]
+    pub fn chunk_id(self, random: [u8; 16]) -> [u8; 16] {
+        match self {
+            Self::Standard => class::chunk_id(random, None),
+            Self::Class(name) => class::chunk_id(random, Some(name)),
+            Self::Pool(pool) => pool.chunk_id(random),
+        }
+    }
+}
+
+impl Layout {
+    /// Where new chunks of a class go; `None` is `STANDARD`. A class without a meaning of its own follows `STANDARD`.
+    #[must_use]
+    pub fn home_for(&self, class: Option<ClassName>) -> ChunkHome {
+        let is_current = |pool: &&Pool| pool.class == class && pool.state == PoolState::Current;
+        let has_rule = |name| self.class(name).is_some_and(|it| !it.rule.is_standard());
+        match (self.pools.iter().find(is_current), class) {
+            (Some(pool), _) => ChunkHome::Pool(pool.id),
+            (None, Some(name)) if has_rule(name) => ChunkHome::Class(name),
+            (None, Some(_)) => self.home_for(None),
+            (None, None) => ChunkHome::Standard,
+        }
+    }
+
+    /// The code of new `STANDARD` chunks; `None` if they are replicated.
+    #[must_use]
+    pub fn standard_code(&self) -> Option<Code> {
+        match self.home_for(None) {
+            ChunkHome::Pool(id) => Some(self.pool(id)?.code),
+            ChunkHome::Standard | ChunkHome::Class(_) => None,
+        }
+    }
+
+    /// The pool with this number, even if it is dropped.
+    #[must_use]
+    pub fn pool(&self, id: PoolId) -> Option<&Pool> {
+        self.pools.get(usize::from(id.0))
+    }
+
+    /// The pools that are not dropped.
+    pub fn live_pools(&self) -> impl Iterator<Item = &Pool> {
+        self.pools
+            .iter()
+            .filter(|pool| pool.state != PoolState::Dropped)
+    }
+
+    /// The pool that a partition belongs to.
+    #[must_use]
+    pub fn pool_of(&self, partition: PartitionId) -> Option<&Pool> {
+        self.pools
+            .iter()
+            .find(|pool| (pool.first..pool.end()).contains(&partition.0))
+    }
+
+    /// The pool that a chunk or a fragment belongs to.
+    #[must_use]
+    pub fn pool_of_chunk(&self, id: [u8; 16]) -> Option<&Pool> {
+        self.pool(PoolId::of_chunk(id)?)
+    }
+
+    /// A partition's code; `None` if it is replicated.
+    #[must_use]
+    pub fn code_of(&self, partition: PartitionId) -> Option<Code> {
+        Some(self.pool_of(partition)?.code)
+    }
+
+    /// How many of a partition's `members` are needed to rebuild the others: a majority, or k. A coded partition that a recovery
+    /// left with fewer needs all that are left.
+    pub(crate) fn sources_min(&self, partition: PartitionId, members: &[Member]) -> usize {
+        self.code_of(partition)
+            .map_or(majority(members.len()), |code| {
+                let left = members.iter().filter(|member| !is_given_up(self, member));
+                left.count().min(code.k())
+            })
+    }
+}

@@ -1,0 +1,128 @@
+//! Points a storage class to a pool, or back to replicas.
+
+use super::{LEVEL, Pool, PoolId, PoolState, fit};
+use crate::assign;
+use crate::class::{self, ClassName};
+use crate::code::Code;
+use crate::id::Epoch;
+use crate::layout::{Layout, LayoutError};
+use crate::piece::POOLS_MAX;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+/// A pool has at least as many partitions as the cluster, up to this number, so that it can grow.
+const PARTITIONS_FOR_GROWTH: u32 = 1_024;
+/// It has more if a disk would otherwise be a member of fewer than this, on average.
+const PARTITIONS_PER_DISK: usize = 64;
+/// A pool is outgrown when a new one would have this many times its partitions.
+const OUTGROWN_FACTOR: u32 = 6;
+/// The most members of all pools together. This bounds the size of the layout.
+const MEMBERS_MAX: usize = 1 << 19;
+
+impl Layout {
+    /// A new cluster's first layout, changed so that `STANDARD` has a code.
+    ///
+    /// # Errors
+    /// If the code does not fit the disks. The sentence names codes that do.
+    pub fn with_first_code(mut self, code: Code) -> Result<Self, LayoutError> {
+        let since = Epoch(self.version);
+        create(&mut self, None, code, Vec::new(), since)?;
+        self.check()?;
+        Ok(self)
+    }
+
+    /// Whether a pool has too few partitions to fill today's disks evenly.
+    #[must_use]
+    pub fn has_outgrown(&self, pool: &Pool) -> bool {
+        pool.partitions <= partitions(self, pool.code) / OUTGROWN_FACTOR
+    }
+}
+
+/// Gives a class a code, or none, for the version after `layout`'s. An open pool of the class with that code is used again,
+/// unless the cluster has outgrown it.
+pub(crate) fn set_code(
+    layout: &mut Layout,
+    class: Option<ClassName>,
+    code: Option<Code>,
+    zones: &[String],
+) -> Result<(), LayoutError> {
+    retire(layout, class);
+    let Some(code) = code else {
+        if zones.is_empty() {
+            return Ok(());
+        }
+        return Err("zones apply only together with a code".into());
+    };
+    if layout.level < LEVEL {
+        return Err(format!(
+            "erasure codes need feature level {LEVEL}: ringfort layout apply --level {LEVEL}"
+        )
+        .into());
+    }
+    let zones = class::known_zones(layout, zones)?;
+    let is_same =
+        |pool: &Pool| (pool.class, pool.code, pool.state) == (class, code, PoolState::Retired);
+    if let Some(at) = layout
+        .pools
+        .iter()
+        .rposition(|pool| is_same(pool) && !layout.has_outgrown(pool))
+    {
+        let pool = &mut layout.pools[at];
+        (pool.zones, pool.state) = (zones, PoolState::Current);
+        return Ok(());
+    }
+    let since = Epoch(layout.version.saturating_add(1));
+    create(layout, class, code, zones, since)
+}
+
+/// Stops sending a class's new chunks to its pool.
+pub(crate) fn retire(layout: &mut Layout, class: Option<ClassName>) {
+    for pool in &mut layout.pools {
+        if pool.class == class && pool.state == PoolState::Current {
+            pool.state = PoolState::Retired;
+        }
+    }
+}
+
+fn create(
+    layout: &mut Layout,
+    class: Option<ClassName>,
+    code: Code,
+    zones: Vec<String>,
+    since: Epoch,
+) -> Result<(), LayoutError> {
+    let number = u8::try_from(layout.pools.len()).unwrap_or(POOLS_MAX);
+    if number >= POOLS_MAX {
+        return Err(format!("a cluster can create {POOLS_MAX} pools in its life, and this one has: keep the present code, or use replicas").into());
+    }
+    let pool = Pool {
+        id: PoolId(number),
+        class,
+        code,
+        zones,
+        first: layout.partition_count(),
+        partitions: partitions(layout, code),
+        since,
+        state: PoolState::Current,
+    };
+    let members = layout
+        .live_pools()
+        .chain([&pool])
+        .map(|it| it.partitions as usize * it.code.width());
+    if members.sum::<usize>() > MEMBERS_MAX {
+        return Err("the layout has no room for another pool: first convert the objects that have an earlier code".into());
+    }
+    let rows = || assign::first_rows(&layout.coded_section(&pool), pool.partitions, since);
+    let rows = layout.has_room_for(&pool).then(rows).flatten();
+    let rows = rows.ok_or_else(|| fit::no_room(layout, &pool))?;
+    layout.rows.extend(rows);
+    layout.pools.push(pool);
+    Ok(())
+}
+
+fn partitions(layout: &Layout, code: Code) -> u32 {
+    let members = (layout.weighted_disks() * PARTITIONS_PER_DISK).min(MEMBERS_MAX / 4);
+    let for_balance = u32::try_from(members / code.width()).unwrap_or(u32::MAX);
+    for_balance.max(layout.standard_partitions().min(PARTITIONS_FOR_GROWTH))
+}

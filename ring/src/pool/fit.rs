@@ -1,0 +1,122 @@
+//! Whether a code fits the disks, and which codes would.
+
+use super::{Pool, PoolState};
+use crate::assign::fragment_room;
+use crate::code::Code;
+use crate::layout::{Layout, LayoutError};
+use crate::tolerance::Tolerance;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+/// Codes with more parity than this are not suggested, unless the refused one has as much.
+const SUGGESTED_PARITY_MAX: usize = 4;
+
+impl Layout {
+    /// Whether every fragment of a pool's chunks can have a disk, so far apart that they survive as much as replicas would.
+    #[must_use]
+    pub fn has_room_for(&self, pool: &Pool) -> bool {
+        room(self, pool, self.coding(pool).required) >= pool.code.width()
+    }
+}
+
+/// How many fragments of a chunk can be placed so that they survive `required`.
+fn room(layout: &Layout, pool: &Pool, required: Tolerance) -> usize {
+    if layout.replicas == 1 {
+        return 0;
+    }
+    fragment_room(&layout.restricted(0, 0, &pool.zones), pool.code, required)
+}
+
+/// Refuses a change that leaves a pool without room, unless it had no more before. A pool that gets no new chunks need not follow
+/// when replicas come to survive more than they did.
+pub(crate) fn check_room(before: &Layout, after: &Layout) -> Result<(), LayoutError> {
+    for pool in after.live_pools() {
+        let is_current = pool.state == PoolState::Current;
+        let was = before
+            .pool(pool.id)
+            .filter(|was| !is_current || was.state == pool.state);
+        let mut required = after.coding(pool).required;
+        let mut required_before = was.map_or(required, |was| before.coding(was).required);
+        if !is_current {
+            let rows = pool
+                .partition_ids()
+                .filter_map(|partition| after.row(partition));
+            let present = rows.map(|row| Tolerance::of(after, row.wanted(), pool.code.k()));
+            required = present.fold(required, Tolerance::min);
+            required_before = required;
+        }
+        let needed = was.map_or(usize::MAX, |was| room(before, was, required_before));
+        if room(after, pool, required) < needed.min(pool.code.width()) {
+            return Err(no_room(after, pool));
+        }
+    }
+    Ok(())
+}
+
+/// Says why a pool does not fit, and what would.
+pub(super) fn no_room(layout: &Layout, pool: &Pool) -> LayoutError {
+    let tables = layout.restricted(0, 0, &pool.zones);
+    let required = Tolerance::of_replicas(&tables);
+    let reason = reason(&tables, pool.code, required);
+    if pool.state != PoolState::Current {
+        return format!(
+            "objects may still have {pool}, which {reason}. Convert them first with `ringfort rewrite start --relocate`, and \
+             wait until `ringfort layout show` no longer lists the code"
+        )
+        .into();
+    }
+    let parities = 1..=SUGGESTED_PARITY_MAX.max(pool.code.m());
+    let fitting: Vec<String> = parities
+        .filter_map(|m| codes_that_fit(&tables, m, required))
+        .collect();
+    if fitting.is_empty() || layout.replicas == 1 {
+        return format!("{pool} {reason}. No code fits").into();
+    }
+    format!("{pool} {reason}. Codes that fit: {}", fitting.join(", ")).into()
+}
+
+fn reason(tables: &Layout, code: Code, required: Tolerance) -> String {
+    let (replicas, disks, width) = (tables.replicas, tables.weighted_disks(), code.width());
+    if disks < width {
+        return format!("needs {width} disks with a weight, but would have {disks}");
+    }
+    if replicas == 1 {
+        return "needs --replicas 3 or 5, or one lost disk would take the objects' names with it"
+            .into();
+    }
+    let (failures, domain) = if code.m() < required.disks {
+        (required.disks, "disk")
+    } else if fragment_room(
+        tables,
+        code,
+        Tolerance {
+            zones: 0,
+            ..required
+        },
+    ) < width
+    {
+        (required.nodes, "node")
+    } else {
+        (required.zones, "zone")
+    };
+    let plural = if failures == 1 { "" } else { "s" };
+    format!(
+        "would not survive the loss of {failures} {domain}{plural}, as {replicas} replicas do: that would take more than {} of a \
+         chunk's {width} fragments",
+        code.m()
+    )
+}
+
+/// The range of codes with `m` parity fragments that fit.
+fn codes_that_fit(tables: &Layout, m: usize, required: Tolerance) -> Option<String> {
+    let codes = Code::all().filter(|code| code.m() == m);
+    let mut fitting =
+        codes.take_while(|code| fragment_room(tables, *code, required) >= code.width());
+    let first = fitting.next()?;
+    Some(
+        fitting
+            .last()
+            .map_or_else(|| first.to_string(), |last| format!("{first} to {last}")),
+    )
+}

@@ -1,0 +1,130 @@
+//! Sections: the runs of partitions that are assigned together. These are the standard partitions, those of each storage class,
+//! and those of each pool.
+
+use crate::class::ClassRule;
+use crate::code::Code;
+use crate::id::PartitionId;
+use crate::layout::{Layout, Member};
+use crate::pool::{ChunkHome, Pool};
+use crate::tolerance::Tolerance;
+use alloc::borrow::Cow;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+/// A run of partitions that are assigned together.
+#[derive(Clone, Debug)]
+pub struct Section<'a> {
+    /// Whose partitions these are.
+    pub home: ChunkHome,
+    /// The first of them.
+    pub first: u32,
+    /// A layout with only these rows. Its N is their number of members, and disks outside their zones have no weight.
+    pub layout: Cow<'a, Layout>,
+    /// `None` if the partitions are replicated.
+    pub coding: Option<Coding>,
+}
+
+/// A pool's code, and how far apart its fragments must be.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Coding {
+    /// The code.
+    pub code: Code,
+    /// What a complete chunk must survive: as much as N replicas on the same disks.
+    pub required: Tolerance,
+}
+
+impl Coding {
+    /// Whether a row may move from `old` to `new`. A row that survives less than is required must at least not get worse.
+    pub(crate) fn allows_move(self, layout: &Layout, old: &[Member], new: &[Member]) -> bool {
+        let tolerance = |members| Tolerance::of(layout, members, self.code.k());
+        tolerance(new).covers(self.required.min(tolerance(old)))
+    }
+}
+
+impl Layout {
+    /// The standard partitions, then those of each class, then those of each pool that is not dropped.
+    pub fn sections(&self) -> impl Iterator<Item = Section<'_>> {
+        let classes = self.class_starts().map(|(first, class)| {
+            let home = ChunkHome::Class(class.name);
+            self.replicated_section(home, first, class.partitions, &class.rule)
+        });
+        let pools = self.live_pools().map(|pool| self.coded_section(pool));
+        core::iter::once(self.standard_section())
+            .chain(classes)
+            .chain(pools)
+    }
+
+    pub(crate) fn standard_section(&self) -> Section<'_> {
+        let count = self.standard_partitions();
+        let layout = if count == self.partition_count() {
+            Cow::Borrowed(self)
+        } else {
+            Cow::Owned(self.restricted(0, count, &[]))
+        };
+        Section {
+            home: ChunkHome::Standard,
+            first: 0,
+            layout,
+            coding: None,
+        }
+    }
+
+    pub(crate) fn replicated_section<'a>(
+        &self,
+        home: ChunkHome,
+        first: u32,
+        count: u32,
+        rule: &ClassRule,
+    ) -> Section<'a> {
+        let mut layout = self.restricted(first, count, &rule.zones);
+        layout.replicas = rule.replicas.unwrap_or(self.replicas);
+        Section {
+            home,
+            first,
+            layout: Cow::Owned(layout),
+            coding: None,
+        }
+    }
+
+    pub(crate) fn coded_section<'a>(&self, pool: &Pool) -> Section<'a> {
+        let mut layout = self.restricted(pool.first, pool.partitions, &pool.zones);
+        layout.replicas = pool.code.indexes().end;
+        Section {
+            home: ChunkHome::Pool(pool.id),
+            first: pool.first,
+            layout: Cow::Owned(layout),
+            coding: Some(self.coding(pool)),
+        }
+    }
+
+    pub(crate) fn coding(&self, pool: &Pool) -> Coding {
+        Coding {
+            code: pool.code,
+            required: Tolerance::of_replicas(&self.restricted(0, 0, &pool.zones)),
+        }
+    }
+
+    /// A layout with `count` of the rows, in which only disks in `zones` have a weight. No zones means all.
+    pub(crate) fn restricted(&self, first: u32, count: u32, zones: &[String]) -> Self {
+        let allows = |zone: &String| zones.is_empty() || zones.contains(zone);
+        let mut disks = self.disks.clone();
+        for disk in &mut disks {
+            let node = self.nodes.get(usize::from(disk.node));
+            if !node.is_some_and(|node| allows(&node.zone)) {
+                disk.capacity_bytes = 0;
+            }
+        }
+        let rows = (first..first.saturating_add(count)).filter_map(|at| self.row(PartitionId(at)));
+        Self {
+            control: self.control.clone(),
+            control_before: self.control_before.clone(),
+            nodes: self.nodes.clone(),
+            disks,
+            rows: rows.cloned().collect(),
+            classes: Vec::new(),
+            pools: Vec::new(),
+            revoked: alloc::collections::BTreeSet::new(),
+            ..*self
+        }
+    }
+}

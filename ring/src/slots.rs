@@ -1,0 +1,198 @@
+//! The members of a coded partition, and when a chunk counts as stored on them (DESIGN 3.7).
+//!
+//! A member's position in its row is its *slot*: it holds the fragments with that index.
+
+use crate::code::Code;
+use crate::id::{DiskId, PartitionId};
+use crate::layout::{Layout, Member};
+use crate::pool::PoolState;
+use crate::quorum::Replica;
+use crate::tolerance::{Tolerance, domain_sizes};
+use alloc::vec::Vec;
+
+/// The members of a coded partition, in one epoch.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Slots {
+    code: Code,
+    old: SlotSet,
+    new: Option<SlotSet>,
+    sources_min: usize,
+    is_closed: bool,
+}
+
+/// A member of a coded partition.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Slot {
+    /// The index of its fragments.
+    pub index: u8,
+    /// Its identity.
+    pub replica: Replica,
+    /// Whether its disk and node are in, and its identity has not ended.
+    pub takes_part: bool,
+    node: usize,
+    /// The first slot in the same zone.
+    zone: usize,
+}
+
+/// What a member has durably stored of a chunk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Held {
+    /// A whole copy.
+    Whole,
+    /// The fragment with this index.
+    Fragment(u8),
+}
+
+/// One member for each index.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct SlotSet {
+    slots: Vec<Slot>,
+    /// What an acknowledged chunk must survive: f failures of each kind, as far as all fragments together survive them.
+    promised: Tolerance,
+}
+
+impl Layout {
+    /// The members of a coded partition; `None` if it is replicated, or does not exist.
+    #[must_use]
+    pub fn slots(&self, partition: PartitionId) -> Option<Slots> {
+        let (pool, row) = (self.pool_of(partition)?, self.row(partition)?);
+        let set = |members| SlotSet::new(self, pool.code, members);
+        Some(Slots {
+            code: pool.code,
+            old: set(row.deciders()),
+            new: row.is_joint().then(|| set(row.wanted())),
+            sources_min: self.sources_min(partition, row.deciders()),
+            is_closed: pool.state == PoolState::Closed,
+        })
+    }
+
+    /// Whether a partition can be read and written with only the members that satisfy `serves`.
+    #[must_use]
+    pub fn is_available(&self, partition: PartitionId, serves: impl Fn(Replica) -> bool) -> bool {
+        let Some(slots) = self.slots(partition) else {
+            return self.rule(partition).is_some_and(|rule| rule.holds(serves));
+        };
+        let is_serving = |slot: &&Slot| serves(slot.replica);
+        let copies: Vec<_> = slots
+            .all()
+            .filter(is_serving)
+            .map(|slot| (slot.replica, Held::Whole))
+            .collect();
+        slots.old().iter().filter(is_serving).count() >= slots.code.k() && slots.is_stored(&copies)
+    }
+}
+
+impl Slots {
+    /// The partition's code.
+    #[must_use]
+    pub const fn code(&self) -> Code {
+        self.code
+    }
+
+    /// The members by index: the old ones if the partition is moving.
+    #[must_use]
+    pub fn old(&self) -> &[Slot] {
+        &self.old.slots
+    }
+
+    /// The members by index: the new ones if the partition is moving.
+    #[must_use]
+    pub fn wanted(&self) -> &[Slot] {
+        &self.new.as_ref().unwrap_or(&self.old).slots
+    }
+
+    /// Every member once: the old ones, then the newcomers.
+    pub fn all(&self) -> impl Iterator<Item = &Slot> {
+        let pairs = self.old().iter().zip(self.wanted());
+        let replaced = pairs.filter(|(old, new)| old.replica != new.replica);
+        self.old().iter().chain(replaced.map(|(_, new)| new))
+    }
+
+    /// The index of a disk's fragments; `None` if it is not a member.
+    #[must_use]
+    pub fn index_of(&self, disk: DiskId) -> Option<u8> {
+        Some(self.all().find(|slot| slot.replica.disk == disk)?.index)
+    }
+
+    /// Whether the partition is moving.
+    #[must_use]
+    pub const fn is_joint(&self) -> bool {
+        self.new.is_some()
+    }
+
+    /// Whether the pool is about to be dropped, so that no new chunk may be acknowledged in it.
+    #[must_use]
+    pub const fn is_closed(&self) -> bool {
+        self.is_closed
+    }
+
+    /// How many old members a newcomer must hear at least: k, unless a recovery left fewer.
+    #[must_use]
+    pub const fn sources_min(&self) -> usize {
+        self.sources_min
+    }
+
+    /// Whether a chunk counts as stored: after the loss of any f failure domains, a whole copy or k fragments would remain. While
+    /// the partition moves, this must hold for the old members and for the new. A fragment counts only in its own slot.
+    #[must_use]
+    pub fn is_stored(&self, held: &[(Replica, Held)]) -> bool {
+        let stores = |set: &SlotSet| set.stores(self.code, held);
+        stores(&self.old) && self.new.as_ref().is_none_or(stores)
+    }
+
+    /// Whether a stored chunk can have all of its pieces on the old members that satisfy `is_such`.
+    pub(crate) fn may_be_only_on(&self, is_such: impl Fn(&Slot) -> bool) -> bool {
+        let such = self.old().iter().filter(|slot| is_such(slot));
+        let held: Vec<_> = such.map(|slot| (slot.replica, Held::Whole)).collect();
+        self.old.stores(self.code, &held)
+    }
+}
+
+impl SlotSet {
+    fn new(layout: &Layout, code: Code, members: &[Member]) -> Self {
+        let slots = code.indexes().zip(members).filter_map(|(index, member)| {
+            let (node, zone) = layout.domains_of(member);
+            let is_in_zone = |other| layout.domains_of(other).1 == zone;
+            Some(Slot {
+                index,
+                replica: Replica {
+                    disk: layout.disks.get(usize::from(member.disk))?.id,
+                    joined: member.joined,
+                },
+                takes_part: layout.takes_part(member),
+                node: node.into(),
+                zone: members.iter().position(is_in_zone)?,
+            })
+        });
+        let failures = layout.failures_max();
+        Self {
+            slots: slots.collect(),
+            promised: Tolerance::of(layout, members, code.k()).min(Tolerance {
+                disks: failures,
+                nodes: failures,
+                zones: failures,
+            }),
+        }
+    }
+
+    fn stores(&self, code: Code, held: &[(Replica, Held)]) -> bool {
+        let has_whole = |slot: &&Slot| held.contains(&(slot.replica, Held::Whole));
+        let has_fragment =
+            |slot: &&Slot| held.contains(&(slot.replica, Held::Fragment(slot.index)));
+        let wholes: Vec<_> = self.slots.iter().filter(has_whole).collect();
+        let fragments: Vec<_> = self.slots.iter().filter(has_fragment).collect();
+        // The worst loss takes every whole copy, and then the domains with the most fragments.
+        let survives = |failures: usize, domain: fn(&Slot) -> usize| {
+            let lost = || wholes.iter().map(|slot| domain(slot));
+            let Some(failures) = failures.checked_sub(domain_sizes(lost()).len()) else {
+                return true;
+            };
+            let others = fragments.iter().map(|slot| domain(slot));
+            let others = domain_sizes(others.filter(|other| lost().all(|it| it != *other)));
+            others.iter().skip(failures).sum::<usize>() >= code.k()
+        };
+        survives(self.promised.disks, |slot| slot.index.into())
+            && survives(self.promised.nodes, |slot| slot.node)
+            && survives(self.promised.zones, |slot| slot.zone)
+    }
+}
