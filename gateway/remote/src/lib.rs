@@ -11,6 +11,8 @@ mod object;
 mod request;
 mod retry;
 mod store;
+#[cfg(test)]
+mod tests;
 mod xml;
 
 pub use bucket::Bucket;

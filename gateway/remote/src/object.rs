@@ -194,8 +194,7 @@ impl Download {
             .await
             .map_err(|_| HttpError::TimedOut)??;
         let chunk = chunk.filter(|chunk| !chunk.is_empty());
-        let chunk =
-            chunk.ok_or_else(|| HttpError::Unreachable("a body was cut short".to_owned()))?;
+        let chunk = chunk.ok_or_else(Failure::cut_short)?;
         if chunk.len() as u64 > self.remaining.end - self.remaining.start {
             return Err(Failure::Permanent(RemoteError::protocol(
                 "a body is longer than announced",
@@ -224,8 +223,7 @@ impl Download {
         if content_range(&head.headers).as_ref() != Some(&self.remaining)
             || etag(&head.headers).is_empty()
         {
-            let why = "a body was cut short, and the store does not send the rest";
-            return Err(HttpError::Unreachable(why.to_owned()).into());
+            return Err(Failure::cut_short());
         }
         Ok(body)
     }

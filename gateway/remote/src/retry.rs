@@ -23,6 +23,10 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
+    pub(crate) fn cut_short() -> Self {
+        Self::Transient(RemoteError::Unavailable("a body was cut short".to_owned()))
+    }
+
     pub(crate) fn refusal(
         status: u16,
         code: String,

@@ -109,6 +109,10 @@ impl RemoteStore {
         self.retry(|| async {
             let (head, body) = self.attempt(request).await?.into_parts();
             let body = read_document(body, DOCUMENT_BYTES_MAX).await?;
+            if body.is_empty() && head.status == 200 && !head.headers.contains_key("content-length")
+            {
+                return Err(Failure::cut_short());
+            }
             if root_name(&body).as_deref() == Some("Error") {
                 let error = Element::parse(&body).map_err(Failure::Transient)?;
                 return Err(refusal(&head, &error));
@@ -230,9 +234,14 @@ fn redirect_target(route: &Route, target: &str, location: &str) -> Result<String
         }
     }
     // Some web servers redirect `a//b` to `a/b`, which is another object.
-    let path = target.split_once('?').map_or(target, |(path, _)| path);
+    let (path, query) = target.split_at(target.find('?').unwrap_or(target.len()));
     if !location.starts_with("//") && uri.path().ends_with(path) {
-        return Ok(uri.path_and_query().ok_or_else(invalid)?.to_string());
+        // Without its query, the request would be for another version.
+        let keeps_query = |theirs: &&str| theirs.contains(query.trim_start_matches('?'));
+        return Ok(match uri.query().filter(keeps_query) {
+            Some(theirs) => format!("{}?{theirs}", uri.path()),
+            None => format!("{}{query}", uri.path()),
+        });
     }
     Err(RemoteError::Protocol(format!(
         "{path} is redirected to {}",
