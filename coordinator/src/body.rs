@@ -144,6 +144,15 @@ impl Body {
         }
     }
 
+    /// Takes over the chunks of the next part. Both must have the same owner and key, and no inline bytes.
+    pub fn append_chunks(&mut self, mut next: Self) {
+        match &mut self.stored {
+            StoredBody::Chunks(chunks) => chunks.extend(next.chunks()),
+            StoredBody::Inline(_) => self.stored = next.stored.clone(),
+        }
+        next.keep();
+    }
+
     /// The key that it was written under.
     #[must_use]
     pub fn data_key(&self) -> Option<&DataKey> {

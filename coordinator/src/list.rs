@@ -251,6 +251,7 @@ impl Coordinator {
             },
             versions: state.versions(),
             overrides: VersionsSummary::from(&state).overrides,
+            original_id: state.original_id().map(str::to_owned),
             owner: state.head.map(|head| head.owner),
         }))
     }

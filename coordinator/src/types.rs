@@ -513,6 +513,8 @@ pub enum ListedVersion {
         key: String,
         /// The version.
         version: Version,
+        /// The id that it had in another store.
+        original_id: Option<String>,
         /// Whether it is the newest of its key.
         is_latest: bool,
         /// The object's summary and the owner of its chunks. `None` for a delete marker.

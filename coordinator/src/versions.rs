@@ -33,6 +33,7 @@ pub fn behind_rows<R>(
         && change.keeps == Some(newest.id)
     {
         rows.push(row_of_newest(key, state, newest));
+        rows.extend(state.alias().map(|it| bare_row(key, it.row, &it.state())));
     }
     rows.extend(change.drops.map(|id| tombstone(key, id)));
     if let (Some(before), Change::Write { state, .. }) = (seen.state, &mut write) {
@@ -43,6 +44,8 @@ pub fn behind_rows<R>(
             overrides.forget(id);
         }
         state.set_overrides(overrides);
+        rows.extend(alias_tombstones(key, before));
+        state.set_removed_aliases(Vec::new());
     }
     match rows.is_empty() {
         true => write,
@@ -65,6 +68,7 @@ fn row_of_newest(key: &RowKey, state: &KeyState, newest: Version) -> RowWrite {
         ..Versions::default()
     });
     kept.set_predecessor(state.predecessor());
+    kept.set_original_id(state.original_id());
     RowWrite {
         row: row_key(key, newest.id),
         state: kept.encode(),
@@ -80,9 +84,18 @@ pub(crate) fn row_key(key: &RowKey, id: Ballot) -> RowKey {
 }
 
 fn tombstone(key: &RowKey, id: Ballot) -> RowWrite {
+    bare_row(key, id, &KeyState::default())
+}
+
+fn alias_tombstones(key: &RowKey, state: &KeyState) -> impl Iterator<Item = RowWrite> {
+    let removed = state.removed_aliases().into_iter();
+    removed.map(|alias| bare_row(key, alias.row, &alias.tombstone()))
+}
+
+fn bare_row(key: &RowKey, id: Ballot, state: &KeyState) -> RowWrite {
     RowWrite {
         row: row_key(key, id),
-        state: KeyState::default().encode(),
+        state: state.encode(),
         body: InlineBody::None,
     }
 }

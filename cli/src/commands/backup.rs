@@ -251,7 +251,7 @@ fn print_object(bucket: &str, object: &Object) {
     let Ok(state) = KeyState::decode(&object.state) else {
         return;
     };
-    let Some(head) = state.head else { return };
+    let Some(head) = &state.head else { return };
     let chunks: Vec<String> = head
         .body
         .named_chunks()
@@ -259,7 +259,10 @@ fn print_object(bucket: &str, object: &Object) {
         .collect();
     let row = ObjectKey::parse_row(&object.key);
     let name = match row.as_ref().map(ObjectKey::split) {
-        Some((key, Some(id))) => format!("{key}?versionId={}", id_text(id)),
+        Some((key, Some(id))) => format!(
+            "{key}?versionId={}",
+            state.original_id().unwrap_or(&id_text(id))
+        ),
         _ => object.key.clone(),
     };
     anstream::println!(
@@ -289,7 +292,7 @@ fn print_version(bucket: &str, object: &Object) {
     let line = serde_json::json!({
         "bucket": bucket,
         "key": key,
-        "version_id": VersionId::of(version).as_str(),
+        "version_id": VersionId::of(version, state.original_id()).as_str(),
         "is_latest": older.is_none(),
         "is_delete_marker": head.is_none(),
         "modified_ms": version.made_ms,

@@ -82,6 +82,7 @@ pub(super) struct Found {
     pub(super) uploads: Vec<UploadSummary>,
     pub(super) versions: Versions,
     pub(super) overrides: Overrides<AmendedSummary>,
+    pub(super) original_id: Option<String>,
     pub(super) owner: Option<BodyOwner>,
 }
 
@@ -116,6 +117,7 @@ pub(super) fn found_in(entry: ListEntry) -> Result<FoundRow, (String, ObjectKey,
                 owner,
                 versions: versions.versions,
                 overrides: versions.overrides,
+                original_id: versions.original_id,
                 ..Found::default()
             };
             Ok((key, accepted, (!found.versions.is_empty()).then_some(found)))

@@ -255,6 +255,7 @@ impl Page<'_> {
             None => self.entries.push(ListedVersion::Version {
                 key,
                 version,
+                original_id: found.original_id,
                 is_latest: older.is_none(),
                 object,
             }),

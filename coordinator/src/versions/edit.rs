@@ -3,12 +3,13 @@
 //! A method that needs a row which has not been read returns [`Missing`]. The caller passes that on with `?`, and is called again
 //! with a fresh edit once the row is there.
 
-use super::{row_key, row_of_newest, tombstone};
+use super::{alias_tombstones, row_key, row_of_newest, tombstone};
 use crate::{Change, FoundRow, InlineBody, RowRead, RowWrite, Seen};
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::lock::Held;
 use ringfort_ring::register::versions::Versions;
+use ringfort_types::alias::Alias;
 use ringfort_types::id::RowKey;
 use ringfort_types::locks::lock;
 use ringfort_types::manifest::{KeyState, ObjectHead};
@@ -54,6 +55,7 @@ pub struct VersionEdit<'a> {
     pub(super) is_in_place: bool,
     /// The versions that this edit removes, and their objects.
     pub(super) removed: Vec<(Ballot, Option<Box<ObjectHead>>)>,
+    removed_aliases: Vec<Alias>,
 }
 
 impl<'a> VersionEdit<'a> {
@@ -68,6 +70,7 @@ impl<'a> VersionEdit<'a> {
             is_changed: false,
             is_in_place: false,
             removed: Vec::new(),
+            removed_aliases: Vec::new(),
         }
     }
 
@@ -193,6 +196,7 @@ impl<'a> VersionEdit<'a> {
             let (promoted, predecessor) = (next.versions().newest, next.predecessor());
             let body = promoted.map(|it| self.body_of(it.id, &next)).transpose()?;
             self.body = body.map_or(InlineBody::None, InlineBody::New);
+            self.state.set_original_id(next.original_id());
             self.state.head = next.head;
             (promoted, predecessor)
         } else {
@@ -206,6 +210,7 @@ impl<'a> VersionEdit<'a> {
         self.state.set_overrides(overrides);
         self.state.set_predecessor(predecessor);
         self.state.wait_until(ended_ms);
+        self.removed_aliases.extend(version.alias());
         self.removed.push((id, version.head));
         self.is_changed = true;
         Ok(Ok(()))
@@ -289,6 +294,9 @@ impl<'a> VersionEdit<'a> {
             ..versions
         });
         self.state.set_overrides(overrides);
+        self.rows
+            .extend(alias_tombstones(self.context.key, &self.state));
+        self.state.set_removed_aliases(self.removed_aliases);
         Some(Change::WriteBehind {
             rows: self.rows,
             is_in_place: self.is_in_place,

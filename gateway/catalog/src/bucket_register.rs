@@ -201,9 +201,14 @@ impl Catalog {
                 self.coordinator
                     .raise(reference(record), record.generation)
                     .await?;
-                match self.look_for_objects(record).await? {
-                    None => return Ok(StepOutcome::Looking),
-                    Some(holds) => holds.then(|| raising(record)),
+                // A closed bucket holds only copies, and goes with them.
+                if record.is_closed() {
+                    None
+                } else {
+                    match self.look_for_objects(record).await? {
+                        None => return Ok(StepOutcome::Looking),
+                        Some(holds) => holds.then(|| raising(record)),
+                    }
                 }
             }
         };

@@ -38,6 +38,7 @@ impl Catalog {
         for _ in 0..ATTEMPTS_MAX {
             let found = self.settled_bucket(&bucket.name).await?;
             let mut next = same(bucket, &found)?.clone();
+            next.check_fence(bucket)?;
             let current = labels::tags(&next.extensions);
             let tags = change(current.clone())?;
             if tags == current {

@@ -3,6 +3,7 @@
 use super::Catalog;
 use super::access::BucketPolicy;
 use super::bucket_register::{self, StepOutcome};
+use super::closed_buckets::{BucketImport, CLOSED};
 use super::error::CatalogError;
 use super::quota::Quota;
 use super::rate_limit::RateLimit;
@@ -68,6 +69,8 @@ pub struct Bucket {
     pub policy: Option<Arc<BucketPolicy>>,
     /// Who else may use it.
     pub sharing: Sharing,
+    /// Set if an import has created it.
+    pub import: Option<BucketImport>,
 }
 
 impl Bucket {
@@ -164,6 +167,9 @@ impl Catalog {
                 // The bucket that the request was checked against is gone, or another one has taken its name.
                 _ => return Err(CatalogError::NoSuchBucket),
             };
+            if record.is_closed() {
+                return Err(CatalogError::InvalidState(CLOSED));
+            }
             match self.holds_objects(record).await {
                 Ok(true) => return Err(CatalogError::BucketNotEmpty),
                 Ok(false) => {}
@@ -298,6 +304,7 @@ pub(super) fn to_bucket(name: &BucketName, record: &BucketRecord) -> Result<Buck
         rate_limit: record.rate_limit().map_err(corrupt)?,
         policy: record.policy().map_err(corrupt)?.map(Arc::new),
         sharing: record.sharing().map_err(corrupt)?,
+        import: record.import().map_err(corrupt)?,
     })
 }
 

@@ -13,6 +13,7 @@ mod bucket_grants;
 mod bucket_register;
 mod bucket_tags;
 mod buckets;
+mod closed_buckets;
 mod credentials;
 mod emptiness;
 mod error;
@@ -46,6 +47,7 @@ mod versioning;
 pub use access::BucketPolicy;
 pub use access_keys::{AccessKey, NewKey};
 pub use buckets::{Bucket, BucketNames, CreateOutcome};
+pub use closed_buckets::BucketImport;
 pub use error::CatalogError;
 pub use identities::{
     Identity, IdentityError, IdentityKind, IdentityRef, KeyTerms, KnownIds, ManagedPolicy,

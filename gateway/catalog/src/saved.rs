@@ -50,6 +50,8 @@ impl BackupEntry {
     pub fn read(name: &str, value: &[u8]) -> Result<Self, String> {
         if let Some(bucket) = super::bucket_register::bucket_name(name) {
             let record: BucketRecord = record::decode(value).map_err(|why| why.to_string())?;
+            // The bucket is restored empty, and no import would open it.
+            let record = record.with_import(None);
             let decoded = to_bucket(&bucket, &record).map_err(|why| why.to_string())?;
             return Ok(Self::Bucket(Box::new(BucketBackup {
                 name: bucket,

@@ -72,6 +72,7 @@ impl Catalog {
                 Some(record) if record.id == bucket.reference.id => record,
                 _ => return Err(CatalogError::NoSuchBucket),
             };
+            record.check_fence(bucket)?;
             let Some(next) = change(record)? else {
                 return Ok(());
             };

@@ -38,6 +38,14 @@ pub trait Actor: Sync {
         RetryStatus::Untracked
     }
 
+    /// Checks that the state of a bucket lets it write.
+    ///
+    /// # Errors
+    /// `InvalidBucketState`.
+    fn check_writable(&self, bucket: &Bucket) -> Result<(), S3Error> {
+        bucket.check_open()
+    }
+
     /// Reloads a bucket that has changed, and authorizes the actor again. The result must have the same bucket id.
     /// `BucketChanged` tells the caller to start over.
     fn reauthorize<'a>(

@@ -129,6 +129,7 @@ impl ObjectHandle<'_> {
         condition: &WriteCondition,
         edit: impl Fn(&mut VersionEdit<'_>) -> Result<R, Missing> + Send + Sync,
     ) -> Result<Edited<R>, OperationError> {
+        self.actor.check_writable(self.bucket)?;
         let row = self.row();
         let edited = self
             .coordinator()
@@ -149,6 +150,7 @@ impl ObjectHandle<'_> {
         for _ in 0..ATTEMPTS_MAX {
             let object = self.in_bucket(reloaded.as_deref());
             let (bucket, now_ms) = (object.bucket, self.now_ms());
+            self.actor.check_writable(bucket)?;
             let reservation = &if mutation.needs_quota() {
                 quotas.reservation(bucket).await
             } else {

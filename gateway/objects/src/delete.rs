@@ -4,8 +4,10 @@
 use crate::mutation::check_condition;
 use crate::quota::UsageDelta;
 use crate::{KeyMutation, ObjectHandle, PendingChunks, System};
+use futures_util::future::try_join_all;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Edited, Missing, OperationContext, Proposed, VersionEdit};
+use ringfort_ring::ballot::Ballot;
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::names::VersionId;
@@ -44,6 +46,19 @@ impl DeleteResult {
             is_marker,
             head: None,
         }
+    }
+}
+
+/// A removal, with the stored id of its version if that was imported.
+struct ResolvedRemoval<'a> {
+    removal: &'a VersionRemoval,
+    imported: Option<Ballot>,
+}
+
+impl ResolvedRemoval<'_> {
+    fn stored_id(&self, edit: &VersionEdit<'_>) -> Option<Ballot> {
+        self.imported
+            .or_else(|| self.removal.version.find(&edit.state().versions()))
     }
 }
 
@@ -135,13 +150,23 @@ impl ObjectHandle<'_> {
         bypasses_governance: bool,
         invocation: Option<InvocationDigest>,
     ) -> Result<Vec<RemovalResult>, OperationError> {
+        let lookups: Vec<_> = removals
+            .iter()
+            .map(|it| self.resolve_alias(Some(&it.version)))
+            .collect();
+        let aliases = try_join_all(lookups).await?;
+        let resolved: Vec<_> = removals
+            .iter()
+            .zip(aliases)
+            .map(|(removal, imported)| ResolvedRemoval { removal, imported })
+            .collect();
         let operation = OperationContext {
             bypasses_governance,
             ..self.coordinator().operation(invocation)
         };
         let edited = self.commit_edit(operation, condition, |edit| {
             let count = removals.len().min(edit.removals_max());
-            remove_all(edit, self.key, &removals[..count])
+            remove_all(edit, self, &resolved[..count])
         });
         let results = match edited.await? {
             Edited::Done(results) => results,
@@ -180,20 +205,18 @@ fn never_existed(
 
 fn remove_all(
     edit: &mut VersionEdit<'_>,
-    key: &ObjectKey,
-    removals: &[VersionRemoval],
+    object: &ObjectHandle<'_>,
+    removals: &[ResolvedRemoval<'_>],
 ) -> Result<Vec<RemovalResult>, Missing> {
-    let versions = edit.state().versions();
-    let id_of = |removal: &VersionRemoval| removal.version.find(&versions);
-    edit.prefetch(removals.iter().filter_map(id_of))?;
+    edit.prefetch(removals.iter().filter_map(|it| it.stored_id(edit)))?;
     // Going down from the second newest keeps the key's predecessor exact. The newest goes last, so only one version is promoted.
     let mut ordered: Vec<_> = removals.iter().enumerate().collect();
     ordered.sort_by_cached_key(|(_, removal)| {
-        Reverse(id_of(removal).filter(|id| !edit.is_newest(*id)))
+        Reverse(removal.stored_id(edit).filter(|id| !edit.is_newest(*id)))
     });
     let mut outcomes = Vec::new();
     for (index, removal) in ordered {
-        outcomes.push((index, remove(edit, key, removal)?));
+        outcomes.push((index, remove(edit, object, removal)?));
     }
     outcomes.sort_by_key(|(index, _)| *index);
     Ok(outcomes.into_iter().map(|(_, outcome)| outcome).collect())
@@ -201,19 +224,19 @@ fn remove_all(
 
 fn remove(
     edit: &mut VersionEdit<'_>,
-    key: &ObjectKey,
-    removal: &VersionRemoval,
+    object: &ObjectHandle<'_>,
+    resolved: &ResolvedRemoval<'_>,
 ) -> Result<RemovalResult, Missing> {
-    let VersionRemoval { version, condition } = removal;
-    let id = version.find(&edit.state().versions());
+    let VersionRemoval { version, condition } = resolved.removal;
+    let id = resolved.stored_id(edit);
     let found = id.map(|id| edit.version(id)).transpose()?.flatten();
-    let Some((id, found)) = id.zip(found) else {
-        if *condition == WriteCondition::None && !version.is_foreign() {
+    let Some((id, found)) = id.zip(found.filter(|it| version.names(it))) else {
+        if *condition == WriteCondition::None && object.is_plausible(version) {
             return Ok(Ok(DeleteResult::of_version(version, false)));
         }
-        return Ok(Err(version.unknown(key)));
+        return Ok(Err(object.missing(None, Some(version))));
     };
-    if let Err(error) = check_condition(condition, Some(&found), key) {
+    if let Err(error) = check_condition(condition, Some(&found), object.key) {
         return Ok(Err(error));
     }
     let removed = DeleteResult {

@@ -7,7 +7,7 @@ use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::RegisterState as _;
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::names::VersionId;
-use ringfort_s3::not_found::{missing_object, no_such_key};
+use ringfort_s3::not_found::no_such_key;
 use ringfort_types::id::RowKey;
 use ringfort_types::manifest::{KeyState, ObjectHead, PartSummary};
 
@@ -72,14 +72,15 @@ impl ObjectHandle<'_> {
         if wants_body
             && let Some((named, state)) = named.zip(read.state.as_ref())
             && state.inline_len() > 0
-            && named.find(&state.versions()) == state.versions().newest.map(|newest| newest.id)
+            && named.names(state)
         {
             read = coordinator.read(bucket.reference, &row, true).await?;
         }
         let (mut state, mut body) = (read.state.unwrap_or_default(), read.body);
         let versions = state.versions();
         if let Some(named) = named {
-            let id = named.find(&versions);
+            let imported = self.resolve_alias_in(&state, named).await?;
+            let id = imported.or_else(|| named.find(&versions));
             let is_newest = id.is_some() && id == versions.newest.map(|newest| newest.id);
             match id {
                 // The same answer as for any missing key.
@@ -98,19 +99,22 @@ impl ObjectHandle<'_> {
                         return Ok(None);
                     }
                 }
-                _ => return Err(named.unknown(key).into()),
+                _ => state = KeyState::default(),
+            }
+            if !named.names(&state) {
+                return Err(self.missing(None, Some(named)).into());
             }
         }
-        let newest = state.versions().newest;
-        match state.head.take().zip(newest) {
+        let id = VersionId::of_state(&state);
+        match state.head.take().zip(id) {
             Some((head, version)) => Ok(Some(ObjectVersion {
                 head,
                 row,
                 inline: body,
                 cipher: BodyCipher::default(),
-                version: VersionId::of(version),
+                version,
             })),
-            None => Err(missing_object(self.actor.operation(), key, newest, named).into()),
+            None => Err(self.missing(Some(&state), named).into()),
         }
     }
 }

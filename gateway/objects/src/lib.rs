@@ -11,6 +11,7 @@ mod delete;
 mod encryption;
 mod get;
 mod handle;
+pub mod history;
 mod invocation;
 pub mod lifecycle;
 pub mod limits;
@@ -26,6 +27,7 @@ pub mod rewrite;
 #[cfg(test)]
 mod tests;
 pub mod verify;
+mod version_ids;
 
 pub use actor::{Actor, RetryStatus, System};
 pub use body::{BodySource, BodyTransfer, StreamSource, WrittenBody};

@@ -21,10 +21,23 @@ use ringfort_types::locks::{lock, set_lock};
 use ringfort_types::manifest::{EndedUpload, KeyState, ObjectHead, OpenUpload, UploadEnd};
 use std::collections::HashSet;
 
+/// A date that is further ahead comes from a wrong clock. Signed requests have the same limit.
+const CLOCK_SKEW_MS_MAX: u64 = 15 * 60 * 1000;
+
 /// An object that is about to become a version. The commit sets its version, its date and its default retention.
 pub struct NewObject {
     pub(crate) head: ObjectHead,
     pub(crate) inline: Bytes,
+}
+
+impl NewObject {
+    pub(crate) fn inline_body(&self) -> InlineBody {
+        if self.inline.is_empty() {
+            InlineBody::None
+        } else {
+            InlineBody::New(self.inline.clone())
+        }
+    }
 }
 
 /// Decides inside a round whether something is to be removed.
@@ -138,7 +151,8 @@ impl Round<'_, KeyState> {
         usage += freed_usage(self.bucket.versioning, self.seen.state);
         self.reservation.reserve(usage)?;
         let mut head = Box::new(object.head.clone());
-        (head.version, head.modified_ms) = (self.seen.ballot, self.version_ms());
+        let version = self.new_version();
+        (head.version, head.modified_ms) = (version.id, version.made_ms);
         if let Some(default) = self.bucket.lock.and_then(|lock| lock.default) {
             let mut locked = lock(&head.extensions);
             locked
@@ -148,12 +162,7 @@ impl Round<'_, KeyState> {
         }
         let answer = WriteReceipt::of(&head).encode();
         state.head = Some(head);
-        let body = if object.inline.is_empty() {
-            InlineBody::None
-        } else {
-            InlineBody::New(object.inline.clone())
-        };
-        Ok(self.push_version(state, body, answer))
+        Ok(self.push_version(state, (version, None), object.inline_body(), answer))
     }
 
     fn complete<R>(
@@ -187,7 +196,12 @@ impl Round<'_, KeyState> {
         if !exists && self.bucket.versioning == Versioning::Unversioned {
             return Ok(None);
         }
-        Ok(Some(self.push_version(state, InlineBody::None, Vec::new())))
+        Ok(Some(self.push_version(
+            state,
+            (self.new_version(), None),
+            InlineBody::None,
+            Vec::new(),
+        )))
     }
 
     fn open_upload<R>(
@@ -237,17 +251,26 @@ impl Round<'_, KeyState> {
         })
     }
 
-    /// The date of a new version, which is never before that of the newest one.
-    fn version_ms(&self) -> u64 {
+    /// A client's new version. Its date is never before that of the newest one, unless another store has dated that far ahead.
+    fn new_version(&self) -> Version {
+        let now_ms = self.seen.written_ms(self.now_ms, 0);
         let newest = self.seen.state.and_then(|state| state.versions().newest);
-        self.seen
-            .written_ms(self.now_ms, newest.map_or(0, |newest| newest.made_ms))
+        let before_ms = newest.map_or(0, |newest| newest.made_ms);
+        let is_misdated = self.bucket.import.is_some() && before_ms > now_ms + CLOCK_SKEW_MS_MAX;
+        Version {
+            id: self.seen.ballot,
+            is_null: self.bucket.versioning != Versioning::Enabled,
+            made_ms: self
+                .seen
+                .written_ms(self.now_ms, if is_misdated { 0 } else { before_ms }),
+        }
     }
 
     /// Makes `state` the newest version: an object, or a delete marker if it has no head.
-    fn push_version<R>(
+    pub(crate) fn push_version<R>(
         &self,
         mut state: KeyState,
+        (version, original_id): (Version, Option<&str>),
         body: InlineBody,
         answer: Vec<u8>,
     ) -> Change<KeyState, R> {
@@ -261,14 +284,10 @@ impl Round<'_, KeyState> {
         }
         let empty = KeyState::default();
         let before = self.seen.state.unwrap_or(&empty);
-        let version = Version {
-            id: self.seen.ballot,
-            is_null: self.bucket.versioning == Versioning::Suspended,
-            made_ms: self.version_ms(),
-        };
         let change = before.versions().put(version);
         state.set_versions(change.next);
         state.set_predecessor(Some(before.predecessor_for(version)));
+        state.set_original_id(original_id);
         behind_rows(
             self.row,
             self.seen,

@@ -7,7 +7,7 @@ use ringfort_coordinator::Edited;
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::error::S3Error;
 use ringfort_s3::names::VersionId;
-use ringfort_s3::not_found::{missing_object, no_such_key};
+use ringfort_s3::not_found::no_such_key;
 use ringfort_s3::object_lock::refuse_held;
 use ringfort_types::id::InvocationDigest;
 use ringfort_types::manifest::{KeyState, ObjectHead};
@@ -22,37 +22,45 @@ impl ObjectHandle<'_> {
         invocation: Option<InvocationDigest>,
         change: impl Fn(&mut ObjectHead) -> Result<bool, S3Error> + Send + Sync,
     ) -> Result<VersionId, OperationError> {
-        let missing = |marker| missing_object(self.actor.operation(), self.key, marker, named);
+        let imported = self.resolve_alias(named).await?;
         let changed = |found: KeyState| {
             check_condition(condition, Some(&found), self.key)?;
-            let newest = found.versions().newest;
-            let (version, before) = newest.zip(found.head).ok_or_else(|| missing(newest))?;
-            let mut head = (*before).clone();
-            Ok::<_, S3Error>((version, if change(&mut head)? { head } else { *before }))
+            let object = VersionId::of_state(&found).zip(found.head.as_deref());
+            let (name, before) = object.ok_or_else(|| self.missing(Some(&found), named))?;
+            let mut head = before.clone();
+            Ok::<_, S3Error>((
+                name,
+                if change(&mut head)? {
+                    head
+                } else {
+                    before.clone()
+                },
+            ))
         };
         let operation = self.coordinator().operation(invocation);
         let edited = self.commit_edit(operation, condition, |edit| {
             let versions = edit.state().versions();
             let id = match named {
                 None => versions.newest.map(|newest| newest.id),
-                Some(named) => named.find(&versions),
+                Some(named) => imported.or_else(|| named.find(&versions)),
             };
             let mut found = None;
             if let Some(id) = id {
                 edit.prefetch_to_amend(id)?;
-                found = edit.version(id)?;
+                found = edit
+                    .version(id)?
+                    .filter(|it| named.is_none_or(|named| named.names(it)));
             }
-            let (version, head) = match found.map(&changed) {
+            let (name, head) = match found.map(&changed) {
                 Some(Ok(changed)) => changed,
                 Some(Err(error)) => return Ok(Err(error)),
                 None if named == Some(&VersionId::Null) && versions.newest.is_none() => {
                     return Ok(Err(no_such_key(self.key)));
                 }
-                None => return Ok(Err(missing(None))),
+                None => return Ok(Err(self.missing(None, named))),
             };
-            let name = VersionId::of(version);
             edit.set_answer(name.as_str().as_bytes().to_vec());
-            let amended = edit.amend(version.id, head)?;
+            let amended = edit.amend(head.version, head)?;
             Ok(amended.map(|()| name).map_err(refuse_held))
         });
         match edited.await? {

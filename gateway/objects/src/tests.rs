@@ -31,7 +31,7 @@ pub(crate) async fn new_bucket(catalog: &Catalog, versioning: Versioning) -> Buc
     bucket
 }
 
-async fn put_text(
+pub(crate) async fn put_text(
     object: ObjectHandle<'_>,
     text: &'static str,
     options: PutOptions,
@@ -45,7 +45,7 @@ async fn put_text(
     stored.map_err(|failure| refusal(&failure).code)
 }
 
-async fn get_text(
+pub(crate) async fn get_text(
     object: ObjectHandle<'_>,
     version: Option<&VersionId>,
 ) -> Result<String, ErrorCode> {

@@ -30,7 +30,14 @@ impl CopySource {
     pub fn parse(value: &str) -> Result<Self, S3Error> {
         let refuse = |message: &'static str| S3Error::invalid_argument(message, COPY_SOURCE, value);
         let (path, version) = match value.split_once("?versionId=") {
-            Some((path, version)) => (path, Some(VersionId::parse(version)?)),
+            Some((path, version)) => {
+                let decoded = names::percent_decode(version)
+                    .map_err(|_| refuse("Invalid copy source encoding"))?;
+                (
+                    path,
+                    Some(VersionId::parse(&String::from_utf8_lossy(&decoded))?),
+                )
+            }
             None => (value, None),
         };
         // Any other raw `?` starts a query that S3 does not support here; treating it as part of the key would be a guess.
@@ -158,7 +165,7 @@ mod tests {
             "%2e%2e/b/a",
             "bucket/a%00b",
             "bucket/%ff",
-            "bucket/a?versionId=zz",
+            "bucket/a?versionId=z%20z",
             "bucket/a?versionId=",
             "bucket/a?x=1",
         ] {

@@ -173,22 +173,18 @@ pub(super) fn invalid_id(message: &'static str, id: &str) -> S3Error {
 pub enum VersionId {
     /// `null`: the version of an object that was put while versions were not enabled.
     Null,
-    /// In the format of S3's ids (32 letters, digits, `.`, `_` or `-`). Whether it exists depends on the key.
+    /// 1 to 1,024 visible ASCII characters, because an imported version keeps the id of any other store.
     Id(String),
 }
 
 impl VersionId {
-    /// S3 answers 400 to a malformed id, and 404 to a well-formed one that it never issued.
+    /// Refuses what is not an id in any bucket.
     pub fn parse(text: &str) -> Result<Self, S3Error> {
         let refuse = |message| invalid_id(message, text);
         match text {
             "null" => Ok(Self::Null),
             "" => Err(refuse("Version id cannot be the empty string")),
-            _ if text.len() == 32
-                && text
-                    .bytes()
-                    .all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-')) =>
-            {
+            _ if text.len() <= 1024 && text.bytes().all(|b| b.is_ascii_graphic()) => {
                 Ok(Self::Id(text.to_owned()))
             }
             _ => Err(refuse("Invalid version id specified")),
@@ -374,17 +370,9 @@ mod tests {
     }
 
     #[test]
-    fn a_version_is_null_or_named_as_s3_names_them() {
+    fn a_version_id_is_null_or_visible_ascii() {
         assert_eq!(VersionId::parse("null").unwrap(), VersionId::Null);
-        for text in [
-            "",
-            "zz",
-            "Null",
-            "0",
-            "../x",
-            &"v".repeat(33),
-            &"<".repeat(32),
-        ] {
+        for text in ["", "a b", "a\n", "\u{e9}", &"v".repeat(1025)] {
             assert_eq!(
                 VersionId::parse(text).unwrap_err().code,
                 ErrorCode::InvalidArgument,

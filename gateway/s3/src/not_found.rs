@@ -5,7 +5,6 @@ use crate::names::VersionId;
 use crate::operation::Operation;
 use crate::time::http_date;
 use http::header::{ALLOW, HeaderName, LAST_MODIFIED};
-use ringfort_ring::register::versions::Version;
 use ringfort_types::id::ObjectKey;
 
 /// The header that names a version.
@@ -24,25 +23,23 @@ pub fn no_such_upload(id: &str) -> S3Error {
     S3Error::new(ErrorCode::NoSuchUpload).with_extra("UploadId", shown)
 }
 
-/// The error if no object is found: there is nothing, or a delete marker.
-pub fn missing_object(
+/// The error if a request finds a delete marker. `is_named`: whether it asked for that version.
+pub fn found_marker(
     operation: Operation,
     key: &ObjectKey,
-    marker: Option<Version>,
-    named: Option<&VersionId>,
+    marker: &VersionId,
+    modified_ms: u64,
+    is_named: bool,
 ) -> S3Error {
-    let Some(marker) = marker else {
-        return named.map_or_else(|| no_such_key(key), |named| named.unknown(key));
-    };
     let method = sub_resource_method(operation);
-    if named.is_none() && method.is_none() {
+    if !is_named && method.is_none() {
         return with_marker_headers(no_such_key(key), marker);
     }
     let refused = S3Error::new(ErrorCode::MethodNotAllowed)
         .with_extra("Method", method.unwrap_or("GET"))
         .with_extra("ResourceType", "DeleteMarker")
         .with_header(ALLOW, "DELETE")
-        .with_header(LAST_MODIFIED, http_date(marker.made_ms));
+        .with_header(LAST_MODIFIED, http_date(modified_ms));
     with_marker_headers(refused, marker)
 }
 
@@ -62,11 +59,8 @@ const fn sub_resource_method(operation: Operation) -> Option<&'static str> {
     }
 }
 
-fn with_marker_headers(error: S3Error, marker: Version) -> S3Error {
+fn with_marker_headers(error: S3Error, marker: &VersionId) -> S3Error {
     error
         .with_header(HeaderName::from_static(DELETE_MARKER), "true")
-        .with_header(
-            HeaderName::from_static(VERSION_ID),
-            VersionId::of(marker).as_str(),
-        )
+        .with_header(HeaderName::from_static(VERSION_ID), marker.as_str())
 }

@@ -539,7 +539,7 @@ fn a_version_is_taken_only_where_it_means_something() {
             .version,
         Some(VersionId::Null)
     );
-    for target in ["/bkt/k?versionId=zz", "/bkt/k?versionId="] {
+    for target in ["/bkt/k?versionId=z%20z", "/bkt/k?versionId="] {
         assert_eq!(op("GET", target), Err(ErrorCode::InvalidArgument));
         assert_eq!(op("DELETE", target), Err(ErrorCode::InvalidArgument));
     }

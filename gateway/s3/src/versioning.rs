@@ -7,6 +7,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::versions::{Version, Versions};
 use ringfort_types::id::ObjectKey;
+use ringfort_types::manifest::KeyState;
 
 /// No version is made after the year 2200.
 const MADE_MS_MAX: u64 = 7_258_118_400_000;
@@ -45,11 +46,24 @@ pub fn id_text(id: Ballot) -> String {
 impl VersionId {
     /// How clients name a version.
     #[must_use]
-    pub fn of(version: Version) -> Self {
-        match version.is_null {
-            true => Self::Null,
-            false => Self::Id(id_text(version.id)),
+    pub fn of(version: Version, original_id: Option<&str>) -> Self {
+        if version.is_null {
+            Self::Null
+        } else {
+            Self::Id(original_id.map_or_else(|| id_text(version.id), str::to_owned))
         }
+    }
+
+    /// How clients name the version that a state holds.
+    #[must_use]
+    pub fn of_state(state: &KeyState) -> Option<Self> {
+        Some(Self::of(state.versions().newest?, state.original_id()))
+    }
+
+    /// Whether it is the id of the version that a state holds. The stored id of an imported version is not.
+    #[must_use]
+    pub fn names(&self, state: &KeyState) -> bool {
+        Self::of_state(state).as_ref() == Some(self)
     }
 
     /// The version that it names, as far as the key's register can tell: one that is not the newest may be gone.
@@ -64,8 +78,8 @@ impl VersionId {
         }
     }
 
-    /// Whether the id looks as if it was never issued. It may still be real, if its version was created while all clocks were far
-    /// ahead.
+    /// Whether the id looks as if it was never issued. It may still be real, if its version was imported, or created while all
+    /// clocks were far ahead.
     #[must_use]
     pub fn is_foreign(&self) -> bool {
         match self {
@@ -78,8 +92,21 @@ impl VersionId {
     #[must_use]
     pub fn unknown(&self, key: &ObjectKey) -> S3Error {
         if self.is_foreign() {
-            return invalid_id("Invalid version id specified", self.as_str());
+            self.invalid()
+        } else {
+            self.not_found(key)
         }
+    }
+
+    /// `InvalidArgument`.
+    #[must_use]
+    pub fn invalid(&self) -> S3Error {
+        invalid_id("Invalid version id specified", self.as_str())
+    }
+
+    /// `NoSuchVersion`.
+    #[must_use]
+    pub fn not_found(&self, key: &ObjectKey) -> S3Error {
         S3Error::new(ErrorCode::NoSuchVersion)
             .with_extra("Key", key.as_str())
             .with_extra("VersionId", self.as_str())
@@ -107,7 +134,7 @@ mod tests {
             is_null,
             made_ms: 1,
         };
-        let named = VersionId::of(version(false));
+        let named = VersionId::of(version(false), None);
         assert_eq!(VersionId::parse(named.as_str()).unwrap(), named);
         let versions = |is_null| Versions::default().put(version(is_null)).next;
         assert_eq!(named.find(&versions(false)), Some(id));
@@ -128,6 +155,7 @@ mod tests {
         );
         assert_eq!(unknown("null"), ErrorCode::NoSuchVersion);
         for foreign in [
+            "zz",
             "v5n1PPUjOCMHLyyfq0ayjoZ5RZLfVQKA",
             "AZ5n1PPUjOCMHLyyfq0ayjoZ5RZLfVQ.",
         ] {

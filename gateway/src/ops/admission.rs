@@ -52,7 +52,11 @@ pub(super) fn may_be_stale(failure: &OperationError) -> bool {
 impl RequestContext {
     async fn admit(&self, bucket: &Bucket, pace: &mut Throttle) -> Result<(), OperationError> {
         check_expected_owner(self.headers(), &bucket.owner, None)?;
+        self.check_version_id(bucket)?;
         self.check_parameters()?;
+        if self.routed.operation.is_write() {
+            bucket.check_open()?;
+        }
         self.check_bypass(bucket)?;
         self.check_checksums()?;
         self.check_acl(bucket).await?;

@@ -138,17 +138,17 @@ async fn delete_version_batch(
     let Ok(key) = first.object_key() else {
         return results;
     };
+    let object = request.gateway.objects().object(&BatchEntry, bucket, &key);
     for entry in entries.iter().take(REMOVALS_MAX) {
         let (Ok(Some(version)), Ok(condition)) = (entry.version(), condition_of(entry)) else {
             break;
         };
         let target = request.deletion(&key, Some(&version), &condition);
-        if version.is_foreign() || request.authorize(bucket, &target).await.is_err() {
+        if !object.is_plausible(&version) || request.authorize(bucket, &target).await.is_err() {
             break;
         }
         removals.push(VersionRemoval { version, condition });
     }
-    let object = request.gateway.objects().object(&BatchEntry, bucket, &key);
     while let rest @ [_, ..] = &removals[results.len()..] {
         match object
             .delete_versions(rest, request.parameters.bypasses_governance)

@@ -7,6 +7,8 @@ use crate::exchange::{Response, xml};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{AfterVersion, ListQuery, Listed, ListedVersion, VersionQuery};
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::hlc::Timestamp;
 use ringfort_s3::error::S3Error;
 use ringfort_s3::names::VersionId;
 use ringfort_s3::paging::encodes_url;
@@ -14,8 +16,7 @@ use ringfort_s3::versioning::{Versioning, id_text, stored_id};
 use ringfort_s3::xml::write_versions::{
     VersionEntry, VersionEntryKind, VersionsPage, list_versions,
 };
-use ringfort_types::id::{ObjectKey, RowKey};
-use ringfort_types::manifest::KeyState;
+use ringfort_types::id::ObjectKey;
 use ringfort_wire::message::{After, ListWhat};
 
 /// Every version of every key.
@@ -36,7 +37,8 @@ pub(super) async fn list_object_versions(
         ..VersionsPage::default()
     };
     let has_ids = bucket.versioning != Versioning::Unversioned;
-    let marker = marked_version(&page.key_marker, version_id_marker, has_ids)?;
+    let is_id = |text: &str| bucket.has_original_ids() || (has_ids && stored_id(text).is_some());
+    let marker = marked_version(&page.key_marker, version_id_marker, is_id)?;
     let after = after_marker(&page.key_marker, &page.prefix, page.delimiter.as_deref());
     if page.max_keys == 0 {
         request.confirm(bucket).await?;
@@ -103,17 +105,26 @@ async fn add_versions(
         .coordinator()
         .list_versions(bucket.reference, &query)
         .await?;
-    // The stored id, even for a null version, which may have moved by the time the next page is requested.
-    page.next = found.next.map(|(key, id)| (key, id.map(id_text)));
+    let original_id = match found.entries.last() {
+        Some(ListedVersion::Version { original_id, .. }) => original_id.clone(),
+        _ => None,
+    };
+    // A null version goes by its stored id here, because it may have moved by the time the next page is requested.
+    page.next = found
+        .next
+        .map(|(key, id)| (key, original_id.or(id.map(id_text))));
     for entry in found.entries {
         match entry {
             ListedVersion::Version {
                 key,
                 version,
+                original_id,
                 is_latest,
                 object,
             } => page.versions.push(VersionEntry {
-                id: VersionId::of(version).as_str().to_owned(),
+                id: VersionId::of(version, original_id.as_deref())
+                    .as_str()
+                    .to_owned(),
                 is_latest,
                 what: match object {
                     Some((summary, _)) => {
@@ -132,11 +143,11 @@ async fn add_versions(
     Ok(())
 }
 
-/// The version after which the page begins, if one is named. `has_ids`: whether the bucket has versions other than `null`.
+/// The version after which the page begins, if one is named. `is_id`: whether a version of the bucket could have this id.
 fn marked_version(
     key_marker: &str,
     marker: Option<&str>,
-    has_ids: bool,
+    is_id: impl Fn(&str) -> bool,
 ) -> Result<Option<(ObjectKey, VersionId)>, S3Error> {
     let refuse = |message: &'static str| {
         S3Error::invalid_argument(message, "version-id-marker", marker.unwrap_or(""))
@@ -150,9 +161,8 @@ fn marked_version(
         )),
         Some(text) => {
             let version = VersionId::parse(text).ok();
-            let is_one = |version: &VersionId| {
-                *version == VersionId::Null || (has_ids && stored_id(version.as_str()).is_some())
-            };
+            let is_one =
+                |version: &VersionId| *version == VersionId::Null || is_id(version.as_str());
             let version = version.filter(is_one);
             let version = version.ok_or_else(|| refuse("Invalid version id specified"))?;
             // No key is this long, so the position after it is also after its versions.
@@ -167,15 +177,17 @@ async fn after_version(
     key: ObjectKey,
     version: &VersionId,
 ) -> Result<AfterVersion, OperationError> {
-    if let Some(id) = stored_id(version.as_str()).filter(|_| *version != VersionId::Null) {
+    let object = request.gateway.objects().object(request, bucket, &key);
+    if let VersionId::Id(text) = version {
+        let id = object
+            .resolve_alias(Some(version))
+            .await?
+            .or(stored_id(text));
+        // If an imported id is long gone, repeating the key's newer versions is better than skipping its older ones.
+        let id = id.unwrap_or(Ballot::last_at(Timestamp::MAX));
         return Ok(AfterVersion::Version(key, id));
     }
-    let row = RowKey::object(bucket.reference.id, key.clone());
-    let read = request
-        .coordinator()
-        .read::<KeyState>(bucket.reference, &row, false)
-        .await?;
-    let null = read.state.and_then(|state| state.versions().null_version());
+    let null = object.state().await?.versions().null_version();
     Ok(match null {
         Some(id) => AfterVersion::Version(key, id),
         None => after_versions_of(After::Key(key.as_str().to_owned())),
@@ -194,13 +206,18 @@ fn after_versions_of(after: After) -> AfterVersion {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
-    use ringfort_ring::ballot::Ballot;
     use ringfort_s3::error::ErrorCode;
 
     #[test]
     fn a_version_marker_is_an_id_and_comes_with_a_key() {
         let id = id_text(Ballot::ZERO);
-        assert!(marked_version("k", Some(&id), true).unwrap().is_some());
+        let marked_version =
+            |key, marker, has_ids| marked_version(key, marker, |text| has_ids && text == id);
+        assert!(
+            marked_version("k", Some(id.as_str()), true)
+                .unwrap()
+                .is_some()
+        );
         assert!(marked_version("k", Some(&id), false).is_err());
         assert!(marked_version("k", Some("null"), false).unwrap().is_some());
         for (key, marker) in [("", None), ("k", None), ("", Some(""))] {

@@ -183,8 +183,8 @@ impl RequestContext {
 
     /// Names the version in the answer, if the client named it.
     fn put_version(&self, headers: &mut HeaderMap) {
-        if self.routed.version.is_some() {
-            headers.insert("x-amz-version-id", HeaderValue::from_static("null"));
+        if let Some(version) = &self.routed.version {
+            versions::put_version_id(version, headers);
         }
     }
 }

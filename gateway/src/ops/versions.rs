@@ -6,11 +6,24 @@ use http::HeaderMap;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_objects::{ObjectVersion, PutResult};
+use ringfort_s3::error::S3Error;
 use ringfort_s3::names::VersionId;
 use ringfort_s3::not_found::VERSION_ID;
-use ringfort_s3::versioning::Versioning;
+use ringfort_s3::versioning::{Versioning, stored_id};
 
 impl RequestContext {
+    /// Refuses an id in another format than ours, unless the bucket was imported.
+    pub(super) fn check_version_id(&self, bucket: &Bucket) -> Result<(), S3Error> {
+        match &self.routed.version {
+            Some(named @ VersionId::Id(text))
+                if !bucket.has_original_ids() && stored_id(text).is_none() =>
+            {
+                Err(named.invalid())
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// The object that the request names, if it may read it.
     pub(super) async fn find(
         &self,

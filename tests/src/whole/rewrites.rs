@@ -81,7 +81,10 @@ async fn rewrite_some(catalog: &Catalog, random: &mut Random, rewritten: &mut u6
         else {
             continue;
         };
-        let (key, id) = (ObjectKey::parse(key.as_str())?, VersionId::of(*version));
+        let (key, id) = (
+            ObjectKey::parse(key.as_str())?,
+            VersionId::of(*version, None),
+        );
         let object = objects.object(&System, &bucket, &key);
         let rewrite = object.rewrite(&id, random.pick(&[Rewrap, Encrypt, Reencrypt, Reencrypt]));
         // Some stop halfway, as when a lease is lost.

@@ -169,7 +169,7 @@ impl ListEntry {
                 /// Ids of three versions and an owner.
                 const IDS: usize = 160;
                 let object = object.as_ref().map_or(0, ObjectSummary::bytes_at_most);
-                FIXED + IDS + key.as_bytes().len() + object + versions.override_bytes_at_most()
+                FIXED + IDS + key.as_bytes().len() + object + versions.extra_bytes_at_most()
             }
         }
     }

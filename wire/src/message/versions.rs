@@ -1,7 +1,7 @@
 //! What a listing says of a key's versions.
 //!
-//! Without overrides, it is encoded as plain [`Versions`]. With them, it uses a third discriminant of the first field's `Option`.
-//! No process receives one that it cannot read, because overrides need [a feature level](ringfort_types::form::Form::OVERRIDES).
+//! It is encoded as plain [`Versions`], unless it has overrides or an original id. Those use further discriminants of the first
+//! field's `Option`. No process receives one that it cannot read, because both need feature level 3.
 
 use super::summary::{self, ObjectSummary};
 use ringfort_ring::ballot::Ballot;
@@ -18,6 +18,8 @@ pub struct VersionsSummary {
     pub versions: Versions,
     /// The changes that their rows may not show yet.
     pub overrides: Overrides<AmendedSummary>,
+    /// The id that the newest version had in another store.
+    pub original_id: Option<String>,
 }
 
 /// The fields of a row's listing entry that an amendment replaces.
@@ -31,13 +33,14 @@ pub struct AmendedSummary {
 }
 
 impl VersionsSummary {
-    /// An upper bound on the encoded size of the overrides.
-    pub(super) fn override_bytes_at_most(&self) -> usize {
+    /// An upper bound on the encoded size of the overrides and the original id.
+    pub(super) fn extra_bytes_at_most(&self) -> usize {
         /// An id, an owner, tags and numbers, at their longest.
         const ENTRY: usize = 96;
         let objects = self.overrides.amended().flat_map(|(_, it)| &it.object);
         let amended: usize = objects.map(|it| ENTRY + it.bytes_at_most()).sum();
-        amended + ENTRY * self.overrides.removed().count()
+        let id = self.original_id.as_ref().map_or(0, |id| 8 + id.len());
+        id + amended + ENTRY * self.overrides.removed().count()
     }
 }
 
@@ -45,6 +48,7 @@ impl From<&KeyState> for VersionsSummary {
     fn from(state: &KeyState) -> Self {
         Self {
             versions: state.versions(),
+            original_id: state.original_id().map(str::to_owned),
             overrides: state.overrides().map(|head| AmendedSummary {
                 object: Some(head.into()),
                 owner: head.owner,
@@ -65,6 +69,7 @@ enum Newest {
     None,
     Some(Version),
     WithOverrides(Option<Version>, Overrides<AmendedSummary>),
+    WithOriginalId(Option<Version>, Overrides<AmendedSummary>, String),
 }
 
 impl From<VersionsSummary> for Sent {
@@ -74,7 +79,9 @@ impl From<VersionsSummary> for Sent {
             null,
             removed,
         } = summary.versions;
-        let newest = if summary.overrides.is_empty() {
+        let newest = if let Some(id) = summary.original_id {
+            Newest::WithOriginalId(newest, summary.overrides, id)
+        } else if summary.overrides.is_empty() {
             newest.map_or(Newest::None, Newest::Some)
         } else {
             Newest::WithOverrides(newest, summary.overrides)
@@ -89,10 +96,11 @@ impl From<VersionsSummary> for Sent {
 
 impl From<Sent> for VersionsSummary {
     fn from(sent: Sent) -> Self {
-        let (newest, overrides) = match sent.newest {
-            Newest::None => (None, Overrides::default()),
-            Newest::Some(newest) => (Some(newest), Overrides::default()),
-            Newest::WithOverrides(newest, overrides) => (newest, overrides),
+        let (newest, overrides, original_id) = match sent.newest {
+            Newest::None => (None, Overrides::default(), None),
+            Newest::Some(newest) => (Some(newest), Overrides::default(), None),
+            Newest::WithOverrides(newest, overrides) => (newest, overrides, None),
+            Newest::WithOriginalId(newest, overrides, id) => (newest, overrides, Some(id)),
         };
         let versions = Versions {
             newest,
@@ -102,6 +110,7 @@ impl From<Sent> for VersionsSummary {
         Self {
             versions,
             overrides,
+            original_id,
         }
     }
 }

@@ -77,6 +77,14 @@ extension_tags! {
     ROLE_TERMS = 1 / 91;
     /// Changes to a key's older versions that their rows may not show yet.
     OVERRIDES = 3 / 1;
+    /// The id that a version had in another store.
+    ORIGINAL_ID = 3 / 130;
+    /// The version that an alias leads to.
+    ALIAS_TARGET = 3 / 131;
+    /// The aliases of a key's removed versions.
+    REMOVED_ALIASES = 3 / 132;
+    /// Whether a bucket is being imported, or was.
+    BUCKET_IMPORT = 3 / 133;
     /// How a client named the KMS key of an object or an upload.
     KMS_LABEL = 3 / 70;
     /// The default encryption of a bucket.

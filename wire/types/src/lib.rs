@@ -1,6 +1,7 @@
 //! The values that Ringfort stores in rows, and their encoding. No IO.
 
 pub mod access_list;
+pub mod alias;
 mod body_place;
 pub mod catalog;
 pub mod data_key;

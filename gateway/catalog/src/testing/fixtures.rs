@@ -65,6 +65,7 @@ pub fn bucket(name: &str, owner: &str) -> Bucket {
         quota: Default::default(),
         rate_limit: Default::default(),
         policy: None,
+        import: None,
         sharing: crate::Sharing::new(ObjectOwnership::default(), owner),
     }
 }

@@ -254,12 +254,13 @@ impl<'a> Worker<'a> {
 /// The result of looking up a bucket, and its name.
 type BucketLookup = (Result<Option<Arc<Bucket>>, CatalogError>, BucketName);
 
-/// The buckets with rules, and whether the list is complete: buckets that are between two states are left out.
+/// The open buckets with rules, and whether the list is complete: buckets that are between two states are left out.
 fn with_rules(found: Vec<BucketLookup>) -> (Vec<Arc<Bucket>>, bool) {
     let (mut buckets, mut are_all) = (Vec::new(), true);
     for (bucket, name) in found {
         match bucket {
-            Ok(bucket) => buckets.extend(bucket.filter(|bucket| bucket.lifecycle.is_some())),
+            Ok(bucket) => buckets
+                .extend(bucket.filter(|bucket| bucket.lifecycle.is_some() && !bucket.is_closed())),
             Err(error) => {
                 are_all = false;
                 let bucket = name.as_str();
@@ -343,6 +344,7 @@ mod tests {
                 quota: Default::default(),
                 rate_limit: Default::default(),
                 policy: None,
+                import: None,
                 sharing: Sharing::new(ObjectOwnership::default(), ""),
             };
             (Ok(Some(Arc::new(bucket))), name(text))

@@ -262,6 +262,7 @@ impl ExpiryScan<'_> {
                 version,
                 is_latest,
                 object,
+                ..
             } = entry
             else {
                 continue;

@@ -225,16 +225,16 @@ impl ObjectHandle<'_> {
     }
 
     /// Keeps the rewrite from expiring during `work`, and aborts it if that fails.
-    async fn while_open<T>(
+    pub(crate) async fn while_open<T, E: From<OperationError>>(
         &self,
         owner: BodyOwner,
-        work: BoxFuture<'_, Result<T, OperationError>>,
-    ) -> Result<T, OperationError> {
+        work: BoxFuture<'_, Result<T, E>>,
+    ) -> Result<T, E> {
         let result = tokio::select! {
             biased;
             result = work => result,
             // A cancelled renewal changes at most the rewrite's date.
-            () = self.renew_until_ended(owner).boxed() => Err(WriteError::Conflict.into()),
+            () = self.renew_until_ended(owner).boxed() => Err(OperationError::from(WriteError::Conflict).into()),
         };
         if result.is_err() {
             self.abort(owner).await;
@@ -258,7 +258,7 @@ impl ObjectHandle<'_> {
         }
     }
 
-    async fn abort(&self, owner: BodyOwner) {
+    pub(crate) async fn abort(&self, owner: BodyOwner) {
         if let Err(error) = self
             .coordinator()
             .abort_rewrite(self.bucket.reference, &self.row(), owner)

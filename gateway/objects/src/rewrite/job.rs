@@ -14,7 +14,7 @@ use ringfort_coordinator::{ReadError, WriteError};
 use ringfort_jobs::{Checkpoint, Claimant, Interrupted, LeasedJob, Step, report, run_turn};
 use ringfort_kms::KmsError;
 use ringfort_s3::encryption::EncryptionRequest;
-use ringfort_s3::names::{BucketName, VersionId};
+use ringfort_s3::names::BucketName;
 use ringfort_wire::link::Pulse;
 use std::time::Duration;
 
@@ -204,9 +204,7 @@ impl BucketRewrite<'_> {
         let mut results = Vec::new();
         for listed in versions {
             let object = self.worker.objects.object(&System, bucket, &listed.key);
-            let result = object
-                .rewrite(&VersionId::of(listed.version), self.job.action)
-                .await;
+            let result = object.rewrite(&listed.id, self.job.action).await;
             let must_stop = result.as_ref().is_err_and(is_outage);
             results.push((listed, result));
             if must_stop {
@@ -237,8 +235,8 @@ impl BucketRewrite<'_> {
                 Err(error) if is_outage(&error) => return Err(error),
                 Err(error) => {
                     // Only the log names the key: the right to see jobs does not cover the names of objects.
-                    let (why, version) = (describe(&error), VersionId::of(listed.version));
-                    tracing::warn!(bucket = %self.job.bucket, key = %listed.key, version = version.as_str(), %why, "cannot rewrite a version");
+                    let why = describe(&error);
+                    tracing::warn!(bucket = %self.job.bucket, key = %listed.key, version = listed.id.as_str(), %why, "cannot rewrite a version");
                     report::error(&why);
                     progress.failed += 1;
                     progress.last_error = Some(why);

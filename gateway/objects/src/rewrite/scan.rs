@@ -5,6 +5,7 @@ use ringfort_coordinator::{
 };
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::versions::Version;
+use ringfort_s3::names::VersionId;
 use ringfort_types::id::ObjectKey;
 use ringfort_wire::message::After;
 
@@ -15,6 +16,7 @@ pub(super) type Position = (ObjectKey, Ballot);
 pub(super) struct ListedObject {
     pub(super) key: ObjectKey,
     pub(super) version: Version,
+    pub(super) id: VersionId,
     pub(super) size: u64,
 }
 
@@ -39,6 +41,7 @@ pub(super) async fn list_objects(
         if let ListedVersion::Version {
             key,
             version,
+            original_id,
             object: Some((summary, _)),
             ..
         } = entry
@@ -46,6 +49,7 @@ pub(super) async fn list_objects(
             objects.push(ListedObject {
                 key: parse_key(&key)?,
                 version,
+                id: VersionId::of(version, original_id.as_deref()),
                 size: summary.size,
             });
         }

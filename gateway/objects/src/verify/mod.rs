@@ -208,7 +208,9 @@ impl Scan {
                     self.report.unreadable.push(UnreadableVersion {
                         bucket: self.cursor.bucket.clone(),
                         key: target.key.as_str().to_owned(),
-                        version_id: VersionId::of(target.version).as_str().to_owned(),
+                        version_id: VersionId::of(target.version, target.original_id.as_deref())
+                            .as_str()
+                            .to_owned(),
                         reason: error.to_string(),
                     });
                 }
@@ -230,6 +232,7 @@ fn batches(entries: Vec<ListedVersion>) -> Result<Vec<Vec<VersionToCheck>>, Read
         let ListedVersion::Version {
             key,
             version,
+            original_id,
             object: Some((summary, _)),
             ..
         } = entry
@@ -239,6 +242,7 @@ fn batches(entries: Vec<ListedVersion>) -> Result<Vec<Vec<VersionToCheck>>, Read
         let target = VersionToCheck {
             key: parse_key(&key)?,
             version,
+            original_id,
             first_chunk: 0,
         };
         let is_small = summary.size <= SMALL_BYTES;
@@ -253,6 +257,6 @@ fn batches(entries: Vec<ListedVersion>) -> Result<Vec<Vec<VersionToCheck>>, Read
     Ok(batches)
 }
 
-fn parse_key(key: &str) -> Result<ObjectKey, ReadError> {
+pub(crate) fn parse_key(key: &str) -> Result<ObjectKey, ReadError> {
     ObjectKey::parse(key).ok_or_else(|| ReadError::Corrupt(format!("{key:?} is not a valid key")))
 }

@@ -17,6 +17,7 @@ const CHUNKS_AT_ONCE: usize = 4;
 pub(super) struct VersionToCheck {
     pub(super) key: ObjectKey,
     pub(super) version: Version,
+    pub(super) original_id: Option<String>,
     /// Earlier pages have read the chunks before this one.
     pub(super) first_chunk: usize,
 }

@@ -172,7 +172,7 @@ mod tests {
         };
         assert_eq!(version(""), Ok(None));
         assert_eq!(version("null"), Ok(Some(VersionId::Null)));
-        assert_eq!(version("abc"), Err(ErrorCode::NoSuchVersion));
+        assert_eq!(version("a c"), Err(ErrorCode::NoSuchVersion));
     }
 
     #[test]

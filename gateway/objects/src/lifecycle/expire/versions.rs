@@ -72,7 +72,7 @@ impl ScanPosition {
 struct BatchProgress<'a> {
     examined: usize,
     position: ScanPosition,
-    expired: Vec<(ScannedVersion, ScheduledExpiry<'a>)>,
+    expired: Vec<(ScannedVersion, VersionId, ScheduledExpiry<'a>)>,
 }
 
 impl Expiry<'_> {
@@ -115,7 +115,8 @@ impl Expiry<'_> {
             }
         }
         if last == newest.id && state.is_marked() {
-            removed.delete_markers += u64::from(self.expire_marker(key, newest).await?);
+            let id = VersionId::of(newest, state.original_id());
+            removed.delete_markers += u64::from(self.expire_marker(key, newest, &id).await?);
         }
         Ok(true)
     }
@@ -183,8 +184,8 @@ impl Expiry<'_> {
                 });
                 match edited.await {
                     Ok(Edited::Done(Some(progress))) => {
-                        for (listed, expiry) in progress.expired {
-                            self.audit_version(key, listed.version, expiry);
+                        for (listed, id, expiry) in progress.expired {
+                            self.audit_version(key, &id, expiry);
                             removed.older_versions += 1;
                             removed.bytes += listed.size.unwrap_or(0);
                         }
@@ -257,13 +258,14 @@ impl Expiry<'_> {
                 position.pass(listed, false);
                 continue;
             };
+            let id = VersionId::of(listed.version, found.original_id());
             let tags = found.head.map(|head| labels::tags(&head.extensions));
             let expiry = self.noncurrent_expiry(key, listed, tags.as_ref(), position.behind);
             let is_removed = is_due(expiry, edit.seen()) && edit.remove(listed.version.id)?.is_ok();
             expired.extend(
                 expiry
                     .filter(|_| is_removed)
-                    .map(|expiry| (*listed, expiry)),
+                    .map(|expiry| (*listed, id, expiry)),
             );
             position.pass(listed, !is_removed);
         }
@@ -295,6 +297,7 @@ impl Expiry<'_> {
         &self,
         key: &ObjectKey,
         marker: Version,
+        id: &VersionId,
     ) -> Result<bool, OperationError> {
         let expiry = self
             .lifecycle
@@ -311,13 +314,13 @@ impl Expiry<'_> {
         });
         let is_removed = edited.await? == Edited::Done(true);
         if is_removed {
-            self.audit_version(key, marker, expiry);
+            self.audit_version(key, id, expiry);
         }
         Ok(is_removed)
     }
 
-    fn audit_version(&self, key: &ObjectKey, version: Version, expiry: ScheduledExpiry<'_>) {
-        let version = format!("?versionId={}", VersionId::of(version).as_str());
+    fn audit_version(&self, key: &ObjectKey, id: &VersionId, expiry: ScheduledExpiry<'_>) {
+        let version = format!("?versionId={}", id.as_str());
         self.audit("ExpireVersion", Some(&expiry.rule.id), key, &version);
     }
 }

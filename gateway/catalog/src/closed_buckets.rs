@@ -1,0 +1,184 @@
+//! Buckets that an import is filling (DESIGN 4.23). They are created closed, and never close again once they are open.
+
+use super::bucket_register::{deleting, raising};
+use super::record::{BucketRecord, RecordError, read_extension};
+use super::{Bucket, Catalog, CatalogError, CreateOutcome, Sharing};
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::names::BucketName;
+use ringfort_s3::versioning::Versioning;
+use ringfort_types::extensions::Extension;
+use ringfort_types::form::ExtensionTag;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+const IMPORT: Extension<BucketImport> = Extension::new(ExtensionTag::BUCKET_IMPORT);
+
+pub(crate) const CLOSED: &str = "The bucket is read-only while it is being imported. \
+    `ringfort import finish` opens it, and `ringfort import cancel` ends the import.";
+const FENCED: CatalogError =
+    CatalogError::InvalidState("The import of the bucket has ended or moved on. Try again.");
+
+/// The state of a bucket that an import has created. Its versions may have the ids of another store.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BucketImport {
+    /// Only the import changes it.
+    Closed {
+        /// Which import.
+        import: String,
+        /// How often earlier importers were shut out.
+        fence: u64,
+    },
+    /// Only clients and lifecycle rules change it.
+    Opened,
+}
+
+impl Bucket {
+    /// The import that is filling it.
+    #[must_use]
+    pub fn closed_by(&self) -> Option<&str> {
+        match self.import.as_ref()? {
+            BucketImport::Closed { import, .. } => Some(import),
+            BucketImport::Opened => None,
+        }
+    }
+
+    /// Whether an import is filling it.
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.closed_by().is_some()
+    }
+
+    /// Whether its versions may have the ids of another store.
+    #[must_use]
+    pub fn has_original_ids(&self) -> bool {
+        self.import.is_some() && self.versioning != Versioning::Unversioned
+    }
+
+    /// Checks that clients may change it.
+    ///
+    /// # Errors
+    /// `InvalidBucketState` if it is closed.
+    pub fn check_open(&self) -> Result<(), S3Error> {
+        if self.is_closed() {
+            return Err(S3Error::with_message(ErrorCode::InvalidBucketState, CLOSED));
+        }
+        Ok(())
+    }
+}
+
+impl BucketRecord {
+    pub(super) fn import(&self) -> Result<Option<BucketImport>, RecordError> {
+        read_extension(&self.extensions, IMPORT, "the state of its import")
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        matches!(self.import(), Ok(Some(BucketImport::Closed { .. })))
+    }
+
+    pub(super) fn with_import(mut self, import: Option<&BucketImport>) -> Self {
+        self.extensions.set(IMPORT, import);
+        self
+    }
+
+    /// Refuses a change by somebody who looked the bucket up before a fence or its opening.
+    pub(super) fn check_fence(&self, seen: &Bucket) -> Result<(), CatalogError> {
+        if self.import().is_ok_and(|import| import == seen.import) {
+            Ok(())
+        } else {
+            Err(FENCED)
+        }
+    }
+}
+
+impl Catalog {
+    /// Creates a bucket that only `import` can fill.
+    ///
+    /// # Errors
+    /// `Invalid` if the feature level is too low; as [`Catalog::create_bucket`].
+    pub async fn create_closed_bucket(
+        &self,
+        name: &BucketName,
+        owner: &str,
+        import: &str,
+        versioning: Versioning,
+        sharing: &Sharing,
+    ) -> Result<CreateOutcome, CatalogError> {
+        if !self.supports(ExtensionTag::BUCKET_IMPORT) {
+            let level = ExtensionTag::BUCKET_IMPORT.level();
+            return Err(CatalogError::Invalid(format!(
+                "an import needs feature level {level}: ringfort layout apply --level {level}"
+            )));
+        }
+        let closed = BucketImport::Closed {
+            import: import.to_owned(),
+            fence: 0,
+        };
+        self.insert_bucket(name, owner, |record| {
+            record
+                .with_sharing(sharing)
+                .with_versioning(versioning)
+                .with_import(Some(&closed))
+        })
+        .await
+    }
+
+    /// Shuts out every importer that has looked the bucket up before, and returns the bucket to go on with.
+    ///
+    /// # Errors
+    /// `InvalidState` if the caller is shut out itself; as [`Catalog::set_setting`].
+    pub async fn fence_import(&self, bucket: &Bucket) -> Result<Arc<Bucket>, CatalogError> {
+        let Some(BucketImport::Closed { import, fence }) = bucket.import.clone() else {
+            return Err(FENCED);
+        };
+        let fenced = BucketImport::Closed {
+            import,
+            fence: fence + 1,
+        };
+        self.set_import(bucket, &fenced).await?;
+        let current = self.bucket_fresh(&bucket.name).await?;
+        current
+            .filter(|it| {
+                it.reference.id == bucket.reference.id && it.import.as_ref() == Some(&fenced)
+            })
+            .ok_or(FENCED)
+    }
+
+    /// Shuts out all importers, and then admits clients. Does nothing if `bucket` is open.
+    ///
+    /// # Errors
+    /// As [`Catalog::fence_import`].
+    pub async fn open_bucket(&self, bucket: &Bucket) -> Result<(), CatalogError> {
+        if !bucket.is_closed() {
+            return Ok(());
+        }
+        self.set_import(bucket, &BucketImport::Opened).await
+    }
+
+    /// Removes a closed bucket with its contents, unless it is gone. Garbage collection frees its space.
+    ///
+    /// # Errors
+    /// `InvalidState` if it has object lock; as [`Catalog::fence_import`].
+    pub async fn abandon_bucket(&self, bucket: &Bucket) -> Result<(), CatalogError> {
+        let removed = self.change_rules(bucket, |record| {
+            if !record.is_closed() {
+                return Err(FENCED);
+            }
+            if record.lock() != Ok(None) {
+                let why = "The bucket has object lock already, so it can only be kept.";
+                return Err(CatalogError::InvalidState(why));
+            }
+            Ok(Some(deleting(record)))
+        });
+        match removed.await {
+            Err(CatalogError::NoSuchBucket) => Ok(()),
+            removed => removed,
+        }
+    }
+
+    async fn set_import(&self, bucket: &Bucket, import: &BucketImport) -> Result<(), CatalogError> {
+        self.change_rules(bucket, |record| {
+            Ok(Some(raising(record).with_import(Some(import))))
+        })
+        .await
+    }
+}

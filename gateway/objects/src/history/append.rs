@@ -1,0 +1,139 @@
+//! Decides, on the value that a proposal has found, whether a foreign version becomes the newest.
+
+use super::ForeignVersion;
+use crate::quota::{UsageDelta, freed_usage};
+use crate::{CommitOutcome, Mutation, NewObject, ObjectHandle, Round};
+use ringfort_coordinator::{Change, InlineBody, Proposed, RowRead};
+use ringfort_ring::register::versions::Version;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::names::VersionId;
+use ringfort_s3::versioning::Versioning;
+use ringfort_types::alias::Alias;
+use ringfort_types::manifest::{BodyOwner, KeyState};
+
+/// The refusal if the history is not what the caller has read.
+pub(super) const OUTDATED: ErrorCode = ErrorCode::PreconditionFailed;
+
+pub(super) struct Append<'a> {
+    pub(super) version: &'a ForeignVersion,
+    /// `None` for a delete marker.
+    pub(super) object: Option<NewObject>,
+}
+
+impl Mutation for Append<'_> {
+    type State = KeyState;
+
+    fn needs_quota(&self) -> bool {
+        self.object.is_some()
+    }
+
+    fn apply<R>(
+        &self,
+        round: &Round<'_, KeyState>,
+    ) -> Result<Option<Change<KeyState, R>>, S3Error> {
+        let state = round.seen.state.cloned().unwrap_or_default();
+        if state.versions().newest.map(|newest| newest.id) != self.version.after {
+            return if self.is_newest_of(&state) {
+                Ok(None)
+            } else {
+                Err(OUTDATED.into())
+            };
+        }
+        match self.is_duplicate(&state, round) {
+            Ok(false) => self.write(state, round).map(Some),
+            Ok(true) => Err(OUTDATED.into()),
+            Err(alias) => Ok(Some(Change::ReadRows(vec![alias]))),
+        }
+    }
+
+    fn clean_up(&self, object: ObjectHandle<'_>, outcome: &CommitOutcome<KeyState>) {
+        if let Proposed::Written {
+            state,
+            replaced: Some(replaced),
+            ..
+        } = outcome
+        {
+            object.free_displaced(state, replaced);
+        }
+    }
+}
+
+impl Append<'_> {
+    fn original_id(&self) -> Option<&str> {
+        match &self.version.id {
+            VersionId::Null => None,
+            VersionId::Id(id) => Some(id),
+        }
+    }
+
+    /// Whether an earlier try or a rival has appended this very version.
+    fn is_newest_of(&self, state: &KeyState) -> bool {
+        self.version.id.names(state)
+            && state
+                .versions()
+                .newest
+                .is_some_and(|it| it.made_ms == self.version.modified_ms)
+            && state.head.as_ref().map(|it| &it.etag)
+                == self.object.as_ref().map(|it| &it.head.etag)
+    }
+
+    /// Whether a version of the key has this id. The error is the row that tells.
+    fn is_duplicate(&self, state: &KeyState, round: &Round<'_, KeyState>) -> Result<bool, RowRead> {
+        let Some(original_id) = self.original_id() else {
+            return Ok(false);
+        };
+        if state.original_id() == Some(original_id) {
+            return Ok(true);
+        }
+        if state.predecessor().is_none_or(|older| older.id.is_none()) {
+            return Ok(false);
+        }
+        let id = Alias::row_for(original_id);
+        let alias = round.seen.rows.iter().find(|row| row.id == id);
+        let alias = alias.ok_or(RowRead {
+            id,
+            wants_body: false,
+        })?;
+        let target = alias.state.as_ref().and_then(KeyState::alias_target);
+        Ok(target.is_some_and(|version| state.counts_row(version)))
+    }
+
+    fn write<R>(
+        &self,
+        mut state: KeyState,
+        round: &Round<'_, KeyState>,
+    ) -> Result<Change<KeyState, R>, S3Error> {
+        let version = Version {
+            id: round.seen.ballot,
+            is_null: self.version.id == VersionId::Null,
+            made_ms: self.version.modified_ms,
+        };
+        let mut body = InlineBody::None;
+        state.head = None;
+        if let Some(object) = &self.object {
+            end_hidden_upload(&mut state, object.head.owner)?;
+            let mut usage = UsageDelta::of_object(object.head.size);
+            if version.is_null {
+                usage += freed_usage(Versioning::Suspended, round.seen.state);
+            }
+            round.reservation.reserve(usage)?;
+            let head = state.head.insert(Box::new(object.head.clone()));
+            (head.version, head.modified_ms) = (version.id, version.made_ms);
+            body = object.inline_body();
+        }
+        Ok(round.push_version(state, (version, self.original_id()), body, Vec::new()))
+    }
+}
+
+/// The chunks of an upload that has ended may have been collected.
+fn end_hidden_upload(state: &mut KeyState, owner: BodyOwner) -> Result<(), S3Error> {
+    if let BodyOwner::Upload(_) = owner {
+        let mut rewrites = state.rewrites();
+        if rewrites.end(owner).is_none() {
+            let message = "The transfer was interrupted for too long, or another has replaced it.";
+            return Err(S3Error::with_message(ErrorCode::SlowDown, message));
+        }
+        state.set_rewrites(&rewrites);
+    }
+    Ok(())
+}

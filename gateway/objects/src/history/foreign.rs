@@ -1,0 +1,181 @@
+//! A version as another store describes it, and whether a body matches that description. Pure.
+
+use crate::limits::OBJECT_BYTES_MAX;
+use bytes::Bytes;
+use futures_util::stream::BoxStream;
+use ringfort_catalog::failure::{OperationError, refusal};
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::register::lock::Lock;
+use ringfort_s3::checksum::{ChecksumAlgorithm, PartChecksum, combine};
+use ringfort_s3::encryption::ManagedEncryption;
+use ringfort_s3::etag::ETag;
+use ringfort_s3::headers::ObjectHeaders;
+use ringfort_s3::names::VersionId;
+use ringfort_s3::payload::BodyDigests;
+use ringfort_s3::stored_checksums::{to_algorithm, to_type};
+use ringfort_types::locks::lock;
+use ringfort_types::manifest::{Extensions, StoredChecksum};
+
+const PARTS_MAX: u16 = 10_000;
+const ETAG_BYTES_MAX: usize = 128;
+/// Twice what a PUT may send, because other stores allow more than S3.
+const HEADER_BYTES_MAX: usize = 16 * 1024;
+
+/// An object's or a delete marker's place in its history.
+#[derive(Clone, Debug)]
+pub struct ForeignVersion {
+    /// Its id. A null version replaces the key's null version.
+    pub id: VersionId,
+    /// Its date, in milliseconds since 1970. It does not affect the order.
+    pub modified_ms: u64,
+    /// The position of the version that must still be the newest; `None`: the key must have no versions.
+    pub after: Option<Ballot>,
+}
+
+/// Everything about an object except its bytes.
+#[derive(Clone, Default)]
+pub struct ForeignObject {
+    /// Its length in bytes.
+    pub size: u64,
+    /// Its ETag, without quotes.
+    pub etag: String,
+    /// Whether the ETag says nothing about the bytes, even if it looks like an MD5.
+    pub is_etag_opaque: bool,
+    /// How many parts it has; 0 if it comes in one piece.
+    pub part_count: u16,
+    /// Its checksum. Those of its parts are computed.
+    pub checksum: Option<StoredChecksum>,
+    /// Its standard headers and user metadata.
+    pub headers: ObjectHeaders,
+    /// Its storage class, tags and ACL.
+    pub labels: Extensions,
+    /// Its encryption, unless it is to get the default.
+    pub encryption: Option<ManagedEncryption>,
+}
+
+/// The bytes of a part, or of an object that has no parts.
+pub struct ForeignPart<E> {
+    /// How many there are.
+    pub size: u64,
+    /// The bytes.
+    pub bytes: BoxStream<'static, Result<Bytes, E>>,
+}
+
+/// Why a version was not appended. Only a write with an unknown outcome may have stored it.
+#[derive(Debug, thiserror::Error)]
+pub enum AppendError<E> {
+    /// The body could not be read.
+    #[error("{0}")]
+    Source(E),
+    /// The body is not what was described.
+    #[error("{0}")]
+    Mismatch(String),
+    /// It can never be stored.
+    #[error("{0}")]
+    Invalid(String),
+    /// Read the history again.
+    #[error("the key has another newest version by now, or has this version already")]
+    Outdated,
+    /// The cluster failed or refused.
+    #[error("{}", .0.to_log().unwrap_or_else(|| refusal(.0).to_string()))]
+    Store(OperationError),
+}
+
+impl<E> AppendError<E> {
+    pub(super) fn mismatch(what: &str) -> Self {
+        Self::Mismatch(format!(
+            "the bytes from the source do not match the object's {what}"
+        ))
+    }
+}
+
+impl<E> From<OperationError> for AppendError<E> {
+    fn from(error: OperationError) -> Self {
+        Self::Store(error)
+    }
+}
+
+impl ForeignObject {
+    /// Why it cannot be stored.
+    pub(super) fn defect(&self) -> Option<&'static str> {
+        let pairs = self.headers.headers.iter().chain(&self.headers.metadata);
+        let header_bytes: usize = pairs.map(|(name, value)| name.len() + value.len()).sum();
+        let is_verifiable = |checksum: &StoredChecksum| match self.part_count {
+            0 => !checksum.is_composite,
+            _ => self.algorithm().supports(to_type(checksum.is_composite)),
+        };
+        if self.size > OBJECT_BYTES_MAX || self.part_count > PARTS_MAX {
+            Some("it has more than 5 TiB or more than 10,000 parts")
+        } else if self.etag.len() > ETAG_BYTES_MAX
+            || !self.etag.bytes().all(|it| it.is_ascii_graphic())
+        {
+            Some("its ETag is not a short ASCII text")
+        } else if header_bytes > HEADER_BYTES_MAX {
+            Some("its metadata exceeds 16 KiB")
+        } else if !self.checksum.as_ref().is_none_or(is_verifiable) {
+            Some("the type of its checksum does not fit its parts")
+        } else if lock(&self.labels) != Lock::default() {
+            Some("a lock can be set only after its version is stored")
+        } else {
+            None
+        }
+    }
+
+    /// The checksum to compute for each part.
+    pub(super) fn algorithm(&self) -> ChecksumAlgorithm {
+        self.checksum
+            .as_ref()
+            .map_or(ChecksumAlgorithm::DEFAULT, |it| to_algorithm(it.algorithm))
+    }
+
+    /// Checks the digests of the parts that have arrived.
+    pub(super) fn verify<E>(&self, parts: &[BodyDigests]) -> Result<(), AppendError<E>> {
+        let size: u64 = parts.iter().map(|part| part.size).sum();
+        if size != self.size || parts.len() != usize::from(self.part_count.max(1)) {
+            Err(AppendError::mismatch("length"))
+        } else if !self.matches_etag(parts) {
+            Err(AppendError::mismatch("ETag"))
+        } else if !self.matches_checksum(parts) {
+            Err(AppendError::mismatch("checksum"))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// An ETag of another shape than ours was computed in another way, and proves nothing.
+    fn matches_etag(&self, parts: &[BodyDigests]) -> bool {
+        const MD5_DIGITS: usize = 32;
+        let md5s: Vec<_> = parts.iter().map(|part| part.md5).collect();
+        let computed = match md5s[..] {
+            [md5] if self.part_count == 0 => ETag::from_md5(md5),
+            _ => ETag::multipart(&md5s),
+        };
+        let has_same_shape = self.etag.get(MD5_DIGITS..) == computed.as_str().get(MD5_DIGITS..)
+            && self
+                .etag
+                .bytes()
+                .take(MD5_DIGITS)
+                .all(|it| it.is_ascii_hexdigit());
+        self.is_etag_opaque || !has_same_shape || self.etag.eq_ignore_ascii_case(computed.as_str())
+    }
+
+    fn matches_checksum(&self, parts: &[BodyDigests]) -> bool {
+        let Some(expected) = &self.checksum else {
+            return true;
+        };
+        let parts: Vec<_> = parts
+            .iter()
+            .filter_map(|part| {
+                Some(PartChecksum {
+                    value: part.checksum.clone()?,
+                    size: part.size,
+                })
+            })
+            .collect();
+        match &parts[..] {
+            [whole] if self.part_count == 0 => whole.value.as_bytes() == expected.value,
+            parts => combine(self.algorithm(), to_type(expected.is_composite), parts)
+                .is_ok_and(|combined| combined.value.as_bytes() == expected.value),
+        }
+    }
+}

@@ -1,0 +1,264 @@
+//! Changes the history of a key in a closed bucket.
+
+use super::append::{Append, OUTDATED};
+use super::transfer::{Transfer, buffer};
+use super::{AppendError, ForeignObject, ForeignPart, ForeignVersion};
+use crate::quota::UsageDelta;
+use crate::{Actor, KeyMutation, ObjectHandle, Objects, PendingChunks};
+use futures_util::FutureExt as _;
+use futures_util::stream::BoxStream;
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::{Edited, OperationContext, Proposed};
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::register::lock::Lock;
+use ringfort_s3::condition::WriteCondition;
+use ringfort_s3::encryption::EncryptionRequest;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::names::VersionId;
+use ringfort_s3::object_lock::refuse_held;
+use ringfort_s3::versioning::Versioning;
+use ringfort_types::alias::Alias;
+use ringfort_types::id::ObjectKey;
+use ringfort_types::locks::lock;
+use ringfort_types::manifest::{BodyOwner, Extensions, ObjectHead};
+
+/// A body up to this size is read before any of it is stored, so a slow source cannot make its chunks orphans. A larger one
+/// belongs to a hidden upload, which costs a second proposal.
+const BUFFERED_BYTES_MAX: u64 = 1 << 20;
+
+/// The end of the year 9999. HTTP has no later dates.
+const MODIFIED_MS_MAX: u64 = 253_402_300_799_999;
+
+struct Importer;
+
+impl Actor for Importer {
+    fn check_writable(&self, bucket: &Bucket) -> Result<(), S3Error> {
+        if bucket.is_closed() {
+            return Ok(());
+        }
+        let message = "The bucket is open to clients, so nothing can be imported into it.";
+        Err(S3Error::with_message(
+            ErrorCode::InvalidBucketState,
+            message,
+        ))
+    }
+}
+
+/// The history of one key. Versions are named by their *position*: the id under which this cluster stores and orders them.
+#[derive(Clone, Copy)]
+pub struct HistoryHandle<'a>(pub(super) ObjectHandle<'a>);
+
+impl Objects {
+    /// The history of a key. It can be changed only while the bucket is closed.
+    #[must_use]
+    pub fn history<'a>(&'a self, bucket: &'a Bucket, key: &'a ObjectKey) -> HistoryHandle<'a> {
+        HistoryHandle(self.object(&Importer, bucket, key))
+    }
+}
+
+impl HistoryHandle<'_> {
+    /// Appends a delete marker, and returns its position. Safe to repeat.
+    pub async fn append_marker<E>(
+        &self,
+        version: &ForeignVersion,
+    ) -> Result<Ballot, AppendError<E>> {
+        self.check(version, None)?;
+        let append = Append {
+            version,
+            object: None,
+        };
+        self.commit(append, PendingChunks::default()).await
+    }
+
+    /// Appends an object once all its `parts` are stored and verified, and returns its position. Safe to repeat and to cancel.
+    pub async fn append_object<E: Send + 'static>(
+        &self,
+        version: &ForeignVersion,
+        mut object: ForeignObject,
+        mut parts: BoxStream<'_, Result<ForeignPart<E>, E>>,
+    ) -> Result<Ballot, AppendError<E>> {
+        self.check(version, Some(&object))?;
+        let handle = self.0;
+        let encryption = EncryptionRequest {
+            managed: object.encryption.take(),
+            ..EncryptionRequest::default()
+        };
+        let cipher = handle.new_cipher(&encryption, None).await?;
+        let is_buffered = object.part_count == 0 && object.size <= BUFFERED_BYTES_MAX;
+        let owner = if is_buffered {
+            parts = buffer(parts, object.size).await?;
+            BodyOwner::Operation(handle.coordinator().operation(None).id)
+        } else {
+            self.open_hidden_upload(version).await?
+        };
+        let transfer = Transfer {
+            handle,
+            object,
+            cipher,
+            owner,
+        }
+        .run(parts)
+        .boxed();
+        let (object, chunks) = if is_buffered {
+            transfer.await?
+        } else {
+            handle.while_open(owner, transfer).await?
+        };
+        self.commit(
+            Append {
+                version,
+                object: Some(object),
+            },
+            chunks,
+        )
+        .await
+    }
+
+    /// The object at a position; `None` if it is gone or a delete marker.
+    pub async fn head(&self, position: Ballot) -> Result<Option<Box<ObjectHead>>, OperationError> {
+        let read = self
+            .0
+            .coordinator()
+            .read_version(self.0.bucket.reference, self.0.key, position);
+        Ok(read.await?.and_then(|state| state.head))
+    }
+
+    /// Removes a version, unless it is gone. Governance retention does not prevent that.
+    pub async fn remove(&self, position: Ballot) -> Result<(), OperationError> {
+        let handle = self.0;
+        if handle.bucket.versioning == Versioning::Unversioned {
+            return handle
+                .commit_unconditional(
+                    None,
+                    KeyMutation::DeleteIf(&|head, _| head.version == position),
+                )
+                .boxed()
+                .await
+                .map(drop);
+        }
+        let operation = OperationContext {
+            bypasses_governance: true,
+            ..handle.coordinator().operation(None)
+        };
+        let edited = handle.commit_edit(operation, &WriteCondition::None, |edit| {
+            let head = edit.version(position)?.and_then(|state| state.head);
+            Ok(edit.remove(position)?.map(|()| head))
+        });
+        if let Edited::Done(removed) = edited.await?
+            && let Some(head) = removed.map_err(refuse_held)?
+        {
+            handle
+                .objects
+                .quotas()
+                .record(handle.bucket, -UsageDelta::of_object(head.size));
+        }
+        Ok(())
+    }
+
+    /// Changes the tags, ACL or lock of an object, unless it is gone. A lock needs a bucket with object lock.
+    pub async fn relabel(
+        &self,
+        position: Ballot,
+        change: impl Fn(&mut Extensions) + Send + Sync,
+    ) -> Result<(), OperationError> {
+        let operation = self.0.coordinator().operation(None);
+        let edited = self
+            .0
+            .commit_edit(operation, &WriteCondition::None, |edit| {
+                edit.prefetch_to_amend(position)?;
+                let Some(mut head) = edit.version(position)?.and_then(|state| state.head) else {
+                    return Ok(Ok(()));
+                };
+                let before = head.extensions.clone();
+                change(&mut head.extensions);
+                // Setting a label moves it to the end of the list.
+                if before.len() == head.extensions.len()
+                    && before.iter().all(|it| head.extensions.contains(it))
+                {
+                    return Ok(Ok(()));
+                }
+                if self.0.bucket.lock.is_none() && lock(&head.extensions) != Lock::default() {
+                    let message = "Bucket is missing Object Lock Configuration";
+                    return Ok(Err(S3Error::with_message(
+                        ErrorCode::InvalidRequest,
+                        message,
+                    )));
+                }
+                Ok(edit.amend(position, *head)?.map_err(refuse_held))
+            });
+        match edited.await? {
+            Edited::Done(result) => Ok(result?),
+            Edited::Repeated(_) => Ok(()),
+        }
+    }
+
+    fn check<E>(
+        &self,
+        version: &ForeignVersion,
+        object: Option<&ForeignObject>,
+    ) -> Result<(), AppendError<E>> {
+        Importer
+            .check_writable(self.0.bucket)
+            .map_err(OperationError::from)?;
+        let needs_versioning = object.is_none() || version.id != VersionId::Null;
+        let defect = if self.0.key.as_str().contains('\0') {
+            Some("its key contains a NUL character")
+        } else if VersionId::parse(version.id.as_str()).ok().as_ref() != Some(&version.id) {
+            Some("its version id is not 1 to 1,024 visible ASCII characters")
+        } else if needs_versioning && self.0.bucket.versioning == Versioning::Unversioned {
+            Some("it has a version id or is a delete marker, but its bucket has no versioning")
+        } else if version.modified_ms > MODIFIED_MS_MAX {
+            Some("its date is after the year 9999")
+        } else {
+            object.and_then(ForeignObject::defect)
+        };
+        defect.map_or(Ok(()), |why| Err(AppendError::Invalid(why.to_owned())))
+    }
+
+    /// Also ends an earlier transfer of the same version, so that its space is freed.
+    async fn open_hidden_upload(
+        &self,
+        version: &ForeignVersion,
+    ) -> Result<BodyOwner, OperationError> {
+        let (row, name) = (self.0.row(), Alias::row_for(version.id.as_str()));
+        let opened = self
+            .0
+            .coordinator()
+            .open_rewrite(self.0.bucket.reference, &row, name);
+        Ok(opened.await?.ok_or(ErrorCode::SlowDown)?)
+    }
+
+    async fn commit<E>(
+        &self,
+        mut append: Append<'_>,
+        chunks: PendingChunks,
+    ) -> Result<Ballot, AppendError<E>> {
+        let owner = append.object.as_ref().map(|object| object.head.owner);
+        let mut operation = self.0.coordinator().operation(None);
+        if let Some(BodyOwner::Operation(id)) = owner {
+            operation.id = id;
+        }
+        let committed = self
+            .0
+            .commit(&operation, &WriteCondition::None, &mut append, chunks);
+        let outcome = committed.boxed().await.map(|it| it.outcome);
+        if let (Some(owner @ BodyOwner::Upload(_)), Ok(Proposed::Refused(_)) | Err(_)) =
+            (owner, &outcome)
+        {
+            self.0.abort(owner).await;
+        }
+        match outcome {
+            Ok(Proposed::Written { ballot, .. }) => Ok(ballot),
+            Ok(Proposed::AlreadyDone { record, .. }) => Ok(record.ballot),
+            Ok(Proposed::Refused(state)) => {
+                let newest = state.and_then(|state| state.versions().newest);
+                newest.map(|it| it.id).ok_or(AppendError::Outdated)
+            }
+            Err(OperationError::Refused(error)) if error.code == OUTDATED => {
+                Err(AppendError::Outdated)
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+}

@@ -1,0 +1,157 @@
+//! Reads whole histories, with the ids that clients see.
+
+use super::HistoryHandle;
+use crate::Objects;
+use crate::verify::parse_key;
+use futures_util::FutureExt as _;
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::{AfterVersion, ListedVersion, ReadError, VersionQuery};
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::hlc::Timestamp;
+use ringfort_s3::names::VersionId;
+use ringfort_types::id::ObjectKey;
+use ringfort_wire::message::{After, ObjectSummary};
+
+/// An object or a delete marker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HistoryEntry {
+    /// Its id, as clients see it.
+    pub id: VersionId,
+    /// Its stored id, which orders the versions of its key.
+    pub position: Ballot,
+    /// Its date, in milliseconds since 1970.
+    pub modified_ms: u64,
+    /// `None` for a delete marker.
+    pub object: Option<ObjectSummary>,
+}
+
+/// A key with all its versions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyHistory {
+    /// The key.
+    pub key: ObjectKey,
+    /// Oldest first; never empty.
+    pub versions: Vec<HistoryEntry>,
+}
+
+/// Consecutive keys of a bucket.
+#[derive(Clone, Debug, Default)]
+pub struct HistoryPage {
+    /// In byte order. Empty only if there are no more.
+    pub keys: Vec<KeyHistory>,
+    /// Whether more may follow the last key.
+    pub is_truncated: bool,
+}
+
+impl Objects {
+    /// The next keys that begin with `prefix`: one page of versions, and the rest of its last key.
+    pub async fn histories(
+        &self,
+        bucket: &Bucket,
+        prefix: &str,
+        after_key: Option<&str>,
+    ) -> Result<HistoryPage, OperationError> {
+        let after = after_key.map_or(After::Start, |key| After::Prefix(format!("{key}\0")));
+        let (mut after, mut keys) = (Some(AfterVersion::Key(after)), Vec::new());
+        while let Some(from) = after.take_if(|_| keys.is_empty()) {
+            after = self.add_page(bucket, prefix, from, &mut keys).await?;
+        }
+        if let Some(AfterVersion::Version(key, position)) = &after {
+            self.add_older(bucket, key, *position, &mut keys).await?;
+        }
+        for history in &mut keys {
+            history.versions.reverse();
+        }
+        Ok(HistoryPage {
+            keys,
+            is_truncated: after.is_some(),
+        })
+    }
+
+    /// Adds the versions of one key that are below a position.
+    async fn add_older(
+        &self,
+        bucket: &Bucket,
+        key: &ObjectKey,
+        position: Ballot,
+        keys: &mut Vec<KeyHistory>,
+    ) -> Result<(), ReadError> {
+        let mut after = Some(AfterVersion::Version(key.clone(), position));
+        while let Some(from) = after {
+            after = self
+                .add_page(bucket, &format!("{key}\0"), from, keys)
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Adds one page of versions, newest first, and returns where the next begins.
+    async fn add_page(
+        &self,
+        bucket: &Bucket,
+        prefix: &str,
+        after: AfterVersion,
+        keys: &mut Vec<KeyHistory>,
+    ) -> Result<Option<AfterVersion>, ReadError> {
+        let query = VersionQuery {
+            prefix: prefix.to_owned(),
+            after,
+            delimiter: None,
+            limit: self.coordinator().scan_page(),
+        };
+        let page = self
+            .coordinator()
+            .list_versions(bucket.reference, &query)
+            .boxed()
+            .await?;
+        for entry in page.entries {
+            let ListedVersion::Version {
+                key,
+                version,
+                original_id,
+                object,
+                ..
+            } = entry
+            else {
+                continue;
+            };
+            let entry = HistoryEntry {
+                id: VersionId::of(version, original_id.as_deref()),
+                position: version.id,
+                modified_ms: version.made_ms,
+                object: object.map(|(summary, _)| summary),
+            };
+            match keys.last_mut() {
+                Some(last) if last.key.as_str() == key => last.versions.push(entry),
+                _ => keys.push(KeyHistory {
+                    key: parse_key(&key)?,
+                    versions: vec![entry],
+                }),
+            }
+        }
+        let Some((key, position)) = page.next else {
+            return Ok(None);
+        };
+        Ok(Some(AfterVersion::Version(
+            parse_key(&key)?,
+            position.unwrap_or(Ballot::ZERO),
+        )))
+    }
+}
+
+impl HistoryHandle<'_> {
+    /// All versions of the key, oldest first.
+    pub async fn versions(&self) -> Result<Vec<HistoryEntry>, OperationError> {
+        let (handle, mut keys) = (self.0, Vec::new());
+        // No such key exists, but the row of another key's version may have that name.
+        if !handle.key.as_str().contains('\0') {
+            let top = Ballot::last_at(Timestamp::MAX);
+            handle
+                .objects
+                .add_older(handle.bucket, handle.key, top, &mut keys)
+                .await?;
+        }
+        Ok(keys.into_iter().flat_map(|it| it.versions).rev().collect())
+    }
+}

@@ -1,0 +1,187 @@
+//! Stores and verifies the body of a foreign object.
+
+use super::{AppendError, ForeignObject, ForeignPart};
+use crate::body::{BodyTarget, plain_checksums};
+use crate::encryption::BodyCipher;
+use crate::{BodySource, NewObject, ObjectHandle, PendingChunks, WrittenBody};
+use bytes::Bytes;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::{Body, PlacedBody};
+use ringfort_ring::ballot::Ballot;
+use ringfort_s3::error::ErrorCode;
+use ringfort_s3::payload::{BodyDigests, PayloadReader};
+use ringfort_types::manifest::{BodyList, BodyOwner, ObjectHead, PartSummary};
+
+/// One part's MD5 can use only one core.
+const PARTS_AT_ONCE: usize = 4;
+
+pub(super) type Parts<'a, E> = BoxStream<'a, Result<ForeignPart<E>, E>>;
+
+/// A body on its way into the cluster.
+pub(super) struct Transfer<'a> {
+    pub(super) handle: ObjectHandle<'a>,
+    pub(super) object: ForeignObject,
+    pub(super) cipher: BodyCipher,
+    pub(super) owner: BodyOwner,
+}
+
+impl Transfer<'_> {
+    /// Returns the object to commit. If it fails or is cancelled, its chunks are deleted.
+    pub(super) async fn run<E: Send + 'static>(
+        self,
+        parts: Parts<'_, E>,
+    ) -> Result<(NewObject, PendingChunks), AppendError<E>> {
+        let (body, digests) = self.write_parts(parts).await?;
+        self.object.verify(&digests)?;
+        let (list, inline) = self.place(&body, &digests).await?;
+        let object = self.object;
+        let mut head = ObjectHead {
+            version: Ballot::ZERO,
+            owner: self.owner,
+            modified_ms: 0,
+            size: object.size,
+            etag: object.etag,
+            headers: object.headers.headers,
+            metadata: object.headers.metadata,
+            checksums: object.checksum.into_iter().collect(),
+            part_count: object.part_count,
+            body: list.place().clone(),
+            extensions: object.labels,
+        };
+        self.cipher
+            .seal_checksums(&mut head.checksums, self.handle.coordinator().environment());
+        self.cipher.set_label(&mut head.extensions);
+        let chunks = PendingChunks {
+            body: Some(body),
+            list: Some(list),
+        };
+        Ok((NewObject { head, inline }, chunks))
+    }
+
+    async fn write_parts<E: Send + 'static>(
+        &self,
+        parts: Parts<'_, E>,
+    ) -> Result<(Body, Vec<BodyDigests>), AppendError<E>> {
+        let mut bytes_left = Some(self.object.size);
+        let mut written = parts
+            .take(usize::from(self.object.part_count.max(1)))
+            .map(move |part| {
+                let part = part.map_err(AppendError::Source)?;
+                // A store that ignores `partNumber` sends the whole object each time.
+                bytes_left = bytes_left.and_then(|left| left.checked_sub(part.size));
+                bytes_left.ok_or_else(|| AppendError::mismatch("length"))?;
+                Ok(self.write_part(part).boxed())
+            })
+            .try_buffered(PARTS_AT_ONCE)
+            .boxed();
+        let first = written.try_next().await?;
+        let first = first.ok_or_else(|| AppendError::mismatch("length"))?;
+        let (mut body, mut digests) = (first.body, vec![first.digests]);
+        while let Some(part) = written.try_next().await? {
+            body.append_chunks(part.body);
+            digests.push(part.digests);
+        }
+        Ok((body, digests))
+    }
+
+    async fn write_part<E: Send + 'static>(
+        &self,
+        part: ForeignPart<E>,
+    ) -> Result<WrittenBody, AppendError<E>> {
+        let target = BodyTarget {
+            owner: self.owner,
+            labels: &self.object.labels,
+            key: self.cipher.key.clone(),
+        };
+        let decoder = Box::new(PayloadReader::plain(part.size, self.object.algorithm()));
+        let mut source = PartSource { part, error: None };
+        let written = self.handle.write_body(target, &mut source, decoder).await;
+        written.map_err(|error| source.error.unwrap_or(AppendError::Store(error)))
+    }
+
+    async fn place(
+        &self,
+        body: &Body,
+        parts: &[BodyDigests],
+    ) -> Result<(PlacedBody, Bytes), OperationError> {
+        if self.object.part_count == 0 {
+            return Ok(body.place().await?);
+        }
+        let coordinator = self.handle.coordinator();
+        let mut list = BodyList {
+            chunks: body.chunks().to_vec(),
+            parts: Vec::new(),
+        };
+        for (number, part) in (1..).zip(parts) {
+            let mut checksums = Vec::new();
+            if self.object.checksum.is_some() {
+                checksums = plain_checksums(part);
+                self.cipher
+                    .seal_checksums(&mut checksums, coordinator.environment());
+            }
+            list.parts.push(PartSummary {
+                number,
+                size: part.size,
+                checksums,
+            });
+        }
+        let key = self.cipher.key.as_ref().map(|key| key.stored().clone());
+        let owner = self.handle.chunk_owner(self.owner)?;
+        Ok((
+            coordinator.body_place(&owner, list, key).boxed().await?,
+            Bytes::new(),
+        ))
+    }
+}
+
+/// Reads a body of `size` bytes in one piece into memory.
+pub(super) async fn buffer<E: Send + 'static>(
+    mut parts: Parts<'_, E>,
+    size: u64,
+) -> Result<Parts<'static, E>, AppendError<E>> {
+    let part = parts.try_next().await.map_err(AppendError::Source)?;
+    let mut part = part
+        .filter(|it| it.size == size)
+        .ok_or_else(|| AppendError::mismatch("length"))?;
+    let mut pieces = Vec::new();
+    while let Some(bytes) = part.next_bytes().await? {
+        pieces.push(Ok(bytes));
+    }
+    let bytes = stream::iter(pieces).boxed();
+    Ok(stream::iter([Ok(ForeignPart { size, bytes })]).boxed())
+}
+
+impl<E> ForeignPart<E> {
+    /// Counts `size` down, and fails if there are more or fewer bytes.
+    async fn next_bytes(&mut self) -> Result<Option<Bytes>, AppendError<E>> {
+        match self.bytes.try_next().await.map_err(AppendError::Source)? {
+            Some(bytes) if bytes.len() as u64 <= self.size => {
+                self.size -= bytes.len() as u64;
+                Ok(Some(bytes))
+            }
+            None if self.size == 0 => {
+                // The pipeline asks again after the end, which not every stream allows.
+                self.bytes = stream::poll_fn(|_| std::task::Poll::Ready(None)).boxed();
+                Ok(None)
+            }
+            _ => Err(AppendError::mismatch("length")),
+        }
+    }
+}
+
+/// Keeps the error of a part, which the body pipeline cannot carry.
+struct PartSource<E> {
+    part: ForeignPart<E>,
+    error: Option<AppendError<E>>,
+}
+
+impl<E: Send + 'static> BodySource for PartSource<E> {
+    async fn next_bytes(&mut self) -> Result<Option<Bytes>, OperationError> {
+        self.part.next_bytes().await.map_err(|error| {
+            self.error = Some(error);
+            ErrorCode::IncompleteBody.into()
+        })
+    }
+}

@@ -1,0 +1,76 @@
+//! From the id that a client names to a version. Each version has exactly one id, so no other spelling escapes a policy.
+
+use crate::ObjectHandle;
+use ringfort_catalog::failure::OperationError;
+use ringfort_ring::ballot::Ballot;
+use ringfort_s3::error::S3Error;
+use ringfort_s3::names::VersionId;
+use ringfort_s3::not_found::{found_marker, no_such_key};
+use ringfort_types::alias::Alias;
+use ringfort_types::id::RowKey;
+use ringfort_types::manifest::KeyState;
+
+impl ObjectHandle<'_> {
+    /// The stored id of the imported version that has this id, or had it until recently. Reads nothing unless the bucket was imported.
+    pub async fn resolve_alias(
+        &self,
+        named: Option<&VersionId>,
+    ) -> Result<Option<Ballot>, OperationError> {
+        match named {
+            Some(named @ VersionId::Id(_)) if self.bucket.has_original_ids() => {
+                let state = Box::pin(self.state()).await?;
+                self.resolve_alias_in(&state, named).await
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// The same, given the key's state. An alias is written before its version leaves the key, so it must be read after the key.
+    pub(crate) async fn resolve_alias_in(
+        &self,
+        state: &KeyState,
+        named: &VersionId,
+    ) -> Result<Option<Ballot>, OperationError> {
+        if *named == VersionId::Null || !self.bucket.has_original_ids() {
+            return Ok(None);
+        }
+        if named.names(state) {
+            return Ok(state.versions().newest.map(|newest| newest.id));
+        }
+        let row = Alias::row_for(named.as_str());
+        if let Some(removed) = state.removed_aliases().iter().find(|it| it.row == row) {
+            return Ok(Some(removed.version));
+        }
+        let (bucket, coordinator) = (self.bucket.reference, self.coordinator());
+        let row = RowKey::object(bucket.id, self.key.row_of(row));
+        let read = Box::pin(coordinator.read::<KeyState>(bucket, &row, false)).await?;
+        Ok(read
+            .state
+            .and_then(|alias| alias.alias_target().or(alias.former_alias_target())))
+    }
+
+    /// Whether a version of this bucket could have the id.
+    #[must_use]
+    pub fn is_plausible(&self, named: &VersionId) -> bool {
+        self.bucket.has_original_ids() || !named.is_foreign()
+    }
+
+    /// The error if `found` holds a delete marker or nothing.
+    pub(crate) fn missing(&self, found: Option<&KeyState>, named: Option<&VersionId>) -> S3Error {
+        match (found.and_then(|state| state.versions().newest), named) {
+            (Some(marker), _) => {
+                let id = VersionId::of(marker, found.and_then(KeyState::original_id));
+                found_marker(
+                    self.actor.operation(),
+                    self.key,
+                    &id,
+                    marker.made_ms,
+                    named.is_some(),
+                )
+            }
+            (None, Some(named)) if self.is_plausible(named) => named.not_found(self.key),
+            (None, Some(named)) => named.invalid(),
+            (None, None) => no_such_key(self.key),
+        }
+    }
+}
